@@ -11,6 +11,10 @@
 
 use std::time::Duration;
 
+mod collection;
+
+pub use collection::*;
+
 /// Largest manifest, in bytes: Distribution's limit, which clients know. More answers 413.
 pub const MANIFEST_BYTES_MAX: usize = 4 * 1024 * 1024;
 
@@ -339,41 +343,6 @@ pub const GRACE: Duration = Duration::from_secs(24 * 60 * 60);
 /// reserve of a large one in that time; where it takes more, the write itself fails.
 pub const SPACE_LOOK: Duration = Duration::from_millis(200);
 
-/// Objects that a sweep looks up at once, and abandoned uploads that are read for the log.
-pub const COLLECTED_PER_STEP: usize = 256;
-
-/// Links that one step of collection condemns. While that command is applied others wait
-/// (`make bench-gc` says what that comes to).
-pub const CONDEMNED_PER_STEP: usize = 32;
-
-/// Objects that one step of collection deletes, in one call of the store: files keep a disk busy
-/// meanwhile (`make bench-gc` says what that comes to), and in S3 these are one request.
-pub const DELETED_PER_STEP: usize = 64;
-
-/// Uploads or untagged manifests that one step of collection ends: each may let go of many blobs.
-pub const EXPIRED_PER_STEP: usize = 32;
-
-/// How long a look ends uploads, then removes links, then untagged manifests, before the next kind
-/// has its turn. The next look goes on from there. Deletes have turns of their own beside that.
-pub const COLLECTION_TURN: Duration = Duration::from_secs(1);
-
-/// How often the collector looks for something to do.
-pub const COLLECTION_LOOK: Duration = Duration::from_secs(1);
-
-/// How often untagged manifests are looked for: those that no pattern is for are passed over.
-pub const UNTAGGED_LOOK: Duration = Duration::from_secs(60);
-
-/// How long after the start of a node the first sweep begins, or sooner where `gc.sweep` is less.
-/// No test reaches it: sooner ones are tested.
-pub const FIRST_SWEEP: Duration = Duration::from_secs(600);
-
-/// How often the collector counts what waits, how soon it tries again what failed and is due
-/// seldom, and after how long it repeats a complaint.
-pub const COLLECTION_REPEAT: Duration = Duration::from_secs(30);
-
-/// Requests to the collector that may wait; each is a person's.
-pub const COLLECTOR_MAILBOX: usize = 16;
-
 /// How long a reclaimed object stays in a new cluster: longer than a redirect URL is valid.
 pub const READING_DELAY: Duration = Duration::from_secs(60 * 60);
 
@@ -384,46 +353,6 @@ pub const REDIRECT_VALID: Duration = Duration::from_secs(20 * 60);
 /// Where collection leaves objects for less than this, clients are not redirected: the URL might be
 /// over before a slow client, or one whose clock is off, has followed it.
 pub const REDIRECT_VALID_MIN: Duration = Duration::from_secs(60);
-
-/// How long after a refused delete the first round of second tries begins.
-pub const DELETE_BACKOFF_MIN: Duration = Duration::from_secs(1);
-
-/// The longest time between two of them.
-pub const DELETE_BACKOFF_MAX: Duration = Duration::from_secs(300);
-
-/// How long a service has to answer a delete. After one that it does not answer, it has twice that.
-pub const DELETE_PATIENCE: Duration = Duration::from_secs(5);
-
-/// Requests are slow when those that move few bytes take longer than this on average.
-pub const SLOW_REQUEST: Duration = Duration::from_millis(100);
-
-/// How often collection looks whether they are.
-pub const PACE_LOOK: Duration = Duration::from_millis(500);
-
-/// The least part of `gc.rate` that slow requests leave.
-pub const PACE_FACTOR_MIN: f64 = 0.05;
-
-/// What one step of collection takes at most while requests are served, where this machine has to
-/// do it: whoever comes beside it waits for so much.
-pub const COLLECTED_BESIDE_REQUESTS: usize = 8;
-
-/// How often the time of a step collection rests after it while requests are served: one in a
-/// hundred comes beside a step, so that the others do not notice it (`make bench-gc`).
-pub const REST_PER_WORK: u32 = 99;
-
-/// Rests are half as long for garbage that should have gone so long ago, and shorter after that: it
-/// does not pile up for ever beside clients that never stop asking.
-pub const LATE_FOR_HALF_RESTS: Duration = Duration::from_secs(15 * 60);
-
-/// What somebody waits for is collected as if it was so late: clients notice little.
-pub const AWAITED_AS_LATE_AS: Duration = Duration::from_secs(30 * 60);
-
-/// The longest rest, in milliseconds: who waits for a store elsewhere is in nobody's way.
-pub const REST_MAX_MS: u64 = 1_000;
-
-/// What waits for collection is counted up to here: the count is taken in place. No test reaches
-/// it: it would have to make so much garbage, and counting is tested with a smaller bound.
-pub const BACKLOG_COUNTED: usize = 10_000;
 
 /// Blobs or objects that `verify` looks at before it says how far it is.
 pub const VERIFIED_PER_STEP: usize = 256;

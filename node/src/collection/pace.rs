@@ -5,7 +5,7 @@
 //! of a large blob says nothing. Invariant: the factor stays between `PACE_FACTOR_MIN` and 1.
 
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use roadstead_crash::bound;
@@ -13,9 +13,13 @@ use tokio::time::{Instant, sleep_until};
 
 use crate::limits::{
     AWAITED_AS_LATE_AS, COLLECTED_BESIDE_REQUESTS, LATE_FOR_HALF_RESTS, PACE_FACTOR_MIN, PACE_LOOK,
-    REST_MAX_MS, REST_PER_WORK, SLOW_REQUEST,
+    REST_MAX_MS, REST_PER_WORK, SLOW_REQUEST, STEP_ALONE,
 };
 use crate::telemetry::Metrics;
+
+mod line;
+
+use line::{Delay, Line};
 
 /// The pace. Workers that have clones of it keep to the rate together.
 #[derive(Debug, Clone)]
@@ -25,6 +29,7 @@ pub struct Pace {
     metrics: Arc<Metrics>,
     factor: Factor,
     taken: Arc<Mutex<Taken>>,
+    line: Line,
     // Only of this clone.
     is_awaited: bool,
 }
@@ -34,23 +39,6 @@ struct Taken {
     looked: Instant,
     // When the objects that were taken so far are paid for.
     free_at: Instant,
-    // Those that are not over, of all workers.
-    rests: Vec<Rest>,
-}
-
-/// What follows a step.
-#[derive(Debug, Clone, Copy)]
-struct Rest {
-    since: Instant,
-    // For garbage that is not late.
-    length: Duration,
-}
-
-impl Rest {
-    /// When it is over for a worker who takes such a part of it.
-    fn ends(&self, patience: f64) -> Instant {
-        self.since + self.length.mul_f64(patience)
-    }
 }
 
 /// Work that the pace allows, until it is dropped.
@@ -103,8 +91,8 @@ impl Pace {
             taken: Arc::new(Mutex::new(Taken {
                 looked: now,
                 free_at: now,
-                rests: Vec::new(),
             })),
+            line: Line::new(),
             is_awaited: false,
         }
     }
@@ -137,8 +125,7 @@ impl Pace {
     }
 
     /// Waits until a step of `count` more objects is allowed, which should have gone `late` ago.
-    /// Garbage that gets later all the time is more than rests let go, and so they get shorter. Who
-    /// is in no hurry waits while others are: both at once are what clients would notice.
+    /// Garbage that gets later all the time is more than rests let go, and so they get shorter.
     pub(super) async fn take(&self, count: usize, late: Duration) -> Step {
         let late = if self.is_awaited {
             late.max(AWAITED_AS_LATE_AS)
@@ -147,9 +134,10 @@ impl Pace {
         };
         let patience = 1.0 / (1.0 + late.div_duration_f64(LATE_FOR_HALF_RESTS));
         sleep_until(self.free_after(count)).await;
-        // Another worker's step may have ended meanwhile.
-        while let Some(rested_at) = self.rests_until(patience) {
-            sleep_until(rested_at).await;
+        let _ticket = self.line.wait(patience).await;
+        if self.metrics.is_serving() {
+            // Two steps at once are what clients would notice.
+            self.line.delay(Delay::Step(STEP_ALONE.min(self.rest_max)));
         }
         Step {
             pace: self.clone(),
@@ -161,33 +149,14 @@ impl Pace {
     /// the processor, the disk or the log that it uses, and so they are few.
     fn rest(&self, worked: Duration) {
         if self.metrics.is_serving() {
-            let rest = Rest {
-                since: Instant::now(),
-                length: (worked * REST_PER_WORK).min(self.rest_max),
-            };
-            let rests = &mut self.taken().rests;
-            rests.retain(|other| other.ends(1.0) > rest.since);
-            rests.push(rest);
+            let length = (worked * REST_PER_WORK).min(self.rest_max);
+            self.line.delay(Delay::Rest(length));
         }
-    }
-
-    fn rests_until(&self, patience: f64) -> Option<Instant> {
-        let ends = self
-            .taken()
-            .rests
-            .iter()
-            .map(|rest| rest.ends(patience))
-            .max();
-        ends.filter(|rested_at| *rested_at > Instant::now())
-    }
-
-    fn taken(&self) -> MutexGuard<'_, Taken> {
-        self.taken.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn free_after(&self, count: usize) -> Instant {
         let now = Instant::now();
-        let mut taken = self.taken();
+        let mut taken = self.taken.lock().unwrap_or_else(PoisonError::into_inner);
         if now.duration_since(taken.looked) >= PACE_LOOK {
             taken.looked = now;
             self.adjust();
@@ -213,6 +182,15 @@ impl Pace {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    const WORK: Duration = Duration::from_millis(10);
+
+    /// A pace at which only rests count.
+    fn beside_requests() -> Pace {
+        let metrics = Arc::new(Metrics::new());
+        metrics.note_served();
+        Pace::new(1_000_000, metrics)
+    }
 
     #[tokio::test(start_paused = true)]
     async fn no_more_than_the_rate_is_taken() {
@@ -260,7 +238,6 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn work_is_followed_by_rest_while_there_are_requests() {
-        const WORK: Duration = Duration::from_millis(10);
         let metrics = Arc::new(Metrics::new());
         let pace = Pace::new(1_000_000, Arc::clone(&metrics));
         let work = async |takes: Duration| {
@@ -284,10 +261,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn the_later_garbage_is_the_shorter_are_the_rests() {
-        const WORK: Duration = Duration::from_millis(10);
-        let metrics = Arc::new(Metrics::new());
-        metrics.note_served();
-        let pace = Pace::new(1_000_000, metrics);
+        let pace = beside_requests();
         for (late, rests) in [(0, 990), (1, 495), (4, 198), (98, 10)] {
             let late_for = LATE_FOR_HALF_RESTS * late;
             let step = pace.take(1, late_for).await;
@@ -336,13 +310,9 @@ mod tests {
         assert!(began - ended >= Duration::from_millis(9) * REST_PER_WORK);
     }
 
-    /// Who is in a hurry does not wait as long as the patient do, who leave the turn to him.
     #[tokio::test(start_paused = true)]
     async fn what_is_awaited_rests_less_also_beside_another_worker() {
-        const WORK: Duration = Duration::from_millis(10);
-        let metrics = Arc::new(Metrics::new());
-        metrics.note_served();
-        let pace = Pace::new(1_000_000, metrics);
+        let pace = beside_requests();
         let mut awaited = pace.clone();
         awaited.set_awaited(true);
         let mut ended = Instant::now();
@@ -363,5 +333,61 @@ mod tests {
             drop(step);
             ended = Instant::now();
         }
+    }
+
+    /// Workers take five steps each, for garbage that is so late. Says of all steps, in their
+    /// order, whose it was and how many milliseconds lay between it and the next.
+    async fn steps_of(workers: &[Duration]) -> Vec<(usize, u128)> {
+        let (pace, steps) = (beside_requests(), Mutex::new(Vec::new()));
+        let work = async |(worker, late): (usize, &Duration)| {
+            for _ in 0..5 {
+                let _step = pace.take(1, *late).await;
+                steps.lock().unwrap().push((worker, Instant::now()));
+                sleep_until(Instant::now() + WORK).await;
+            }
+        };
+        futures::future::join_all(workers.iter().enumerate().map(work)).await;
+        let steps = steps.into_inner().unwrap();
+        let rests = steps.array_windows().map(|&[(worker, began), (_, next)]| {
+            (worker, next.duration_since(began + WORK).as_millis())
+        });
+        rests.collect()
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn workers_take_their_steps_one_after_the_other_with_a_rest_after_each() {
+        let steps = steps_of(&[Duration::ZERO; 3]).await;
+        assert!(steps.iter().all(|(_, rest)| *rest >= 990), "{steps:?}");
+    }
+
+    /// Else no link would go while deletes catch up with an outage, or they would never catch up.
+    #[tokio::test(start_paused = true)]
+    async fn a_worker_in_a_hurry_neither_shuts_others_out_nor_waits_for_their_rests() {
+        let steps = steps_of(&[LATE_FOR_HALF_RESTS * 9, Duration::ZERO, Duration::ZERO]).await;
+        for (number, (worker, rest)) in steps[..12].iter().enumerate() {
+            assert_eq!(*worker, number % 3, "{steps:?}");
+            assert!(rest.abs_diff(99) <= 2, "{steps:?}");
+        }
+        assert!(steps[12].1 >= 990, "the hurry is over: {steps:?}");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_step_that_never_ends_holds_others_up_for_a_moment() {
+        let pace = beside_requests();
+        let _hanging = pace.take(1, Duration::ZERO).await;
+        let began = Instant::now();
+        drop(pace.take(1, Duration::ZERO).await);
+        assert_eq!(began.elapsed(), STEP_ALONE);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_worker_that_gives_up_waiting_leaves_its_place() {
+        let pace = beside_requests();
+        let step = pace.take(1, Duration::ZERO).await;
+        let take = || tokio::time::timeout(WORK, pace.take(1, Duration::ZERO));
+        assert!(take().await.is_err(), "a step is under way");
+        drop(step);
+        tokio::time::advance(WORK * REST_PER_WORK).await;
+        assert!(take().await.is_ok());
     }
 }
