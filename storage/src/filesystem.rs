@@ -39,11 +39,14 @@ mod reader;
 #[cfg(test)]
 mod tests;
 mod walk;
+mod watchdog;
 mod writer;
 
 use crate::key_locks::{KeyLock, KeyLocks};
+use deletion::Removal;
 use folders::Folders;
-use layout::{Layout, Paths};
+use layout::Layout;
+use watchdog::Watchdog;
 use writer::Writer;
 
 const NAME: &str = "filesystem";
@@ -54,6 +57,7 @@ pub struct Filesystem {
     layout: Layout,
     folders: Arc<Folders>,
     locks: Arc<KeyLocks>,
+    watchdog: Watchdog,
     // For what uploads gather.
     batches: Arc<Semaphore>,
 }
@@ -80,6 +84,7 @@ impl Filesystem {
             layout: Layout::new(&root),
             folders: Arc::new(Folders::new(&root)),
             locks: Arc::default(),
+            watchdog: Watchdog::default(),
             batches: Arc::new(Semaphore::new(BATCHES_MAX)),
         })
     }
@@ -110,27 +115,43 @@ impl Filesystem {
     }
 
     /// Removes files of each key on the blocking pool. One result for each, in the same order.
-    async fn remove(
-        &self,
-        keys: &[ObjectKey],
-        remove: fn(Vec<Result<Paths>>) -> Vec<Result<()>>,
-    ) -> Vec<Result<()>> {
-        for key in keys {
-            // A cancelled call may still be about to create what is to be removed here.
-            self.locks.settled(key).await;
+    async fn remove(&self, keys: &[ObjectKey], removal: Removal) -> Vec<Result<()>> {
+        let mut removed = self.try_remove(keys, removal).await;
+        if removed.is_err() && keys.len() > 1 {
+            // The folder in which it hangs is left out now, and the other keys need not stay.
+            removed = self.try_remove(keys, removal).await;
         }
-        let paths: Vec<_> = keys.iter().map(|key| self.layout.paths(key)).collect();
-        let removed = blocking::run("delete", move || Ok(remove(paths))).await;
         removed.unwrap_or_else(|error| {
-            // The pool is gone: nothing says how far the work came.
-            let reason = error.to_string();
+            let reason = Arc::new(error);
             keys.iter()
                 .map(|key| {
-                    let (subject, source) = (format!("delete {key}"), reason.clone().into());
+                    let (subject, source) = (format!("delete {key}"), Arc::clone(&reason).into());
                     Err(Error::Unavailable { subject, source })
                 })
                 .collect()
         })
+    }
+
+    /// Fails as a whole when it hangs, or the pool is gone: nothing says how far the work came.
+    async fn try_remove(&self, keys: &[ObjectKey], removal: Removal) -> Result<Vec<Result<()>>> {
+        let call = self.watchdog.watch(self.layout.root());
+        let admitted = |key| {
+            let paths = self.layout.paths(key)?;
+            self.watchdog.admit(paths.folder()).map(|()| paths)
+        };
+        let removing = async {
+            for key in keys {
+                // A cancelled call may still be about to create what is to be removed here.
+                self.locks.settled(key).await;
+            }
+            let (paths, call) = (keys.iter().map(admitted).collect(), Arc::clone(&call));
+            let work = move || Ok(deletion::remove_each(paths, removal, &call));
+            blocking::run("delete", work).await
+        };
+        tokio::select! {
+            removed = removing => removed,
+            error = call.hanging() => Err(error),
+        }
     }
 }
 

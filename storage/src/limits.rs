@@ -44,6 +44,13 @@ pub(crate) const COPY_BYTES: u64 = 64 * 1024 * 1024;
 /// Folders that are remembered as durable. Past it they are forgotten and fsynced once more.
 pub(crate) const KNOWN_FOLDERS_MAX: usize = 4096;
 
+/// How long a file system may take to delete one file, or to fsync its folder after that. Who waits
+/// for longer is told that it does not answer, and may ask again.
+pub(crate) const FOLDER_PATIENCE: Duration = Duration::from_secs(10);
+
+/// While so many deletes hang, no other is begun: each keeps a thread that pulls and pushes need.
+pub(crate) const HANGING_DELETES_MAX: usize = 16;
+
 /// Objects that a listing reads at once: enough for the hop to the blocking pool not to count.
 pub(crate) const PAGE_ENTRIES: usize = 256;
 

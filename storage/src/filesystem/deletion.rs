@@ -9,34 +9,42 @@ use roadstead_crash::{Point, point};
 
 use super::folders;
 use super::layout::Paths;
+use super::watchdog::Call;
 use crate::error::{Error, Result};
 
-/// Removes both files of each key. One result for each, in the same order.
-pub(super) fn delete(keys: Vec<Result<Paths>>) -> Vec<Result<()>> {
-    remove_each(keys, |paths| {
-        // Both are tried. First the unfinished write: a writer that is about to finish then
-        // either finds it gone, or has made the object, which goes next.
-        let partial = remove(&paths.partial);
-        let object = remove(&paths.object);
-        partial.and(object)
-    })
+/// What goes of a key.
+pub(super) type Removal = fn(&Paths) -> Result<()>;
+
+/// Removes both files of a key.
+pub(super) fn delete(paths: &Paths) -> Result<()> {
+    // Both are tried. First the unfinished write: a writer that is about to finish then either
+    // finds it gone, or has made the object, which goes next.
+    let partial = remove(&paths.partial);
+    let object = remove(&paths.object);
+    partial.and(object)
 }
 
-/// Removes the unfinished write of each key, likewise.
-pub(super) fn discard_unfinished(keys: Vec<Result<Paths>>) -> Vec<Result<()>> {
-    remove_each(keys, |paths| remove(&paths.partial))
+/// Removes the unfinished write of a key.
+pub(super) fn discard_unfinished(paths: &Paths) -> Result<()> {
+    remove(&paths.partial)
 }
 
-/// Removes files of each key, and then makes it durable that they are gone.
-fn remove_each(keys: Vec<Result<Paths>>, remove: impl Fn(&Paths) -> Result<()>) -> Vec<Result<()>> {
+/// Removes files of each key, and then makes it durable that they are gone. One result for each, in
+/// the same order.
+pub(super) fn remove_each(
+    keys: Vec<Result<Paths>>,
+    remove: Removal,
+    call: &Call,
+) -> Vec<Result<()>> {
     let mut touched: BTreeMap<PathBuf, Vec<usize>> = BTreeMap::new();
     let mut results = Vec::with_capacity(keys.len());
     for (index, paths) in keys.into_iter().enumerate() {
         let removed = paths.and_then(|paths| {
+            let folder = paths.folder();
+            call.enter(folder);
             point(Point::ObjectDelete);
             let removed = remove(&paths);
             point(Point::ObjectDeleted);
-            let folder = paths.object.parent().unwrap_or(&paths.object);
             touched.entry(folder.to_path_buf()).or_default().push(index);
             removed
         });
@@ -44,6 +52,7 @@ fn remove_each(keys: Vec<Result<Paths>>, remove: impl Fn(&Paths) -> Result<()>) 
     }
     // Those too in which nothing was left: who removed it may not have come to the fsync.
     for (folder, indexes) in touched.into_iter().filter(|(folder, _)| folder.is_dir()) {
+        call.enter(&folder);
         for index in indexes {
             // Once for the folder if it succeeds; an error is made anew for each key.
             match folders::sync(&folder) {

@@ -22,6 +22,13 @@ pub(super) struct Paths {
     pub(super) partial: PathBuf,
 }
 
+impl Paths {
+    /// The folder that both lie in.
+    pub(super) fn folder(&self) -> &Path {
+        self.object.parent().unwrap_or(&self.object)
+    }
+}
+
 impl Layout {
     pub(super) fn new(root: &Path) -> Self {
         Self { root: root.into() }

@@ -11,7 +11,9 @@ use tempfile::TempDir;
 
 use super::*;
 use crate::contract::{self, Differences};
-use crate::limits::{BATCH_BYTES, BATCH_CHUNKS, BATCHES_MAX, COPY_BYTES, SMALL_BATCH_BYTES};
+use crate::limits::{
+    BATCH_BYTES, BATCH_CHUNKS, BATCHES_MAX, COPY_BYTES, FOLDER_PATIENCE, SMALL_BATCH_BYTES,
+};
 
 async fn store() -> (TempDir, Filesystem) {
     let folder = tempfile::tempdir().unwrap();
@@ -448,4 +450,29 @@ async fn one_bad_key_does_not_keep_others_from_being_deleted() {
         [true, false, true]
     );
     assert!(names(folder.path()).is_empty());
+}
+
+#[tokio::test(start_paused = true)]
+async fn delete_that_hangs_fails_and_holds_up_no_other_folder() {
+    static GATE: std::sync::Barrier = std::sync::Barrier::new(2);
+    let (_folder, store) = store().await;
+    let keys = ["stuck/a", "other/b"].map(|key| ObjectKey::parse(key).unwrap());
+    let gone = |results: Vec<Result<()>>| results.iter().map(Result::is_ok).collect::<Vec<_>>();
+    let mut hanging = std::pin::pin!(store.remove(&keys, |paths| {
+        if paths.folder().ends_with("stuck") {
+            // Both meet, and this one stays until they meet again.
+            GATE.wait();
+            GATE.wait();
+        }
+        Ok(())
+    }));
+    assert!(futures::poll!(&mut hanging).is_pending());
+    GATE.wait();
+    tokio::time::advance(FOLDER_PATIENCE * 2).await;
+    let meanwhile = [gone(hanging.await), gone(store.delete(&keys).await)];
+    GATE.wait();
+    assert_eq!(meanwhile, [[false, true]; 2]);
+    // Time that is paused goes on when the blocking pool has nothing left to do.
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    assert_eq!(gone(store.delete(&keys).await), [true, true]);
 }

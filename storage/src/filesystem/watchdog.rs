@@ -1,0 +1,123 @@
+//! Notices deletes that a file system does not answer, as when it is frozen or its server is gone.
+//!
+//! It cannot end them: each keeps its thread until the system returns. Their callers hear of it,
+//! and no further thread is sent into the same folder, whose lock the first one may hold.
+
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+
+use tokio::time::{Instant, sleep_until};
+
+use crate::error::{Error, Result};
+use crate::limits::{FOLDER_PATIENCE, HANGING_DELETES_MAX};
+
+/// The deletes that are under way, whether or not anybody still waits for them.
+#[derive(Debug, Default)]
+pub(super) struct Watchdog {
+    calls: Mutex<Vec<Weak<Call>>>,
+}
+
+/// One of them: in which folder it is at work, and from when on it counts as hanging there.
+#[derive(Debug)]
+pub(super) struct Call(Mutex<(PathBuf, Instant)>);
+
+impl Watchdog {
+    /// Watches a call that begins in `folder`, until it is dropped.
+    pub(super) fn watch(&self, folder: &Path) -> Arc<Call> {
+        let call = Arc::new(Call(Mutex::new(entered(folder))));
+        let mut calls = lock(&self.calls);
+        calls.retain(|other| other.strong_count() > 0);
+        calls.push(Arc::downgrade(&call));
+        call
+    }
+
+    /// Whether something may be deleted in `folder`.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::Unavailable`] while a delete hangs there, or too many do elsewhere.
+    pub(super) fn admit(&self, folder: &Path) -> Result<()> {
+        let calls = lock(&self.calls);
+        let hanging = calls.iter().filter_map(|call| call.upgrade()?.hangs_in());
+        for (count, hangs_in) in (1..).zip(hanging) {
+            if hangs_in == folder || count >= HANGING_DELETES_MAX {
+                return Err(no_answer(&hangs_in));
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Call {
+    /// Says that the call gets on, and what it turns to.
+    pub(super) fn enter(&self, folder: &Path) {
+        *lock(&self.0) = entered(folder);
+    }
+
+    /// Waits until the call hangs, and says where.
+    pub(super) async fn hanging(&self) -> Error {
+        loop {
+            let deadline = lock(&self.0).1;
+            sleep_until(deadline).await;
+            if let Some(folder) = self.hangs_in() {
+                return no_answer(&folder);
+            }
+        }
+    }
+
+    fn hangs_in(&self) -> Option<PathBuf> {
+        let (folder, deadline) = &*lock(&self.0);
+        (Instant::now() >= *deadline).then(|| folder.clone())
+    }
+}
+
+fn entered(folder: &Path) -> (PathBuf, Instant) {
+    (folder.to_owned(), Instant::now() + FOLDER_PATIENCE)
+}
+
+fn no_answer(folder: &Path) -> Error {
+    let seconds = FOLDER_PATIENCE.as_secs();
+    Error::Unavailable {
+        subject: format!("delete in {}", folder.display()),
+        source: format!("no answer within {seconds} s; look at its disk or its mount").into(),
+    }
+}
+
+// A panic elsewhere leaves the value whole: every change is a single step.
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::time::{advance, timeout};
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn call_that_gets_on_may_take_long() {
+        let call = Watchdog::default().watch(Path::new("a"));
+        let mut hanging = std::pin::pin!(call.hanging());
+        for _ in 0..5 {
+            call.enter(Path::new("b"));
+            let waited = timeout(FOLDER_PATIENCE.mul_f64(0.9), &mut hanging).await;
+            assert!(waited.is_err());
+        }
+        assert!(hanging.await.to_string().contains("delete in b"));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn calls_that_hang_close_their_folder_and_many_close_all() {
+        let (watchdog, stuck, other) = (Watchdog::default(), Path::new("a"), Path::new("b"));
+        let admitted = || [stuck, other].map(|folder| watchdog.admit(folder).is_ok());
+        let calls = (0..HANGING_DELETES_MAX).map(|_| watchdog.watch(stuck));
+        let mut calls: Vec<_> = calls.collect();
+        assert_eq!(admitted(), [true, true]);
+        advance(FOLDER_PATIENCE).await;
+        assert_eq!(admitted(), [false, false]);
+        calls.pop();
+        assert_eq!(admitted(), [false, true]);
+        calls.clear();
+        assert_eq!(admitted(), [true, true]);
+    }
+}
