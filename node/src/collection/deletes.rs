@@ -47,7 +47,7 @@ pub(super) struct Deletes {
     patience: Duration,
     // Until then each object has a request of its own, since one has spoilt that of others.
     singly_until: Instant,
-    // Until then a store that did not answer is left alone.
+    // Until then no round goes on, since the store did not answer a step of one.
     rests_until: Instant,
     // When it was last said that deletes fail.
     said: Option<Instant>,
@@ -79,7 +79,7 @@ impl Deletes {
         self.has_gone_round && self.new.is_none()
     }
 
-    /// Whether the store did not answer, and is left alone for a while.
+    /// Whether the store did not answer, and is asked for nothing but what is new for a while.
     pub(super) fn is_store_resting(&self) -> bool {
         Instant::now() < self.rests_until
     }
@@ -108,15 +108,12 @@ impl Deletes {
         }
     }
 
-    /// Takes in whether the store has answered for none of the objects of a step. Then it is left
-    /// alone for as long as that took, and waited for longer the next time: it may be slow.
-    fn note_answer(&mut self, is_silent: bool, took: Duration) {
-        if is_silent {
-            self.rests_until = Instant::now() + took.max(DELETE_BACKOFF_MIN);
-            self.patience = (self.patience * 2).min(DELETE_BACKOFF_MAX);
-        } else {
-            self.patience = DELETE_PATIENCE;
-        }
+    /// Takes in that the store has answered for none of the objects of a step of a round. That
+    /// rests for as long as it took, and the store is waited for longer the next time: it may be
+    /// slow. What is new does not rest, since only those objects may be stuck.
+    fn note_silence(&mut self, took: Duration) {
+        self.rests_until = Instant::now() + took.max(DELETE_BACKOFF_MIN);
+        self.patience = (self.patience * 2).min(DELETE_BACKOFF_MAX);
     }
 
     fn is_round_due(&self) -> bool {
@@ -126,6 +123,9 @@ impl Deletes {
     /// Takes in what a step of a round came to.
     fn go_on(&mut self, tried: Tried) {
         self.is_refused |= tried.failures > 0;
+        if let Some(took) = tried.silence {
+            self.note_silence(took);
+        }
         if tried.next.is_none() {
             self.end_round();
         }
@@ -165,6 +165,8 @@ struct Tried {
     complete_ms: u64,
     next: Option<Place>,
     failures: usize,
+    // How long the store took, if it answered for none of the objects.
+    silence: Option<Duration>,
 }
 
 /// What became of a key that was to be removed.
@@ -223,7 +225,7 @@ impl Pass {
 
     async fn turns(&mut self, run: Run, progress: &Progress) -> Result<(), CollectionError> {
         let turn = Turn::begin(run);
-        while !self.deletes.is_store_resting() {
+        loop {
             let Some(due_ms) = self.due_ms(run).await? else {
                 // Nothing is old enough.
                 self.deletes.has_gone_round = true;
@@ -299,6 +301,7 @@ impl Pass {
             complete_ms,
             next: found.next.map(|from| Place { from, until_ms }),
             failures: 0,
+            silence: None,
         };
         let Some(first) = objects.first() else {
             return Ok(tried);
@@ -316,8 +319,11 @@ impl Pass {
         let keys = objects.iter().map(|object| object.object_key.as_str());
         let began = Instant::now();
         let fates = self.remove(&step, keys, Removal::Everything).await?;
-        let is_silent = fates.iter().all(|fate| *fate == Fate::Unknown);
-        self.deletes.note_answer(is_silent, began.elapsed());
+        if fates.iter().all(|fate| *fate == Fate::Unknown) {
+            tried.silence = Some(began.elapsed());
+        } else {
+            self.deletes.patience = DELETE_PATIENCE;
+        }
         let gone = objects.into_iter().zip(fates);
         let gone = gone.filter_map(|(object, fate)| (fate == Fate::Gone).then_some(object));
         let (sizes, object_keys): (Vec<_>, Vec<_>) =
@@ -341,7 +347,7 @@ impl Pass {
     async fn delete_keys(&mut self, keys: &[ObjectKey]) -> Vec<Result<(), StoreError>> {
         let (store, patience) = (self.tools.store.as_ref(), self.deletes.patience);
         if store.is_local() {
-            // It answers for each. Who gave up a call that hangs would leave a thread behind.
+            // It answers for each, and tells by itself a call that hangs from one that is long.
             return store.delete(keys).await;
         }
         if keys.len() > 1 && Instant::now() >= self.deletes.singly_until {
@@ -431,6 +437,7 @@ mod tests {
             complete_ms: 0,
             next: None,
             failures,
+            silence: None,
         };
         deletes.go_on(tried);
     }

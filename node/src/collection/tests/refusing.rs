@@ -84,9 +84,8 @@ async fn refused_deletes_leave_the_turn_to_those_behind_them() {
     assert_eq!(counts.failures, refusals, "each is tried again");
 }
 
-/// Each call may take as long as a store takes to answer, and others wait for the next look.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_store_that_does_not_answer_is_left_alone_for_as_long_as_that_took() {
+async fn what_the_store_did_not_answer_waits_as_long_as_that_took_and_new_garbage_does_not() {
     let mut node = node().await;
     let key = node.push_garbage(b"stuck").await;
     node.store.spoil_deletes(&key);
@@ -101,8 +100,8 @@ async fn a_store_that_does_not_answer_is_left_alone_for_as_long_as_that_took() {
     node.push_garbage(b"other").await;
     let _ = tokio::time::timeout(COLLECTION_TURN, std::future::pending::<()>()).await;
     let counts = node.look().await.expect("a look");
-    assert_eq!((counts.objects, counts.failures), (0, 0), "it is not asked");
-    node.look_until("it is asked again", |counts, _| counts.objects == 1)
+    assert_eq!((counts.objects, counts.failures), (1, 0), "only the other");
+    node.look_until("it is asked again", |counts, _| counts.failures == 2)
         .await;
 }
 
