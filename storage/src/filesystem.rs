@@ -20,11 +20,12 @@ use std::time::Duration;
 use async_trait::async_trait;
 use futures::stream::BoxStream;
 use tokio::sync::Semaphore;
+use tokio::time::{Instant, timeout_at};
 use url::Url;
 
 use crate::checkpoint::Checkpoint;
 use crate::error::{Error, Result};
-use crate::limits::{BATCHES_MAX, MARKER_BYTES_MAX};
+use crate::limits::{BATCHES_MAX, FOLDER_PATIENCE, MARKER_BYTES_MAX};
 use crate::marker::Marker;
 use crate::path::ObjectKey;
 use crate::store::{BlobReader, BlobStore, BlobWriter, ObjectInfo};
@@ -43,9 +44,9 @@ mod watchdog;
 mod writer;
 
 use crate::key_locks::{KeyLock, KeyLocks};
-use deletion::Removal;
+use deletion::Remove;
 use folders::Folders;
-use layout::Layout;
+use layout::{Layout, Paths};
 use watchdog::Watchdog;
 use writer::Writer;
 
@@ -115,11 +116,11 @@ impl Filesystem {
     }
 
     /// Removes files of each key on the blocking pool. One result for each, in the same order.
-    async fn remove(&self, keys: &[ObjectKey], removal: Removal) -> Vec<Result<()>> {
-        let mut removed = self.try_remove(keys, removal).await;
+    async fn remove(&self, keys: &[ObjectKey], remove: Remove) -> Vec<Result<()>> {
+        let mut removed = self.try_remove(keys, remove).await;
         if removed.is_err() && keys.len() > 1 {
-            // The folder in which it hangs is left out now, and the other keys need not stay.
-            removed = self.try_remove(keys, removal).await;
+            // Without the folder in which it hangs. Only once, since all of them may.
+            removed = self.try_remove(keys, remove).await;
         }
         removed.unwrap_or_else(|error| {
             let reason = Arc::new(error);
@@ -133,24 +134,29 @@ impl Filesystem {
     }
 
     /// Fails as a whole when it hangs, or the pool is gone: nothing says how far the work came.
-    async fn try_remove(&self, keys: &[ObjectKey], removal: Removal) -> Result<Vec<Result<()>>> {
+    async fn try_remove(&self, keys: &[ObjectKey], remove: Remove) -> Result<Vec<Result<()>>> {
+        let deadline = Instant::now() + FOLDER_PATIENCE;
+        let mut paths = Vec::with_capacity(keys.len());
+        for key in keys {
+            paths.push(self.removable(key, deadline).await);
+        }
         let call = self.watchdog.watch(self.layout.root());
-        let admitted = |key| {
-            let paths = self.layout.paths(key)?;
-            self.watchdog.admit(paths.folder()).map(|()| paths)
-        };
-        let removing = async {
-            for key in keys {
-                // A cancelled call may still be about to create what is to be removed here.
-                self.locks.settled(key).await;
-            }
-            let (paths, call) = (keys.iter().map(admitted).collect(), Arc::clone(&call));
-            let work = move || Ok(deletion::remove_each(paths, removal, &call));
-            blocking::run("delete", work).await
-        };
+        let watched = Arc::clone(&call);
+        let work = move || Ok(deletion::remove_each(paths, remove, &call));
         tokio::select! {
-            removed = removing => removed,
-            error = call.hanging() => Err(error),
+            removed = blocking::run("delete", work) => removed,
+            error = watched.hanging() => Err(error),
+        }
+    }
+
+    /// The files of a key, unless something hangs that removing them would have to wait for.
+    async fn removable(&self, key: &ObjectKey, deadline: Instant) -> Result<Paths> {
+        let paths = self.layout.paths(key)?;
+        self.watchdog.admit(paths.folder())?;
+        // A cancelled call may still be about to create what is to be removed here.
+        match timeout_at(deadline, self.locks.settled(key)).await {
+            Ok(()) => Ok(paths),
+            Err(_elapsed) => Err(watchdog::no_answer(paths.folder())),
         }
     }
 }

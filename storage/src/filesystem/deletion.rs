@@ -12,8 +12,8 @@ use super::layout::Paths;
 use super::watchdog::Call;
 use crate::error::{Error, Result};
 
-/// What goes of a key.
-pub(super) type Removal = fn(&Paths) -> Result<()>;
+/// Removes what is to go of a key.
+pub(super) type Remove = fn(&Paths) -> Result<()>;
 
 /// Removes both files of a key.
 pub(super) fn delete(paths: &Paths) -> Result<()> {
@@ -33,7 +33,7 @@ pub(super) fn discard_unfinished(paths: &Paths) -> Result<()> {
 /// the same order.
 pub(super) fn remove_each(
     keys: Vec<Result<Paths>>,
-    remove: Removal,
+    remove: Remove,
     call: &Call,
 ) -> Vec<Result<()>> {
     let mut touched: BTreeMap<PathBuf, Vec<usize>> = BTreeMap::new();
@@ -51,8 +51,11 @@ pub(super) fn remove_each(
         results.push(removed);
     }
     // Those too in which nothing was left: who removed it may not have come to the fsync.
-    for (folder, indexes) in touched.into_iter().filter(|(folder, _)| folder.is_dir()) {
+    for (folder, indexes) in touched {
         call.enter(&folder);
+        if !folder.is_dir() {
+            continue;
+        }
         for index in indexes {
             // Once for the folder if it succeeds; an error is made anew for each key.
             match folders::sync(&folder) {

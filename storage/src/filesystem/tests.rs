@@ -11,9 +11,7 @@ use tempfile::TempDir;
 
 use super::*;
 use crate::contract::{self, Differences};
-use crate::limits::{
-    BATCH_BYTES, BATCH_CHUNKS, BATCHES_MAX, COPY_BYTES, FOLDER_PATIENCE, SMALL_BATCH_BYTES,
-};
+use crate::limits::{BATCH_BYTES, BATCH_CHUNKS, BATCHES_MAX, COPY_BYTES, SMALL_BATCH_BYTES};
 
 async fn store() -> (TempDir, Filesystem) {
     let folder = tempfile::tempdir().unwrap();
@@ -475,4 +473,16 @@ async fn delete_that_hangs_fails_and_holds_up_no_other_folder() {
     // Time that is paused goes on when the blocking pool has nothing left to do.
     tokio::time::sleep(Duration::from_secs(1)).await;
     assert_eq!(gone(store.delete(&keys).await), [true, true]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn write_that_hangs_fails_the_delete_of_its_key_alone() {
+    let (_folder, store) = store().await;
+    let keys = ["a/stuck", "a/other"].map(|key| ObjectKey::parse(key).unwrap());
+    let _writing = store.locks.take(&keys[0]).await.unwrap().tenure();
+    let results = store.delete(&keys).await;
+    assert!(
+        matches!(results[..], [Err(Error::Unavailable { .. }), Ok(())]),
+        "{results:?}"
+    );
 }

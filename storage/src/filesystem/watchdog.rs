@@ -17,9 +17,16 @@ pub(super) struct Watchdog {
     calls: Mutex<Vec<Weak<Call>>>,
 }
 
-/// One of them: in which folder it is at work, and from when on it counts as hanging there.
+/// One of them.
 #[derive(Debug)]
-pub(super) struct Call(Mutex<(PathBuf, Instant)>);
+pub(super) struct Call(Mutex<Position>);
+
+/// In which folder a call is at work, and from when on it counts as hanging there.
+#[derive(Debug)]
+struct Position {
+    folder: PathBuf,
+    deadline: Instant,
+}
 
 impl Watchdog {
     /// Watches a call that begins in `folder`, until it is dropped.
@@ -57,7 +64,7 @@ impl Call {
     /// Waits until the call hangs, and says where.
     pub(super) async fn hanging(&self) -> Error {
         loop {
-            let deadline = lock(&self.0).1;
+            let deadline = lock(&self.0).deadline;
             sleep_until(deadline).await;
             if let Some(folder) = self.hangs_in() {
                 return no_answer(&folder);
@@ -66,16 +73,20 @@ impl Call {
     }
 
     fn hangs_in(&self) -> Option<PathBuf> {
-        let (folder, deadline) = &*lock(&self.0);
+        let Position { folder, deadline } = &*lock(&self.0);
         (Instant::now() >= *deadline).then(|| folder.clone())
     }
 }
 
-fn entered(folder: &Path) -> (PathBuf, Instant) {
-    (folder.to_owned(), Instant::now() + FOLDER_PATIENCE)
+fn entered(folder: &Path) -> Position {
+    Position {
+        folder: folder.to_owned(),
+        deadline: Instant::now() + FOLDER_PATIENCE,
+    }
 }
 
-fn no_answer(folder: &Path) -> Error {
+/// What is said of a delete in `folder` that took too long.
+pub(super) fn no_answer(folder: &Path) -> Error {
     let seconds = FOLDER_PATIENCE.as_secs();
     Error::Unavailable {
         subject: format!("delete in {}", folder.display()),
