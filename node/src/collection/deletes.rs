@@ -80,7 +80,7 @@ impl Deletes {
     }
 
     /// Whether the store did not answer, and is asked for nothing but what is new for a while.
-    pub(super) fn is_store_resting(&self) -> bool {
+    fn is_round_resting(&self) -> bool {
         Instant::now() < self.rests_until
     }
 
@@ -108,14 +108,6 @@ impl Deletes {
         }
     }
 
-    /// Takes in that the store has answered for none of the objects of a step of a round. That
-    /// rests for as long as it took, and the store is waited for longer the next time: it may be
-    /// slow. What is new does not rest, since only those objects may be stuck.
-    fn note_silence(&mut self, took: Duration) {
-        self.rests_until = Instant::now() + took.max(DELETE_BACKOFF_MIN);
-        self.patience = (self.patience * 2).min(DELETE_BACKOFF_MAX);
-    }
-
     fn is_round_due(&self) -> bool {
         self.round.is_some() || Instant::now() >= self.round_at
     }
@@ -124,7 +116,10 @@ impl Deletes {
     fn go_on(&mut self, tried: Tried) {
         self.is_refused |= tried.failures > 0;
         if let Some(took) = tried.silence {
-            self.note_silence(took);
+            // The store may be slow, and is waited for longer the next time. Or just these objects
+            // are stuck, and so what is new has the time in between.
+            self.rests_until = Instant::now() + took.max(DELETE_BACKOFF_MIN);
+            self.patience = (self.patience * 2).min(DELETE_BACKOFF_MAX);
         }
         if tried.next.is_none() {
             self.end_round();
@@ -189,7 +184,7 @@ pub(super) enum Removal {
 
 impl Pass {
     /// Goes through all that waits, in as many turns as that takes. It ends early where the store
-    /// does not answer.
+    /// does not answer, and the next one goes on behind that.
     ///
     /// # Errors
     /// [`CollectionError`].
@@ -199,11 +194,24 @@ impl Pass {
         progress: &Progress,
     ) -> Result<(), CollectionError> {
         // Whoever asks for a run has mended what failed, or wants to hear of it.
-        self.deletes = Deletes {
-            singly_until: self.deletes.singly_until,
-            ..Deletes::default()
-        };
-        while !(self.deletes.is_through() || self.deletes.is_store_resting()) {
+        self.deletes.rests_until = Instant::now();
+        if self.deletes.round.is_some() {
+            self.go_round(run, progress).await?;
+        }
+        if !self.deletes.is_round_resting() {
+            self.deletes = Deletes {
+                singly_until: self.deletes.singly_until,
+                ..Deletes::default()
+            };
+            self.go_round(run, progress).await?;
+        }
+        Ok(())
+    }
+
+    /// Takes turns until a round has ended, or rests.
+    async fn go_round(&mut self, run: Run, progress: &Progress) -> Result<(), CollectionError> {
+        self.deletes.has_gone_round = false;
+        while !(self.deletes.is_through() || self.deletes.is_round_resting()) {
             self.delete(run, progress).await?;
         }
         Ok(())
@@ -249,7 +257,7 @@ impl Pass {
                 break;
             }
         }
-        while self.deletes.is_round_due() && !self.deletes.is_store_resting() {
+        while self.deletes.is_round_due() && !self.deletes.is_round_resting() {
             let Some(due_ms) = self.due_ms(run).await? else {
                 return Ok(());
             };

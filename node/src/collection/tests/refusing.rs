@@ -3,6 +3,14 @@
 use super::*;
 use crate::limits::{COLLECTION_TURN, DELETE_BACKOFF_MIN, DELETED_PER_STEP};
 
+/// Pushes garbage that a later command follows: what the last one has reclaimed stays new.
+async fn push_old_garbage(node: &Node, data: &'static [u8]) -> ObjectKey {
+    let key = node.push_garbage(data).await;
+    node.outlive_holds().await;
+    node.change(ChangeSettings::default()).await;
+    key
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn keys_that_cannot_be_deleted_hold_up_no_others_and_are_tried_again() {
     let mut node = node().await;
@@ -87,7 +95,7 @@ async fn refused_deletes_leave_the_turn_to_those_behind_them() {
 #[tokio::test(flavor = "multi_thread")]
 async fn what_the_store_did_not_answer_waits_as_long_as_that_took_and_new_garbage_does_not() {
     let mut node = node().await;
-    let key = node.push_garbage(b"stuck").await;
+    let key = push_old_garbage(&node, b"stuck").await;
     node.store.spoil_deletes(&key);
     let (store, gate) = (Arc::clone(&node.store), node.store.hold_deletes());
     let answering = async {
@@ -101,7 +109,7 @@ async fn what_the_store_did_not_answer_waits_as_long_as_that_took_and_new_garbag
     let _ = tokio::time::timeout(COLLECTION_TURN, std::future::pending::<()>()).await;
     let counts = node.look().await.expect("a look");
     assert_eq!((counts.objects, counts.failures), (1, 0), "only the other");
-    node.look_until("it is asked again", |counts, _| counts.failures == 2)
+    node.look_until("it is asked again", |counts, _| counts.failures >= 2)
         .await;
 }
 
@@ -124,4 +132,18 @@ async fn a_key_that_spoils_each_call_keeps_no_other_from_going() {
     let counts = node.run(Run::default()).await.expect("a run");
     assert_eq!((counts.objects, counts.failures), (1, 1));
     assert_eq!(node.stored().await, [stuck.as_str().to_owned()].into());
+}
+
+/// Else one who asks again and again would keep everything behind them from going.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_run_goes_on_behind_what_the_store_did_not_answer() {
+    // A step is one object there.
+    let mut node = slow_node().await;
+    let stuck = push_old_garbage(&node, b"stuck").await;
+    node.store.spoil_deletes(&stuck);
+    push_old_garbage(&node, b"behind").await;
+    for expected in [(0, 1), (1, 1)] {
+        let counts = node.run(Run::default()).await.expect("a run");
+        assert_eq!((counts.objects, counts.failures), expected);
+    }
 }
