@@ -20,7 +20,8 @@ CLIENTS = 8
 GRACE = 10
 DEFAULT_RATE = 500
 FULL_RATE = 100_000
-COLLECTED_WITHIN = 300
+# Seconds. No target: beside clients the collector rests most of the time.
+COLLECTED_WITHIN = 600
 
 
 def name_of(number):

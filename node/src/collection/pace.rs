@@ -319,8 +319,8 @@ mod tests {
         for (number, (worker, expected)) in [
             (&pace, 0),
             (&pace, 990),
-            (&awaited, 330),
-            (&awaited, 330),
+            (&awaited, 495),
+            (&awaited, 495),
             (&pace, 990),
         ]
         .into_iter()

@@ -74,8 +74,9 @@ pub const STEP_ALONE: Duration = Duration::from_millis(100);
 /// does not pile up for ever beside clients that never stop asking.
 pub const LATE_FOR_HALF_RESTS: Duration = Duration::from_secs(15 * 60);
 
-/// What somebody waits for is collected as if it was so late: clients notice little.
-pub const AWAITED_AS_LATE_AS: Duration = Duration::from_secs(30 * 60);
+/// What somebody waits for is collected as if it was so late. With a third of the rests, the p99 of
+/// pulls was 1.3 times as long beside steps that only condemn links.
+pub const AWAITED_AS_LATE_AS: Duration = LATE_FOR_HALF_RESTS;
 
 /// The longest rest, in milliseconds: who waits for a store elsewhere is in nobody's way.
 pub const REST_MAX_MS: u64 = 1_000;

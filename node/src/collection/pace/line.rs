@@ -69,7 +69,7 @@ impl Line {
         }))
     }
 
-    /// Begins a delay, in place of the one before.
+    /// Begins a delay, in place of the one before: of steps that overlap, the last to end counts.
     pub(super) fn delay(&self, delay: Delay) {
         self.0.send_modify(|state| {
             state.delay = delay;
