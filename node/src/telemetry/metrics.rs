@@ -388,8 +388,13 @@ impl RequestInFlight {
             .get_or_create(&MethodLabels { handler, method })
             .observe(took.as_secs_f64());
         // Of those that send nothing: how fast a client sends is not how fast the node is.
-        let is_reading = matches!(completed.method, Method::Get | Method::Head);
-        if is_reading && handler == Handler::Manifest.as_str() {
+        let shows_speed = match completed.method {
+            Method::Get | Method::Head => handler == Handler::Manifest.as_str(),
+            // These wait for the log's disk, which pulls do not.
+            Method::Post => handler == Handler::BlobUpload.as_str() && completed.request_bytes == 0,
+            _ => false,
+        };
+        if shows_speed {
             self.metrics.note_latency(took);
         }
         let is_probe = [Handler::Base, Handler::Other]
