@@ -43,7 +43,7 @@ pub(super) struct Deletes {
     // Since the last round has ended.
     is_refused: bool,
     has_gone_round: bool,
-    // How long a service may take for a request.
+    // How long a service may take for a request of a round.
     patience: Duration,
     // Until then each object has a request of its own, since one has spoilt that of others.
     singly_until: Instant,
@@ -242,7 +242,8 @@ impl Pass {
             let is_first = self.deletes.new.is_none();
             let place = self.deletes.next_new(due_ms);
             let until_ms = place.until_ms;
-            let tried = self.delete_step(run, place, due_ms, progress).await?;
+            let step = self.delete_step(run, place, due_ms, DELETE_PATIENCE, progress);
+            let tried = step.await?;
             if is_first {
                 self.deletes.complete_ms = tried.complete_ms;
             }
@@ -262,7 +263,8 @@ impl Pass {
                 return Ok(());
             };
             let place = Place::next(self.deletes.round.clone(), due_ms);
-            let tried = self.delete_step(run, place, due_ms, progress).await?;
+            let step = self.delete_step(run, place, due_ms, self.deletes.patience, progress);
+            let tried = step.await?;
             self.deletes.go_on(tried);
             if turn.is_over() {
                 break;
@@ -289,12 +291,13 @@ impl Pass {
         }
     }
 
-    /// Deletes what comes next.
+    /// Deletes what comes next. A service has `patience` for each request.
     async fn delete_step(
         &mut self,
         run: Run,
         place: Place,
         due_ms: u64,
+        patience: Duration,
         progress: &Progress,
     ) -> Result<Tried, CollectionError> {
         let Place { from, until_ms } = place;
@@ -326,7 +329,9 @@ impl Pass {
         let step = self.step(run, tried_count, late).await?;
         let keys = objects.iter().map(|object| object.object_key.as_str());
         let began = Instant::now();
-        let fates = self.remove(&step, keys, Removal::Everything).await?;
+        let fates = self
+            .remove(&step, keys, Removal::Everything, patience)
+            .await?;
         if fates.iter().all(|fate| *fate == Fate::Unknown) {
             tried.silence = Some(began.elapsed());
         } else {
@@ -352,8 +357,12 @@ impl Pass {
 
     /// Has the store delete the keys. Some services fail a whole request for one key, or never
     /// answer it: then each has a request of its own for a while, all at the same time.
-    async fn delete_keys(&mut self, keys: &[ObjectKey]) -> Vec<Result<(), StoreError>> {
-        let (store, patience) = (self.tools.store.as_ref(), self.deletes.patience);
+    async fn delete_keys(
+        &mut self,
+        keys: &[ObjectKey],
+        patience: Duration,
+    ) -> Vec<Result<(), StoreError>> {
+        let store = self.tools.store.as_ref();
         if store.is_local() {
             // It answers for each, and tells by itself a call that hangs from one that is long.
             return store.delete(keys).await;
@@ -378,12 +387,13 @@ impl Pass {
         _step: &Step,
         keys: impl Iterator<Item = &str>,
         removal: Removal,
+        patience: Duration,
     ) -> Result<Vec<Fate>, CollectionError> {
         let keys: Vec<Option<ObjectKey>> = keys.map(|key| key.parse().ok()).collect();
         let valid: Vec<ObjectKey> = keys.iter().flatten().cloned().collect();
         heartbeat::allow_delete(&self.tools.guard).await?;
         let results = match removal {
-            Removal::Everything => self.delete_keys(&valid).await,
+            Removal::Everything => self.delete_keys(&valid, patience).await,
             Removal::Unfinished => self.tools.store.discard_unfinished(&valid).await,
         };
         let mut results = results.into_iter();

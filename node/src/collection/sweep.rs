@@ -26,7 +26,7 @@ use super::deletes::{Fate, Removal};
 use super::pass::{Pass, Run, Tools};
 use super::progress::{Counts, Progress, Swept};
 use crate::error::with_causes;
-use crate::limits::{COLLECTED_PER_STEP, VERIFIED_AT_ONCE};
+use crate::limits::{COLLECTED_PER_STEP, DELETE_PATIENCE, VERIFIED_AT_ONCE};
 
 /// Looks at every object that uploads have written, and deletes those that nothing names. Returns
 /// what came of it.
@@ -127,7 +127,7 @@ async fn remove(
     for objects in found.chunks(pass.deletes_per_step()) {
         let step = pass.step(run, objects.len(), Duration::ZERO).await?;
         let keys = objects.iter().map(|info| info.key.as_str());
-        let removed = pass.remove(&step, keys, removal).await?;
+        let removed = pass.remove(&step, keys, removal, DELETE_PATIENCE).await?;
         let gone = removed.iter().filter(|fate| **fate == Fate::Gone).count() as u64;
         let stayed = removed.len() as u64 - gone;
         refused += stayed;

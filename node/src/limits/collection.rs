@@ -45,8 +45,8 @@ pub const DELETE_BACKOFF_MIN: Duration = Duration::from_secs(1);
 /// The longest time between two of them.
 pub const DELETE_BACKOFF_MAX: Duration = Duration::from_secs(300);
 
-/// How long a service has to answer a delete. After a second try that it does not answer, it has
-/// twice that.
+/// How long a service has to answer a delete. After a step of a round that it does not answer, it
+/// has twice that for the next one.
 pub const DELETE_PATIENCE: Duration = Duration::from_secs(5);
 
 /// Requests are slow when those that move few bytes take longer than this on average.

@@ -1,7 +1,7 @@
 //! A store that refuses deletes: others go on, and nothing is forgotten.
 
 use super::*;
-use crate::limits::{COLLECTION_TURN, DELETE_BACKOFF_MIN, DELETED_PER_STEP};
+use crate::limits::{COLLECTION_TURN, DELETE_BACKOFF_MIN, DELETE_PATIENCE, DELETED_PER_STEP};
 
 /// Pushes garbage that a later command follows: what the last one has reclaimed stays new.
 async fn push_old_garbage(node: &Node, data: &'static [u8]) -> ObjectKey {
@@ -146,4 +146,29 @@ async fn a_run_goes_on_behind_what_the_store_did_not_answer() {
         let counts = node.run(Run::default()).await.expect("a run");
         assert_eq!((counts.objects, counts.failures), expected);
     }
+}
+
+/// Else hundreds of them in a row would keep what is behind them for many minutes.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_new_key_that_hangs_does_not_get_the_patience_of_a_round() {
+    let mut node = node().await;
+    let stuck = push_old_garbage(&node, b"stuck").await;
+    node.store.spoil_deletes(&stuck);
+    assert_eq!(node.look().await.expect("a look").failures, 1);
+    node.store.hang_delete(&node.push_garbage(b"hanging").await);
+    let store = Arc::clone(&node.store);
+    // The round that follows asks for the first key again.
+    let asked_again = until("a round begins", async || {
+        store.deletes_of(stuck.as_str()) > 1
+    });
+    let began = Instant::now();
+    tokio::select! {
+        _ = node.look() => {}
+        () = asked_again => {}
+    }
+    let took = began.elapsed();
+    assert!(
+        (DELETE_PATIENCE..2 * DELETE_PATIENCE).contains(&took),
+        "{took:?}"
+    );
 }
