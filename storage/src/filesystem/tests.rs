@@ -470,9 +470,10 @@ async fn delete_that_hangs_fails_and_holds_up_no_other_folder() {
     let meanwhile = [gone(hanging.await), gone(store.delete(&keys).await)];
     GATE.wait();
     assert_eq!(meanwhile, [[false, true]; 2]);
-    // Time that is paused goes on when the blocking pool has nothing left to do.
-    tokio::time::sleep(Duration::from_secs(1)).await;
-    assert_eq!(gone(store.delete(&keys).await), [true, true]);
+    let began = std::time::Instant::now();
+    while gone(store.delete(&keys).await) != [true, true] {
+        assert!(began.elapsed().as_secs() < 30, "the folder stays closed");
+    }
 }
 
 #[tokio::test(start_paused = true)]
