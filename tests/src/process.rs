@@ -63,10 +63,14 @@ pub fn binary() -> PathBuf {
 
 /// A binary that was built beside the tests.
 pub(crate) fn built(name: &str) -> PathBuf {
-    // <target>/<profile>/deps/<this test> -> <target>/<profile>/roadstead
+    // <build directory>/<profile>/deps/<this test> -> <target directory>/<profile>/<name>
     let test = std::env::current_exe().expect("the path of this test is known");
     let profile = test.parent().and_then(Path::parent);
-    let binary = profile.expect("tests lie two folders deep").join(name);
+    let profile = profile.expect("test binaries are in <profile>/deps");
+    let binary = match (std::env::var_os("CARGO_TARGET_DIR"), profile.file_name()) {
+        (Some(target), Some(profile)) => Path::new(&target).join(profile).join(name),
+        _ => profile.join(name),
+    };
     assert!(
         binary.is_file(),
         "there is no {}; `make test` and `make crash` build what their tests start",
