@@ -1,184 +1,203 @@
-# Builds, runs and checks Roadstead. `make` alone lists the targets.
+# Builds, runs and tests Roadstead. Run `make` to list the targets.
 #
-# It is a list of commands, not a build system: cargo knows what has to be built.
+# To add a target, write `name: ## description`. That also makes it phony and lists it in the help.
 
-# One folder for every clone, outside of them, so that a fresh clone does not compile RocksDB again.
-CARGO_TARGET_DIR ?= $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/roadstead/target
-export CARGO_TARGET_DIR
-# Where rustup puts cargo; a shell that was open before does not have it in its PATH yet.
+cache := $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/roadstead
+# A shell opened before rustup ran does not have cargo in its PATH.
 export PATH := $(PATH):$(or $(CARGO_HOME),$(HOME)/.cargo)/bin
 
-tools := $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/roadstead/tools/bin
+# All builds share compiled dependencies, but test binaries have their own target directory so that
+# they never replace the product. Test harnesses find the binary through CARGO_TARGET_DIR.
+export CARGO_BUILD_BUILD_DIR ?= $(cache)/build
+export ROADSTEAD_PRODUCT_DIR := $(or $(ROADSTEAD_PRODUCT_DIR),$(CARGO_TARGET_DIR),$(cache)/target)
+override CARGO_TARGET_DIR := $(ROADSTEAD_PRODUCT_DIR)/test
+bench bench-%: override CARGO_TARGET_DIR := $(ROADSTEAD_PRODUCT_DIR)
+export CARGO_TARGET_DIR
+product_binary := $(ROADSTEAD_PRODUCT_DIR)/release/roadstead
+test_binary := $(CARGO_TARGET_DIR)/release/roadstead
 
-# Cargo builds a dependency once for each profile and set of features, and both depend on what is
-# selected: `-p roadstead` would turn on fewer features than `--workspace`. So every command selects
-# the whole workspace with all features, and names with --bin or --test what of it to build.
-selection := --release --locked --workspace --all-features
-# The same without our own features, which are for tests: they turn on nothing in any dependency, so
-# that only our own crates are built twice.
-product := --release --locked --workspace
-# The suites that `make test` leaves out. By name, and without --all-targets, beside which cargo
-# passes over them.
-slow := --test crash --test collection --test pressure --test stores --test chaos
-# Suites with blobs in the bucket that tests/stores/run has made.
-on_store := env ROADSTEAD_SUITE_STORE=s3 cargo test $(selection)
-# The registry that tests share is three nodes behind haproxy.
-several := ROADSTEAD_SUITE_NODES=3
-# A workspace of its own: see tests/volatile/Cargo.toml.
+# Always select the whole workspace: `-p` enables different features and recompiles dependencies.
+workspace := --release --locked --workspace
+# Test builds enable fault injection and optimize the workspace crates less, to compile faster.
+OPT_LEVEL ?= 1
+selection := $(workspace) --all-features --config profile.release.package.roadstead-tests.opt-level=0 \
+	$(foreach crate,roadstead roadstead-cluster roadstead-proto roadstead-storage,\
+	--config profile.release.package.$(crate).opt-level=$(OPT_LEVEL))
+# A separate workspace; see tests/volatile/Cargo.toml.
 volatile := --release --locked --manifest-path tests/volatile/Cargo.toml
 
+cargo := deploy/cargo
+build_product := CARGO_TARGET_DIR="$(ROADSTEAD_PRODUCT_DIR)" $(cargo) build $(workspace) --bin roadstead
+# Selecting a test enables the features of dev-dependencies, so all suites share one binary.
+build_test := $(cargo) build $(selection) --bin roadstead --test tidy
+cargo_test := $(cargo) test $(selection)
+
+# Suites marked `test = false`, which `make test` and --all-targets omit.
+slow := $(shell awk -F '"' '/^name/ { name = $$2 } /^test = false/ { print "--test", name }' tests/Cargo.toml)
+
 .DEFAULT_GOAL := help
-.PHONY: help run test crash collect pressure chaos stores stores-short nightly verify fix conformance
-.PHONY: clients bench bench-gc bench-store bench-cluster audit-advisories
+.NOTPARALLEL:
+.PHONY: $(shell sed -n 's/^\([a-z0-9-]*\):.* [\#][\#] .*/\1/p' Makefile)
 
-# Cargo tells by the age of its sources whether a crate has changed, and takes the crates of two clones
-# for the same. What another clone has built in the folder would pass for ours, so it is forgotten.
-run test crash collect pressure chaos stores stores-short verify fix conformance clients: this-clone
-bench bench-gc bench-store bench-cluster: this-clone
-.PHONY: this-clone
-this-clone:
-	@if [ "$$(cat "$(CARGO_TARGET_DIR)/clone" 2>/dev/null)" != "$(CURDIR)" ]; then \
-		mkdir -p "$(CARGO_TARGET_DIR)" && \
-		rm -rf "$(CARGO_TARGET_DIR)"/*/.fingerprint/roadstead* \
-			"$(CARGO_TARGET_DIR)"/*/.fingerprint/base2histogram* && \
-		echo "$(CURDIR)" > "$(CARGO_TARGET_DIR)/clone"; \
-	fi
+help: ## List the targets
+	@awk -F ':.*## ' '/^##@/ { print "\n" substr($$0, 5) } \
+		/^[a-z0-9-]+:.*## / { printf "  make %-18s %s\n", $$1, $$2 }' Makefile
 
-help: ## list the targets
-	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-18s %s\n", $$1, $$2 }' $(firstword $(MAKEFILE_LIST))
+##@ Build and run
 
-run: ## build the registry and start it; CONFIG=file gives it a configuration
+run: ## Build and start the registry (CONFIG=file)
 	@deploy/setup build
-	cargo build $(product) --bin roadstead
-	@echo 'starting $(CARGO_TARGET_DIR)/release/roadstead serve $(CONFIG)'
-	@exec "$(CARGO_TARGET_DIR)/release/roadstead" serve $(CONFIG)
+	$(build_product)
+	@echo 'starting $(product_binary) serve $(CONFIG)'
+	@exec "$(product_binary)" serve $(CONFIG)
 
-# The binaries first: the black-box tests start them.
-test: ## run every test but the slow suites
+build: export ROCKSDB := source
+build: ## Build a standalone binary for installation, compiling RocksDB from source
+	@deploy/setup build
+	$(build_product)
+	@echo 'built $(product_binary)'
+
+##@ Checks
+
+test: ## Run all tests except the slow suites (SUITE=name, ONLY=filter, OPT_LEVEL=0..3)
 	@deploy/setup test
-	cargo build $(selection) --bins --tests
-	cargo test $(selection)
+	$(build_test) $(if $(SUITE),--test $(SUITE),--bins --tests)
+	$(cargo_test) $(if $(SUITE),--test $(SUITE)) --no-fail-fast -- $(ONLY)
 
-# Two at a time: each has a registry and eight clients.
-crash: ## kill the registry at random and at every crash point, with unsynced writes lost
+verify: lint ## Check formatting, lints, documentation, layout and dependencies
+	@deploy/setup verify
+	cargo fmt --all --check
+	cargo fmt --all --check --manifest-path tests/volatile/Cargo.toml
+	$(cargo_deny) --all-features check bans licenses sources
+	$(cargo_deny) --manifest-path tests/volatile/Cargo.toml check --config deny.toml bans licenses sources
+	$(cargo) clippy $(selection) --all-targets -- -D warnings
+	$(cargo) clippy $(selection) $(slow) -- -D warnings
+	$(cargo) clippy $(volatile) --all-targets -- -D warnings
+	RUSTDOCFLAGS=-Dwarnings $(cargo) doc $(selection) --no-deps --document-private-items
+	$(cargo_test) --test tidy
+
+lint: ## Lint Python and shell files with ruff, mypy and shellcheck
+	@deploy/setup lint
+	.ci/lint
+
+fix: ## Format the code and apply clippy's fixes
+	@deploy/setup verify
+	cargo fmt --all
+	cargo fmt --all --manifest-path tests/volatile/Cargo.toml
+	$(cargo) clippy $(selection) --all-targets --fix --allow-dirty --allow-staged
+	$(cargo) clippy $(selection) $(slow) --fix --allow-dirty --allow-staged
+
+# KILLS=1 kills and restarts the leader every few seconds.
+conformance_settings = $(if $(STORES),CONFORMANCE_STORE=s3) \
+	$(if $(NODES),CONFORMANCE_NODES=$(NODES)) $(if $(KILLS),CONFORMANCE_KILLS=$(KILLS))
+conformance: ## Run the OCI conformance suite (STORES=garage, NODES=3, KILLS=1)
+	@deploy/setup conformance
+	$(build_test)
+	$(if $(STORES),tests/stores/run $(STORES) --) env $(conformance_settings) tests/conformance/run
+
+# Not part of verify: it needs the network, and can start failing without any change to the code.
+cargo_deny = "$$(deploy/tool --cached cargo-deny || echo "$(cache)/tools")/bin/cargo-deny" --locked
+audit-advisories: ## Check dependencies for known vulnerabilities
+	@deploy/setup verify
+	$(cargo_deny) --all-features check advisories
+
+##@ Slow suites (ONLY="filter ..." selects tests)
+
+crash: ## Kill the registry at random and at every crash point, dropping unsynced writes
 	@deploy/setup crash
-	cargo test $(volatile)
-	cargo build $(volatile)
-	cargo build $(selection) --bin roadstead --test crash
-	cargo test $(selection) --test crash -- --test-threads 2
+	$(cargo) test $(volatile)
+	$(cargo) build $(volatile)
+	$(build_test)
+	$(cargo_test) --test crash -- $(ONLY) --test-threads 2
 
-# The stress by itself: the others measure seconds.
-collect: ## push, delete and collect garbage at once under kills, and count every object after
+# The stress test runs alone because the other tests depend on timing.
+collect: ## Push, delete and collect garbage concurrently, then account for every object
 	@deploy/setup collect
-	cargo build $(selection) --bin roadstead --test collection
-	cargo test $(selection) --test collection -- --skip stress --test-threads 8
-	cargo test $(selection) --test collection -- stress --nocapture
+	$(build_test)
+	$(cargo_test) --test collection -- $(ONLY) --skip stress --test-threads 8
+	$(cargo_test) --test collection -- stress --nocapture
 
-# One at a time: each wants the machine for itself.
-pressure: ## full disks, stalled disks, many uploads and connections, a wrong clock; needs root
+pressure: ## Test full and stalled disks, overload and clock jumps; requires root
 	@deploy/setup pressure
-	cargo build $(selection) --bin roadstead --test pressure
-	cargo test $(selection) --test pressure -- --test-threads 1
+	$(build_test)
+	$(cargo_test) --test pressure -- $(ONLY) --test-threads 1
 
-# Two at a time: much of what a cluster under faults does is wait.
 chaos_settings = $(if $(SECONDS),ROADSTEAD_CHAOS_SECONDS=$(SECONDS)) \
 	$(if $(SEED),ROADSTEAD_CHAOS_SEED=$(SEED)) $(if $(NODES),ROADSTEAD_CHAOS_NODES=$(NODES))
-chaos: ## kill, pause and cut off nodes under clients, and judge histories; SECONDS, SEED, NODES, ONLY
+chaos: ## Check linearizability under node and network faults; requires root (SECONDS, SEED, NODES)
 	@deploy/setup chaos
-	cargo build $(selection) --bin roadstead --test chaos
-	env $(chaos_settings) cargo test $(selection) --test chaos -- $(ONLY) --nocapture --test-threads 2
+	$(build_test)
+	env $(chaos_settings) $(cargo_test) --test chaos -- $(ONLY) --nocapture --test-threads 2
 
-# One test at a time: each wants the store for itself, and counts what it is asked. Then the suites of
-# other targets that do not look into folders, with blobs on the store.
-# The collection stress has fewer operations here than on a folder: at each listing Garage walks over all
-# that was ever deleted, and a sweep lists every two seconds.
-stores: ## the S3 driver on real servers, which are built first; STORES="garage versitygw" chooses
+# Runs a suite with its blobs in the bucket that tests/stores/run created.
+on_store := env ROADSTEAD_SUITE_STORE=s3 $(cargo_test)
+# Runs a suite against three nodes behind HAProxy.
+several := ROADSTEAD_SUITE_NODES=3
+# The store tests count requests, so they run serially. The GC stress test is shortened because every
+# Garage listing scans all objects ever deleted.
+stores: ## Test the storage drivers against real object stores (STORES="garage versitygw")
 	@deploy/setup stores
-	cargo build $(volatile)
-	cargo build $(selection) --bin roadstead --test stores --test collection --test crash \
-		--test endpoints
-	tests/stores/run $(STORES) -- cargo test $(selection) --test stores -- --test-threads 1
+	$(cargo) build $(volatile)
+	$(build_test) --test stores --test collection --test crash --test endpoints
+	tests/stores/run $(STORES) -- $(cargo_test) --test stores -- $(ONLY) --test-threads 1
 	tests/stores/run $(STORES) -- $(on_store) --test endpoints
 	tests/stores/run $(STORES) -- env $(several) $(on_store) --test endpoints
 	tests/stores/run $(STORES) -- env ROADSTEAD_COLLECT_OPERATIONS=20000 $(on_store) \
 		--test collection -- stress --nocapture
 	tests/stores/run $(STORES) -- $(on_store) --test crash -- kills --test-threads 1
 
-stores-short: ## those of its tests that take seconds, on versitygw alone
+stores-short: ## Run the quick store tests against one object store (STORES)
 	@deploy/setup stores
-	cargo build $(selection) --bin roadstead --test stores --test endpoints
-	tests/stores/run versitygw -- cargo test $(selection) --test stores -- \
+	$(build_test) --test stores --test endpoints
+	tests/stores/run $(or $(STORES),versitygw) -- $(cargo_test) --test stores -- \
 		conflicts contract requests chunks damage --test-threads 1
-	tests/stores/run versitygw -- env $(several) $(on_store) --test endpoints
+	tests/stores/run $(or $(STORES),versitygw) -- env $(several) $(on_store) --test endpoints
 
-nightly: ## the long tests: what `make crash` and `make collect` do in minutes, for over an hour
+clients: ## Push and pull with docker, podman, containerd, crane, oras and other clients
+	@deploy/setup clients
+	$(build_test)
+	tests/clients/run $(ONLY)
+
+models: ## Run the model checks that are too long for `make test`
+	@deploy/setup test
+	$(cargo_test) --test protocol --test model -- $(ONLY) --ignored
+
+nightly: export OPT_LEVEL := 3
+nightly: ## Run every slow suite in full on an optimized build; takes hours
+	$(MAKE) models
 	ROADSTEAD_CRASH_KILLS=3000 $(MAKE) crash
 	ROADSTEAD_COLLECT_OPERATIONS=500000 ROADSTEAD_COLLECT_KILLS=100 $(MAKE) collect
-	$(MAKE) chaos ONLY=random SECONDS=1800
+	$(MAKE) pressure
+	$(MAKE) chaos SECONDS=1800
 	$(MAKE) chaos ONLY=random SECONDS=900 NODES=5
+	$(MAKE) conformance NODES=3 KILLS=1
 	$(MAKE) stores
+	$(MAKE) clients
 
-verify: ## check format, lints, documentation, layout and dependencies; changes no file
-	@deploy/setup verify
-	cargo fmt --all --check
-	cargo fmt --all --check --manifest-path tests/volatile/Cargo.toml
-	cargo clippy $(selection) --all-targets -- -D warnings
-	cargo clippy $(selection) $(slow) -- -D warnings
-	cargo clippy $(volatile) --all-targets -- -D warnings
-	RUSTDOCFLAGS=-Dwarnings cargo doc $(selection) --no-deps --document-private-items
-	cargo test $(selection) --test tidy
-	"$(tools)/cargo-deny" --locked --all-features check bans licenses sources
-	"$(tools)/cargo-deny" --locked --manifest-path tests/volatile/Cargo.toml --config deny.toml \
-		check bans licenses sources
+##@ Benchmarks (PARTS="name ..." selects parts, WRITE=file saves the results)
 
-fix: ## format the code, and repair what clippy can repair
-	@deploy/setup verify
-	cargo fmt --all
-	cargo fmt --all --manifest-path tests/volatile/Cargo.toml
-	cargo clippy $(selection) --all-targets --fix --allow-dirty --allow-staged
-	cargo clippy $(selection) $(slow) --fix --allow-dirty --allow-staged
+bench_arguments = $(if $(WRITE),--write $(WRITE)) $(PARTS)
 
-# KILLS=1 has the leader of NODES=3 killed and started again every few seconds.
-conformance_settings = $(if $(STORES),CONFORMANCE_STORE=s3) \
-	$(if $(NODES),CONFORMANCE_NODES=$(NODES)) $(if $(KILLS),CONFORMANCE_KILLS=$(KILLS))
-conformance: ## run the official conformance tool; STORES=garage, NODES=3, KILLS=1
-	@deploy/setup conformance
-	cargo build $(product) --bin roadstead
-	$(if $(STORES),tests/stores/run $(STORES) --) env $(conformance_settings) tests/conformance/run
-
-bench: ## measure beside other registries; PARTS="manifest images" chooses, WRITE=file keeps the tables
+bench: ## Compare a single node with other registries
 	@deploy/setup bench
-	cargo build $(product) --bin roadstead
-	tests/bench/run $(if $(WRITE),--write $(WRITE)) $(PARTS)
+	$(build_product)
+	tests/bench/run $(bench_arguments)
 
-# The product last: the other build puts a program with our features for tests into its place.
-bench-gc: ## measure garbage collection, beside Distribution's; PARTS and WRITE as for bench
+bench-gc: ## Compare garbage collection with Distribution
 	@deploy/setup bench-gc
-	among=$$(cargo build $(selection) --bench among --message-format=json-render-diagnostics | \
+	$(build_product)
+	among=$$($(cargo) build $(workspace) --all-features --target-dir "$(ROADSTEAD_PRODUCT_DIR)/test" \
+		--bench among --message-format=json-render-diagnostics | \
 		sed -n 's/.*"executable":"\([^"]*\/among-[^"]*\)".*/\1/p') && \
-	cargo build $(product) --bin roadstead && \
-	AMONG=$$among tests/bench/run-gc $(if $(WRITE),--write $(WRITE)) $(PARTS)
+	AMONG=$$among tests/bench/run-gc $(bench_arguments)
 
-# On Garage: versitygw writes a large object anew when it is completed, which takes as long as it is.
-bench-store: ## measure on an object store, beside Distribution; PARTS and WRITE as for bench, STORES too
+# Garage is the default because versitygw copies the whole object to complete a multipart upload.
+bench-store: ## Compare with Distribution on an object store (STORES)
 	@deploy/setup bench-store
-	cargo build $(product) --bin roadstead
-	tests/stores/run $(or $(STORES),garage) -- tests/bench/run-store $(if $(WRITE),--write $(WRITE)) $(PARTS)
+	$(build_product)
+	tests/stores/run $(or $(STORES),garage) -- tests/bench/run-store $(bench_arguments)
 
-bench-cluster: ## measure three nodes, beside Distribution and etcd; PARTS and WRITE as for bench
+bench-cluster: ## Compare a three-node cluster with Distribution and etcd
 	@deploy/setup bench-cluster
-	cargo build $(product) --bin roadstead
-	tests/bench/run-cluster $(if $(WRITE),--write $(WRITE)) $(PARTS)
-
-# With any test, since a test's dependencies give others more features: that makes this the program
-# that `make test` has built, rather than one more to compile.
-clients: ## push and pull with docker, podman, containerd, crane, oras and others
-	@deploy/setup clients
-	cargo build $(selection) --bin roadstead --test tidy
-	tests/clients/run
-
-# Not part of verify: it downloads the database of advisories, which CI cannot reach, and it may fail
-# on a day when nobody changed anything.
-audit-advisories: ## look for known vulnerabilities in dependencies; needs the network
-	@deploy/setup verify
-	"$(tools)/cargo-deny" --locked --all-features check advisories
+	$(build_product)
+	tests/bench/run-cluster $(bench_arguments)
