@@ -21,15 +21,17 @@ mod group;
 mod headers;
 mod health;
 mod http;
+pub mod limits;
 mod log;
 mod nearest;
 mod reader;
+mod reference;
 mod s3;
 mod schema;
 mod size;
 mod storage;
 mod tree;
-mod unbuilt;
+mod unsupported;
 mod validation;
 mod yaml;
 
@@ -46,14 +48,54 @@ pub use headers::Header;
 pub use health::{FileCheck, Health, HttpCheck, Pace, StorageDriver, TcpCheck};
 pub use http::{Debug, Http, Prometheus};
 pub use log::{Formatter, Level, Log};
+pub use reference::reference;
 pub use size::Reserve;
 pub use storage::{Driver, Storage, UploadPurging};
 pub use validation::{Platform, Platforms, Urls, Validation};
 
-use crate::limits::{CONFIG_BYTES_MAX, PAGE_SETTING_MAX};
 use error::Report;
+use limits::{CONFIG_BYTES_MAX, PAGE_SETTING_MAX};
 use reader::{Section, expected};
+use schema::{Key, Shape};
 use tree::{Kind, Node, Origin, Scalar, Value};
+
+/// The keys of the top level.
+const KEYS: &[Key] = &[
+    Key::string(
+        "version",
+        "Configuration format version. A file must set it to `0.1`.",
+    ),
+    Key::section("log", log::KEYS),
+    Key::string("loglevel", "Deprecated; use `log.level`."),
+    Key::section("storage", storage::KEYS),
+    Key::section("http", http::KEYS),
+    unsupported::AUTH,
+    Key::section("cluster", cluster::KEYS),
+    unsupported::MIDDLEWARE,
+    Key::section("gc", collection::KEYS),
+    unsupported::NOTIFICATIONS,
+    Key::section("health", health::KEYS),
+    unsupported::PROXY,
+    Key::section("validation", validation::KEYS),
+    Key::section(
+        "catalog",
+        &[Key::integer(
+            "maxentries",
+            "Maximum repositories per page, up to 1000000.",
+        )
+        .default("1000")],
+    ),
+    Key::section(
+        "tags",
+        &[Key::integer("maxtags", "Maximum tags per page, up to 1000000.").default("1000")],
+    ),
+    Key::ignored("redis", "every node has a local copy of the metadata"),
+    Key::unsupported("policy", "content that it forbids would be accepted")
+        .shape(Shape::Section(&[Key::new("repository", Shape::Any, "")])),
+];
+
+/// The whole configuration.
+const ROOT: Shape = Shape::Section(KEYS);
 
 /// Everything an operator can choose.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -161,10 +203,10 @@ impl Config {
     }
 
     fn read(root: &Node, defaults: Defaults, report: &Report) -> Self {
-        let mut root = Section::root(root, report);
+        let mut root = Section::root(root, KEYS, report);
         check_version(&mut root, defaults);
-        unbuilt::warn_if_needless(&mut root, "redis");
-        unbuilt::refuse(&mut root);
+        unsupported::refuse_auth(&mut root);
+        root.section("notifications");
         let page_wanted = expected("an integer from 1 to 1000000", "1000");
         let mut page = |section, key| {
             root.section(section)
@@ -219,7 +261,10 @@ fn parse_file(path: &Path, report: &Report) -> Option<Node> {
                 .iter()
                 .take(error.utf8_error().valid_up_to());
             let line = 1 + valid.filter(|byte| **byte == b'\n').count();
-            report.error(&Origin::Line(line), "holds bytes that are not UTF-8");
+            report.error(
+                &Origin::Line(line),
+                "contains invalid UTF-8; save the file as UTF-8",
+            );
             None
         }
     }

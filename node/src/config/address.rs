@@ -7,7 +7,7 @@ use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs};
 use std::vec;
 
-use crate::limits::HOST_NAME_BYTES_MAX;
+use super::limits::HOST_NAME_BYTES_MAX;
 
 /// A host and a port. It can be bound or connected to as it is ([`ToSocketAddrs`]).
 #[derive(Clone, Debug, PartialEq, Eq)]

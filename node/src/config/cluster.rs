@@ -6,7 +6,104 @@ use super::Defaults;
 use super::address::Address;
 use super::group::Group;
 use super::reader::{Expected, Section, expected};
+use super::schema::Key;
 use super::storage::Driver;
+
+/// The keys of `cluster`.
+pub(super) const KEYS: &[Key] = &[
+    Key::string(
+        "datadir",
+        "Metadata directory, on a local disk. Required in a cluster and with object storage.",
+    )
+    .default("`roadstead/metadata` under the filesystem root"),
+    Key::section(
+        "admin",
+        &[Key::string(
+            "addr",
+            "Listen address of the unauthenticated admin API. Must be loopback.",
+        )
+        .default("127.0.0.1:5055")],
+    ),
+    Key::string("name", "Cluster name; the same on every node.").default("roadstead"),
+    Key::string(
+        "listen",
+        "Listen address for peer traffic. Enables clustering.",
+    ),
+    Key::string("advertise", "Address at which peers reach this node.")
+        .default("`cluster.listen`, if it names a host"),
+    Key::strings(
+        "members",
+        "Advertised addresses of the initial members. Used at first start only.",
+    ),
+    Key::string(
+        "join",
+        "Address of a member of the cluster to join. Used at first start only.",
+    ),
+    Key::section(
+        "tls",
+        &[
+            Key::string(
+                "ca",
+                "PEM file of the CA that signs node and admin certificates.",
+            ),
+            Key::string(
+                "certificate",
+                "PEM certificate chain for this node's advertised host.",
+            ),
+            Key::string("key", "PEM private key of the certificate."),
+        ],
+    ),
+    Key::boolean(
+        "insecure",
+        "Allow peer traffic without TLS on a non-loopback address.",
+    )
+    .default("false"),
+    Key::duration("heartbeat", "Raft heartbeat interval.").default("200ms"),
+    Key::section(
+        "election",
+        &[
+            Key::duration(
+                "min",
+                "Minimum election timeout; at least three heartbeats.",
+            )
+            .default("700ms"),
+            Key::duration("max", "Maximum election timeout.").default("1100ms"),
+        ],
+    ),
+    Key::duration("proposaltimeout", "Time a request waits for a leader.").default("10s"),
+    Key::section(
+        "reads",
+        &[
+            Key::duration(
+                "local_after",
+                "Time a read by digest waits for quorum before using local metadata.",
+            )
+            .default("5s"),
+            Key::string(
+                "stale_tags",
+                "`during-outage` also serves tags from local metadata without quorum.",
+            )
+            .default("never"),
+        ],
+    ),
+    Key::integer(
+        "featurelevel",
+        "Highest feature level that the cluster may be raised to.",
+    )
+    .default("the highest that this version supports"),
+    Key::section(
+        "drain",
+        &[
+            Key::duration(
+                "notice",
+                "Time `/readyz` fails at shutdown while the node still serves.",
+            )
+            .default("5s"),
+            Key::duration("timeout", "Time for requests to finish after the notice.")
+                .default("same as `http.draintimeout`"),
+        ],
+    ),
+];
 
 /// The port of the administration service.
 pub const ADMINISTRATION_PORT: u16 = 5055;
@@ -48,7 +145,7 @@ impl Cluster {
     /// Reads `cluster` from the whole configuration.
     pub(super) fn read(root: &mut Section<'_>, driver: &Driver, defaults: Defaults) -> Self {
         let mut section = root.section("cluster");
-        let wanted = expected("a folder on this node", "/var/lib/roadstead/metadata");
+        let wanted = expected("a local directory", "/var/lib/roadstead/metadata");
         let given = section.string("datadir", wanted).map(PathBuf::from);
         let is_given = section.node("datadir").is_some();
         let group = Group::read(&mut section);
@@ -76,7 +173,7 @@ impl Cluster {
 
 fn administration(section: &mut Section<'_>) -> Administration {
     const LOOPBACK: Expected = expected(
-        "a loopback address with a port, since whoever can connect may administer",
+        "a loopback address and port (the admin API is unauthenticated)",
         "127.0.0.1:5055",
     );
     let is_given = section.node("addr").is_some();

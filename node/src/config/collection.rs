@@ -5,13 +5,61 @@ use std::time::Duration;
 use regex::RegexSet;
 
 use super::duration;
+use super::limits::REDIRECT_VALID;
 use super::reader::{Expected, Section, expected};
+use super::schema::Key;
 use super::storage::Storage;
 use super::tree::Value;
-use crate::limits::REDIRECT_VALID;
+
+/// The keys of `gc`.
+pub(super) const KEYS: &[Key] = &[
+    Key::duration(
+        "grace",
+        "Minimum time unreferenced content stays usable after a client has seen it. Cluster-wide.",
+    )
+    .default("`24h` in a new cluster"),
+    Key::duration(
+        "readingdelay",
+        "Time a collected object stays in storage so that downloads can finish. With redirects, \
+         this or `backupretention` must be at least `20m`. Cluster-wide.",
+    )
+    .default("`1h` in a new cluster"),
+    Key::duration(
+        "backupretention",
+        "Time a collected object stays in storage so that metadata backups remain restorable. \
+         The longer of this and `readingdelay` applies. Cluster-wide.",
+    )
+    .default("`0s` in a new cluster"),
+    Key::integer(
+        "rate",
+        "Maximum objects collected per second, up to 100000.",
+    )
+    .default("500"),
+    Key::duration("sweep", "Time between orphan sweeps.").default("24h"),
+    Key::section(
+        "untagged",
+        &[
+            Key::string(
+                "policy",
+                "`keep` or `expire` untagged manifests. Cluster-wide.",
+            )
+            .default("`keep` in a new cluster"),
+            Key::duration(
+                "age",
+                "Age at which they expire; never less than twice `gc.grace`.",
+            )
+            .default("720h"),
+            Key::strings(
+                "repositories",
+                "Regular expressions matching whole repository names.",
+            )
+            .default("all repositories"),
+        ],
+    ),
+];
 
 const RATE: Expected = expected("an integer from 1 to 100000", "500");
-const PATTERN: Expected = expected("a regular expression for whole names", "ci/.*");
+const PATTERN: Expected = expected("a regular expression matching whole names", "ci/.*");
 
 /// What is collected, when, and how fast.
 ///
@@ -93,8 +141,8 @@ fn refuse_short(section: &mut Section<'_>, reading_delay: Option<Duration>) {
         let (path, found) = (section.name("readingdelay"), node.describe());
         let least = duration::show(REDIRECT_VALID);
         let message = format!(
-            "{path} is {found}; expected at least {least}, as long as the URLs are valid that \
-             clients are redirected to, or storage.redirect.disable: true"
+            "{path} is {found}; expected at least {least}, the lifetime of redirect URLs. \
+             Increase it or set storage.redirect.disable: true"
         );
         section.report().error(&node.origin, message);
     }

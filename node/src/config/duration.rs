@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use crate::limits::{DURATION_DIGITS_MAX, DURATION_NANOSECONDS_MAX};
+use super::limits::{DURATION_DIGITS_MAX, DURATION_NANOSECONDS_MAX};
 
 const NANOSECONDS_PER_SECOND: u128 = 1_000_000_000;
 

@@ -9,11 +9,11 @@
 use std::cmp::Ordering;
 
 use super::error::Report;
+use super::limits::CONFIG_DEPTH_MAX;
 use super::nearest::nearest;
-use super::schema::{self, Step, Unknown};
+use super::schema::{Step, Unknown};
 use super::tree::{Entry, Map, Node, Origin, Value};
 use super::yaml;
-use crate::limits::CONFIG_DEPTH_MAX;
 
 const PREFIX: &str = "REGISTRY_";
 
@@ -65,7 +65,7 @@ fn apply(root: &mut Node, name: &str, text: &str, report: &Report) -> bool {
         report.warn(&origin, "is not a known setting, and is ignored");
         return false;
     }
-    let steps = match schema::ROOT.find(&segments) {
+    let steps = match super::ROOT.find(&segments) {
         Ok(steps) => steps,
         Err(unknown) => {
             report.warn(&origin, ignored(&segments, &unknown));
@@ -139,7 +139,7 @@ fn put(node: &mut Node, steps: &[Step], value: Node, origin: &Origin, report: &R
             }
             let Some(item) = items.get_mut(*index) else {
                 let message =
-                    format!("has the index {index}, but the list goes on at index {length}");
+                    format!("list index {index} is out of range; the next free index is {length}");
                 report.error(origin, message);
                 return false;
             };

@@ -5,8 +5,8 @@
 
 use std::cell::RefCell;
 
+use super::limits::CONFIG_PROBLEMS_SHOWN_MAX;
 use super::tree::Origin;
-use crate::limits::CONFIG_PROBLEMS_SHOWN_MAX;
 
 /// A configuration that cannot be used. Its text has one problem on each line.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -35,6 +35,7 @@ impl ConfigError {
 pub(super) struct Report {
     file: String,
     problems: RefCell<Vec<(Origin, String)>>,
+    hints: RefCell<Vec<(Origin, String)>>,
     warnings: RefCell<Vec<(Origin, String)>>,
 }
 
@@ -44,6 +45,7 @@ impl Report {
         Self {
             file: file.unwrap_or_else(|| "configuration".to_owned()),
             problems: RefCell::default(),
+            hints: RefCell::default(),
             warnings: RefCell::default(),
         }
     }
@@ -62,6 +64,11 @@ impl Report {
             .push((origin.clone(), message.into()));
     }
 
+    /// Notes a likely cause of problems. It is shown only if there are any.
+    pub(super) fn hint(&self, origin: &Origin, message: String) {
+        self.hints.borrow_mut().push((origin.clone(), message));
+    }
+
     /// Closes the report: the warnings of a usable configuration, or the error.
     ///
     /// # Errors
@@ -77,8 +84,12 @@ impl Report {
 
     /// Closes the report of a configuration that is known to be unusable.
     pub(super) fn into_error(self) -> ConfigError {
+        let mut problems = self.problems.into_inner();
+        if !problems.is_empty() {
+            problems.splice(..0, self.hints.into_inner());
+        }
         ConfigError {
-            problems: lines(&self.file, self.problems.into_inner()),
+            problems: lines(&self.file, problems),
             warnings: lines(&self.file, self.warnings.into_inner()),
         }
     }

@@ -6,15 +6,12 @@ use std::time::Duration;
 use roadstead_cluster::{Timing, milliseconds};
 
 use super::address::Address;
+use super::limits::{DRAIN_NOTICE, LOCAL_AFTER, PROPOSAL_TIMEOUT};
 use super::reader::{Expected, Section, expected};
-use crate::limits::{DRAIN_NOTICE, LOCAL_AFTER, PROPOSAL_TIMEOUT};
 
-const LISTEN: Expected = expected(
-    "an address for other nodes to reach this one",
-    "0.0.0.0:7400",
-);
-const NODE: Expected = expected("a host with a port", "node1.example:7400");
-const NODES: Expected = expected("a list of hosts with ports", "[node1.example:7400]");
+const LISTEN: Expected = expected("a listen address for peer traffic", "0.0.0.0:7400");
+const NODE: Expected = expected("host:port", "node1.example:7400");
+const NODES: Expected = expected("a list of host:port addresses", "[node1.example:7400]");
 const LEVEL: Expected = expected("a feature level of 1 or more", "1");
 const NAME: Expected = expected("a name for the cluster, the same on every node", "prod");
 
@@ -148,14 +145,11 @@ fn tls(section: &mut Section<'_>) -> Option<Tls> {
     };
     let ca = file(
         "ca",
-        expected("a file of certificates", "/etc/roadstead/ca.pem"),
+        expected("a CA certificate file", "/etc/roadstead/ca.pem"),
     );
-    let certificate = expected(
-        "a file with this node's certificate",
-        "/etc/roadstead/node.pem",
-    );
+    let certificate = expected("a certificate file", "/etc/roadstead/node.pem");
     let certificate = file("certificate", certificate);
-    let key = expected("a file with the key of that", "/etc/roadstead/node.key");
+    let key = expected("a private key file", "/etc/roadstead/node.key");
     let key = file("key", key);
     Some(Tls {
         ca: ca?,
@@ -165,7 +159,7 @@ fn tls(section: &mut Section<'_>) -> Option<Tls> {
 }
 
 fn reads(section: &mut Section<'_>) -> Reads {
-    const WHEN: Expected = expected("when tags may be old", "never, or during-outage");
+    const WHEN: Expected = expected("never or during-outage", "never");
     let least = Duration::from_millis(100);
     Reads {
         local_after: section.duration("local_after", least, LOCAL_AFTER),
@@ -244,16 +238,15 @@ fn timing(section: &mut Section<'_>) -> Timing {
 
 fn refuse_plain(section: &mut Section<'_>) {
     if let Some(entry) = section.entry("listen") {
-        let message = "cluster.listen is reached from other machines, and what nodes say to each \
-                       other would be in the clear; set cluster.tls (`roadstead cluster certs` \
-                       makes the files), or cluster.insecure to true where nobody else is on that \
-                       network";
+        let message = "cluster.listen is not a loopback address, so peer traffic requires TLS; set \
+             cluster.tls (`roadstead cluster certs` generates the files), or set \
+             cluster.insecure: true on a trusted network";
         section.report().error(&entry.origin, message.to_owned());
     }
 }
 
 fn refuse_ambiguous(section: &mut Section<'_>) {
-    let message = "either cluster.members is set, the same list on every node that forms the \
-                   cluster, or cluster.join, a node of the cluster to join";
+    let message = "set either cluster.members (to bootstrap a cluster) or cluster.join (to join one), not \
+         both";
     section.report().error(section.origin(), message.to_owned());
 }

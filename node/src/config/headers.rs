@@ -23,14 +23,15 @@ pub(super) fn read(section: &mut Section<'_>, key: &'static str) -> Vec<Header> 
     let mut headers: Vec<Header> = Vec::new();
     for (name, entry) in section.names(key) {
         if !is_token(name) {
-            let message = format!("{path} has {name:?}, which cannot be the name of a header");
+            let message = format!("{path} has an invalid header name {name:?}");
             report.error(&entry.origin, message);
             continue;
         }
         let same = |header: &&Header| header.name.eq_ignore_ascii_case(name);
         if let Some(first) = headers.iter().find(same) {
             let first = &first.name;
-            let message = format!("{path} has both {first} and {name}, which are one header");
+            let message =
+                format!("{path} has both {first} and {name}; header names are case-insensitive");
             report.error(&entry.origin, message);
             continue;
         }

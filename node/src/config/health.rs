@@ -8,10 +8,63 @@ use url::Url;
 use super::Defaults;
 use super::address::Address;
 use super::headers::{self, Header};
+use super::limits::HEALTH_THRESHOLD_MAX;
 use super::reader::{Expected, Section, expected};
+use super::schema::{Key, Shape};
 use super::storage::Driver;
-use super::unbuilt;
-use crate::limits::HEALTH_THRESHOLD_MAX;
+use super::unsupported;
+
+/// The keys of `health`.
+pub(super) const KEYS: &[Key] = &[
+    Key::section("storagedriver", STORAGE_DRIVER),
+    Key::list("file", &Shape::Section(FILE)).field("filecheckers"),
+    Key::list("http", &Shape::Section(HTTP)).field("httpcheckers"),
+    Key::list("tcp", &Shape::Section(TCP)).field("tcpcheckers"),
+];
+
+/// The keys of `health.storagedriver`.
+const STORAGE_DRIVER: &[Key] = &[
+    Key::boolean("enabled", "Check that the blob store is reachable.")
+        .default("`false`; `true` with object storage or without a file"),
+    INTERVAL_KEY,
+    THRESHOLD_KEY.default("`1`; `3` with object storage or without a file"),
+];
+
+/// The keys of a file check.
+const FILE: &[Key] = &[
+    Key::string(
+        "file",
+        "The node is unhealthy while this file exists. Required.",
+    ),
+    INTERVAL_KEY,
+    THRESHOLD_KEY,
+];
+
+/// The keys of an HTTP check.
+const HTTP: &[Key] = &[
+    Key::string("uri", "`http` URL to check. Required."),
+    Key::headers("headers", "Request headers."),
+    Key::integer("statuscode", "Expected response status.").default("200"),
+    TIMEOUT_KEY,
+    INTERVAL_KEY,
+    THRESHOLD_KEY,
+];
+
+/// The keys of a TCP check.
+const TCP: &[Key] = &[
+    Key::string("addr", "`host:port` to connect to. Required."),
+    TIMEOUT_KEY,
+    INTERVAL_KEY,
+    THRESHOLD_KEY,
+];
+
+const INTERVAL_KEY: Key = Key::duration("interval", "Time between checks.").default("10s");
+const TIMEOUT_KEY: Key = Key::duration("timeout", "Timeout of one check.").default("3s");
+const THRESHOLD_KEY: Key = Key::integer(
+    "threshold",
+    "Consecutive failures that make the node unhealthy.",
+)
+.default("1");
 
 /// The time between two checks where none is given, or zero. Distribution's.
 const INTERVAL: Duration = Duration::from_secs(10);
@@ -140,14 +193,14 @@ fn file(mut section: Section<'_>) -> Option<FileCheck> {
 
 fn http(mut section: Section<'_>) -> Option<HttpCheck> {
     const STATUS_OK: u16 = 200;
-    let wanted = expected("an http address", "http://other.example.com/health");
+    let wanted = expected("an http URL", "http://other.example.com/health");
     let parse = |text: &str| Url::parse(text).ok().filter(is_checkable);
     let uri = required(&mut section, "uri", wanted, parse);
     if let Some(uri) = &uri
         && uri.scheme() == "https"
     {
-        let reason = "without it the check would always fail";
-        let message = unbuilt::refusal(&format!("{}: https", section.name("uri")), reason);
+        let reason = "the check would always fail";
+        let message = unsupported::refusal(&format!("{}: https", section.name("uri")), reason);
         let origin = section
             .node("uri")
             .map_or(section.origin(), |node| &node.origin)
@@ -175,7 +228,7 @@ fn is_checkable(uri: &Url) -> bool {
 
 fn tcp(mut section: Section<'_>) -> Option<TcpCheck> {
     let wanted = expected(
-        "host:port with an IPv6 address in brackets",
+        "host:port (IPv6 addresses in brackets)",
         "db.example.com:5432",
     );
     let parse = |text: &str| Address::parse(text).filter(|address| address.port() > 0);

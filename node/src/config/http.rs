@@ -8,10 +8,49 @@ use super::Defaults;
 use super::address::Address;
 use super::headers::{self, Header};
 use super::reader::{Section, expected};
-use super::unbuilt;
+use super::schema::Key;
+use super::unsupported;
+
+/// The keys of `http`.
+pub(super) const KEYS: &[Key] = &[
+    Key::string("addr", "Listen address of the registry API.").default(":5000"),
+    Key::string("net", "Network type. Only `tcp` is supported.").default("tcp"),
+    Key::string("prefix", "Path prefix of the registry API.").default("/"),
+    Key::string("host", "External URL, used in `Location` headers.").default("from the request"),
+    Key::boolean("relativeurls", "Send relative `Location` headers.").default("false"),
+    Key::duration("draintimeout", "Time for requests to finish at shutdown.").default("60s"),
+    Key::headers("headers", "Headers added to every response."),
+    Key::unsupported("tls", "traffic would be unencrypted"),
+    Key::section(
+        "http2",
+        &[Key::boolean("disabled", "Disable HTTP/2.").default("false")],
+    ),
+    Key::section(
+        "h2c",
+        &[Key::boolean("enabled", "Accept HTTP/2 without TLS.")
+            .default("`false`; `true` without a file")],
+    ),
+    Key::section("debug", DEBUG),
+    Key::ignored("secret", "upload state is replicated, not signed"),
+];
+
+/// The keys of `http.debug`.
+const DEBUG: &[Key] = &[
+    Key::string(
+        "addr",
+        "Listen address for health details and metrics. Do not expose it publicly.",
+    ),
+    Key::section(
+        "prometheus",
+        &[
+            Key::boolean("enabled", "Serve Prometheus metrics.").default("false"),
+            Key::string("path", "Path of the metrics endpoint.").default("/metrics"),
+        ],
+    ),
+];
 
 const ADDRESS: super::reader::Expected = expected(
-    "host:port with an IPv6 address in brackets",
+    "host:port (IPv6 addresses in brackets)",
     "localhost:5000 or :5000",
 );
 
@@ -69,18 +108,12 @@ impl Http {
         const PORT: u16 = 5000;
         const DRAIN_TIMEOUT: Duration = Duration::from_secs(60);
         let mut section = root.section("http");
-        unbuilt::warn_if_needless(&mut section, "secret");
-        unbuilt::refuse_net(&mut section);
-        unbuilt::refuse_key(
-            &mut section,
-            "tls",
-            "without it everything would be sent in the clear",
-        );
+        unsupported::refuse_net(&mut section);
         let is_http2_disabled = section.section("http2").boolean("disabled", false);
         let h2c_default = defaults == Defaults::WithoutFile && !is_http2_disabled;
         let prefix_wanted = expected("a path of letters, digits and -._~", "/registry/");
         let host_wanted = expected(
-            "an http or https address without query",
+            "an http or https URL without credentials or a query",
             "https://registry.example.com",
         );
         Self {

@@ -3,8 +3,25 @@
 use std::collections::BTreeMap;
 
 use super::reader::{Section, expected};
+use super::schema::{Key, Shape};
 use super::tree::{Scalar, Value};
-use super::unbuilt;
+
+/// The keys of `log`.
+pub(super) const KEYS: &[Key] = &[
+    Key::string("level", "`error`, `warn`, `info` or `debug`.").default("info"),
+    Key::string("formatter", "`text`, `json` or `logstash`.").default("text"),
+    Key::new(
+        "fields",
+        Shape::Names(&Shape::Value("string")),
+        "Fields added to every log line.",
+    ),
+    Key::section(
+        "accesslog",
+        &[Key::boolean("disabled", "Disable the access log.").default("false")],
+    ),
+    Key::boolean("reportcaller", "Log the source file and line.").default("false"),
+    Key::unsupported("hooks", "log alerts would not be sent").shape(Shape::List(&Shape::Any)),
+];
 
 /// What is logged, and how.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -82,8 +99,6 @@ impl Log {
         }
         let mut section = root.section("log");
         let level = section.parsed("level", level_wanted, Level::parse);
-        let hooks = "without them nobody would be told of what the log says";
-        unbuilt::refuse_key(&mut section, "hooks", hooks);
         let formatter_wanted = expected("text, json or logstash", "json");
         Self {
             level: level.or(old_level).unwrap_or_default(),

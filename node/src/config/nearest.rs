@@ -1,6 +1,6 @@
 //! Finds the known name that a misspelt one probably means.
 
-use crate::limits::COMPARED_CHARACTERS_MAX;
+use super::limits::COMPARED_CHARACTERS_MAX;
 
 /// The known name nearest to `name`, if one is near enough to be worth a question.
 pub(super) fn nearest<'n>(name: &str, known: impl IntoIterator<Item = &'n str>) -> Option<&'n str> {

@@ -1,9 +1,8 @@
-//! Reads typed values out of the tree and complains about whatever does not fit.
+//! Reads typed values from the tree and reports invalid ones.
 //!
-//! Reading goes on after a mistake, with the default in place of the bad value, so that one run
-//! finds every mistake. Each [`Section`] remembers which keys it was asked for; those that
-//! nobody asked for are unknown, and are reported when the section is dropped. So a key cannot
-//! be accepted and then forgotten.
+//! Reading continues with the default after an error, so one run finds every problem. When a
+//! [`Section`] is dropped it reports each key that was not both declared and read, so a key can
+//! be neither undocumented nor accepted and then forgotten.
 
 use std::fmt::Write as _;
 use std::ops::RangeInclusive;
@@ -12,7 +11,9 @@ use std::time::Duration;
 use super::duration;
 use super::error::Report;
 use super::nearest::nearest;
+use super::schema::{Key, Support};
 use super::tree::{Entry, Kind, Map, Node, Origin, Scalar, Value};
+use super::unsupported;
 
 /// What a value should have been, in the words of an error message.
 #[derive(Clone, Copy, Debug)]
@@ -38,20 +39,22 @@ pub(super) struct Section<'t> {
     map: Option<&'t Map>,
     /// Whether it was written as something else than a map, which is mistake enough.
     is_broken: bool,
-    /// Every key that was asked for so far.
+    /// The declared keys.
+    keys: &'static [Key],
+    /// The keys read so far.
     known: Vec<&'static str>,
 }
 
 impl<'t> Section<'t> {
     /// The section that is the whole configuration.
-    pub(super) fn root(node: &'t Node, report: &'t Report) -> Self {
+    pub(super) fn root(node: &'t Node, keys: &'static [Key], report: &'t Report) -> Self {
         // What is missing from the whole is missing from no line of it.
-        let mut section = Self::of(node, String::new(), report);
+        let mut section = Self::of(node, keys, String::new(), report);
         section.origin = Origin::Whole;
         section
     }
 
-    fn of(node: &'t Node, path: String, report: &'t Report) -> Self {
+    fn of(node: &'t Node, keys: &'static [Key], path: String, report: &'t Report) -> Self {
         let map = match &node.value {
             Value::Map(map) => Some(map),
             Value::Null => None,
@@ -73,7 +76,29 @@ impl<'t> Section<'t> {
             origin: node.origin.clone(),
             map,
             is_broken: map.is_none() && !node.is_null(),
+            keys,
             known: Vec::new(),
+        }
+    }
+
+    fn declared(&self, name: &str) -> Option<&'static Key> {
+        self.keys.iter().find(|key| key.name == name)
+    }
+
+    fn keys_below(&self, name: &str) -> &'static [Key] {
+        self.declared(name).map_or(&[], |key| key.shape.keys())
+    }
+
+    /// In tests, asserts that the declared default is the one applied.
+    fn check_default<T: PartialEq>(&self, key: &str, applied: T, parse: fn(&str) -> Option<T>) {
+        if cfg!(test)
+            && let Some(declared) = self.declared(key).and_then(Key::literal_default)
+        {
+            assert!(
+                parse(declared) == Some(applied),
+                "{} does not apply its declared default {declared}",
+                self.name(key)
+            );
         }
     }
 
@@ -118,14 +143,16 @@ impl<'t> Section<'t> {
     pub(super) fn section(&mut self, key: &'static str) -> Section<'t> {
         let path = self.name(key);
         let report = self.report;
+        let keys = self.keys_below(key);
         match self.entry(key) {
-            Some(entry) => Section::of(&entry.node, path, report),
+            Some(entry) => Section::of(&entry.node, keys, path, report),
             None => Section {
                 report,
                 path,
                 origin: self.origin.clone(),
                 map: None,
                 is_broken: self.is_broken,
+                keys,
                 known: Vec::new(),
             },
         }
@@ -135,8 +162,9 @@ impl<'t> Section<'t> {
     pub(super) fn sections(&mut self, key: &'static str) -> Vec<Section<'t>> {
         let path = self.name(key);
         let report = self.report;
-        let items = self.items(key, expected("a list of maps", "one that begins with `- `"));
-        let item = |(index, node)| Section::of(node, format!("{path}[{index}]"), report);
+        let keys = self.keys_below(key);
+        let items = self.items(key, expected("a list of maps", "`- key: value`"));
+        let item = |(index, node)| Section::of(node, keys, format!("{path}[{index}]"), report);
         items.iter().enumerate().map(item).collect()
     }
 
@@ -166,11 +194,7 @@ impl<'t> Section<'t> {
         match self.node(key).map(|node| (&node.value, node)) {
             Some((Value::Map(map), _)) => map.iter().collect(),
             Some((_, node)) => {
-                self.refuse(
-                    node,
-                    key,
-                    expected("a map", "`name: value` on a line of its own"),
-                );
+                self.refuse(node, key, expected("a map", "`name: value`"));
                 Vec::new()
             }
             None => Vec::new(),
@@ -179,6 +203,7 @@ impl<'t> Section<'t> {
 
     /// A boolean.
     pub(super) fn boolean(&mut self, key: &'static str, default: bool) -> bool {
+        self.check_default(key, default, |text| text.parse().ok());
         let Some(node) = self.node(key) else {
             return default;
         };
@@ -201,6 +226,7 @@ impl<'t> Section<'t> {
         default: u32,
         wanted: Expected,
     ) -> u32 {
+        self.check_default(key, default, |text| text.parse().ok());
         let Some(node) = self.node(key) else {
             return default;
         };
@@ -248,6 +274,7 @@ impl<'t> Section<'t> {
         least: Duration,
         default: Duration,
     ) -> Duration {
+        self.check_default(key, default, duration::parse);
         let Some(node) = self.node(key) else {
             return default;
         };
@@ -262,8 +289,8 @@ impl<'t> Section<'t> {
                 if found.is_some_and(|found| found > Duration::ZERO) {
                     let path = self.name(key);
                     let message = format!(
-                        "{path} is {count}, which is read as nanoseconds as in Distribution; \
-                         write {count}s if seconds are meant"
+                        "{path} is {count}, which means nanoseconds, as in Distribution; use \
+                         {count}s for seconds"
                     );
                     self.report.warn(&node.origin, message);
                 }
@@ -333,16 +360,16 @@ impl<'t> Section<'t> {
 
     fn unknown(&self, key: &str) -> String {
         let mut message = format!("{} is not a known key", self.name(key));
-        let mut known = self.known.clone();
+        let supported = self.keys.iter().filter(|key| key.support == Support::Read);
+        let mut known: Vec<_> = supported.map(|key| key.name).collect();
         known.sort_unstable();
-        known.dedup();
         // Writing into a string cannot fail.
-        let _ = if let Some(meant) = nearest(key, known.iter().copied()) {
+        let _ = if let Some(meant) = nearest(key, self.keys.iter().map(|key| key.name)) {
             write!(message, "; did you mean {}?", self.name(meant))
         } else if known.is_empty() {
             write!(message, "; {} takes no keys", self.path)
         } else {
-            write!(message, "; known here: {}", known.join(", "))
+            write!(message, "; valid keys: {}", known.join(", "))
         };
         message
     }
@@ -351,8 +378,23 @@ impl<'t> Section<'t> {
 impl Drop for Section<'_> {
     fn drop(&mut self) {
         for (key, entry) in self.map.into_iter().flat_map(Map::iter) {
-            if !self.known.contains(&key) {
-                self.report.error(&entry.origin, self.unknown(key));
+            match self.declared(key).map(|key| (key.support, key.description)) {
+                Some(_) if self.known.contains(&key) => {}
+                Some((Support::Ignored, reason)) => {
+                    if !entry.node.is_null() {
+                        let message = format!("{} is ignored: {reason}", self.name(key));
+                        self.report.warn(&entry.node.origin, message);
+                    }
+                }
+                Some((Support::Unsupported, risk)) => {
+                    if entry.node.takes_effect() {
+                        let message = unsupported::refusal(&self.name(key), risk);
+                        self.report.error(&entry.origin, message);
+                    }
+                }
+                Some((Support::Read, _)) | None => {
+                    self.report.error(&entry.origin, self.unknown(key))
+                }
             }
         }
     }

@@ -9,38 +9,79 @@ use roadstead_storage::limits::{BUFFER_BYTES_DEFAULT, PART_BYTES_DEFAULT, PART_B
 use roadstead_storage::s3::{Credentials, Options};
 use url::Url;
 
+use super::limits::{S3_CHUNK_BYTES_MAX, S3_ROOT_BYTES_MAX};
 use super::reader::{Expected, Section, expected};
+use super::schema::Key;
 use super::size;
 use super::tree::{Kind, Scalar, Value};
-use super::unbuilt;
-use crate::limits::{S3_CHUNK_BYTES_MAX, S3_ROOT_BYTES_MAX};
+use super::unsupported;
+
+/// The keys of `storage.s3`.
+pub(super) const KEYS: &[Key] = &[
+    Key::string("bucket", "Bucket name or access point ARN. Required."),
+    Key::string("region", "Region of the bucket.")
+        .default("from the AWS environment; `us-east-1` with `regionendpoint`"),
+    Key::string("regionendpoint", "URL of an S3-compatible service."),
+    Key::string(
+        "redirectendpoint",
+        "URL that clients are redirected to, if they cannot reach `regionendpoint`.",
+    ),
+    Key::boolean("forcepathstyle", "Use path-style bucket addressing.").default("false"),
+    Key::string(
+        "rootdirectory",
+        "Prefix of all object keys, up to 512 bytes.",
+    ),
+    Key::string("accesskey", "Access key ID.").default("the AWS credential chain"),
+    Key::string("secretkey", "Secret access key."),
+    Key::string("sessiontoken", "Session token for temporary credentials."),
+    Key::boolean("secure", "Use HTTPS for endpoints without a scheme.").default("true"),
+    Key::boolean("skipverify", "Skip TLS certificate verification.").default("false"),
+    Key::boolean("encrypt", "Request server-side encryption.").default("false"),
+    Key::string("keyid", "KMS key ID. Requires `encrypt`."),
+    Key::string(
+        "storageclass",
+        "Storage class of new objects, or `NONE`. Archive classes are refused.",
+    ),
+    Key::string("objectacl", "Canned ACL of new objects.").default("private"),
+    Key::size(
+        "chunksize",
+        "Initial multipart part size, `5MiB` to `5GiB`.",
+    )
+    .default("10MiB"),
+    Key::size(
+        "buffermemory",
+        "Memory for upload buffers; at least twice `chunksize`.",
+    )
+    .default("256MiB"),
+    Key::boolean("accelerate", "Use S3 Transfer Acceleration.").default("false"),
+    Key::boolean("usedualstack", "Use AWS dual-stack endpoints.").default("false"),
+    Key::boolean("usefipsendpoint", "Only `false` is supported.").default("false"),
+    Key::boolean("v4auth", "Only `true` is supported.").default("true"),
+    Key::string("useragent", "User agent for S3 requests."),
+    Key::string("loglevel", "`debug` logs S3 requests.").default("off"),
+    Key::ignored("multipartcopychunksize", NO_COPY),
+    Key::ignored("multipartcopymaxconcurrency", NO_COPY),
+    Key::ignored("multipartcopythresholdsize", NO_COPY),
+];
 
 const BUCKET: Expected = expected("the name of a bucket", "registry");
 const ENDPOINT: Expected = expected(
-    "an http or https address without user and query",
+    "an http or https URL without credentials or a query",
     "https://s3.example.com",
 );
 const CHUNK: Expected = expected("a size from 5MiB to 5GiB", "10MiB");
 const BUFFER: Expected = expected("a size of at least twice the chunksize", "256MiB");
-const CLASS: Expected = expected(
-    "a storage class that can be read at once, or NONE",
-    "STANDARD",
-);
+const CLASS: Expected = expected("a non-archive storage class, or NONE", "STANDARD");
 const ACL: Expected = expected("one of S3's canned ACLs", "private");
 const ROOT: Expected = expected(
-    "what every key begins with: at most 512 bytes, no segment of it empty or of dots",
+    "a key prefix of at most 512 bytes without empty or dot segments",
     "registry/blobs",
 );
 
 /// Where a region is needed to sign and the store has none: what such stores take.
 const REGION_OF_ENDPOINTS: &str = "us-east-1";
 
-/// Distribution's settings of the copy that it makes when an upload ends.
-const COPYING: [&str; 3] = [
-    "multipartcopychunksize",
-    "multipartcopymaxconcurrency",
-    "multipartcopythresholdsize",
-];
+const NO_COPY: &str = "nothing is copied when an upload completes";
 
 /// Objects of these have to be restored before they can be read.
 const ARCHIVES: [&str; 2] = ["GLACIER", "DEEP_ARCHIVE"];
@@ -68,9 +109,6 @@ const LOG_LEVELS: [&str; 7] = [
 /// Reads one of the two sections. What is wrong is in the report; the answer is then not used.
 pub(super) fn read(section: &mut Section<'_>) -> Options {
     refuse_variants(section);
-    for key in COPYING {
-        unbuilt::warn_if_needless(section, key);
-    }
     if section.node("bucket").is_none() {
         section.missing("bucket", BUCKET);
     }
@@ -132,14 +170,13 @@ fn refuse_variants(section: &mut Section<'_>) {
     if !flag(section, "v4auth", true) {
         let path = section.name("v4auth");
         let message = format!(
-            "{path} is false, but requests are signed by version 4 of the protocol and no other; \
-             remove it if the store takes that"
+            "{path} is false, but only AWS signature version 4 is supported; remove the key"
         );
         complain(section, "v4auth", message);
     }
     if flag(section, "usefipsendpoint", false) {
-        let reason = "without it requests would go to endpoints that are not validated";
-        let message = unbuilt::refusal(&section.name("usefipsendpoint"), reason);
+        let reason = "requests would use non-FIPS endpoints";
+        let message = unsupported::refusal(&section.name("usefipsendpoint"), reason);
         complain(section, "usefipsendpoint", message);
     }
 }
@@ -153,13 +190,13 @@ fn judge(section: &mut Section<'_>, options: &Options) {
     for (is_set, key, other) in pairs {
         if is_set && options.endpoint.is_some() {
             let (path, other) = (section.name(key), section.name(other));
-            let message = format!("{path} is of AWS alone and does not go with {other}");
+            let message = format!("{path} applies only to AWS and cannot be combined with {other}");
             complain(section, key, message);
         }
     }
     if options.accelerate && options.force_path_style {
         let (path, other) = (section.name("accelerate"), section.name("forcepathstyle"));
-        let message = format!("{path} does not go with {other}: it needs the bucket in the name");
+        let message = format!("{path} cannot be combined with {other}");
         complain(section, "accelerate", message);
     }
     if options.key_id.is_some() && !options.encrypt {
@@ -173,7 +210,7 @@ fn judge(section: &mut Section<'_>, options: &Options) {
     let scheme = options.endpoint.as_ref().map(Url::scheme);
     if scheme == Some("http") && options.is_secure && section.node("secure").is_some() {
         let (path, other) = (section.name("secure"), section.name("regionendpoint"));
-        let message = format!("{path} has no effect: {other} says http, and what it says counts");
+        let message = format!("{path} has no effect because {other} specifies http");
         warn(section, "secure", message);
     }
 }
@@ -192,7 +229,7 @@ fn credentials(section: &mut Section<'_>) -> Option<Credentials> {
     let absent = keys.iter().take(2).find(|(_, is_written)| !is_written);
     if let (Some((found, _)), Some((absent, _))) = (found, absent) {
         let message = format!(
-            "{} is written without {}; write both, or none to have the usual places of AWS asked \
+            "{} is set without {}; set both, or neither to use the AWS credential chain \
              (environment, profile, role)",
             section.name(found),
             section.name(absent),
@@ -210,10 +247,10 @@ fn credentials(section: &mut Section<'_>) -> Option<Credentials> {
 struct Secret(String);
 
 fn secret(section: &mut Section<'_>, key: &'static str) -> Option<Secret> {
-    let text = text(section, key, expected("a string", "one in quotes"))?;
+    let text = text(section, key, expected("a string", "'value'"))?;
     if !text.bytes().all(|byte| byte.is_ascii_graphic()) {
         let path = section.name(key);
-        let message = format!("{path} holds white space or other characters that no key has");
+        let message = format!("{path} contains white space or non-printable characters");
         complain(section, key, message);
     }
     Some(Secret(text))
@@ -244,7 +281,7 @@ fn address(section: &mut Section<'_>, key: &'static str, is_secure: bool) -> Opt
         complain(
             section,
             key,
-            format!("{path} names a user; that belongs into accesskey and secretkey"),
+            format!("{path} contains credentials; use accesskey and secretkey instead"),
         );
         return None;
     }

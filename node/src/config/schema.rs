@@ -1,316 +1,153 @@
-//! Which settings there are, for finding the one that an environment variable means.
+//! The vocabulary for declaring configuration keys.
 //!
-//! Keys of the file are checked where they are read (`reader`); a test holds that both know the
-//! same keys. Nothing here says what a value must look like.
+//! Each section declares its keys in a `KEYS` constant next to the code that reads them. The
+//! declarations decide which keys a file may contain, map environment variables to keys, and
+//! generate the configuration reference.
 
-/// What may stand at one place of the configuration.
+/// The structure of a value.
 #[derive(Debug)]
 pub(super) enum Shape {
-    /// A single value, or a list or map that only counts as a whole.
-    Value,
-    /// Anything at all, because nothing below is read.
+    /// A single value, with the name of its type.
+    Value(&'static str),
+    /// Any structure; nothing below it is checked.
     Any,
-    /// Known keys.
+    /// A map of declared keys.
     Section(&'static [Key]),
-    /// Items of one shape.
+    /// A list of items of one shape.
     List(&'static Shape),
-    /// Names that the operator chooses, lower-cased as Distribution does.
+    /// A map with user-defined names. Variables set them in lower case, as in Distribution.
     Names(&'static Shape),
-    /// Names that the operator chooses, in the letter case given: header names are shown to
-    /// clients.
+    /// A map with user-defined names that keep their case, such as header names.
     NamesAsGiven(&'static Shape),
 }
 
-/// A known key of a section.
+/// What happens when a key is set.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Support {
+    /// The section reads it.
+    Read,
+    /// Loading warns that the key has no effect.
+    Ignored,
+    /// Loading fails, because ignoring the key would be unsafe.
+    Unsupported,
+}
+
+/// The declaration of one key.
 #[derive(Debug)]
 pub(super) struct Key {
-    /// The key as the file writes it.
+    /// The name in the file.
     pub(super) name: &'static str,
-    /// The name by which Distribution's environment variables know it: that of its Go field.
+    /// The name of Distribution's Go field, which its environment variables use.
     pub(super) field: &'static str,
-    /// What may stand under it.
     pub(super) shape: Shape,
+    /// Empty for none, a literal such as `60s`, or a Markdown phrase of several words.
+    /// In tests, the reader checks literals against the default that it applies.
+    pub(super) default: &'static str,
+    /// Markdown for the reference. For an ignored or unsupported key, the reason.
+    pub(super) description: &'static str,
+    pub(super) support: Support,
 }
 
-const fn key(name: &'static str, shape: Shape) -> Key {
-    Key {
-        name,
-        field: name,
-        shape,
+impl Key {
+    /// A key of any shape.
+    pub(super) const fn new(name: &'static str, shape: Shape, description: &'static str) -> Self {
+        Self {
+            name,
+            field: name,
+            shape,
+            default: "",
+            description,
+            support: Support::Read,
+        }
+    }
+
+    /// A string.
+    pub(super) const fn string(name: &'static str, description: &'static str) -> Self {
+        Self::new(name, Shape::Value("string"), description)
+    }
+
+    /// A boolean.
+    pub(super) const fn boolean(name: &'static str, description: &'static str) -> Self {
+        Self::new(name, Shape::Value("boolean"), description)
+    }
+
+    /// An integer.
+    pub(super) const fn integer(name: &'static str, description: &'static str) -> Self {
+        Self::new(name, Shape::Value("integer"), description)
+    }
+
+    /// A duration such as `1h30m`.
+    pub(super) const fn duration(name: &'static str, description: &'static str) -> Self {
+        Self::new(name, Shape::Value("duration"), description)
+    }
+
+    /// A size such as `10MiB`.
+    pub(super) const fn size(name: &'static str, description: &'static str) -> Self {
+        Self::new(name, Shape::Value("size"), description)
+    }
+
+    /// A list of strings.
+    pub(super) const fn strings(name: &'static str, description: &'static str) -> Self {
+        Self::new(name, Shape::List(&Shape::Value("string")), description)
+    }
+
+    /// A map of HTTP header names to lists of values.
+    pub(super) const fn headers(name: &'static str, description: &'static str) -> Self {
+        Self::new(
+            name,
+            Shape::NamesAsGiven(&Shape::List(&Shape::Value("string"))),
+            description,
+        )
+    }
+
+    /// A map of declared keys.
+    pub(super) const fn section(name: &'static str, keys: &'static [Key]) -> Self {
+        Self::new(name, Shape::Section(keys), "")
+    }
+
+    /// A list, usually of `&Shape::Section(KEYS)`.
+    pub(super) const fn list(name: &'static str, item: &'static Shape) -> Self {
+        Self::new(name, Shape::List(item), "")
+    }
+
+    /// A Distribution key that Roadstead does not need. The section need not read it.
+    pub(super) const fn ignored(name: &'static str, reason: &'static str) -> Self {
+        Self {
+            support: Support::Ignored,
+            ..Self::new(name, Shape::Any, reason)
+        }
+    }
+
+    /// A Distribution key that is refused, with what would go wrong if it were ignored.
+    /// The section need not read it.
+    pub(super) const fn unsupported(name: &'static str, risk: &'static str) -> Self {
+        Self {
+            support: Support::Unsupported,
+            ..Self::new(name, Shape::Any, risk)
+        }
+    }
+
+    /// Sets the default.
+    pub(super) const fn default(self, default: &'static str) -> Self {
+        Self { default, ..self }
+    }
+
+    /// Narrows the shape of an ignored or unsupported key, so that unrelated variables such as
+    /// `REGISTRY_POLICY_PORT` do not set it.
+    pub(super) const fn shape(self, shape: Shape) -> Self {
+        Self { shape, ..self }
+    }
+
+    /// Sets the name of Distribution's Go field, where it differs from the key.
+    pub(super) const fn field(self, field: &'static str) -> Self {
+        Self { field, ..self }
+    }
+
+    /// The default, if it is a literal value.
+    pub(super) fn literal_default(&self) -> Option<&'static str> {
+        Some(self.default).filter(|text| !text.is_empty() && !text.contains(' '))
     }
 }
-
-const fn value(name: &'static str) -> Key {
-    key(name, Shape::Value)
-}
-
-const fn any(name: &'static str) -> Key {
-    key(name, Shape::Any)
-}
-
-const fn section(name: &'static str, keys: &'static [Key]) -> Key {
-    key(name, Shape::Section(keys))
-}
-
-const fn list(name: &'static str, item: &'static Shape) -> Key {
-    key(name, Shape::List(item))
-}
-
-/// A key whose Go field has another name than the file's key.
-const fn renamed(field: &'static str, key: Key) -> Key {
-    Key { field, ..key }
-}
-
-const HEADERS: Key = key("headers", Shape::NamesAsGiven(&Shape::List(&Shape::Value)));
-
-/// The whole configuration.
-pub(super) const ROOT: Shape = Shape::Section(&[
-    value("version"),
-    section(
-        "log",
-        &[
-            section("accesslog", &[value("disabled")]),
-            value("level"),
-            value("formatter"),
-            key("fields", Shape::Names(&Shape::Value)),
-            list("hooks", &Shape::Any),
-            value("reportcaller"),
-        ],
-    ),
-    value("loglevel"),
-    section("storage", STORAGE),
-    section(
-        "auth",
-        &[any("none"), any("silly"), any("token"), any("htpasswd")],
-    ),
-    section(
-        "middleware",
-        &[
-            list("registry", &Shape::Any),
-            list("repository", &Shape::Any),
-            list("storage", &Shape::Any),
-        ],
-    ),
-    section("http", HTTP),
-    section(
-        "notifications",
-        &[
-            renamed("eventconfig", any("events")),
-            list("endpoints", &Shape::Any),
-        ],
-    ),
-    any("redis"),
-    section("health", HEALTH),
-    section("catalog", &[value("maxentries")]),
-    section("tags", &[value("maxtags")]),
-    section(
-        "proxy",
-        &[
-            value("remoteurl"),
-            value("username"),
-            value("password"),
-            any("exec"),
-            value("ttl"),
-            value("cachewritetimeout"),
-        ],
-    ),
-    section("validation", VALIDATION),
-    section("policy", &[any("repository")]),
-    section(
-        "cluster",
-        &[
-            value("datadir"),
-            section("admin", &[value("addr")]),
-            value("name"),
-            value("listen"),
-            value("advertise"),
-            list("members", &Shape::Value),
-            value("join"),
-            section("tls", &[value("ca"), value("certificate"), value("key")]),
-            value("insecure"),
-            value("heartbeat"),
-            section("election", &[value("min"), value("max")]),
-            value("proposaltimeout"),
-            section("reads", &[value("local_after"), value("stale_tags")]),
-            value("featurelevel"),
-            section("drain", &[value("notice"), value("timeout")]),
-        ],
-    ),
-    section(
-        "gc",
-        &[
-            value("grace"),
-            value("rate"),
-            value("readingdelay"),
-            value("backupretention"),
-            value("sweep"),
-            section(
-                "untagged",
-                &[
-                    value("policy"),
-                    value("age"),
-                    list("repositories", &Shape::Value),
-                ],
-            ),
-        ],
-    ),
-]);
-
-const STORAGE: &[Key] = &[
-    section("filesystem", &[value("rootdirectory"), value("maxthreads")]),
-    section("inmemory", &[]),
-    value("reserve"),
-    section("s3", S3),
-    section("s3aws", S3),
-    any("gcs"),
-    any("azure"),
-    any("swift"),
-    any("oss"),
-    any("tag"),
-    any("cache"),
-    section("delete", &[value("enabled")]),
-    section("redirect", &[value("disable")]),
-    section(
-        "maintenance",
-        &[
-            section(
-                "uploadpurging",
-                &[
-                    value("enabled"),
-                    value("age"),
-                    value("interval"),
-                    value("dryrun"),
-                ],
-            ),
-            section("readonly", &[value("enabled")]),
-        ],
-    ),
-];
-
-const S3: &[Key] = &[
-    value("accelerate"),
-    value("accesskey"),
-    value("bucket"),
-    value("buffermemory"),
-    value("chunksize"),
-    value("encrypt"),
-    value("forcepathstyle"),
-    value("keyid"),
-    value("loglevel"),
-    value("multipartcopychunksize"),
-    value("multipartcopymaxconcurrency"),
-    value("multipartcopythresholdsize"),
-    value("objectacl"),
-    value("redirectendpoint"),
-    value("region"),
-    value("regionendpoint"),
-    value("rootdirectory"),
-    value("secretkey"),
-    value("secure"),
-    value("sessiontoken"),
-    value("skipverify"),
-    value("storageclass"),
-    value("usedualstack"),
-    value("usefipsendpoint"),
-    value("useragent"),
-    value("v4auth"),
-];
-
-const HTTP: &[Key] = &[
-    value("addr"),
-    value("net"),
-    value("prefix"),
-    value("host"),
-    value("secret"),
-    value("relativeurls"),
-    value("draintimeout"),
-    section(
-        "tls",
-        &[
-            value("certificate"),
-            value("key"),
-            list("clientcas", &Shape::Value),
-            value("clientauth"),
-            value("minimumtls"),
-            list("ciphersuites", &Shape::Value),
-            any("letsencrypt"),
-        ],
-    ),
-    HEADERS,
-    section(
-        "debug",
-        &[
-            value("addr"),
-            section("prometheus", &[value("enabled"), value("path")]),
-        ],
-    ),
-    section("http2", &[value("disabled")]),
-    section("h2c", &[value("enabled")]),
-];
-
-const HEALTH: &[Key] = &[
-    section(
-        "storagedriver",
-        &[value("enabled"), value("interval"), value("threshold")],
-    ),
-    renamed(
-        "filecheckers",
-        list(
-            "file",
-            &Shape::Section(&[value("file"), value("interval"), value("threshold")]),
-        ),
-    ),
-    renamed(
-        "httpcheckers",
-        list(
-            "http",
-            &Shape::Section(&[
-                value("uri"),
-                HEADERS,
-                value("statuscode"),
-                value("timeout"),
-                value("interval"),
-                value("threshold"),
-            ]),
-        ),
-    ),
-    renamed(
-        "tcpcheckers",
-        list(
-            "tcp",
-            &Shape::Section(&[
-                value("addr"),
-                value("timeout"),
-                value("interval"),
-                value("threshold"),
-            ]),
-        ),
-    ),
-];
-
-const VALIDATION: &[Key] = &[
-    value("enabled"),
-    value("disabled"),
-    section(
-        "manifests",
-        &[
-            section(
-                "urls",
-                &[list("allow", &Shape::Value), list("deny", &Shape::Value)],
-            ),
-            section(
-                "indexes",
-                &[
-                    value("platforms"),
-                    list(
-                        "platformlist",
-                        &Shape::Section(&[value("architecture"), value("os")]),
-                    ),
-                ],
-            ),
-        ],
-    ),
-];
 
 /// One step from a node of the tree to one below it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -354,7 +191,7 @@ impl Shape {
             return None;
         }
         match self {
-            Self::Value => None,
+            Self::Value(_) => None,
             Self::Any => Some((Step::Name(segment.to_lowercase()), self)),
             Self::Names(shape) => Some((Step::Name(segment.to_lowercase()), shape)),
             Self::NamesAsGiven(shape) => Some((Step::Name(segment.to_owned()), shape)),
@@ -371,7 +208,16 @@ impl Shape {
         }
     }
 
-    fn names(&'static self) -> Vec<&'static str> {
+    /// The keys of a section, or of each item in a list of sections.
+    pub(super) fn keys(&self) -> &'static [Key] {
+        match self {
+            Self::Section(keys) => keys,
+            Self::List(item) => item.keys(),
+            Self::Value(_) | Self::Any | Self::Names(_) | Self::NamesAsGiven(_) => &[],
+        }
+    }
+
+    fn names(&self) -> Vec<&'static str> {
         match self {
             Self::Section(keys) => keys.iter().map(|key| key.name).collect(),
             _ => Vec::new(),

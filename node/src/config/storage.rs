@@ -7,12 +7,81 @@ use roadstead_storage::s3::Options;
 
 use super::Defaults;
 use super::error::Report;
+use super::limits::UPLOAD_PURGING_TIME_MIN;
 use super::reader::{Section, expected};
 use super::s3;
+use super::schema::{Key, Shape};
 use super::size::Reserve;
 use super::tree::{Entry, Origin};
-use super::unbuilt;
-use crate::limits::UPLOAD_PURGING_TIME_MIN;
+use super::unsupported;
+
+/// The keys of `storage`.
+pub(super) const KEYS: &[Key] = &[
+    Key::section("filesystem", FILESYSTEM),
+    Key::new(
+        "inmemory",
+        Shape::Section(&[]),
+        "Store blobs in memory. They are lost when the process exits.",
+    ),
+    Key::section("s3", s3::KEYS),
+    Key::new("s3aws", Shape::Section(s3::KEYS), "Alias of `storage.s3`."),
+    Key::unsupported("gcs", unsupported::DRIVER_REASON),
+    Key::unsupported("azure", unsupported::DRIVER_REASON),
+    Key::unsupported("swift", unsupported::DRIVER_REASON),
+    Key::unsupported("oss", unsupported::DRIVER_REASON),
+    Key::size(
+        "reserve",
+        "Free disk space below which pushes are refused. Also accepts a percentage.",
+    )
+    .default("the smaller of `512MiB` and `2%`"),
+    Key::section(
+        "delete",
+        &[Key::boolean(
+            "enabled",
+            "Allow clients to delete manifests, tags and blobs.",
+        )
+        .default("`false`; `true` without a file")],
+    ),
+    Key::section(
+        "redirect",
+        &[Key::boolean(
+            "disable",
+            "Serve blobs through the node instead of redirecting.",
+        )
+        .default("false")],
+    ),
+    Key::section("maintenance", MAINTENANCE),
+    Key::ignored("cache", "every node has a local copy of the metadata"),
+    Key::ignored("tag", "tag lookups use an index"),
+];
+
+/// The keys of `storage.filesystem`.
+const FILESYSTEM: &[Key] = &[
+    Key::string("rootdirectory", "Directory for blobs.")
+        .default("`/var/lib/registry`; `./data` without a file"),
+    Key::ignored("maxthreads", "the thread count is chosen automatically"),
+];
+
+/// The keys of `storage.maintenance`.
+const MAINTENANCE: &[Key] = &[
+    Key::section(
+        "uploadpurging",
+        &[
+            Key::boolean("enabled", "Delete abandoned uploads.").default("true"),
+            Key::duration(
+                "age",
+                "Idle time after which an upload is abandoned. Cluster-wide.",
+            )
+            .default("168h"),
+            Key::duration("interval", "Time between purges.").default("24h"),
+            Key::boolean("dryrun", "Log abandoned uploads without deleting them.").default("false"),
+        ],
+    ),
+    Key::section(
+        "readonly",
+        &[Key::boolean("enabled", "Refuse pushes and deletes.").default("false")],
+    ),
+];
 
 /// Where blobs lie, and what may be done to them.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -80,9 +149,6 @@ impl Storage {
     pub(super) fn read(root: &mut Section<'_>, defaults: Defaults) -> Self {
         let mut section = root.section("storage");
         let driver = driver(&mut section, defaults);
-        for key in ["cache", "tag"] {
-            unbuilt::warn_if_needless(&mut section, key);
-        }
         let reserve = section.parsed(
             "reserve",
             expected("a size or a percentage below 100", "512MiB"),
@@ -106,7 +172,7 @@ fn driver(section: &mut Section<'_>, defaults: Defaults) -> Driver {
     let mut chosen: Vec<(&'static str, &Entry)> = Vec::new();
     for name in ["filesystem", "inmemory", "s3", "s3aws"]
         .into_iter()
-        .chain(unbuilt::DRIVERS)
+        .chain(unsupported::DRIVERS)
     {
         if let Some(entry) = section.entry(name) {
             chosen.push((name, entry));
@@ -119,11 +185,11 @@ fn driver(section: &mut Section<'_>, defaults: Defaults) -> Driver {
     }
     refuse_several(&chosen, report);
     for (name, entry) in &chosen {
-        if unbuilt::DRIVERS.contains(name) {
+        if unsupported::DRIVERS.contains(name) {
             let path = section.name(name);
             report.error(
                 &entry.origin,
-                unbuilt::refusal(&path, unbuilt::DRIVER_REASON),
+                unsupported::refusal(&path, unsupported::DRIVER_REASON),
             );
         }
     }
@@ -138,7 +204,7 @@ fn driver(section: &mut Section<'_>, defaults: Defaults) -> Driver {
     }
     match (chosen.as_slice(), s3_options) {
         ([("inmemory", entry)], _) => {
-            let message = "storage.inmemory forgets every blob when the process ends";
+            let message = "storage.inmemory loses all blobs when the process exits";
             report.warn(&entry.origin, message);
             Driver::InMemory
         }
@@ -162,21 +228,23 @@ fn refuse_several(chosen: &[(&'static str, &Entry)], report: &Report) {
             Origin::Variable(name) => format!("by {name}"),
         };
         let message = format!(
-            "storage.{later} is a second storage driver beside storage.{earlier}, which is set \
-             {place}; expected exactly one"
+            "storage.{later} is a second storage driver; storage.{earlier} is already set \
+             {place}, expected exactly one"
         );
         report.error(later_origin, message);
     }
 }
 
 fn filesystem_root(section: &mut Section<'_>, defaults: Defaults) -> PathBuf {
-    unbuilt::warn_if_needless(section, "maxthreads");
     let default = match defaults {
         Defaults::OfDistribution => "/var/lib/registry",
         Defaults::WithoutFile => "./data",
     };
     section
-        .string("rootdirectory", expected("a folder", "/var/lib/registry"))
+        .string(
+            "rootdirectory",
+            expected("a directory", "/var/lib/registry"),
+        )
         .map_or_else(|| PathBuf::from(default), PathBuf::from)
 }
 

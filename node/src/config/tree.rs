@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry as Slot;
 
-use crate::limits::CONFIG_VALUE_SHOWN_MAX;
+use super::limits::CONFIG_VALUE_SHOWN_MAX;
 
 /// Where a value was written. The order is that in which problems are shown.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -1,7 +1,47 @@
 //! The section `validation`: what a manifest must be like to be accepted.
 
 use super::reader::{Section, expected};
+use super::schema::{Key, Shape};
 use super::tree::{Kind, Scalar, Value};
+
+/// The keys of `validation`.
+pub(super) const KEYS: &[Key] = &[
+    Key::boolean(
+        "disabled",
+        "Accept manifests that reference missing content or any layer URL.",
+    )
+    .default("false"),
+    Key::boolean("enabled", "Deprecated. `true` overrides `disabled`."),
+    Key::section(
+        "manifests",
+        &[Key::section("urls", URLS), Key::section("indexes", INDEXES)],
+    ),
+];
+
+/// The keys of `validation.manifests.urls`.
+const URLS: &[Key] = &[
+    Key::strings(
+        "allow",
+        "Regular expressions. If set, every layer URL must match one.",
+    ),
+    Key::strings("deny", "Regular expressions that no layer URL may match."),
+];
+
+/// The keys of `validation.manifests.indexes`.
+const INDEXES: &[Key] = &[
+    Key::string(
+        "platforms",
+        "Which manifests of an index must exist at push: `all`, `none` or `list`.",
+    )
+    .default("all"),
+    Key::list("platformlist", &Shape::Section(PLATFORM)),
+];
+
+/// The keys of an item of `platformlist`.
+const PLATFORM: &[Key] = &[
+    Key::string("architecture", "Architecture, such as `amd64`. Required."),
+    Key::string("os", "Operating system, such as `linux`. Required."),
+];
 
 /// What a manifest must be like to be accepted.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -88,8 +128,8 @@ fn is_disabled(section: &mut Section<'_>) -> bool {
             kind: Kind::Boolean(false),
             ..
         }) => "and when false has no effect; to disable validation use validation.disabled: true",
-        _ if is_disabled => "but wins over validation.disabled; leave it out",
-        _ => "and not needed; leave it out",
+        _ if is_disabled => "and overrides validation.disabled; remove it",
+        _ => "and has no effect; remove it",
     };
     report.warn(
         &node.origin,

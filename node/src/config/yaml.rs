@@ -10,8 +10,8 @@ use std::collections::HashMap;
 use saphyr_parser::{Event, Parser, ScalarStyle, ScanError, StrInput, Tag};
 
 use super::error::Report;
+use super::limits::{CONFIG_DEPTH_MAX, CONFIG_VALUES_MAX};
 use super::tree::{Entry, Map, Node, Origin, Scalar, Value};
-use crate::limits::{CONFIG_DEPTH_MAX, CONFIG_VALUES_MAX};
 
 /// Reads a text as one YAML document.
 ///
@@ -22,10 +22,11 @@ pub(super) fn parse(text: &str, origin: &dyn Fn(usize) -> Origin, report: &Repor
         // The parser takes NUL for the end of the text and would drop what follows.
         report.error(
             &origin(line),
-            "holds a control character; expected plain UTF-8 text",
+            "contains a control character; expected plain UTF-8 text",
         );
         return None;
     }
+    note_lookalike_spaces(text, origin, report);
     let mut builder = Builder::new(origin, report);
     match builder.run(text) {
         Ok(()) => Some(builder.document.unwrap_or_else(|| Node::null(origin(1)))),
@@ -33,11 +34,36 @@ pub(super) fn parse(text: &str, origin: &dyn Fn(usize) -> Origin, report: &Repor
             let origin = origin(line);
             let hint = match origin {
                 // What a shell hands over has lost the quotes that YAML may need.
-                Origin::Variable(_) => "; a plain text may need quotes within the value",
+                Origin::Variable(_) => "; the value is parsed as YAML and may need quotes",
                 Origin::Whole | Origin::Line(_) => "",
             };
             report.error(&origin, message + hint);
             None
+        }
+    }
+}
+
+/// Text pasted from a web page often has characters that look like spaces but are not YAML white
+/// space. They are valid inside strings, so they are reported only if loading fails.
+fn note_lookalike_spaces(text: &str, origin: &dyn Fn(usize) -> Origin, report: &Report) {
+    for (line, number) in text.lines().zip(1..) {
+        let unquoted = line
+            .chars()
+            .take_while(|it| !matches!(it, '#' | '"' | '\''));
+        let found = unquoted.zip(1_usize..).find_map(|(character, column)| {
+            let name = match character {
+                '\u{a0}' | '\u{202f}' => "no-break space",
+                '\u{200b}' => "zero-width space",
+                _ if character.is_whitespace() && !character.is_ascii() => "Unicode space",
+                _ => return None,
+            };
+            let code = u32::from(character);
+            Some(format!(
+                "{name} (U+{code:04X}) in column {column}; replace it with a plain space"
+            ))
+        });
+        if let Some(message) = found {
+            report.hint(&origin(number), message);
         }
     }
 }
@@ -147,7 +173,10 @@ impl<'a> Builder<'a> {
                 Event::DocumentStart(_) => {
                     documents += 1;
                     if documents > 1 {
-                        return Err(Unreadable::new(line, "begins a second YAML document"));
+                        return Err(Unreadable::new(
+                            line,
+                            "multiple YAML documents are not supported",
+                        ));
                     }
                 }
                 Event::Scalar(text, style, anchor, tag) => {
@@ -181,7 +210,7 @@ impl<'a> Builder<'a> {
         if self.nodes > CONFIG_VALUES_MAX {
             return Err(Unreadable::new(
                 line,
-                format!("holds more than {CONFIG_VALUES_MAX} values"),
+                format!("contains more than {CONFIG_VALUES_MAX} values"),
             ));
         }
         Ok(())
@@ -189,8 +218,7 @@ impl<'a> Builder<'a> {
 
     fn check_depth(&self, below: usize, line: usize) -> Result<(), Unreadable> {
         if self.open.len() + below > CONFIG_DEPTH_MAX {
-            let message =
-                format!("nests more than {CONFIG_DEPTH_MAX} maps and lists in each other");
+            let message = format!("is nested more than {CONFIG_DEPTH_MAX} levels deep");
             return Err(Unreadable::new(line, message));
         }
         Ok(())
@@ -228,7 +256,7 @@ impl<'a> Builder<'a> {
         let Some(open) = self.open.pop() else {
             return Err(Unreadable::new(
                 line,
-                "is not valid YAML: an end without a beginning",
+                "is not valid YAML: unexpected end of a map or list",
             ));
         };
         let value = match open.content {
@@ -251,10 +279,7 @@ impl<'a> Builder<'a> {
 
     fn repeat(&mut self, anchor: usize, line: usize) -> Result<(), Unreadable> {
         let Some(anchored) = self.anchors.get(&anchor) else {
-            return Err(Unreadable::new(
-                line,
-                "has an alias inside the value that it repeats",
-            ));
+            return Err(Unreadable::new(line, "contains a recursive alias"));
         };
         let (nodes, depth) = (anchored.nodes, anchored.depth);
         // Measured before it is copied: this is what defeats a bomb of aliases.
@@ -305,7 +330,7 @@ impl<'a> Builder<'a> {
                 let Some(key) = key.take() else { return Ok(()) };
                 if key.is_merge {
                     merged.extend(maps_of(node).ok_or_else(|| {
-                        Unreadable::new(line, "merges something that is not a map with <<")
+                        Unreadable::new(line, "the merge key << requires a map or a list of maps")
                     })?);
                 } else {
                     insert(map, key, node, self.report);
@@ -322,10 +347,7 @@ fn insert(map: &mut Map, key: Key, node: Node, report: &Report) {
             Origin::Line(line) => format!(", first on line {line}"),
             Origin::Whole | Origin::Variable(_) => String::new(),
         };
-        report.error(
-            &key.origin,
-            format!("{} is written twice in one map{place}", key.name),
-        );
+        report.error(&key.origin, format!("duplicate key {}{place}", key.name));
         return;
     }
     map.put(

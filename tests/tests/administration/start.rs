@@ -38,7 +38,7 @@ fn node_is_not_administered_from_elsewhere() {
     let setup = Setup::default().variable("REGISTRY_CLUSTER_ADMIN_ADDR", "0.0.0.0:0");
     let ended = Registry::prepare(setup).run_to_end();
     assert_eq!(ended.status.code(), Some(3));
-    ended.failed_saying(&["CLUSTER_ADMIN_ADDR", "whoever can connect may administer"]);
+    ended.failed_saying(&["CLUSTER_ADMIN_ADDR", "unauthenticated"]);
 }
 
 #[test]

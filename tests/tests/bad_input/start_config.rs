@@ -93,10 +93,6 @@ fn configuration_that_cannot_be_read() {
 /// What would change behaviour or protection and is not built yet must not be passed over.
 #[test]
 fn configuration_with_a_protection_that_is_not_there() {
-    let auth = "htpasswd:\n  realm: r\n  path: /etc/htpasswd";
-    let setup = Setup::plain().with("auth", auth);
-    check_refused(
-        setup,
-        &["config.yml:", "auth", "anybody could pull and push"],
-    );
+    let setup = Setup::plain().with("policy", "repository:\n  classes: [image]");
+    check_refused(setup, &["config.yml:", "policy is not supported"]);
 }

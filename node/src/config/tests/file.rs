@@ -4,18 +4,54 @@ use std::time::Duration;
 
 use expect_test::expect_file;
 
-use super::super::{DataFolder, Driver, Level, Platform, Platforms, Untagged};
+use super::super::{Config, DataFolder, Driver, Level, Platform, Platforms, Untagged};
 use super::{SMALLEST, config, show_file, with_file};
 
 /// Everything that is built, in the manner of Distribution's documentation.
 const EVERYTHING: &str = include_str!("samples/everything.yml");
+
+/// The core settings, one per line. Optional features test their own sections.
+fn summary(config: &Config) -> String {
+    macro_rules! lines {
+        ($($($field:ident).+),+) => {
+            [$(format!("{}: {:?}\n", stringify!($($field).+), config.$($field).+)),+].concat()
+        };
+    }
+    lines!(
+        log,
+        storage.driver,
+        storage.is_delete_enabled,
+        storage.is_redirect_disabled,
+        storage.reserve,
+        storage.upload_purging,
+        storage.is_read_only,
+        http.addr,
+        http.prefix,
+        http.host,
+        http.uses_relative_urls,
+        http.drain_timeout,
+        http.headers,
+        http.is_http2_disabled,
+        http.is_h2c_enabled,
+        http.debug,
+        health,
+        validation,
+        catalog,
+        tags,
+        cluster.data,
+        cluster.group,
+        cluster.administration,
+        collection
+    )
+}
 
 #[test]
 fn everything_that_is_built_is_read() {
     let (_folder, outcome) = with_file(EVERYTHING, &[]);
     let loaded = outcome.unwrap();
     assert_eq!(loaded.warnings, [""; 0]);
-    expect_file!["snapshots/everything_that_is_built_is_read.txt"].assert_debug_eq(&loaded.config);
+    expect_file!["snapshots/everything_that_is_built_is_read.txt"]
+        .assert_eq(&summary(&loaded.config));
 }
 
 #[test]
@@ -28,7 +64,7 @@ fn file_shaped_like_that_of_the_image_of_distribution_loads() {
 #[test]
 fn smallest_file_has_the_defaults_of_distribution() {
     expect_file!["snapshots/smallest_file_has_the_defaults_of_distribution.txt"]
-        .assert_debug_eq(&config(SMALLEST));
+        .assert_eq(&summary(&config(SMALLEST)));
 }
 
 #[test]

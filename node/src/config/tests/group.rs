@@ -20,7 +20,7 @@ fn node_alone_has_no_group() {
 }
 
 #[test]
-fn defaults_are_those_of_the_blueprint() {
+fn defaults_are_applied() {
     let group = group("listen: '127.0.0.1:7400', members: ['127.0.0.1:7400', 'b:1']");
     assert_eq!(group.name, "roadstead");
     assert_eq!(group.advertise.to_string(), "127.0.0.1:7400");

@@ -5,7 +5,8 @@ use std::fs;
 
 use expect_test::{expect, expect_file};
 
-use super::super::schema::{ROOT, Shape};
+use super::super::ROOT;
+use super::super::schema::Shape;
 use super::{Folder, SMALLEST, show, show_file, with_file, without_file};
 
 /// Texts that are not YAML, or not the YAML of a configuration.
@@ -48,7 +49,7 @@ const BROKEN: &[(&str, &[u8])] = &[
     ),
     (
         "escape in a key",
-        b"version: 0.1\nstorage: filesystem\n\"\\e[2J\\n\": 1\n",
+        b"version: 0.1\nstorage: filesystem\ntags: {\"\\e[2J\\n\": 1}\n",
     ),
     (
         "carriage returns",
@@ -128,11 +129,15 @@ fn aliases_cannot_multiply_without_bound() {
         writeln!(deep, "a{level}: &a{level} [*a{before}]").unwrap();
     }
     for (name, text, expected) in [
-        ("wide", &wide, "config.yml:4: holds more than 10000 values"),
+        (
+            "wide",
+            &wide,
+            "config.yml:4: contains more than 10000 values",
+        ),
         (
             "deep",
             &deep,
-            "config.yml:32: nests more than 32 maps and lists in each other",
+            "config.yml:32: is nested more than 32 levels deep",
         ),
     ] {
         assert_eq!(show_file(text), expected, "{name}");
@@ -219,7 +224,7 @@ fn collect(shape: &'static Shape, path: &mut Vec<String>, paths: &mut Vec<Vec<St
         path.pop();
     };
     match shape {
-        Shape::Value | Shape::Any => {}
+        Shape::Value(_) | Shape::Any => {}
         Shape::Section(keys) => keys.iter().for_each(|key| {
             below(key.name, &key.shape);
             if key.field != key.name {

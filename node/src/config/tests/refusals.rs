@@ -61,54 +61,35 @@ fn two_drivers_are_refused_and_both_named() {
 }
 
 #[test]
-fn what_is_not_built_is_refused_with_the_danger_of_ignoring_it() {
-    let text = include_str!("samples/unbuilt.yml");
-    expect_file!["snapshots/what_is_not_built_is_refused_with_the_danger_of_ignoring_it.txt"]
+fn unsupported_settings_are_refused_with_the_risk() {
+    let text = include_str!("samples/unsupported.yml");
+    expect_file!["snapshots/unsupported_settings_are_refused_with_the_risk.txt"]
         .assert_eq(&show_file(text));
 }
 
 #[test]
-fn each_driver_that_is_not_built_is_refused() {
-    for name in ["gcs", "azure", "swift", "oss"] {
-        for storage in [
-            format!("storage: {name}"),
-            format!("storage: {{{name}: {{bucket: b}}}}"),
-        ] {
-            let found = show_file(&format!("version: 0.1\n{storage}\n"));
-            let expected = format!("storage.{name} is not built yet");
-            assert!(found.contains(&expected), "{storage}: {found}");
-            assert_eq!(found.lines().count(), 1, "{storage}: {found}");
-        }
+fn unsupported_driver_is_refused() {
+    for storage in ["storage: oss", "storage: {oss: {bucket: b}}"] {
+        let found = show_file(&format!("version: 0.1\n{storage}\n"));
+        assert!(found.contains("storage.oss is not supported"), "{found}");
+        assert_eq!(found.lines().count(), 1, "{found}");
     }
 }
 
 #[test]
-fn auth_is_refused_in_every_form_but_none() {
-    for (text, is_refused) in [
-        ("auth: htpasswd", true),
-        ("auth: {silly: }", true),
-        ("auth: {token: {realm: r}}", true),
-        ("auth: [token]", true),
-        ("auth: none", false),
-        ("auth: {none: }", false),
-        ("auth: {}", false),
-        ("auth:", false),
+fn no_break_space_is_named_with_its_line() {
+    for (text, column) in [
+        ("http:\u{a0}\n  addr: :1\n", 6),
+        ("http:\u{a0}{addr: ':1'}\n", 6),
+        ("http\u{a0}:\n", 5),
+        ("\u{a0}\u{a0}delete: {}\n", 1),
     ] {
-        let found = show_file(&format!("{SMALLEST}{text}\n"));
-        assert_eq!(
-            found.contains("auth is not built yet"),
-            is_refused,
-            "{text}: {found}"
-        );
+        let shown = show_file(&format!("{SMALLEST}{text}"));
+        let expected = format!("config.yml:4: no-break space (U+00A0) in column {column}");
+        assert!(shown.starts_with(&expected), "{shown}");
     }
-    for (name, value) in [
-        ("REGISTRY_AUTH", "htpasswd"),
-        ("REGISTRY_AUTH_HTPASSWD_REALM", "r"),
-        ("REGISTRY_AUTH_TOKEN", "{}"),
-    ] {
-        let found = show(&without_file(&[(name, value)]));
-        assert!(found.contains("auth is not built yet"), "{name}: {found}");
-    }
+    let valid = "log: {fields: {site: a\u{a0}b}} #\u{a0}\n";
+    assert_eq!(show_file(&format!("{SMALLEST}{valid}")), "ok");
 }
 
 #[test]
@@ -155,7 +136,7 @@ fn administration_is_not_let_out_of_the_machine() {
     ] {
         let keys = format!("{SMALLEST}cluster: {{admin: {{addr: {address}}}}}\n");
         let shown = show_file(&keys);
-        for words in ["cluster.admin.addr", "whoever can connect may administer"] {
+        for words in ["cluster.admin.addr", "unauthenticated"] {
             assert!(shown.contains(words), "{address}: {shown}");
         }
     }

@@ -190,42 +190,51 @@ fn what_does_not_fit_is_refused_and_named() {
             "chunksize: 200MiB, buffermemory: 256MiB",
             "storage.s3.buffermemory",
         ),
-        ("regionendpoint: ftp://a", "an http or https address"),
+        ("regionendpoint: ftp://a", "an http or https URL"),
         ("regionendpoint: 'http://'", "storage.s3.regionendpoint"),
         (
             "redirectendpoint: 'http://a/?b'",
             "storage.s3.redirectendpoint",
         ),
         ("region: a b", "storage.s3.region"),
-        ("rootdirectory: a/../b", "no segment of it empty"),
-        ("rootdirectory: a//b", "no segment of it empty"),
-        ("storageclass: GLACIER", "can be read at once"),
-        ("storageclass: deep_archive", "can be read at once"),
+        ("rootdirectory: a/../b", "empty or dot segments"),
+        ("rootdirectory: a//b", "empty or dot segments"),
+        ("storageclass: GLACIER", "non-archive"),
+        ("storageclass: deep_archive", "non-archive"),
         ("objectacl: everybody", "canned ACLs"),
         ("loglevel: info", "off or debug"),
         ("secure: maybe", "true or false"),
         ("forcepathstyle: 1", "true or false"),
         ("v4auth: false", "version 4"),
-        ("usefipsendpoint: true", "is not built yet"),
+        ("usefipsendpoint: true", "is not supported"),
         (
             "accesskey: a",
-            "accesskey is written without storage.s3.secretkey",
+            "accesskey is set without storage.s3.secretkey",
         ),
         (
             "secretkey: a",
-            "secretkey is written without storage.s3.accesskey",
+            "secretkey is set without storage.s3.accesskey",
         ),
         (
             "sessiontoken: a",
-            "sessiontoken is written without storage.s3.accesskey",
+            "sessiontoken is set without storage.s3.accesskey",
         ),
         (
             "accesskey: a, sessiontoken: b",
-            "accesskey is written without storage.s3.secretkey",
+            "accesskey is set without storage.s3.secretkey",
         ),
-        ("accelerate: true, regionendpoint: a", "does not go with"),
-        ("usedualstack: true, regionendpoint: a", "does not go with"),
-        ("accelerate: true, forcepathstyle: true", "does not go with"),
+        (
+            "accelerate: true, regionendpoint: a",
+            "cannot be combined with",
+        ),
+        (
+            "usedualstack: true, regionendpoint: a",
+            "cannot be combined with",
+        ),
+        (
+            "accelerate: true, forcepathstyle: true",
+            "cannot be combined with",
+        ),
         ("acceskey: a", "did you mean storage.s3.accesskey?"),
         ("useragent: [a]", "storage.s3.useragent"),
     ] {
@@ -262,7 +271,7 @@ fn what_has_no_effect_is_a_warning() {
         ("multipartcopymaxconcurrency: 1", "nothing is copied"),
         ("multipartcopythresholdsize: 1", "nothing is copied"),
         ("keyid: a", "without storage.s3.encrypt: true"),
-        ("secure: true, regionendpoint: http://a", "says http"),
+        ("secure: true, regionendpoint: http://a", "specifies http"),
     ] {
         let shown = show_file(&file(keys));
         assert!(shown.starts_with("ok\nwarning: "), "{keys}: {shown}");

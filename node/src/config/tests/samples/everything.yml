@@ -58,13 +58,6 @@ http:
     disabled: false
   h2c:
     enabled: true
-notifications:
-  events:
-    includereferences: true
-  endpoints:
-    - name: listener
-      disabled: true
-      url: https://listener.example.org/
 health:
   storagedriver:
     enabled: true

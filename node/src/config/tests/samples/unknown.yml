@@ -16,4 +16,3 @@ health:
     - uri: http://a/
       status: 200
 gc: {grase: 1h}
-squeue: {}
