@@ -21,7 +21,7 @@ mod group;
 mod headers;
 mod health;
 mod http;
-pub mod limits;
+pub(crate) mod limits;
 mod log;
 mod nearest;
 mod reader;

@@ -35,6 +35,11 @@ pub(super) const KEYS: &[Key] = &[
         "Maximum objects collected per second, up to 100000.",
     )
     .default("500"),
+    Key::integer(
+        "dutycycle",
+        "Largest share of time, in percent, that each GC worker spends working.",
+    )
+    .default("50"),
     Key::duration("sweep", "Time between orphan sweeps.").default("24h"),
     Key::section(
         "untagged",
@@ -59,6 +64,7 @@ pub(super) const KEYS: &[Key] = &[
 ];
 
 const RATE: Expected = expected("an integer from 1 to 100000", "500");
+const PERCENT: Expected = expected("an integer from 1 to 100", "50");
 const PATTERN: Expected = expected("a regular expression matching whole names", "ci/.*");
 
 /// What is collected, when, and how fast.
@@ -83,6 +89,8 @@ pub struct Collection {
     pub untagged: Option<Untagged>,
     /// `gc.rate`: objects that are collected in a second at most. From 1 to 100,000. Default 500.
     pub rate: u32,
+    /// `gc.dutycycle`: the largest share of time, in percent, that each worker spends working.
+    pub duty_cycle: u32,
     /// `gc.sweep`: the time between two searches for objects that nothing names. At least a
     /// second. Default a day.
     pub sweep: Duration,
@@ -126,6 +134,7 @@ impl Collection {
             backup_retention,
             untagged: untagged(&mut section),
             rate: section.integer("rate", 1..=100_000, 500, RATE),
+            duty_cycle: section.integer("dutycycle", 1..=100, 50, PERCENT),
             sweep: section.duration("sweep", Duration::from_secs(1), DAY),
         }
     }

@@ -101,6 +101,8 @@ fn collection_is_refused_what_it_cannot_go_by() {
         ("gc: {grace: [1h]}", "gc.grace"),
         ("gc: {rate: 0}", "gc.rate"),
         ("gc: {rate: 100001}", "gc.rate"),
+        ("gc: {dutycycle: 0}", "gc.dutycycle"),
+        ("gc: {dutycycle: 101}", "gc.dutycycle"),
         ("gc: {rate: fast}", "gc.rate"),
         ("gc: {readingdelay: soon}", "gc.readingdelay"),
         ("gc: {backupretention: 7 days}", "gc.backupretention"),
