@@ -55,9 +55,9 @@ class Measured(Rounds):
         return count
 
     def tell(self, report, what, text):
-        report.row(f"{text}, a second", self.middle(what), "{:,.0f}")
+        report.row(f"{text}, per second", self.middle(what), "{:,.0f}")
         for who in ("servers", "clients"):
-            report.row(f"the same, processor microseconds each, {who}", self.middle(f"{what}, {who}"), "{:.1f}")
+            report.row(f"the same, CPU microseconds each, {who}", self.middle(f"{what}, {who}"), "{:.1f}")
 
 
 # --- Reads ---------------------------------------------------------------------------------------
@@ -78,7 +78,7 @@ def reads(report, folder):
             say(f"reads, round {number + 1} of {ROUNDS}")
     rounds.tell(report, "reads", "manifest GETs by tag")
     rate = rounds.middle("reads")
-    what = "manifest GETs by tag of three nodes, of those of Distribution's one"
+    what = "manifest GETs by tag on three nodes, relative to one Distribution node"
     report.at_least(what, rate[OURS] / rate[PEER], 8)
 
 
@@ -120,7 +120,7 @@ def puts(report, folder):
     rounds.tell(report, "one", "puts through all three nodes into one repository")
     rounds.tell(report, "shared", "puts through all three nodes over one connection to each")
     rate = rounds.middle("spread")
-    report.at_least("tag PUTs through three nodes, of etcd's puts", rate[OURS] / rate[ETCD], 0.5)
+    report.at_least("tag PUTs through three nodes, relative to etcd puts", rate[OURS] / rate[ETCD], 0.5)
 
 
 def leader_of(nodes):
@@ -198,8 +198,8 @@ def idle(report, folder):
         if nodes.leader() != leader:
             say("another node leads than before: what an election takes is in the figures")
     named = {"leader" if number == leader else f"node {number}": share for number, share in used.items()}
-    report.row(f"processor time of a node of an idle cluster in {IDLE_SECONDS} s, % of a core", named, "{:.2f}")
-    report.at_most("processor time of the busiest node of an idle cluster, % of a core", max(used.values()), 2)
+    report.row(f"CPU time of a node of an idle cluster in {IDLE_SECONDS} s, % of a core", named, "{:.2f}")
+    report.at_most("CPU time of the busiest node of an idle cluster, % of a core", max(used.values()), 2)
 
 
 PARTS = {"reads": reads, "puts": puts, "failover": failover, "idle": idle}
@@ -207,7 +207,7 @@ PARTS = {"reads": reads, "puts": puts, "failover": failover, "idle": idle}
 SECTION = (
     NODES
     + """
-One run of `{command}` at commit {commit}, which `make bench-cluster` calls; `--write` puts this section here.
+Measured by `{command}` at commit {commit} (`make bench-cluster`). `--write FILE` updates this section.
 Machine: {machine}.
 Versions: {versions}.
 
@@ -219,21 +219,21 @@ Versions: {versions}.
 
 {measured}
 
-### How
+### Method
 
 """
-    + f"""- Three nodes on loopback, each with a data folder of its own on one disk, over one folder of blobs, with the defaults of the configuration. Peers run beside them and are measured in turn, {ROUNDS} rounds of {SECONDS} s each; the middle counts. All use the same cores, the clients too, and so three nodes share what Distribution's one has for itself.
-- **Reads**: `wrk`, three processes of {READERS} connections; each asks a node, or all three Distribution. Each GET takes the read barrier: a node asks the leader for its read index, which a majority confirms.
-- **Puts**: {WRITERS} connections, a request at a time on each. Roadstead: PUT of a manifest that is there, under a tag that is not, by `wrk`, over {REPOSITORIES} repositories in turn. etcd: puts by gRPC, by `h2load`, a key for each node and values of {ROW} bytes, which a tag's row has. Both write to a majority's disks, with fsync, before they answer. The table says what the servers, all three together, and the clients used for each put: what clients use, servers lack.
-- **One connection to each**: {WRITERS} puts at a time, as before, over three connections in all. gRPC can have several requests on one connection, which costs etcd and its client less; clients that are programs of their own, as a registry's are, do not share one. Not judged.
-- **One repository**: a node has one manifest PUT of a repository under way at a time, so the puts of all connections wait for each other there. Not judged.
-- **Failover**: the leader is killed with SIGKILL {KILLS} times, and started again. From the kill until a write has succeeded through each of the two others, by clients that begin when the leader is gone, wait for their answer, and repeat what is refused. Meanwhile a client of each of the two pulls a manifest by digest and one a blob, with a pause of 20 ms between; any answer but 200 with the right bytes within 30 s is a failed pull.
-- **Idle**: an image in the cluster, and {SETTLED_AFTER:.0f} s of rest before.
+    + f"""- Three nodes with default settings share one disk, one blob directory and the clients' cores. Results are medians of {ROUNDS} rounds of {SECONDS} s.
+- **Reads**: three `wrk` processes with {READERS} connections each. Every GET waits for a quorum-confirmed read index.
+- **Puts**: {WRITERS} connections with one request in flight each. Roadstead adds new tags to an existing manifest across {REPOSITORIES} repositories (`wrk`). etcd writes {ROW}-byte values, the size of a tag row, to one key per node (`h2load`). Both fsync on a quorum. Server CPU time is the sum of all three nodes.
+- **One connection to each**: the same concurrency multiplexed over three gRPC connections, which independent registry clients cannot do.
+- **One repository**: all connections write to the same repository, where a node orders manifest writes.
+- **Failover**: the leader gets SIGKILL {KILLS} times. The time ends when a retrying client has written through each survivor. Meanwhile, clients pull by digest every 20 ms; anything but the correct content within 30 s is a failure.
+- **Idle**: one image, measured after {SETTLED_AFTER:.0f} s.
 
-### What is not comparable
+### Caveats
 
-- A put of etcd changes one key. A tag PUT checks that what the manifest names is there, and changes several rows; the whole manifest goes to the other nodes.
-- Distribution's node keeps nothing that is replicated, and asks nobody before it answers.
+- An etcd put changes one key. A tag PUT validates references, changes several rows and replicates the whole manifest.
+- Distribution runs as one unreplicated node.
 """
 )
 

@@ -177,7 +177,7 @@ def tell(report, losses):
     both = [max(loss.after) for loss in losses]
     for what, times in (("the first write through another node", first), ("writes through both of them", both)):
         values = {"median": statistics.median(times), "worst": max(times)}
-        report.row(f"from the kill of the leader to {what}, seconds", values, "{:.2f}")
+        report.row(f"from leader failure to {what}, seconds", values, "{:.2f}")
     pulls = {
         "all": sum(loss.pulls for loss in losses),
         "failed": sum(len(loss.failed) for loss in losses),
@@ -186,7 +186,7 @@ def tell(report, losses):
     slowest = [loss.slowest for loss in losses]
     values = {"median of the kills": statistics.median(slowest), "worst": max(slowest)}
     report.row("the slowest of them, seconds", values, "{:.2f}")
-    what = f"writes go on through both other nodes after the leader's end, seconds, {{}} of {KILLS}"
+    what = f"write failover time, seconds, {{}} of {KILLS}"
     report.at_most(what.format("median"), statistics.median(both), 3)
     report.at_most(what.format("worst"), max(both), 5)
     report.at_most("pulls by digest that failed meanwhile", pulls["failed"], 0)

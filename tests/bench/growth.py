@@ -109,7 +109,7 @@ def asks_of(repositories, tags, chance):
         "a catalog page": catalog,
         "a tag page": pages,
         "the first GET of a manifest": manifests,
-        "a GET of a manifest that was pulled before": manifests,
+        "a repeated manifest GET": manifests,
     }
 
 
@@ -174,11 +174,11 @@ def growth(report, folder):
         few, many = statistics.median(sizes["small"]), statistics.median(sizes["large"])
         report.row(f"{what} on a small registry, milliseconds", {"roadstead": few}, "{:.2f}")
         report.row(f"{what} on a large registry, milliseconds", {"roadstead": many}, "{:.2f}")
-        report.at_most(f"{what}, large registry against small", many / few, 1.3)
-    report.row("seeding the large registry, manifests a second", {"roadstead": (REPOSITORIES + TAGS) / seconds}, "{:,.0f}")
-    report.row("the same, processor milliseconds a manifest", {"roadstead": cpu * 1e3 / (REPOSITORIES + TAGS)}, "{:.2f}")
-    report.row("memory of the large registry after all this, MB", {"roadstead": resident}, "{:.0f}")
+        report.at_most(f"{what}, large registry relative to small", many / few, 1.3)
+    report.row("seeding the large registry, manifests per second", {"roadstead": (REPOSITORIES + TAGS) / seconds}, "{:,.0f}")
+    report.row("the same, CPU milliseconds per manifest", {"roadstead": cpu * 1e3 / (REPOSITORIES + TAGS)}, "{:.2f}")
+    report.row("memory of the large registry after the run, MB", {"roadstead": resident}, "{:.0f}")
     report.row("memory of the large registry, restarted and idle, MB", {"roadstead": idle}, "{:.0f}")
-    report.row("start to first answer, large registry, after a stop, seconds", {"roadstead": stopped}, "{:.3f}")
-    report.row("start to first answer, large registry, after kill -9, seconds", {"roadstead": killed}, "{:.3f}")
-    report.at_most("start to first answer with 100,000 images, seconds", max(stopped, killed), 2)
+    report.row("startup, large registry, after a stop, seconds", {"roadstead": stopped}, "{:.3f}")
+    report.row("startup, large registry, after kill -9, seconds", {"roadstead": killed}, "{:.3f}")
+    report.at_most("startup with 100,000 images, seconds", max(stopped, killed), 2)

@@ -94,11 +94,11 @@ def manifest(report, folder):
                 rounds.add("rate", server.name, rate)
                 rounds.add("cpu", server.name, (server.cpu() - before) * 1e6 / count)
     rate = rounds.middle("rate")
-    report.row("manifest GET by tag, requests a second", rate, "{:,.0f}")
-    report.row("the same, processor microseconds a request", rounds.middle("cpu"), "{:.1f}")
+    report.row("manifest GET by tag, requests per second", rate, "{:,.0f}")
+    report.row("the same, CPU microseconds per request", rounds.middle("cpu"), "{:.1f}")
     ours = rate["roadstead"]
-    report.at_least("manifest GET by tag, requests a second of Distribution's", ours / rate[PEER], 20)
-    report.at_least("manifest GET by tag, requests a second of olareg's", ours / rate["olareg"], 1)
+    report.at_least("manifest GET by tag, throughput relative to Distribution", ours / rate[PEER], 20)
+    report.at_least("manifest GET by tag, throughput relative to olareg", ours / rate["olareg"], 1)
 
 
 # --- Blobs ---------------------------------------------------------------------------------------
@@ -132,11 +132,11 @@ def blob_get(report, folder):
             if number == 0:
                 os.sync()
     cpu = rounds.middle("cpu")
-    report.row("blob GET 100 MiB, processor seconds a GiB", cpu, "{:.2f}")
-    report.row("the same, GiB a second", rounds.middle("rate"), "{:.2f}")
+    report.row("blob GET 100 MiB, CPU seconds per GiB", cpu, "{:.2f}")
+    report.row("the same, GiB per second", rounds.middle("rate"), "{:.2f}")
     ours = cpu["roadstead"]
-    report.at_least("blob GET, GiB a processor second, of Distribution's", cpu[PEER] / ours, 4)
-    report.at_most("blob GET, processor seconds, of nginx's with sendfile", ours / cpu["nginx"], 1.4)
+    report.at_least("blob GET, GiB per CPU second relative to Distribution", cpu[PEER] / ours, 4)
+    report.at_most("blob GET, CPU time relative to nginx with sendfile", ours / cpu["nginx"], 1.4)
 
 
 def hashing(content):
@@ -187,10 +187,10 @@ def blob_push(report, folder):
                     rounds.add("wall", server.name, wall / PUSHES)
             rounds.add("cpu", "SHA-256 alone", hashing(content))
     cpu, wall = rounds.middle("cpu"), rounds.middle("wall")
-    report.row("blob push 64 MiB, processor seconds a GiB", cpu, "{:.2f}")
-    report.row("the same, seconds a blob until it is acknowledged", wall, "{:.3f}")
-    report.at_least("blob push, GiB a processor second, of Distribution's", cpu[PEER] / cpu["roadstead"], 2)
-    report.at_most("blob push, seconds a blob, of Distribution's", wall["roadstead"] / wall[PEER], 1)
+    report.row("blob push 64 MiB, CPU seconds per GiB", cpu, "{:.2f}")
+    report.row("the same, seconds per blob until it is acknowledged", wall, "{:.3f}")
+    report.at_least("blob push, GiB per CPU second relative to Distribution", cpu[PEER] / cpu["roadstead"], 2)
+    report.at_most("blob push, time relative to Distribution", wall["roadstead"] / wall[PEER], 1)
 
 
 # --- Small images --------------------------------------------------------------------------------
@@ -260,14 +260,14 @@ def images(report, folder):
                 done, _, _ = image_round(server, clients, 80 // clients, True, 60)
                 counts[what][server.name] = (settled(server.syncs) - before) / done
     rate = rounds.middle("patch")
-    report.row("small images by POST, PATCH, PUT, images a second", rate, "{:,.0f}")
-    report.row("the same, processor milliseconds an image", rounds.middle("patch cpu"), "{:.2f}")
-    report.row("small images by POST, PUT, images a second", rounds.middle("put"), "{:,.0f}")
-    report.row("the same, processor milliseconds an image", rounds.middle("put cpu"), "{:.2f}")
-    report.row("fsyncs an image, eight at a time", counts["eight"], "{:.1f}")
-    report.row("fsyncs an image, one at a time", counts["one"], "{:.1f}")
+    report.row("small images by POST, PATCH, PUT, images per second", rate, "{:,.0f}")
+    report.row("the same, CPU milliseconds per image", rounds.middle("patch cpu"), "{:.2f}")
+    report.row("small images by POST, PUT, images per second", rounds.middle("put"), "{:,.0f}")
+    report.row("the same, CPU milliseconds per image", rounds.middle("put cpu"), "{:.2f}")
+    report.row("fsyncs per image, eight at a time", counts["eight"], "{:.1f}")
+    report.row("fsyncs per image, one at a time", counts["one"], "{:.1f}")
     report.row("memory after the small images, MB", resident, "{:.0f}")
-    report.at_least("small images a second, of Distribution's", rate["roadstead"] / rate[PEER], 4)
+    report.at_least("small image throughput relative to Distribution", rate["roadstead"] / rate[PEER], 4)
 
 
 def settled(look):
@@ -297,10 +297,10 @@ def idle(report, folder):
                 time.sleep(SETTLED_AFTER)
                 rounds.add("memory", name, server.memory("VmRSS"))
     start, memory = rounds.middle("start"), rounds.middle("memory")
-    report.row("start to first answer on an empty folder, seconds", start, "{:.3f}")
-    report.row("memory idle, MB", memory, "{:.0f}")
-    report.at_most("start to first answer on an empty folder, seconds", start["roadstead"], 0.5)
-    report.at_most("memory idle, MB", memory["roadstead"], 60)
+    report.row("startup with no data, seconds", start, "{:.3f}")
+    report.row("idle memory, MB", memory, "{:.0f}")
+    report.at_most("startup with no data, seconds", start["roadstead"], 0.5)
+    report.at_most("idle memory, MB", memory["roadstead"], 60)
 
 
 def uploads(report, folder):
@@ -314,9 +314,9 @@ def uploads(report, folder):
         with all_running((name,), folder) as (server,):
             took[name] = upload_at_once(server.port, UPLOADS, UPLOAD_SIZE)
             peak[name] = server.memory("VmHWM")
-    report.row("64 uploads of 100 MB at once, peak memory, MB", peak, "{:.0f}")
+    report.row("64 uploads of 100 MB in parallel, peak memory, MB", peak, "{:.0f}")
     report.row("the same, seconds", took, "{:.1f}")
-    report.at_most("64 uploads of 100 MB at once, peak memory, MB", peak["roadstead"], 256)
+    report.at_most("64 uploads of 100 MB in parallel, peak memory, MB", peak["roadstead"], 256)
 
 
 PARTS = {

@@ -18,18 +18,17 @@ SERVERS = ("roadstead", "distribution", "olareg", "nginx", "etcd")
 # Begin what `run-gc`, `run-store` and `run-cluster` write, in this order.
 GARBAGE = "## Garbage collection\n"
 STORES = "## Object stores\n"
-NODES = "## Several nodes\n"
+NODES = "## Cluster\n"
 SECTIONS = (GARBAGE, STORES, NODES)
 
 PAGE = """# Benchmarks
 
-One run of `{command}` at commit {commit}, which `make bench` calls; `--write` puts its tables here.
+Measured by `{command}` at commit {commit} (`make bench`). `--write FILE` updates this section.
 Machine: {machine}.
 Versions: {versions}.
 
-Numbers of one machine say little about another one, and a busy machine measures its neighbours too.
-The ratios are the point: servers that are compared run beside each other and are measured in turn, round by round, and the middle of the rounds counts.
-On loopback the client bounds throughput, so bytes are judged by the processor seconds that the kernel charged to the server (user and system).
+Compare ratios, not absolute numbers. The servers run on one machine and are measured in alternating rounds; the tables show medians.
+On loopback the client limits throughput, so transfers are compared by the server's CPU time (user and system).
 
 ## Targets
 
@@ -39,32 +38,32 @@ On loopback the client bounds throughput, so bytes are judged by the processor s
 
 {measured}
 
-## How
+## Method
 
-- **Manifest GET**: `wrk`, one thread, 16 connections, one image by its tag.
-- **Blob GET**: 100 MiB from the page cache, one connection; the client drops the bytes in the kernel, a megabyte at a time. It is on one processor and the servers are on another.
-- **Blob push**: fresh blobs of 64 MiB, POST, PATCH, PUT, one connection. Before each server's turn the kernel drops what it holds of earlier files, and the benchmark takes a gigabyte of memory and gives it back: what a virtual machine has not used lately comes from its host, and whoever writes there first would pay for that.
-- **Small images**: config, layer of 1 KiB, manifest with a tag, nothing shared; eight connections, each with a repository of its own; `strace` counts the fsyncs on servers of their own.
-- **Idle**: fresh folders.
-- **Growth**: 100,000 repositories with an image each and one more with 100,000 tags, pushed over the API. The small registry has 101 of each, so that both give the same pages. Both are started anew after they were filled, so that neither answers from what it has not written out yet. Repositories, places in lists and manifests are chosen at random; then the same manifests are pulled once more. The client is on one processor and both registries are on another, since chance would favour one of them otherwise. What was pushed last is replayed at a start, so 10,000 tags are pushed before each.
-- **Uploads**: 64 connections send 100 MB each, all at the same time, to a fresh server.
+- **Manifest GET**: `wrk` with one thread and 16 connections, for one tag.
+- **Blob GET**: 100 MiB from the page cache over one connection. The client discards the data in the kernel.
+- **Blob push**: unique 64 MiB blobs by POST, PATCH and PUT over one connection. Before each round, earlier files are evicted from the page cache and 1 GB of memory is touched, so no server pays for the VM's first page faults.
+- **Small images**: a unique config, 1 KiB layer and tagged manifest, over eight connections to separate repositories. `strace` counts fsyncs in a separate run.
+- **Idle**: empty data directories.
+- **Growth**: 100,000 repositories plus one with 100,000 tags, compared with 101 of each. Both registries restart after seeding, and requests pick random targets. 10,000 tags are pushed before each timed start so that there is a log to replay.
+- **Uploads**: 64 concurrent 100 MB uploads to a new server.
+
+Clients and servers share cores, except in blob GET and growth, where they are pinned to one each.
 
 ## Where the time goes
 
-- **Blob GET**: by `perf record -g -p PID` on the server, in the kernel: `sendfile`, TCP on loopback, and waking the client's processor, as for nginx. Both have the kernel hold back packets that are not full (`TCP_CORK`).
-- **Blob push**: SHA-256. Where the processor has instructions for it (`sha_ni` in `/proc/cpuinfo`) it is a third of the server's work. Where it has none, as on Xeons before Ice Lake, it is most of it (`perf record -g -p PID` during pushes), for every registry: on such a Xeon this benchmark gave 0.95 times Distribution's GiB a processor second, and 0.90 of its seconds a blob.
-- **Manifest GET in a large registry**: two rows are looked up (tag, body), which lie side by side. At the first GET nobody has asked for their block before: it is read from the page cache, checked and unpacked. The small registry has all its blocks in its cache, and so has the large one those of what was pulled lately. [Decision 0013](decisions/0013-the-first-pull-of-a-manifest.md) says what else was tried.
-- **Tag page**: the same, for the two or three blocks that a hundred tags lie in.
-- **Memory idle**: four fifths are pages of the program's own file (`RssFile` in `/proc/PID/status`), which the kernel can drop and read again.
-- **Small images**: fsyncs, and threads that wake each other: each request waits for its own entry in the log.
+- **Blob GET**: `sendfile` and loopback TCP in the kernel, as for nginx (`perf record -g`).
+- **Blob push**: SHA-256 takes a third of the CPU time with `sha_ni`, and most of it without. On a Xeon without it, Roadstead reached 0.95 times Distribution's GiB per CPU second and 0.90 times its time per blob.
+- **Large registries**: a first GET reads and decompresses [one block](decisions/0013-manifests-next-to-tags.md), and a tag page two or three.
+- **Idle memory**: four fifths is the mapped executable (`RssFile`), which the kernel can evict.
+- **Small images**: fsyncs and thread wake-ups. Each request waits for its log entry.
 
-## What is not comparable
+## Caveats
 
-- Distribution fsyncs each file that it writes, mostly twice, and never a folder: after a crash of the machine a file that it acknowledged may have no name. Roadstead fsyncs the blob, the folder that names it, and the log entry that records it. olareg fsyncs nothing: its pushes are a mark for the work without durability.
-- Distribution and olareg keep no metadata beside their files, and nothing that could be replicated. Roadstead keeps a Raft log and a database, here with one member: more to start, more memory when idle.
-- Distribution runs with what Debian's package ships, which has its cache of blob descriptors in memory, but without its password file. Each server writes its own kind of log, into a file; olareg writes no line for each request.
-- nginx serves one file of the same size by `sendfile`: no registry, no database, no digest.
-- But for blob GETs and growth, the clients use the same cores as the servers.
+- Roadstead fsyncs the blob, its directory and the log. Distribution fsyncs files but not directories. olareg does not fsync.
+- Only Roadstead runs a Raft log and a database, which add startup time and idle memory.
+- Distribution uses Debian's configuration, with the in-memory descriptor cache and without authentication. All servers log to a file; olareg has no access log.
+- nginx serves a static file of the same size with `sendfile`.
 """
 
 

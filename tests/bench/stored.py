@@ -105,7 +105,7 @@ def layer(report, folder):
             say(f"layers, round {number} of {ROUNDS}")
     wall = rounds.middle("wall")
     report.row("push of a layer of 512 MiB, seconds", wall, "{:.2f}")
-    report.row("the same, processor seconds a GiB", rounds.middle("cpu"), "{:.2f}")
+    report.row("the same, CPU seconds per GiB", rounds.middle("cpu"), "{:.2f}")
     report.at_least("push of a layer of 512 MiB, times as fast as Distribution", wall[PEER] / wall[OURS], 1.5)
 
 
@@ -137,11 +137,11 @@ def commit(report, folder):
     for size in COMMITS:
         report.row(f"last byte of {size // MIB:,} MiB to the 201, seconds", rounds.middle(size), "{:.3f}")
         spread = {name: max(values) - min(values) for name, values in rounds.values[size].items()}
-        report.row("the same, slowest less quickest", spread, "{:.3f}")
+        report.row("the same, range", spread, "{:.3f}")
     small, large = (rounds.middle(size)[OURS] for size in COMMITS)
     # Noise is what rounds of the same size differ by.
     noise = max(max(rounds.values[size][OURS]) - min(rounds.values[size][OURS]) for size in COMMITS)
-    report.at_most("the same, by how much 1 GiB is slower than 64 MiB, of the noise", (large - small) / noise, 1)
+    report.at_most("extra commit time of 1 GiB over 64 MiB, relative to noise", (large - small) / noise, 1)
 
 
 def images(report, folder):
@@ -199,9 +199,9 @@ def memory(report, folder):
     with on_store((OURS,), folder) as (server,):
         took = upload_at_once(server.port, UPLOADS, UPLOAD_SIZE)
         peak = server.memory("VmHWM")
-    report.row(f"{UPLOADS} uploads of 256 MiB at once, peak memory, MB", {OURS: peak}, "{:.0f}")
+    report.row(f"{UPLOADS} uploads of 256 MiB in parallel, peak memory, MB", {OURS: peak}, "{:.0f}")
     report.row("the same, seconds", {OURS: took}, "{:.1f}")
-    report.at_most(f"{UPLOADS} uploads of 256 MiB at once, peak memory, MB", peak, 400)
+    report.at_most(f"{UPLOADS} uploads of 256 MiB in parallel, peak memory, MB", peak, 400)
 
 
 PARTS = {"layer": layer, "commit": commit, "images": images, "requests": requests, "memory": memory}
@@ -209,7 +209,7 @@ PARTS = {"layer": layer, "commit": commit, "images": images, "requests": request
 SECTION = (
     STORES
     + """
-One run of `{command}` at commit {commit}, which `make bench-store` calls; `--write` puts this section here.
+Measured by `{command}` at commit {commit} (`make bench-store`). `--write FILE` updates this section.
 Machine: {machine}.
 Versions: {versions}.
 
@@ -221,16 +221,16 @@ Versions: {versions}.
 
 {measured}
 
-### How
+### Method
 
 """
-    + f"""- Both registries keep blobs in one bucket of one store on loopback, each below a root of its own, and are measured in turn, round by round; the middle counts. Distribution runs with its S3 driver as its defaults have it.
-- **Layers**: fresh blobs of 512 MiB, POST, PATCH, PUT, one connection; {ROUNDS} rounds.
-- **Last byte to the 201**: POST, and a PUT with everything; the clock starts when the kernel has taken the last byte. The noise is what {COMMIT_ROUNDS} rounds of one size differ by. The store takes part: versitygw writes an object of several parts anew when it is completed; Garage notes a reference for each of its blocks, which are of 10 MB and not compressed here, as docs/storage.md advises.
-- **Small images**: config, layer of 1 KiB, manifest with a tag, nothing shared, one after the other.
-- **Requests**: counted by a proxy between registry and store. Roadstead's deletes are left out, which nobody waits for, and what it asks by the clock (whose the store is, whether it is there); of Distribution everything is counted.
-- **Memory**: 32 connections send 256 MiB each, all at the same time, to a fresh server.
-- The store uses the same cores as the registries and the clients, so ratios are smaller than they are where it has a machine of its own.
+    + f"""- Both registries use one bucket on loopback, under separate prefixes. Distribution uses its S3 driver's defaults.
+- **Layers**: unique 512 MiB blobs by POST, PATCH and PUT over one connection, in {ROUNDS} rounds.
+- **Last byte to the 201**: timed from when the kernel accepts the last byte of a monolithic PUT. Noise is the range of {COMMIT_ROUNDS} rounds. This includes the store's work: versitygw rewrites the object, and Garage records each block (10 MB, uncompressed).
+- **Small images**: a unique config, 1 KiB layer and tagged manifest, pushed sequentially.
+- **Requests**: counted by a proxy. Roadstead's background deletes and periodic checks are excluded; all of Distribution's requests count.
+- **Memory**: 32 concurrent 256 MiB uploads to a new server.
+- The store shares cores with the registries and clients, which reduces the ratios.
 """
 )
 
