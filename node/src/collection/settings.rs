@@ -102,6 +102,7 @@ mod tests {
             backup_retention: None,
             untagged: None,
             rate: 500,
+            duty_cycle: 50,
             sweep: DAY,
         };
         let purging = UploadPurging {
