@@ -42,6 +42,8 @@ pub enum Action {
     WriteMarker,
     /// `BlobStore::check`
     Check,
+    /// `BlobStore::put`
+    Put,
 }
 
 impl Action {
@@ -65,6 +67,7 @@ impl Action {
             Self::ReadMarker => "read_marker",
             Self::WriteMarker => "write_marker",
             Self::Check => "check",
+            Self::Put => "put",
         }
     }
 }

@@ -73,10 +73,10 @@ impl Checkpoint {
             .ok_or_else(|| Error::invalid_checkpoint("empty"))?;
         if version != VERSION {
             return Err(Error::invalid_checkpoint(format!(
-                "version {version} is unknown"
+                "unsupported version {version}"
             )));
         }
-        let cut_short = || Error::invalid_checkpoint("cut short");
+        let cut_short = || Error::invalid_checkpoint("truncated");
         let (offset, rest) = rest.split_first_chunk().ok_or_else(cut_short)?;
         let (length, payload) = rest.split_first_chunk().ok_or_else(cut_short)?;
         let length = usize::try_from(u32::from_be_bytes(*length))
@@ -85,7 +85,9 @@ impl Checkpoint {
             return Err(cut_short());
         }
         if payload.len() > length {
-            return Err(Error::invalid_checkpoint("bytes follow the payload"));
+            return Err(Error::invalid_checkpoint(
+                "trailing bytes after the payload",
+            ));
         }
         Self::new(u64::from_be_bytes(*offset), Bytes::copy_from_slice(payload))
     }
@@ -96,7 +98,7 @@ impl Checkpoint {
             return Ok(());
         }
         Err(Error::invalid_checkpoint(
-            "it was made by another driver or a newer version",
+            "written by another driver or a newer version",
         ))
     }
 }
@@ -137,7 +139,7 @@ mod tests {
     fn every_truncation_is_refused() {
         let (_, encoded) = golden();
         for length in 0..encoded.len() {
-            let error = Checkpoint::decode(&encoded[..length]).expect_err("cut short");
+            let error = Checkpoint::decode(&encoded[..length]).expect_err("truncated");
             assert_eq!(error.kind(), "invalid_checkpoint", "{length} bytes");
         }
     }
@@ -150,8 +152,8 @@ mod tests {
             (b"", "empty"),
             (b"\x00", "version 0"),
             (b"\x02\0\0\0\0\0\0\0\0\0\0\0\0", "version 2"),
-            (b"\x01\0\0\0\0\0\0\0\0\xff\xff\xff\xff", "cut short"),
-            (&trailing, "bytes follow"),
+            (b"\x01\0\0\0\0\0\0\0\0\xff\xff\xff\xff", "truncated"),
+            (&trailing, "trailing bytes"),
         ];
         for (encoded, reason) in table {
             let error = Checkpoint::decode(encoded).expect_err(reason);

@@ -22,6 +22,7 @@ pub mod reading;
 pub mod resuming;
 pub mod sealing;
 pub mod taking_over;
+pub mod trees;
 pub mod writing;
 
 /// What a driver does besides the promises that all drivers keep.
@@ -127,6 +128,11 @@ where
             every_entry_of_many_is_listed
             prefix_out_of_the_store_lists_nothing
             absent_prefix_lists_nothing;
+        trees:
+            put_creates_and_replaces
+            streamed_object_is_one_entry
+            directories_are_listed
+            special_characters_survive;
         marking:
             fresh_store_has_no_marker
             marker_is_read_back_and_replaced

@@ -22,7 +22,7 @@ pub type Cause = Box<dyn std::error::Error + Send + Sync>;
 #[non_exhaustive]
 pub enum Error {
     /// Nothing is stored there. Certain, never a guess in an outage.
-    #[error("{subject}: nothing is stored there")]
+    #[error("{subject}: object not found")]
     NotFound {
         /// What was sought.
         subject: String,
@@ -52,13 +52,13 @@ pub enum Error {
         source: Cause,
     },
     /// Other uploads hold all the memory that uploads may have. The writer can be gone on with.
-    #[error("{subject}: other uploads hold all of storage.s3.buffermemory")]
+    #[error("{subject}: upload buffers are full; retry, or raise the driver's buffermemory")]
     NoMemory {
         /// What was being done.
         subject: String,
     },
     /// The store or a quota is full.
-    #[error("{subject}: no space is left")]
+    #[error("{subject}: storage is full")]
     NoSpace {
         /// What was being done.
         subject: String,
@@ -74,7 +74,7 @@ pub enum Error {
         source: Cause,
     },
     /// The text is not an object key, or not one that this driver can hold.
-    #[error("{key:?} is not a usable object key: {reason}")]
+    #[error("invalid object key {key:?}: {reason}")]
     InvalidKey {
         /// The text, shortened if it is long.
         key: String,
@@ -84,14 +84,14 @@ pub enum Error {
         source: Option<Cause>,
     },
     /// The checkpoint cannot be decoded, is another driver's, or names bytes that are not there.
-    #[error("the checkpoint is not valid: {reason}")]
+    #[error("invalid upload checkpoint: {reason}")]
     InvalidCheckpoint {
         /// What is wrong with it.
         reason: String,
     },
     /// The range is not within the object.
     #[error(
-        "bytes {}..{} are not within an object of {size} bytes",
+        "range {}..{} is outside the object ({size} bytes)",
         requested.start,
         requested.end
     )]
@@ -102,7 +102,7 @@ pub enum Error {
         size: u64,
     },
     /// What is stored is not what must be there.
-    #[error("{subject}: damaged: {reason}")]
+    #[error("{subject}: data is damaged: {reason}")]
     Corrupt {
         /// What is damaged.
         subject: String,
@@ -116,7 +116,7 @@ pub enum Error {
         subject: String,
     },
     /// The bytes before this are the whole object already: more go to a fresh key.
-    #[error("{key}: nothing can follow under this key any more")]
+    #[error("{key}: cannot append to a sealed object")]
     Sealed {
         /// The key that was to be written on.
         key: String,
@@ -193,7 +193,7 @@ impl Error {
             | io::ErrorKind::NotADirectory
             | io::ErrorKind::IsADirectory => Self::InvalidKey {
                 key: path.display().to_string(),
-                reason: format!("this filesystem refused to {action}"),
+                reason: format!("the filesystem rejected the path ({action})"),
                 source: Some(error.into()),
             },
             _ => Self::Unavailable {

@@ -214,6 +214,12 @@ impl BlobStore for Faulty {
         }
     }
 
+    async fn put(&self, key: &ObjectKey, bytes: Bytes) -> Result<()> {
+        self.script
+            .run(Action::Put, self.inner.put(key, bytes))
+            .await
+    }
+
     async fn redirect_url(&self, key: &ObjectKey, valid_for: Duration) -> Result<Option<Url>> {
         let call = self.inner.redirect_url(key, valid_for);
         self.script.run(Action::RedirectUrl, call).await

@@ -18,6 +18,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use bytes::Bytes;
 use futures::stream::BoxStream;
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout_at};
@@ -80,7 +81,7 @@ impl Filesystem {
     pub async fn open(root: impl Into<PathBuf>) -> Result<Self> {
         let root = root.into();
         let root = blocking::run("open the store", move || probe::prepare(root)).await?;
-        tracing::debug!(root = %root.display(), "opened a filesystem store");
+        tracing::debug!(root = %root.display(), "filesystem storage opened");
         Ok(Self {
             layout: Layout::new(&root),
             folders: Arc::new(Folders::new(&root)),
@@ -201,7 +202,7 @@ impl BlobStore for Filesystem {
         if from == to {
             return Err(Error::invalid_key(
                 to.as_str(),
-                "an upload cannot take over itself",
+                "the source and destination keys are the same",
             ));
         }
         checkpoint.expect_payload(writer::CHECKPOINT_TAG)?;
@@ -218,14 +219,14 @@ impl BlobStore for Filesystem {
     async fn read(&self, key: &ObjectKey, range: Option<Range<u64>>) -> Result<BlobReader> {
         let path = self.layout.paths(key)?.object;
         let root = Arc::clone(self.layout.root());
-        let opened = blocking::run("open an object", move || reader::open(path, root)).await?;
+        let opened = blocking::run("open object", move || reader::open(path, root)).await?;
         opened.read(range)
     }
 
     async fn size(&self, key: &ObjectKey) -> Result<u64> {
         let path = self.layout.paths(key)?.object;
         let root = Arc::clone(self.layout.root());
-        blocking::run("look at an object", move || reader::size(&path, &root)).await
+        blocking::run("stat object", move || reader::size(&path, &root)).await
     }
 
     async fn delete(&self, keys: &[ObjectKey]) -> Vec<Result<()>> {
@@ -238,6 +239,16 @@ impl BlobStore for Filesystem {
 
     fn list(&self, prefix: &str) -> BoxStream<'_, Result<ObjectInfo>> {
         walk::list(&self.layout, prefix)
+    }
+
+    async fn put(&self, key: &ObjectKey, bytes: Bytes) -> Result<()> {
+        let path = self.layout.paths(key)?.object;
+        let folders = Arc::clone(&self.folders);
+        blocking::run("write object", move || folders.replace(&path, &bytes)).await
+    }
+
+    fn list_directories(&self, parent: &ObjectKey) -> BoxStream<'_, Result<String>> {
+        walk::directories(&self.layout, parent)
     }
 
     async fn redirect_url(&self, _: &ObjectKey, _: Duration) -> Result<Option<Url>> {

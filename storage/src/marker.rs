@@ -42,21 +42,19 @@ impl Marker {
     /// [`Error::Corrupt`] for anything else, a marker of a newer version included.
     pub fn decode(encoded: &[u8]) -> Result<Self> {
         let damaged = |reason: &str| Error::corrupt(MARKER_KEY, reason);
-        let text = std::str::from_utf8(encoded).map_err(|_| damaged("not text"))?;
+        let text = std::str::from_utf8(encoded).map_err(|_| damaged("not valid UTF-8"))?;
         let mut lines = text.lines();
         let mut field = |name: &str| {
             lines
                 .next()
                 .and_then(|line| line.strip_prefix(name)?.strip_prefix(' '))
-                .ok_or_else(|| damaged(&format!("the line {name:?} is missing")))
+                .ok_or_else(|| damaged(&format!("missing {name:?} line")))
         };
         let version: u64 = field(FIRST_WORD)?
             .parse()
             .map_err(|_| damaged("the version is not a number"))?;
         if version != VERSION {
-            return Err(damaged(&format!(
-                "version {version} is unknown to this program"
-            )));
+            return Err(damaged(&format!("unsupported marker version {version}")));
         }
         let cluster_id = Uuid::try_parse(field("cluster")?)
             .map_err(|_| damaged("the cluster id is not a UUID"))?;
@@ -68,7 +66,9 @@ impl Marker {
             incarnation,
         };
         if marker.encode() != text {
-            return Err(damaged("it is not written the way this program writes it"));
+            return Err(damaged(
+                "unexpected formatting; the marker may have been edited",
+            ));
         }
         Ok(marker)
     }
@@ -121,15 +121,15 @@ mod tests {
                        cluster 6f1c2b1e-8a8e-4c3e-9f43-0d8b8c1f7a55\n";
         let table: [(&[u8], &str); 11] = [
             (b"", "missing"),
-            (b"\xff\xfe", "not text"),
+            (b"\xff\xfe", "not valid UTF-8"),
             (b"hello\n", "missing"),
             (newer.as_bytes(), "version 2"),
-            (padded.as_bytes(), "written"),
-            (upper_case.as_bytes(), "written"),
-            (windows.as_bytes(), "written"),
-            (signed.as_bytes(), "written"),
+            (padded.as_bytes(), "formatting"),
+            (upper_case.as_bytes(), "formatting"),
+            (windows.as_bytes(), "formatting"),
+            (signed.as_bytes(), "formatting"),
             (too_large.as_bytes(), "not a number"),
-            (trailing.as_bytes(), "written"),
+            (trailing.as_bytes(), "formatting"),
             (swapped.as_bytes(), "missing"),
         ];
         for (encoded, reason) in table {

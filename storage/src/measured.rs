@@ -223,6 +223,17 @@ impl BlobStore for Measured {
         MeasuredStream::new(self.inner.list(prefix), driver, Action::List, observer).boxed()
     }
 
+    async fn put(&self, key: &ObjectKey, bytes: Bytes) -> Result<()> {
+        let timer = self.start(Action::Put);
+        timer.stop(self.inner.put(key, bytes).await)
+    }
+
+    fn list_directories(&self, parent: &ObjectKey) -> BoxStream<'_, Result<String>> {
+        let (driver, observer) = (self.inner.name(), Arc::clone(&self.observer));
+        let names = self.inner.list_directories(parent);
+        MeasuredStream::new(names, driver, Action::List, observer).boxed()
+    }
+
     async fn redirect_url(&self, key: &ObjectKey, valid_for: Duration) -> Result<Option<Url>> {
         let timer = self.start(Action::RedirectUrl);
         timer.stop(self.inner.redirect_url(key, valid_for).await)

@@ -129,7 +129,7 @@ fn prefix(stored: &[u8], checkpoint: &Checkpoint) -> Result<BytesMut> {
         .map(BytesMut::from)
         .ok_or_else(|| {
             Error::invalid_checkpoint(format!(
-                "it names {} bytes where {} are stored",
+                "expected {} stored bytes, found {}",
                 checkpoint.offset(),
                 stored.len()
             ))
@@ -182,7 +182,7 @@ impl BlobStore for Memory {
         if from == to {
             return Err(Error::invalid_key(
                 to.as_str(),
-                "an upload cannot take over itself",
+                "the source and destination keys are the same",
             ));
         }
         let entries = self.entries();
@@ -260,6 +260,11 @@ impl BlobStore for Memory {
             })
             .collect();
         stream::iter(found).boxed()
+    }
+
+    async fn put(&self, key: &ObjectKey, bytes: Bytes) -> Result<()> {
+        self.entries().insert(key.clone(), Entry::Finished(bytes));
+        Ok(())
     }
 
     async fn redirect_url(&self, _: &ObjectKey, _: Duration) -> Result<Option<Url>> {

@@ -77,13 +77,13 @@ impl ObjectKey {
             return Err(Error::invalid_key(text, "empty"));
         }
         if text.chars().any(char::is_control) {
-            return Err(Error::invalid_key(text, "has a control character"));
+            return Err(Error::invalid_key(text, "contains a control character"));
         }
         for segment in text.split('/') {
             match segment {
-                "" => return Err(Error::invalid_key(text, "has an empty segment")),
+                "" => return Err(Error::invalid_key(text, "contains an empty segment")),
                 "." | ".." => {
-                    return Err(Error::invalid_key(text, "has a segment of dots"));
+                    return Err(Error::invalid_key(text, "contains a `.` or `..` segment"));
                 }
                 _ => {}
             }
@@ -166,11 +166,11 @@ mod tests {
             ("/a", "empty segment"),
             ("a/", "empty segment"),
             ("a//b", "empty segment"),
-            (".", "dots"),
-            ("..", "dots"),
-            ("a/./b", "dots"),
-            ("a/../../etc/passwd", "dots"),
-            ("a/..", "dots"),
+            (".", "`..`"),
+            ("..", "`..`"),
+            ("a/./b", "`..`"),
+            ("a/../../etc/passwd", "`..`"),
+            ("a/..", "`..`"),
             ("a\0b", "control"),
             ("a\nb", "control"),
             ("a\u{7f}", "control"),

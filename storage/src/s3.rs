@@ -143,13 +143,13 @@ impl BlobStore for S3 {
     async fn read(&self, key: &ObjectKey, range: Option<Range<u64>>) -> Result<BlobReader> {
         let (bucket, key) = (Arc::clone(&self.bucket), key.clone());
         let reading = reader::open(bucket, key, range, self.runtime.clone());
-        self.run("read an object", reading).await
+        self.run("read object", reading).await
     }
 
     async fn size(&self, key: &ObjectKey) -> Result<u64> {
         let (bucket, key) = (Arc::clone(&self.bucket), key.clone());
         let looking = async move { bucket.size_of(key.as_str()).await };
-        self.run("look at an object", looking).await
+        self.run("stat object", looking).await
     }
 
     async fn delete(&self, keys: &[ObjectKey]) -> Vec<Result<()>> {
@@ -162,6 +162,12 @@ impl BlobStore for S3 {
 
     fn list(&self, prefix: &str) -> BoxStream<'_, Result<ObjectInfo>> {
         listing::list(&self.bucket, &self.runtime, prefix).boxed()
+    }
+
+    async fn put(&self, key: &ObjectKey, bytes: Bytes) -> Result<()> {
+        let (bucket, key) = (Arc::clone(&self.bucket), key.clone());
+        let writing = async move { bucket.put_object(key.as_str(), bytes).await };
+        self.run("write object", writing).await
     }
 
     async fn redirect_url(&self, key: &ObjectKey, valid_for: Duration) -> Result<Option<Url>> {

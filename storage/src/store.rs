@@ -3,6 +3,7 @@
 //! It is not a cache, does not hash, and does not know what the bytes mean.
 //! Each promise below is one function of the same meaning in the `contract` module.
 
+use std::collections::HashSet;
 use std::fmt;
 use std::fs::File;
 use std::ops::Range;
@@ -11,8 +12,8 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::{Bytes, BytesMut};
-use futures::StreamExt;
 use futures::stream::BoxStream;
+use futures::{StreamExt, TryStreamExt, future};
 use url::Url;
 
 use crate::checkpoint::Checkpoint;
@@ -173,6 +174,44 @@ pub trait BlobStore: fmt::Debug + Send + Sync + 'static {
     ///
     /// An error that is not [`Error::InvalidKey`] means that entries may be missing.
     fn list(&self, prefix: &str) -> BoxStream<'_, Result<ObjectInfo>>;
+
+    /// Stores a small object in one step, replacing any object under the key.
+    ///
+    /// Use it for keys outside [`crate::path::OBJECTS_PREFIX`]; stream large objects with `create`.
+    /// The object is durable when this returns. Every driver replaces atomically. The default
+    /// implementation does not, so decorators must forward this method.
+    ///
+    /// # Cancel safety
+    ///
+    /// The old or the new object is stored.
+    async fn put(&self, key: &ObjectKey, bytes: Bytes) -> Result<()> {
+        let deleted = self.delete(std::slice::from_ref(key)).await;
+        deleted.into_iter().collect::<Result<()>>()?;
+        let mut writer = self.create(key).await?;
+        writer.write(bytes).await?;
+        writer.finish().await.map(drop)
+    }
+
+    /// The names of the directories directly under `parent`, in no defined order.
+    ///
+    /// If `a/b/c` is stored, listing `a` yields `b`. Empty directories may be included, and a
+    /// missing parent yields nothing. The default implementation lists the whole subtree, so
+    /// decorators must forward this method.
+    ///
+    /// # Errors
+    ///
+    /// As for `list`.
+    fn list_directories(&self, parent: &ObjectKey) -> BoxStream<'_, Result<String>> {
+        let prefix = format!("{parent}/");
+        let mut seen = HashSet::new();
+        let entries = self.list(&prefix);
+        let names = entries.try_filter_map(move |entry| {
+            let relative = entry.key.as_str().strip_prefix(&prefix);
+            let name = relative.and_then(|relative| Some(relative.split_once('/')?.0.to_owned()));
+            future::ok(name.filter(|name| seen.insert(name.clone())))
+        });
+        names.boxed()
+    }
 
     /// A URL that a client can fetch directly, where the store can give one.
     ///
@@ -378,8 +417,8 @@ impl BlobReader {
     pub async fn collect(mut self, bytes_max: u64) -> Result<Bytes> {
         let expected = self.range.end - self.range.start;
         if expected > bytes_max {
-            let reason = format!("{expected} bytes where at most {bytes_max} belong");
-            return Err(Error::corrupt("an object", reason));
+            let reason = format!("size {expected} exceeds the limit of {bytes_max} bytes");
+            return Err(Error::corrupt("read object", reason));
         }
         let mut collected = BytesMut::new();
         while let Some(chunk) = self.chunks.next().await {
@@ -387,8 +426,8 @@ impl BlobReader {
         }
         let found = collected.len() as u64;
         if found != expected {
-            let reason = format!("{found} bytes where {expected} were announced");
-            return Err(Error::corrupt("an object", reason));
+            let reason = format!("expected {expected} bytes, read {found}");
+            return Err(Error::corrupt("read object", reason));
         }
         Ok(collected.freeze())
     }

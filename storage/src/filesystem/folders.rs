@@ -41,7 +41,7 @@ impl Folders {
             // Whoever created it may not have come to the fsync yet, so it is done here too: once
             // for each folder and process.
             Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {}
-            Err(error) => return Err(vanished("create the folder", folder, error)),
+            Err(error) => return Err(vanished("create directory", folder, error)),
         }
         sync(parent)?;
         let mut durable = self.durable();
@@ -110,7 +110,7 @@ fn create_new(path: &Path) -> io::Result<File> {
 pub(super) fn sync(folder: &Path) -> Result<()> {
     File::open(folder)
         .and_then(|opened| opened.sync_all())
-        .map_err(|error| vanished("fsync the folder", folder, error))
+        .map_err(|error| vanished("fsync directory", folder, error))
 }
 
 /// Maps an error of an action for which nothing had to be there but the root: if that is gone, it

@@ -43,7 +43,7 @@ impl Layout {
     /// [`Error::InvalidKey`] for a key that would be taken for an unfinished write.
     pub(super) fn paths(&self, key: &ObjectKey) -> Result<Paths> {
         if key.as_str().ends_with(PARTIAL_SUFFIX) {
-            let reason = format!("{PARTIAL_SUFFIX} ends the names of unfinished writes");
+            let reason = format!("the suffix {PARTIAL_SUFFIX} is reserved for incomplete uploads");
             return Err(Error::invalid_key(key.as_str(), reason));
         }
         let object = self.root.join(key.as_str());

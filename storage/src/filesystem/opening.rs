@@ -54,7 +54,7 @@ impl Opening {
             }
             Err(error) => return Err(Error::from_io("resume", partial, error)),
         };
-        let stored = file.metadata().map_err(failed("look at"))?.len();
+        let stored = file.metadata().map_err(failed("stat"))?.len();
         expect_at_least(offset, stored)?;
         file.set_len(offset).map_err(failed("truncate"))?;
         Ok(Opened {
@@ -70,7 +70,7 @@ impl Opening {
         let failed = |action, path| move |error| Error::from_io(action, path, error);
         let stored = source
             .metadata()
-            .map_err(failed("look at", source_path))?
+            .map_err(failed("stat", source_path))?
             .len();
         expect_at_least(offset, stored)?;
 
@@ -107,7 +107,7 @@ impl Opening {
             let mut part = source.take(COPY_BYTES.min(offset - copied));
             let length = io::copy(&mut part, &mut file).map_err(failed("copy to", partial))?;
             if length == 0 {
-                let reason = format!("it ends at {copied}, and it had {offset} bytes");
+                let reason = format!("file ends at byte {copied}, expected {offset} bytes");
                 return Err(Error::corrupt(from.display().to_string(), reason));
             }
             copied += length;
@@ -136,7 +136,7 @@ impl Opening {
         match fs::symlink_metadata(object) {
             Ok(_) => Err(Error::already_exists(object.display().to_string())),
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-            Err(error) => Err(Error::from_io("look at", object, error)),
+            Err(error) => Err(Error::from_io("stat", object, error)),
         }
     }
 }
@@ -156,7 +156,7 @@ fn open_source(from: &Paths) -> Result<(File, &Path)> {
 
 fn expect_at_least(offset: u64, stored: u64) -> Result<()> {
     if stored < offset {
-        let reason = format!("it names {offset} bytes where {stored} are stored");
+        let reason = format!("expected {offset} stored bytes, found {stored}");
         return Err(Error::invalid_checkpoint(reason));
     }
     Ok(())

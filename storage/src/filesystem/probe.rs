@@ -14,15 +14,15 @@ use crate::error::{Error, Result};
 pub(super) fn prepare(root: PathBuf) -> Result<PathBuf> {
     // A later change of the working folder must not move the store.
     let root = std::path::absolute(&root)
-        .map_err(|error| Error::from_io("find the storage folder", &root, error))?;
+        .map_err(|error| Error::from_io("resolve storage directory", &root, error))?;
     create(&root)?;
     match try_out(&root) {
         // What is there can be read, and deleted to make room.
         Err(error @ Error::NoSpace { .. }) => {
-            tracing::warn!(%error, "the store is full: nothing can be pushed");
+            tracing::warn!(%error, "storage is full; pushes will fail");
         }
         Err(error) if is_mounted_read_only(&error) => {
-            tracing::warn!(%error, "the store is mounted read-only: nothing can be pushed");
+            tracing::warn!(%error, "storage is mounted read-only; pushes will fail");
         }
         tried => tried?,
     }
@@ -40,16 +40,22 @@ fn is_mounted_read_only(error: &Error) -> bool {
 fn create(folder: &Path) -> Result<()> {
     match fs::metadata(folder) {
         Ok(found) if found.is_dir() => return keep_name(folder),
-        Ok(_) => return Err(unsuitable(folder, "the storage folder is a file", None)),
+        Ok(_) => {
+            return Err(unsuitable(
+                folder,
+                "the storage root is a file, not a directory",
+                None,
+            ));
+        }
         Err(error) if error.kind() == io::ErrorKind::NotADirectory => {
-            let reason = "a part of the path to the storage folder is a file";
+            let reason = "a parent of the storage directory is a file";
             return Err(unsuitable(folder, reason, Some(error)));
         }
         Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-        Err(error) => return Err(Error::from_io("look at the storage folder", folder, error)),
+        Err(error) => return Err(Error::from_io("stat storage directory", folder, error)),
     }
     let Some(parent) = folder.parent() else {
-        return Err(unsuitable(folder, "there is no such folder", None));
+        return Err(unsuitable(folder, "no such directory", None));
     };
     create(parent)?;
     match fs::create_dir(folder) {
@@ -59,10 +65,10 @@ fn create(folder: &Path) -> Result<()> {
             keep_name(folder)
         }
         Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {
-            let reason = "the storage folder is a symbolic link that leads nowhere";
+            let reason = "the storage directory is a dangling symbolic link";
             Err(unsuitable(folder, reason, Some(error)))
         }
-        Err(error) => Err(Error::from_io("create the storage folder", folder, error)),
+        Err(error) => Err(Error::from_io("create storage directory", folder, error)),
     }
 }
 
@@ -82,7 +88,7 @@ fn keep_name(folder: &Path) -> Result<()> {
                     | io::ErrorKind::InvalidInput
             ) =>
         {
-            Err(Error::from_io("fsync the folder", parent, error))
+            Err(Error::from_io("fsync directory", parent, error))
         }
         _ => Ok(()),
     }
@@ -122,13 +128,17 @@ fn try_file(root: &Path, first: &Path, second: &Path) -> Result<()> {
 /// Not whether it can be written: pulls go on where the kernel has mounted it read-only after an
 /// error of the disk, and each push says what is wrong.
 pub(super) fn check(root: &Path) -> Result<()> {
-    let action = "check the storage folder";
+    let action = "check storage directory";
     let found = fs::metadata(root).map_err(|error| Error::Unavailable {
         subject: format!("{action} {}", root.display()),
         source: error.into(),
     })?;
     if !found.is_dir() {
-        return Err(unsuitable(root, "the storage folder is a file", None));
+        return Err(unsuitable(
+            root,
+            "the storage root is a file, not a directory",
+            None,
+        ));
     }
     rustix::fs::access(root, Access::READ_OK | Access::EXEC_OK)
         .map_err(|error| Error::from_io(action, root, error.into()))
@@ -166,8 +176,8 @@ mod tests {
         symlink(scratch.path().join("nowhere"), &dangling).unwrap();
         let table = [
             (file.clone(), "is a file"),
-            (file.join("below"), "part of the path"),
-            (dangling, "leads nowhere"),
+            (file.join("below"), "a parent of"),
+            (dangling, "dangling"),
         ];
         for (root, reason) in table {
             let error = prepare(root.clone()).unwrap_err();

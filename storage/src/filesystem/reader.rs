@@ -37,7 +37,7 @@ pub(super) fn open(path: PathBuf, root: Arc<Path>) -> Result<Object> {
     let _ = rustix::fs::fcntl_setfl(&file, OFlags::NOATIME);
     let found = file
         .metadata()
-        .map_err(|error| Error::from_io("look at", &path, error))?;
+        .map_err(|error| Error::from_io("stat", &path, error))?;
     let size = size_of(&path, &found)?;
     Ok(Object {
         file: Arc::new(file),
@@ -49,7 +49,7 @@ pub(super) fn open(path: PathBuf, root: Arc<Path>) -> Result<Object> {
 
 /// The size of an object. Runs on the blocking pool.
 pub(super) fn size(path: &Path, root: &Path) -> Result<u64> {
-    let found = fs::metadata(path).map_err(|error| unread("look at", path, root, error))?;
+    let found = fs::metadata(path).map_err(|error| unread("stat", path, root, error))?;
     size_of(path, &found)
 }
 
@@ -100,7 +100,7 @@ impl Object {
             let position = part.start + chunk.len() as u64;
             match rustix::io::pread(&self.file, spare_capacity(&mut chunk), position) {
                 Ok(0) => {
-                    let reason = format!("it ends at {position} where it had {} bytes", self.size);
+                    let reason = format!("file ends at byte {position} of {}", self.size);
                     return Err(Error::corrupt(self.path.display().to_string(), reason));
                 }
                 Ok(_) | Err(Errno::INTR) => {}

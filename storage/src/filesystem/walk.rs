@@ -16,25 +16,58 @@ use crate::limits::PAGE_ENTRIES;
 use crate::path::ObjectKey;
 use crate::store::ObjectInfo;
 
-type Page = Vec<Result<ObjectInfo>>;
+/// Turns a directory entry into an item of the listing, or skips it.
+type Visit<T> = fn(&mut Walk, &DirEntry) -> Result<Option<T>>;
 
 /// Everything whose key begins with the prefix.
 pub(super) fn list(layout: &Layout, prefix: &str) -> BoxStream<'static, Result<ObjectInfo>> {
+    pages(layout, prefix, Walk::visit)
+}
+
+fn pages<T: Send + 'static>(
+    layout: &Layout,
+    prefix: &str,
+    visit: Visit<T>,
+) -> BoxStream<'static, Result<T>> {
     let walk = Walk {
         root: layout.root().to_path_buf(),
         prefix: prefix.to_owned(),
         levels: Vec::new(),
         state: State::New,
     };
-    stream::unfold(Some(walk), |walk| async move {
+    stream::unfold(Some(walk), move |walk| async move {
         let walk = walk?;
-        match blocking::run("list", move || Ok(walk.page())).await {
+        match blocking::run("list", move || Ok(walk.page(visit))).await {
             Ok((page, walk)) => Some((page, walk)),
             Err(error) => Some((vec![Err(error)], None)),
         }
     })
     .flat_map(stream::iter)
     .boxed()
+}
+
+/// The names of the directories directly under `parent`, read a page at a time.
+pub(super) fn directories(
+    layout: &Layout,
+    parent: &ObjectKey,
+) -> BoxStream<'static, Result<String>> {
+    pages(layout, &format!("{parent}/"), |_, entry| {
+        if !is_directory(entry)? {
+            return Ok(None);
+        }
+        let name = entry.file_name().into_string();
+        name.map(Some).map_err(|name| {
+            Error::invalid_key(&name.to_string_lossy(), "file name is not valid UTF-8")
+        })
+    })
+}
+
+fn is_directory(entry: &DirEntry) -> Result<bool> {
+    match entry.file_type() {
+        Ok(kind) => Ok(kind.is_dir()),
+        Err(error) if is_absent(&error) => Ok(false),
+        Err(error) => Err(Error::from_io("list", &entry.path(), error)),
+    }
 }
 
 #[derive(Debug)]
@@ -62,7 +95,7 @@ struct Level {
 
 impl Walk {
     /// The next page, and the walk if there may be more.
-    fn page(mut self) -> (Page, Option<Self>) {
+    fn page<T>(mut self, visit: Visit<T>) -> (Vec<Result<T>>, Option<Self>) {
         let mut page = Vec::new();
         if self.state == State::New {
             self.state = State::Walking;
@@ -78,7 +111,7 @@ impl Walk {
                 None => {
                     self.levels.pop();
                 }
-                Some(Ok(entry)) => page.extend(self.visit(&entry).transpose()),
+                Some(Ok(entry)) => page.extend(visit(&mut self, &entry).transpose()),
                 Some(Err(error)) => {
                     // The rest of this folder cannot be read; what lies elsewhere can.
                     page.push(Err(Error::from_io("list", &level.path, error)));
@@ -134,7 +167,7 @@ impl Walk {
         if name.to_str().is_none() {
             return Err(Error::invalid_key(
                 &relative,
-                "a file name that is not UTF-8",
+                "file name is not valid UTF-8",
             ));
         }
         let kind = match entry.file_type() {
@@ -148,11 +181,13 @@ impl Walk {
         match fs::metadata(&path) {
             Ok(found) if found.is_file() => info(&relative, found.len()),
             // Entering a link to a folder might never end.
-            Ok(_) => Err(Error::invalid_key(&relative, "neither a file nor a folder")),
-            Err(error) if is_absent(&error) && kind.is_symlink() => Err(Error::invalid_key(
+            Ok(_) => Err(Error::invalid_key(
                 &relative,
-                "a symbolic link that leads nowhere",
+                "not a regular file or directory",
             )),
+            Err(error) if is_absent(&error) && kind.is_symlink() => {
+                Err(Error::invalid_key(&relative, "dangling symbolic link"))
+            }
             Err(error) if is_absent(&error) => moved(&path, &relative),
             Err(error) => Err(Error::from_io("list", &path, error)),
         }

@@ -90,7 +90,7 @@ pub(super) fn no_answer(folder: &Path) -> Error {
     let seconds = FOLDER_PATIENCE.as_secs();
     Error::Unavailable {
         subject: format!("delete in {}", folder.display()),
-        source: format!("no answer within {seconds} s; look at its disk or its mount").into(),
+        source: format!("timed out after {seconds} s; check the disk or mount").into(),
     }
 }
 

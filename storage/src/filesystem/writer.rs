@@ -91,10 +91,10 @@ impl Target {
     /// The last step of `finish`, which is all of it where a checkpoint has synced the last byte.
     fn publish(&self, size: u64) -> Result<()> {
         let found = self.file.metadata();
-        let found = found.map_err(|error| Error::from_io("look at", self.partial(), error))?;
+        let found = found.map_err(|error| Error::from_io("stat", self.partial(), error))?;
         if found.len() != size {
             // Somebody else has been at it.
-            let reason = format!("{size} bytes were written, and it has {}", found.len());
+            let reason = format!("wrote {size} bytes, but the file has {}", found.len());
             return Err(Error::corrupt(self.partial().display().to_string(), reason));
         }
         point(Point::ObjectRename);

@@ -252,7 +252,7 @@ impl Buffer {
 
 fn no_memory() -> Error {
     Error::NoMemory {
-        subject: "take in more of an upload".to_owned(),
+        subject: "buffer upload data".to_owned(),
     }
 }
 

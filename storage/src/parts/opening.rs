@@ -76,7 +76,7 @@ impl Opener {
         let looked = payload.clone();
         let look = async move { next_number(&*store, &name, &looked).await };
         let looked = self.means.runtime.spawn(look).await;
-        let next_number = joined("look at an upload", looked)?;
+        let next_number = joined("resume upload", looked)?;
         let writer = Writer::resumed(self.means.clone(), lock, payload, next_number);
         Ok(Box::new(writer))
     }
@@ -90,7 +90,7 @@ impl Opener {
         if from == to {
             return Err(Error::invalid_key(
                 to.as_str(),
-                "an upload cannot take over itself",
+                "the source and destination keys are the same",
             ));
         }
         let payload = Payload::of(checkpoint, self.means.store.tag())?;
@@ -108,7 +108,7 @@ impl Opener {
             drop(tenure);
             moved
         });
-        let Moved { copied, rest } = joined("take an upload over", moved.await)?;
+        let Moved { copied, rest } = joined("take over upload", moved.await)?;
         let mut writer = Writer::taken_over(self.means.clone(), lock, copied, rest);
         // Durable under the fresh key before anybody is told.
         writer.checkpoint().await?;
@@ -162,7 +162,7 @@ async fn check_tail(store: &dyn PartStore, payload: &Payload) -> Result<()> {
 }
 
 fn more_than_stored(named: u64, stored: u64) -> Error {
-    Error::invalid_checkpoint(format!("it names {named} bytes where {stored} are stored"))
+    Error::invalid_checkpoint(format!("expected {named} stored bytes, found {stored}"))
 }
 
 /// Parts that the store has copied, and the bytes that come after them.

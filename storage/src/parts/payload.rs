@@ -70,16 +70,16 @@ impl Payload {
     pub(super) fn of(checkpoint: &Checkpoint, tag: &[u8]) -> Result<Self> {
         let Some(encoded) = checkpoint.payload().strip_prefix(tag) else {
             return Err(Error::invalid_checkpoint(
-                "it was made by another driver or a newer version",
+                "written by another driver or a newer version",
             ));
         };
         let payload = Self::decode(Bytes::copy_from_slice(encoded)).map_err(|error| {
-            Error::invalid_checkpoint(format!("its payload does not decode: {error}"))
+            Error::invalid_checkpoint(format!("cannot decode payload: {error}"))
         })?;
         let named = payload.bytes.checked_add(payload.tail_bytes());
         if named != Some(checkpoint.offset()) {
             return Err(Error::invalid_checkpoint(format!(
-                "it names {} bytes where its parts have {}",
+                "offset is {} but the parts total {} bytes",
                 checkpoint.offset(),
                 payload.bytes.saturating_add(payload.tail_bytes())
             )));

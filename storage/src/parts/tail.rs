@@ -30,7 +30,7 @@ pub(super) fn check(key: &ObjectKey) -> Result<()> {
     match parse(key.as_str()) {
         Ok((_, true)) => Err(Error::invalid_key(
             key.as_str(),
-            "it looks like a part of an unfinished write",
+            "the name is reserved for incomplete uploads",
         )),
         _ => Ok(()),
     }

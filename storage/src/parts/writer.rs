@@ -205,7 +205,7 @@ impl Writer {
         &mut self,
         answer: Result<Result<(u32, String)>, tokio::task::JoinError>,
     ) -> Result<()> {
-        let result = joined("send a part", answer).map(|(number, tag)| {
+        let result = joined("upload part", answer).map(|(number, tag)| {
             if let Some(multipart) = &mut self.multipart {
                 multipart.parts.insert(number, tag);
             }
@@ -240,7 +240,7 @@ impl Writer {
         reserved?;
         let store = Arc::clone(&self.means.store);
         let reading = self.start(async move { store.get(&tail.name, 0..tail.bytes).await });
-        let read = joined("read a tail", reading.await);
+        let read = joined("read upload tail", reading.await);
         let bytes = self.stop(read)?;
         buffer.push(&bytes)?;
         self.gathered = buffer;
@@ -262,8 +262,8 @@ impl Writer {
         }
         if self.next_number > PART_NUMBER_MAX {
             let source = format!(
-                "it has {PART_NUMBER_MAX} parts, and no store takes more; a larger \
-                 storage.s3.buffermemory or chunksize makes them larger"
+                "the upload reached the limit of {PART_NUMBER_MAX} parts; raise the driver's \
+                 chunksize or buffermemory"
             );
             let subject = format!("write {}", self.key());
             let source = source.into();
@@ -298,8 +298,11 @@ impl Writer {
             self.beginning = Some(self.start(async move { store.begin(&key).await }));
         }
         let begun = match &mut self.beginning {
-            Some(beginning) => joined("begin an upload", beginning.await),
-            None => Err(Error::corrupt(self.key(), "nothing was begun")),
+            Some(beginning) => joined("start multipart upload", beginning.await),
+            None => Err(Error::corrupt(
+                self.key(),
+                "multipart upload was not started",
+            )),
         };
         self.beginning = None;
         let upload = self.stop(begun)?;
@@ -313,7 +316,7 @@ impl Writer {
     /// Waits for the request that makes the bytes the object.
     async fn settle_sealing(&mut self) -> Result<()> {
         if let Sealing::UnderWay(request) = &mut self.sealing {
-            let result = joined("store an object", request.await);
+            let result = joined("write object", request.await);
             self.sealing = Sealing::Sealed;
             self.stop(result)?;
         }
@@ -362,7 +365,7 @@ impl Writer {
         let Some((_, storing)) = &mut self.storing_tail else {
             return Ok(None);
         };
-        let stored = joined("store a tail", storing.await);
+        let stored = joined("write upload tail", storing.await);
         let tail = self.storing_tail.take().map(|(tail, _)| tail);
         self.stop(stored)?;
         Ok(tail)
@@ -398,7 +401,7 @@ impl Writer {
         let store = Arc::clone(&self.means.store);
         self.start(async move {
             if let Err(error) = store.remove(names).await {
-                tracing::debug!(%error, "what a checkpoint replaced stays for the sweep");
+                tracing::debug!(%error, "failed to delete obsolete upload tails");
             }
             Ok(())
         });
@@ -411,7 +414,7 @@ impl Writer {
         let kept = self.multipart.as_ref().map(|kept| kept.upload.clone());
         self.start(async move {
             if let Err(error) = store.end_others(&key, kept.as_deref()).await {
-                tracing::debug!(%error, key, "what a former writer has begun stays with the blob");
+                tracing::debug!(%error, key, "failed to abort stale multipart uploads");
             }
             Ok(())
         });
@@ -553,7 +556,7 @@ impl BlobWriter for Writer {
             let size = self.offset;
             let completing =
                 self.start(async move { store.complete(&key, &upload, &parts, size).await });
-            let completed = joined("complete an upload", completing.await);
+            let completed = joined("complete multipart upload", completing.await);
             self.stop(completed)?;
         }
         if self.has_others {

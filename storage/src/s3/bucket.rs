@@ -70,8 +70,8 @@ impl Bucket {
 
     pub(super) async fn signed_url(&self, name: &str, valid_for: Duration) -> Result<Url> {
         let unsuitable = |source: crate::error::Cause| Error::Unsuitable {
-            subject: self.subject("sign a URL of", name),
-            reason: "no URL can be made".to_owned(),
+            subject: self.subject("presign", name),
+            reason: "cannot create a presigned URL".to_owned(),
             source: Some(source),
         };
         let signing = PresigningConfig::expires_in(valid_for).map_err(|e| unsuitable(e.into()))?;
@@ -81,7 +81,7 @@ impl Bucket {
             .bucket(self.name())
             .key(self.key(name));
         let signed = get.presigned(signing).await;
-        let signed = signed.map_err(|error| self.failed("sign a URL of", name, error))?;
+        let signed = signed.map_err(|error| self.failed("presign", name, error))?;
         Url::parse(signed.uri()).map_err(|error| unsuitable(error.into()))
     }
 }

@@ -119,13 +119,13 @@ async fn region_and_credentials(
     let found = loader.load().await;
     let region = region.or_else(|| found.region().map(ToString::to_string));
     let region = region.ok_or_else(|| {
-        unsuitable("no region is known; set storage.s3.region, for example eu-central-1")
+        unsuitable("no region configured; set storage.s3.region, for example eu-central-1")
     })?;
     let credentials = credentials.or_else(|| found.credentials_provider());
     let credentials = credentials.ok_or_else(|| {
         unsuitable(
-            "no credentials are known; set storage.s3.accesskey and storage.s3.secretkey, or give \
-             this machine a role",
+            "no credentials found; set storage.s3.accesskey and storage.s3.secretkey, or attach \
+             an IAM role",
         )
     })?;
     Ok((region, credentials))
@@ -161,7 +161,7 @@ fn builder(options: &Options, region: &str) -> Result<Builder> {
     }
     if let Some(name) = &options.user_agent {
         let name = AppName::new(app_name(name));
-        let name = name.map_err(|_| unsuitable("useragent names nobody".to_owned()))?;
+        let name = name.map_err(|_| unsuitable("useragent is empty".to_owned()))?;
         builder = builder.app_name(name);
     }
     Ok(builder)

@@ -59,7 +59,7 @@ fn tls(skip_verify: bool) -> Result<ClientConfig> {
     let provider = Arc::new(aws_lc_rs::default_provider());
     let builder = ClientConfig::builder_with_provider(Arc::clone(&provider))
         .with_safe_default_protocol_versions()
-        .map_err(|error| unsuitable("TLS cannot be set up".to_owned(), error.into()))?;
+        .map_err(|error| unsuitable("cannot initialize TLS".to_owned(), error.into()))?;
     if skip_verify {
         let verifier = Arc::new(Unverified(provider));
         let builder = builder
@@ -68,8 +68,8 @@ fn tls(skip_verify: bool) -> Result<ClientConfig> {
         return Ok(builder.with_no_client_auth());
     }
     let builder = builder.with_native_roots().map_err(|error| {
-        let reason = "this machine has no certificates to know servers by; install \
-                      ca-certificates, or name a file in SSL_CERT_FILE";
+        let reason = "no trusted CA certificates found; install ca-certificates or set \
+                      SSL_CERT_FILE";
         unsuitable(reason.to_owned(), error.into())
     })?;
     Ok(builder.with_no_client_auth())
@@ -141,9 +141,9 @@ fn log(method: &str, uri: &str, took: Duration, answer: &Result<HttpResponse, Co
     match answer {
         Ok(answer) => {
             let status = answer.status().as_u16();
-            tracing::info!(method, path, status, milliseconds, "asked the store");
+            tracing::info!(method, path, status, milliseconds, "S3 request");
         }
-        Err(error) => tracing::info!(method, path, %error, milliseconds, "asked the store in vain"),
+        Err(error) => tracing::info!(method, path, %error, milliseconds, "S3 request failed"),
     }
 }
 

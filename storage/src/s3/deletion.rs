@@ -165,7 +165,7 @@ async fn remove_many(
         // Some servers do not know this request, or want another checksum in it.
         Err(error) if matches!(status(&error), Some(400 | 405 | 411 | 501)) => {
             let code = code(&error).unwrap_or_default();
-            tracing::debug!(code, "objects are deleted one by one");
+            tracing::debug!(code, "batch delete not supported; deleting individually");
             let deletes = names
                 .iter()
                 .map(|name| async move { (name.clone(), remove_one(bucket, name).await) });
@@ -176,7 +176,7 @@ async fn remove_many(
             }
         }
         Err(error) => {
-            let error = bucket.failed("delete objects of", "", error);
+            let error = bucket.failed("delete objects in", "", error);
             let source = std::error::Error::source(&error).map(ToString::to_string);
             fail_all(
                 bucket,

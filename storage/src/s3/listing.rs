@@ -96,7 +96,7 @@ fn entry(name: &str, size: Option<i64>, is_upload: bool) -> Result<ObjectInfo> {
 fn cut_short(bucket: &Bucket, prefix: &str) -> Error {
     Error::Unavailable {
         subject: bucket.subject("list", prefix),
-        source: "the store's answer was cut short".into(),
+        source: "incomplete response from S3".into(),
     }
 }
 
@@ -148,7 +148,7 @@ async fn uploads_page(
         .set_key_marker(key_marker)
         .set_upload_id_marker(id_marker);
     let page = list.send().await;
-    page.map_err(|error| bucket.failed("list uploads below", prefix, error))
+    page.map_err(|error| bucket.failed("list multipart uploads in", prefix, error))
 }
 
 /// Where the page after this one begins; `None` after the last.

@@ -14,7 +14,7 @@ use crate::limits::STORE_READ_TIME;
 use crate::parts::PartStore;
 use crate::path::{ObjectKey, PROBE_PREFIX};
 
-const CONTENT: &[u8] = b"roadstead looks whether it can store objects here";
+const CONTENT: &[u8] = b"roadstead storage probe";
 
 /// Writes, looks at, reads, lists and deletes an object, and begins and ends an upload in parts.
 pub(super) async fn run(bucket: &Bucket) -> Result<()> {
@@ -35,10 +35,7 @@ pub(super) async fn run(bucket: &Bucket) -> Result<()> {
         .await;
     let head = head.map_err(|error| asked(bucket, "s3:GetObject", error))?;
     if head.content_length() != i64::try_from(CONTENT.len()).ok() {
-        return Err(not_a_store(
-            bucket,
-            "an object has another size than was written",
-        ));
+        return Err(not_a_store(bucket, "the test object has the wrong size"));
     }
     let get = client.get_object().bucket(bucket.name()).key(&key);
     let get = get.range(http_range(&(1..5))).send().await;
@@ -53,7 +50,7 @@ pub(super) async fn run(bucket: &Bucket) -> Result<()> {
     if body.into_bytes() != CONTENT[1..5] {
         return Err(not_a_store(
             bucket,
-            "a range yields other bytes than were written",
+            "a range request returned the wrong bytes",
         ));
     }
     let list = client
@@ -70,7 +67,7 @@ pub(super) async fn run(bucket: &Bucket) -> Result<()> {
     {
         return Err(not_a_store(
             bucket,
-            "an object is not listed after it was written",
+            "the test object is missing from the listing",
         ));
     }
     // With everything that a policy of the bucket may ask for, as uploads have it.
@@ -96,7 +93,7 @@ pub(super) async fn run(bucket: &Bucket) -> Result<()> {
             let error = crate::error::with_sources(&error);
             tracing::warn!(
                 error,
-                "the store refuses to delete; blobs that nobody needs wait"
+                "storage rejects deletes; garbage collection cannot free space"
             );
             Ok(())
         }
@@ -116,8 +113,8 @@ async fn remove(bucket: &Bucket, key: &str, upload: &str) -> Result<()> {
 
 fn not_a_store(bucket: &Bucket, reason: &str) -> Error {
     Error::Unsuitable {
-        subject: bucket.subject("try", ""),
-        reason: format!("{reason}; what listens there does not keep what S3 promises"),
+        subject: bucket.subject("probe", ""),
+        reason: format!("{reason}; the endpoint is not S3-compatible"),
         source: None,
     }
 }
@@ -133,7 +130,7 @@ where
         status(&error),
     );
     let is_refusal = matches!(error, SdkError::ServiceError(_));
-    let error = bucket.failed("try", "", error);
+    let error = bucket.failed("probe", "", error);
     match hint {
         Some(reason) if is_refusal => unsuitable(bucket, reason, error),
         _ => explained(bucket, permission, error),
@@ -163,26 +160,26 @@ fn explained(bucket: &Bucket, permission: &str, error: Error) -> Error {
     } else if said.contains("certificate") || said.contains("TLS") || said.contains("UnknownIssuer")
     {
         Some(
-            "its certificate cannot be verified; install the authority's certificate (or name it \
-             in SSL_CERT_FILE), or set storage.s3.skipverify"
+            "cannot verify the server certificate; install its CA, point SSL_CERT_FILE at it, or \
+             set storage.s3.skipverify"
                 .to_owned(),
         )
     } else if matches!(error, Error::PermissionDenied { .. }) {
         hint(bucket, permission, "AccessDenied", None)
     } else if said.contains("corrupt message") || said.contains("InvalidContentType") {
-        Some("it does not speak TLS; is regionendpoint to begin with http://?".to_owned())
+        Some("the endpoint does not use TLS; use http:// in storage.s3.regionendpoint".to_owned())
     } else if matches!(error, Error::Unavailable { .. }) {
         let endpoint = bucket.options.endpoint.as_ref();
         let place = endpoint.map_or("AWS", |endpoint| endpoint.as_str().trim_end_matches('/'));
         // The SDK then asks a host with the bucket's name before that of the endpoint.
         let style = if endpoint.is_some() && !bucket.options.force_path_style {
-            ", at storage.s3.forcepathstyle, which most stores but AWS need"
+            " and storage.s3.forcepathstyle (most servers other than AWS need it)"
         } else {
             ""
         };
         Some(format!(
-            "nothing answers at {place} as S3 does; look at storage.s3.regionendpoint{style}, and \
-             whether the store runs and can be reached from here"
+            "no valid S3 response from {place}; check storage.s3.regionendpoint{style}, and that \
+             the service is running and reachable"
         ))
     } else {
         None
@@ -195,7 +192,7 @@ fn explained(bucket: &Bucket, permission: &str, error: Error) -> Error {
 
 fn unsuitable(bucket: &Bucket, reason: String, error: Error) -> Error {
     Error::Unsuitable {
-        subject: bucket.subject("try", ""),
+        subject: bucket.subject("probe", ""),
         reason,
         source: Some(error.into()),
     }
@@ -206,34 +203,33 @@ fn hint(bucket: &Bucket, permission: &str, code: &str, status: Option<u16>) -> O
     let name = bucket.name();
     let reason = match (code, status) {
         ("InvalidAccessKeyId" | "XAdminUserNotFound", _) => {
-            "the store does not know the key; look at storage.s3.accesskey".to_owned()
+            "unknown access key; check storage.s3.accesskey".to_owned()
         }
-        ("SignatureDoesNotMatch", _) => "the store refuses the signature; look at \
+        ("SignatureDoesNotMatch", _) => "request signature rejected; check \
              storage.s3.secretkey and storage.s3.region"
             .to_owned(),
         ("RequestTimeTooSkewed" | "Date is too old", _) => {
-            "the clocks of this machine and of the store differ by \
-             more than 15 minutes; set them right"
+            "the local clock differs from the server's by more than 15 minutes; synchronize them"
                 .to_owned()
         }
         ("NoSuchBucket", _) => format!(
-            "there is no bucket {name}; create it, or look at storage.s3.bucket and \
+            "bucket {name} does not exist; create it, or check storage.s3.bucket and \
              storage.s3.forcepathstyle"
         ),
         ("InvalidBucketName", _) => {
-            format!("{name} is no name of a bucket; look at storage.s3.bucket")
+            format!("{name} is not a valid bucket name; check storage.s3.bucket")
         }
         ("AuthorizationHeaderMalformed" | "PermanentRedirect", _) | (_, Some(301)) => {
-            "the bucket is in another region; look at storage.s3.region and \
+            "the bucket is in another region; check storage.s3.region and \
              storage.s3.regionendpoint"
                 .to_owned()
         }
-        ("ExpiredToken" | "InvalidToken", _) => "the session token is not valid; look at \
+        ("ExpiredToken" | "InvalidToken", _) => "the session token is invalid or expired; check \
              storage.s3.sessiontoken"
             .to_owned(),
         ("AccessDenied" | "Forbidden" | "AllAccessDisabled", _) | (_, Some(403)) => format!(
-            "these credentials lack the permission {permission} on {name}, or are not those of \
-             this store; look at storage.s3.accesskey and storage.s3.secretkey"
+            "access denied: the credentials are wrong or lack {permission} on \
+             {name}; check storage.s3.accesskey and storage.s3.secretkey"
         ),
         _ => return None,
     };

@@ -45,7 +45,7 @@ pub(super) async fn open(
         let size = bucket.size_of(key.as_str()).await?;
         let range = range_within(range, size)?;
         if !range.is_empty() {
-            let reason = "the store does not serve a range that is within the object";
+            let reason = "the store rejected a valid byte range";
             return Err(Error::corrupt(bucket.subject("read", key.as_str()), reason));
         }
         return Ok(BlobReader::new(size, range, stream::empty().boxed()));
@@ -91,7 +91,7 @@ async fn get(
     }
     let size = whole_size(&answer).ok_or_else(|| {
         let subject = bucket.subject("read", key.as_str());
-        let source = "the store does not say its size".into();
+        let source = "the response has no object size".into();
         Refused::Other(Error::Unavailable { subject, source })
     })?;
     Ok((size, answer.body))
@@ -144,8 +144,8 @@ impl Reading {
                     continue;
                 }
                 Ok(Some(Err(error))) => error.to_string(),
-                Ok(None) => "it ended too early".to_owned(),
-                Err(_elapsed) => "nothing came any more".to_owned(),
+                Ok(None) => "truncated response".to_owned(),
+                Err(_elapsed) => "read timed out".to_owned(),
             };
             self.reread(&broken).await?;
         }
@@ -154,7 +154,7 @@ impl Reading {
     fn take(&mut self, mut bytes: Bytes) -> Result<()> {
         let wanted = self.rest.end - self.rest.start;
         if bytes.len() as u64 > wanted {
-            return Err(self.damaged("the store sent more than was asked for"));
+            return Err(self.damaged("the store sent more bytes than requested"));
         }
         self.rest.start += bytes.len() as u64;
         while !bytes.is_empty() {
@@ -172,10 +172,10 @@ impl Reading {
             if self.rereads > STORE_REREADS_MAX {
                 return Err(Error::Unavailable {
                     subject: self.bucket.subject("read", key.as_str()),
-                    source: format!("it broke off at byte {at}: {broken}").into(),
+                    source: format!("download interrupted at byte {at}: {broken}").into(),
                 });
             }
-            tracing::debug!(%key, at, broken, "an object is read on");
+            tracing::debug!(%key, at, broken, "resuming interrupted download");
             let (bucket, key, range) = (Arc::clone(&self.bucket), key.clone(), self.rest.clone());
             let wait = backoff(self.rereads);
             let asking = self.runtime.spawn(async move {
@@ -188,7 +188,7 @@ impl Reading {
                     return Ok(());
                 }
                 Ok(Ok(_) | Err(Refused::Other(Error::NotFound { .. }))) => {
-                    return Err(self.damaged("it has changed while it was read"));
+                    return Err(self.damaged("the object changed during the download"));
                 }
                 Ok(Err(Refused::Range | Refused::Other(Error::Unavailable { .. }))) => {}
                 Ok(Err(Refused::Other(error))) => return Err(error),

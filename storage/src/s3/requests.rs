@@ -139,18 +139,18 @@ impl Bucket {
                     .bucket(self.name())
                     .key(self.key(name));
                 let answer = get.range("bytes=0-0").send().await;
-                let answer = answer.map_err(|error| self.failed("look at", name, error))?;
-                let subject = self.subject("look at", name);
+                let answer = answer.map_err(|error| self.failed("stat", name, error))?;
+                let subject = self.subject("stat", name);
                 let found = answer.content_length;
-                let source = format!("absent by HEAD, but GET tells of {found:?} bytes").into();
+                let source = format!("HEAD returned 404, but GET returned {found:?} bytes").into();
                 return Err(Error::Unavailable { subject, source });
             }
-            Err(error) => return Err(self.failed("look at", name, error)),
+            Err(error) => return Err(self.failed("stat", name, error)),
         };
         let size = answer
             .content_length()
             .and_then(|length| u64::try_from(length).ok());
-        size.ok_or_else(|| self.cut_short("look at", name))
+        size.ok_or_else(|| self.cut_short("stat", name))
     }
 
     async fn ask_to_complete(
@@ -185,7 +185,7 @@ impl Bucket {
     /// The answer lacks what it is there to tell.
     fn cut_short(&self, action: &str, name: &str) -> Error {
         let subject = self.subject(action, name);
-        let source = "the store's answer was cut short".into();
+        let source = "incomplete response from S3".into();
         Error::Unavailable { subject, source }
     }
 }
@@ -226,7 +226,7 @@ impl PartStore for Bucket {
     async fn get(&self, name: &str, range: Range<u64>) -> Result<Bytes> {
         let subject = self.subject("read", name);
         let wanted = range.end - range.start;
-        let cut_short = || Error::corrupt(&subject, format!("fewer bytes than {}", range.end));
+        let cut_short = || Error::corrupt(&subject, format!("shorter than {} bytes", range.end));
         let get = self
             .client
             .get_object()
@@ -255,7 +255,7 @@ impl PartStore for Bucket {
         if bytes.len() as u64 == wanted {
             Ok(bytes)
         } else {
-            Err(failed("it broke off".into()))
+            Err(failed("truncated response".into()))
         }
     }
 
@@ -281,10 +281,11 @@ impl PartStore for Bucket {
             .set_storage_class(self.storage_class())
             .set_acl(self.acl());
         let answer = begin.send().await;
-        let answer = answer.map_err(|error| self.failed("begin to write", name, error))?;
+        let answer =
+            answer.map_err(|error| self.failed("start multipart upload of", name, error))?;
         answer
             .upload_id
-            .ok_or_else(|| self.cut_short("begin to write", name))
+            .ok_or_else(|| self.cut_short("start multipart upload of", name))
     }
 
     async fn highest_part(&self, name: &str, upload: &str, after: u32) -> Result<Option<u32>> {
@@ -299,7 +300,7 @@ impl PartStore for Bucket {
             .send();
         let mut highest = None;
         while let Some(page) = pages.next().await {
-            let page = page.map_err(|error| self.failed("look at parts of", name, error))?;
+            let page = page.map_err(|error| self.failed("list parts of", name, error))?;
             let numbers = page.parts().iter().filter_map(|part| part.part_number());
             let numbers = numbers.filter_map(|number| u32::try_from(number).ok());
             // Some servers ignore the marker.
@@ -336,10 +337,10 @@ impl PartStore for Bucket {
             put
         };
         let answer = put.send().await;
-        let answer = answer.map_err(|error| self.failed("write a part of", name, error))?;
+        let answer = answer.map_err(|error| self.failed("upload part of", name, error))?;
         answer
             .e_tag
-            .ok_or_else(|| self.cut_short("write a part of", name))
+            .ok_or_else(|| self.cut_short("upload part of", name))
     }
 
     async fn copy_part(
@@ -391,7 +392,7 @@ impl PartStore for Bucket {
             }
             if began.elapsed() >= copying_time(size) {
                 let subject = self.subject("complete", name);
-                let source = "the store says that it is done, and has no such object".into();
+                let source = "S3 reported success, but the object does not exist".into();
                 return Err(Error::Unavailable { subject, source });
             }
             // No store tells when it is done: it is asked again, until then or the deadline.

@@ -177,6 +177,6 @@ fn store_that_deletes_nothing_keeps_nobody_waiting() {
         assert!(took < Duration::from_secs(5), "{fault:?}: after {took:?}");
     }
     registry.restart();
-    registry.says(&["the store refuses to delete"]);
+    registry.says(&["storage rejects deletes"]);
     assert!(repository.get_blob(&stored).expect(200).body == content);
 }
