@@ -6,15 +6,18 @@ import shutil
 import subprocess
 from pathlib import Path
 
+import condatools
 from gotools import GoTool, Problem, installed
 
-# Built from the Go module proxy. Each is the newest that it served when this was written.
+# The conda-forge package of each client that has one. Its version is the one in BUILT.
+PREBUILT = {"crane": "crane", "oras": "oras", "helm": "kubernetes-helm", "cosign": "cosign"}
+# Pinned clients, built from source if no prebuilt package is available.
 BUILT = {
-    "crane": GoTool("github.com/google/go-containerregistry", "v0.22.1", "cmd/crane", (1, 26)),
-    "oras": GoTool("oras.land/oras", "v1.3.2", "cmd/oras", (1, 26)),
+    "crane": GoTool("github.com/google/go-containerregistry", "v0.21.6", "cmd/crane", (1, 26)),
+    "oras": GoTool("oras.land/oras", "v1.2.3", "cmd/oras", (1, 26)),
     "regctl": GoTool("github.com/regclient/regclient", "v0.11.7", "cmd/regctl", (1, 26)),
-    "helm": GoTool("helm.sh/helm/v3", "v3.22.0", "cmd/helm", (1, 26)),
-    "cosign": GoTool("github.com/sigstore/cosign/v2", "v2.6.5", "cmd/cosign", (1, 26)),
+    "helm": GoTool("helm.sh/helm/v4", "v4.2.0", "cmd/helm", (1, 26)),
+    "cosign": GoTool("github.com/sigstore/cosign/v3", "v3.0.4", "cmd/cosign", (1, 26)),
     "notation": GoTool("github.com/notaryproject/notation", "v1.3.2", "cmd/notation", (1, 26)),
 }
 # Debian's package of each; the versions are its release's. Docker is named by its path, because
@@ -51,12 +54,23 @@ def where(program):
     return shutil.which(program) or shutil.which(program, path="/usr/sbin:/sbin")
 
 
+def pinned(name, say):
+    """Returns the path of a pinned client, preferring a prebuilt package to a source build."""
+    tool = BUILT[name]
+    if name in PREBUILT:
+        try:
+            return condatools.installed(f"{PREBUILT[name]}={tool.version.removeprefix('v')}", name)
+        except Problem:
+            say(f"no prebuilt {name} is available; using a source build")
+    return installed(tool, say)
+
+
 def find(names, say):
     """The path of each program. Raises `Problem` for one that is not there and cannot be built."""
     found = {}
     for name in sorted(names):
         if name in BUILT:
-            found[name] = str(installed(BUILT[name], say))
+            found[name] = str(pinned(name, say))
             continue
         program, package = DEBIAN[name]
         path = where(program)

@@ -43,13 +43,13 @@ def play(stage):
             "oras", "attach", PLAIN, "--artifact-type", kind, f"{at}/team/files:1", "sbom.json:application/json"
         )
     ran = stage.run("oras", "discover", PLAIN, "--format", "json", f"{at}/team/files:1")
-    kinds = sorted(entry["artifactType"] for entry in json.loads(ran.stdout)["referrers"])
+    kinds = sorted(entry["artifactType"] for entry in json.loads(ran.stdout)["manifests"])
     stage.expect("discovered", kinds, ["example/sbom", "example/scan"])
     stage.expect("referrers", stage.registry.referrers("team/files", second), kinds)
     ran = stage.run(
         "oras", "discover", PLAIN, "--format", "json", "--artifact-type", "example/scan", f"{at}/team/files:1"
     )
-    stage.expect("of one type", len(json.loads(ran.stdout)["referrers"]), 1)
+    stage.expect("of one type", len(json.loads(ran.stdout)["manifests"]), 1)
 
     stage.heading("Copy with everything that refers to it")
     stage.run("oras", "copy", "-r", "--from-plain-http", "--to-plain-http", f"{at}/team/files:1", f"{at}/prod/files:1")
