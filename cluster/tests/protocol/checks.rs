@@ -51,26 +51,31 @@ fn holds(scenario: Scenario) {
 }
 
 #[test]
+#[ignore = "millions of states; run by `make models`"]
 fn pushes() {
     holds(PUSHES);
 }
 
 #[test]
+#[ignore = "millions of states; run by `make models`"]
 fn grace() {
     holds(GRACE);
 }
 
 #[test]
+#[ignore = "millions of states; run by `make models`"]
 fn claims() {
     holds(CLAIMS);
 }
 
 #[test]
+#[ignore = "millions of states; run by `make models`"]
 fn claims_again() {
     holds(CLAIMS_AGAIN);
 }
 
 #[test]
+#[ignore = "millions of states; run by `make models`"]
 fn claim_and_push() {
     holds(CLAIM_AND_PUSH);
 }
