@@ -16,9 +16,6 @@ pub(super) struct File {
     pub(super) text: String,
 }
 
-/// A string literal: the line that it begins on, and what stands between its quotes.
-pub(super) type Literal = (usize, String);
-
 /// The root of the project.
 pub(super) fn root() -> PathBuf {
     let package = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
@@ -102,18 +99,6 @@ impl File {
         }
         without_tests(&self.code())
     }
-
-    /// The string literals outside of tests.
-    pub(super) fn literals(&self) -> Vec<Literal> {
-        let scan = Scan::of(&self.text);
-        let production = self.production();
-        let lines: Vec<_> = production.lines().collect();
-        let is_production = |(line, _): &Literal| {
-            let text = lines.get(line - 1);
-            text.is_some_and(|text| text.contains('"'))
-        };
-        scan.literals.into_iter().filter(is_production).collect()
-    }
 }
 
 /// Where a word stands in code, as line numbers: whole words only.
@@ -137,7 +122,6 @@ pub(super) fn lines_with(code: &str, word: &str) -> Vec<usize> {
 
 struct Scan {
     code: String,
-    literals: Vec<Literal>,
 }
 
 impl Scan {
@@ -145,7 +129,6 @@ impl Scan {
         let characters: Vec<char> = text.chars().collect();
         let mut scan = Self {
             code: String::with_capacity(text.len()),
-            literals: Vec::new(),
         };
         let mut at = 0;
         while at < characters.len() {
@@ -156,17 +139,6 @@ impl Scan {
                     continue;
                 }
                 Token::Blank(length) => (at + length).min(characters.len()),
-                Token::Text { open, length } => {
-                    let end = (at + length).min(characters.len());
-                    let line = 1 + scan.code.matches('\n').count();
-                    let inner = characters[at + open..end].iter().collect::<String>();
-                    let inner = inner.trim_end_matches('#');
-                    let inner = inner.strip_suffix('"').unwrap_or(inner).to_owned();
-                    scan.literals.push((line, inner));
-                    scan.code.push('"');
-                    at += 1;
-                    end
-                }
             };
             for character in &characters[at..end] {
                 scan.code.push(if *character == '\n' { '\n' } else { ' ' });
@@ -196,7 +168,6 @@ impl Scan {
 enum Token {
     Code,
     Blank(usize),
-    Text { open: usize, length: usize },
 }
 
 fn find(haystack: &[char], needle: &[char]) -> Option<usize> {
@@ -231,7 +202,7 @@ fn string(rest: &[char], open: usize) -> Token {
         }
     }
     let length = at + 1;
-    Token::Text { open, length }
+    Token::Blank(length)
 }
 
 /// `b"`, `c"`, `r"`, `br#"` and so on, or a word that only begins like one.
@@ -257,7 +228,7 @@ fn prefixed(rest: &[char]) -> Token {
         .collect();
     let inner = find(&rest[open..], &end).unwrap_or(rest.len() - open);
     let length = open + inner + end.len();
-    Token::Text { open, length }
+    Token::Blank(length)
 }
 
 /// Blanks every item behind `#[cfg(test)]`, up to its semicolon or closing brace.
@@ -299,18 +270,6 @@ let d = b"word"; let e = '\''; let word_like = 1; for_r"word""##;
     assert!(lines_with(&scan.code, "word").is_empty(), "{}", scan.code);
     assert_eq!(lines_with(&scan.code, "static"), [2]);
     assert_eq!(lines_with(&scan.code, "word_like"), [3]);
-    let literals: Vec<_> = scan
-        .literals
-        .iter()
-        .map(|(line, text)| (*line, text.as_str()))
-        .collect();
-    let expected = [
-        (1, r#"x // y \" z"#),
-        (2, r#"word "quoted""#),
-        (3, "word"),
-        (3, "word"),
-    ];
-    assert_eq!(literals, expected);
 }
 
 #[test]
@@ -328,7 +287,6 @@ fn items_of_tests_are_not_production() {
     ] {
         assert_eq!(lines_with(&production, word), expected, "{word}");
     }
-    assert_eq!(file.literals(), [(6, "y".to_owned())]);
     assert!(
         File::seeded("node/src/config/tests.rs", text)
             .production()

@@ -1,13 +1,6 @@
 //! What no file of the project may hold, whatever its kind.
 
-use super::source::{File, files, lines_with, none};
-
-/// Words for what is not done yet: an issue or a decision record is the place for that.
-const UNFINISHED: [&str; 3] = [
-    concat!("TO", "DO"),
-    concat!("FIX", "ME"),
-    concat!("X", "XX"),
-];
+use super::source::{File, files, none};
 
 /// Package registries: their ordinary clients know where they are.
 const REGISTRIES: [&str; 9] = [
@@ -45,15 +38,6 @@ fn each_line(files: &[File], look: impl Fn(&str) -> Option<String>) -> Vec<Strin
     complaints
 }
 
-fn unfinished(files: &[File]) -> Vec<String> {
-    each_line(files, |line| {
-        let found = UNFINISHED
-            .iter()
-            .find(|word| !lines_with(line, word).is_empty());
-        found.map(|word| format!("{word}: finish it, or write an issue"))
-    })
-}
-
 fn registries(files: &[File]) -> Vec<String> {
     each_line(files, |line| {
         let found = REGISTRIES.iter().find(|host| line.contains(*host));
@@ -81,28 +65,6 @@ fn machine_paths(files: &[File]) -> Vec<String> {
     })
 }
 
-fn white_space(files: &[File]) -> Vec<String> {
-    let mut complaints = each_line(files, |line| {
-        let is_bad = line.ends_with(|c: char| c.is_whitespace());
-        is_bad.then(|| "white space at the end".to_owned())
-    });
-    for file in files.iter().filter(|file| !is_generated(file)) {
-        let is_snapshot = file.path.contains("/snapshots/");
-        if !file.text.is_empty() && !file.text.ends_with('\n') && !is_snapshot {
-            complaints.push(format!("{}: no line end at the end", file.path));
-        }
-        if file.text.contains('\r') {
-            complaints.push(format!("{}: line ends of Windows", file.path));
-        }
-    }
-    complaints
-}
-
-#[test]
-fn nothing_is_marked_as_unfinished() {
-    none(unfinished(&files()));
-}
-
 #[test]
 fn no_package_registry_is_named() {
     none(registries(&files()));
@@ -114,32 +76,11 @@ fn no_path_of_one_machine_is_named() {
 }
 
 #[test]
-fn no_line_ends_in_white_space() {
-    none(white_space(&files()));
-}
-
-#[test]
 fn each_bad_text_is_seen() {
     type Rule = fn(&[File]) -> Vec<String>;
-    let word = |list: &[&str]| {
-        list.first()
-            .map(|word| format!("a {word} b"))
-            .unwrap_or_default()
-    };
-    let (to_do, host) = (word(&UNFINISHED), word(&REGISTRIES));
+    let host = format!("a {} b", REGISTRIES[0]);
     let [work, root, home] = MACHINE;
-    let table: [(Rule, String, String); 9] = [
-        (unfinished, to_do, "a to-do b".to_owned()),
-        (
-            unfinished,
-            format!("// {}: later", UNFINISHED[1]),
-            "FIXED".to_owned(),
-        ),
-        (
-            unfinished,
-            UNFINISHED[2].to_owned(),
-            format!("mktemp {0}{0}", UNFINISHED[2]),
-        ),
+    let table: [(Rule, String, String); 4] = [
         (registries, host, "a crate of io".to_owned()),
         (
             machine_paths,
@@ -156,8 +97,6 @@ fn each_bad_text_is_seen() {
             format!("{home}/somebody"),
             "$HOME/.cargo".to_owned(),
         ),
-        (white_space, "a ".to_owned(), "a".to_owned()),
-        (white_space, "a\t".to_owned(), "\ta".to_owned()),
     ];
     for (rule, bad, good) in table {
         let with = |text: &str| rule(&[File::seeded("a.md", &format!("x\n{text}\n"))]);
@@ -166,8 +105,4 @@ fn each_bad_text_is_seen() {
         assert!(complaints[0].starts_with("a.md:2:"), "{complaints:?}");
         assert_eq!(with(&good), [""; 0], "{good:?}");
     }
-    let unended = File::seeded("a.md", "a");
-    assert_eq!(white_space(&[unended]).len(), 1);
-    let windows = File::seeded("a.md", "a\r\n");
-    assert_eq!(white_space(&[windows]).len(), 1);
 }

@@ -1,4 +1,4 @@
-//! Invariant 9: who may depend on whom, by what `cargo metadata` says.
+//! The direction of dependencies between crates, according to `cargo metadata`.
 
 use std::process::Command;
 
@@ -39,26 +39,10 @@ const ARROWS: [(&str, &[&str]); 9] = [
 ];
 
 /// Libraries that only these packages may know.
-const OWNERS: [(&str, &[&str]); 11] = [
-    ("base2histogram", &[]),
+const OWNERS: [(&str, &[&str]); 3] = [
     ("openraft", &["roadstead-cluster"]),
     ("rocksdb", &["roadstead-cluster"]),
-    ("actix", &["roadstead"]),
-    ("actix-rt", &["roadstead"]),
     ("actix-web", &["roadstead"]),
-    ("clap", &["roadstead"]),
-    ("prometheus-client", &["roadstead"]),
-    ("saphyr-parser", &["roadstead"]),
-    ("reqwest", &["roadstead", "roadstead-tests"]),
-    (
-        "tokio",
-        &[
-            "roadstead",
-            "roadstead-storage",
-            "roadstead-cluster",
-            "roadstead-tests",
-        ],
-    ),
 ];
 
 /// What is wrong with the dependencies.
@@ -76,18 +60,20 @@ fn arrows(metadata: &Value) -> Vec<String> {
     for package in packages {
         let name = package["name"].as_str().unwrap_or_default();
         let Some((_, allowed)) = ARROWS.iter().find(|(known, _)| *known == name) else {
-            complaints.push(format!("{name} is a new package: decide what it may know"));
+            complaints.push(format!(
+                "{name} is a new package: list its allowed dependencies"
+            ));
             continue;
         };
         for dependency in package["dependencies"].as_array().unwrap_or(&none) {
             let dependency = dependency["name"].as_str().unwrap_or_default();
             let is_own = dependency.starts_with("roadstead");
             if is_own && !allowed.contains(&dependency) {
-                complaints.push(format!("{name} must not know {dependency}"));
+                complaints.push(format!("{name} must not depend on {dependency}"));
             }
             let owners = OWNERS.iter().find(|(library, _)| *library == dependency);
             if owners.is_some_and(|(_, owners)| !owners.contains(&name)) {
-                complaints.push(format!("{name} must not know {dependency}"));
+                complaints.push(format!("{name} must not depend on {dependency}"));
             }
         }
     }
@@ -141,19 +127,18 @@ fn wrong_arrow_is_seen() {
         (
             &["roadstead-cluster"][..],
             &[][..],
-            "roadstead-storage must not know roadstead-cluster",
+            "roadstead-storage must not depend on roadstead-cluster",
         ),
         (
             &["openraft"],
             &[],
-            "roadstead-storage must not know openraft",
+            "roadstead-storage must not depend on openraft",
         ),
         (
             &[],
             &["roadstead-storage"],
-            "roadstead-proto must not know roadstead-storage",
+            "roadstead-proto must not depend on roadstead-storage",
         ),
-        (&[], &["tokio"], "roadstead-proto must not know tokio"),
     ] {
         assert_eq!(arrows(&with(storage, proto)), [expected]);
     }

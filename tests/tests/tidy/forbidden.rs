@@ -1,0 +1,142 @@
+//! Names that production code must not use: impure operations in `apply`, and unbounded queues.
+
+use super::source::{File, files, lines_with, none};
+
+/// Whether a path is `base.rs` or lies in the folder `base/`.
+fn is_of(path: &str, base: &str) -> bool {
+    let rest = path.strip_prefix(base);
+    rest.is_some_and(|rest| rest == ".rs" || rest.starts_with('/'))
+}
+
+/// Files below a path, with words that their code must not have, and why.
+struct Ban {
+    base: &'static str,
+    words: &'static [&'static str],
+    reason: &'static str,
+}
+
+const BANS: [Ban; 2] = [
+    Ban {
+        base: "cluster/src/metadata",
+        words: &[
+            "SystemTime",
+            "Instant",
+            "std::time",
+            "HashMap",
+            "HashSet",
+            "RandomState",
+            "rand",
+            "random",
+            "Uuid",
+            "async",
+            "await",
+            "std::fs",
+            "std::env",
+            "std::io",
+            "std::net",
+            "std::process",
+            "std::thread",
+            "tokio",
+            "rustix",
+            "tracing",
+            "println",
+        ],
+        reason: "`apply` is a pure function: no clock, randomness, I/O, await or hash order",
+    },
+    Ban {
+        base: "proto/src",
+        words: &[
+            "SystemTime",
+            "Instant",
+            "std::fs",
+            "std::env",
+            "std::io",
+            "std::net",
+            "std::process",
+            "std::thread",
+            "async",
+            "tokio",
+            "println",
+        ],
+        reason: "`proto` does no I/O and reads no clock",
+    },
+];
+
+fn bans(files: &[File]) -> Vec<String> {
+    let mut complaints = Vec::new();
+    for ban in &BANS {
+        let below: Vec<_> = files
+            .iter()
+            .filter(|file| file.is_rust() && is_of(&file.path, ban.base))
+            .collect();
+        if below.is_empty() {
+            complaints.push(format!("no source files in {}", ban.base));
+        }
+        for file in below {
+            let code = file.production();
+            for word in ban.words {
+                for line in lines_with(&code, word) {
+                    let (path, reason) = (&file.path, ban.reason);
+                    complaints.push(format!("{path}:{line}: {word}: {reason}"));
+                }
+            }
+        }
+    }
+    complaints
+}
+
+/// Queues without a bound, whatever they are for.
+fn queues(files: &[File]) -> Vec<String> {
+    const WORDS: [&str; 4] = [
+        "unbounded_channel",
+        "unbounded",
+        "std::sync::mpsc::channel",
+        "UnboundedSender",
+    ];
+    let mut complaints = Vec::new();
+    for file in files.iter().filter(|file| file.is_rust()) {
+        let code = file.production();
+        for word in WORDS {
+            for line in lines_with(&code, word) {
+                let path = &file.path;
+                complaints.push(format!("{path}:{line}: {word}: queues must be bounded"));
+            }
+        }
+    }
+    complaints
+}
+
+#[test]
+fn apply_is_pure_and_proto_does_no_io() {
+    none(bans(&files()));
+}
+
+#[test]
+fn every_queue_has_a_bound() {
+    none(queues(&files()));
+}
+
+#[test]
+fn forbidden_names_are_detected_in_production_code_only() {
+    for (path, code) in [
+        ("cluster/src/metadata/tag.rs", "SystemTime::now();"),
+        ("cluster/src/metadata.rs", "use std::collections::HashMap;"),
+        ("proto/src/digest.rs", "std::fs::read(path);"),
+        ("node/src/actor.rs", "mpsc::unbounded_channel();"),
+    ] {
+        let text = format!("// {code}\n{code}\n#[cfg(test)]\nmod tests {{ {code} }}\n");
+        let files = [
+            File::seeded(path, &text),
+            File::seeded("cluster/src/metadata/other.rs", ""),
+            File::seeded("proto/src/other.rs", ""),
+        ];
+        let found = [bans(&files), queues(&files)].concat();
+        assert_eq!(found.len(), 1, "{code}: {found:?}");
+        assert!(found[0].starts_with(&format!("{path}:2:")), "{found:?}");
+    }
+}
+
+#[test]
+fn moved_directories_are_detected() {
+    assert_eq!(bans(&[]).len(), BANS.len());
+}
