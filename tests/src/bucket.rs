@@ -13,6 +13,8 @@ use crate::wait::LONG;
 
 static HTTP: LazyLock<reqwest::blocking::Client> = LazyLock::new(|| {
     let builder = reqwest::blocking::Client::builder()
+        // Loading the system roots is slow, and this client does not use TLS.
+        .tls_certs_only([])
         .no_proxy()
         .timeout(LONG);
     builder.build().expect("a client without TLS can be made")

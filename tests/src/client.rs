@@ -70,6 +70,8 @@ pub(crate) fn patient_for(limit: Duration) -> reqwest::blocking::Client {
 
 fn build(is_http2: bool, kept: usize, limit: Duration) -> reqwest::blocking::Client {
     let builder = reqwest::blocking::Client::builder()
+        // Loading the system roots is slow, and this client does not use TLS.
+        .tls_certs_only([])
         .redirect(redirect::Policy::none())
         .no_proxy()
         .timeout(limit)

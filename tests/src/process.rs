@@ -53,12 +53,12 @@ pub struct Ended {
     pub stderr: String,
 }
 
-/// The registry that was built beside the tests.
+/// The registry under test: `$ROADSTEAD`, or the binary built with the tests.
 ///
 /// # Panics
 /// When it is not there.
 pub fn binary() -> PathBuf {
-    built("roadstead")
+    std::env::var_os("ROADSTEAD").map_or_else(|| built("roadstead"), PathBuf::from)
 }
 
 /// A binary that was built beside the tests.
@@ -481,6 +481,25 @@ impl Registry {
         let answer = repository.get_blob(&digest).expect(200);
         assert_eq!(answer.body, content);
         repository.delete_blob(&digest).expect(202);
+    }
+
+    /// Scrapes `/metrics` once every request sent so far has been recorded.
+    ///
+    /// A request is recorded when the server drops its response body, which can be after the client
+    /// has read it. It leaves the in-flight gauge last. Do not call this with a request still open.
+    #[track_caller]
+    pub fn settled_metrics(&self) -> String {
+        let client = self.debug_client();
+        let scrape =
+            || String::from_utf8_lossy(&client.get("/metrics").expect(200).body).into_owned();
+        let is_busy = |line: &str| {
+            line.starts_with("registry_http_in_flight_requests") && !line.ends_with(" 0")
+        };
+        wait::until("no request is in flight", LONG, || {
+            (!scrape().lines().any(is_busy)).then_some(())
+        });
+        // A scrape is not atomic: the last one may have read other metrics before the gauge.
+        scrape()
     }
 
     /// Waits until a line of what the last process writes has all of these words.

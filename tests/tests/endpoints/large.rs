@@ -47,9 +47,7 @@ fn object(registry: &Registry, length: usize) -> PathBuf {
 
 /// How often the bodies of objects were read into the server's memory.
 fn bodies_read(registry: &Registry) -> String {
-    let client = roadstead_tests::Client::new(&registry.debug_address());
-    let answer = client.get("/metrics").expect(200);
-    let text = String::from_utf8(answer.body.to_vec()).expect("metrics are text");
+    let text = registry.settled_metrics();
     let mut lines = text.lines().filter(|line| {
         line.starts_with("registry_storage_action_seconds_count")
             && line.contains("action=\"read_body\"")

@@ -10,10 +10,7 @@ use roadstead_tests::{Client, Registry, Setup, fixture};
 /// Every sample by its name and labels.
 #[track_caller]
 fn scrape(registry: &Registry) -> BTreeMap<String, f64> {
-    let answer = Client::new(&registry.debug_address())
-        .get("/metrics")
-        .expect(200);
-    let text = String::from_utf8(answer.body.to_vec()).expect("metrics are text");
+    let text = registry.settled_metrics();
     let mut samples = BTreeMap::new();
     for line in text
         .lines()

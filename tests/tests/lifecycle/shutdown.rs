@@ -149,7 +149,11 @@ fn idle_connections_do_not_hold_it_up() {
 fn idle_connections_over_http2_do_not_hold_it_up() {
     let mut registry = Registry::start(Setup::default().with("http", "h2c:\n  enabled: true"));
     let http = reqwest::blocking::Client::builder().http2_prior_knowledge();
-    let http = http.no_proxy().build().expect("a client");
+    let http = http
+        .tls_certs_only([])
+        .no_proxy()
+        .build()
+        .expect("a client");
     let client = Client::with(&registry.address(), &http);
     client.get("/v2/").expect(200);
     let began = Instant::now();

@@ -26,7 +26,10 @@ fn start() -> (Registry, String) {
 
 /// All requests of one client go over one connection.
 fn client() -> Client {
-    let client = Client::builder().http2_prior_knowledge().no_proxy();
+    let client = Client::builder()
+        .tls_certs_only([])
+        .http2_prior_knowledge()
+        .no_proxy();
     client.build().expect("a client can be made")
 }
 
