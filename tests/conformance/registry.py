@@ -17,7 +17,7 @@ LEADS = "\nroadstead_raft_is_leader 1\n"
 
 
 def binary():
-    given = os.environ.get("CONFORMANCE_REGISTRY")
+    given = os.environ.get("CONFORMANCE_REGISTRY") or os.environ.get("ROADSTEAD")
     target = os.environ.get("CARGO_TARGET_DIR") or cache() / "target"
     found = Path(given) if given else Path(target) / "release" / "roadstead"
     if not os.access(found, os.X_OK):
