@@ -1,0 +1,7 @@
+apiVersion: v2
+name: roadstead
+description: A container registry that runs as a cluster
+type: application
+version: 0.1.0
+appVersion: 0.1.0
+keywords: [registry, oci, docker]

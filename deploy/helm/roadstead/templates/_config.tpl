@@ -1,0 +1,80 @@
+{{/* The object store driver in config.storage, or nothing. */}}
+{{- define "roadstead.objectStore" -}}
+{{ pick (.Values.config.storage | default dict) "s3" "s3aws" "gcs" "azure" "swift" | keys | sortAlpha | join " and " }}
+{{- end }}
+
+{{/* Non-empty if storage is shared. Even one replica then runs as a cluster, so that it can grow. */}}
+{{- define "roadstead.clustered" -}}
+{{ include "roadstead.objectStore" . }}{{ .Values.sharedVolume.existingClaim }}
+{{- end }}
+
+{{- define "roadstead.validate" -}}
+{{- if and (gt (int .Values.replicas) 1) (not (include "roadstead.clustered" .)) -}}
+  {{- fail "more than one replica requires shared storage, because pods replicate metadata but not blobs: configure an object store in config.storage (see examples/ha-s3.yaml) or set sharedVolume.existingClaim" -}}
+{{- end -}}
+{{- if and (include "roadstead.objectStore" .) .Values.sharedVolume.existingClaim -}}
+  {{- fail "set either an object store in config.storage or sharedVolume.existingClaim, not both" -}}
+{{- end -}}
+{{- if and .Values.peerTLS.existingSecret .Values.peerTLS.certManager.enabled -}}
+  {{- fail "set either peerTLS.existingSecret or peerTLS.certManager.enabled, not both" -}}
+{{- end -}}
+{{- $managed := dict
+  "storage" (list "filesystem" "inmemory")
+  "http" (list "addr" "debug" "draintimeout")
+  "cluster" (list "datadir" "listen" "advertise" "members" "join" "tls" "drain") -}}
+{{- range $section, $keys := $managed -}}
+  {{- range $keys -}}
+    {{- if hasKey (get $.Values.config $section | default dict) . -}}
+      {{- fail (printf "config.%s.%s is managed by the chart; remove it and see values.yaml" $section .) -}}
+    {{- end -}}
+  {{- end -}}
+{{- end -}}
+{{- end }}
+
+{{- define "roadstead.baseConfig" -}}
+version: 0.1
+{{- if not (include "roadstead.objectStore" .) }}
+storage:
+  filesystem:
+    rootdirectory: {{ empty .Values.sharedVolume.existingClaim | ternary "/var/lib/registry" "/mnt/shared/registry" }}
+{{- end }}
+{{- if .Values.auth.htpasswdSecret }}
+auth:
+  htpasswd:
+    realm: Roadstead
+    path: /etc/roadstead/auth/htpasswd
+{{- end }}
+http:
+  addr: ":5000"
+  draintimeout: {{ int .Values.drain.timeoutSeconds }}s
+  debug:
+    addr: ":5001"
+    prometheus:
+      enabled: true
+  {{- if .Values.tls.existingSecret }}
+  tls:
+    certificate: /etc/roadstead/tls/tls.crt
+    key: /etc/roadstead/tls/tls.key
+  {{- end }}
+health:
+  storagedriver:
+    enabled: true
+    threshold: 3
+cluster:
+  datadir: /var/lib/registry/roadstead/metadata
+  {{- if include "roadstead.clustered" . }}
+  name: {{ include "roadstead.name" . | quote }}
+  listen: ":7400"
+  drain:
+    notice: {{ int .Values.drain.noticeSeconds }}s
+  tls:
+    ca: /etc/roadstead/peer/ca.crt
+    certificate: /etc/roadstead/peer/tls.crt
+    key: /etc/roadstead/peer/tls.key
+  {{- end }}
+{{- end }}
+
+{{- define "roadstead.config" -}}
+{{- include "roadstead.validate" . -}}
+{{ mergeOverwrite (include "roadstead.baseConfig" . | fromYaml) (deepCopy .Values.config) | toYaml }}
+{{- end }}

@@ -1,0 +1,37 @@
+apiVersion: v1
+kind: Service
+metadata:
+  name: {{ include "roadstead.name" . }}
+  {{- include "roadstead.metadata" . | nindent 2 }}
+  {{- with .Values.service.annotations }}
+  annotations:
+    {{- toYaml . | nindent 4 }}
+  {{- end }}
+spec:
+  type: {{ .Values.service.type }}
+  selector:
+    {{- include "roadstead.selector" . | nindent 4 }}
+  ports:
+    - name: registry
+      port: {{ .Values.service.port }}
+      targetPort: registry
+      appProtocol: {{ if or .Values.tls.existingSecret (.Values.config.http).tls }}https{{ else }}http{{ end }}
+      {{- with .Values.service.nodePort }}
+      nodePort: {{ . }}
+      {{- end }}
+---
+apiVersion: v1
+kind: Service
+metadata:
+  name: {{ include "roadstead.name" . }}-headless
+  {{- include "roadstead.metadata" . | nindent 2 }}
+    app.kubernetes.io/component: headless
+spec:
+  clusterIP: None
+  # Pods must resolve each other to form the quorum that makes them ready.
+  publishNotReadyAddresses: true
+  selector:
+    {{- include "roadstead.selector" . | nindent 4 }}
+  ports:
+    - {name: peer, port: 7400, targetPort: peer}
+    - {name: metrics, port: 5001, targetPort: metrics}

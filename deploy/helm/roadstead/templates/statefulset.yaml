@@ -1,0 +1,183 @@
+{{- $name := include "roadstead.name" . }}
+{{- $clustered := include "roadstead.clustered" . }}
+{{- /* Secrets to mount under /etc/roadstead. Whole directories, so that renewals reach running pods. */}}
+{{- $secrets := dict "config" (print $name "-config") }}
+{{- if $clustered }}{{ $_ := set $secrets "peer" (include "roadstead.peerSecret" .) }}{{ end }}
+{{- with .Values.auth.htpasswdSecret }}{{ $_ := set $secrets "auth" . }}{{ end }}
+{{- with .Values.tls.existingSecret }}{{ $_ := set $secrets "tls" . }}{{ end }}
+apiVersion: apps/v1
+kind: StatefulSet
+metadata:
+  name: {{ $name }}
+  {{- include "roadstead.metadata" . | nindent 2 }}
+spec:
+  replicas: {{ .Values.replicas }}
+  serviceName: {{ $name }}-headless
+  # No pod is ready without a quorum, so pods must start together. Updates still roll one at a time.
+  podManagementPolicy: Parallel
+  selector:
+    matchLabels:
+      {{- include "roadstead.selector" . | nindent 6 }}
+  template:
+    metadata:
+      labels:
+        {{- include "roadstead.selector" . | nindent 8 }}
+        {{- with .Values.podLabels }}
+        {{- toYaml . | nindent 8 }}
+        {{- end }}
+      annotations:
+        checksum/config: {{ include "roadstead.config" . | sha256sum | quote }}
+        {{- with .Values.podAnnotations }}
+        {{- toYaml . | nindent 8 }}
+        {{- end }}
+    spec:
+      serviceAccountName: {{ include "roadstead.serviceAccount" . | quote }}
+      automountServiceAccountToken: false
+      # Service links can define REGISTRY_* variables, which would be read as configuration.
+      enableServiceLinks: false
+      terminationGracePeriodSeconds: {{ add .Values.drain.noticeSeconds .Values.drain.timeoutSeconds 30 }}
+      {{- with .Values.podSecurityContext }}
+      securityContext:
+        {{- toYaml . | nindent 8 }}
+      {{- end }}
+      {{- with .Values.image.pullSecrets }}
+      imagePullSecrets:
+        {{- toYaml . | nindent 8 }}
+      {{- end }}
+      containers:
+        - name: roadstead
+          {{- with .Values.image }}
+          image: {{ print .repository (empty .digest | ternary ":" "@") (coalesce .digest .tag $.Chart.AppVersion) | quote }}
+          imagePullPolicy: {{ .pullPolicy }}
+          {{- end }}
+          command: [roadstead, serve]
+          env:
+            - name: REGISTRY_CONFIGURATION_PATH
+              value: /etc/roadstead/config/config.yml
+            {{- if $clustered }}
+            - name: POD_NAME
+              valueFrom:
+                fieldRef: {fieldPath: metadata.name}
+            - name: REGISTRY_CLUSTER_ADVERTISE
+              value: $(POD_NAME).{{ include "roadstead.peerDomain" . }}:7400
+            - name: REGISTRY_CLUSTER_MEMBERS
+              valueFrom:
+                configMapKeyRef: {name: {{ $name }}-members, key: members}
+            {{- end }}
+            {{- with .Values.env }}
+            {{- toYaml . | nindent 12 }}
+            {{- end }}
+          {{- with .Values.envFrom }}
+          envFrom:
+            {{- toYaml . | nindent 12 }}
+          {{- end }}
+          ports:
+            - {name: registry, containerPort: 5000}
+            - {name: metrics, containerPort: 5001}
+            - {name: peer, containerPort: 7400}
+          startupProbe:
+            httpGet: {path: /livez, port: metrics}
+            periodSeconds: 2
+            failureThreshold: 300
+          livenessProbe:
+            httpGet: {path: /livez, port: metrics}
+            timeoutSeconds: 5
+            failureThreshold: 6
+          readinessProbe:
+            httpGet: {path: /readyz, port: metrics}
+            periodSeconds: 3
+            timeoutSeconds: 3
+            # Long enough that a leader election does not remove every pod from the Service.
+            failureThreshold: 3
+          {{- with .Values.resources }}
+          resources:
+            {{- toYaml . | nindent 12 }}
+          {{- end }}
+          {{- with .Values.securityContext }}
+          securityContext:
+            {{- toYaml . | nindent 12 }}
+          {{- end }}
+          terminationMessagePolicy: FallbackToLogsOnError
+          volumeMounts:
+            - {name: data, mountPath: /var/lib/registry}
+            - {name: tmp, mountPath: /tmp}
+            {{- range $volume, $_ := $secrets }}
+            - {name: {{ $volume }}, mountPath: /etc/roadstead/{{ $volume }}, readOnly: true}
+            {{- end }}
+            {{- if .Values.sharedVolume.existingClaim }}
+            - {name: shared, mountPath: /mnt/shared}
+            {{- end }}
+            {{- with .Values.extraVolumeMounts }}
+            {{- toYaml . | nindent 12 }}
+            {{- end }}
+      volumes:
+        - name: tmp
+          emptyDir: {}
+        {{- range $volume, $secret := $secrets }}
+        - name: {{ $volume }}
+          secret: {secretName: {{ quote $secret }}, defaultMode: 0440}
+        {{- end }}
+        {{- with .Values.sharedVolume.existingClaim }}
+        - name: shared
+          persistentVolumeClaim: {claimName: {{ quote . }}}
+        {{- end }}
+        {{- with .Values.extraVolumes }}
+        {{- toYaml . | nindent 8 }}
+        {{- end }}
+      affinity:
+        {{- with .Values.affinity }}
+        {{- toYaml . | nindent 8 }}
+        {{- end }}
+        {{- if not (hasKey .Values.affinity "podAntiAffinity") }}
+        podAntiAffinity:
+          {{- if eq .Values.spread "required" }}
+          requiredDuringSchedulingIgnoredDuringExecution:
+            - topologyKey: kubernetes.io/hostname
+              labelSelector:
+                matchLabels:
+                  {{- include "roadstead.selector" . | nindent 18 }}
+          {{- else }}
+          preferredDuringSchedulingIgnoredDuringExecution:
+            - weight: 100
+              podAffinityTerm:
+                topologyKey: kubernetes.io/hostname
+                labelSelector:
+                  matchLabels:
+                    {{- include "roadstead.selector" . | nindent 20 }}
+          {{- end }}
+        {{- end }}
+      topologySpreadConstraints:
+        {{- with .Values.topologySpreadConstraints }}
+        {{- toYaml . | nindent 8 }}
+        {{- else }}
+        - topologyKey: topology.kubernetes.io/zone
+          maxSkew: 1
+          whenUnsatisfiable: ScheduleAnyway
+          labelSelector:
+            matchLabels:
+              {{- include "roadstead.selector" . | nindent 14 }}
+        {{- end }}
+      {{- with .Values.nodeSelector }}
+      nodeSelector:
+        {{- toYaml . | nindent 8 }}
+      {{- end }}
+      {{- with .Values.tolerations }}
+      tolerations:
+        {{- toYaml . | nindent 8 }}
+      {{- end }}
+      {{- with .Values.priorityClassName }}
+      priorityClassName: {{ quote . }}
+      {{- end }}
+  volumeClaimTemplates:
+    - apiVersion: v1
+      kind: PersistentVolumeClaim
+      metadata:
+        name: data
+      spec:
+        accessModes: [ReadWriteOnce]
+        {{- with .Values.persistence.storageClass }}
+        storageClassName: {{ quote . }}
+        {{- end }}
+        resources:
+          requests:
+            storage: {{ .Values.persistence.size }}
