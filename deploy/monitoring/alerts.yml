@@ -1,0 +1,179 @@
+# Scrape each cluster as one job with "roadstead" in its name. See docs/monitoring.md.
+groups:
+  - name: roadstead
+    rules:
+      - alert: RoadsteadNodeDown
+        expr: up{job=~".*roadstead.*"} == 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: Prometheus cannot scrape a node.
+          runbook_url: docs/runbook.md#roadsteadnodedown
+
+      - alert: RoadsteadDown
+        expr: max by (job) (up{job=~".*roadstead.*"}) == 0
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: Prometheus cannot scrape any node.
+          runbook_url: docs/runbook.md#roadsteaddown
+
+      - alert: RoadsteadNoLeader
+        expr: max by (job) (roadstead_raft_has_leader) == 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: The cluster has no leader; pushes and pulls by tag fail.
+          runbook_url: docs/runbook.md#roadsteadnoleader
+
+      - alert: RoadsteadQuorumLost
+        expr: |
+          min by (job) (
+            sum by (job, instance) (1 - roadstead_raft_peer_reachable)
+              / max by (job, instance) (roadstead_raft_voters)
+          ) >= 0.5
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: The leader cannot reach a majority of the cluster.
+          runbook_url: docs/runbook.md#roadsteadquorumlost
+
+      - alert: RoadsteadPeerUnreachable
+        expr: max by (job, peer) (roadstead_raft_peer_reachable) == 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: The leader cannot reach a member.
+          runbook_url: docs/runbook.md#roadsteadpeerunreachable
+
+      - alert: RoadsteadFrequentLeaderChanges
+        expr: max by (job) (increase(roadstead_raft_leader_changes_total[15m])) > 6
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: The leader changed more than 6 times in 15 minutes.
+          runbook_url: docs/runbook.md#roadsteadfrequentleaderchanges
+
+      - alert: RoadsteadApplyLag
+        expr: roadstead_raft_apply_lag_entries > 1000
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: A node has more than 1000 committed entries left to apply.
+          runbook_url: docs/runbook.md#roadsteadapplylag
+
+      - alert: RoadsteadSlowFsync
+        expr: histogram_quantile(0.99, rate(roadstead_raft_fsync_duration_seconds_bucket[5m])) > 0.25
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: The 99th percentile of Raft log fsync latency exceeds 250 ms.
+          runbook_url: docs/runbook.md#roadsteadslowfsync
+
+      - alert: RoadsteadSlowProposals
+        expr: histogram_quantile(0.99, rate(roadstead_raft_proposal_duration_seconds_bucket[5m])) > 1
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: The 99th percentile of metadata write latency exceeds 1 second.
+          runbook_url: docs/runbook.md#roadsteadslowproposals
+
+      - alert: RoadsteadDiskSpaceLow
+        expr: roadstead_data_directory_free_bytes / roadstead_data_directory_capacity_bytes < 0.15
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: The data directory has less than 15% free space.
+          runbook_url: docs/runbook.md#roadsteaddiskspacelow
+
+      - alert: RoadsteadDiskAlmostFull
+        expr: roadstead_data_directory_free_bytes / roadstead_data_directory_capacity_bytes < 0.05
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: The data directory has less than 5% free space.
+          runbook_url: docs/runbook.md#roadsteaddiskalmostfull
+
+      - alert: RoadsteadHighErrorRate
+        expr: |
+          sum by (job) (rate(registry_http_requests_total{job=~".*roadstead.*", handler!="other", code=~"5.."}[5m]))
+            / sum by (job) (rate(registry_http_requests_total{handler!="other"}[5m])) > 0.05
+        for: 10m
+        labels: {severity: critical}
+        annotations:
+          summary: More than 5% of registry requests fail with a server error.
+          runbook_url: docs/runbook.md#roadsteadhigherrorrate
+
+      - alert: RoadsteadStorageErrors
+        expr: sum by (job, instance) (rate(roadstead_store_errors_total{kind!~"not_found|range_unsatisfiable"}[5m])) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: Object store requests keep failing.
+          runbook_url: docs/runbook.md#roadsteadstorageerrors
+
+      - alert: RoadsteadStorageMismatch
+        expr: roadstead_gc_store_alarm == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: The object store lacks this cluster's marker; pushes are rejected.
+          runbook_url: docs/runbook.md#roadsteadstoragemismatch
+
+      - alert: RoadsteadDamagedBlobs
+        expr: |
+          sum by (job) (increase(roadstead_damaged_reads_total[1h])) > 0
+            or sum by (job) (roadstead_verify_findings{kind!~"orphan|unreadable"}) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: Blobs are missing or damaged in the object store.
+          runbook_url: docs/runbook.md#roadsteaddamagedblobs
+
+      - alert: RoadsteadVerificationRequired
+        expr: max by (job) (roadstead_gc_verify_due) == 1
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: Garbage collection is suspended until roadstead verify runs.
+          runbook_url: docs/runbook.md#roadsteadverificationrequired
+
+      - alert: RoadsteadGarbageCollectionStalled
+        expr: |
+          max by (job) (roadstead_gc_oldest_seconds{kind="links"}) > 86400
+            or sum by (job) (increase(roadstead_gc_delete_failures_total[30m])) > 0
+        for: 45m
+        labels: {severity: warning}
+        annotations:
+          summary: Garbage collection is a day behind, or its deletes keep failing.
+          runbook_url: docs/runbook.md#roadsteadgarbagecollectionstalled
+
+      - alert: RoadsteadPeerCertificateExpiring
+        expr: roadstead_cluster_certificate_expiry_seconds - time() < 14 * 86400
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: A peer certificate expires in less than 14 days.
+          runbook_url: docs/runbook.md#roadsteadpeercertificateexpiring
+
+      - alert: RoadsteadServerCertificateExpiring
+        expr: roadstead_tls_certificate_expiry_seconds - time() < 14 * 86400
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: An HTTPS certificate expires in less than 14 days.
+          runbook_url: docs/runbook.md#roadsteadservercertificateexpiring
+
+      - alert: RoadsteadWebhookBacklog
+        expr: max by (job, endpoint) (roadstead_notifications_oldest_pending_age_seconds) > 900
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: A webhook event has been undelivered for more than 15 minutes.
+          runbook_url: docs/runbook.md#roadsteadwebhookbacklog
+
+      - alert: RoadsteadWebhookEventsDropped
+        expr: max by (job, endpoint) (increase(roadstead_notifications_dropped_total{queue="log"}[1h])) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: Webhook events were discarded before delivery.
+          runbook_url: docs/runbook.md#roadsteadwebhookeventsdropped
