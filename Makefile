@@ -57,6 +57,20 @@ build: ## Build a standalone binary for installation, compiling RocksDB from sou
 	$(build_product)
 	@echo 'built $(product_binary)'
 
+cluster: PORT ?= 5000
+cluster: ## Build and start three local nodes behind HAProxy (PORT=5000)
+	@deploy/setup cluster
+	$(build_product)
+	@exec deploy/local-cluster "$(product_binary)" .roadstead/cluster-$(PORT) $(PORT)
+
+image: IMAGE ?= localhost/roadstead:$(shell sed -n 's/^version = "\(.*\)"/\1/p' Cargo.toml)
+image: ## Build the container image (IMAGE=name; BINARY=file skips compilation)
+	deploy/image/build $(if $(BINARY),--binary "$(BINARY)") "$(IMAGE)"
+
+dist: $(if $(BINARY),,build) ## Build a tarball and a .deb in dist/ (BINARY=file skips compilation)
+	@deploy/setup dist
+	deploy/package/build "$(or $(BINARY),$(product_binary))" dist
+
 ##@ Checks
 
 test: ## Run all tests except the slow suites (SUITE=name, ONLY=filter, OPT_LEVEL=0..3)
@@ -75,6 +89,10 @@ verify: lint ## Check formatting, lints, documentation, layout and dependencies
 	$(cargo) clippy $(volatile) --all-targets -- -D warnings
 	RUSTDOCFLAGS=-Dwarnings $(cargo) doc $(selection) --no-deps --document-private-items
 	$(cargo_test) --test tidy
+
+deploy-check: ## Lint the Helm chart and test the Prometheus alerts
+	@deploy/setup deploy-check
+	tests/deploy/run static
 
 lint: ## Lint Python and shell files with ruff, mypy and shellcheck
 	@deploy/setup lint
@@ -158,6 +176,15 @@ clients: ## Push and pull with docker, podman, containerd, crane, oras and other
 	$(build_test)
 	tests/clients/run $(ONLY)
 
+deploy-test: ## Test the image, Compose files, Helm chart, monitoring and packages; requires root
+	@deploy/setup deploy-test
+	$(build_test)
+	tests/deploy/run $(ONLY)
+
+deploy-test-install: ## Test `cargo install` of HEAD (ROCKSDB_LIB_DIR=directory skips compiling RocksDB)
+	@deploy/setup deploy-test-install
+	tests/deploy/run install
+
 models: ## Run the model checks that are too long for `make test`
 	@deploy/setup test
 	$(cargo_test) --test protocol --test model -- $(ONLY) --ignored
@@ -173,6 +200,7 @@ nightly: ## Run every slow suite in full on an optimized build; takes hours
 	$(MAKE) conformance NODES=3 KILLS=1
 	$(MAKE) stores
 	$(MAKE) clients
+	$(MAKE) deploy-test deploy-test-install
 
 ##@ Benchmarks (PARTS="name ..." selects parts, WRITE=file saves the results)
 

@@ -1,0 +1,307 @@
+# Each case has a healthy and a failing cluster. Only the failing one may alert.
+rule_files: [../../deploy/monitoring/alerts.yml]
+tests:
+  - interval: 1m
+    input_series:
+      - {series: 'up{job="roadstead-ok",instance="a"}', values: '1x90'}
+      - {series: 'up{job="roadstead-bad",instance="a"}', values: '0x90'}
+    alert_rule_test:
+      - alertname: RoadsteadNodeDown
+        eval_time: 1h
+        exp_alerts:
+          - exp_labels: {job: roadstead-bad, instance: a, severity: warning}
+            exp_annotations:
+              summary: Prometheus cannot scrape a node.
+              runbook_url: docs/runbook.md#roadsteadnodedown
+
+  - interval: 1m
+    input_series:
+      - {series: 'up{job="roadstead-ok",instance="a"}', values: '1x90'}
+      - {series: 'up{job="roadstead-ok",instance="b"}', values: '0x90'}
+      - {series: 'up{job="roadstead-bad",instance="a"}', values: '0x90'}
+      - {series: 'up{job="roadstead-bad",instance="b"}', values: '0x90'}
+    alert_rule_test:
+      - alertname: RoadsteadDown
+        eval_time: 1h
+        exp_alerts:
+          - exp_labels: {job: roadstead-bad, severity: critical}
+            exp_annotations:
+              summary: Prometheus cannot scrape any node.
+              runbook_url: docs/runbook.md#roadsteaddown
+
+  - interval: 1m
+    input_series:
+      - {series: 'roadstead_raft_has_leader{job="roadstead-ok",instance="a"}', values: '1x90'}
+      - {series: 'roadstead_raft_has_leader{job="roadstead-ok",instance="b"}', values: '0x90'}
+      - {series: 'roadstead_raft_has_leader{job="roadstead-bad",instance="a"}', values: '0x90'}
+      - {series: 'roadstead_raft_has_leader{job="roadstead-bad",instance="b"}', values: '0x90'}
+    alert_rule_test:
+      - alertname: RoadsteadNoLeader
+        eval_time: 1h
+        exp_alerts:
+          - exp_labels: {job: roadstead-bad, severity: critical}
+            exp_annotations:
+              summary: The cluster has no leader; pushes and pulls by tag fail.
+              runbook_url: docs/runbook.md#roadsteadnoleader
+
+  - interval: 1m
+    input_series:
+      - {series: 'roadstead_raft_voters{job="roadstead-ok",instance="a"}', values: '3x90'}
+      - {series: 'roadstead_raft_peer_reachable{job="roadstead-ok",instance="a",peer="b"}', values: '1x90'}
+      - {series: 'roadstead_raft_peer_reachable{job="roadstead-ok",instance="a",peer="c"}', values: '0x90'}
+      - {series: 'roadstead_raft_voters{job="roadstead-bad",instance="a"}', values: '3x90'}
+      - {series: 'roadstead_raft_peer_reachable{job="roadstead-bad",instance="a",peer="b"}', values: '0x90'}
+      - {series: 'roadstead_raft_peer_reachable{job="roadstead-bad",instance="a",peer="c"}', values: '0x90'}
+    alert_rule_test:
+      - alertname: RoadsteadQuorumLost
+        eval_time: 1h
+        exp_alerts:
+          - exp_labels: {job: roadstead-bad, severity: critical}
+            exp_annotations:
+              summary: The leader cannot reach a majority of the cluster.
+              runbook_url: docs/runbook.md#roadsteadquorumlost
+
+  - interval: 1m
+    input_series:
+      - {series: 'roadstead_raft_peer_reachable{job="roadstead-ok",instance="a",peer="b"}', values: '1x57 0x3'}
+      - {series: 'roadstead_raft_peer_reachable{job="roadstead-bad",instance="a",peer="b"}', values: '0x90'}
+    alert_rule_test:
+      - alertname: RoadsteadPeerUnreachable
+        eval_time: 1h
+        exp_alerts:
+          - exp_labels: {job: roadstead-bad, peer: b, severity: warning}
+            exp_annotations:
+              summary: The leader cannot reach a member.
+              runbook_url: docs/runbook.md#roadsteadpeerunreachable
+
+  - interval: 1m
+    input_series:
+      - {series: 'roadstead_raft_leader_changes_total{job="roadstead-ok",instance="a"}', values: '0x48 5x40'}
+      - {series: 'roadstead_raft_leader_changes_total{job="roadstead-bad",instance="a"}', values: '0+1x90'}
+    alert_rule_test:
+      - alertname: RoadsteadFrequentLeaderChanges
+        eval_time: 1h
+        exp_alerts:
+          - exp_labels: {job: roadstead-bad, severity: warning}
+            exp_annotations:
+              summary: The leader changed more than 6 times in 15 minutes.
+              runbook_url: docs/runbook.md#roadsteadfrequentleaderchanges
+
+  - interval: 1m
+    input_series:
+      - {series: 'roadstead_raft_apply_lag_entries{job="roadstead-ok",instance="a"}', values: '20x90'}
+      - {series: 'roadstead_raft_apply_lag_entries{job="roadstead-bad",instance="a"}', values: '5000x90'}
+    alert_rule_test:
+      - alertname: RoadsteadApplyLag
+        eval_time: 1h
+        exp_alerts:
+          - exp_labels: {job: roadstead-bad, instance: a, severity: warning}
+            exp_annotations:
+              summary: A node has more than 1000 committed entries left to apply.
+              runbook_url: docs/runbook.md#roadsteadapplylag
+
+  - interval: 1m
+    input_series:
+      - {series: 'roadstead_raft_fsync_duration_seconds_bucket{job="roadstead-ok",instance="a",le="0.1"}', values: '0+100x90'}
+      - {series: 'roadstead_raft_fsync_duration_seconds_bucket{job="roadstead-ok",instance="a",le="5"}', values: '0+100x90'}
+      - {series: 'roadstead_raft_fsync_duration_seconds_bucket{job="roadstead-ok",instance="a",le="+Inf"}', values: '0+100x90'}
+      - {series: 'roadstead_raft_fsync_duration_seconds_bucket{job="roadstead-bad",instance="a",le="0.1"}', values: '0+90x90'}
+      - {series: 'roadstead_raft_fsync_duration_seconds_bucket{job="roadstead-bad",instance="a",le="5"}', values: '0+100x90'}
+      - {series: 'roadstead_raft_fsync_duration_seconds_bucket{job="roadstead-bad",instance="a",le="+Inf"}', values: '0+100x90'}
+    alert_rule_test:
+      - alertname: RoadsteadSlowFsync
+        eval_time: 1h
+        exp_alerts:
+          - exp_labels: {job: roadstead-bad, instance: a, severity: warning}
+            exp_annotations:
+              summary: The 99th percentile of Raft log fsync latency exceeds 250 ms.
+              runbook_url: docs/runbook.md#roadsteadslowfsync
+
+  - interval: 1m
+    input_series:
+      - {series: 'roadstead_raft_proposal_duration_seconds_bucket{job="roadstead-ok",instance="a",le="0.1"}', values: '0+100x90'}
+      - {series: 'roadstead_raft_proposal_duration_seconds_bucket{job="roadstead-ok",instance="a",le="5"}', values: '0+100x90'}
+      - {series: 'roadstead_raft_proposal_duration_seconds_bucket{job="roadstead-ok",instance="a",le="+Inf"}', values: '0+100x90'}
+      - {series: 'roadstead_raft_proposal_duration_seconds_bucket{job="roadstead-bad",instance="a",le="0.1"}', values: '0+90x90'}
+      - {series: 'roadstead_raft_proposal_duration_seconds_bucket{job="roadstead-bad",instance="a",le="5"}', values: '0+100x90'}
+      - {series: 'roadstead_raft_proposal_duration_seconds_bucket{job="roadstead-bad",instance="a",le="+Inf"}', values: '0+100x90'}
+    alert_rule_test:
+      - alertname: RoadsteadSlowProposals
+        eval_time: 1h
+        exp_alerts:
+          - exp_labels: {job: roadstead-bad, instance: a, severity: warning}
+            exp_annotations:
+              summary: The 99th percentile of metadata write latency exceeds 1 second.
+              runbook_url: docs/runbook.md#roadsteadslowproposals
+
+  - interval: 1m
+    input_series:
+      - {series: 'roadstead_data_directory_free_bytes{job="roadstead-ok",instance="a"}', values: '16x90'}
+      - {series: 'roadstead_data_directory_capacity_bytes{job="roadstead-ok",instance="a"}', values: '100x90'}
+      - {series: 'roadstead_data_directory_free_bytes{job="roadstead-bad",instance="a"}', values: '14x90'}
+      - {series: 'roadstead_data_directory_capacity_bytes{job="roadstead-bad",instance="a"}', values: '100x90'}
+    alert_rule_test:
+      - alertname: RoadsteadDiskSpaceLow
+        eval_time: 1h
+        exp_alerts:
+          - exp_labels: {job: roadstead-bad, instance: a, severity: warning}
+            exp_annotations:
+              summary: The data directory has less than 15% free space.
+              runbook_url: docs/runbook.md#roadsteaddiskspacelow
+
+  - interval: 1m
+    input_series:
+      - {series: 'roadstead_data_directory_free_bytes{job="roadstead-ok",instance="a"}', values: '6x90'}
+      - {series: 'roadstead_data_directory_capacity_bytes{job="roadstead-ok",instance="a"}', values: '100x90'}
+      - {series: 'roadstead_data_directory_free_bytes{job="roadstead-bad",instance="a"}', values: '4x90'}
+      - {series: 'roadstead_data_directory_capacity_bytes{job="roadstead-bad",instance="a"}', values: '100x90'}
+    alert_rule_test:
+      - alertname: RoadsteadDiskAlmostFull
+        eval_time: 1h
+        exp_alerts:
+          - exp_labels: {job: roadstead-bad, instance: a, severity: critical}
+            exp_annotations:
+              summary: The data directory has less than 5% free space.
+              runbook_url: docs/runbook.md#roadsteaddiskalmostfull
+
+  - interval: 1m
+    input_series:
+      - {series: 'registry_http_requests_total{job="roadstead-ok",instance="a",handler="blob",code="200"}', values: '0+100x90'}
+      - {series: 'registry_http_requests_total{job="roadstead-ok",instance="a",handler="blob",code="503"}', values: '0+1x90'}
+      - {series: 'registry_http_requests_total{job="roadstead-ok",instance="a",handler="other",code="503"}', values: '0+60x90'}
+      - {series: 'registry_http_requests_total{job="roadstead-bad",instance="a",handler="blob",code="200"}', values: '0+100x90'}
+      - {series: 'registry_http_requests_total{job="roadstead-bad",instance="a",handler="blob",code="503"}', values: '0+10x90'}
+      - {series: 'registry_http_requests_total{job="roadstead-bad",instance="a",handler="other",code="503"}', values: '0x90'}
+    alert_rule_test:
+      - alertname: RoadsteadHighErrorRate
+        eval_time: 1h
+        exp_alerts:
+          - exp_labels: {job: roadstead-bad, severity: critical}
+            exp_annotations:
+              summary: More than 5% of registry requests fail with a server error.
+              runbook_url: docs/runbook.md#roadsteadhigherrorrate
+
+  - interval: 1m
+    input_series:
+      - {series: 'roadstead_store_errors_total{job="roadstead-ok",instance="a",kind="unavailable"}', values: '0x55 3x30'}
+      - {series: 'roadstead_store_errors_total{job="roadstead-ok",instance="a",kind="not_found"}', values: '0+5x90'}
+      - {series: 'roadstead_store_errors_total{job="roadstead-bad",instance="a",kind="unavailable"}', values: '0+1x90'}
+      - {series: 'roadstead_store_errors_total{job="roadstead-bad",instance="a",kind="not_found"}', values: '0x90'}
+    alert_rule_test:
+      - alertname: RoadsteadStorageErrors
+        eval_time: 1h
+        exp_alerts:
+          - exp_labels: {job: roadstead-bad, instance: a, severity: warning}
+            exp_annotations:
+              summary: Object store requests keep failing.
+              runbook_url: docs/runbook.md#roadsteadstorageerrors
+
+  - interval: 1m
+    input_series:
+      - {series: 'roadstead_gc_store_alarm{job="roadstead-ok",instance="a"}', values: '0x90'}
+      - {series: 'roadstead_gc_store_alarm{job="roadstead-bad",instance="a"}', values: '1x90'}
+    alert_rule_test:
+      - alertname: RoadsteadStorageMismatch
+        eval_time: 1h
+        exp_alerts:
+          - exp_labels: {job: roadstead-bad, instance: a, severity: critical}
+            exp_annotations:
+              summary: The object store lacks this cluster's marker; pushes are rejected.
+              runbook_url: docs/runbook.md#roadsteadstoragemismatch
+
+  - interval: 1m
+    input_series:
+      - {series: 'roadstead_damaged_reads_total{job="roadstead-ok",instance="a"}', values: '2x90'}
+      - {series: 'roadstead_verify_findings{job="roadstead-ok",instance="a",kind="orphan"}', values: '4x90'}
+      - {series: 'roadstead_damaged_reads_total{job="roadstead-bad",instance="a"}', values: '0x50 1x40'}
+      - {series: 'roadstead_verify_findings{job="roadstead-bad",instance="a",kind="orphan"}', values: '0x90'}
+    alert_rule_test:
+      - alertname: RoadsteadDamagedBlobs
+        eval_time: 1h
+        exp_alerts:
+          - exp_labels: {job: roadstead-bad, severity: critical}
+            exp_annotations:
+              summary: Blobs are missing or damaged in the object store.
+              runbook_url: docs/runbook.md#roadsteaddamagedblobs
+
+  - interval: 1m
+    input_series:
+      - {series: 'roadstead_gc_verify_due{job="roadstead-ok",instance="a"}', values: '0x90'}
+      - {series: 'roadstead_gc_verify_due{job="roadstead-bad",instance="a"}', values: '1x90'}
+    alert_rule_test:
+      - alertname: RoadsteadVerificationRequired
+        eval_time: 1h
+        exp_alerts:
+          - exp_labels: {job: roadstead-bad, severity: warning}
+            exp_annotations:
+              summary: Garbage collection is suspended until roadstead verify runs.
+              runbook_url: docs/runbook.md#roadsteadverificationrequired
+
+  - interval: 1m
+    input_series:
+      - {series: 'roadstead_gc_oldest_seconds{job="roadstead-ok",instance="a",kind="links"}', values: '60x90'}
+      - {series: 'roadstead_gc_oldest_seconds{job="roadstead-ok",instance="a",kind="manifests"}', values: '900000x90'}
+      - {series: 'roadstead_gc_oldest_seconds{job="roadstead-bad",instance="a",kind="links"}', values: '90000x90'}
+      - {series: 'roadstead_gc_oldest_seconds{job="roadstead-bad",instance="a",kind="manifests"}', values: '0x90'}
+    alert_rule_test:
+      - alertname: RoadsteadGarbageCollectionStalled
+        eval_time: 1h
+        exp_alerts:
+          - exp_labels: {job: roadstead-bad, severity: warning}
+            exp_annotations:
+              summary: Garbage collection is a day behind, or its deletes keep failing.
+              runbook_url: docs/runbook.md#roadsteadgarbagecollectionstalled
+
+  - interval: 1m
+    input_series:
+      - {series: 'roadstead_cluster_certificate_expiry_seconds{job="roadstead-ok",instance="a"}', values: '1300000x90'}
+      - {series: 'roadstead_cluster_certificate_expiry_seconds{job="roadstead-bad",instance="a"}', values: '1200000x90'}
+    alert_rule_test:
+      - alertname: RoadsteadPeerCertificateExpiring
+        eval_time: 1h
+        exp_alerts:
+          - exp_labels: {job: roadstead-bad, instance: a, severity: warning}
+            exp_annotations:
+              summary: A peer certificate expires in less than 14 days.
+              runbook_url: docs/runbook.md#roadsteadpeercertificateexpiring
+
+  - interval: 1m
+    input_series:
+      - {series: 'roadstead_tls_certificate_expiry_seconds{job="roadstead-ok",instance="a"}', values: '1300000x90'}
+      - {series: 'roadstead_tls_certificate_expiry_seconds{job="roadstead-bad",instance="a"}', values: '1200000x90'}
+    alert_rule_test:
+      - alertname: RoadsteadServerCertificateExpiring
+        eval_time: 1h
+        exp_alerts:
+          - exp_labels: {job: roadstead-bad, instance: a, severity: warning}
+            exp_annotations:
+              summary: An HTTPS certificate expires in less than 14 days.
+              runbook_url: docs/runbook.md#roadsteadservercertificateexpiring
+
+  - interval: 1m
+    input_series:
+      - {series: 'roadstead_notifications_oldest_pending_age_seconds{job="roadstead-ok",instance="a",endpoint="ci"}', values: '30x90'}
+      - {series: 'roadstead_notifications_oldest_pending_age_seconds{job="roadstead-bad",instance="a",endpoint="ci"}', values: '0+60x90'}
+    alert_rule_test:
+      - alertname: RoadsteadWebhookBacklog
+        eval_time: 1h
+        exp_alerts:
+          - exp_labels: {job: roadstead-bad, endpoint: ci, severity: warning}
+            exp_annotations:
+              summary: A webhook event has been undelivered for more than 15 minutes.
+              runbook_url: docs/runbook.md#roadsteadwebhookbacklog
+
+  - interval: 1m
+    input_series:
+      - {series: 'roadstead_notifications_dropped_total{job="roadstead-ok",instance="a",endpoint="ci",queue="log"}', values: '7x90'}
+      - {series: 'roadstead_notifications_dropped_total{job="roadstead-ok",instance="a",endpoint="ci",queue="pull"}', values: '0+1x90'}
+      - {series: 'roadstead_notifications_dropped_total{job="roadstead-bad",instance="a",endpoint="ci",queue="log"}', values: '0x50 7x40'}
+      - {series: 'roadstead_notifications_dropped_total{job="roadstead-bad",instance="a",endpoint="ci",queue="pull"}', values: '0x90'}
+    alert_rule_test:
+      - alertname: RoadsteadWebhookEventsDropped
+        eval_time: 1h
+        exp_alerts:
+          - exp_labels: {job: roadstead-bad, endpoint: ci, severity: critical}
+            exp_annotations:
+              summary: Webhook events were discarded before delivery.
+              runbook_url: docs/runbook.md#roadsteadwebhookeventsdropped

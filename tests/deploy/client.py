@@ -1,0 +1,73 @@
+"""A minimal registry client that lets a test act in the middle of a push."""
+
+import base64
+import contextlib
+import hashlib
+import http.client
+import json
+import os
+import ssl
+from urllib.parse import urlsplit
+
+MANIFEST = "application/vnd.oci.image.manifest.v1+json"
+
+
+def digest(content):
+    return "sha256:" + hashlib.sha256(content).hexdigest()
+
+
+class Client:
+    def __init__(self, address, ca=None, user=None):
+        self.address = address
+        self.tls = ca and ssl.create_default_context(cadata=ca)
+        self.headers = {"Accept": MANIFEST}
+        if user:
+            self.headers["Authorization"] = "Basic " + base64.b64encode(user.encode()).decode()
+
+    def request(self, method, url, status=200, body=None, headers=None):
+        origin = f"{'https' if self.tls else 'http'}://{self.address}"
+        assert not urlsplit(url).netloc or url.startswith(origin + "/"), f"{url} is not at {origin}"
+        if self.tls:
+            connection = http.client.HTTPSConnection(self.address, timeout=60, context=self.tls)
+        else:
+            connection = http.client.HTTPConnection(self.address, timeout=60)
+        with contextlib.closing(connection):
+            connection.request(method, url.removeprefix(origin), body, {**self.headers, **(headers or {})})
+            response = connection.getresponse()
+            response.body = response.read()
+        assert response.status == status, f"{method} {url}: {response.status} {response.body[:500]}"
+        return response
+
+    def ready(self):
+        return self.request("GET", "/readyz")
+
+    def start_upload(self):
+        return self.request("POST", "/v2/app/blobs/uploads/", 202).headers["Location"]
+
+    def finish_upload(self, location, content, body):
+        self.request("PUT", f"{location}{'&' if '?' in location else '?'}digest={digest(content)}", 201, body)
+
+    def push(self, tag="latest", midway=lambda: None):
+        """Pushes an image, calling `midway` between two chunks. Returns the digest of its layer."""
+        layer, config = os.urandom(2 << 20), b"{}"
+        location = self.request("PATCH", self.start_upload(), 202, layer[: 1 << 20]).headers["Location"]
+        midway()
+        self.finish_upload(location, layer, layer[1 << 20 :])
+        self.finish_upload(self.start_upload(), config, config)
+
+        def descriptor(kind, content):
+            return {"mediaType": f"application/vnd.oci.image.{kind}", "digest": digest(content), "size": len(content)}
+
+        manifest = {
+            "schemaVersion": 2,
+            "mediaType": MANIFEST,
+            "config": descriptor("config.v1+json", config),
+            "layers": [descriptor("layer.v1.tar", layer)],
+        }
+        self.request("PUT", f"/v2/app/manifests/{tag}", 201, json.dumps(manifest), {"Content-Type": MANIFEST})
+        return digest(layer)
+
+    def pull(self, tag="latest"):
+        """Returns the digest of the layer bytes received."""
+        manifest = json.loads(self.request("GET", f"/v2/app/manifests/{tag}").body)
+        return digest(self.request("GET", f"/v2/app/blobs/{manifest['layers'][0]['digest']}").body)

@@ -1,0 +1,101 @@
+"""Processes, temporary directories and polling for the deployment tests."""
+
+import atexit
+import contextlib
+import functools
+import os
+import shutil
+import subprocess
+import tempfile
+import time
+from pathlib import Path
+
+import condatools
+
+REPOSITORY = Path(__file__).resolve().parents[2]
+DEPLOY = REPOSITORY / "deploy"
+CHART = DEPLOY / "helm/roadstead"
+HA_VALUES = CHART / "examples/ha-s3.yaml"
+BINARY = Path(os.environ["CARGO_TARGET_DIR"], "release/roadstead")
+
+tool = functools.cache(condatools.installed)
+# Resources that suites share. They are released in reverse order when the run ends.
+shared = contextlib.ExitStack()
+atexit.register(shared.close)
+
+
+def directory():
+    path = Path(tempfile.mkdtemp(prefix="deploy-"))
+    path.chmod(0o755)
+    shared.callback(shutil.rmtree, path, ignore_errors=True)
+    return path
+
+
+def run(*command, env=None, fails=False, timeout=600, stdin="", cwd=None):
+    """Returns standard output, or standard error if the command is expected to fail."""
+    result = subprocess.run(
+        [str(word) for word in command], env={**os.environ, **(env or {})}, cwd=cwd, input=stdin,
+        capture_output=True, text=True, timeout=timeout, check=False,
+    )
+    assert (result.returncode != 0) == fails, (
+        f"{' '.join(result.args)} exited with {result.returncode}:\n{result.stdout}{result.stderr}"
+    )
+    return (result.stderr if fails else result.stdout).strip()
+
+
+def helm(*arguments, **options):
+    return run(tool("kubernetes-helm", "helm"), *arguments, **options)
+
+
+def wait_for(description, condition, seconds=120):
+    """Polls until `condition` returns a true value without failing, and returns that value."""
+    deadline = time.monotonic() + seconds
+    while True:
+        try:
+            if last := condition():
+                return last
+        except (AssertionError, OSError) as error:
+            last = error
+        assert time.monotonic() < deadline, f"timed out waiting for {description}: {last}"
+        time.sleep(0.3)
+
+
+class Server:
+    """A background process. `cleanup` registers the function that stops it."""
+
+    def __init__(self, cleanup, *command, env=None):
+        self.directory = directory()
+        with open(self.directory / "log", "w") as log:
+            self.process = subprocess.Popen(
+                [str(word) for word in command], env={**os.environ, **(env or {})}, cwd=self.directory,
+                stdin=subprocess.DEVNULL, stdout=log, stderr=log,
+            )
+        cleanup(self.stop)
+
+    def log(self):
+        return (self.directory / "log").read_text()
+
+    def wait_for(self, description, condition):
+        try:
+            result = wait_for(description, lambda: self.process.poll() is not None or condition())
+            assert self.process.poll() is None, f"exited before {description}"
+            return result
+        except AssertionError as error:
+            raise AssertionError(f"{error}\n{self.log()[-4000:]}") from None
+
+    def stop(self):
+        self.process.terminate()
+        try:
+            return self.process.wait(60)
+        except subprocess.TimeoutExpired:
+            self.process.kill()
+            return self.process.wait()
+
+
+def certificates(*hosts):
+    """Returns a world-readable directory with ca.pem, and HOST.pem and HOST.key for each host."""
+    path = directory()
+    run(BINARY, "cluster", "certs", "--folder", path, *hosts)
+    for file in path.iterdir():
+        file.chmod(0o644)
+    return path

@@ -1,0 +1,93 @@
+"""`make cluster`, and the dashboard and alerts against a Prometheus that scrapes live nodes."""
+
+import json
+import os
+import re
+import shutil
+import signal
+import unittest
+from urllib.parse import urlencode
+
+from client import Client
+from harness import BINARY, DEPLOY, Server, certificates, directory, run, wait_for
+
+ALERTS = DEPLOY / "monitoring/alerts.yml"
+
+
+def query(expression):
+    response = Client("127.0.0.1:9090").request("GET", "/api/v1/query?" + urlencode({"query": expression}))
+    return [sample for sample in json.loads(response.body)["data"]["result"] if sample["value"][1] != "NaN"]
+
+
+class Cluster(unittest.TestCase):
+    def start(self, env=None):
+        self.data = directory() / "local cluster"
+        cluster = Server(self.addCleanup, DEPLOY / "local-cluster", BINARY, self.data, env=env)
+        self.leader = int(cluster.wait_for("the instructions", lambda: re.search(r"kill -9 (\d+)", cluster.log()))[1])
+        return cluster
+
+    def kill_leader(self):
+        os.kill(self.leader, signal.SIGKILL)
+        wait_for("the leader to exit", lambda: not os.path.exists(f"/proc/{self.leader}"))
+
+    def pids(self, pattern):
+        return [int(file.read_text()) for file in self.data.glob(pattern)]
+
+    def test_local_cluster_fails_over_and_stops_every_process(self):
+        cluster, client = self.start(), Client("127.0.0.1:5000")
+        cluster.wait_for("HAProxy", client.ready)
+        self.assertIn("another cluster", run(DEPLOY / "local-cluster", BINARY, self.data, fails=True))
+        layer = client.push(midway=self.kill_leader)
+        self.assertEqual(client.pull(), layer)
+        for port in (5010, 5020, 5030):
+            self.assertEqual(cluster.wait_for("the restarted node", Client(f"127.0.0.1:{port}").pull), layer)
+        pids = self.pids("*.pid")
+        self.assertEqual(cluster.stop(), 0)
+        self.assertEqual([os.path.exists(f"/proc/{pid}") for pid in pids], [False] * 4)
+
+    def test_dashboard_and_alerts_match_live_metrics(self):
+        files = certificates("127.0.0.1")
+        tls = {"certificate": f"{files}/127.0.0.1.pem", "key": f"{files}/127.0.0.1.key"}
+        self.start({
+            "REGISTRY_HTTP_TLS": json.dumps(tls),
+            "REGISTRY_CLUSTER_TLS": json.dumps({**tls, "ca": f"{files}/ca.pem"}),
+            # The debug listener rejects the events, so they stay pending.
+            "REGISTRY_NOTIFICATIONS_ENDPOINTS": json.dumps([{"name": "ci", "url": "http://127.0.0.1:5011/events"}]),
+        })
+        (files / "prometheus.yml").write_text(json.dumps({
+            "global": {"scrape_interval": "2s", "evaluation_interval": "1s"},
+            "rule_files": [str(ALERTS)],
+            "scrape_configs": [
+                {"job_name": "roadstead", "static_configs": [{"targets": [f"127.0.0.1:50{n}1" for n in (1, 2, 3)]}]},
+            ],
+        }))
+        prometheus = Server(self.addCleanup, "prometheus", f"--config.file={files}/prometheus.yml",
+                            "--storage.tsdb.path=data", "--web.listen-address=127.0.0.1:9090")
+        client = Client("127.0.0.1:5010", (files / "ca.pem").read_text())
+        client.push()
+        run(BINARY, "verify", "--address=127.0.0.1:5013")
+        prometheus.wait_for("three targets", lambda: len(query("up == 1")) == 3)
+        self.assertEqual(client.push(), client.pull())
+        self.assertEqual(query('ALERTS{alertstate="firing"}'), [])
+
+        shutil.rmtree(self.data / "blobs/roadstead/v1/objects")
+        self.assertRaises(AssertionError, client.pull)
+        self.assert_alert("RoadsteadDamagedBlobs")
+
+        dashboard = json.loads((DEPLOY / "monitoring/dashboard.json").read_text())
+        expressions = [
+            target["expr"].replace("$job", "roadstead").replace("$__rate_interval", "5m")
+            for panel in dashboard["panels"] if panel["type"] != "row" for target in panel["targets"]
+        ]
+        expressions += re.findall(r"\b(?:roadstead|registry)_\w+", ALERTS.read_text() + json.dumps(dashboard["templating"]))
+        wait_for("data for every query", lambda: not self.assertEqual([e for e in expressions if not query(e)], []))
+
+        # A leader that loses both followers may still consider itself the leader.
+        for pid in set(self.pids("node*.pid")) - {self.leader}:
+            os.kill(pid, signal.SIGSTOP)
+            self.addCleanup(os.kill, pid, signal.SIGCONT)
+        self.assert_alert("RoadsteadNodeDown")
+        self.assert_alert("RoadsteadQuorumLost|RoadsteadNoLeader")
+
+    def assert_alert(self, name):
+        wait_for(f"{name} to be pending or firing", lambda: query(f'ALERTS{{alertname=~"{name}"}}'))
