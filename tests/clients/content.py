@@ -80,7 +80,7 @@ def shapes(folder):
     """Makes the layout from which every client's shapes are taken; it is larger than 2 GiB."""
     layout = Layout(folder)
     images = [layout.image([random_layer(n, 2048)], f"arch{n}") for n in range(50)]
-    blob, diff_id = layout.big_layer(2 << 30, seed=7)
+    blob, diff_id = layout.big_layer(int(os.environ.get("CLIENTS_LAYER_MIB", "2048")) << 20, seed=7)
     layout.tag(layout.image([random_layer(f"of-100-{n}", 512) for n in range(100)]), "hundred")
     layout.tag(layout.image([layer({})], note="empty"), "empty")
     layout.tag(layout.index(images), "index")
