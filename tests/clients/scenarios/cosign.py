@@ -129,5 +129,5 @@ def by_referrers(stage, image, digest, secret):
 
     stage.heading("What refers to it, with the SBOM")
     tree = stage.run("cosign", "tree", HTTP, "--experimental-oci11", image, variables=BY_REFERRERS).stdout
-    for kind in kinds:
-        stage.expect_in("tree", kind, tree)
+    for entry in json.loads(listed)["manifests"]:
+        stage.expect_in("tree", entry["digest"], tree)
