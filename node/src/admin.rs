@@ -10,6 +10,7 @@ mod cluster;
 mod collection;
 mod connections;
 mod events;
+pub(crate) mod limits;
 mod repositories;
 mod status;
 mod uploads;
@@ -47,12 +48,13 @@ use tonic::{Request, Response, Status};
 use tonic_health::server::{HealthReporter, health_reporter};
 use tonic_reflection::pb::{v1 as reflection_v1, v1alpha as reflection_v1alpha};
 
-use crate::actor::{Collector, Uploads};
-use crate::error::RegistryError;
-use crate::http::Bound;
-use crate::limits::{
+use self::limits::{
     ADMINISTRATION_CALLS, ADMINISTRATION_PAGE, ADMINISTRATION_SILENCE, ADMINISTRATION_STOP,
 };
+use crate::error::RegistryError;
+use crate::gc::Collector;
+use crate::net::Bound;
+use crate::registry::upload::Uploads;
 use crate::telemetry::{Metrics, logs};
 use crate::verify::Verifier;
 use events::Events;

@@ -8,6 +8,7 @@
 mod cluster;
 mod collection;
 mod figures;
+pub(crate) mod limits;
 mod progress;
 mod remote;
 mod repositories;
@@ -23,10 +24,10 @@ use std::process::ExitCode;
 use clap::{CommandFactory, Parser, Subcommand};
 use clap_complete::Shell;
 
+use self::limits::{FREED_BYTES_KEPT, LARGE_BUFFER_BYTES};
 use crate::config::{Config, ConfigError, Loaded};
-use crate::limits::{FREED_BYTES_KEPT, LARGE_BUFFER_BYTES};
-use crate::node::{self, Stopped};
-use crate::service::Policy;
+use crate::registry::Policy;
+use crate::server::{self, Stopped};
 
 /// The variable that names the configuration file where no argument does.
 const CONFIGURATION_PATH: &str = "REGISTRY_CONFIGURATION_PATH";
@@ -129,7 +130,7 @@ fn serve(path: Option<PathBuf>) -> ExitCode {
         Ok(loaded) => loaded,
         Err(error) => return config_error(&error),
     };
-    match node::run(loaded) {
+    match server::run(loaded) {
         Ok(()) => ExitCode::SUCCESS,
         Err(Stopped::Config(message)) => {
             complain(&message);

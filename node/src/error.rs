@@ -3,6 +3,11 @@
 //! Which code and status each gets is decided in `http/error.rs`. There is no blanket conversion
 //! from the errors of storage and cluster: the call site knows what was sought, and says so.
 
+pub(crate) mod limits;
+
+mod collection;
+mod free_space;
+
 use std::error::Error;
 
 use roadstead_proto::digest::DigestError;
@@ -16,8 +21,9 @@ use roadstead_proto::rpc::metadata::{Refusal, Response};
 use roadstead_proto::upload::ContentRangeError;
 use roadstead_proto::{Digest, RepositoryName};
 
-use crate::limits::{MANIFEST_BYTES_MAX, TAGS_PER_PUT_MAX};
-use crate::space::Room;
+pub use self::collection::CollectionError;
+pub use self::free_space::Room;
+use self::limits::{MANIFEST_BYTES_MAX, TAGS_PER_PUT_MAX};
 
 /// An error with its cause, which only the log sees.
 pub type Source = Box<dyn Error + Send + Sync>;

@@ -20,6 +20,7 @@ use crate::config::{self, Pace};
 use check::Check;
 
 mod check;
+pub(crate) mod limits;
 #[cfg(test)]
 mod tests;
 

@@ -2,30 +2,25 @@
 //!
 //! `routes` has the table of endpoints, `error` decides every status of a failure.
 
-mod anteroom;
-mod base;
-mod blobs;
 mod body;
-mod connection;
 mod debug;
 mod error;
-mod file_body;
-mod frames;
-mod idle;
-mod lists;
-mod location;
-mod manifests;
+pub(crate) mod limits;
 mod observed;
 mod request;
 mod response;
 mod room;
 mod routes;
 mod server;
-mod stall;
-mod streams;
+mod startup;
+mod state;
 #[cfg(test)]
 mod tests;
-mod uploads;
+mod transport;
+mod v2;
 
-pub use anteroom::Anteroom;
-pub use server::{Bound, Server, Shared};
+pub use server::Server;
+pub use startup::Anteroom;
+pub use state::Shared;
+
+pub use crate::compat::moved::Bound;

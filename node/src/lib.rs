@@ -1,38 +1,40 @@
-//! The process: configuration, HTTP, actors, and the use cases behind them.
+//! The Roadstead process: configuration, HTTP, actors and the use cases behind them.
 //!
 //! Architecture invariant: this is the only crate that knows HTTP, actors and configuration.
-//!
-//! In reading order: what a user types (`cli`), what a node is made of and in which order it
-//! starts (`node`, `founding`, `restoring`), what it answers (`http`), what that means (`service`,
-//! `upload`), how requests wait for each other (`actor`), what is taken away again (`collection`),
-//! whether the store holds what it should (`verify`), and what operators see and ask (`admin`).
+//! Modules are listed by layer. None imports from a layer above its own, and there are no cycles.
 
+// Entry
 pub mod cli;
-pub mod config;
-pub mod node;
 
-pub mod founding;
-pub mod restoring;
+// Process
+pub mod server;
 
+// Adapters
+pub mod admin;
 pub mod http;
 
-pub mod service;
-pub mod upload;
-
-pub mod actor;
-
-pub mod collection;
+// Features
 pub mod verify;
 
-pub mod admin;
+// Core
+pub mod gc;
+pub mod registry;
 
-pub mod error;
+// Guards
 pub mod health;
-pub mod heartbeat;
-pub mod limits;
-pub mod space;
-pub mod store_guard;
+pub mod integrity;
+
+// Base
+pub mod error;
+pub mod net;
+pub mod runtime;
 pub mod telemetry;
+
+// Settings
+pub mod config;
+
+mod compat;
+pub use compat::*;
 
 #[cfg(test)]
 mod testing;

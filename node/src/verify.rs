@@ -5,6 +5,10 @@
 //! heals them; it deletes nothing. Each finding is checked against the metadata again before it
 //! counts, since blobs are pushed and collected meanwhile.
 
+pub(crate) mod limits;
+
+mod metrics;
+
 use std::time::Duration;
 
 use futures::{StreamExt, stream};
@@ -19,14 +23,14 @@ use roadstead_storage::{Error as StoreError, ObjectInfo, ObjectKey, path};
 use tokio::sync::{Mutex, mpsc};
 use tokio::time::{Instant, sleep_until};
 
-use crate::collection::{self, CollectionError, Tools};
-use crate::error::outcome;
-use crate::heartbeat;
-use crate::limits::{
-    RESTORED_AT_ONCE, VERIFIED_AT_ONCE, VERIFIED_PER_STEP, VERIFY_BYTES_PER_SECOND,
-    VERIFY_REPOSITORIES_NAMED,
+use self::limits::{
+    RESTORED_AT_ONCE, VERIFIED_PER_STEP, VERIFY_BYTES_PER_SECOND, VERIFY_REPOSITORIES_NAMED,
 };
-use crate::store_guard::GuardError;
+use crate::error::outcome;
+use crate::gc::limits::VERIFIED_AT_ONCE;
+use crate::gc::{self, CollectionError, Tools};
+use crate::integrity::divergence;
+use crate::integrity::marker::GuardError;
 
 /// What compares the store with the metadata.
 #[derive(Debug, Clone)]
@@ -219,7 +223,7 @@ impl Verifier {
         tell(events, Event::Progress(phase, Report::default())).await?;
         let mut now = settings.clone();
         for _ in 0..3 {
-            tokio::time::sleep(heartbeat::interval()).await;
+            tokio::time::sleep(divergence::interval()).await;
             now = self.compare_heartbeats().await?;
             if now.outruns != settings.outruns {
                 return Err(VerifyError::Outrun);
@@ -230,7 +234,7 @@ impl Verifier {
 
     /// Here too, since a read-only node leaves no heartbeats and does not look for others.
     async fn compare_heartbeats(&self) -> Result<Settings, VerifyError> {
-        let (settings, _keys) = heartbeat::compare(&self.tools.guard).await?;
+        let (settings, _keys) = divergence::compare(&self.tools.guard).await?;
         Ok(settings)
     }
 
@@ -467,7 +471,7 @@ impl Verifier {
                 continue;
             }
             report.objects += step.len() as u64;
-            for orphan in collection::orphans(&self.tools, &step).await? {
+            for orphan in gc::orphans(&self.tools, &step).await? {
                 report.count(Kind::Orphan);
                 let is_whole = if orphan.unfinished {
                     "unfinished, "

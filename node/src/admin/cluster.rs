@@ -11,9 +11,9 @@ use roadstead_proto::rpc::metadata::command::Action;
 use roadstead_proto::rpc::peer::change_request::Change;
 use tonic::Status;
 
+use super::limits::SNAPSHOT_TIME;
 use super::{Tools, status};
 use crate::error::{RegistryError, outcome, with_causes};
-use crate::limits::SNAPSHOT_TIME;
 
 pub(super) async fn show(tools: &Tools) -> Result<ClusterStatus, Status> {
     let members = tools.metadata.members().await;

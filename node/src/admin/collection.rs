@@ -12,11 +12,12 @@ use tokio::time::{MissedTickBehavior, interval};
 use tonic::Status;
 
 use super::events::{Events, Teller, events};
+use super::limits::{EXPLAINED, PROGRESS_TOLD};
 use super::{Tools, status};
-use crate::actor::Running;
-use crate::collection::{Counts, Policy, Run, Swept};
 use crate::error::RegistryError;
-use crate::limits::{BACKLOG_COUNTED, EXPLAINED, PROGRESS_TOLD};
+use crate::gc::Running;
+use crate::gc::limits::BACKLOG_COUNTED;
+use crate::gc::{Counts, Policy, Run, Swept};
 
 pub(super) async fn status(tools: &Tools) -> Result<CollectionStatus, Status> {
     let status = tools.collector.status().await;
@@ -200,7 +201,7 @@ mod tests {
     use tokio::time::timeout;
 
     use super::*;
-    use crate::collection::Progress;
+    use crate::gc::Progress;
 
     #[tokio::test(start_paused = true)]
     async fn progress_is_told_while_it_lasts_and_at_its_end() {

@@ -16,7 +16,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, Sleep, sleep};
 use tonic::transport::server::{Connected, TcpConnectInfo, TcpIncoming};
 
-use crate::limits::{ADMINISTRATION_CONNECTIONS, ADMINISTRATION_SILENCE};
+use super::limits::{ADMINISTRATION_CONNECTIONS, ADMINISTRATION_SILENCE};
 
 /// A connection that has its place.
 pub(super) struct Connection {

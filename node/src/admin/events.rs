@@ -6,8 +6,8 @@ use futures::stream::{self, Stream};
 use tokio::sync::{mpsc, watch};
 use tonic::Status;
 
+use super::limits::EVENTS_WAITING;
 use crate::error::RegistryError;
-use crate::limits::EVENTS_WAITING;
 
 /// What a client of a streaming call gets.
 pub(super) type Events<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;

@@ -11,8 +11,9 @@ use tonic::Status;
 
 use super::Tools;
 use super::events::{Events, Teller, events};
-use crate::limits::{EVENTS_WAITING, VERIFY_BYTES_PER_SECOND};
+use super::limits::EVENTS_WAITING;
 use crate::telemetry::Metrics;
+use crate::verify::limits::VERIFY_BYTES_PER_SECOND;
 use crate::verify::{self, Event, Kind, Report, Verifier, VerifyError, Wanted};
 
 pub(super) fn verify(

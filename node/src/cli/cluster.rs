@@ -19,9 +19,9 @@ use roadstead_proto::rpc::peer::peer_client::PeerClient;
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 
+use super::limits::{DRAIN_WAITED, SILENT_LOOKS, STATUS_LOOK};
 use super::progress;
 use super::remote::{self, EXIT_CODES, Failure, Node, Options, Output, print_either};
-use crate::limits::{DRAIN_WAITED, SILENT_LOOKS, STATUS_LOOK};
 
 #[derive(Debug, Args)]
 #[command(after_help = EXIT_CODES)]

@@ -13,10 +13,10 @@ use serde_json::Value;
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, Status};
 
+use super::limits::{ANSWER_TIME, CONNECT_TIME, SIGN_OF_LIFE};
 use super::{complain, say};
 use crate::config::{ADMINISTRATION_PORT, Address};
 use crate::error::with_causes;
-use crate::limits::{ANSWER_TIME, CONNECT_TIME, SIGN_OF_LIFE};
 
 /// What help says about the end of such a command.
 pub(super) const EXIT_CODES: &str = "\

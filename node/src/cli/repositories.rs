@@ -13,7 +13,7 @@ use super::progress;
 use super::remote::{EXIT_CODES, Failure, Node, Options, Output, print, print_event, print_json};
 use super::table::{Table, left, right};
 use super::{complain, say};
-use crate::limits::ADMINISTRATION_PAGE;
+use crate::admin::limits::ADMINISTRATION_PAGE;
 
 #[derive(Debug, Args)]
 #[command(after_help = EXIT_CODES)]

@@ -15,8 +15,8 @@ use roadstead_storage::BlobStore;
 use tokio::net::TcpStream;
 use url::Url;
 
+use super::limits::HEALTH_CHECK_TIME;
 use crate::config::{Header, HttpCheck, TcpCheck};
-use crate::limits::HEALTH_CHECK_TIME;
 
 /// Something to look at.
 pub(super) enum Check {

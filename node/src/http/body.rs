@@ -10,15 +10,15 @@ use futures::StreamExt;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, SemaphorePermit, mpsc};
 use tokio::time::timeout;
 
+use super::limits::{
+    BODIES_AHEAD_MAX, BODY_IDLE, BODY_PIECES_WAITING, DRAINED_BYTES_MAX, DRAINED_TIME,
+    MANIFEST_BODY_TIME, MANIFEST_BYTES_AT_WORK, MANIFEST_BYTES_FREE, WINDOWS_OPEN_MAX,
+};
 use super::room;
 use crate::error::RegistryError;
-use crate::limits::{
-    BODIES_AHEAD_MAX, BODY_IDLE, BODY_PIECES_WAITING, DRAINED_BYTES_MAX, DRAINED_TIME,
-    MANIFEST_BODY_TIME, MANIFEST_BYTES_AT_WORK, MANIFEST_BYTES_FREE, MANIFEST_BYTES_MAX,
-    WINDOWS_OPEN_MAX,
-};
-use crate::space::Space;
-use crate::upload::{Chunk, Piece};
+use crate::error::limits::MANIFEST_BYTES_MAX;
+use crate::integrity::disk_space::Space;
+use crate::registry::upload::{Chunk, Piece};
 
 #[cfg(test)]
 mod tests;

@@ -4,11 +4,11 @@ use actix_web::http::header::CONTENT_TYPE;
 use actix_web::web::Data;
 use actix_web::{HttpRequest, HttpResponse, ResponseError};
 
-use super::base;
+use super::Shared;
 use super::error::status_of_health;
-use super::server::Shared;
+use super::v2::base;
 use crate::error::RegistryError;
-use crate::limits::QUOTED_PATH_MAX;
+use crate::registry::limits::QUOTED_PATH_MAX;
 use crate::telemetry::metrics::CONTENT_TYPE as METRICS_TYPE;
 
 /// Where things are on this listener.

@@ -9,9 +9,9 @@ use actix_web::{HttpResponse, ResponseError};
 use roadstead_proto::ErrorCode;
 use serde_json::{Value, json};
 
+use super::limits::RETRY_AFTER_SECONDS;
 use super::response::range_of;
 use crate::error::RegistryError;
-use crate::limits::RETRY_AFTER_SECONDS;
 
 /// The code of the specification.
 fn code(error: &RegistryError) -> ErrorCode {

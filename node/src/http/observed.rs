@@ -12,12 +12,12 @@ use actix_web::http::{Method, Version};
 use actix_web::web::Data;
 use bytes::Bytes;
 
-use super::connection::Sent;
-use super::idle::OpenRequest;
+use super::Shared;
 use super::request::{content_length, percent_decoded};
 use super::routes::Endpoint;
-use super::server::Shared;
-use super::streams::Stream;
+use super::transport::connection::Sent;
+use super::transport::idle::OpenRequest;
+use super::transport::streams::Stream;
 use crate::telemetry::access_log::Entry;
 use crate::telemetry::metrics::{Completed, Method as CountedMethod, RequestInFlight};
 

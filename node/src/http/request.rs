@@ -14,17 +14,17 @@ use tracing::Instrument;
 use url::form_urlencoded;
 use uuid::Uuid;
 
+use super::Shared;
 use super::body::drain;
-use super::connection::{Lane, Sent};
-use super::idle::Requests;
+use super::limits::{QUOTED_METHOD_MAX, REQUEST_ID_BYTES_MAX};
 use super::observed::{Finished, Observed};
 use super::response::{API_VERSION, REQUEST_ID, in_pieces};
 use super::routes::Endpoint;
-use super::server::Shared;
-use super::streams::Streams;
-use super::{base, blobs, lists, manifests, uploads};
+use super::transport::connection::{Lane, Sent};
+use super::transport::idle::Requests;
+use super::transport::streams::Streams;
+use super::v2::{base, blobs, lists, manifests, uploads};
 use crate::error::RegistryError;
-use crate::limits::{QUOTED_METHOD_MAX, REQUEST_ID_BYTES_MAX};
 use crate::telemetry::metrics::Handler;
 
 /// The parameters of a request. Of one that is given twice the first counts.

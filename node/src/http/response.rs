@@ -12,8 +12,8 @@ use futures::stream::BoxStream;
 use roadstead_storage::Error as StorageError;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
+use super::limits::ANSWER_PIECE_BYTES;
 use crate::error::RegistryError;
-use crate::limits::ANSWER_PIECE_BYTES;
 
 /// The digest of what is answered (end-2, end-3).
 pub(super) const CONTENT_DIGEST: HeaderName = HeaderName::from_static("docker-content-digest");

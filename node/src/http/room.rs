@@ -6,7 +6,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::timeout;
 
 use crate::error::RegistryError;
-use crate::limits::ROOM_TIME;
+use crate::registry::limits::ROOM_TIME;
 
 /// Waits for `amount` of the room, at most [`ROOM_TIME`].
 ///

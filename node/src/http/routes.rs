@@ -2,8 +2,9 @@
 
 use roadstead_proto::{Digest, Reference, RepositoryName, UploadId};
 
+use super::limits::QUOTED_MAX;
 use crate::error::RegistryError;
-use crate::limits::{QUOTED_MAX, QUOTED_PATH_MAX};
+use crate::registry::limits::QUOTED_PATH_MAX;
 use crate::telemetry::metrics::Handler;
 
 /// What a path names, with its parts parsed.

@@ -1,9 +1,8 @@
-//! The servers: listeners, what handlers share, start and stop.
+//! The servers: start and stop.
 
 use std::io;
-use std::net::{SocketAddr, TcpListener, ToSocketAddrs};
+use std::net::SocketAddr;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use actix_http::error::DispatchError;
@@ -12,136 +11,23 @@ use actix_rt::net::TcpStream;
 use actix_server::GracefulShutdownSignal;
 use actix_service::{ServiceFactoryExt, fn_service, map_config};
 use actix_web::dev::{AppConfig, ServerHandle};
-use actix_web::http::header::{HeaderName, HeaderValue};
 use actix_web::web::{self, Data};
 use actix_web::{App, HttpServer};
-use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
-use super::body::{ManifestRoom, Pump};
-use super::connection::{Connection, Share};
-use super::location::Locations;
-use super::{debug, request};
-use crate::config::{Address, Http};
-use crate::health::Health;
-use crate::limits::{
-    ANSWER_BYTES_AT_WORK, CONNECTION_WINDOW_BYTES, Capacity, DEBUG_DRAIN_SECONDS, DISCONNECT_TIME,
-    KEEP_ALIVE_MS, REQUEST_HEAD_TIME, STREAM_WINDOW_BYTES, STREAMS_MAX,
+use super::Shared;
+use super::limits::{
+    CONNECTION_WINDOW_BYTES, DEBUG_DRAIN_SECONDS, DISCONNECT_TIME, KEEP_ALIVE_MS,
+    REQUEST_HEAD_TIME, STREAM_WINDOW_BYTES,
 };
-use crate::service::Registry;
-use crate::telemetry::AccessLog;
-use crate::telemetry::Metrics;
+use super::transport::connection::{Connection, Share};
+use super::{debug, request};
+use crate::config::Http;
+use crate::net::Bound;
 
 /// What a client that speaks HTTP/2 from the start begins with (RFC 9113, 3.4), as far as it comes
 /// in one piece.
 const H2_PREFACE: &[u8; 12] = b"PRI * HTTP/2";
-
-/// What every request handler may look at.
-#[derive(Debug)]
-pub struct Shared {
-    pub(super) registry: Registry,
-    pub(super) health: Health,
-    pub(super) metrics: Arc<Metrics>,
-    pub(super) locations: Locations,
-    pub(super) manifest_room: ManifestRoom,
-    pub(super) pump: Pump,
-    // Room for what clients have not taken yet of large answers, in bytes.
-    pub(super) answer_room: Arc<Semaphore>,
-    // For the blob that is looked at since it broke off.
-    pub(super) look_place: Arc<Semaphore>,
-    // Places for requests over HTTP/2.
-    pub(super) streams: Arc<Semaphore>,
-    // Places for blobs that are sent in chunks.
-    pub(super) chunk_places: Arc<Semaphore>,
-    pub(super) access_log: AccessLog,
-    /// Headers that every answer gets (`http.headers`).
-    pub(super) headers: Vec<(HeaderName, HeaderValue)>,
-    capacity: Capacity,
-    is_draining: AtomicBool,
-}
-
-impl Shared {
-    /// Puts the parts together.
-    pub fn new(
-        registry: Registry,
-        health: Health,
-        metrics: Arc<Metrics>,
-        access_log: AccessLog,
-        http: &Http,
-        capacity: Capacity,
-    ) -> Self {
-        let pairs = http.headers.iter().flat_map(|header| {
-            header.values.iter().filter_map(|value| {
-                // The configuration has checked both.
-                let name = HeaderName::try_from(header.name.as_str()).ok()?;
-                Some((name, HeaderValue::from_str(value).ok()?))
-            })
-        });
-        Self {
-            pump: Pump::new(registry.space().clone()),
-            registry,
-            health,
-            metrics,
-            locations: Locations::new(http),
-            manifest_room: ManifestRoom::new(),
-            answer_room: Arc::new(Semaphore::new(ANSWER_BYTES_AT_WORK)),
-            look_place: Arc::new(Semaphore::new(1)),
-            streams: Arc::new(Semaphore::new(STREAMS_MAX)),
-            chunk_places: Arc::new(Semaphore::new(capacity.in_chunks)),
-            access_log,
-            headers: pairs.collect(),
-            capacity,
-            is_draining: AtomicBool::new(false),
-        }
-    }
-
-    /// From now on load balancers are told to send requests elsewhere.
-    pub fn drain(&self) {
-        self.is_draining.store(true, Ordering::Release);
-    }
-
-    pub(super) fn is_draining(&self) -> bool {
-        self.is_draining.load(Ordering::Acquire)
-    }
-}
-
-/// A listener that is bound and not yet served.
-#[derive(Debug)]
-pub struct Bound {
-    listener: TcpListener,
-    /// Where it is bound.
-    pub address: SocketAddr,
-}
-
-impl Bound {
-    /// Binds the first of the addresses that can be bound.
-    ///
-    /// # Errors
-    /// The error of the last one tried.
-    pub fn bind(address: &Address) -> io::Result<Self> {
-        let mut last = io::Error::new(io::ErrorKind::AddrNotAvailable, "it names no address");
-        for candidate in address.to_socket_addrs()? {
-            match TcpListener::bind(candidate) {
-                Ok(listener) => {
-                    let address = listener.local_addr()?;
-                    return Ok(Self { listener, address });
-                }
-                Err(error) => last = error,
-            }
-        }
-        Err(last)
-    }
-
-    /// The same listener once more, for a server that ends before this one begins.
-    pub(super) fn another(&self) -> io::Result<TcpListener> {
-        self.listener.try_clone()
-    }
-
-    /// The listener alone, for a server that is not HTTP.
-    pub fn into_listener(self) -> TcpListener {
-        self.listener
-    }
-}
 
 /// A running server.
 pub struct Server {
@@ -174,7 +60,7 @@ impl Server {
             .max_concurrent_connections((shared.capacity.connections / workers).max(1))
             .shutdown_timeout(http.drain_timeout.as_secs())
             .disable_signals()
-            .listen("api", bound.listener, move || {
+            .listen("api", bound.into_listener(), move || {
                 let (draining, stopping) = (draining.clone(), draining.clone());
                 let app = App::new()
                     .app_data(data.clone())
@@ -234,7 +120,7 @@ impl Server {
         .client_request_timeout(REQUEST_HEAD_TIME)
         .shutdown_timeout(DEBUG_DRAIN_SECONDS)
         .disable_signals()
-        .listen(bound.listener)?;
+        .listen(bound.into_listener())?;
         Ok(Self::run(server.run()))
     }
 

@@ -17,18 +17,21 @@ use tokio::runtime::Runtime;
 use tokio::sync::mpsc;
 use tokio::time::{interval, timeout};
 
-use super::{Bound, Server, Shared};
-use crate::actor::{Arbiters, Repositories, Uploads};
+use super::{Server, Shared};
 use crate::config::{Address, Config};
-use crate::founding;
 use crate::health::Health;
-use crate::limits::Capacity;
-use crate::service::{Policy, Registry};
-use crate::space::Space;
-use crate::store_guard::StoreGuard;
+use crate::integrity::disk_space::Space;
+use crate::integrity::marker::StoreGuard;
+use crate::net::Bound;
+use crate::registry::Repositories;
+use crate::registry::upload::Uploads;
+use crate::registry::upload::{Chunk, Piece, Tools, Upload};
+use crate::registry::{Policy, Registry};
+use crate::runtime::Arbiters;
+use crate::runtime::limits::Capacity;
+use crate::server::bootstrap;
 use crate::telemetry::{AccessLog, Metrics};
 use crate::testing::LONG;
-use crate::upload::{Chunk, Piece, Tools, Upload};
 
 mod elsewhere;
 mod full;
@@ -82,7 +85,7 @@ async fn open(runtime: &Runtime, folder: &tempfile::TempDir, store: Faulty) -> M
     };
     let opening = async move {
         let metadata = Metadata::open(&options).await.expect("the metadata open");
-        let taken = founding::take_part(&metadata, &store).await;
+        let taken = bootstrap::take_part(&metadata, &store).await;
         taken.expect("the node founds its cluster");
         metadata
     };

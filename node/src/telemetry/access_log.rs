@@ -9,10 +9,10 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
+use super::limits::ACCESS_LOG_FIELD_BYTES_MAX;
 use super::spool::{Dropped, Spool};
 use super::timestamp::Apache;
 use crate::config::Log;
-use crate::limits::ACCESS_LOG_FIELD_BYTES_MAX;
 
 /// What is written about a request. Clients choose most of it, so it is untrusted.
 #[derive(Clone, Copy, Debug)]

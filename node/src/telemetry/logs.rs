@@ -20,9 +20,9 @@ use tracing_subscriber::filter::ParseError;
 use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::reload;
 
+use super::limits::LOG_LAST_LINES_TIME;
 use super::spool::{Dropped, Notice, Spool};
 use crate::config;
-use crate::limits::LOG_LAST_LINES_TIME;
 use record::{Fields, Record};
 use style::Style;
 use subscriber::Lines;

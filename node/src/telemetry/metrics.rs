@@ -1,5 +1,5 @@
-//! The metrics: every name, label and help text is in this file or one of its folder, and nowhere
-//! else.
+//! The metrics registry, with the request, storage and process metrics. Features add their own
+//! through [`Metrics::set_source`].
 //!
 //! Names that Distribution has are its own, so that its dashboards and alerts go on working; ours
 //! begin with `roadstead_`. Prometheus shows counters with `_total` behind the name that is
@@ -9,7 +9,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::{Arc, Mutex, PoisonError};
-use std::time::{Duration, Instant, SystemTime};
+use std::time::{Duration, Instant};
 
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::text;
@@ -23,19 +23,16 @@ use prometheus_client::registry::{Metric, Registry};
 use roadstead_storage::{Action, Observer, Outcome};
 
 use super::Dropped;
-use crate::verify::Report;
 use latency::Latency;
 use process::Process;
 
-mod collection;
 mod labels;
 mod latency;
 mod process;
 #[cfg(test)]
 mod tests;
-mod verification;
 
-pub use collection::CollectionState;
+pub use crate::compat::moved::CollectionState;
 pub use labels::{Handler, Method};
 
 /// The content type of what [`Metrics::encode`] answers.
@@ -115,8 +112,8 @@ struct LogLabels {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
-struct KindLabels {
-    kind: &'static str,
+pub(crate) struct KindLabels {
+    pub(crate) kind: &'static str,
 }
 
 /// What is known of a request at its end.
@@ -241,11 +238,6 @@ impl Metrics {
         self.damaged_reads.inc();
     }
 
-    /// Takes in what a look through the whole store has found.
-    pub fn verified(&self, report: Report) {
-        *lock(&self.sources.verified) = Some((SystemTime::now(), report));
-    }
-
     /// Counts a message that was refused. `actor` is the name of a type of actor.
     pub fn mailbox_full(&self, actor: &'static str) {
         self.mailbox_full
@@ -287,9 +279,13 @@ impl Metrics {
         *lock(&self.sources.raft) = Some(Arc::new(source));
     }
 
-    /// Asks `source` at each scrape how collection goes on this node.
-    pub fn show_collection(&self, source: impl Fn() -> CollectionState + Send + Sync + 'static) {
-        *lock(&self.sources.collection) = Some(Arc::new(source));
+    /// Calls `source` at each scrape. A later source with the same `name` replaces it.
+    pub(crate) fn set_source(
+        &self,
+        name: &'static str,
+        source: impl Fn(&mut Scrape<'_>) -> fmt::Result + Send + Sync + 'static,
+    ) {
+        lock(&self.sources.features).insert(name, Arc::new(source));
     }
 
     /// Everything, in the format of [`CONTENT_TYPE`].
@@ -442,15 +438,14 @@ impl Observer for Metrics {
     }
 }
 
-type CollectionSource = Arc<dyn Fn() -> CollectionState + Send + Sync>;
+type Source = Arc<dyn Fn(&mut Scrape<'_>) -> fmt::Result + Send + Sync>;
 type RaftSource = Arc<dyn Fn() -> Option<RaftState> + Send + Sync>;
 
 /// What is asked for its numbers at each scrape.
 #[derive(Default)]
 struct Sources {
     raft: Mutex<Option<RaftSource>>,
-    collection: Mutex<Option<CollectionSource>>,
-    verified: Mutex<Option<(SystemTime, Report)>>,
+    features: Mutex<BTreeMap<&'static str, Source>>,
     dropped: Mutex<BTreeMap<&'static str, Dropped>>,
 }
 
@@ -467,12 +462,9 @@ impl Collector for Sources {
         if let Some(state) = raft.and_then(|source| source()) {
             scrape.raft(&state)?;
         }
-        let collection = lock(&self.collection).clone();
-        if let Some(source) = collection {
-            scrape.collection(&source())?;
-        }
-        if let Some((at, report)) = *lock(&self.verified) {
-            scrape.verified(at, &report)?;
+        let features = lock(&self.features).clone();
+        for source in features.values() {
+            source(&mut scrape)?;
         }
         scrape.dropped(&lock(&self.dropped))?;
         scrape.process(&Process::read())
@@ -480,7 +472,7 @@ impl Collector for Sources {
 }
 
 /// Writes numbers that are only known now.
-struct Scrape<'a>(DescriptorEncoder<'a>);
+pub(crate) struct Scrape<'a>(DescriptorEncoder<'a>);
 
 impl Scrape<'_> {
     fn raft(&mut self, state: &RaftState) -> fmt::Result {
@@ -571,7 +563,13 @@ impl Scrape<'_> {
         Ok(())
     }
 
-    fn metric(&mut self, name: &str, help: &str, metric: &impl EncodeMetric) -> fmt::Result {
+    /// Writes one metric. `help` has no trailing period.
+    pub(crate) fn metric(
+        &mut self,
+        name: &str,
+        help: &str,
+        metric: &impl EncodeMetric,
+    ) -> fmt::Result {
         let kind = metric.metric_type();
         // The registry ends help texts with a full stop; here nobody does.
         let help = format!("{help}.");

@@ -11,7 +11,7 @@ use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::thread;
 use std::time::Duration;
 
-use crate::limits::{LOG_GATHER_TIME, LOG_GATHERED_BYTES, LOG_PENDING_BYTES_MAX, LOG_STREAM_PAUSE};
+use super::limits::{LOG_GATHER_TIME, LOG_GATHERED_BYTES, LOG_PENDING_BYTES_MAX, LOG_STREAM_PAUSE};
 
 #[cfg(test)]
 pub(super) mod tests;

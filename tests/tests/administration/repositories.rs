@@ -90,7 +90,7 @@ fn a_deletion_that_a_crash_interrupts_is_finished_by_the_next_life() {
     registry.run();
     let repository = registry.repository("going/away");
     repository.get_manifest("tag-1599").expect(404);
-    registry.says(&["a deletion that was begun is gone on with", "going/away"]);
+    registry.says(&["resuming interrupted deletion", "going/away"]);
     // Pushes to it are refused until its end.
     wait::until("the name is free", LONG, || {
         let begun = repository.request("POST", "blobs/uploads/").send();

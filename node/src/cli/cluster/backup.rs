@@ -19,15 +19,16 @@ use tokio::runtime::Builder;
 use tokio::sync::mpsc;
 use uuid::Uuid;
 
-use super::super::figures::{age, size, time};
-use super::super::progress;
-use super::super::remote::{Failure, Node, Output, print, print_either, print_json};
-use super::super::table::Table;
+use crate::admin::limits::EVENTS_WAITING;
+use crate::cli::figures::{age, size, time};
+use crate::cli::limits::{BACKUP_PIECE_BYTES_MAX, MISSING_SHOWN};
+use crate::cli::progress;
+use crate::cli::remote::{Failure, Node, Output, print, print_either, print_json};
+use crate::cli::table::Table;
 use crate::config::DataFolder;
 use crate::error::with_causes;
-use crate::limits::{BACKUP_PIECE_BYTES_MAX, EVENTS_WAITING, MISSING_SHOWN};
+use crate::server::{bootstrap, restore};
 use crate::verify::{Event, Finding, Kind, Report};
-use crate::{founding, restoring};
 
 const FIRST_LINE: &[u8] = b"roadstead backup\n";
 
@@ -50,7 +51,7 @@ pub(super) fn salvage(output: Output, path: &Path, config: PathBuf) -> Result<()
     };
     let group = cluster.group.as_ref();
     let name = group.map_or("roadstead", |group| &group.name);
-    let level = founding::feature_level(group.and_then(|group| group.feature_level));
+    let level = bootstrap::feature_level(group.and_then(|group| group.feature_level));
     let runtime = Builder::new_multi_thread().enable_all().build();
     let runtime = runtime.map_err(|error| Failure::here(format!("cannot start: {error}")))?;
     runtime.block_on(async {
@@ -174,7 +175,7 @@ pub(super) fn restore(
     let (restored, (report, missing)) = runtime.block_on(async {
         let pieces = Box::pin(reader.pieces());
         let restoring = async {
-            let restoring = restoring::restore(&loaded.config, &head, pieces, &sender, takes_over);
+            let restoring = restore::restore(&loaded.config, &head, pieces, &sender, takes_over);
             let restored = restoring.await;
             drop(sender);
             restored
@@ -200,7 +201,7 @@ pub(super) fn restore(
         })
     });
     spinner.finish_and_clear();
-    let incarnation = restored.map_err(|error| Failure::here(restoring::sentence(&error)))?;
+    let incarnation = restored.map_err(|error| Failure::here(restore::sentence(&error)))?;
     show(output, &head, incarnation, &report, &missing)
 }
 
@@ -245,7 +246,7 @@ fn show(
             let repositories = finding.repositories.join(", ");
             print(&format!("missing: {} in {repositories}", finding.digest))?;
         }
-        if let Some(kept) = restoring::is_too_old(head, unix_ms()) {
+        if let Some(kept) = restore::is_too_old(head, unix_ms()) {
             let kept = age(milliseconds(kept));
             print(&format!(
                 "The backup is older than objects are kept for it ({kept}, `gc.backupretention`): \

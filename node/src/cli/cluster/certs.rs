@@ -17,8 +17,8 @@ use rcgen::{
 
 use uuid::Uuid;
 
-use super::super::remote::{Failure, print};
-use crate::limits::{CA_DAYS, CERTIFICATE_DAYS};
+use crate::cli::limits::{CA_DAYS, CERTIFICATE_DAYS};
+use crate::cli::remote::{Failure, print};
 
 const DAY: Duration = Duration::from_secs(86_400);
 

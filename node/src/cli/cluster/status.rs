@@ -5,9 +5,9 @@ use std::io::{self, IsTerminal};
 use roadstead_proto::rpc::admin::{ClusterStatus, Member};
 use serde_json::{Value, json};
 
-use super::super::figures::{age, size};
-use super::super::remote::{Failure, Output, print, print_either, print_event};
-use super::super::table::{Table, left, right};
+use crate::cli::figures::{age, size};
+use crate::cli::remote::{Failure, Output, print, print_either, print_event};
+use crate::cli::table::{Table, left, right};
 
 /// Clears a terminal and begins in its corner.
 const CLEAR: &str = "\x1b[2J\x1b[H";

@@ -11,7 +11,7 @@ use tokio::time::Instant;
 
 use super::*;
 use crate::config::Reserve;
-use crate::limits::ROOM_TIME;
+use crate::registry::limits::ROOM_TIME;
 
 const PIECE: usize = 64 * 1024;
 

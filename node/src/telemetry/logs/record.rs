@@ -12,7 +12,7 @@ use serde_json::Value;
 use tracing::Level;
 use tracing::field::{Field, Visit};
 
-use crate::limits::LOG_TEXT_BYTES_MAX;
+use crate::telemetry::limits::LOG_TEXT_BYTES_MAX;
 
 /// The field that holds a backtrace, which people read on lines of its own.
 pub(super) const BACKTRACE: &str = "backtrace";

@@ -1,0 +1,25 @@
+//! The disk state that an out-of-space error reports.
+
+use std::fmt;
+use std::path::PathBuf;
+
+/// What is free on a file system, and how much of that is to be kept.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Room {
+    pub(crate) folder: PathBuf,
+    pub(crate) has_blobs: bool,
+    pub(crate) free: u64,
+    pub(crate) reserve: u64,
+}
+
+impl fmt::Display for Room {
+    // Clients see this: it does not name the folder.
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(
+            formatter,
+            "only {} MiB are free on a disk of the registry, and {} MiB are kept in reserve",
+            self.free >> 20,
+            self.reserve >> 20
+        )
+    }
+}

@@ -1,0 +1,37 @@
+//! Garbage collection: what nobody needs leaves the store, while everything runs.
+//!
+//! It stops nothing and marks nothing: its work is in proportion to the garbage. In order: links
+//! whose hold is over are condemned, and with the last link of a blob its object is reclaimed;
+//! after the reading delay reclaimed objects are deleted, and then forgotten. Beside that abandoned
+//! uploads are expired and, by policy, untagged manifests; and a sweep looks for what lies in the
+//! store and is named by nothing. `docs/garbage-collection.md` has the whole protocol.
+//!
+//! Architecture invariant: nothing here decides. What this module saw may be outdated when its
+//! command arrives, since it may have slept or been replaced; `apply` checks again. A key that is
+//! deleted was reclaimed or never named, and is never used again: a delete that comes late is
+//! harmless.
+
+mod actor;
+mod deleter;
+pub(crate) mod limits;
+mod metrics;
+mod policy;
+mod progress;
+mod scanner;
+mod settings;
+mod sweeper;
+#[cfg(test)]
+mod tests;
+mod throttle;
+
+pub use actor::{Collector, Options as CollectorOptions, Running, Status};
+pub use metrics::CollectionState;
+pub(crate) use policy::Policy;
+pub use progress::{Counts, Phase, Progress, Swept, Waits};
+pub use scanner::{Pass, Run, Tools};
+pub use settings::settle_ages;
+pub(crate) use sweeper::orphans;
+pub use throttle::{Factor, Pace};
+
+pub use crate::error::CollectionError;
+pub use crate::integrity::divergence::change_settings;

@@ -1,0 +1,556 @@
+//! The collector against real metadata and a store in memory whose deletes fail or wait on demand.
+//!
+//! Graces are milliseconds here; every wait is for a condition, with a deadline.
+
+use std::cell::Cell;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::StreamExt;
+use roadstead_cluster::{Metadata, Options, garbage, read};
+use roadstead_proto::rpc::metadata::command::Action;
+use roadstead_proto::rpc::metadata::{ChangeSettings, DeleteBlob, RenewHold};
+use roadstead_proto::{Algorithm, Digest, RepositoryName};
+use roadstead_storage::{BlobStore, Marker, ObjectKey, path};
+use tokio::sync::mpsc;
+use tokio::task::yield_now;
+use tokio::time::{Instant, interval};
+
+use super::limits::CONDEMNED_PER_STEP;
+use super::*;
+use crate::integrity::disk_space::Space;
+use crate::integrity::divergence;
+use crate::integrity::marker::StoreGuard;
+use crate::registry::upload::{self, Chunk, Piece, Upload};
+use crate::server::bootstrap;
+use crate::telemetry::Metrics;
+use crate::testing::until;
+
+mod leftovers;
+mod pausing;
+mod refusing;
+mod shim;
+mod sweeping;
+mod untagged;
+mod verify;
+
+use shim::Shim;
+
+const GRACE_MS: u64 = 40;
+
+struct Node {
+    metadata: Metadata,
+    store: Arc<Shim>,
+    pass: Pass,
+    progress: Arc<Progress>,
+    _folder: tempfile::TempDir,
+}
+
+async fn node() -> Node {
+    let folder = tempfile::tempdir().expect("a temporary folder");
+    let options = Options {
+        datadir: folder.path().to_owned(),
+        proposal_timeout: Duration::from_secs(10),
+        snapshot_after_entries: 10_000,
+        keep_entries: 1_000,
+        feature_level_max: 1,
+        cluster: None,
+    };
+    let metadata = Metadata::open(&options).await.expect("the metadata open");
+    let store = Arc::new(Shim::default());
+    bootstrap::take_part(&metadata, store.as_ref())
+        .await
+        .expect("the node founds its cluster");
+    let tools = Tools {
+        metadata: metadata.clone(),
+        store: Arc::clone(&store) as Arc<dyn BlobStore>,
+        guard: StoreGuard::new(metadata.clone(), Arc::clone(&store) as Arc<dyn BlobStore>),
+    };
+    let node = Node {
+        metadata,
+        store,
+        pass: Pass::new(tools, Pace::new(100_000, Arc::new(Metrics::new()))),
+        progress: Arc::default(),
+        _folder: folder,
+    };
+    node.change(ChangeSettings {
+        grace_ms: Some(GRACE_MS),
+        reading_delay_ms: Some(0),
+        ..ChangeSettings::default()
+    })
+    .await;
+    node
+}
+
+/// A node that collects five things in a second: a turn is over before nine are gone.
+async fn slow_node() -> Node {
+    let mut node = node().await;
+    let pace = Pace::new(5, Arc::new(Metrics::new()));
+    node.pass = Pass::new(node.pass.tools.clone(), pace);
+    node
+}
+
+fn repository() -> RepositoryName {
+    "a/b".parse().expect("a name")
+}
+
+fn fresh_key() -> ObjectKey {
+    ObjectKey::for_upload(uuid::Uuid::new_v4())
+}
+
+impl Node {
+    async fn change(&self, change: ChangeSettings) {
+        let changed = self.metadata.propose(Action::ChangeSettings(change)).await;
+        changed.expect("the settings change");
+    }
+
+    fn tools(&self) -> upload::Tools {
+        upload::Tools {
+            metadata: self.metadata.clone(),
+            store: Arc::clone(&self.store) as Arc<dyn BlobStore>,
+            guard: self.pass.tools.guard.clone(),
+            metrics: Arc::new(Metrics::new()),
+            space: Space::default(),
+        }
+    }
+
+    async fn begin(&self, data: &'static [u8]) -> Upload {
+        let mut upload = Upload::begin(&self.tools(), &repository(), Algorithm::Sha256)
+            .await
+            .expect("it begins");
+        let (sender, body) = mpsc::channel(4);
+        for piece in [Piece::Data(Bytes::from_static(data)), Piece::End] {
+            sender.send(piece).await.expect("there is room");
+        }
+        let chunk = Chunk {
+            start: None,
+            length: None,
+            body,
+        };
+        upload.append(chunk).await.expect("the chunk fits");
+        upload
+    }
+
+    async fn push(&self, data: &'static [u8]) -> Digest {
+        let digest = Algorithm::Sha256.digest(data);
+        let upload = self.begin(data).await;
+        upload.commit(&digest).await.expect("it commits");
+        digest
+    }
+
+    async fn key(&self, digest: &Digest) -> Option<ObjectKey> {
+        let text = digest.to_string();
+        let found = self
+            .metadata
+            .read(|view| read::blob(view, "a/b", &text))
+            .await;
+        let key = found.expect("the state can be read")?.blob.object_key;
+        Some(key.parse().expect("a key"))
+    }
+
+    async fn read(&self, digest: &Digest) -> Bytes {
+        let key = self.key(digest).await.expect("the blob is linked");
+        let reader = self
+            .store
+            .read(&key, None)
+            .await
+            .expect("the object is there");
+        reader.collect(1 << 20).await.expect("it can be read")
+    }
+
+    /// Removes the link, as a client would, so that the object is reclaimed at once.
+    async fn drop_blob(&self, digest: &Digest) {
+        let delete = DeleteBlob {
+            repository: repository().to_string(),
+            digest: digest.to_string(),
+        };
+        let deleted = self.metadata.propose(Action::DeleteBlob(delete)).await;
+        deleted.expect("the link goes");
+    }
+
+    /// Pushes a blob and drops it; returns the key that its bytes lie under until they are deleted.
+    async fn push_garbage(&self, data: &'static [u8]) -> ObjectKey {
+        let blob = self.push(data).await;
+        let key = self.key(&blob).await.expect("it is linked");
+        self.drop_blob(&blob).await;
+        key
+    }
+
+    /// Waits until the hold of all that was pushed is over.
+    async fn outlive_holds(&self) {
+        let pushed_ms = self.metadata.cluster_time().await.expect("a leader");
+        until("all holds are over", async || {
+            let now_ms = self.metadata.cluster_time().await.expect("a leader");
+            now_ms > pushed_ms + 2 * GRACE_MS
+        })
+        .await;
+    }
+
+    async fn look(&mut self) -> Result<Counts, CollectionError> {
+        let progress = Progress::of_run(Arc::clone(&self.progress));
+        self.pass.look(Run::default(), &progress).await?;
+        self.pass.delete(Run::default(), &progress).await?;
+        Ok(progress.counts())
+    }
+
+    async fn run(&mut self, run: Run) -> Result<Counts, CollectionError> {
+        let progress = Progress::of_run(Arc::clone(&self.progress));
+        self.pass.run(run, &progress).await?;
+        self.pass.run_deletes(run, &progress).await?;
+        if run.sweep {
+            self.pass.sweep(run, &progress).await?;
+        }
+        Ok(progress.counts())
+    }
+
+    /// Looks until `is_done`.
+    async fn look_until(&mut self, what: &str, is_done: impl Fn(&Counts, &Shim) -> bool) {
+        until(what, async || {
+            let is_done = is_done(&self.progress.counts(), &self.store);
+            if !is_done {
+                self.look().await.expect("a look");
+            }
+            is_done
+        })
+        .await;
+    }
+
+    async fn stored(&self) -> BTreeSet<String> {
+        let listed = self.store.list(roadstead_storage::path::OBJECTS_PREFIX);
+        let keys = listed.map(|entry| entry.expect("an entry").key.as_str().to_owned());
+        keys.collect().await
+    }
+
+    async fn rows_of_reclaimed(&self) -> usize {
+        let look = |view: &dyn roadstead_cluster::metadata::View| {
+            garbage::reclaimed(view, &[], u64::MAX, 10_000)
+        };
+        let found = self.metadata.read(look).await.expect("rows");
+        found.items.len()
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn what_nobody_names_goes_after_its_hold_and_nothing_else() {
+    let mut node = node().await;
+    let before = Instant::now();
+    let blob = node.push(b"unused").await;
+    node.look_until("the blob goes", |counts, _| counts.objects == 1)
+        .await;
+    assert!(before.elapsed() >= Duration::from_millis(2 * GRACE_MS));
+    assert_eq!(node.key(&blob).await, None);
+    assert!(node.stored().await.is_empty());
+    assert_eq!(node.rows_of_reclaimed().await, 0);
+    let counts = node.progress.counts();
+    assert_eq!((counts.links, counts.bytes), (1, 6));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_delete_that_arrives_after_the_digest_was_pushed_again_leaves_the_new_blob() {
+    let node = node().await;
+    let blob = node.push(b"again").await;
+    let former = node.key(&blob).await.expect("a key");
+    node.drop_blob(&blob).await;
+    let gate = node.store.hold_deletes();
+    let pace = Pace::new(100, Arc::new(Metrics::new()));
+    let mut pass = Pass::new(node.pass.tools.clone(), pace);
+    let late = tokio::spawn(async move {
+        let progress = Progress::default();
+        let ended = pass.run_deletes(Run::default(), &progress).await;
+        (ended, progress.counts())
+    });
+    node.store.wait_for_deletes(1).await;
+    // The delete is on its way; now the same bytes come again.
+    assert_eq!(node.push(b"again").await, blob);
+    let fresh = node.key(&blob).await.expect("a key");
+    assert_ne!(former, fresh);
+    gate.release();
+    let (ended, counts) = late.await.expect("it ends");
+    ended.expect("it was harmless");
+    assert_eq!(counts.objects, 1);
+    assert_eq!(node.read(&blob).await, "again");
+    assert_eq!(node.stored().await, [fresh.as_str().to_owned()].into());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_changed_marker_stops_collection_and_pushes_until_it_is_back() {
+    let mut node = node().await;
+    let guard = node.pass.tools.guard.clone();
+    let own = node.store.read_marker().await.unwrap().expect("a marker");
+    let blob = node.push(b"kept").await;
+    node.drop_blob(&blob).await;
+    let other = Marker {
+        incarnation: own.incarnation + 1,
+        ..own
+    };
+    for changed in [Some(other), None] {
+        node.store.put_marker(changed.as_ref());
+        let failure = node.look().await.expect_err("the store is another's");
+        assert!(matches!(failure, CollectionError::Alarm(_)), "{failure}");
+        assert_eq!(node.stored().await.len(), 1, "nothing was deleted");
+        assert!(guard.check().is_err(), "pushes are refused");
+    }
+    let sweep = Run {
+        sweep: true,
+        ..Run::default()
+    };
+    node.run(sweep).await.expect_err("nor is anything swept");
+    node.store.put_marker(Some(&own));
+    assert_eq!(node.look().await.expect("a look").objects, 1);
+    guard.check().expect("pushes are taken again");
+}
+
+/// Another cluster may have been restored there from a backup that knows the upload.
+/// Whoever was told that the store is the cluster's deletes from what is mounted there now.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_slow_look_at_the_marker_allows_nothing_that_a_later_one_forbids() {
+    let node = node().await;
+    let guard = node.pass.tools.guard.clone();
+    let release = node.store.hold_answer();
+    let slow = tokio::spawn(async move { guard.look().await });
+    until("it has read the marker", async || {
+        node.store.is_answer_held()
+    })
+    .await;
+    node.store.put_marker(None);
+    let guard = &node.pass.tools.guard;
+    guard.look().await.expect_err("the marker is gone");
+    release.send(()).expect("it waits");
+    slow.await.expect("it ends").expect_err("it is outdated");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn bytes_of_a_cancelled_upload_stay_in_a_store_that_is_another_clusters() {
+    let node = node().await;
+    let own = node.store.read_marker().await.unwrap().expect("a marker");
+    for (marker, stored) in [(None, 1), (Some(&own), 1)] {
+        let upload = node.begin(b"known to both").await;
+        node.store.put_marker(marker);
+        upload.cancel().await.expect("it is cancelled");
+        assert_eq!(node.stored().await.len(), stored);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_sweep_takes_what_nothing_names_and_leaves_the_rest() {
+    let mut node = node().await;
+    node.change(ChangeSettings {
+        grace_ms: Some(600_000),
+        reading_delay_ms: Some(600_000),
+        ..ChangeSettings::default()
+    })
+    .await;
+    let live = node.push(b"live").await;
+    let reclaimed = node.push(b"reclaimed").await;
+    node.drop_blob(&reclaimed).await;
+    // Its bytes are there, and no checkpoint names them yet.
+    let uploading = node.begin(b"uploading").await;
+    let expected = node.stored().await;
+    assert_eq!(expected.len(), 3);
+    let orphans = [fresh_key(), fresh_key()];
+    for (orphan, is_finished) in orphans.iter().zip([true, false]) {
+        let mut writer = node.store.create(orphan).await.expect("a writer");
+        writer
+            .write(Bytes::from_static(b"lost"))
+            .await
+            .expect("room");
+        if is_finished {
+            writer.finish().await.expect("an object");
+        } else {
+            writer.checkpoint().await.expect("a checkpoint");
+        }
+    }
+    // Somebody's note; no upload has such a key.
+    let note = format!("{}ab/note.txt", roadstead_storage::path::OBJECTS_PREFIX);
+    let writer = node.store.create(&note.parse().expect("a key")).await;
+    writer.expect("a writer").finish().await.expect("an object");
+    let dry = Run {
+        sweep: true,
+        is_dry: true,
+        ..Run::default()
+    };
+    assert_eq!(node.run(dry).await.expect("a dry run").orphans, 2);
+    assert_eq!(node.stored().await.len(), 6, "a dry run only counts");
+    let sweep = Run {
+        is_dry: false,
+        ..dry
+    };
+    assert_eq!(node.run(sweep).await.expect("a sweep").orphans, 2);
+    let mut stored = node.stored().await;
+    assert!(stored.remove(&note), "what is not ours stays");
+    assert_eq!(stored, expected);
+    let swept = node.progress.swept().expect("a report");
+    assert_eq!((swept.objects, swept.orphans, swept.error), (5, 2, None));
+    assert_eq!(swept.foreign, 1);
+    assert_eq!(node.read(&live).await, "live");
+    let digest = Algorithm::Sha256.digest(b"uploading");
+    uploading.commit(&digest).await.expect("it goes on");
+    assert_eq!(node.read(&digest).await, "uploading");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_renewed_hold_lasts_another_grace() {
+    let mut node = node().await;
+    node.change(ChangeSettings {
+        grace_ms: Some(1_000),
+        ..ChangeSettings::default()
+    })
+    .await;
+    let blob = node.push(b"seen").await;
+    let (started, mut ticks) = (Instant::now(), interval(Duration::from_millis(50)));
+    while started.elapsed() < Duration::from_millis(3_500) {
+        ticks.tick().await;
+        let renew = RenewHold {
+            repository: repository().to_string(),
+            digests: vec![blob.to_string()],
+        };
+        let renewed = propose(&node, Action::RenewHold(renew)).await;
+        assert!(renewed, "whoever asks in time finds it");
+        assert_eq!(node.look().await.expect("a look").links, 0);
+    }
+    let renewed = Instant::now();
+    node.look_until("it goes", |counts, _| counts.objects == 1)
+        .await;
+    assert!(renewed.elapsed() >= Duration::from_millis(1_000));
+}
+
+async fn propose(node: &Node, action: Action) -> bool {
+    let response = node.metadata.propose(action).await.expect("an answer");
+    crate::error::outcome(response).is_ok()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_look_condemns_all_that_is_due_in_as_many_steps_as_it_takes() {
+    let mut node = node().await;
+    let count = 2 * CONDEMNED_PER_STEP as u64 + 6;
+    for number in 0..count {
+        node.push(number.to_string().leak().as_bytes()).await;
+    }
+    node.outlive_holds().await;
+    assert_eq!(node.look().await.expect("a look").links, count);
+}
+
+/// With a delay that is shorter than a command takes: what a turn overlooks waits for a round.
+#[tokio::test(flavor = "multi_thread")]
+async fn what_is_reclaimed_while_a_turn_looks_goes_in_the_next() {
+    let node = node().await;
+    let (mut deleter, progress) = (node.pass.beside(), Progress::default());
+    let count = 300;
+    let is_pushed = Cell::new(false);
+    let pushing = async {
+        for number in 0..count {
+            node.push_garbage(u64::to_string(&number).leak().as_bytes())
+                .await;
+        }
+        is_pushed.set(true);
+    };
+    let deleting = async {
+        while !is_pushed.get() {
+            let ended = deleter.delete(Run::default(), &progress).await;
+            ended.expect("a turn");
+            // Where it waits for nothing the other one would never have its turn.
+            yield_now().await;
+        }
+    };
+    tokio::join!(pushing, deleting);
+    let ended = deleter.delete(Run::default(), &progress).await;
+    ended.expect("a turn");
+    assert_eq!(progress.counts().objects, count);
+}
+
+/// So many objects may wait that it takes hours to delete them.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_backlog_of_deletes_leaves_their_turn_to_others() {
+    let mut node = slow_node().await;
+    for data in [b"1", b"2", b"3", b"4", b"5", b"6", b"7", b"8", b"9"] {
+        node.push_garbage(data).await;
+    }
+    let first = node.look().await.expect("a look").objects;
+    assert!((1..=7).contains(&first), "{first} in the first turn");
+    // It holds for those too that were due when the turns began.
+    let delay = |delay_ms| ChangeSettings {
+        reading_delay_ms: Some(delay_ms),
+        ..ChangeSettings::default()
+    };
+    node.change(delay(3_600_000)).await;
+    assert_eq!(node.look().await.expect("a look").objects, 0);
+    node.change(delay(0)).await;
+    // The next turn goes on behind them, and whoever asks has all of it done.
+    let rest = node.run(Run::default()).await.expect("looks").objects;
+    assert_eq!(first + rest, 9);
+}
+
+/// Nobody else looks for them as long as a run lasts, which may be hours.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_run_ends_uploads_that_become_due_meanwhile() {
+    let mut node = slow_node().await;
+    for data in [b"1", b"2", b"3", b"4", b"5", b"6", b"7", b"8", b"9"] {
+        node.push(data).await;
+    }
+    node.outlive_holds().await;
+    node.change(ChangeSettings {
+        upload_age_ms: Some(500),
+        ..ChangeSettings::default()
+    })
+    .await;
+    drop(node.begin(b"abandoned").await);
+    let uploads = Run {
+        uploads: true,
+        ..Run::default()
+    };
+    assert_eq!(node.run(uploads).await.expect("a run").uploads, 1);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn abandoned_uploads_end_with_their_bytes() {
+    let mut node = node().await;
+    let mut abandoned = node.begin(b"abandoned").await;
+    abandoned.acknowledge().await.expect("it is durable");
+    drop(abandoned);
+    let uploads = Run {
+        uploads: true,
+        ..Run::default()
+    };
+    assert_eq!(
+        node.run(uploads).await.expect("a look").uploads,
+        0,
+        "no age"
+    );
+    node.change(ChangeSettings {
+        upload_age_ms: Some(100),
+        ..ChangeSettings::default()
+    })
+    .await;
+    until("the upload goes", async || {
+        node.run(uploads).await.expect("a look");
+        node.progress.counts().objects > 0
+    })
+    .await;
+    assert_eq!(node.progress.counts().uploads, 1);
+    assert!(node.stored().await.is_empty());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_backlog_of_abandoned_uploads_leaves_their_turn_to_others() {
+    let mut node = slow_node().await;
+    for _ in 0..9 {
+        drop(node.begin(b"abandoned").await);
+    }
+    node.change(ChangeSettings {
+        upload_age_ms: Some(1),
+        ..ChangeSettings::default()
+    })
+    .await;
+    let uploads = Run {
+        uploads: true,
+        ..Run::default()
+    };
+    let looked = node.pass.look(uploads, &node.progress).await;
+    looked.expect("a look");
+    let first = node.progress.counts().uploads;
+    assert!((1..=7).contains(&first), "{first} in the first turn");
+    let rest = node.run(uploads).await.expect("looks").uploads;
+    assert_eq!(first + rest, 9);
+}

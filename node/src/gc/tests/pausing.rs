@@ -1,0 +1,52 @@
+//! What a pause stops, and when.
+
+use super::*;
+use crate::gc::Phase;
+
+pub(super) fn paused(is_paused: bool) -> ChangeSettings {
+    ChangeSettings {
+        collection_paused: Some(is_paused),
+        ..ChangeSettings::default()
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_paused_collector_stops_and_a_dry_run_changes_nothing() {
+    let mut node = node().await;
+    let blob = node.push(b"waiting").await;
+    node.drop_blob(&blob).await;
+    node.change(paused(true)).await;
+    let failure = node.look().await.expect_err("it is paused");
+    assert!(matches!(failure, CollectionError::Paused), "{failure}");
+    let dry = Run {
+        is_dry: true,
+        ..Run::default()
+    };
+    assert_eq!(node.run(dry).await.expect("a dry run").objects, 1);
+    assert_eq!(node.stored().await.len(), 1);
+    node.change(paused(false)).await;
+    let counts = node.run(Run::default()).await.expect("a run");
+    assert_eq!(counts.objects, 1);
+}
+
+/// Beside clients a step waits for up to a second, and an operator has seen the pause begin.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_step_that_waits_for_its_time_is_not_taken_after_a_pause() {
+    let mut node = node().await;
+    let blob = node.push(b"waiting").await;
+    node.drop_blob(&blob).await;
+    // One in a second: that long the first has to wait.
+    let pace = Pace::new(1, Arc::new(Metrics::new()));
+    node.pass = Pass::new(node.pass.tools.clone(), pace);
+    let (metadata, progress) = (&node.metadata, &node.progress);
+    let pausing = async {
+        until("it deletes", async || progress.phase() == Phase::Delete).await;
+        let pause = Action::ChangeSettings(paused(true));
+        metadata.propose(pause).await
+    };
+    let (ended, is_paused) = tokio::join!(node.pass.delete(Run::default(), progress), pausing);
+    is_paused.expect("it is paused");
+    let failure = ended.expect_err("it is paused");
+    assert!(matches!(failure, CollectionError::Paused), "{failure}");
+    assert_eq!(node.progress.counts().objects, 0);
+}

@@ -1,0 +1,203 @@
+//! The collector as an actor, whose workers do not wait for each other; and what a sweep takes.
+
+use actix_rt::{Arbiter, System};
+use roadstead_proto::rpc::metadata::ConfirmVerified;
+use tokio::runtime::Builder;
+
+use super::*;
+use crate::config::UploadPurging;
+use crate::gc::limits::COLLECTED_PER_STEP;
+use crate::gc::{Collector, CollectorOptions};
+use crate::runtime::Arbiters;
+
+/// Of what is not to come about here.
+const NEVER: Duration = Duration::from_secs(1_000_000);
+
+/// Has a collector work beside `test` as it does in a node. `prepare` comes before it begins.
+fn beside_collector(
+    sweep: Duration,
+    prepare: impl FnOnce(&Node),
+    test: impl AsyncFnOnce(Node, Collector),
+) {
+    let runtime = Builder::new_multi_thread().enable_all().build();
+    let runtime = runtime.expect("the system gives threads");
+    let handle = runtime.handle().clone();
+    System::new().block_on(async {
+        let node = handle.spawn(node()).await.expect("a node");
+        prepare(&node);
+        let arbiter = Arbiter::new();
+        let options = CollectorOptions {
+            rate: 100_000,
+            sweep,
+            untagged_look: NEVER,
+            purging: UploadPurging {
+                is_enabled: false,
+                age: NEVER,
+                interval: NEVER,
+                is_dry_run: false,
+                is_given: false,
+            },
+            is_read_only: false,
+        };
+        let collector = Collector::start(
+            node.pass.tools.clone(),
+            options,
+            Arc::new(Metrics::new()),
+            &Arbiters::new(vec![arbiter.handle()]),
+            handle.clone(),
+        );
+        test(node, collector).await;
+    });
+    runtime.shutdown_background();
+}
+
+#[test]
+fn a_sweep_that_comes_to_no_end_holds_nothing_up() {
+    let prepare = |node: &Node| node.store.list_for_ever();
+    beside_collector(
+        Duration::from_millis(1),
+        prepare,
+        async |node, collector| {
+            until("a sweep begins", async || {
+                collector.progress().phase() == Phase::Sweep
+            })
+            .await;
+            let listings = node.store.listings();
+            node.push_garbage(b"let go of").await;
+            until("it is collected", async || {
+                let looked = collector.collect(Run::default()).ended.await;
+                looked.expect("it does not panic").expect("a look");
+                collector.progress().counts().objects > 0
+            })
+            .await;
+            assert_eq!(node.rows_of_reclaimed().await, 0);
+            assert_eq!(node.store.listings(), listings, "it goes on");
+
+            // Whoever wants another sweep waits for the end of this one, and is told so.
+            let another = collector.collect(Run {
+                sweep: true,
+                ..Run::default()
+            });
+            until("it waits", async || {
+                another.progress.phase() == Phase::AwaitSweep
+            })
+            .await;
+            assert_eq!(another.progress.swept(), None, "that one is not its own");
+        },
+    );
+}
+
+#[test]
+fn a_store_that_answers_no_delete_holds_up_nothing_else() {
+    beside_collector(
+        NEVER,
+        |_| {},
+        async |node, collector| {
+            let gate = node.store.hold_deletes();
+            node.push_garbage(b"stuck").await;
+            node.store.wait_for_deletes(1).await;
+            node.push(b"unused").await;
+            until("its link is condemned", async || {
+                collector.progress().counts().links == 1
+            })
+            .await;
+            assert_eq!(collector.progress().counts().objects, 0, "it hangs");
+            gate.release();
+            until("both objects go", async || {
+                collector.progress().counts().objects == 2
+            })
+            .await;
+        },
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_store_is_not_listed_while_collection_is_paused() {
+    let mut node = node().await;
+    node.change(pausing::paused(true)).await;
+    let run = Run {
+        sweep: true,
+        ..Run::default()
+    };
+    let before = node.store.listings();
+    let ended = node.pass.sweep(run, &node.progress).await;
+    assert!(matches!(ended, Err(CollectionError::Paused)), "{ended:?}");
+    assert_eq!(node.store.listings(), before);
+    assert_eq!(node.progress.swept(), None, "nothing is told of it");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_sweep_takes_more_orphans_than_one_step_looks_up() {
+    let mut node = node().await;
+    let count = COLLECTED_PER_STEP + 8;
+    for _ in 0..count {
+        let writer = node.store.create(&fresh_key()).await.expect("a writer");
+        writer.finish().await.expect("an object");
+    }
+    let sweep = Run {
+        sweep: true,
+        ..Run::default()
+    };
+    let swept = node.run(sweep).await.expect("a sweep");
+    assert_eq!(swept.orphans, count as u64);
+    assert!(node.stored().await.is_empty());
+}
+
+/// The next one then comes soon, and not after `gc.sweep`.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_sweep_says_what_the_store_refused_to_delete() {
+    let mut node = node().await;
+    let orphan = fresh_key();
+    let writer = node.store.create(&orphan).await.expect("a writer");
+    writer.finish().await.expect("an object");
+    let sweep = Run {
+        sweep: true,
+        ..Run::default()
+    };
+    for (refused, is_done) in [(vec![orphan.as_str().to_owned()], false), (vec![], true)] {
+        node.store.refuse(refused);
+        let swept = node.pass.sweep(sweep, &node.progress).await;
+        assert_eq!(swept.expect("a sweep").check().is_ok(), is_done);
+        let told = node.progress.swept().expect("it is told");
+        assert_eq!(told.error.is_none(), is_done, "{told:?}");
+    }
+    assert!(node.stored().await.is_empty());
+}
+
+/// As in a copy of the metadata, or in such as were rolled back.
+#[tokio::test(flavor = "multi_thread")]
+async fn what_later_metadata_may_name_is_not_swept() {
+    let mut node = node().await;
+    let sweep = Run {
+        sweep: true,
+        ..Run::default()
+    };
+    for _ in 0..3 {
+        heartbeat::leave(&node.pass.tools.guard)
+            .await
+            .expect("a heartbeat");
+    }
+    node.run(sweep).await.expect("its own heartbeats are known");
+    let settings = node.metadata.read(|view| read::settings(view)).await;
+    let settings = settings.expect("they can be read").expect("there are some");
+    let beat = path::heartbeats(&settings.cluster_id, settings.incarnation);
+    for key in [format!("{beat}99"), fresh_key().as_str().to_owned()] {
+        let writer = node.store.create(&key.parse().expect("a key")).await;
+        writer.expect("a writer").finish().await.expect("an object");
+    }
+    for _ in 0..2 {
+        let ended = node.run(sweep).await;
+        assert!(
+            matches!(ended, Err(CollectionError::Unverified)),
+            "{ended:?}"
+        );
+        // The other one still lives.
+        heartbeat::leave(&node.pass.tools.guard)
+            .await
+            .expect("a heartbeat");
+    }
+    assert_eq!(node.stored().await.len(), 1);
+    let verified = Action::ConfirmVerified(ConfirmVerified { outruns: 1 });
+    node.metadata.propose(verified).await.expect("it is noted");
+    assert_eq!(node.run(sweep).await.expect("a sweep").orphans, 1);
+}

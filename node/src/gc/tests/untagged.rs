@@ -1,0 +1,120 @@
+//! Manifests that nothing holds: only those that the policy is for go.
+
+use roadstead_cluster::metadata::view::ViewExt;
+use roadstead_cluster::metadata::{View, keys};
+use roadstead_proto::rpc::metadata::PutManifest;
+use roadstead_proto::rpc::state::Untagged;
+
+use super::*;
+use crate::gc::limits::EXPIRED_PER_STEP;
+use crate::testing::until;
+
+const MANIFESTS: Run = Run {
+    is_dry: false,
+    uploads: false,
+    manifests: true,
+    sweep: false,
+    is_awaited: false,
+};
+
+impl Node {
+    async fn put_manifest(&self, repository: &str) {
+        let body = format!("{{\"of\":\"{repository}\"}}");
+        let put = PutManifest {
+            repository: repository.to_owned(),
+            digest: Algorithm::Sha256.digest(body.as_bytes()).to_string(),
+            media_type: "application/vnd.oci.image.manifest.v1+json".to_owned(),
+            body: body.into(),
+            ..PutManifest::default()
+        };
+        let put = self.metadata.propose(Action::PutManifest(put)).await;
+        put.expect("the manifest is put");
+    }
+
+    async fn expire(&self, age_ms: u64, patterns: &[&str]) {
+        let repositories = patterns.iter().map(|&pattern| pattern.to_owned());
+        self.change(ChangeSettings {
+            untagged: Some(Untagged {
+                age_ms,
+                repositories: repositories.collect(),
+            }),
+            ..ChangeSettings::default()
+        })
+        .await;
+    }
+
+    async fn manifests_of(&self, repository: &str) -> usize {
+        let look = |view: &dyn View| Ok(view.keys(&keys::manifests(repository), &[], 10)?.len());
+        self.metadata.read(look).await.expect("rows")
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_repositories_that_a_pattern_names_lose_untagged_manifests() {
+    let mut node = node().await;
+    for repository in ["ci-not/app", "prod/ci/app", "ci/app"] {
+        node.put_manifest(repository).await;
+    }
+    node.expire(1, &["ci/.*"]).await;
+    until("the manifest of the pattern goes", async || {
+        node.run(MANIFESTS).await.expect("a look");
+        node.manifests_of("ci/app").await == 0
+    })
+    .await;
+    // They are older.
+    assert_eq!(node.manifests_of("ci-not/app").await, 1);
+    assert_eq!(node.manifests_of("prod/ci/app").await, 1);
+    assert_eq!(node.progress.counts().manifests, 1);
+
+    node.expire(1, &["("]).await;
+    let failure = node.run(MANIFESTS).await.expect_err("no pattern");
+    assert!(matches!(failure, CollectionError::Pattern(_)), "{failure}");
+    assert_eq!(node.manifests_of("prod/ci/app").await, 1);
+}
+
+/// A policy that is new may find years of them.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_backlog_of_untagged_manifests_leaves_their_turn_to_others() {
+    let mut node = slow_node().await;
+    for number in 0..9 {
+        node.put_manifest(&format!("ci/{number}")).await;
+    }
+    node.expire(1, &[]).await;
+    until("all are due", async || {
+        let (model, counted) = (
+            Run {
+                is_dry: true,
+                ..MANIFESTS
+            },
+            Progress::default(),
+        );
+        let counting = node.pass.beside().look(model, &counted).await;
+        counting.expect("a look");
+        counted.counts().manifests == 9
+    })
+    .await;
+    let looked = node.pass.look(MANIFESTS, &node.progress).await;
+    looked.expect("a look");
+    let first = node.progress.counts().manifests;
+    assert!((1..=7).contains(&first), "{first} in the first turn");
+    // The next look goes on with them, though they are not due again.
+    let second = node.look().await.expect("a look").manifests;
+    assert!(second > 0);
+    let rest = node.run(MANIFESTS).await.expect("looks").manifests;
+    assert_eq!(first + second + rest, 9);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn more_untagged_manifests_than_one_step_takes_all_expire() {
+    let mut node = node().await;
+    let count = EXPIRED_PER_STEP as u64 + 8;
+    for number in 0..count {
+        node.put_manifest(&format!("ci/{number}")).await;
+    }
+    node.expire(1, &[]).await;
+    until("all of them go", async || {
+        node.run(MANIFESTS).await.expect("a look");
+        node.progress.counts().manifests == count
+    })
+    .await;
+}

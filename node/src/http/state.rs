@@ -1,0 +1,85 @@
+//! State shared by all request handlers.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use actix_web::http::header::{HeaderName, HeaderValue};
+use tokio::sync::Semaphore;
+
+use super::body::{ManifestRoom, Pump};
+use super::limits::{ANSWER_BYTES_AT_WORK, STREAMS_MAX};
+use super::v2::location::Locations;
+use crate::config::Http;
+use crate::health::Health;
+use crate::registry::Registry;
+use crate::runtime::limits::Capacity;
+use crate::telemetry::{AccessLog, Metrics};
+
+/// What every request handler may look at.
+#[derive(Debug)]
+pub struct Shared {
+    pub(super) registry: Registry,
+    pub(super) health: Health,
+    pub(super) metrics: Arc<Metrics>,
+    pub(super) locations: Locations,
+    pub(super) manifest_room: ManifestRoom,
+    pub(super) pump: Pump,
+    // Room for what clients have not taken yet of large answers, in bytes.
+    pub(super) answer_room: Arc<Semaphore>,
+    // For the blob that is looked at since it broke off.
+    pub(super) look_place: Arc<Semaphore>,
+    // Places for requests over HTTP/2.
+    pub(super) streams: Arc<Semaphore>,
+    // Places for blobs that are sent in chunks.
+    pub(super) chunk_places: Arc<Semaphore>,
+    pub(super) access_log: AccessLog,
+    /// Headers that every answer gets (`http.headers`).
+    pub(super) headers: Vec<(HeaderName, HeaderValue)>,
+    pub(super) capacity: Capacity,
+    is_draining: AtomicBool,
+}
+
+impl Shared {
+    /// Puts the parts together.
+    pub fn new(
+        registry: Registry,
+        health: Health,
+        metrics: Arc<Metrics>,
+        access_log: AccessLog,
+        http: &Http,
+        capacity: Capacity,
+    ) -> Self {
+        let pairs = http.headers.iter().flat_map(|header| {
+            header.values.iter().filter_map(|value| {
+                // The configuration has checked both.
+                let name = HeaderName::try_from(header.name.as_str()).ok()?;
+                Some((name, HeaderValue::from_str(value).ok()?))
+            })
+        });
+        Self {
+            pump: Pump::new(registry.space().clone()),
+            registry,
+            health,
+            metrics,
+            locations: Locations::new(http),
+            manifest_room: ManifestRoom::new(),
+            answer_room: Arc::new(Semaphore::new(ANSWER_BYTES_AT_WORK)),
+            look_place: Arc::new(Semaphore::new(1)),
+            streams: Arc::new(Semaphore::new(STREAMS_MAX)),
+            chunk_places: Arc::new(Semaphore::new(capacity.in_chunks)),
+            access_log,
+            headers: pairs.collect(),
+            capacity,
+            is_draining: AtomicBool::new(false),
+        }
+    }
+
+    /// From now on load balancers are told to send requests elsewhere.
+    pub fn drain(&self) {
+        self.is_draining.store(true, Ordering::Release);
+    }
+
+    pub(super) fn is_draining(&self) -> bool {
+        self.is_draining.load(Ordering::Acquire)
+    }
+}

@@ -1,0 +1,132 @@
+//! `Frames`: how many tiny pieces of bodies a client sends over HTTP/2.
+//!
+//! It parses no more than the heads of frames, beside h2, which keeps each piece of a body until
+//! somebody takes it, in hundreds of bytes of its own. Empty ones take nothing from any window, so
+//! that a client could fill the memory with them.
+
+use crate::http::limits::{TINY_FRAME_BYTES, TINY_FRAMES_MAX};
+
+/// What a client begins with (RFC 9113, 3.4), in bytes.
+const PREFACE: usize = 24;
+
+/// The head of a frame (RFC 9113, 4.1), in bytes.
+const HEAD: usize = 9;
+
+/// The type of a frame that carries a piece of a body.
+const DATA: u8 = 0;
+
+/// The flag of the last frame of a body.
+const END_STREAM: u8 = 1;
+
+/// The flag of a frame with padding, of which h2 takes nothing from the window, and how long that
+/// is at most, in bytes.
+const PADDED: u8 = 8;
+const PADDING_MAX: usize = 256;
+
+/// What one connection has sent.
+#[derive(Debug)]
+pub(crate) struct Frames {
+    // Bytes until the next head.
+    skipped: usize,
+    head: Vec<u8>,
+    // Tiny pieces, less those that larger ones make up for.
+    tiny: usize,
+}
+
+impl Frames {
+    /// Before the first byte.
+    pub(crate) fn new() -> Self {
+        Self {
+            skipped: PREFACE,
+            head: Vec::new(),
+            tiny: 0,
+        }
+    }
+
+    /// Looks at the bytes that came next. `false` once there were too many tiny pieces.
+    pub(crate) fn look(&mut self, received: &[u8]) -> bool {
+        let mut rest = received;
+        while !rest.is_empty() {
+            if self.skipped > 0 {
+                let skipped = self.skipped.min(rest.len());
+                self.skipped -= skipped;
+                rest = &rest[skipped..];
+                continue;
+            }
+            let (part, behind) = rest.split_at(rest.len().min(HEAD - self.head.len()));
+            self.head.extend_from_slice(part);
+            rest = behind;
+            if let [high, middle, low, kind, flags, _, _, _, _] = self.head[..] {
+                self.head.clear();
+                self.skipped = u32::from_be_bytes([0, high, middle, low]) as usize;
+                if kind == DATA && flags & END_STREAM == 0 {
+                    let padding = if flags & PADDED == 0 { 0 } else { PADDING_MAX };
+                    self.count(self.skipped.saturating_sub(padding));
+                }
+            }
+        }
+        self.tiny <= TINY_FRAMES_MAX
+    }
+
+    fn count(&mut self, length: usize) {
+        self.tiny = if length < TINY_FRAME_BYTES {
+            self.tiny + 1
+        } else {
+            self.tiny.saturating_sub(1)
+        };
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn frame(kind: u8, flags: u8, length: u16) -> Vec<u8> {
+        let [high, low] = length.to_be_bytes();
+        let mut frame = vec![0, high, low, kind, flags, 0, 0, 0, 1];
+        frame.resize(HEAD + usize::from(length), b'x');
+        frame
+    }
+
+    /// How many tiny pieces are counted, however the bytes are divided.
+    fn tiny(sent: &[Vec<u8>]) -> usize {
+        let bytes = [vec![b'p'; PREFACE], sent.concat()].concat();
+        let counted = [1, 7, 10, bytes.len()].map(|size| {
+            let mut frames = Frames::new();
+            assert!(bytes.chunks(size).all(|part| frames.look(part)));
+            frames.tiny
+        });
+        assert!(
+            counted.iter().all(|count| *count == counted[0]),
+            "{counted:?}"
+        );
+        counted[0]
+    }
+
+    #[test]
+    fn tiny_pieces_of_bodies_are_counted() {
+        const HEADERS: u8 = 1;
+        let empty = || frame(DATA, 0, 0);
+        assert_eq!(tiny(&[]), 0);
+        assert_eq!(tiny(&[frame(HEADERS, 0, 5), empty(), frame(DATA, 0, 1)]), 2);
+        assert_eq!(
+            tiny(&[empty(), frame(DATA, END_STREAM, 0)]),
+            1,
+            "each body may have one"
+        );
+        let larger = frame(DATA, 0, 2 * TINY_FRAME_BYTES as u16);
+        assert_eq!(tiny(&[empty(), empty(), empty(), larger]), 2);
+        let padded = frame(DATA, PADDED, PADDING_MAX as u16);
+        assert_eq!(tiny(&[padded]), 1);
+    }
+
+    #[test]
+    fn too_many_tiny_pieces_are_seen() {
+        let mut frames = Frames::new();
+        assert!(frames.look(&[b'p'; PREFACE]));
+        for _ in 0..TINY_FRAMES_MAX {
+            assert!(frames.look(&frame(DATA, 0, 1)));
+        }
+        assert!(!frames.look(&frame(DATA, 0, 1)));
+    }
+}

@@ -1,0 +1,157 @@
+//! `Idle`: how long no request has been open on a connection, and when that is too long.
+//!
+//! actix-http gives a client that it has answered once any time for the head of the next request,
+//! and for the rest of a body that was refused. And a server that stops would wait for clients that
+//! stay connected over HTTP/2 and ask for nothing.
+
+use std::cell::Cell;
+use std::future::Future;
+use std::io;
+use std::pin::Pin;
+use std::rc::Rc;
+use std::task::Context;
+use std::time::Duration;
+
+use roadstead_crash::bound;
+use tokio::time::Instant;
+
+use super::stall::Alarm;
+use crate::http::limits::{CONNECTION_IDLE_MS, LAST_ANSWER_TIME};
+
+/// The requests that are open on a connection. Clones share it.
+#[derive(Debug, Clone)]
+pub(crate) struct Requests(Rc<Counts>);
+
+#[derive(Debug)]
+struct Counts {
+    open: Cell<usize>,
+    // When the last one ended.
+    idle_since: Cell<Instant>,
+}
+
+/// One of them, until nothing of its answer is left to be taken; over HTTP/2 some may still have to
+/// go out.
+#[derive(Debug)]
+pub(crate) struct OpenRequest(Rc<Counts>);
+
+impl Requests {
+    /// Counts another one.
+    pub(crate) fn open(&self) -> OpenRequest {
+        self.0.open.update(|open| open + 1);
+        OpenRequest(Rc::clone(&self.0))
+    }
+}
+
+impl Drop for OpenRequest {
+    fn drop(&mut self) {
+        self.0.open.update(|open| open - 1);
+        self.0.idle_since.set(Instant::now());
+    }
+}
+
+/// When a connection without a request is to end.
+pub(crate) struct Idle {
+    requests: Requests,
+    patience: Duration,
+    alarm: Alarm,
+    draining: Option<Pin<Box<dyn Future<Output = ()>>>>,
+}
+
+impl Idle {
+    /// For a connection that is new. Once `draining` is over, it need not wait for a next request.
+    pub(crate) fn new(draining: Option<Pin<Box<dyn Future<Output = ()>>>>) -> Self {
+        let counts = Counts {
+            open: Cell::new(0),
+            idle_since: Cell::new(Instant::now()),
+        };
+        Self {
+            requests: Requests(Rc::new(counts)),
+            // A test does not wait so long.
+            patience: Duration::from_millis(bound("ROADSTEAD_IDLE_MS", CONNECTION_IDLE_MS)),
+            alarm: Alarm::default(),
+            draining,
+        }
+    }
+
+    /// What requests are counted with.
+    pub(crate) fn requests(&self) -> &Requests {
+        &self.requests
+    }
+
+    /// Ends the connection by an error if it is to end. The task is woken to ask again: nobody else
+    /// may wake it.
+    pub(crate) fn judge(&mut self, context: &mut Context<'_>) -> io::Result<()> {
+        let draining = self.draining.as_mut();
+        if draining.is_some_and(|draining| draining.as_mut().poll(context).is_ready()) {
+            self.draining = None;
+            self.patience = LAST_ANSWER_TIME;
+            self.alarm = Alarm::default();
+        }
+        let counts = &self.requests.0;
+        let since = if counts.open.get() > 0 {
+            Instant::now()
+        } else {
+            counts.idle_since.get()
+        };
+        if self.alarm.poll(since + self.patience, context).is_ready() {
+            return Err(io::ErrorKind::TimedOut.into());
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::future::poll_fn;
+    use std::task::Poll;
+
+    use tokio::sync::oneshot;
+    use tokio::time::timeout;
+
+    use super::*;
+
+    const PATIENCE: Duration = Duration::from_millis(CONNECTION_IDLE_MS);
+
+    /// Waits until the connection is to end.
+    async fn end(idle: &mut Idle) -> io::ErrorKind {
+        let ended = poll_fn(|context| match idle.judge(context) {
+            Ok(()) => Poll::Pending,
+            Err(error) => Poll::Ready(error.kind()),
+        });
+        ended.await
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn connection_without_a_request_ends() {
+        let mut idle = Idle::new(None);
+        let began = Instant::now();
+        assert_eq!(end(&mut idle).await, io::ErrorKind::TimedOut);
+        assert_eq!(began.elapsed().as_secs(), PATIENCE.as_secs());
+
+        let mut idle = Idle::new(None);
+        let open = idle.requests().open();
+        assert!(timeout(5 * PATIENCE, end(&mut idle)).await.is_err());
+        // Nothing else wakes the connection when its request ends.
+        let began = Instant::now();
+        let ending = async {
+            tokio::time::advance(PATIENCE / 2).await;
+            drop(open);
+        };
+        let (kind, ()) = tokio::join!(end(&mut idle), ending);
+        assert_eq!(kind, io::ErrorKind::TimedOut);
+        assert!(began.elapsed() <= 2 * PATIENCE, "{:?}", began.elapsed());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn server_that_stops_waits_for_requests_alone() {
+        let (stop, stopped) = oneshot::channel::<()>();
+        let mut idle = Idle::new(Some(Box::pin(async { drop(stopped.await) })));
+        let open = idle.requests().open();
+        drop(stop);
+        assert!(timeout(5 * PATIENCE, end(&mut idle)).await.is_err());
+        drop(open);
+        let began = Instant::now();
+        assert_eq!(end(&mut idle).await, io::ErrorKind::TimedOut);
+        assert!(began.elapsed() <= LAST_ANSWER_TIME);
+    }
+}

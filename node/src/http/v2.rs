@@ -1,0 +1,8 @@
+//! Handlers of the OCI distribution API.
+
+pub(super) mod base;
+pub(super) mod blobs;
+pub(super) mod lists;
+pub(super) mod location;
+pub(super) mod manifests;
+pub(super) mod uploads;

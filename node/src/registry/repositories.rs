@@ -1,0 +1,133 @@
+//! Use cases for whole repositories: listing and deletion.
+
+use std::time::Duration;
+
+use roadstead_cluster::{Metadata, garbage, read};
+use roadstead_proto::RepositoryName;
+use roadstead_proto::rpc::metadata::command::Action;
+use roadstead_proto::rpc::metadata::refusal::Reason;
+use roadstead_proto::rpc::metadata::response::Outcome;
+use roadstead_proto::rpc::metadata::{ContinueDeletion, DeleteRepository};
+use roadstead_proto::rpc::state::Repository;
+
+use super::finish_deletion;
+use super::limits::{DELETIONS_LOOK, DELETIONS_RESUMED};
+use crate::error::{Refused, RegistryError, Source, outcome};
+use crate::runtime::leader::LeaderWorker;
+
+/// Lists up to `limit` repositories after `last`, including those being deleted.
+pub(crate) async fn list(
+    metadata: &Metadata,
+    last: &str,
+    limit: usize,
+) -> Result<Vec<(String, Repository)>, RegistryError> {
+    let from = garbage::after(last);
+    let found = metadata.read(|view| garbage::repositories(view, &from, limit));
+    Ok(found.await.map_err(RegistryError::metadata)?.items)
+}
+
+async fn find(
+    metadata: &Metadata,
+    name: &RepositoryName,
+) -> Result<Option<Repository>, RegistryError> {
+    let row = metadata.read(|view| garbage::repository(view, name.as_str()));
+    row.await.map_err(RegistryError::metadata)
+}
+
+/// A repository deletion in progress. If it is dropped, [`DeletionResumer`] completes it.
+pub(crate) struct Deletion {
+    metadata: Metadata,
+    name: RepositoryName,
+    before: Repository,
+}
+
+impl Deletion {
+    /// Starts the deletion, or joins one in progress. The repository then reads as absent.
+    pub(crate) async fn begin(
+        metadata: Metadata,
+        name: RepositoryName,
+    ) -> Result<Self, RegistryError> {
+        let Some(before) = find(&metadata, &name).await? else {
+            return Err(RegistryError::NameUnknown(name));
+        };
+        if !before.deleting {
+            tracing::info!(repository = %name, "deleting repository");
+            let repository = name.to_string();
+            let action = Action::DeleteRepository(DeleteRepository { repository });
+            let response = metadata.propose(action).await;
+            // An unknown repository means that a concurrent deletion finished first.
+            if let Err(refused) = outcome(response.map_err(RegistryError::metadata)?)
+                && refused.reason != Reason::RepositoryUnknown
+            {
+                return Err(refused.other());
+            }
+        }
+        Ok(Self {
+            metadata,
+            name,
+            before,
+        })
+    }
+
+    /// Deletes the content in bounded steps, reporting what remains before each one.
+    pub(crate) async fn finish(self, remaining: impl Fn(&Repository)) -> Result<(), RegistryError> {
+        remaining(&self.before);
+        loop {
+            let step = ContinueDeletion {
+                repository: self.name.to_string(),
+                digest: String::new(),
+            };
+            let response = self.metadata.propose(Action::ContinueDeletion(step)).await;
+            match outcome(response.map_err(RegistryError::metadata)?).map_err(Refused::other)? {
+                Outcome::Deletion(deletion) if !deletion.is_finished => {
+                    let row = find(&self.metadata, &self.name).await?;
+                    remaining(&row.unwrap_or_default());
+                }
+                _ => return Ok(()),
+            }
+        }
+    }
+}
+
+/// Completes repository and manifest deletions that a restart or an outage interrupted.
+pub(crate) struct DeletionResumer {
+    metadata: Metadata,
+    /// Deletions found by the previous step. One that is still there is considered interrupted.
+    seen: Option<Vec<(String, String)>>,
+}
+
+impl DeletionResumer {
+    pub(crate) fn new(metadata: Metadata) -> Self {
+        Self {
+            metadata,
+            seen: None,
+        }
+    }
+}
+
+impl LeaderWorker for DeletionResumer {
+    const NAME: &'static str = "deletions";
+
+    fn elected(&mut self) {
+        self.seen = None;
+    }
+
+    async fn step(&mut self) -> Result<Duration, Source> {
+        let found = self
+            .metadata
+            .read(|view| read::deletions(view, DELETIONS_RESUMED));
+        let found = found.await?;
+        for deletion @ (repository, digest) in &found {
+            if self
+                .seen
+                .as_ref()
+                .is_none_or(|seen| seen.contains(deletion))
+            {
+                tracing::info!(%repository, %digest, "resuming interrupted deletion");
+                finish_deletion(&self.metadata, repository, digest).await?;
+            }
+        }
+        self.seen = Some(found);
+        Ok(DELETIONS_LOOK)
+    }
+}

@@ -1,0 +1,511 @@
+//! `Upload`: one upload of a blob, as its owner works on it.
+//!
+//! Bytes go to the object store and through the hasher as they come. An offset is *acknowledged*
+//! when a client may be told it: then the bytes before it are durable in the store and the
+//! metadata know where they are. What lies beyond may be lost or dropped.
+//!
+//! Not here: who owns the upload (decided in `apply`), and one request at a time (the actor).
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use futures::StreamExt;
+use roadstead_cluster::metadata::View;
+use roadstead_cluster::{Metadata, read};
+use roadstead_proto::digest::Hasher;
+use roadstead_proto::rpc::metadata::command::Action;
+use roadstead_proto::rpc::metadata::refusal::Reason;
+use roadstead_proto::rpc::metadata::response::Outcome;
+use roadstead_proto::rpc::metadata::{BeginUpload, CancelUpload, CheckpointUpload, CommitUpload};
+use roadstead_proto::rpc::state;
+use roadstead_proto::{Algorithm, Digest, RepositoryName, UploadId};
+use roadstead_storage::{BlobStore, BlobWriter, Checkpoint, ObjectKey};
+use tokio::sync::mpsc;
+use tokio::time::Instant;
+use uuid::Uuid;
+
+pub use self::sessions::Uploads;
+use super::limits::UPLOAD_KNOWN_LOOK;
+use crate::error::{Refused, RegistryError, outcome};
+use crate::integrity::disk_space::Space;
+use crate::integrity::marker::StoreGuard;
+use crate::telemetry::Metrics;
+use crate::telemetry::metrics::UploadOpen;
+
+mod claim;
+mod claim_slots;
+mod leaving;
+mod moving;
+mod session;
+mod sessions;
+
+/// A piece of a request's body. A channel that closes without `End` is a body that broke off.
+#[derive(Debug)]
+pub enum Piece {
+    /// The next bytes.
+    Data(Bytes),
+    /// The body is whole.
+    End,
+}
+
+/// The chunk that a request carries.
+#[derive(Debug)]
+pub struct Chunk {
+    /// Where it begins, if the request says so (`Content-Range`).
+    pub start: Option<u64>,
+    /// How long it is, if the request says so.
+    pub length: Option<u64>,
+    /// The bytes.
+    pub body: mpsc::Receiver<Piece>,
+}
+
+/// What an upload works with.
+#[derive(Debug, Clone)]
+pub struct Tools {
+    /// Where uploads are recorded.
+    pub metadata: Metadata,
+    /// Where bytes go.
+    pub store: Arc<dyn BlobStore>,
+    /// Whether the store is still the cluster's.
+    pub guard: StoreGuard,
+    /// Whether disks have room.
+    pub space: Space,
+    /// Where they are counted.
+    pub metrics: Arc<Metrics>,
+}
+
+/// An upload that this node owns.
+#[derive(Debug)]
+pub struct Upload {
+    tools: Tools,
+    id: UploadId,
+    repository: RepositoryName,
+    object_key: ObjectKey,
+    // Where the acknowledged checkpoint is, if not under `object_key`: the row's former key.
+    former_key: Option<ObjectKey>,
+    epoch: u64,
+    // What is computed as bytes come in.
+    algorithm: Algorithm,
+    // `None` before the first byte.
+    writer: Option<Box<dyn BlobWriter>>,
+    // `None` when a saved state could not be read: the digest is then computed from the object.
+    hasher: Option<Hasher>,
+    // Bytes taken in. Invariant: not before `acknowledged.offset`.
+    offset: u64,
+    acknowledged: Acknowledged,
+    // Counts it as open for as long as it lives.
+    _open: UploadOpen,
+}
+
+/// The last state that a client may have been told of.
+#[derive(Debug, Clone, Default)]
+struct Acknowledged {
+    offset: u64,
+    hash_state: Vec<u8>,
+    checkpoint: Option<Checkpoint>,
+}
+
+/// Whether an upload can go on after an error.
+#[derive(Debug)]
+pub struct Failure {
+    /// What to answer.
+    pub error: RegistryError,
+    /// Whether the value is still good; otherwise it must be dropped, and the next request claims
+    /// the upload at its acknowledged offset.
+    pub is_usable: bool,
+}
+
+impl Failure {
+    fn usable(error: RegistryError) -> Self {
+        Self {
+            error,
+            is_usable: true,
+        }
+    }
+
+    fn broken(error: RegistryError) -> Self {
+        Self {
+            error,
+            is_usable: false,
+        }
+    }
+}
+
+fn refused(id: UploadId, refused: Refused) -> RegistryError {
+    match refused.reason {
+        Reason::UploadUnknown => RegistryError::UploadUnknown(id.to_string()),
+        _ => refused.other(),
+    }
+}
+
+impl Tools {
+    fn owner(&self) -> state::Owner {
+        state::Owner {
+            node: self.metadata.identity().node,
+            boot: self.metadata.boot(),
+        }
+    }
+
+    async fn propose(&self, id: UploadId, action: Action) -> Result<Outcome, RegistryError> {
+        let response = self
+            .metadata
+            .propose(action)
+            .await
+            .map_err(RegistryError::metadata)?;
+        outcome(response).map_err(|refusal| refused(id, refusal))
+    }
+
+    /// What is recorded of an upload.
+    pub async fn row(&self, id: UploadId) -> Result<state::Upload, RegistryError> {
+        let upload = id.to_string();
+        let row = self.metadata.read(|view| read::upload(view, &upload)).await;
+        let row = row.map_err(RegistryError::metadata)?;
+        row.ok_or(RegistryError::UploadUnknown(upload))
+    }
+
+    /// Ends an upload, whoever owns it. Its bytes are left to the collector.
+    pub async fn cancel(&self, id: UploadId) -> Result<(), RegistryError> {
+        let epoch = self.row(id).await?.epoch;
+        let upload = id.to_string();
+        self.propose(id, Action::CancelUpload(CancelUpload { upload, epoch }))
+            .await
+            .map(drop)
+    }
+
+    /// end-6 for an upload that is gone: yes, if this very commit happened before and the blob is
+    /// not damaged.
+    pub async fn repeat_commit(
+        &self,
+        id: UploadId,
+        repository: &RepositoryName,
+        digest: &Digest,
+    ) -> Result<(), RegistryError> {
+        let (upload, text) = (id.to_string(), digest.to_string());
+        let name = repository.to_string();
+        let look = |view: &dyn View| {
+            let blob = read::blob(view, &name, &text)?;
+            let is_damaged = blob.is_some_and(|found| found.blob.damaged);
+            Ok((read::is_committed(view, &upload, &text)?, is_damaged))
+        };
+        let found = self.metadata.read(look).await;
+        let (is_remembered, is_damaged) = found.map_err(RegistryError::metadata)?;
+        if !is_remembered {
+            return Err(RegistryError::UploadUnknown(upload));
+        }
+        if is_damaged {
+            // Those who push it anew heal it.
+            return Err(RegistryError::BlobUnknown(digest.clone()));
+        }
+        let commit = CommitUpload {
+            upload: id.to_string(),
+            epoch: 0,
+            digest: digest.to_string(),
+            size: 0,
+            repository: repository.to_string(),
+        };
+        let response = self.metadata.propose(Action::CommitUpload(commit)).await;
+        match outcome(response.map_err(RegistryError::metadata)?) {
+            Ok(_) => Ok(()),
+            Err(refusal) if refusal.reason == Reason::BlobUnknown => {
+                Err(RegistryError::BlobUnknown(digest.clone()))
+            }
+            Err(refusal) => Err(refused(id, refusal)),
+        }
+    }
+}
+
+impl Upload {
+    /// end-4: records a new upload. Nothing is written to the store yet.
+    pub async fn begin(
+        tools: &Tools,
+        repository: &RepositoryName,
+        algorithm: Algorithm,
+    ) -> Result<Self, RegistryError> {
+        let id = UploadId::new(Uuid::new_v4());
+        let object_key = ObjectKey::for_upload(Uuid::new_v4());
+        let begin = BeginUpload {
+            upload: id.to_string(),
+            repository: repository.to_string(),
+            object_key: object_key.to_string(),
+            algorithm: algorithm.name().to_owned(),
+            owner: Some(tools.owner()),
+        };
+        tools.propose(id, Action::BeginUpload(begin)).await?;
+        let hasher = Hasher::new(algorithm);
+        Ok(Self {
+            tools: tools.clone(),
+            id,
+            repository: repository.clone(),
+            object_key,
+            former_key: None,
+            epoch: 1,
+            algorithm,
+            writer: None,
+            acknowledged: Acknowledged {
+                hash_state: hasher.save(),
+                ..Acknowledged::default()
+            },
+            hasher: Some(hasher),
+            offset: 0,
+            _open: tools.metrics.upload_opened(),
+        })
+    }
+
+    /// The id.
+    pub fn id(&self) -> UploadId {
+        self.id
+    }
+
+    /// The repository that it was begun in.
+    pub fn repository(&self) -> &RepositoryName {
+        &self.repository
+    }
+
+    /// Takes in the bytes of a chunk. A body that breaks off leaves those that came.
+    pub async fn append(&mut self, chunk: Chunk) -> Result<(), Failure> {
+        let Chunk {
+            start,
+            length,
+            mut body,
+        } = chunk;
+        self.seek(start).await?;
+        let (begin, mut looked) = (self.offset, Instant::now());
+        loop {
+            match body.recv().await {
+                Some(Piece::Data(data)) => self.write(data).await?,
+                Some(Piece::End) => break,
+                None => return Err(self.break_off(RegistryError::BodyBroken).await),
+            }
+            if looked.elapsed() >= UPLOAD_KNOWN_LOOK {
+                looked = Instant::now();
+                self.check_known().await?;
+            }
+        }
+        let actual = self.offset - begin;
+        match length {
+            Some(expected) if expected != actual => {
+                self.rewind().await?;
+                Err(Failure::usable(RegistryError::SizeMismatch {
+                    expected,
+                    actual,
+                }))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Has the store hold what came of a body that is not taken in further: nobody knows whether
+    /// there will be more, and memory that it holds is missing to others.
+    async fn break_off(&mut self, reason: RegistryError) -> Failure {
+        let stored = match &mut self.writer {
+            Some(writer) => writer.checkpoint().await.map(drop),
+            None => Ok(()),
+        };
+        match stored {
+            Ok(()) => Failure::usable(reason),
+            Err(error) => self.lost(error).await,
+        }
+    }
+
+    /// Goes to where the chunk begins: here, or back at what was acknowledged.
+    async fn seek(&mut self, start: Option<u64>) -> Result<(), Failure> {
+        let acknowledged = self.acknowledged.offset;
+        match start.unwrap_or(acknowledged) {
+            start if start == self.offset => Ok(()),
+            start if start == acknowledged => self.rewind().await,
+            found => {
+                let offset = acknowledged;
+                Err(Failure::usable(RegistryError::RangeOutOfOrder {
+                    found,
+                    offset,
+                }))
+            }
+        }
+    }
+
+    async fn write(&mut self, data: Bytes) -> Result<(), Failure> {
+        let broken = |error| Failure::broken(RegistryError::store(error));
+        if self
+            .writer
+            .as_ref()
+            .is_some_and(|writer| writer.is_sealed())
+        {
+            if data.is_empty() {
+                return Ok(());
+            }
+            self.move_on().await?;
+        }
+        let writer = match &mut self.writer {
+            Some(writer) => writer,
+            None => {
+                let created = self.tools.store.create(&self.object_key).await;
+                self.writer.insert(created.map_err(broken)?)
+            }
+        };
+        let length = data.len() as u64;
+        // The driver writes behind: the bytes are hashed while it does.
+        match writer.write(data.clone()).await {
+            Ok(()) => {}
+            Err(error @ roadstead_storage::Error::NoMemory { .. }) => {
+                return Err(self.break_off(RegistryError::store(error)).await);
+            }
+            Err(error) => return Err(self.lost(error).await),
+        }
+        if let Some(hasher) = &mut self.hasher {
+            hasher.update(&data);
+        }
+        self.offset += length;
+        self.tools.metrics.upload_bytes_received(length);
+        Ok(())
+    }
+
+    /// Makes everything taken in durable and known, and returns the offset to tell.
+    pub async fn acknowledge(&mut self) -> Result<u64, Failure> {
+        if self.offset != self.acknowledged.offset {
+            self.checkpoint().await?;
+        } else {
+            self.check_known().await?;
+        }
+        Ok(self.offset)
+    }
+
+    /// Whether the upload is still this one's: it may have expired, been cancelled or claimed.
+    async fn check_known(&self) -> Result<(), Failure> {
+        let row = self.tools.row(self.id).await.map_err(Failure::broken)?;
+        if row.epoch != self.epoch {
+            return Err(Failure::broken(RegistryError::UploadMoving));
+        }
+        Ok(())
+    }
+
+    /// Makes everything taken in durable under this upload's own key, and has it recorded.
+    async fn checkpoint(&mut self) -> Result<(), Failure> {
+        let Some(writer) = &mut self.writer else {
+            return Err(Failure::broken(RegistryError::internal(
+                "bytes without a writer",
+            )));
+        };
+        let checkpoint = match writer.checkpoint().await {
+            Ok(checkpoint) => checkpoint,
+            Err(error) => return Err(self.lost(error).await),
+        };
+        let hash_state = self.hasher.as_ref().map(Hasher::save).unwrap_or_default();
+        let at = CheckpointUpload {
+            upload: self.id.to_string(),
+            epoch: self.epoch,
+            offset: self.offset,
+            hash_state: hash_state.clone().into(),
+            checkpoint: checkpoint.encode().into(),
+        };
+        let proposed = self
+            .tools
+            .propose(self.id, Action::CheckpointUpload(at))
+            .await;
+        proposed.map_err(Failure::broken)?;
+        self.acknowledged = Acknowledged {
+            offset: self.offset,
+            hash_state,
+            checkpoint: Some(checkpoint),
+        };
+        // By the same command it was reclaimed.
+        self.former_key = None;
+        let applied = writer.checkpoint_applied().await;
+        applied.map_err(|error| Failure::broken(RegistryError::store(error)))
+    }
+
+    /// The digest will be of this algorithm: as long as nothing came in, hash with that one.
+    pub fn expect(&mut self, algorithm: Algorithm) {
+        if self.offset == 0 {
+            self.algorithm = algorithm;
+            self.hasher = Some(Hasher::new(algorithm));
+        }
+    }
+
+    /// end-6: the object is whole; if it has the digest, it becomes a blob of the repository.
+    pub async fn commit(mut self, digest: &Digest) -> Result<(), RegistryError> {
+        let hasher = self.hasher.take();
+        let hasher = hasher.filter(|hasher| hasher.algorithm() == digest.algorithm());
+        let hashed = hasher.map(Hasher::finish);
+        if let Some(actual) = &hashed
+            && actual != digest
+        {
+            return self.refuse_content(digest, actual.clone()).await;
+        }
+        if let Err(failure) = self.finish().await {
+            return Err(self.let_go(failure).await);
+        }
+        if hashed.is_none() {
+            let actual = self.read_back(digest.algorithm()).await?;
+            if actual != *digest {
+                return self.refuse_content(digest, actual).await;
+            }
+        }
+        // The request may have taken long, and the store be another one by now, such as the folder
+        // below one that is not mounted any more.
+        self.tools.guard.check()?;
+        let commit = CommitUpload {
+            upload: self.id.to_string(),
+            epoch: self.epoch,
+            digest: digest.to_string(),
+            size: self.offset,
+            repository: self.repository.to_string(),
+        };
+        self.tools
+            .propose(self.id, Action::CommitUpload(commit))
+            .await
+            .map(drop)
+    }
+
+    async fn refuse_content(self, expected: &Digest, actual: Digest) -> Result<(), RegistryError> {
+        let expected = expected.clone();
+        match self.cancel().await {
+            // It was sent again, since an answer was lost.
+            Ok(()) | Err(RegistryError::UploadUnknown(_)) => {
+                Err(RegistryError::DigestMismatch { expected, actual })
+            }
+            Err(error) => Err(error),
+        }
+    }
+
+    async fn finish(&mut self) -> Result<(), Failure> {
+        let writer = match self.writer.take() {
+            Some(writer) => writer,
+            // An empty blob is a blob.
+            None => {
+                let created = self.tools.store.create(&self.object_key).await;
+                created.map_err(|error| Failure::broken(RegistryError::store(error)))?
+            }
+        };
+        let size = match writer.finish().await {
+            Ok(size) => size,
+            Err(error) => {
+                let lost = self.lost(error).await;
+                // Its bytes are gone if it has expired meanwhile, and that is the answer then.
+                self.check_known().await?;
+                return Err(lost);
+            }
+        };
+        if size == self.offset {
+            Ok(())
+        } else {
+            let (id, offset) = (self.id, self.offset);
+            Err(Failure::broken(RegistryError::internal(format!(
+                "upload {id} has {size} bytes, not {offset}"
+            ))))
+        }
+    }
+
+    /// Computes the digest of the finished object.
+    async fn read_back(&self, algorithm: Algorithm) -> Result<Digest, RegistryError> {
+        let reader = self.tools.store.read(&self.object_key, None).await;
+        let mut chunks = reader.map_err(RegistryError::store)?.into_chunks();
+        let mut hasher = Hasher::new(algorithm);
+        while let Some(chunk) = chunks.next().await {
+            hasher.update(&chunk.map_err(RegistryError::store)?);
+        }
+        Ok(hasher.finish())
+    }
+}
+
+#[cfg(test)]
+mod tests;

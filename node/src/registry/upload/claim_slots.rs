@@ -1,0 +1,124 @@
+//! `Claims`: which uploads this node is about to take, so that no two requests take one from each
+//! other.
+//!
+//! Between nodes the epoch in the metadata decides; this only saves copies.
+
+use std::collections::HashMap;
+use std::collections::hash_map::Entry;
+use std::sync::{Arc, Mutex, PoisonError};
+
+use roadstead_proto::UploadId;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
+
+use crate::registry::limits::CLAIMS_MAX;
+
+/// The uploads that are being claimed. Clones share them.
+#[derive(Debug, Clone)]
+pub(super) struct Claims {
+    // Each with what ends when its claim does.
+    under_way: Arc<Mutex<HashMap<UploadId, watch::Receiver<()>>>>,
+    places: Arc<Semaphore>,
+}
+
+/// The right to claim an upload, for as long as it lives.
+#[derive(Debug)]
+pub(super) struct Claiming {
+    id: UploadId,
+    claims: Claims,
+    _place: Option<OwnedSemaphorePermit>,
+    // Dropped after the id is free again: its end wakes those who wait for that.
+    _end: watch::Sender<()>,
+}
+
+impl Claims {
+    /// None yet.
+    pub(super) fn new() -> Self {
+        Self {
+            under_way: Arc::default(),
+            places: Arc::new(Semaphore::new(CLAIMS_MAX)),
+        }
+    }
+
+    /// Waits until an upload may be claimed. `None`: another request has claimed it meanwhile, or
+    /// has tried to.
+    pub(super) async fn begin(&self, id: UploadId) -> Option<Claiming> {
+        // Before the place: who waits for a copy of the same upload keeps nobody else waiting.
+        if let Some(mut other) = self.other(id) {
+            // An error says that the sender is gone, which is what is waited for.
+            let _ = other.changed().await;
+            return None;
+        }
+        // It is never closed, so that there is one.
+        let place = Arc::clone(&self.places).acquire_owned().await.ok();
+        match self.lock().entry(id) {
+            Entry::Occupied(_) => None,
+            Entry::Vacant(free) => {
+                let (end, ended) = watch::channel(());
+                free.insert(ended);
+                Some(Claiming {
+                    id,
+                    claims: self.clone(),
+                    _place: place,
+                    _end: end,
+                })
+            }
+        }
+    }
+
+    fn other(&self, id: UploadId) -> Option<watch::Receiver<()>> {
+        self.lock().get(&id).cloned()
+    }
+
+    fn lock(&self) -> std::sync::MutexGuard<'_, HashMap<UploadId, watch::Receiver<()>>> {
+        self.under_way
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Drop for Claiming {
+    fn drop(&mut self) {
+        self.claims.lock().remove(&self.id);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures::FutureExt;
+    use uuid::Uuid;
+
+    use super::*;
+
+    fn id(number: usize) -> UploadId {
+        UploadId::new(Uuid::from_u128(number as u128))
+    }
+
+    #[tokio::test]
+    async fn who_wants_an_upload_that_is_being_claimed_waits_and_looks_again() {
+        let claims = Claims::new();
+        let claiming = claims.begin(id(1)).await.expect("nobody else does");
+        let mut another = Box::pin(claims.begin(id(1)));
+        assert!(another.as_mut().now_or_never().is_none());
+        let other = claims.begin(id(2)).now_or_never().flatten();
+        assert!(other.is_some(), "another upload has nothing to do with it");
+        drop(claiming);
+        assert!(another.await.is_none(), "it is claimed by now");
+        let again = claims.begin(id(1)).now_or_never().flatten();
+        assert!(again.is_some());
+        drop((again, other));
+        assert!(claims.lock().is_empty(), "nothing is left behind");
+    }
+
+    #[tokio::test]
+    async fn claims_beyond_the_bound_wait_for_a_place() {
+        let claims = Claims::new();
+        let mut under_way = Vec::new();
+        for number in 0..CLAIMS_MAX {
+            under_way.push(claims.begin(id(number)).await.expect("there is a place"));
+        }
+        let mut next = Box::pin(claims.begin(id(CLAIMS_MAX)));
+        assert!(next.as_mut().now_or_never().is_none());
+        under_way.pop();
+        assert!(next.await.is_some());
+    }
+}

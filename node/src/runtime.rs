@@ -1,0 +1,36 @@
+//! Concurrency building blocks: actor threads, bounded mailboxes and leader-only workers.
+//!
+//! Architecture invariant: an actor is a concurrency device, never a correctness device. A rule
+//! that must hold across nodes is decided in `apply`. Bytes do not travel through mailboxes.
+
+pub(crate) mod leader;
+pub(crate) mod limits;
+pub(crate) mod mailbox;
+
+use actix_rt::ArbiterHandle;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+/// The threads that actors live on.
+#[derive(Debug, Clone)]
+pub struct Arbiters {
+    handles: Arc<[ArbiterHandle]>,
+    next: Arc<AtomicUsize>,
+}
+
+impl Arbiters {
+    /// These threads; there must be at least one.
+    pub fn new(handles: Vec<ArbiterHandle>) -> Self {
+        assert!(!handles.is_empty(), "actors need a thread to live on");
+        Self {
+            handles: handles.into(),
+            next: Arc::default(),
+        }
+    }
+
+    /// The next one in turn.
+    pub(crate) fn pick(&self) -> &ArbiterHandle {
+        let turn = self.next.fetch_add(1, Ordering::Relaxed);
+        &self.handles[turn % self.handles.len()]
+    }
+}

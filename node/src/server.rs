@@ -1,0 +1,405 @@
+//! A node: what it is made of, and the order in which that starts and stops.
+//!
+//! Raft, RocksDB and the storage drivers live on a multi-threaded tokio runtime; actix's workers
+//! and arbiters run beside it, and call over by handles that only send.
+
+pub mod bootstrap;
+mod directories;
+pub(crate) mod limits;
+mod listeners;
+mod maintenance;
+mod nfs;
+pub mod restore;
+mod serving;
+
+use std::io;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use actix_rt::System;
+use roadstead_cluster::{Cluster, Metadata, Options, Tls, TlsFiles};
+use roadstead_crash::bound;
+use roadstead_storage::{BlobStore, Filesystem, Measured, Memory, S3};
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+use tokio::runtime::{Builder, Runtime};
+use tokio::signal::unix::{Signal, SignalKind, signal};
+use tokio::time::sleep;
+
+use self::directories::{Folders, absolute};
+use self::limits::{LOG_ENTRIES_KEPT, RELEASE_TIME, SNAPSHOT_AFTER_ENTRIES};
+use self::listeners::Listeners;
+use self::serving::Serving;
+use crate::config::limits::PROPOSAL_TIMEOUT;
+use crate::config::{Config, Driver, Group, Loaded};
+use crate::error::with_causes;
+use crate::gc;
+use crate::http::Anteroom;
+use crate::net::Bound;
+use crate::registry::Policy;
+use crate::runtime::limits::{Capacity, FILE_DESCRIPTORS_MIN};
+use crate::telemetry::Metrics;
+use crate::telemetry::logs::{self, Logs};
+
+/// Why a node is not running.
+#[derive(Debug)]
+pub enum Stopped {
+    /// The configuration is wrong.
+    Config(String),
+    /// It could not start.
+    Start(String),
+    /// It failed while it ran.
+    Failed(String),
+}
+
+/// Runs a node until it is told to stop, or fails.
+///
+/// # Errors
+/// [`Stopped`], with a sentence for people.
+pub fn run(loaded: Loaded) -> Result<(), Stopped> {
+    let policy = Policy::new(&loaded.config).map_err(Stopped::Config)?;
+    // Before anything opens files of its own.
+    let capacity = file_capacity()?;
+    let logs = logs::install(&loaded.config.log).map_err(|error| start_error(&error))?;
+    for warning in &loaded.warnings {
+        tracing::warn!("{warning}");
+    }
+    let runtime = Builder::new_multi_thread()
+        .thread_name("roadstead")
+        .enable_all()
+        .build()
+        .map_err(system_error("start the runtime"))?;
+    let result = System::new().block_on(serve(loaded.config, policy, capacity, &runtime, &logs));
+    // A call to a store that hangs is not waited for: nothing that it could still do was promised.
+    runtime.shutdown_timeout(RELEASE_TIME);
+    drop(logs);
+    result
+}
+
+fn start_error(error: &dyn std::error::Error) -> Stopped {
+    Stopped::Start(with_causes(error))
+}
+
+/// Says what the system did not let the node do, where its own words are all there is.
+fn system_error(what: &'static str) -> impl Fn(io::Error) -> Stopped {
+    move |error| {
+        let hint = match error.kind() {
+            io::ErrorKind::WouldBlock => {
+                "; there may be no more threads: look at `ulimit -u`, and at the limit on tasks of \
+                 the service or container"
+            }
+            _ => "",
+        };
+        Stopped::Start(format!("cannot {what}: {error}{hint}"))
+    }
+}
+
+/// What all parts of a node are started with.
+struct Environment<'a> {
+    config: Config,
+    capacity: Capacity,
+    runtime: &'a Runtime,
+    logs: &'a Logs,
+    metrics: Arc<Metrics>,
+    folders: Folders,
+}
+
+/// Starts a node, waits until it is to end, and stops it.
+async fn serve(
+    mut config: Config,
+    policy: Policy,
+    capacity: Capacity,
+    runtime: &Runtime,
+    logs: &Logs,
+) -> Result<(), Stopped> {
+    let drain = config.cluster.group.as_ref().map(|group| group.drain);
+    if let Some(timeout) = drain.and_then(|drain| drain.timeout) {
+        config.http.drain_timeout = timeout;
+    }
+    let mut signals = Signals::listen().map_err(system_error("listen for signals"))?;
+    let mut listeners = Listeners::bind(&config)?;
+    let address = listeners.http.address;
+    let environment = Environment {
+        folders: Folders::of(&config)?,
+        metrics: Arc::new(Metrics::new()),
+        config,
+        capacity,
+        runtime,
+        logs,
+    };
+    let found = find_cluster(&environment, &mut listeners, &mut signals).await?;
+    let Some((store, metadata)) = found else {
+        return Ok(());
+    };
+    let serving = Serving::start(&environment, listeners, policy, store, metadata.clone())?;
+    announce(address, &environment.folders);
+
+    let result = wait(&mut signals, &metadata).await;
+    serving.drain();
+    if let (Ok(()), Some(drain)) = (&result, drain) {
+        // Load balancers are to see it before a request is refused.
+        tokio::select! {
+            () = sleep(drain.notice) => {}
+            () = signals.interrupted() => {}
+        }
+    }
+    let is_graceful = result.is_ok() && !environment.config.http.drain_timeout.is_zero();
+    serving.stop(is_graceful, signals.interrupted()).await;
+    tracing::info!("stopped");
+    result
+}
+
+/// Opens store and metadata, and waits until there is a cluster that decides. `None`: somebody did
+/// not want to wait for it.
+async fn find_cluster(
+    environment: &Environment<'_>,
+    listeners: &mut Listeners,
+    signals: &mut Signals,
+) -> Result<Option<(Arc<dyn BlobStore>, Metadata)>, Stopped> {
+    let Environment {
+        config, capacity, ..
+    } = environment;
+    let group = config.cluster.group.clone().zip(listeners.group.take());
+    // A node alone has nothing to wait for.
+    let anteroom = match &group {
+        Some(_) => {
+            let http = [&listeners.http].into_iter().chain(&listeners.debug);
+            let started = Anteroom::start(http, listeners.administration.as_ref(), *capacity);
+            Some(started.map_err(system_error("answer before there is a cluster"))?)
+        }
+        None => None,
+    };
+    let mut opening = environment.runtime.spawn(open(
+        config.storage.driver.clone(),
+        environment.folders.metadata.clone(),
+        group,
+        Arc::clone(&environment.metrics),
+    ));
+    // Finding the others may take for ever.
+    let opened = tokio::select! {
+        opened = &mut opening => opened.map_err(|error| start_error(&error))?,
+        () = signals.next() => {
+            opening.abort();
+            tracing::info!("stopped before the cluster was found");
+            return Ok(None);
+        }
+    };
+    let (store, metadata) = opened.map_err(|error| start_error(&error))?;
+    tokio::select! {
+        settled = settle_ages(&metadata, config) => settled.map_err(|error| start_error(&error))?,
+        () = signals.next() => {
+            tracing::info!("stopped before there was a quorum");
+            return Ok(None);
+        }
+    }
+    if let Some(anteroom) = anteroom {
+        anteroom.stop().await;
+    }
+    Ok(Some((store, metadata)))
+}
+
+/// Opens the object store and the metadata, and makes sure that they belong together.
+async fn open(
+    driver: Driver,
+    datadir: PathBuf,
+    group: Option<(Group, Bound)>,
+    metrics: Arc<Metrics>,
+) -> Result<(Arc<dyn BlobStore>, Metadata), bootstrap::FoundingError> {
+    if let (Some(_), Driver::Filesystem { root }) = (&group, &driver) {
+        nfs::warn_of_absent_names(root);
+    }
+    let store = open_store(driver).await?;
+    let store: Arc<dyn BlobStore> = Arc::new(Measured::new(store, metrics));
+    let proposal_timeout = group.as_ref().map(|(group, _)| group.proposal_timeout);
+    let allowed = group.as_ref().and_then(|(group, _)| group.feature_level);
+    let feature_level = bootstrap::feature_level(allowed);
+    let cluster = match group {
+        Some((group, bound)) => Some(cluster_of(group, bound, store.as_ref()).await?),
+        None if Metadata::is_fresh(&datadir) => {
+            bootstrap::check_fresh(store.as_ref()).await?;
+            None
+        }
+        None => None,
+    };
+    let options = Options {
+        datadir,
+        proposal_timeout: proposal_timeout.unwrap_or(PROPOSAL_TIMEOUT),
+        snapshot_after_entries: bound("ROADSTEAD_SNAPSHOT_AFTER", SNAPSHOT_AFTER_ENTRIES),
+        keep_entries: bound("ROADSTEAD_LOG_KEPT", LOG_ENTRIES_KEPT),
+        feature_level_max: feature_level,
+        cluster,
+    };
+    let metadata = Metadata::open(&options).await?;
+    while let Err(error) = bootstrap::take_part(&metadata, store.as_ref()).await {
+        match error {
+            bootstrap::FoundingError::Metadata(reason) if waits_for_quorum(&reason) => {}
+            error => return Err(error),
+        }
+    }
+    // Not before: one that has another store ends here, and would take its vote with it.
+    metadata.vote().await?;
+    metadata.formed().await;
+    Ok((store, metadata))
+}
+
+/// Opens the object store of a configuration.
+///
+/// # Errors
+/// When it cannot be used.
+pub async fn open_store(driver: Driver) -> roadstead_storage::Result<Arc<dyn BlobStore>> {
+    Ok(match driver {
+        Driver::Filesystem { root } => Arc::new(Filesystem::open(root).await?),
+        Driver::InMemory => Arc::new(Memory::new()),
+        Driver::S3(options) => Arc::new(S3::open(*options).await?),
+    })
+}
+
+/// What the metadata are told of the other nodes.
+async fn cluster_of(
+    group: Group,
+    bound: Bound,
+    store: &dyn BlobStore,
+) -> Result<Cluster, bootstrap::FoundingError> {
+    let found_refusal = match bootstrap::check_fresh(store).await {
+        Ok(()) => None,
+        // A node that joins finds its cluster's marker there.
+        Err(
+            error @ (bootstrap::FoundingError::StoreInUse { .. }
+            | bootstrap::FoundingError::StoreUnmarked),
+        ) => Some(error.to_string()),
+        Err(error) => return Err(error),
+    };
+    tracing::info!("other nodes reach this one at {}", group.advertise);
+    let tls = group.tls.map(|files| {
+        Tls::open(TlsFiles {
+            ca: files.ca,
+            certificate: files.certificate,
+            key: files.key,
+        })
+    });
+    let tls = tls.transpose()?.map(Arc::new);
+    if let (Some(tls), Some(host)) = (&tls, group.advertise.host()) {
+        tls.check(host)?;
+    }
+    Ok(Cluster {
+        name: group.name,
+        tls,
+        listener: bound.into_listener(),
+        address: group.advertise.to_string(),
+        members: group.members.iter().map(ToString::to_string).collect(),
+        join: group.join.map(|address| address.to_string()),
+        found_refusal,
+        timing: group.timing,
+    })
+}
+
+/// Whether to try again: the cluster had nobody to decide for as long as a request waits. Says so.
+fn waits_for_quorum(reason: &roadstead_cluster::Error) -> bool {
+    use roadstead_cluster::Error as E;
+    let waits = matches!(reason, E::Unavailable(_) | E::TimedOut(_));
+    if waits {
+        tracing::info!("waiting for the cluster: {}", with_causes(reason));
+    }
+    waits
+}
+
+/// Puts the ages of the configuration into the settings, as soon as somebody can decide.
+async fn settle_ages(metadata: &Metadata, config: &Config) -> Result<(), gc::CollectionError> {
+    loop {
+        let ages = gc::settle_ages(metadata, &config.collection, &config.storage.upload_purging);
+        match ages.await {
+            Err(gc::CollectionError::Metadata(reason)) if waits_for_quorum(&reason) => {}
+            settled => return settled,
+        }
+    }
+}
+
+/// Raises the soft limit of open files as far as the system allows, and refuses to start with too
+/// few.
+fn file_capacity() -> Result<Capacity, Stopped> {
+    let limit = getrlimit(Resource::Nofile);
+    // A limit that stays as it is was good enough or is complained of below.
+    let _ = setrlimit(
+        Resource::Nofile,
+        Rlimit {
+            current: limit.maximum,
+            maximum: limit.maximum,
+        },
+    );
+    match getrlimit(Resource::Nofile).current {
+        Some(found) if found < FILE_DESCRIPTORS_MIN => Err(Stopped::Start(format!(
+            "only {found} files may be open at once, but the registry needs at least \
+             {FILE_DESCRIPTORS_MIN}; raise the limit (`ulimit -n 65536`, or `LimitNOFILE` of the \
+             service)"
+        ))),
+        // `None` is no limit at all.
+        found => Ok(Capacity::of(found)),
+    }
+}
+
+/// Says where things are, and what to try next.
+fn announce(address: std::net::SocketAddr, folders: &Folders) {
+    let port = address.port();
+    let host = if address.ip().is_unspecified() {
+        format!("localhost:{port}")
+    } else {
+        address.to_string()
+    };
+    tracing::info!(
+        "roadstead {} listens on http://{address}",
+        env!("CARGO_PKG_VERSION")
+    );
+    tracing::info!(
+        "blobs lie in {}, metadata in {}",
+        folders.data,
+        absolute(&folders.metadata)
+    );
+    tracing::info!("try next: docker tag IMAGE {host}/IMAGE && docker push {host}/IMAGE");
+}
+
+/// The signals that end a node.
+struct Signals {
+    terminate: Signal,
+    interrupt: Signal,
+}
+
+impl Signals {
+    fn listen() -> std::io::Result<Self> {
+        let terminate = signal(SignalKind::terminate())?;
+        Ok(Self {
+            terminate,
+            interrupt: signal(SignalKind::interrupt())?,
+        })
+    }
+
+    /// Somebody at the terminal does not want to wait. A service manager may send its signal to
+    /// more than one process of a group, so that a second SIGTERM means nothing new.
+    async fn interrupted(&mut self) {
+        self.interrupt.recv().await;
+    }
+
+    async fn next(&mut self) {
+        tokio::select! {
+            _ = self.terminate.recv() => {}
+            _ = self.interrupt.recv() => {}
+        }
+    }
+}
+
+/// Waits for a signal, until somebody wants the node to be drained, or until the metadata fail.
+async fn wait(signals: &mut Signals, metadata: &Metadata) -> Result<(), Stopped> {
+    tokio::select! {
+        () = signals.next() => {
+            tracing::info!("stopping: requests in flight are finished first");
+            Ok(())
+        }
+        () = metadata.drained() => {
+            tracing::info!("draining: requests in flight are finished first, then the node stops");
+            Ok(())
+        }
+        error = metadata.failed() => {
+            let message = with_causes(&error);
+            tracing::error!("{message}");
+            Err(Stopped::Failed(message))
+        }
+    }
+}

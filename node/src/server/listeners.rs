@@ -1,0 +1,59 @@
+//! The places where a node listens. They are taken before anything else is begun, so that a port in
+//! use is the first thing that is complained of.
+
+use super::Stopped;
+use crate::config::{Address, Administration, Config};
+use crate::net::Bound;
+
+/// All of them, bound and not yet served.
+pub(super) struct Listeners {
+    pub(super) http: Bound,
+    pub(super) debug: Option<Bound>,
+    pub(super) administration: Option<Bound>,
+    /// For other nodes, where there may be some.
+    pub(super) group: Option<Bound>,
+}
+
+impl Listeners {
+    pub(super) fn bind(config: &Config) -> Result<Self, Stopped> {
+        let debug = config.http.debug.as_ref();
+        let group = config.cluster.group.as_ref();
+        Ok(Self {
+            http: bind("http.addr", &config.http.addr)?,
+            debug: debug
+                .map(|debug| bind("http.debug.addr", &debug.addr))
+                .transpose()?,
+            administration: bind_administration(&config.cluster.administration)?,
+            group: group
+                .map(|group| bind("cluster.listen", &group.listen))
+                .transpose()?,
+        })
+    }
+}
+
+fn bind(key: &str, address: &Address) -> Result<Bound, Stopped> {
+    Bound::bind(address).map_err(|error| {
+        let hint = match error.kind() {
+            std::io::ErrorKind::AddrInUse => "another process has that port; stop it, or choose",
+            std::io::ErrorKind::PermissionDenied => "this user may not take that port; choose",
+            _ => "choose",
+        };
+        Stopped::Start(format!(
+            "cannot listen on {address}: {error}; {hint} another `{key}`"
+        ))
+    })
+}
+
+/// Nobody has asked for the default address: where it is taken, the node serves without being
+/// administered.
+fn bind_administration(written: &Administration) -> Result<Option<Bound>, Stopped> {
+    match bind("cluster.admin.addr", &written.addr) {
+        Err(Stopped::Start(message)) if !written.is_given => {
+            tracing::warn!(
+                "{message}; until then `roadstead gc` and others cannot reach this node"
+            );
+            Ok(None)
+        }
+        bound => bound.map(Some),
+    }
+}

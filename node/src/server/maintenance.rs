@@ -1,0 +1,47 @@
+//! Periodic maintenance that every node runs for itself.
+
+use std::path::PathBuf;
+
+use roadstead_cluster::Metadata;
+use tokio::time::MissedTickBehavior;
+
+use super::limits::{LOG_LOOK, SNAPSHOT_BYTES};
+use crate::admin::limits::SNAPSHOT_TIME;
+use crate::integrity::disk_space::Space;
+use crate::integrity::limits::STORE_LOOK;
+use crate::integrity::marker::{GuardError, StoreGuard};
+
+/// Looks at the marker now and then: a cluster whose store was taken over by a restore must not go
+/// on taking pushes.
+pub(super) async fn watch_store(guard: StoreGuard) {
+    let mut look = tokio::time::interval(STORE_LOOK);
+    loop {
+        look.tick().await;
+        if let Err(GuardError::Metadata(
+            roadstead_cluster::Error::Stopped(_) | roadstead_cluster::Error::Removed(_),
+        )) = guard.look().await
+        {
+            return;
+        }
+    }
+}
+
+/// Has the log purged where its entries are few and large, or the disk of the metadata is short.
+pub(super) async fn shorten_log(metadata: Metadata, space: Space, folder: PathBuf) {
+    let mut look = tokio::time::interval(LOG_LOOK);
+    // Two looks without a pause would take anybody for quiet.
+    look.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut applied = 0;
+    loop {
+        look.tick().await;
+        // Not while somebody makes room: what is deleted is merged, and a snapshot keeps what it
+        // was merged from, so that for a while there would be less.
+        let former = std::mem::replace(&mut applied, metadata.status().last_applied_index);
+        let is_short = former == applied && space.is_short_with(&folder, SNAPSHOT_BYTES);
+        match metadata.shorten_log(SNAPSHOT_TIME, is_short).await {
+            Ok(()) => {}
+            Err(roadstead_cluster::Error::Stopped(_)) => return,
+            Err(error) => tracing::warn!(%error, "the Raft log was not shortened"),
+        }
+    }
+}

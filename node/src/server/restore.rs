@@ -1,0 +1,311 @@
+//! How a cluster is begun anew from a backup: a data folder for its first node, and a marker in the
+//! store that says so.
+//!
+//! The marker is written when everything else is done, and the folder gets its name after it: what
+//! was interrupted before has changed nothing, and can be done again.
+
+use std::fs::{self, TryLockError};
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::Stream;
+use roadstead_cluster::{Metadata, OpenError, Options, Restore, create_folder};
+use roadstead_proto::rpc::admin::{BackupHead, BackupPiece};
+use roadstead_proto::rpc::metadata::command::Action;
+use roadstead_proto::rpc::metadata::{ConfirmMarker, RestoreCluster};
+use roadstead_storage::{BlobStore, Marker};
+use tokio::sync::mpsc;
+use tokio::time::{Instant, sleep_until};
+use uuid::Uuid;
+
+use super::bootstrap;
+use super::limits::{LOG_ENTRIES_KEPT, SNAPSHOT_AFTER_ENTRIES};
+use super::open_store;
+use crate::config::limits::PROPOSAL_TIMEOUT;
+use crate::config::{Config, DataFolder};
+use crate::error::{Refused, outcome, with_causes};
+use crate::gc;
+use crate::integrity::divergence;
+use crate::integrity::marker::StoreGuard;
+use crate::verify::{Event, Report, Verifier, VerifyError, Wanted};
+
+/// Why nothing was restored.
+#[derive(Debug, thiserror::Error)]
+pub enum RestoreError {
+    /// There is something already.
+    #[error(
+        "{} holds metadata already; move it away, or set another `cluster.datadir`",
+        .0.display()
+    )]
+    NotEmpty(PathBuf),
+    /// It could not get the name that it has to have.
+    #[error(
+        "{} is a mount point, or not empty ({source}); set `cluster.datadir` to a folder that does \
+         not exist yet, below it for one",
+        .path.display()
+    )]
+    InTheWay {
+        /// The folder.
+        path: PathBuf,
+        /// What the system said.
+        source: io::Error,
+    },
+    /// Nothing would be kept.
+    #[error("`cluster.datadir` is not set, so that nothing would be kept")]
+    NoFolder,
+    /// The store is none of a cluster.
+    #[error(
+        "the object store holds no marker of a cluster: it is another one, or empty, or not \
+         mounted; restore beside the store that the backup belongs to, or a copy of it"
+    )]
+    NoMarker,
+    /// The store is another cluster's.
+    #[error("the object store belongs to cluster {found}, and the backup to {own}")]
+    StoreOfAnother {
+        /// Whose store it is.
+        found: Uuid,
+        /// Whose backup it is.
+        own: String,
+    },
+    /// Its nodes have left another heartbeat meanwhile.
+    #[error(
+        "nodes of the cluster still run on this object store, and would take no pushes any more: \
+         stop them, or say `--take-over`. A trial needs a copy of the store"
+    )]
+    StillAlive,
+    /// Another one writes to this folder, or beside it: the lock is that of the parent.
+    #[error(
+        "another `roadstead cluster restore` is at work in {}; wait for its end, or stop it first",
+        .0.display()
+    )]
+    Underway(PathBuf),
+    /// Two clusters would go on from one backup.
+    #[error(
+        "another `roadstead cluster restore` has begun the cluster anew meanwhile; have this node \
+         join it with `cluster.join`"
+    )]
+    Overtaken,
+    /// The store cannot be asked.
+    #[error("the object store cannot be used: {0}")]
+    Store(#[from] roadstead_storage::Error),
+    /// The backup cannot be read, or the folder not written.
+    #[error("{0}")]
+    Folder(#[from] OpenError),
+    /// The system refuses.
+    #[error("cannot write {}: {source}", .path.display())]
+    System {
+        /// What was to be written.
+        path: PathBuf,
+        /// What the system said.
+        source: io::Error,
+    },
+    /// The restored metadata do not answer.
+    #[error("the restored metadata cannot be used: {0}")]
+    Metadata(#[from] roadstead_cluster::Error),
+    /// They refuse what a restored cluster never should.
+    #[error("the restored metadata refuse to begin anew ({0:?})")]
+    Refused(Refused),
+    /// What it names could not be looked for.
+    #[error("{0}")]
+    Verify(#[from] VerifyError),
+}
+
+/// Restores a backup, and tells what of it the store lacks. Answers the new incarnation. Unless it
+/// `takes_over`, it waits for as long as nodes that still run need to show themselves.
+///
+/// # Errors
+/// [`RestoreError`]; the data folder does not exist then.
+pub async fn restore(
+    config: &Config,
+    head: &BackupHead,
+    pieces: impl Stream<Item = io::Result<BackupPiece>> + Send + Unpin,
+    events: &mpsc::Sender<Event>,
+    takes_over: bool,
+) -> Result<u64, RestoreError> {
+    let DataFolder::At(datadir) = &config.cluster.data else {
+        return Err(RestoreError::NoFolder);
+    };
+    let (datadir, partial) = &named(datadir)?;
+    if !Metadata::is_fresh(datadir) {
+        return Err(RestoreError::NotEmpty(datadir.clone()));
+    }
+    let store = open_store(config.storage.driver.clone()).await?;
+    let marker = store.read_marker().await?.ok_or(RestoreError::NoMarker)?;
+    if marker.cluster_id.to_string() != head.cluster_id {
+        return Err(RestoreError::StoreOfAnother {
+            found: marker.cluster_id,
+            own: head.cluster_id.clone(),
+        });
+    }
+    let heard = divergence::of_life(store.as_ref(), &marker).await?;
+    let told = Instant::now() + divergence::interval().mul_f64(1.2);
+    let group = config.cluster.group.as_ref();
+    let system = |path: &Path| {
+        let path = path.to_owned();
+        move |source| RestoreError::System { path, source }
+    };
+    // Two at once would each take the other's folder for what an interrupted one has left.
+    let parent = datadir.parent().unwrap_or(datadir);
+    create_folder(parent).map_err(system(parent))?;
+    let locked = fs::File::open(parent).map_err(system(parent))?;
+    locked.try_lock().map_err(|error| match error {
+        TryLockError::WouldBlock => RestoreError::Underway(parent.to_owned()),
+        TryLockError::Error(source) => system(parent)(source),
+    })?;
+    match fs::remove_dir_all(partial) {
+        Err(error) if error.kind() != io::ErrorKind::NotFound => {
+            return Err(system(partial)(error));
+        }
+        _ => {}
+    }
+    // The folder gets its name by a rename in the end. What would hinder that is known now.
+    match fs::remove_dir(datadir) {
+        Err(error) if error.kind() != io::ErrorKind::NotFound => {
+            return Err(RestoreError::InTheWay {
+                path: datadir.clone(),
+                source: error,
+            });
+        }
+        _ => {}
+    }
+    let address = group.map(|group| group.advertise.to_string());
+    let restored = Restore {
+        datadir: partial,
+        address: address.unwrap_or_default(),
+    };
+    roadstead_cluster::restore(&restored, pieces).await?;
+    let allowed = group.and_then(|group| group.feature_level);
+    let options = Options {
+        datadir: partial.clone(),
+        proposal_timeout: PROPOSAL_TIMEOUT,
+        snapshot_after_entries: SNAPSHOT_AFTER_ENTRIES,
+        keep_entries: LOG_ENTRIES_KEPT,
+        feature_level_max: bootstrap::feature_level(allowed),
+        cluster: None,
+    };
+    let metadata = Metadata::open(&options).await?;
+    // Two that restore at the same moment would not tell each other's marker from their own if both
+    // went on by one.
+    let step = 1 + u64::from(Uuid::new_v4().as_bytes()[0]);
+    let incarnation = marker.incarnation.max(head.incarnation) + step;
+    let fresh = Marker {
+        cluster_id: marker.cluster_id,
+        incarnation,
+    };
+    let begun = begin(&metadata, &store, &fresh, restored.address, events).await;
+    metadata.close().await?;
+    begun?;
+    if !takes_over {
+        let waits = Event::Progress("whether its nodes still run", Report::default());
+        // Who has gone does not see it.
+        let _ = events.send(waits).await;
+        sleep_until(told).await;
+        if divergence::of_life(store.as_ref(), &marker).await? != heard {
+            fs::remove_dir_all(partial).map_err(system(partial))?;
+            return Err(RestoreError::StillAlive);
+        }
+    }
+    if store.read_marker().await? != Some(marker) {
+        fs::remove_dir_all(partial).map_err(system(partial))?;
+        return Err(RestoreError::Overtaken);
+    }
+    // Nobody else has noticed until here. From now on the former life of the cluster writes
+    // nothing.
+    store.write_marker(&fresh).await?;
+    fs::rename(partial, datadir).map_err(system(datadir))?;
+    locked.sync_all().map_err(system(parent))?;
+    Ok(incarnation)
+}
+
+/// The data folder by its whole name, and the one beside it that is written first.
+fn named(datadir: &Path) -> Result<(PathBuf, PathBuf), RestoreError> {
+    let in_the_way = |source| RestoreError::InTheWay {
+        path: datadir.to_owned(),
+        source,
+    };
+    let whole = std::path::absolute(datadir).map_err(in_the_way)?;
+    let Some(name) = whole.file_name() else {
+        let nameless = io::Error::new(io::ErrorKind::InvalidInput, "it has no name of its own");
+        return Err(in_the_way(nameless));
+    };
+    let mut partial = name.to_owned();
+    partial.push(".restoring");
+    let partial = whole.with_file_name(partial);
+    Ok((whole, partial))
+}
+
+/// The cluster's new life, in the metadata alone, and what of them the store lacks.
+async fn begin(
+    metadata: &Metadata,
+    store: &Arc<dyn BlobStore>,
+    marker: &Marker,
+    address: String,
+    events: &mpsc::Sender<Event>,
+) -> Result<(), RestoreError> {
+    let (cluster_id, incarnation) = (marker.cluster_id.to_string(), marker.incarnation);
+    let restore = RestoreCluster {
+        cluster_id: cluster_id.clone(),
+        incarnation,
+        node: metadata.identity().node,
+        instance: metadata.identity().instance.to_string(),
+        address,
+    };
+    propose(metadata, Action::RestoreCluster(restore)).await?;
+    let tools = gc::Tools {
+        metadata: metadata.clone(),
+        store: Arc::clone(store),
+        guard: StoreGuard::new(metadata.clone(), Arc::clone(store)),
+    };
+    let wanted = Wanted {
+        hash: false,
+        bytes_per_second: 0,
+    };
+    Verifier::for_restore(tools).run(wanted, events).await?;
+    let confirm = ConfirmMarker {
+        cluster_id,
+        incarnation,
+    };
+    propose(metadata, Action::ConfirmMarker(confirm)).await
+}
+
+async fn propose(metadata: &Metadata, action: Action) -> Result<(), RestoreError> {
+    let response = metadata.propose(action).await?;
+    outcome(response).map(drop).map_err(RestoreError::Refused)
+}
+
+/// For how long a backup is sure to find everything that it names, if that is over.
+pub fn is_too_old(head: &BackupHead, now_unix_ms: u64) -> Option<Duration> {
+    let age_ms = now_unix_ms.saturating_sub(head.taken_at_unix_ms);
+    (age_ms > head.reading_delay_ms).then(|| Duration::from_millis(head.reading_delay_ms))
+}
+
+/// A sentence for people.
+pub fn sentence(error: &RestoreError) -> String {
+    with_causes(error)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// What is written first is removed when it fails: it must never be a folder of somebody.
+    #[test]
+    fn what_is_written_first_lies_beside_the_data_folder() {
+        let here = std::env::current_dir().unwrap();
+        for (datadir, expected) in [
+            ("/data/node.1", PathBuf::from("/data/node.1.restoring")),
+            ("node1/", here.join("node1.restoring")),
+            (".", here.with_extension("restoring")),
+        ] {
+            let (whole, partial) = named(Path::new(datadir)).unwrap();
+            assert_eq!(partial, expected);
+            assert!(!partial.starts_with(&whole) && !whole.starts_with(&partial));
+        }
+        for nameless in ["/", "..", "a/.."] {
+            let refused = named(Path::new(nameless)).expect_err(nameless);
+            assert!(matches!(refused, RestoreError::InTheWay { .. }));
+        }
+    }
+}

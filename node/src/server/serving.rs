@@ -1,0 +1,282 @@
+//! `Serving`: what runs while a node serves. It starts from the bottom up, and stops from the top
+//! down.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use actix_rt::Arbiter;
+use roadstead_cluster::Metadata;
+use roadstead_storage::BlobStore;
+
+use super::directories::Folders;
+use super::limits::RELEASE_TIME;
+use super::listeners::Listeners;
+use super::maintenance::{shorten_log, watch_store};
+use super::{Environment, Stopped, system_error};
+use crate::admin::{self, Administration};
+use crate::config::{Config, Untagged};
+use crate::gc;
+use crate::gc::CollectionState;
+use crate::gc::limits::UNTAGGED_LOOK;
+use crate::gc::{Collector, CollectorOptions};
+use crate::health::Health;
+use crate::http::{Server, Shared};
+use crate::integrity::disk_space::Space;
+use crate::integrity::divergence::Heartbeats;
+use crate::integrity::marker::StoreGuard;
+use crate::registry::Repositories;
+use crate::registry::repositories::DeletionResumer;
+use crate::registry::upload::Tools;
+use crate::registry::upload::Uploads;
+use crate::registry::{Policy, Registry};
+use crate::runtime::Arbiters;
+use crate::runtime::leader;
+use crate::telemetry::limits::LOG_LAST_LINES_TIME;
+use crate::telemetry::metrics::RaftState;
+use crate::telemetry::{AccessLog, Metrics};
+use crate::verify::Verifier;
+
+/// A node that serves.
+pub(super) struct Serving {
+    metadata: Metadata,
+    uploads: Uploads,
+    collector: Collector,
+    administration: Administration,
+    shared: Arc<Shared>,
+    access_log: AccessLog,
+    server: Server,
+    debug_server: Option<Server>,
+}
+
+impl Serving {
+    /// Starts everything over a store and metadata that belong together.
+    pub(super) fn start(
+        environment: &Environment<'_>,
+        listeners: Listeners,
+        policy: Policy,
+        store: Arc<dyn BlobStore>,
+        metadata: Metadata,
+    ) -> Result<Self, Stopped> {
+        let Environment {
+            config,
+            capacity,
+            runtime,
+            logs,
+            metrics,
+            folders,
+        } = environment;
+        show_raft(metrics, metadata.clone());
+        let workers = std::thread::available_parallelism().map_or(1, usize::from);
+        let arbiters = Arbiters::new((0..workers).map(|_| Arbiter::new().handle()).collect());
+        let guard = StoreGuard::new(metadata.clone(), Arc::clone(&store));
+        let space = watch_space(config, folders, &metadata)?;
+        let tools = Tools {
+            metadata: metadata.clone(),
+            store: Arc::clone(&store),
+            guard: guard.clone(),
+            space: space.clone(),
+            metrics: Arc::clone(metrics),
+        };
+        let uploads = Uploads::start(tools, arbiters.clone(), capacity.uploads);
+        release_on_request(&metadata, &uploads);
+        let collection_tools = gc::Tools {
+            metadata: metadata.clone(),
+            store: Arc::clone(&store),
+            guard: guard.clone(),
+        };
+        let collector = Collector::start(
+            collection_tools.clone(),
+            collector_options(config),
+            Arc::clone(metrics),
+            &arbiters,
+            runtime.handle().clone(),
+        );
+        show_collection(metrics, collector.clone());
+        if !config.storage.is_read_only {
+            let resumer = DeletionResumer::new(metadata.clone());
+            runtime.spawn(leader::run(metadata.clone(), resumer));
+            runtime.spawn(leader::run(metadata.clone(), Heartbeats(guard.clone())));
+        }
+        runtime.spawn(watch_store(guard.clone()));
+        runtime.spawn(shorten_log(
+            metadata.clone(),
+            space.clone(),
+            folders.metadata.clone(),
+        ));
+
+        let tools = admin::Tools {
+            metadata: metadata.clone(),
+            collector: collector.clone(),
+            uploads: uploads.clone(),
+            verifier: Verifier::new(collection_tools),
+            metrics: Arc::clone(metrics),
+            is_read_only: config.storage.is_read_only,
+            log_filter: logs.filter(),
+        };
+        let administration =
+            Administration::start(listeners.administration, tools, runtime.handle())
+                .map_err(system_error("serve administration"))?;
+
+        let health = Health::start(&config.health, Arc::clone(&store), runtime.handle());
+        let registry = Registry::new(
+            metadata.clone(),
+            store,
+            uploads.clone(),
+            Repositories::new(metadata.clone(), arbiters),
+            policy,
+            space,
+            guard,
+        );
+        let access_log =
+            AccessLog::start(&config.log).map_err(system_error("write the access log"))?;
+        metrics.show_dropped("access", access_log.dropped());
+        metrics.show_dropped("main", logs.dropped());
+        let shared = Arc::new(Shared::new(
+            registry,
+            health,
+            Arc::clone(metrics),
+            access_log.clone(),
+            &config.http,
+            *capacity,
+        ));
+        let server = Server::start(listeners.http, &config.http, &shared);
+        let server = server.map_err(system_error("serve clients"))?;
+        let debug_server = match (listeners.debug, &config.http.debug) {
+            (Some(bound), Some(debug)) => {
+                tracing::info!("metrics and health are served on http://{}", bound.address);
+                let started = Server::start_debug(bound, debug, &shared);
+                Some(started.map_err(system_error("serve metrics and health"))?)
+            }
+            _ => None,
+        };
+        Ok(Self {
+            metadata,
+            uploads,
+            collector,
+            administration,
+            shared,
+            access_log,
+            server,
+            debug_server,
+        })
+    }
+
+    /// From now on load balancers and other nodes are told to look elsewhere.
+    pub(super) fn drain(&self) {
+        self.shared.drain();
+        self.metadata.set_draining();
+    }
+
+    /// Stops everything; `interrupted` is what ends the waiting for others.
+    pub(super) async fn stop(self, is_graceful: bool, interrupted: impl Future<Output = ()>) {
+        let stopped = async {
+            self.server.stop(is_graceful).await;
+            self.collector.stop();
+            // What is left of uploads can be gone on with by the next life of the node.
+            // Repositories hold nothing: a manifest write is in the log or it is not.
+            let released = tokio::time::timeout(RELEASE_TIME, self.uploads.release_all());
+            if released.await.is_err() {
+                tracing::warn!("some uploads were not released in time");
+            }
+            self.metadata.leave().await;
+            // Last: its end is what tells operators that the node has stopped.
+            self.administration.stop().await;
+        };
+        tokio::select! {
+            () = stopped => {}
+            () = interrupted => tracing::warn!("stopping at once: interrupted"),
+        }
+        if let Some(server) = self.debug_server {
+            server.stop(false).await;
+        }
+        if let Err(error) = self.metadata.shutdown().await {
+            tracing::error!(%error, "the metadata did not stop in order");
+        }
+        self.access_log.flush(LOG_LAST_LINES_TIME);
+    }
+}
+
+/// Lets go of uploads that other nodes have a request for.
+fn release_on_request(metadata: &Metadata, uploads: &Uploads) {
+    let uploads = uploads.clone();
+    metadata.on_release(move |upload| {
+        let uploads = uploads.clone();
+        Box::pin(async move {
+            // Another node has read the id from its row.
+            if let Ok(id) = upload.parse() {
+                uploads.release(id).await;
+            }
+        })
+    });
+}
+
+fn collector_options(config: &Config) -> CollectorOptions {
+    CollectorOptions {
+        rate: config.collection.rate,
+        sweep: config.collection.sweep,
+        untagged_look: untagged_look(config.collection.untagged.as_ref()),
+        purging: config.storage.upload_purging.clone(),
+        is_read_only: config.storage.is_read_only,
+    }
+}
+
+/// A policy that lets manifests live for a short time only is looked after more often.
+fn untagged_look(untagged: Option<&Untagged>) -> Duration {
+    match untagged {
+        Some(Untagged::Expire { age, .. }) => (*age / 4).min(UNTAGGED_LOOK),
+        Some(Untagged::Keep) | None => UNTAGGED_LOOK,
+    }
+}
+
+fn watch_space(config: &Config, folders: &Folders, metadata: &Metadata) -> Result<Space, Stopped> {
+    let disks = folders.on_disk(config, metadata);
+    Space::watch(disks, config.storage.reserve).map_err(system_error("watch the disks"))
+}
+
+/// Lets every scrape ask where the node stands.
+fn show_raft(metrics: &Metrics, metadata: Metadata) {
+    metrics.show_raft(move || {
+        let status = metadata.status();
+        Some(RaftState {
+            is_leader: status.is_leader,
+            term: status.term,
+            last_log_index: status.last_log_index,
+            last_applied_index: status.last_applied_index,
+            snapshot_index: status.snapshot_index,
+            certificate_expires: metadata.certificate_expires(),
+        })
+    });
+}
+
+/// Lets every scrape ask how collection goes.
+fn show_collection(metrics: &Metrics, collector: Collector) {
+    metrics.show_collection(move || CollectionState {
+        counts: collector.progress().counts(),
+        waits: collector.progress().waits(),
+        swept: collector.progress().swept(),
+        factor: collector.factor(),
+        is_alarmed: collector.is_alarmed(),
+    });
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn untagged_manifests_are_looked_for_as_often_as_their_age_wants() {
+        let expire = |seconds| Untagged::Expire {
+            age: Duration::from_secs(seconds),
+            repositories: Vec::new(),
+        };
+        for (untagged, seconds) in [
+            (None, 60),
+            (Some(Untagged::Keep), 60),
+            (Some(expire(8)), 2),
+            (Some(expire(30 * 24 * 60 * 60)), 60),
+        ] {
+            let expected = Duration::from_secs(seconds);
+            assert_eq!(untagged_look(untagged.as_ref()), expected, "{untagged:?}");
+        }
+    }
+}
