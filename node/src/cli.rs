@@ -7,7 +7,7 @@
 
 mod cluster;
 mod collection;
-mod figures;
+mod format;
 pub(crate) mod limits;
 mod progress;
 mod remote;

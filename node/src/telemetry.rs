@@ -8,10 +8,8 @@ pub(crate) mod limits;
 pub mod logs;
 pub mod metrics;
 mod spool;
-mod timestamp;
 
 pub use access_log::AccessLog;
 pub use logs::Logs;
 pub use metrics::Metrics;
 pub use spool::Dropped;
-pub(crate) use timestamp::Rfc3339;

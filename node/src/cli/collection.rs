@@ -8,7 +8,7 @@ use roadstead_proto::rpc::admin::{
 };
 use serde_json::{Value, json};
 
-use super::figures::{age, count, size, time};
+use super::format::{age, count, size, time};
 use super::progress;
 use super::remote::{EXIT_CODES, Failure, Node, Options, Output, print, print_either, print_event};
 use super::table::Table;

@@ -8,7 +8,7 @@ use roadstead_proto::rpc::admin::{
 };
 use serde_json::{Value, json};
 
-use super::figures::time;
+use super::format::time;
 use super::progress;
 use super::remote::{EXIT_CODES, Failure, Node, Options, Output, print, print_event, print_json};
 use super::table::{Table, left, right};

@@ -4,7 +4,7 @@ use clap::{Args, Subcommand};
 use roadstead_proto::rpc::admin::{CancelUploadRequest, ListUploadsRequest, UploadPage};
 use serde_json::{Value, json};
 
-use super::figures::{age, size, time};
+use super::format::{age, size, time};
 use super::remote::{EXIT_CODES, Failure, Node, Options, Output, print_either};
 use super::repositories::{Page, print_page};
 use super::table::{Table, left, right};

@@ -5,7 +5,7 @@ use roadstead_proto::rpc::admin::verify_event::Event;
 use roadstead_proto::rpc::admin::{Finding, VerifyReport, VerifyRequest, finding};
 use serde_json::{Value, json};
 
-use super::figures::{count, size};
+use super::format::{count, size};
 use super::progress;
 use super::remote::{Failure, Node, Options, Output, print, print_event};
 use super::table::Table;

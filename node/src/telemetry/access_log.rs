@@ -9,9 +9,10 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
+use chrono::{DateTime, Utc};
+
 use super::limits::ACCESS_LOG_FIELD_BYTES_MAX;
 use super::spool::{Dropped, Spool};
-use super::timestamp::Apache;
 use crate::config::Log;
 
 /// What is written about a request. Clients choose most of it, so it is untrusted.
@@ -102,7 +103,8 @@ fn line(entry: &Entry<'_>) -> String {
         Some(_) | None => line.push('-'),
     }
     line.push_str(" [");
-    push_display(&mut line, &Apache(entry.received_at));
+    let received_at = DateTime::<Utc>::from(entry.received_at).naive_utc();
+    push_display(&mut line, &received_at.format("%d/%b/%Y:%H:%M:%S +0000"));
     line.push_str("] \"");
     push_escaped(&mut line, entry.method.as_bytes(), b' ');
     line.push(' ');

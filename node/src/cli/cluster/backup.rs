@@ -20,7 +20,7 @@ use tokio::sync::mpsc;
 use uuid::Uuid;
 
 use crate::admin::limits::EVENTS_WAITING;
-use crate::cli::figures::{age, size, time};
+use crate::cli::format::{age, size, time};
 use crate::cli::limits::{BACKUP_PIECE_BYTES_MAX, MISSING_SHOWN};
 use crate::cli::progress;
 use crate::cli::remote::{Failure, Node, Output, print, print_either, print_json};

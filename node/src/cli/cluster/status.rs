@@ -5,7 +5,7 @@ use std::io::{self, IsTerminal};
 use roadstead_proto::rpc::admin::{ClusterStatus, Member};
 use serde_json::{Value, json};
 
-use crate::cli::figures::{age, size};
+use crate::cli::format::{age, size};
 use crate::cli::remote::{Failure, Output, print, print_either, print_event};
 use crate::cli::table::{Table, left, right};
 

@@ -7,12 +7,12 @@
 
 use std::fmt::{Display, Write as _};
 
+use chrono::{DateTime, SecondsFormat, Utc};
 use serde_json::Value;
 use tracing::Level;
 
 use super::record::{BACKTRACE, Fields, Record};
 use crate::config::{Formatter, Log};
-use crate::telemetry::timestamp::Rfc3339;
 
 /// What the configuration says of every line.
 #[derive(Debug)]
@@ -77,7 +77,7 @@ impl Style {
 
     fn text(&self, record: &Record<'_>, fields: &Fields) -> String {
         let mut line = String::new();
-        push(&mut line, &Rfc3339(record.at));
+        push(&mut line, &timestamp(record));
         push(&mut line, &format_args!(" {:<5} ", record.level.as_str()));
         push_shown(&mut line, record.message);
         let mut backtrace = None;
@@ -102,7 +102,7 @@ impl Style {
 
     fn json(&self, record: &Record<'_>, fields: &Fields, names: &Names) -> String {
         let mut object = Object(String::from("{"));
-        object.push(names.time, &Rfc3339(record.at).to_string().into());
+        object.push(names.time, &timestamp(record).into());
         if let Some((name, version)) = names.version {
             object.push(name, &version.into());
         }
@@ -193,4 +193,8 @@ fn push_shown(line: &mut String, text: &str) {
             _ => line.extend(character.escape_debug()),
         }
     }
+}
+
+fn timestamp(record: &Record<'_>) -> String {
+    DateTime::<Utc>::from(record.at).to_rfc3339_opts(SecondsFormat::Micros, true)
 }
