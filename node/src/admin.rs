@@ -170,7 +170,7 @@ impl Administration {
         };
         let ended = runtime.spawn(async move {
             if let Err(error) = serve.await {
-                tracing::error!(%error, "administration has ended");
+                tracing::error!(%error, "admin server failed");
             }
         });
         tracing::info!("administration is served on {address}");
@@ -190,7 +190,7 @@ impl Administration {
             self.health.clear_service_status(name).await;
         }
         if timeout(ADMINISTRATION_STOP, &mut self.ended).await.is_err() {
-            tracing::warn!("a client of the administration service was cut off");
+            tracing::warn!("closed admin connections that were still open at shutdown");
             self.ended.abort();
         }
     }

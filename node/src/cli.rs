@@ -10,6 +10,8 @@ mod collection;
 mod format;
 pub(crate) mod limits;
 mod progress;
+#[cfg(test)]
+mod reference;
 mod remote;
 mod repositories;
 mod table;
@@ -42,40 +44,40 @@ struct Arguments {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Serve the registry. Without a file: port 5000, data in ./data.
+    /// Run a registry node. Defaults to port 5000 with data in ./data.
     Serve {
-        /// A configuration file, as CNCF Distribution's registry has it.
+        /// Configuration file in CNCF Distribution format.
         config: Option<PathBuf>,
     },
-    /// Work with configuration files.
+    /// Validate configuration.
     Config {
         #[command(subcommand)]
         command: ConfigCommand,
     },
-    /// Look at the cluster and change it: status, drain, remove and others.
+    /// Manage cluster members, backups and certificates.
     Cluster(cluster::Arguments),
-    /// Collect garbage: see how it goes, look now, pause, resume, explain.
+    /// Inspect and control garbage collection.
     Gc(collection::Arguments),
-    /// List repositories, and delete one with all that is in it.
+    /// List and delete repositories.
     Repository(repositories::Arguments),
-    /// List uploads in progress, and cancel one.
+    /// List and cancel uploads in progress.
     Upload(uploads::Arguments),
-    /// Compare the object store with the metadata, while everything runs.
+    /// Check the object store against the metadata while the registry runs.
     Verify(verify::Arguments),
     /// Print the version.
     Version,
     /// Print a completion script for a shell.
     Completions {
-        /// The shell.
+        /// Shell to generate completions for.
         shell: Shell,
     },
 }
 
 #[derive(Debug, Subcommand)]
 enum ConfigCommand {
-    /// Say whether a configuration, with the environment, is right. Changes nothing.
+    /// Validate a configuration file and the environment without starting a node.
     Check {
-        /// The file; without one, the defaults and the environment are checked.
+        /// Configuration file. If omitted, only the environment is checked.
         config: Option<PathBuf>,
     },
 }
@@ -159,14 +161,11 @@ fn check(path: Option<PathBuf>) -> ExitCode {
         complain(&message);
         return ExitCode::from(3);
     }
-    let source = loaded.source.file.map_or_else(
-        || "the defaults".to_owned(),
-        |file| file.display().to_string(),
-    );
-    say(
-        io::stdout(),
-        &format!("{source}: the configuration is right"),
-    )
+    let source = loaded
+        .source
+        .file
+        .map_or_else(|| "defaults".to_owned(), |file| file.display().to_string());
+    say(io::stdout(), &format!("{source}: configuration is valid"))
 }
 
 fn config_error(error: &ConfigError) -> ExitCode {

@@ -32,9 +32,9 @@ pub type Source = Box<dyn Error + Send + Sync>;
 #[derive(Debug, thiserror::Error)]
 #[allow(missing_docs, reason = "each variant is the sentence that it prints")]
 pub enum RegistryError {
-    #[error("no such page: {0}")]
+    #[error("path not found: {0}")]
     PathUnknown(String),
-    #[error("the method {method} is not supported here; supported are {allowed}")]
+    #[error("method {method} is not allowed; allowed methods: {allowed}")]
     MethodUnknown {
         method: String,
         allowed: &'static str,
@@ -51,91 +51,102 @@ pub enum RegistryError {
     #[error("`n` must be a number from 0 to {max}, not `{found}`")]
     PageInvalid { found: String, max: usize },
 
-    #[error("the repository `{0}` is not known to this registry")]
+    #[error("repository `{0}` not found")]
     NameUnknown(RepositoryName),
-    #[error("the blob {0} is not known in this repository")]
+    #[error("blob {0} not found in this repository")]
     BlobUnknown(Digest),
-    #[error("the manifest `{0}` is not known in this repository")]
+    #[error("manifest `{0}` not found in this repository")]
     ManifestUnknown(String),
-    #[error("the tag `{0}` is not known in this repository")]
+    #[error("tag `{0}` not found in this repository")]
     TagUnknown(String),
-    #[error("the upload `{0}` is not known in this repository; start a new one")]
+    #[error("upload `{0}` not found in this repository; start a new upload")]
     UploadUnknown(String),
 
     #[error("the range `{range}` cannot be satisfied: the blob has {size} bytes")]
     RangeUnsatisfiable { range: String, size: u64 },
-    #[error("the chunk begins at {found}, but the upload is at {offset}; go on from there")]
+    #[error("the chunk starts at offset {found}, but the upload is at {offset}; resume from there")]
     RangeOutOfOrder { found: u64, offset: u64 },
     #[error("Content-Range: {0}")]
     RangeInvalid(#[from] ContentRangeError),
-    #[error("the body has {actual} bytes, but {expected} were announced")]
+    #[error("the request body has {actual} bytes, expected {expected}")]
     SizeMismatch { expected: u64, actual: u64 },
-    #[error("the content has the digest {actual}, not {expected}; push it again")]
+    #[error("digest mismatch: got {actual}, expected {expected}; push the content again")]
     DigestMismatch { expected: Digest, actual: Digest },
-    #[error("the body broke off; ask for the upload's offset and go on from there")]
+    #[error("request body interrupted; query the upload offset and resume")]
     BodyBroken,
-    #[error("the body stood still for too long; ask for the upload's offset and go on from there")]
+    #[error("request body timed out; query the upload offset and resume")]
     BodySlow,
 
     #[error("{0}")]
     ManifestInvalid(#[from] ManifestError),
     #[error("{0}")]
     ManifestForbidden(String),
-    #[error("the body broke off; push the manifest again")]
+    #[error("request body interrupted; push the manifest again")]
     ManifestBroken,
-    #[error("the body took too long; push the manifest again")]
+    #[error("request body timed out; push the manifest again")]
     ManifestSlow,
-    #[error("a manifest has at most {MANIFEST_BYTES_MAX} bytes")]
+    #[error("the manifest exceeds the limit of {MANIFEST_BYTES_MAX} bytes")]
     ManifestTooLarge,
-    #[error("a manifest with at most {DESCRIPTORS_MAX} descriptors was too large to store")]
+    #[error(
+        "the manifest is too large to store; use fewer descriptors (at most {DESCRIPTORS_MAX})"
+    )]
     ManifestTooComplex,
-    #[error("the manifest names content that this repository does not have; push that first")]
+    #[error(
+        "the manifest references content that is not in this repository; push that content first"
+    )]
     ManifestBlobsUnknown(Vec<String>),
-    #[error("one request sets at most {TAGS_PER_PUT_MAX} tags, not {0}")]
+    #[error("too many tags in one request: {0} (at most {TAGS_PER_PUT_MAX})")]
     TooManyTags(usize),
-    #[error("manifests of this repository need the blob {digest}, {} of them named in the detail; \
-             delete those first", .manifests.len())]
+    #[error("blob {digest} is referenced by manifests in this repository ({} listed in the \
+             detail); delete them first", .manifests.len())]
     StillReferenced {
         digest: Digest,
         manifests: Vec<String>,
     },
 
-    #[error("deleting is turned off; set `storage.delete.enabled` to allow it")]
+    #[error("deletes are disabled; set `storage.delete.enabled` to allow them")]
     DeleteDisabled,
     #[error("the registry is read-only (`storage.maintenance.readonly`)")]
     ReadOnly,
-    #[error("too many {0} at once; try again in a moment")]
+    #[error("too many concurrent {}; try again later", limited_resource(.0))]
     TooMany(&'static str),
-    #[error("it is being deleted; try again in a moment")]
+    #[error("a deletion is in progress; try again later")]
     Deleting,
-    #[error("the upload is moving to another node; try again in a moment")]
+    #[error("the upload is moving to another node; try again later")]
     UploadMoving,
     #[error("{0}")]
     CollectionStopped(String),
-    #[error(
-        "a health check fails; the node's log says which, and so does /debug/health on http.debug"
-    )]
+    #[error("a health check is failing; see the node's log or /debug/health on `http.debug.addr`")]
     Unhealthy,
-    #[error("the node is stopping; send requests to another one")]
+    #[error("the node is stopping; send requests to another node")]
     Draining,
-    #[error("the node has not found its cluster yet; its log says what it waits for")]
+    #[error("the node is waiting for its cluster; see its log for details")]
     Waiting,
-    #[error("{0}; pulls and deletes go on")]
+    #[error("{0}; pulls and deletes still work")]
     Short(Room),
-    #[error("the object store is not known to be this registry's any more; its log says why")]
+    #[error("cannot confirm that the object store belongs to this registry; see the registry log")]
     StoreChanged,
     #[error("the object store is out of space")]
     NoSpace(#[source] Source),
-    #[error("the object store refuses this registry; its log says more under this request's id")]
+    #[error("the object store denied access; search the registry log for this request ID")]
     StoreRefuses(#[source] Source),
-    #[error("other uploads hold all memory that uploads may have; try again in a moment")]
+    #[error("upload buffer memory is exhausted; try again later")]
     Crowded(#[source] Source),
-    #[error("{what} cannot be reached; try again in a moment")]
+    #[error("{what} is unavailable; try again later")]
     Unavailable { what: &'static str, source: Source },
-    #[error("the bytes of {digest} are missing or damaged in the object store; push it again")]
+    #[error("blob {digest} is missing or damaged in the object store; push it again")]
     BlobDamaged { digest: Digest, source: Source },
-    #[error("an internal error; the log of the registry says more under this request's id")]
+    #[error("internal error; search the registry log for this request ID")]
     Internal(#[source] Source),
+}
+
+/// Message text for a [`RegistryError::TooMany`] value, which is also a stable metric label.
+fn limited_resource(label: &str) -> &str {
+    match label {
+        "large answers" => "large responses",
+        "blobs that are read" => "blob downloads",
+        other => other,
+    }
 }
 
 impl RegistryError {
@@ -256,7 +267,7 @@ impl Refused {
             | Reason::IdentityMismatch
             | Reason::FeatureLevel
             | Reason::Outrun => {
-                RegistryError::internal(format!("an unexpected refusal: {:?}", self.reason))
+                RegistryError::internal(format!("unexpected refusal: {:?}", self.reason))
             }
         }
     }

@@ -200,20 +200,24 @@ impl Watch {
     fn pass(&mut self) {
         self.failures_in_a_row = 0;
         if self.found.set(&self.name, None) {
-            tracing::info!(check = self.name, "a health check passes again");
+            tracing::info!(check = self.name, "health check recovered");
         }
     }
 
     fn fail(&mut self, reason: String) {
         self.failures_in_a_row = self.failures_in_a_row.saturating_add(1);
         if self.failures_in_a_row < self.pace.threshold {
-            tracing::debug!(check = self.name, reason, "a health check failed");
+            tracing::debug!(check = self.name, reason, "health check failed");
         } else if !self.found.set(&self.name, Some(reason.clone())) {
-            tracing::error!(check = self.name, reason, "a health check fails");
+            tracing::error!(
+                check = self.name,
+                reason,
+                "health check reached its failure threshold"
+            );
         }
     }
 }
 
 fn hanging(limit: Duration) -> String {
-    format!("the check did not end within {limit:?}")
+    format!("timed out after {limit:?}")
 }

@@ -143,6 +143,6 @@ fn found_or<T>(
 fn outage() -> RegistryError {
     RegistryError::Unavailable {
         what: "the metadata",
-        source: "no majority of the nodes answers, and this node alone cannot say".into(),
+        source: "no quorum, and the content is not in this node's local metadata".into(),
     }
 }

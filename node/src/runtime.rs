@@ -21,7 +21,7 @@ pub struct Arbiters {
 impl Arbiters {
     /// These threads; there must be at least one.
     pub fn new(handles: Vec<ArbiterHandle>) -> Self {
-        assert!(!handles.is_empty(), "actors need a thread to live on");
+        assert!(!handles.is_empty(), "at least one actor thread is required");
         Self {
             handles: handles.into(),
             next: Arc::default(),

@@ -84,7 +84,7 @@ fn system_error(what: &'static str) -> impl Fn(io::Error) -> Stopped {
     move |error| {
         let hint = match error.kind() {
             io::ErrorKind::WouldBlock => {
-                "; there may be no more threads: look at `ulimit -u`, and at the limit on tasks of \
+                "; the thread limit may be exhausted: check `ulimit -u` and the task limit of \
                  the service or container"
             }
             _ => "",
@@ -164,7 +164,7 @@ async fn find_cluster(
         Some(_) => {
             let http = [&listeners.http].into_iter().chain(&listeners.debug);
             let started = Anteroom::start(http, listeners.administration.as_ref(), *capacity);
-            Some(started.map_err(system_error("answer before there is a cluster"))?)
+            Some(started.map_err(system_error("start the startup listener"))?)
         }
         None => None,
     };
@@ -179,7 +179,7 @@ async fn find_cluster(
         opened = &mut opening => opened.map_err(|error| start_error(&error))?,
         () = signals.next() => {
             opening.abort();
-            tracing::info!("stopped before the cluster was found");
+            tracing::info!("stopped while waiting for the cluster");
             return Ok(None);
         }
     };
@@ -187,7 +187,7 @@ async fn find_cluster(
     tokio::select! {
         settled = settle_ages(&metadata, config) => settled.map_err(|error| start_error(&error))?,
         () = signals.next() => {
-            tracing::info!("stopped before there was a quorum");
+            tracing::info!("stopped while waiting for quorum");
             return Ok(None);
         }
     }
@@ -268,7 +268,7 @@ async fn cluster_of(
         ) => Some(error.to_string()),
         Err(error) => return Err(error),
     };
-    tracing::info!("other nodes reach this one at {}", group.advertise);
+    tracing::info!("advertising peer address {}", group.advertise);
     let tls = group.tls.map(|files| {
         Tls::open(TlsFiles {
             ca: files.ca,
@@ -327,9 +327,8 @@ fn file_capacity() -> Result<Capacity, Stopped> {
     );
     match getrlimit(Resource::Nofile).current {
         Some(found) if found < FILE_DESCRIPTORS_MIN => Err(Stopped::Start(format!(
-            "only {found} files may be open at once, but the registry needs at least \
-             {FILE_DESCRIPTORS_MIN}; raise the limit (`ulimit -n 65536`, or `LimitNOFILE` of the \
-             service)"
+            "the open file limit is {found}, but at least {FILE_DESCRIPTORS_MIN} is required; \
+             raise it with `ulimit -n 65536` or systemd's `LimitNOFILE`"
         ))),
         // `None` is no limit at all.
         found => Ok(Capacity::of(found)),
@@ -345,15 +344,15 @@ fn announce(address: std::net::SocketAddr, folders: &Folders) {
         address.to_string()
     };
     tracing::info!(
-        "roadstead {} listens on http://{address}",
+        "roadstead {} listening on http://{address}",
         env!("CARGO_PKG_VERSION")
     );
     tracing::info!(
-        "blobs lie in {}, metadata in {}",
-        folders.data,
-        absolute(&folders.metadata)
+        blobs = %folders.data,
+        metadata = %absolute(&folders.metadata),
+        "storage opened"
     );
-    tracing::info!("try next: docker tag IMAGE {host}/IMAGE && docker push {host}/IMAGE");
+    tracing::info!("to push an image: docker tag IMAGE {host}/IMAGE && docker push {host}/IMAGE");
 }
 
 /// The signals that end a node.
@@ -389,11 +388,11 @@ impl Signals {
 async fn wait(signals: &mut Signals, metadata: &Metadata) -> Result<(), Stopped> {
     tokio::select! {
         () = signals.next() => {
-            tracing::info!("stopping: requests in flight are finished first");
+            tracing::info!("stopping: waiting for requests in flight");
             Ok(())
         }
         () = metadata.drained() => {
-            tracing::info!("draining: requests in flight are finished first, then the node stops");
+            tracing::info!("draining: waiting for requests in flight before stopping");
             Ok(())
         }
         error = metadata.failed() => {

@@ -128,22 +128,22 @@ pub enum Event {
 #[derive(Debug, thiserror::Error)]
 pub enum VerifyError {
     /// Nobody listens any more.
-    #[error("nobody waits for the report any more")]
+    #[error("the client disconnected")]
     Abandoned,
     /// The store is not the cluster's.
     #[error("{0}")]
     Alarm(String),
     /// Others use the store.
     #[error(
-        "another node uses the object store with a copy of these metadata: stop the one that is \
-         not needed, and then run `roadstead verify` on the other"
+        "another node uses the object store with a copy of this metadata; stop one of the two, \
+         then run `roadstead verify` on the other"
     )]
     Outrun,
     /// The metadata did not answer.
-    #[error("the metadata cannot be used: {0}")]
+    #[error("metadata error: {0}")]
     Metadata(#[from] roadstead_cluster::Error),
     /// The store did not answer.
-    #[error("the object store cannot be used: {0}")]
+    #[error("object store error: {0}")]
     Store(#[from] StoreError),
 }
 
@@ -261,7 +261,7 @@ impl Verifier {
         let confirm = Action::ConfirmVerified(ConfirmVerified { outruns });
         let response = self.tools.metadata.propose(confirm).await?;
         outcome(response).map_err(|_refused| VerifyError::Outrun)?;
-        tracing::info!("the store was compared with the metadata: collection goes on");
+        tracing::info!("verification complete; resuming garbage collection");
         Ok(())
     }
 
@@ -327,9 +327,9 @@ impl Verifier {
         };
         let marked = || {
             let detail = if wanted.hash {
-                "right again, so that the mark is taken back"
+                "intact; damage mark cleared"
             } else {
-                "there in its size; verify with --hash, or push it again"
+                "size matches; verify with --hash, or push it again"
             };
             (Kind::Marked, detail.to_owned())
         };
@@ -390,7 +390,7 @@ impl Verifier {
             Ok(found) if found.as_deref() == Some(digest) => (size, None),
             Ok(Some(found)) => (size, Some((Kind::WrongHash, format!("hashes to {found}")))),
             Ok(None) => {
-                let detail = "the digest's algorithm is not known to this version".to_owned();
+                let detail = "unsupported digest algorithm".to_owned();
                 (size, Some((Kind::Unreadable, detail)))
             }
             // Its size was right: what is damaged are its bytes.

@@ -5,6 +5,7 @@ mod cluster {
     mod failover;
     mod formation;
     mod members;
+    mod messages;
     mod outage;
     mod requests;
     mod tls;

@@ -50,14 +50,14 @@ fn member(member: roadstead_cluster::MemberStatus) -> Member {
 }
 
 pub(super) async fn add(tools: &Tools, address: &str) -> Result<AddNodeResponse, Status> {
-    tracing::info!(address, "an operator adds a node");
+    tracing::info!(address, "node addition requested");
     let node = tools.metadata.add(address).await?;
     Ok(AddNodeResponse { node })
 }
 
 /// Has the leader change the members.
 pub(super) async fn change(tools: &Tools, change: Change) -> Result<(), Status> {
-    tracing::info!(?change, "an operator changes the members");
+    tracing::info!(?change, "membership change requested");
     tools.metadata.change(change).await
 }
 
@@ -75,7 +75,7 @@ pub(super) async fn transfer(
 }
 
 pub(super) async fn drain(tools: &Tools, node: u64) -> Result<(), Status> {
-    tracing::info!(node, "an operator has a node drained");
+    tracing::info!(node, "node drain requested");
     tools.metadata.drain(node).await
 }
 
@@ -90,7 +90,7 @@ pub(super) async fn raise_level(tools: &Tools, level: u64) -> Result<(), Status>
     let raise = Action::RaiseFeatureLevel(RaiseFeatureLevel { level });
     let response = tools.metadata.propose(raise).await;
     if outcome(response.map_err(status::of_metadata)?).is_ok() {
-        tracing::info!(level, "an operator has raised the feature level");
+        tracing::info!(level, "feature level raised");
         return Ok(());
     }
     let members = tools.metadata.members().await;
@@ -98,7 +98,7 @@ pub(super) async fn raise_level(tools: &Tools, level: u64) -> Result<(), Status>
     let present = members.settings.feature_level;
     if level < present {
         return Err(Status::failed_precondition(format!(
-            "the feature level is {present}, and it is never lowered"
+            "the feature level is {present} and cannot be lowered"
         )));
     }
     let below = members.members.iter();
@@ -107,7 +107,7 @@ pub(super) async fn raise_level(tools: &Tools, level: u64) -> Result<(), Status>
         .map(|member| format!("node {}", member.node))
         .collect();
     Err(Status::failed_precondition(format!(
-        "not every member can apply feature level {level}: update {} first, and see that its \
+        "not every member supports feature level {level}; upgrade {} first and check that \
          `cluster.featurelevel` allows it",
         below.join(", ")
     )))
@@ -117,18 +117,18 @@ pub(super) fn set_log_level(tools: &Tools, filter: &str) -> Result<(), Status> {
     if filter.split(',').all(|part| part.trim().is_empty()) {
         // It would parse, and silence all but errors.
         return Err(Status::invalid_argument(
-            "the filter is empty: `off` logs nothing, `info` is the default",
+            "the filter is empty; use `off` to disable logging or `info` for the default",
         ));
     }
     let set = tools.log_filter.set(filter);
     set.map_err(|error| {
         Status::invalid_argument(format!(
-            "{filter:?} is neither a level such as debug nor a filter such as \
+            "invalid log filter {filter:?}; expected a level such as debug or a filter such as \
              info,roadstead=debug: {}",
             with_causes(&error)
         ))
     })?;
-    tracing::info!(filter, "an operator has set what is logged");
+    tracing::info!(filter, "log filter changed");
     Ok(())
 }
 
@@ -145,7 +145,7 @@ pub(super) async fn hash_state(tools: &Tools) -> Result<StateHash, Status> {
 pub(super) type Backup = BoxStream<'static, Result<BackupPiece, Status>>;
 
 pub(super) async fn back_up(tools: &Tools) -> Result<Backup, Status> {
-    tracing::info!("an operator takes a backup");
+    tracing::info!("backup requested");
     let pieces = tools.metadata.backup().await;
     let pieces = pieces.map_err(status::of_metadata)?;
     Ok(pieces.map(Ok).boxed())

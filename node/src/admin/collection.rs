@@ -132,10 +132,7 @@ fn progress(running: &Running, is_finished: bool) -> CollectionProgress {
 pub(super) async fn set_paused(tools: &Tools, is_paused: bool) -> Result<(), Status> {
     let set = tools.collector.set_paused(is_paused).await;
     set.map_err(|error| status::of(&error))?;
-    tracing::info!(
-        is_paused,
-        "an operator has set whether collection is paused"
-    );
+    tracing::info!(is_paused, "garbage collection pause state changed");
     Ok(())
 }
 
@@ -152,8 +149,8 @@ pub(super) async fn explain(tools: &Tools, digest: &str) -> Result<Explanation, 
     let (explained, settings) = explained.map_err(status::of_metadata)?;
     if explained.blob.is_none() && explained.kept.is_empty() {
         return Err(Status::not_found(format!(
-            "nothing is known of {digest}: it was never pushed, or it was collected, and its bytes \
-             go when the reading delay is over"
+            "{digest} not found; it was never pushed, or it was collected and its data is \
+             deleted after the reading delay"
         )));
     }
     let now_ms = tools.now_ms().await?;

@@ -47,7 +47,7 @@ pub(super) async fn delete(
     let deletion = Deletion::begin(tools.metadata.clone(), name).await;
     let deletion = deletion.map_err(|error| match error {
         RegistryError::NameUnknown(name) => Status::not_found(format!(
-            "there is no repository `{name}`; `roadstead repository list` shows which there are"
+            "repository `{name}` not found; see `roadstead repository list`"
         )),
         error => status::of(&error),
     })?;

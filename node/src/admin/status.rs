@@ -89,11 +89,7 @@ mod tests {
             ),
             (paused, Code::FailedPrecondition, "paused"),
             (RegistryError::Draining, Code::Unavailable, "stopping"),
-            (
-                unavailable,
-                Code::Unavailable,
-                "try again in a moment: no leader",
-            ),
+            (unavailable, Code::Unavailable, "try again later: no leader"),
             (RegistryError::internal("a rule"), Code::Internal, "a rule"),
         ] {
             let status = of(&error);

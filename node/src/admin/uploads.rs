@@ -38,14 +38,14 @@ pub(super) async fn cancel(tools: &Tools, id: &str) -> Result<(), Status> {
     tools.check_write()?;
     let unknown = || {
         Status::not_found(format!(
-            "no upload has the id `{id}`; `roadstead upload list` shows which there are"
+            "upload `{id}` not found; see `roadstead upload list`"
         ))
     };
     // What is no id is the id of nothing.
     let parsed: UploadId = id.parse().map_err(|_| unknown())?;
     match tools.uploads.cancel_any(parsed).await {
         Ok(()) => {
-            tracing::info!(upload = id, "an operator has ended an upload");
+            tracing::info!(upload = id, "upload cancelled by operator");
             Ok(())
         }
         Err(RegistryError::UploadUnknown(_)) => Err(unknown()),

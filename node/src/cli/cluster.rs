@@ -36,29 +36,29 @@ pub(super) struct Arguments {
 enum Command {
     #[command(flatten)]
     Asking(Asking),
-    /// Make the data folder of a cluster's first node out of a backup. Asks no node.
+    /// Restore a backup into a new data directory (offline).
     Restore {
-        /// What `backup` has written.
+        /// Backup file.
         file: PathBuf,
-        /// The configuration of the node.
+        /// Configuration file of the node to restore.
         #[arg(long)]
         config: Option<PathBuf>,
-        /// Do it although nodes of the cluster still run. What is pushed to them in the five
-        /// seconds after it is lost, and then they take nothing.
+        /// Restore even if nodes are still running. Pushes they accept in the next five seconds are
+        /// lost; after that they refuse pushes.
         #[arg(long)]
         take_over: bool,
     },
-    /// Make a CA, and certificates of it for nodes and operators. Asks no node.
+    /// Generate a CA and certificates for nodes and operators (offline).
     Certs(certs::Arguments),
 }
 
 /// Commands for which a node is asked.
 #[derive(Debug, Subcommand)]
 enum Asking {
-    /// Show the members, who leads, and how far each is.
+    /// Show the members, the leader and replication lag.
     #[command(after_help = EXIT_CODES)]
     Status {
-        /// Show it again every so many seconds, until interrupted.
+        /// Refresh at this interval until interrupted.
         #[arg(
             long,
             value_name = "SECONDS",
@@ -68,74 +68,88 @@ enum Asking {
         )]
         watch: Option<u64>,
     },
-    /// Have a fresh node join that waits at an address, since its configuration does not say whom.
+    /// Add a new node that was started without `cluster.members` or `cluster.join`.
     #[command(after_help = EXIT_CODES)]
     Add {
-        /// Its `cluster.advertise`.
+        /// The new node's `cluster.advertise` address.
         #[arg(value_name = "HOST:PORT")]
         node: String,
     },
-    /// Tell the fresh node at --address, its `cluster.advertise`, whom to join.
+    /// Tell the new node whose peer address is --address to join a cluster.
     #[command(after_help = EXIT_CODES)]
     Join {
-        /// The `cluster.advertise` of a node of the cluster.
+        /// The `cluster.advertise` address of an existing member.
         node: String,
     },
-    /// Take a node out of the cluster for ever, whether it still runs or not.
+    /// Remove a running or failed node permanently.
     #[command(after_help = EXIT_CODES)]
     Remove {
-        /// Its id or its address, as `status` shows them.
+        /// Node ID or address.
         node: String,
     },
-    /// Have a node vote that has caught up. Nodes that join do so by themselves.
+    /// Promote a caught-up learner to voter. Joining nodes are promoted automatically.
     #[command(after_help = EXIT_CODES)]
     Promote {
-        /// Its id or its address.
+        /// Node ID or address.
         node: String,
     },
-    /// Let another node lead.
+    /// Transfer leadership to another node.
     #[command(after_help = EXIT_CODES)]
     Transfer {
-        /// Its id or its address; without one, whoever lags least.
+        /// Node ID or address. Defaults to the most up-to-date voter.
         node: Option<String>,
     },
-    /// Have a node finish its requests, hand over and stop, and wait until it has.
+    /// Stop a node gracefully and wait for it to exit.
     #[command(after_help = EXIT_CODES)]
     Drain {
-        /// Its id or its address.
+        /// Node ID or address.
         node: String,
-        /// Do not wait until it has stopped.
+        /// Return without waiting for the node to stop.
         #[arg(long)]
         no_wait: bool,
     },
-    /// Have the node that is asked write its state to disk, and shorten its log.
+    /// Take a Raft snapshot on the node and compact its log.
     #[command(after_help = EXIT_CODES)]
     Snapshot,
-    /// Raise the feature level for ever, once every node has a version that can apply it.
+    /// Raise the feature level after upgrading every node. This cannot be undone.
     #[command(after_help = EXIT_CODES)]
     RaiseFeatureLevel {
-        /// The level.
+        /// New feature level.
         level: u64,
     },
-    /// Set what the node that is asked logs, until it is started again.
+    /// Change the node's log filter until it restarts.
     #[command(after_help = EXIT_CODES)]
     LogLevel {
-        /// As in RUST_LOG: `debug`, or `info,roadstead_cluster=debug`.
+        /// Filter in RUST_LOG syntax, such as `debug` or `info,roadstead_cluster=debug`.
         filter: String,
     },
-    /// Write the metadata to a file, from which a cluster can be begun anew.
+    /// Back up the metadata to a file.
     #[command(after_help = EXIT_CODES)]
     Backup {
-        /// The file; it gets this name when it is whole.
+        /// Output file, written atomically.
         file: PathBuf,
-        /// Ask no node, and read the data folder of the one that has this configuration and does
-        /// not run: for when no majority of the nodes is left.
+        /// Read the data directory of the stopped node with this configuration file. Use this after
+        /// losing quorum.
         #[arg(long)]
         config: Option<PathBuf>,
     },
-    /// Print a hash over everything that the node which is asked has applied.
+    /// Print a hash of the node's applied metadata, to compare replicas.
     #[command(after_help = EXIT_CODES)]
     Hash,
+}
+
+impl Asking {
+    fn needs_quorum(&self) -> bool {
+        matches!(
+            self,
+            Self::Add { .. }
+                | Self::Remove { .. }
+                | Self::Promote { .. }
+                | Self::Transfer { .. }
+                | Self::RaiseFeatureLevel { .. }
+                | Self::Backup { .. }
+        )
+    }
 }
 
 /// Runs those that ask no node here, and the others by a node.
@@ -159,6 +173,9 @@ pub(super) fn run(arguments: Arguments) -> ExitCode {
 async fn ask_node(options: Options, asking: Asking) -> Result<(), Failure> {
     let mut node = Node::connect(&options).await?;
     let output = options.output;
+    if asking.needs_quorum() {
+        status::require_quorum(&ask(&mut node).await?)?;
+    }
     match asking {
         Asking::Backup { file, .. } => backup::back_up(node, output, &file).await,
         Asking::Status { watch: None } => status::show(&ask(&mut node).await?, output),
@@ -169,11 +186,12 @@ async fn ask_node(options: Options, asking: Asking) -> Result<(), Failure> {
             let answer = node.client.add_node(AddNodeRequest { address });
             let id = answer.await.map_err(|error| node.failed(&error))?;
             let id = id.into_inner().node;
-            let words = format!("node {id} has joined and votes");
+            let words = format!("node {id} joined as a voter");
             print_either(output, &json!({ "added": id }), &words)
         }
         Asking::Join { node: join } => {
-            let words = format!("it joins the cluster of {join}; its log says how that goes");
+            let words =
+                format!("the node is joining the cluster at {join}; see its log for progress");
             let document = json!({ "joins": join });
             let mut fresh = PeerClient::new(node.channel.clone());
             let answer = fresh.invite(InviteRequest { join }).await;
@@ -185,7 +203,7 @@ async fn ask_node(options: Options, asking: Asking) -> Result<(), Failure> {
             let request = RemoveNodeRequest { node: id };
             let answer = node.client.remove_node(request).await;
             answer.map_err(|error| node.failed(&error))?;
-            let words = format!("node {id} is no member any more, and its address is free");
+            let words = format!("node {id} removed; its address can be reused");
             print_either(output, &json!({ "removed": id }), &words)
         }
         Asking::Promote { node: name } => {
@@ -193,7 +211,11 @@ async fn ask_node(options: Options, asking: Asking) -> Result<(), Failure> {
             let request = PromoteNodeRequest { node: id };
             let answer = node.client.promote_node(request).await;
             answer.map_err(|error| node.failed(&error))?;
-            print_either(output, &json!({ "voter": id }), &format!("node {id} votes"))
+            print_either(
+                output,
+                &json!({ "voter": id }),
+                &format!("node {id} promoted to voter"),
+            )
         }
         Asking::Transfer { node: name } => transfer(node, output, name).await,
         Asking::Drain {
@@ -204,7 +226,7 @@ async fn ask_node(options: Options, asking: Asking) -> Result<(), Failure> {
             let answer = node.client.take_snapshot(TakeSnapshotRequest {}).await;
             let index = answer.map_err(|error| node.failed(&error))?;
             let index = index.into_inner().index;
-            let words = format!("a snapshot up to entry {index} is on disk");
+            let words = format!("snapshot saved at index {index}");
             print_either(output, &json!({ "index": index }), &words)
         }
         Asking::RaiseFeatureLevel { level } => {
@@ -215,7 +237,7 @@ async fn ask_node(options: Options, asking: Asking) -> Result<(), Failure> {
             print_either(output, &json!({ "feature_level": level }), &words)
         }
         Asking::LogLevel { filter } => {
-            let words = format!("the node logs {filter}, until it is started again");
+            let words = format!("log filter set to {filter} until the node restarts");
             let document = json!({ "filter": filter });
             let answer = node.client.set_log_level(SetLogLevelRequest { filter });
             answer.await.map_err(|error| node.failed(&error))?;
@@ -224,7 +246,7 @@ async fn ask_node(options: Options, asking: Asking) -> Result<(), Failure> {
         Asking::Hash => {
             let answer = node.client.hash_state(HashStateRequest {}).await;
             let found = answer.map_err(|error| node.failed(&error))?.into_inner();
-            let words = format!("{} at entry {}", found.hash, found.index);
+            let words = format!("{} at index {}", found.hash, found.index);
             let document = json!({ "index": found.index, "hash": found.hash });
             print_either(output, &document, &words)
         }
@@ -247,8 +269,7 @@ fn find(status: &ClusterStatus, name: &str) -> Result<u64, Failure> {
     }
     name.parse().map_err(|_| {
         Failure::usage(format!(
-            "{name:?} is neither the id nor the address of a member; `roadstead cluster status` \
-             shows both"
+            "no member has the ID or address {name:?}; see `roadstead cluster status`"
         ))
     })
 }
@@ -270,7 +291,7 @@ async fn transfer(mut node: Node, output: Output, name: Option<String>) -> Resul
     let answer = node.client.transfer_leadership(request).await;
     let leader = answer.map_err(|error| node.failed(&error))?;
     let leader = leader.into_inner().leader;
-    let words = format!("node {leader} leads");
+    let words = format!("node {leader} is the leader");
     print_either(output, &json!({ "leader": leader }), &words)
 }
 
@@ -282,11 +303,11 @@ async fn drain(mut node: Node, output: Output, name: &str, no_wait: bool) -> Res
     let answer = node.client.drain_node(request).await;
     answer.map_err(|error| node.failed(&error))?;
     if no_wait {
-        let words = format!("node {id} drains, and stops by itself");
+        let words = format!("node {id} is draining and will then stop");
         return print_either(output, &json!({ "draining": id }), &words);
     }
     let spinner = progress::spinner(output);
-    spinner.set_message(format!("node {id} finishes its requests"));
+    spinner.set_message(format!("draining node {id}"));
     let deadline = Instant::now() + DRAIN_WAITED;
     let ended = loop {
         match ask(&mut node).await {
@@ -304,8 +325,7 @@ async fn drain(mut node: Node, output: Output, name: &str, no_wait: bool) -> Res
             break Ok(());
         }
         if Instant::now() >= deadline {
-            let waited =
-                format!("node {id} has not stopped after {DRAIN_WAITED:?}; look at its log");
+            let waited = format!("node {id} did not stop within {DRAIN_WAITED:?}; check its log");
             break Err(Failure::here(waited));
         }
         sleep(STATUS_LOOK).await;

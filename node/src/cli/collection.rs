@@ -24,29 +24,29 @@ pub(super) struct Arguments {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Show what waits, what was freed, and whether collection goes on.
+    /// Show the collector's state, backlog and totals.
     #[command(after_help = EXIT_CODES)]
     Status,
-    /// Look for garbage now, and wait until that has ended.
+    /// Run a collection cycle and wait for it to finish.
     #[command(after_help = EXIT_CODES)]
     Run {
-        /// Only say what would be collected.
+        /// Report what would be collected without changing anything.
         #[arg(long)]
         dry_run: bool,
-        /// Also look for objects in the store that nothing names.
+        /// Also sweep the store for orphaned objects.
         #[arg(long)]
         sweep: bool,
     },
-    /// Stop collection in the whole cluster until `resume`, restarts included.
+    /// Pause garbage collection cluster-wide. The pause survives restarts.
     #[command(after_help = EXIT_CODES)]
     Pause,
-    /// Let collection go on.
+    /// Resume garbage collection.
     #[command(after_help = EXIT_CODES)]
     Resume,
-    /// Say why a digest is kept: who references it, and until when it is held.
+    /// Show the references and holds that keep a digest from being collected.
     #[command(after_help = EXIT_CODES)]
     Explain {
-        /// The digest of a blob or a manifest, as in `sha256:…`.
+        /// Blob or manifest digest, such as `sha256:…`.
         digest: String,
     },
 }
@@ -134,11 +134,11 @@ fn state_of(status: &CollectionStatus) -> String {
         return format!("stopped: {}", status.alarm);
     }
     let state = if status.is_paused {
-        "paused; `roadstead gc resume` lets it go on"
+        "paused; run `roadstead gc resume` to continue"
     } else if status.is_read_only {
         "stopped: the registry is read-only (`storage.maintenance.readonly`)"
     } else if !status.is_leader {
-        "another node leads, and collects"
+        "runs on the leader, which is another node"
     } else {
         status.phase.as_str()
     };
@@ -150,18 +150,18 @@ fn status_table(status: &CollectionStatus) -> String {
     let mut table = Table::of_facts();
     table.fact("collection", state_of(status));
     let (pace, rate) = (status.pace, status.rate);
-    let pace = format!("up to {pace:.0} of {rate} objects a second, fewer beside requests");
-    table.fact("pace", pace);
+    let pace = format!("up to {pace:.0} of {rate} objects/s, throttled under client load");
+    table.fact("rate", pace);
     table.fact("grace", age(status.grace_ms));
     table.fact("reading delay", age(status.reading_delay_ms));
     table.fact("uploads expire", expiry(status.upload_age_ms, &[]));
     let untagged_age_ms = status.untagged_age_ms.unwrap_or_default();
     let untagged = expiry(untagged_age_ms, &status.untagged_repositories);
     table.fact("untagged expire", untagged);
-    table.fact("links unreferenced", links_waiting(&backlog));
+    table.fact("unreferenced links", links_waiting(&backlog));
     table.fact("objects to delete", objects_waiting(&backlog));
-    table.fact("manifests unheld", up_to(backlog.manifests, &backlog));
-    table.fact("counted since", "the start of this node");
+    table.fact("untagged manifests", up_to(backlog.manifests, &backlog));
+    table.fact("counted since", "node start");
     collected_facts(&mut table, &status.collected.unwrap_or_default());
     match &status.last_sweep {
         Some(sweep) => sweep_facts(&mut table, sweep),
@@ -195,7 +195,7 @@ fn links_waiting(backlog: &Backlog) -> String {
     let links = up_to(backlog.links, backlog);
     match backlog.oldest_link_overdue_ms {
         Some(overdue_ms) if overdue_ms > 0 => {
-            format!("{links}, the first due for {}", age(overdue_ms))
+            format!("{links}, oldest overdue by {}", age(overdue_ms))
         }
         Some(_) => format!("{links}, all still held"),
         None => links,
@@ -205,7 +205,7 @@ fn links_waiting(backlog: &Backlog) -> String {
 fn objects_waiting(backlog: &Backlog) -> String {
     let objects = up_to(backlog.objects, backlog);
     match backlog.oldest_object_age_ms {
-        Some(age_ms) => format!("{objects}, the oldest for {}", age(age_ms)),
+        Some(age_ms) => format!("{objects}, oldest waiting {}", age(age_ms)),
         None => objects,
     }
 }
@@ -236,13 +236,13 @@ fn collected_facts(table: &mut Table, collected: &Collected) {
     }
     if collected.failures > 0 {
         let failures = count(collected.failures, "delete");
-        table.fact("refused", format!("{failures} by the store; tried again"));
+        table.fact("refused", format!("{failures} by the store; will retry"));
     }
 }
 
 fn sweep_facts(table: &mut Table, sweep: &Sweep) {
     let (begun, taken) = (time(sweep.started_at_unix_ms), age(sweep.duration_ms));
-    table.fact("sweep", format!("{begun}, for {taken}"));
+    table.fact("sweep", format!("{begun}, took {taken}"));
     let mut swept = format!(
         "{}, {}",
         count(sweep.objects, "object"),
@@ -252,11 +252,11 @@ fn sweep_facts(table: &mut Table, sweep: &Sweep) {
         swept.push_str(&format!(", {}", count(sweep.leftovers, "leftover")));
     }
     if sweep.foreign > 0 {
-        swept.push_str(&format!(", {} of a foreign name", sweep.foreign));
+        swept.push_str(&format!(", {} with an unrecognized key", sweep.foreign));
     }
     table.fact("swept", swept);
     if !sweep.error.is_empty() {
-        table.fact("ended early", sweep.error.as_str());
+        table.fact("sweep error", sweep.error.as_str());
     }
 }
 
@@ -280,7 +280,7 @@ async fn collect(
                 last = event;
             }
             Ok(None) if last.is_finished => break Ok(()),
-            Ok(None) => break Err(Failure::here("the node ended the run early; try again")),
+            Ok(None) => break Err(Failure::here("the run ended early; try again")),
             Err(error) => break Err(node.failed(&error)),
         }
     };
@@ -292,7 +292,7 @@ async fn collect(
     match last.collected.unwrap_or_default().failures {
         0 => Ok(()),
         _ => Err(Failure::here(
-            "the store refused deletes: the node's log says why. What is left is tried again",
+            "the store refused deletes; they will be retried. See the node's log for the cause",
         )),
     }
 }
@@ -309,7 +309,10 @@ fn progress_json(event: &CollectionProgress) -> Value {
 fn run_table(last: &CollectionProgress, is_dry: bool) -> String {
     let mut table = Table::of_facts();
     if is_dry {
-        table.fact("dry run", "nothing was changed; a run would have done this");
+        table.fact(
+            "dry run",
+            "nothing was changed; a real run would do the following",
+        );
     }
     collected_facts(&mut table, &last.collected.unwrap_or_default());
     if let Some(sweep) = &last.sweep {
@@ -333,9 +336,9 @@ async fn set_paused(mut node: Node, output: Output, is_paused: bool) -> Result<(
     };
     answer.map_err(|error| node.failed(&error))?;
     let words = if is_paused {
-        "collection is paused until `roadstead gc resume`, restarts included"
+        "garbage collection paused until `roadstead gc resume`, even across restarts"
     } else {
-        "collection goes on"
+        "garbage collection resumed"
     };
     print_either(output, &json!({ "is_paused": is_paused }), words)
 }
@@ -390,7 +393,7 @@ fn explanation_words(explanation: &Explanation) -> String {
         if blob.is_damaged {
             table.fact(
                 "damaged",
-                "its bytes are missing or wrong; the next push heals it",
+                "data is missing or corrupt; push the blob again to repair it",
             );
         }
     }
@@ -402,7 +405,7 @@ fn explanation_words(explanation: &Explanation) -> String {
         }
     }
     if explanation.has_more {
-        words.push_str("\nand more that is not shown\n");
+        words.push_str("\nmore results omitted\n");
     }
     words
 }
@@ -423,7 +426,7 @@ fn reasons(kept: &Kept, is_manifest: bool) -> Vec<String> {
         reasons.push(format!("held by its subject {}", kept.subject));
     }
     match kept.hold_remaining_ms {
-        Some(0) => reasons.push("unreferenced, its hold is over: it is collected next".to_owned()),
+        Some(0) => reasons.push("unreferenced, hold expired; due for collection".to_owned()),
         Some(left_ms) => {
             reasons.push(format!("unreferenced, held for another {}", age(left_ms)));
         }
@@ -432,11 +435,11 @@ fn reasons(kept: &Kept, is_manifest: bool) -> Vec<String> {
     if let Some(unheld_ms) = kept.unheld_for_ms {
         let unheld = age(unheld_ms);
         let until = match kept.expires_in_ms {
-            Some(0) => "it expires next".to_owned(),
-            Some(left_ms) => format!("it expires in {}", age(left_ms)),
-            None => "it stays, for `gc.untagged` does not expire it".to_owned(),
+            Some(0) => "due to expire".to_owned(),
+            Some(left_ms) => format!("expires in {}", age(left_ms)),
+            None => "kept by the `gc.untagged` policy".to_owned(),
         };
-        reasons.push(format!("held by nothing for {unheld}: {until}"));
+        reasons.push(format!("unreferenced for {unheld}: {until}"));
     }
     if reasons.is_empty() {
         let what = if is_manifest { "manifest" } else { "blob" };

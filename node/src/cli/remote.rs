@@ -20,13 +20,13 @@ use crate::error::with_causes;
 
 /// What help says about the end of such a command.
 pub(super) const EXIT_CODES: &str = "\
-Exit codes: 0 done; 1 it failed; 2 the command line is wrong; 5 nothing is there under that
-name; 6 the node cannot be reached; 7 it refuses: paused, read-only, or not the leader.";
+Exit codes: 0 success; 1 failure; 2 invalid usage; 5 not found; 6 node unreachable;
+7 refused (paused, read-only or not the leader).";
 
 /// What every command that asks a node takes.
 #[derive(Debug, Args)]
 pub(super) struct Options {
-    /// Where the node is administered (its `cluster.admin.addr`).
+    /// Admin address of the node: `cluster.admin.addr`, or its peer address.
     #[arg(
         long,
         global = true,
@@ -36,16 +36,16 @@ pub(super) struct Options {
         default_value_t = Address::loopback(ADMINISTRATION_PORT)
     )]
     address: Address,
-    /// By TLS, as `cluster.listen` wants it: certificates of the cluster's CA.
+    /// Cluster CA certificate, for connecting to a peer address over TLS.
     #[arg(long, global = true, value_name = "FILE", requires_all = ["certificate", "key"])]
     ca: Option<PathBuf>,
-    /// The certificate to show.
+    /// Client certificate.
     #[arg(long, global = true, value_name = "FILE", requires_all = ["ca", "key"])]
     certificate: Option<PathBuf>,
-    /// The key of that.
+    /// Private key of the client certificate.
     #[arg(long, global = true, value_name = "FILE", requires_all = ["ca", "certificate"])]
     key: Option<PathBuf>,
-    /// A table for people, or JSON for programs.
+    /// Output format.
     #[arg(long, global = true, value_enum, default_value_t = Output::Table)]
     pub(super) output: Output,
 }
@@ -75,7 +75,7 @@ impl Options {
 
 fn address(text: &str) -> Result<Address, String> {
     let found = Address::parse(text).filter(|address| address.host().is_some());
-    found.ok_or_else(|| "expected a host and a port, as in `127.0.0.1:5055`".to_owned())
+    found.ok_or_else(|| "expected a host and port, such as `127.0.0.1:5055`".to_owned())
 }
 
 /// Why a command did not do what it was to.
@@ -122,7 +122,8 @@ impl Failure {
     fn unreachable(address: &Address, reason: &str) -> Self {
         Self {
             message: format!(
-                "no node answers at {address}: is it running? set --address ({reason})"
+                "cannot connect to {address}; check that the node is running and --address is \
+                 correct ({reason})"
             ),
             code: 6,
         }
@@ -135,6 +136,7 @@ pub(super) struct Node {
     pub(super) client: AdministrationClient<Channel>,
     pub(super) channel: Channel,
     address: Address,
+    uses_tls: bool,
 }
 
 impl Node {
@@ -157,7 +159,18 @@ impl Node {
             client,
             channel,
             address,
+            uses_tls: options.ca.is_some(),
         })
+    }
+
+    /// A TLS port drops a plaintext or untrusted client only after the connection has opened.
+    fn connection_hint(&self) -> &'static str {
+        if self.uses_tls {
+            "check that the node is running and that --certificate is valid for the cluster's CA"
+        } else {
+            "if this is a TLS peer address, pass --ca, --certificate and --key; otherwise check \
+             that the node is running and --address is its `cluster.admin.addr`"
+        }
     }
 
     /// What a call that failed means for the command.
@@ -171,28 +184,28 @@ impl Node {
             Code::FailedPrecondition => (7, said.to_owned()),
             Code::DeadlineExceeded | Code::Cancelled => (
                 6,
-                format!(
-                    "the node at {} took too long to answer: try again",
-                    self.address
-                ),
+                format!("the request to {} timed out; try again", self.address),
             ),
             Code::Unimplemented if said.is_empty() => (
                 1,
-                format!("the node at {} does not know this: update it", self.address),
+                format!(
+                    "the node at {} does not support this command; upgrade it",
+                    self.address
+                ),
             ),
             _ if is_broken => (
                 6,
                 format!(
-                    "the connection to {} broke off ({said}): try again, and see that --address \
-                     is the node's `cluster.admin.addr`",
-                    self.address
+                    "the connection to {} failed ({said}); {}",
+                    self.address,
+                    self.connection_hint()
                 ),
             ),
             _ if said.starts_with("grpc-status header missing") => (
                 6,
                 format!(
-                    "what answers at {} is no administration service: set --address to the \
-                     node's `cluster.admin.addr`",
+                    "{} is not an admin API endpoint; set --address to the node's \
+                     `cluster.admin.addr`",
                     self.address
                 ),
             ),

@@ -27,10 +27,10 @@ pub(super) struct Arguments {
 /// Which part of a list is wanted.
 #[derive(Debug, Args)]
 pub(super) struct Page {
-    /// Begin after this one.
+    /// List entries after this one.
     #[arg(long)]
     pub(super) last: Option<String>,
-    /// Show at most so many.
+    /// Maximum number of entries.
     #[arg(
         long,
         value_name = "N",
@@ -42,18 +42,18 @@ pub(super) struct Page {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Show which repositories there are, in order.
+    /// List repositories by name.
     #[command(after_help = EXIT_CODES)]
     List {
         #[command(flatten)]
         page: Page,
     },
-    /// Delete a repository with all that is in it, and wait until it is gone.
+    /// Delete a repository and all its content, and wait for completion.
     #[command(after_help = EXIT_CODES)]
     Delete {
-        /// The repository.
+        /// Repository name.
         name: String,
-        /// Do not ask.
+        /// Skip the confirmation prompt.
         #[arg(long)]
         yes: bool,
     },
@@ -76,15 +76,15 @@ pub(super) async fn run(arguments: Arguments) -> Result<(), Failure> {
 fn confirm(name: &str) -> Result<(), Failure> {
     if !(io::stdin().is_terminal() && io::stderr().is_terminal()) {
         return Err(Failure::usage(
-            "there is no terminal to ask at; `--yes` deletes without asking",
+            "cannot prompt for confirmation without a terminal; pass `--yes` to delete",
         ));
     }
-    let question = format!("All of `{name}` will be deleted. Type its name to go on: ");
+    let question = format!("This deletes `{name}` and all its content. Type the name to confirm: ");
     let mut error = io::stderr();
     let asked = write!(error, "{question}").and_then(|()| error.flush());
     let mut answer = String::new();
     let answered = asked.and_then(|()| io::stdin().lock().read_line(&mut answer));
-    answered.map_err(|error| Failure::here(format!("the terminal cannot be read: {error}")))?;
+    answered.map_err(|error| Failure::here(format!("cannot read from the terminal: {error}")))?;
     if answer.trim() == name {
         Ok(())
     } else {
@@ -116,7 +116,7 @@ pub(super) fn print_page(
         Output::Table => {
             print(table)?;
             if let Some(last) = last {
-                let more = format!("there are more: go on with --last {last}");
+                let more = format!("more results available; continue with --last {last}");
                 say(io::stderr(), &more);
             }
             Ok(())
@@ -189,18 +189,18 @@ async fn delete(mut node: Node, output: Output, name: String) -> Result<(), Fail
                     break Ok(());
                 }
             }
-            Ok(None) => break Err(Failure::here("the node ended its answer early")),
+            Ok(None) => break Err(Failure::here("the response ended early")),
             Err(error) => break Err(node.failed(&error)),
         }
     };
     bar.finish_and_clear();
     if ended.is_err() {
-        complain("the deletion goes on by itself");
+        complain("the deletion continues in the background");
     }
     ended?;
     match output {
         Output::Json => Ok(()),
-        Output::Table => print(&format!("{name} is deleted")),
+        Output::Table => print(&format!("deleted {name}")),
     }
 }
 

@@ -20,16 +20,16 @@ pub(super) struct Arguments {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Show which uploads are in progress.
+    /// List uploads in progress.
     #[command(after_help = EXIT_CODES)]
     List {
         #[command(flatten)]
         page: Page,
     },
-    /// End an upload, also one that a client works on.
+    /// Cancel an upload, even if a client is using it.
     #[command(after_help = EXIT_CODES)]
     Cancel {
-        /// Its id, as `list` shows it.
+        /// Upload ID, as shown by `upload list`.
         id: String,
     },
 }
@@ -99,7 +99,7 @@ async fn cancel(mut node: Node, output: Output, id: String) -> Result<(), Failur
     let answer = node.client.cancel_upload(request).await;
     answer.map_err(|error| node.failed(&error))?;
     let document = json!({ "id": id, "is_cancelled": true });
-    print_either(output, &document, &format!("the upload {id} is cancelled"))
+    print_either(output, &document, &format!("cancelled upload {id}"))
 }
 
 #[cfg(test)]

@@ -12,18 +12,18 @@ use super::table::Table;
 
 /// What help says about the end of the command.
 const EXIT_CODES: &str = "\
-Exit codes: 0 everything is right; 1 it failed; 2 the command line is wrong; 6 the node cannot be
-reached; 7 it refuses; 8 something is wrong in the store, and was named.";
+Exit codes: 0 no problems found; 1 failure; 2 invalid usage; 6 node unreachable; 7 refused;
+8 problems found.";
 
 #[derive(Debug, Args)]
 #[command(after_help = EXIT_CODES)]
 pub(super) struct Arguments {
     #[command(flatten)]
     options: Options,
-    /// Read every object and compare its digest, not only that it is there in its size.
+    /// Read every object and check its digest, not only its size.
     #[arg(long)]
     hash: bool,
-    /// Bytes per second that are read for that; 0 leaves it to the node.
+    /// Read rate limit for --hash; 0 uses the node's default.
     #[arg(long, default_value_t = 0)]
     bytes_per_second: u64,
 }
@@ -59,7 +59,7 @@ pub(super) async fn run(arguments: Arguments) -> Result<(), Failure> {
     };
     spinner.finish_and_clear();
     ended?;
-    let early = || Failure::here("the node ended the comparison early; try again");
+    let early = || Failure::here("verification ended early; try again");
     let report = report.ok_or_else(early)?;
     match output {
         Output::Json => print_event(&report_json(&report))?,
@@ -135,7 +135,7 @@ fn report_table(report: &VerifyReport, is_hashed: bool) -> String {
     let how = if is_hashed {
         "read and hashed"
     } else {
-        "compared by their size"
+        "checked by size"
     };
     table.fact(
         "blobs",
@@ -147,7 +147,7 @@ fn report_table(report: &VerifyReport, is_hashed: bool) -> String {
         ("wrong size", report.wrong_size),
         ("wrong hash", report.wrong_hash),
         ("unreadable", report.unreadable),
-        ("marked before", report.marked_before),
+        ("already marked", report.marked_before),
         ("orphans", report.orphans),
     ] {
         table.fact(name, found.to_string());
@@ -156,7 +156,7 @@ fn report_table(report: &VerifyReport, is_hashed: bool) -> String {
         let marked = count(report.marked_now, "blob");
         table.fact(
             "marked",
-            format!("{marked} as damaged; the next push heals"),
+            format!("{marked} as damaged; push again to repair"),
         );
     }
     if report.orphans > 0 {

@@ -5,42 +5,45 @@
 pub enum CollectionError {
     /// Another node leads: that one collects.
     #[error(
-        "another node leads the cluster, and collects; `roadstead cluster status` says which, and \
-         `--address` asks it"
+        "garbage collection runs on the leader; find it with `roadstead cluster status` and pass \
+         its `--address`"
     )]
     NotLeader,
     /// An operator has stopped it.
-    #[error("collection is paused; `roadstead gc resume` lets it go on")]
+    #[error("garbage collection is paused; run `roadstead gc resume` to continue")]
     Paused,
     /// The configuration has stopped it.
-    #[error("the registry is read-only (`storage.maintenance.readonly`); nothing is collected")]
+    #[error(
+        "garbage collection is disabled because the registry is read-only \
+         (`storage.maintenance.readonly`)"
+    )]
     ReadOnly,
     /// It was cut off, since the node ends.
     #[error("the node is stopping")]
     Stopping,
     /// The cluster was restored.
     #[error(
-        "the metadata were restored from a backup, rolled back or copied; nothing is collected \
-         until `roadstead verify` has compared the store with them"
+        "the metadata was restored from a backup, rolled back or copied; garbage collection is \
+         suspended until you run `roadstead verify`"
     )]
     Unverified,
     /// The store is not the cluster's.
     #[error("{0}")]
     Alarm(String),
     /// The metadata did not answer.
-    #[error("the metadata cannot be used: {0}")]
+    #[error("metadata error: {0}")]
     Metadata(#[from] roadstead_cluster::Error),
     /// The store did not delete so many objects that nothing names.
-    #[error("the object store refused to delete {0} objects that nothing names")]
+    #[error("the object store refused to delete {0} orphaned objects")]
     Undeleted(u64),
     /// The store did not answer.
-    #[error("the object store cannot be used: {0}")]
+    #[error("object store error: {0}")]
     Store(#[from] roadstead_storage::Error),
     /// A pattern of the policy for untagged manifests is no regular expression.
     #[error("gc.untagged.repositories: {0}")]
     Pattern(#[from] regex::Error),
     /// The state machine refused what it never should.
-    #[error("a command of the collector was refused: {0}")]
+    #[error("garbage collection command refused: {0}")]
     Refused(String),
 }
 

@@ -17,7 +17,7 @@ impl fmt::Display for Room {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
             formatter,
-            "only {} MiB are free on a disk of the registry, and {} MiB are kept in reserve",
+            "low disk space: {} MiB free, {} MiB reserved",
             self.free >> 20,
             self.reserve >> 20
         )

@@ -119,7 +119,7 @@ async fn is_absent(path: &Path) -> Result<(), String> {
     match tokio::fs::metadata(path).await {
         Ok(_) => Err("the file exists, which takes this node out of service".to_owned()),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-        Err(error) => Err(format!("nobody can tell whether the file exists: {error}")),
+        Err(error) => Err(format!("cannot check whether the file exists: {error}")),
     }
 }
 
@@ -127,21 +127,17 @@ impl Http {
     async fn run(&self) -> Result<(), String> {
         let (client, request) = self.prepared.as_ref().map_err(Clone::clone)?;
         // A request without a body can always be cloned.
-        let request = request
-            .try_clone()
-            .ok_or("the request cannot be repeated")?;
+        let request = request.try_clone().ok_or("cannot clone the request")?;
         let response = client
             .execute(request)
             .await
             // The name says the address, and the address may hold a password.
-            .map_err(|error| format!("there is no answer: {}", sentence(&error.without_url())))?;
+            .map_err(|error| format!("request failed: {}", sentence(&error.without_url())))?;
         let (found, expected) = (response.status().as_u16(), self.status_code);
         if found == expected {
             return Ok(());
         }
-        Err(format!(
-            "the answer has status {found} instead of {expected}"
-        ))
+        Err(format!("unexpected status {found}, expected {expected}"))
     }
 }
 
@@ -151,11 +147,11 @@ fn prepare(config: &HttpCheck) -> Result<(Client, Request), String> {
         // A kept connection may be one that its other end has forgotten.
         .pool_max_idle_per_host(0)
         .build()
-        .map_err(|error| format!("the request cannot be made: {}", sentence(&error)))?;
+        .map_err(|error| format!("cannot build the request: {}", sentence(&error)))?;
     let mut request = Request::new(Method::HEAD, config.uri.clone());
     for header in &config.headers {
         append(request.headers_mut(), header)
-            .map_err(|error| format!("{} cannot be sent: {error}", header.name))?;
+            .map_err(|error| format!("invalid header {}: {error}", header.name))?;
     }
     Ok((client, request))
 }
@@ -182,7 +178,7 @@ impl Tcp {
         let connected = TcpStream::connect((self.host.as_str(), self.port)).await;
         connected
             .map(drop)
-            .map_err(|error| format!("the connection failed: {error}"))
+            .map_err(|error| format!("connection failed: {error}"))
     }
 }
 

@@ -99,7 +99,7 @@ async fn a_store_that_hangs_has_failed_and_is_not_asked_again_meanwhile() {
         assert_eq!(health.is_healthy(), is_healthy, "{second}");
         assert_eq!(store.calls(Action::Check), 1, "{second}");
         if !is_healthy {
-            let expected = "the check did not end within 10s";
+            let expected = "timed out after 10s";
             assert_eq!(health.failures(), [(STORE.to_owned(), expected.to_owned())]);
         }
     }
@@ -172,7 +172,7 @@ async fn a_file_that_cannot_be_looked_for_fails() {
     std::fs::write(&file, "").unwrap();
     let reason = Check::File(file.join("below")).run().await.unwrap_err();
     assert!(
-        reason.starts_with("nobody can tell whether the file exists: "),
+        reason.starts_with("cannot check whether the file exists: "),
         "{reason}"
     );
     assert_eq!(
@@ -206,7 +206,7 @@ async fn a_port_must_accept_connections() {
     assert_eq!(tcp_check(address(&format!(":{port}"))).run().await, Ok(()));
     drop(listener);
     let reason = check.run().await.unwrap_err();
-    assert!(reason.starts_with("the connection failed: "), "{reason}");
+    assert!(reason.starts_with("connection failed: "), "{reason}");
 }
 
 /// A server that answers one request in this way and returns what it was asked.
@@ -261,12 +261,12 @@ async fn an_address_must_answer_with_the_right_status() {
     );
     // Nobody listens there any more.
     let reason = check.run().await.unwrap_err();
-    assert!(reason.starts_with("there is no answer: "), "{reason}");
+    assert!(reason.starts_with("request failed: "), "{reason}");
     assert!(reason.contains("refused"), "{reason}");
     assert!(!reason.contains("http://"), "{reason}");
 
     let (uri, _served) = server("HTTP/1.1 503 Service Unavailable\r\n\r\n").await;
-    let expected = "the answer has status 503 instead of 200".to_owned();
+    let expected = "unexpected status 503, expected 200".to_owned();
     assert_eq!(
         Check::http(&http_config(uri, 200)).run().await,
         Err(expected)
@@ -283,7 +283,7 @@ async fn an_address_that_never_answers_fails_after_its_limit() {
     }];
     let health = start(&config, &faulty(Plan::none()));
     becomes(&health, false).await;
-    let expected = "the check did not end within 20ms".to_owned();
+    let expected = "timed out after 20ms".to_owned();
     assert_eq!(health.failures(), [(uri.to_string(), expected)]);
 }
 

@@ -128,7 +128,7 @@ impl Pump {
                 Err(_elapsed) => return End::Slow,
                 Ok(Some(Ok(data))) => Piece::Data(data),
                 Ok(Some(Err(error))) => {
-                    tracing::debug!(%error, "a body broke off");
+                    tracing::debug!(%error, "request body interrupted");
                     return End::Broken;
                 }
                 Ok(None) => Piece::End,

@@ -202,8 +202,11 @@ fn log(error: &RegistryError) {
         }
         cause = source.source();
     }
-    // That a disk is short was said when that began, and every push is refused from then on.
-    let is_known = matches!(error, RegistryError::Short(_) | RegistryError::StoreChanged);
+    // These conditions are logged once when they begin, not as an error for every request.
+    let is_known = matches!(
+        error,
+        RegistryError::Short(_) | RegistryError::StoreChanged | RegistryError::Draining
+    );
     if status(error).is_server_error() && !is_known {
         tracing::error!(code = %code(error), "{error}{causes}");
     } else {

@@ -47,7 +47,7 @@ impl Finished {
         actix_rt::spawn(async move {
             let _place = place;
             if let Err(error) = registry.look_at_stored(&digest, Duration::MAX).await {
-                tracing::warn!(%digest, %error, "nobody knows whether the blob is damaged");
+                tracing::warn!(%digest, %error, "cannot check whether the blob is damaged");
             }
         });
     }

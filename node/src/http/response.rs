@@ -41,9 +41,7 @@ pub(super) const NO_CACHE: &str = "no-cache";
 /// A tag that was read while nobody could decide (the specification's section "Warnings").
 pub(super) const MAY_BE_OLD: (HeaderName, HeaderValue) = (
     WARNING,
-    HeaderValue::from_static(
-        "299 - \"no majority of the nodes answers: the tag may have moved since\"",
-    ),
+    HeaderValue::from_static("299 - \"no quorum: the tag may be stale\""),
 );
 
 /// The `Range` of an upload: the bytes that are there, first and last. An empty one is `0-0` by
@@ -106,9 +104,9 @@ impl StreamedBlob {
                     self.left = left;
                     return found;
                 }
-                None => format!("more than {length} bytes came"),
+                None => format!("the object is longer than {length} bytes"),
             },
-            None if left > 0 => format!("{left} of {length} bytes did not come"),
+            None if left > 0 => format!("the object is missing {left} of {length} bytes"),
             None | Some(Err(_)) => return found,
         };
         let subject = "read an object".to_owned();
@@ -130,7 +128,7 @@ impl MessageBody for StreamedBlob {
         let found = ready!(self.chunks.as_mut().poll_next(context));
         let checked = self.checked(found);
         if let Some(Err(error)) = &checked {
-            tracing::error!(%error, "a blob broke off in the middle of an answer");
+            tracing::error!(%error, "blob read failed during the response");
         }
         Poll::Ready(checked)
     }
@@ -255,7 +253,7 @@ mod tests {
         assert!(is_whole(&polled(5, &[b"abc", b"", b"de"])));
         for (length, chunks, words) in [
             (6, &[b"abc".as_slice(), b"de"][..], "1 of 6 bytes"),
-            (4, &[b"abc", b"de"], "more than 4 bytes"),
+            (4, &[b"abc", b"de"], "longer than 4 bytes"),
             (1, &[], "1 of 1 bytes"),
         ] {
             let found = polled(length, chunks);

@@ -137,7 +137,7 @@ impl Server {
     pub async fn stop(self, is_graceful: bool) {
         self.handle.stop(is_graceful).await;
         if let Ok(Err(error)) = self.ended.await {
-            tracing::error!(%error, "the HTTP server ended with an error");
+            tracing::error!(%error, "HTTP server failed");
         }
     }
 }

@@ -177,10 +177,10 @@ impl Seen {
         match (short, was_short) {
             (Some(room), false) => tracing::error!(
                 folder = %room.folder.display(),
-                "{room}; pushes are refused until there is room: delete what is not needed, \
-                 enlarge the file system, or lower `storage.reserve`"
+                "{room}; refusing pushes. Delete unused images, grow the filesystem or lower \
+                 `storage.reserve`"
             ),
-            (None, true) => tracing::info!("there is room again: pushes are taken"),
+            (None, true) => tracing::info!("disk space recovered; accepting pushes"),
             (Some(_), true) | (None, false) => {}
         }
         *rooms = found;
@@ -249,7 +249,7 @@ mod tests {
             let reserve = Reserve::Bytes(reserve);
             let space = Space::watch(disk(folder.path(), needed), reserve).unwrap();
             let error = space.check().unwrap_err().to_string();
-            assert!(error.contains("kept in reserve"), "{error}");
+            assert!(error.contains("low disk space"), "{error}");
             assert!(space.is_short_with(folder.path(), 1));
             assert!(!space.is_short_with(folder.path(), u64::MAX));
             assert!(!space.is_short_with(Path::new("/another"), 1));

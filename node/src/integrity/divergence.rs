@@ -46,9 +46,9 @@ pub async fn compare(guard: &StoreGuard) -> Result<(Settings, Vec<ObjectKey>), C
         return Ok((settings, keys));
     }
     tracing::error!(
-        "the object store was used by metadata that went on from these, which are a copy or were \
-         rolled back; nothing is collected until others have been stopped and `roadstead verify` \
-         has compared both"
+        "metadata diverged from the object store: it is a copy or was rolled back. Garbage \
+         collection is suspended; stop any other registry that uses this store, then run \
+         `roadstead verify`"
     );
     let change = ChangeSettings {
         heartbeat: Some(last),
@@ -127,7 +127,7 @@ pub async fn leave(guard: &StoreGuard) -> Result<(), CollectionError> {
     let former = &former[..former.len().min(HEARTBEATS_DELETED_MAX)];
     for removed in store.delete(former).await {
         if let Err(error) = removed {
-            tracing::debug!(%error, "a former heartbeat stays until the next one");
+            tracing::debug!(%error, "cannot delete an old heartbeat object; will retry");
         }
     }
     Ok(())

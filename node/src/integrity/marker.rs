@@ -97,7 +97,7 @@ impl StoreGuard {
             // Damaged, or not to be read by this process: nobody knows whose the store is.
             Err(error) => {
                 let reason = with_causes(&error);
-                return Err(self.sound(look, format!("the marker cannot be read: {reason}")));
+                return Err(self.sound(look, format!("cannot read the store marker: {reason}")));
             }
         };
         match found {
@@ -106,7 +106,7 @@ impl StoreGuard {
                 incarnation,
             }) if Some(cluster_id) == own && incarnation == settings.incarnation => {
                 if self.known().end(look, None) {
-                    tracing::info!("the object store is the cluster's again: pushes are taken");
+                    tracing::info!("store marker restored; accepting pushes");
                 }
                 // A later look may have found another marker meanwhile.
                 let alarm = self.alarm().map(GuardError::Alarm);
@@ -126,8 +126,8 @@ impl StoreGuard {
             None => Err(self.sound(
                 look,
                 format!(
-                    "the object store does not hold the marker of cluster {} any more: it was \
-                 unmounted, emptied or swapped",
+                    "the marker of cluster {} is missing from the object store; the store was \
+                     unmounted, emptied or swapped",
                     settings.cluster_id
                 ),
             )),
@@ -165,7 +165,8 @@ impl StoreGuard {
     fn sound(&self, look: u64, reason: String) -> GuardError {
         if self.known().end(look, Some(&reason)) {
             tracing::error!(
-                "{reason}; nothing is collected, and pushes are refused, until the marker is back"
+                "{reason}; pushes and garbage collection are suspended until the marker is \
+                 restored"
             );
         }
         GuardError::Alarm(reason)

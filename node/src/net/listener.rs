@@ -19,7 +19,10 @@ impl Bound {
     /// # Errors
     /// The error of the last one tried.
     pub fn bind(address: &Address) -> io::Result<Self> {
-        let mut last = io::Error::new(io::ErrorKind::AddrNotAvailable, "it names no address");
+        let mut last = io::Error::new(
+            io::ErrorKind::AddrNotAvailable,
+            "the host resolves to no address",
+        );
         for candidate in address.to_socket_addrs()? {
             match TcpListener::bind(candidate) {
                 Ok(listener) => {

@@ -131,8 +131,8 @@ impl Registry {
             }
             if found.blob.damaged {
                 // Its bytes may be there and wrong: nobody is served what is known to be that.
-                let source = "it was marked damaged before; `roadstead verify --hash` takes the \
-                              mark back if the object is right";
+                let source = "already marked damaged; `roadstead verify --hash` clears the \
+                              mark if the object is intact";
                 let digest = digest.clone();
                 let source = source.into();
                 return Err(RegistryError::BlobDamaged { digest, source });
@@ -218,7 +218,7 @@ impl Registry {
             Ok(url) => url,
             Err(error) => {
                 // If the store is down the client hears of it next, when the blob is opened.
-                tracing::warn!(%digest, %error, "a client is not redirected: the blob is streamed");
+                tracing::warn!(%digest, %error, "cannot create a redirect URL; streaming the blob");
                 None
             }
         }
@@ -315,7 +315,7 @@ impl Registry {
         self.guard.look().await?;
         let reason = match self.read_through(&object, limit).await {
             Ok(size) if size == blob.size => return Ok(()),
-            Ok(size) => format!("it has {size} bytes instead of {}", blob.size),
+            Ok(size) => format!("the object has {size} bytes, expected {}", blob.size),
             Err(error @ (StorageError::NotFound { .. } | StorageError::Corrupt { .. })) => {
                 error.to_string()
             }
@@ -326,7 +326,7 @@ impl Registry {
             Err(error) => return Err(RegistryError::store(error)),
         };
         self.mark_damaged(digest, &blob.object_key).await?;
-        tracing::warn!(%digest, %object, reason, "a blob is damaged: the next push brings it back");
+        tracing::warn!(%digest, %object, reason, "blob marked damaged; push it again to repair it");
         Ok(())
     }
 

@@ -116,7 +116,7 @@ impl Policy {
             if !is_allowed || self.denied_urls.iter().any(|rule| rule.is_match(url)) {
                 let shown: String = url.chars().take(QUOTED_PATH_MAX).collect();
                 return Err(RegistryError::ManifestForbidden(format!(
-                    "a layer's `urls` names `{shown}`, which this registry does not allow"
+                    "layer URL `{shown}` is not allowed by `validation.manifests.urls`"
                 )));
             }
         }

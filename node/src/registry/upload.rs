@@ -382,7 +382,7 @@ impl Upload {
     async fn checkpoint(&mut self) -> Result<(), Failure> {
         let Some(writer) = &mut self.writer else {
             return Err(Failure::broken(RegistryError::internal(
-                "bytes without a writer",
+                "the upload has data but no writer",
             )));
         };
         let checkpoint = match writer.checkpoint().await {

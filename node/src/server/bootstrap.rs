@@ -32,9 +32,9 @@ pub fn feature_level(allowed: Option<u64>) -> u64 {
 pub enum FoundingError {
     /// Metadata that are empty, beside a store that is not.
     #[error(
-        "the object store belongs to cluster {found}, but the metadata are empty; point \
-         `cluster.datadir` at that cluster's metadata, restore them from a backup, join that \
-         cluster with this node, or give the registry an empty store"
+        "the object store belongs to cluster {found}, but this node has no metadata; point \
+         `cluster.datadir` at that cluster's metadata, restore a backup, join that cluster, or \
+         use an empty store"
     )]
     StoreInUse {
         /// The cluster that the store belongs to.
@@ -42,17 +42,17 @@ pub enum FoundingError {
     },
     /// Metadata that are empty, beside a store without a marker that holds something.
     #[error(
-        "the object store holds objects, but no marker says whose they are, and the metadata are \
-         empty: a new cluster would delete them as garbage. Restore the metadata from a backup, or \
-         give the registry an empty store; whoever does not need the objects removes them first"
+        "the object store contains objects but no marker, and this node has no metadata; a new \
+         cluster would delete them as garbage. Restore the metadata from a backup, or use an \
+         empty store"
     )]
     StoreUnmarked,
     /// A store of another cluster, or of another life of this one.
     #[error(
         "the object store belongs to cluster {found} (incarnation {found_incarnation}), but the \
-         metadata are those of cluster {own} (incarnation {own_incarnation}); check `storage` and \
-         `cluster.datadir`. A higher incarnation in the store means that the cluster was restored \
-         since: remove this folder, and join that cluster with `cluster.join`"
+         metadata belongs to cluster {own} (incarnation {own_incarnation}); check `storage` and \
+         `cluster.datadir`. If the store's incarnation is higher, the cluster was restored: \
+         remove this node's data directory and rejoin with `cluster.join`"
     )]
     StoreOfAnother {
         /// The cluster that the store belongs to.
@@ -66,28 +66,28 @@ pub enum FoundingError {
     },
     /// A store without the marker that was written to it.
     #[error(
-        "the object store does not hold the marker of cluster {own}: it is another store, or was \
-         emptied, or is not mounted; check `storage`. With the `inmemory` driver blobs do not \
-         outlive the process, so remove the metadata folder too"
+        "the marker of cluster {own} is missing from the object store; it is the wrong store, \
+         was emptied, or is not mounted. Check `storage`. The `inmemory` driver loses blobs at \
+         exit, so with it remove the metadata directory too"
     )]
     StoreEmptied {
         /// This node's cluster.
         own: String,
     },
     /// The store cannot be asked.
-    #[error("the object store cannot be used: {0}")]
+    #[error("object store error: {0}")]
     Store(#[from] roadstead_storage::Error),
     /// The metadata cannot be asked.
     #[error("{0}")]
     Metadata(#[from] roadstead_cluster::Error),
     /// The certificates cannot be used.
-    #[error("`cluster.tls`: {0}; `roadstead cluster certs` makes such files")]
+    #[error("`cluster.tls`: {0}; generate certificates with `roadstead cluster certs`")]
     Tls(#[from] TlsError),
     /// They cannot be opened.
     #[error("{0}")]
     Open(#[from] OpenError),
     /// The cluster does not take this node.
-    #[error("the cluster refuses this node: {0}")]
+    #[error("the cluster rejected this node: {0}")]
     Refused(&'static str),
 }
 
@@ -116,8 +116,8 @@ async fn warn_of_distribution(store: &dyn BlobStore) {
         Some(Ok(_) | Err(roadstead_storage::Error::InvalidKey { .. }))
     ) {
         tracing::warn!(
-            "images of CNCF Distribution lie in the object store, and are left alone: this \
-             registry begins empty; docs/from-distribution.md says how to copy them"
+            "found CNCF Distribution data in the object store; it is left untouched and this \
+             registry starts empty. See docs/from-distribution.md to migrate"
         );
     }
 }
@@ -222,19 +222,17 @@ async fn propose(metadata: &Metadata, action: Action) -> Result<Outcome, Foundin
 fn why(refused: &Refused) -> &'static str {
     match refused.reason {
         Reason::IdentityMismatch => {
-            "it was removed, or `cluster.datadir` is not the folder that the cluster knows it by; \
-             to have it join anew, `roadstead cluster remove` it, empty \
-             that folder, and set `cluster.join`"
+            "it was removed, or `cluster.datadir` is not its original data directory; to rejoin, \
+             run `roadstead cluster remove`, empty the directory and set `cluster.join`"
         }
         Reason::FeatureLevel => {
-            "this version of roadstead is older than the cluster's feature level; install a newer \
-             one"
+            "this version of roadstead does not support the cluster's feature level; upgrade it"
         }
         other => other.as_str_name(),
     }
 }
 
 fn unexpected(outcome: &Outcome) -> FoundingError {
-    let source = format!("a command was answered with {outcome:?}");
+    let source = format!("unexpected command outcome: {outcome:?}");
     FoundingError::Metadata(roadstead_cluster::Error::Stopped(source.into()))
 }

@@ -24,14 +24,14 @@ impl Folders {
     pub(super) fn of(config: &Config) -> Result<Self, Stopped> {
         let data = match &config.storage.driver {
             Driver::Filesystem { root } => absolute(root),
-            Driver::InMemory => "memory, until the process ends".to_owned(),
+            Driver::InMemory => "memory (not persistent)".to_owned(),
             Driver::S3(options) => bucket(options),
         };
         let (metadata, temporary) = match &config.cluster.data {
             DataFolder::At(path) => (path.clone(), None),
             DataFolder::Temporary => {
                 let folder =
-                    tempfile::tempdir().map_err(system_error("make a temporary folder"))?;
+                    tempfile::tempdir().map_err(system_error("create a temporary directory"))?;
                 (folder.path().to_owned(), Some(folder))
             }
         };

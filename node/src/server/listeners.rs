@@ -34,8 +34,10 @@ impl Listeners {
 fn bind(key: &str, address: &Address) -> Result<Bound, Stopped> {
     Bound::bind(address).map_err(|error| {
         let hint = match error.kind() {
-            std::io::ErrorKind::AddrInUse => "another process has that port; stop it, or choose",
-            std::io::ErrorKind::PermissionDenied => "this user may not take that port; choose",
+            std::io::ErrorKind::AddrInUse => "stop the process that uses the port, or choose",
+            std::io::ErrorKind::PermissionDenied => {
+                "this user is not permitted to bind the port; choose"
+            }
             _ => "choose",
         };
         Stopped::Start(format!(
@@ -50,7 +52,7 @@ fn bind_administration(written: &Administration) -> Result<Option<Bound>, Stoppe
     match bind("cluster.admin.addr", &written.addr) {
         Err(Stopped::Start(message)) if !written.is_given => {
             tracing::warn!(
-                "{message}; until then `roadstead gc` and others cannot reach this node"
+                "{message}; admin commands such as `roadstead gc` cannot reach this node"
             );
             Ok(None)
         }

@@ -41,7 +41,7 @@ pub(super) async fn shorten_log(metadata: Metadata, space: Space, folder: PathBu
         match metadata.shorten_log(SNAPSHOT_TIME, is_short).await {
             Ok(()) => {}
             Err(roadstead_cluster::Error::Stopped(_)) => return,
-            Err(error) => tracing::warn!(%error, "the Raft log was not shortened"),
+            Err(error) => tracing::warn!(%error, "Raft log compaction failed"),
         }
     }
 }

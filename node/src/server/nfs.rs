@@ -14,8 +14,8 @@ pub(super) fn warn_of_absent_names(root: &Path) {
     let root = fs::canonicalize(root).unwrap_or_else(|_| root.to_owned());
     if remembers_absent_names(&root, &mounts) {
         tracing::warn!(
-            "{} lies on NFS that remembers absent names: mount it with `lookupcache=positive`, or \
-             blobs that other nodes have just taken may count as lost",
+            "{} is on NFS with negative lookup caching; mount it with `lookupcache=positive`, or \
+             blobs just pushed to other nodes may appear to be missing",
             root.display()
         );
     }

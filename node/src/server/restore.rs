@@ -36,14 +36,14 @@ use crate::verify::{Event, Report, Verifier, VerifyError, Wanted};
 pub enum RestoreError {
     /// There is something already.
     #[error(
-        "{} holds metadata already; move it away, or set another `cluster.datadir`",
+        "{} already contains metadata; move it or set another `cluster.datadir`",
         .0.display()
     )]
     NotEmpty(PathBuf),
     /// It could not get the name that it has to have.
     #[error(
-        "{} is a mount point, or not empty ({source}); set `cluster.datadir` to a folder that does \
-         not exist yet, below it for one",
+        "{} is a mount point or not empty ({source}); set `cluster.datadir` to a directory that \
+         does not exist yet, such as a subdirectory",
         .path.display()
     )]
     InTheWay {
@@ -53,16 +53,16 @@ pub enum RestoreError {
         source: io::Error,
     },
     /// Nothing would be kept.
-    #[error("`cluster.datadir` is not set, so that nothing would be kept")]
+    #[error("`cluster.datadir` must be set to restore a backup")]
     NoFolder,
     /// The store is none of a cluster.
     #[error(
-        "the object store holds no marker of a cluster: it is another one, or empty, or not \
-         mounted; restore beside the store that the backup belongs to, or a copy of it"
+        "the object store has no marker; it is the wrong store, empty, or not mounted. Configure \
+         the store that the backup belongs to, or a copy of it"
     )]
     NoMarker,
     /// The store is another cluster's.
-    #[error("the object store belongs to cluster {found}, and the backup to {own}")]
+    #[error("the object store belongs to cluster {found}, but the backup belongs to {own}")]
     StoreOfAnother {
         /// Whose store it is.
         found: Uuid,
@@ -71,24 +71,24 @@ pub enum RestoreError {
     },
     /// Its nodes have left another heartbeat meanwhile.
     #[error(
-        "nodes of the cluster still run on this object store, and would take no pushes any more: \
-         stop them, or say `--take-over`. A trial needs a copy of the store"
+        "nodes of the cluster are still running on this object store; stop them, or pass \
+         `--take-over` to make them refuse pushes. To test a restore, use a copy of the store"
     )]
     StillAlive,
     /// Another one writes to this folder, or beside it: the lock is that of the parent.
     #[error(
-        "another `roadstead cluster restore` is at work in {}; wait for its end, or stop it first",
+        "another `roadstead cluster restore` is running in {}; wait for it or stop it",
         .0.display()
     )]
     Underway(PathBuf),
     /// Two clusters would go on from one backup.
     #[error(
-        "another `roadstead cluster restore` has begun the cluster anew meanwhile; have this node \
-         join it with `cluster.join`"
+        "another `roadstead cluster restore` finished first; join this node to that cluster with \
+         `cluster.join`"
     )]
     Overtaken,
     /// The store cannot be asked.
-    #[error("the object store cannot be used: {0}")]
+    #[error("object store error: {0}")]
     Store(#[from] roadstead_storage::Error),
     /// The backup cannot be read, or the folder not written.
     #[error("{0}")]
@@ -102,10 +102,10 @@ pub enum RestoreError {
         source: io::Error,
     },
     /// The restored metadata do not answer.
-    #[error("the restored metadata cannot be used: {0}")]
+    #[error("cannot open the restored metadata: {0}")]
     Metadata(#[from] roadstead_cluster::Error),
     /// They refuse what a restored cluster never should.
-    #[error("the restored metadata refuse to begin anew ({0:?})")]
+    #[error("cannot start a new incarnation from the restored metadata ({0:?})")]
     Refused(Refused),
     /// What it names could not be looked for.
     #[error("{0}")]
@@ -198,7 +198,7 @@ pub async fn restore(
     metadata.close().await?;
     begun?;
     if !takes_over {
-        let waits = Event::Progress("whether its nodes still run", Report::default());
+        let waits = Event::Progress("for running nodes", Report::default());
         // Who has gone does not see it.
         let _ = events.send(waits).await;
         sleep_until(told).await;
@@ -227,7 +227,10 @@ fn named(datadir: &Path) -> Result<(PathBuf, PathBuf), RestoreError> {
     };
     let whole = std::path::absolute(datadir).map_err(in_the_way)?;
     let Some(name) = whole.file_name() else {
-        let nameless = io::Error::new(io::ErrorKind::InvalidInput, "it has no name of its own");
+        let nameless = io::Error::new(
+            io::ErrorKind::InvalidInput,
+            "the path has no final component",
+        );
         return Err(in_the_way(nameless));
     };
     let mut partial = name.to_owned();

@@ -115,7 +115,7 @@ impl Serving {
         };
         let administration =
             Administration::start(listeners.administration, tools, runtime.handle())
-                .map_err(system_error("serve administration"))?;
+                .map_err(system_error("serve the admin API"))?;
 
         let health = Health::start(&config.health, Arc::clone(&store), runtime.handle());
         let registry = Registry::new(
@@ -143,7 +143,7 @@ impl Serving {
         let server = server.map_err(system_error("serve clients"))?;
         let debug_server = match (listeners.debug, &config.http.debug) {
             (Some(bound), Some(debug)) => {
-                tracing::info!("metrics and health are served on http://{}", bound.address);
+                tracing::info!("debug server listening on http://{}", bound.address);
                 let started = Server::start_debug(bound, debug, &shared);
                 Some(started.map_err(system_error("serve metrics and health"))?)
             }
@@ -176,7 +176,7 @@ impl Serving {
             // Repositories hold nothing: a manifest write is in the log or it is not.
             let released = tokio::time::timeout(RELEASE_TIME, self.uploads.release_all());
             if released.await.is_err() {
-                tracing::warn!("some uploads were not released in time");
+                tracing::warn!("timed out releasing uploads");
             }
             self.metadata.leave().await;
             // Last: its end is what tells operators that the node has stopped.
@@ -184,13 +184,13 @@ impl Serving {
         };
         tokio::select! {
             () = stopped => {}
-            () = interrupted => tracing::warn!("stopping at once: interrupted"),
+            () = interrupted => tracing::warn!("interrupted; stopping immediately"),
         }
         if let Some(server) = self.debug_server {
             server.stop(false).await;
         }
         if let Err(error) = self.metadata.shutdown().await {
-            tracing::error!(%error, "the metadata did not stop in order");
+            tracing::error!(%error, "metadata shutdown failed");
         }
         self.access_log.flush(LOG_LAST_LINES_TIME);
     }
@@ -230,7 +230,7 @@ fn untagged_look(untagged: Option<&Untagged>) -> Duration {
 
 fn watch_space(config: &Config, folders: &Folders, metadata: &Metadata) -> Result<Space, Stopped> {
     let disks = folders.on_disk(config, metadata);
-    Space::watch(disks, config.storage.reserve).map_err(system_error("watch the disks"))
+    Space::watch(disks, config.storage.reserve).map_err(system_error("monitor disk space"))
 }
 
 /// Lets every scrape ask where the node stands.

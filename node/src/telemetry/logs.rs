@@ -45,7 +45,7 @@ const LIBRARIES: &str = "openraft=error,actix_server=error,actix_http=off,h2=off
 #[non_exhaustive]
 pub enum Error {
     /// `RUST_LOG` cannot be read.
-    #[error("RUST_LOG has {text:?}, which is not a filter such as info,roadstead=debug")]
+    #[error("invalid RUST_LOG {text:?}; expected a filter such as info,roadstead=debug")]
     Filter {
         /// What it has.
         text: String,
@@ -53,13 +53,13 @@ pub enum Error {
         source: ParseError,
     },
     /// Nothing is logged by the filter.
-    #[error("the log has ended")]
+    #[error("logging has shut down")]
     Gone(#[source] reload::Error),
     /// The system gives no thread.
-    #[error("the thread that writes the log cannot be started")]
+    #[error("cannot start the log writer thread")]
     Thread(#[source] io::Error),
     /// There is a log already.
-    #[error("the log is set up already")]
+    #[error("logging is already initialized")]
     Installed(#[source] SetGlobalDefaultError),
 }
 
@@ -157,7 +157,7 @@ fn spool(style: &Arc<Style>, stream: Box<dyn Write + Send>) -> io::Result<Arc<Sp
         style.render(&Record {
             at: SystemTime::now(),
             level: Level::WARN,
-            message: "lines of the log were dropped, since standard error was too slow",
+            message: "log lines dropped because standard error is too slow",
             fields: &fields,
             target: module_path!(),
             place: None,

@@ -154,7 +154,7 @@ impl Metrics {
         let labels = [("version", env!("CARGO_PKG_VERSION"))];
         registry.register(
             "roadstead_build",
-            "What is running",
+            "Build version",
             Info::new(labels.to_vec()),
         );
         let http = Http::register(&mut registry);
@@ -165,37 +165,37 @@ impl Metrics {
             storage_seconds: added(
                 &mut registry,
                 "registry_storage_action_seconds",
-                "The number of seconds that the storage action takes",
+                "Duration of object store operations in seconds",
                 Family::new_with_constructor(|| Histogram::new(STORAGE_SECONDS)),
             ),
             store_errors: added(
                 &mut registry,
                 "roadstead_store_errors",
-                "Actions of the object store that failed",
+                "Failed object store operations",
                 Family::default(),
             ),
             uploads_open: added(
                 &mut registry,
                 "roadstead_uploads_open",
-                "Uploads that this node has open",
+                "Upload sessions open on this node",
                 Gauge::default(),
             ),
             upload_bytes: added(
                 &mut registry,
                 "roadstead_upload_received_bytes",
-                "Bytes of blobs that clients sent",
+                "Blob bytes received from clients",
                 Counter::default(),
             ),
             damaged_reads: added(
                 &mut registry,
                 "roadstead_damaged_reads",
-                "Pulls that failed since the bytes of a blob are missing or damaged",
+                "Pulls that failed because blob data is missing or damaged",
                 Counter::default(),
             ),
             mailbox_full: added(
                 &mut registry,
                 "roadstead_mailbox_full",
-                "Messages that were refused since the mailbox of the actor was full",
+                "Requests rejected because a queue or concurrency limit was full",
                 Family::default(),
             ),
             registry,
@@ -294,7 +294,7 @@ impl Metrics {
         let mut text = String::new();
         if let Err(error) = text::encode(&mut text, &self.registry) {
             // Without its last line the text is not valid, so that nobody takes it for the whole.
-            tracing::error!(%error, "the metrics cannot be encoded");
+            tracing::error!(%error, "cannot encode metrics");
         }
         text
     }
@@ -318,31 +318,31 @@ impl Http {
             in_flight: added(
                 registry,
                 "registry_http_in_flight_requests",
-                "The in-flight HTTP requests",
+                "HTTP requests in flight",
                 Family::default(),
             ),
             requests: added(
                 registry,
                 "registry_http_requests",
-                "Total number of HTTP requests made",
+                "Completed HTTP requests",
                 Family::default(),
             ),
             seconds: added(
                 registry,
                 "registry_http_request_duration_seconds",
-                "The HTTP request latencies in seconds",
+                "Duration of HTTP requests in seconds",
                 Family::new_with_constructor(|| Histogram::new(REQUEST_SECONDS)),
             ),
             request_bytes: added(
                 registry,
                 "registry_http_request_size_bytes",
-                "The HTTP request sizes in bytes, without headers",
+                "Size of HTTP request bodies in bytes",
                 Family::new_with_constructor(sizes),
             ),
             response_bytes: added(
                 registry,
                 "registry_http_response_size_bytes",
-                "The HTTP response sizes in bytes, without headers",
+                "Size of HTTP response bodies in bytes",
                 Family::new_with_constructor(sizes),
             ),
         }
@@ -479,23 +479,23 @@ impl Scrape<'_> {
         let gauges = [
             (
                 "roadstead_raft_is_leader",
-                "Whether this node leads",
+                "1 if this node is the Raft leader, otherwise 0",
                 u64::from(state.is_leader),
             ),
-            ("roadstead_raft_term", "The present term", state.term),
+            ("roadstead_raft_term", "Current Raft term", state.term),
             (
                 "roadstead_raft_last_log_index",
-                "Last entry in the log",
+                "Index of the last Raft log entry",
                 state.last_log_index,
             ),
             (
                 "roadstead_raft_last_applied_index",
-                "Last applied entry",
+                "Index of the last applied Raft log entry",
                 state.last_applied_index,
             ),
             (
                 "roadstead_raft_snapshot_index",
-                "Last entry in a snapshot",
+                "Index of the last Raft log entry in a snapshot",
                 state.snapshot_index,
             ),
         ];
@@ -504,7 +504,7 @@ impl Scrape<'_> {
         }
         if let Some(expires) = state.certificate_expires {
             let name = "roadstead_cluster_certificate_expiry_seconds";
-            let help = "When the certificate for other nodes ends, in seconds since 1970";
+            let help = "Expiry of the peer certificate in seconds since the Unix epoch";
             self.metric(name, help, &ConstGauge::new(expires))?;
         }
         Ok(())
@@ -520,18 +520,18 @@ impl Scrape<'_> {
                 .get_or_create(&LogLabels { log })
                 .inc_by(dropped.count());
         }
-        let help = "Lines that were dropped since nobody read the log";
+        let help = "Log lines dropped because the output was too slow";
         self.metric("roadstead_log_lines_dropped", help, &lines)
     }
 
     /// The names are those of Prometheus's own libraries. What the system does not tell is absent.
     fn process(&mut self, process: &Process) -> fmt::Result {
         if let Some(seconds) = process.cpu_seconds {
-            let help = "Processor time that was used, in seconds";
+            let help = "CPU time used in seconds";
             self.metric("process_cpu_seconds", help, &ConstCounter::new(seconds))?;
         }
         if let Some(seconds) = process.started_at_seconds {
-            let help = "When the process started, in seconds since 1970";
+            let help = "Process start time in seconds since the Unix epoch";
             self.metric(
                 "process_start_time_seconds",
                 help,
@@ -541,7 +541,7 @@ impl Scrape<'_> {
         let gauges = [
             (
                 "process_resident_memory_bytes",
-                "Memory in use, in bytes",
+                "Resident memory in bytes",
                 process.resident_bytes,
             ),
             (
@@ -551,7 +551,7 @@ impl Scrape<'_> {
             ),
             (
                 "process_max_fds",
-                "File descriptors that may be open",
+                "Limit on open file descriptors",
                 process.max_fds,
             ),
         ];

@@ -31,9 +31,9 @@ impl Scrape<'_> {
             let count = i64::try_from(count).unwrap_or(i64::MAX);
             findings.get_or_create(&KindLabels { kind }).set(count);
         }
-        let help = "What the last verification of this node has found";
+        let help = "Problems found by the last verification on this node";
         self.metric("roadstead_verify_findings", help, &findings)?;
-        let help = "When it ended, in seconds since 1970";
+        let help = "End of the last verification in seconds since the Unix epoch";
         let at = at.duration_since(UNIX_EPOCH).unwrap_or_default();
         let at = ConstGauge::new(at.as_secs_f64());
         self.metric("roadstead_verify_end_time_seconds", help, &at)

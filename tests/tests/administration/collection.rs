@@ -24,12 +24,7 @@ fn status_is_a_table_and_a_document() {
     assert_eq!(status["grace_ms"], 86_400_000);
     assert!(status["last_sweep"].is_null() && status["alarm"].is_null());
     let table = ask(&registry, &["gc", "status"]).ended(0).out;
-    for words in [
-        "collection",
-        "1, all still held",
-        "of 500 objects a second",
-        "1 d",
-    ] {
+    for words in ["collection", "1, all still held", "of 500 objects/s", "1 d"] {
         assert!(table.contains(words), "{words}: {table}");
     }
 }
@@ -72,7 +67,7 @@ fn a_run_collects_what_is_due_and_a_dry_one_only_counts() {
         "{status}"
     );
     let gone = loose.as_str();
-    ask(&registry, &["gc", "explain", gone]).failed(5, &["nothing is known", gone]);
+    ask(&registry, &["gc", "explain", gone]).failed(5, &["not found", gone]);
     repository
         .get_blob(&fixture::digest(&image.layers[0]))
         .expect(200);
@@ -124,7 +119,7 @@ fn each_digest_is_explained() {
     assert!(asked.out.contains("held for another"), "{asked:?}");
 
     let unknown = fixture::unknown(7);
-    ask(&registry, &["gc", "explain", unknown.as_str()]).failed(5, &["nothing is known"]);
+    ask(&registry, &["gc", "explain", unknown.as_str()]).failed(5, &["not found"]);
     ask(&registry, &["gc", "explain", "latest"]).failed(2, &["digest"]);
 }
 

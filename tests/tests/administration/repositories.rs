@@ -60,7 +60,7 @@ fn a_deletion_is_not_begun_without_a_word() {
     repository.push_image("latest", 1);
     ask(&registry, &["repository", "delete", "dear/one"]).failed(2, &["--yes"]);
     repository.get_manifest("latest").expect(200);
-    let words = &["there is no repository", "none", "repository list"];
+    let words = &["not found", "none", "repository list"];
     ask(&registry, &["repository", "delete", "none", "--yes"]).failed(5, words);
     ask(&registry, &["repository", "delete", "NONE", "--yes"]).ended(2);
 }
@@ -151,7 +151,7 @@ fn a_repository_of_many_tags_is_deleted_while_others_push() {
     let tags = repository.tags("").expect(200).json();
     assert_eq!(tags["tags"], json!(["new"]));
     let asked = ask(&registry, &["repository", "delete", "going/away", "--yes"]).ended(0);
-    assert_eq!(asked.out, "going/away is deleted\n");
+    assert_eq!(asked.out, "deleted going/away\n");
 }
 
 #[test]

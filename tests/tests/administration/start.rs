@@ -26,11 +26,7 @@ fn node_does_not_start_where_the_written_port_is_taken() {
     let setup = Setup::default().variable("REGISTRY_CLUSTER_ADMIN_ADDR", &address);
     let ended = Registry::prepare(setup).run_to_end();
     assert_eq!(ended.status.code(), Some(4));
-    ended.failed_saying(&[
-        &address,
-        "another process has that port",
-        "cluster.admin.addr",
-    ]);
+    ended.failed_saying(&[&address, "process that uses the port", "cluster.admin.addr"]);
 }
 
 #[test]
@@ -53,7 +49,7 @@ fn address_is_taken_from_the_environment_and_from_the_command_line_first() {
     let address = registry.administration();
     run(&address, &[]).ended(0);
     run("127.0.0.1:1", &["--address", &address]).ended(0);
-    run("nonsense", &[]).failed(2, &["a host and a port"]);
+    run("nonsense", &[]).failed(2, &["a host and port"]);
     ask_json(&registry, &["gc", "status"]);
 }
 
@@ -68,10 +64,10 @@ fn run(address: &str) -> Asked {
 fn what_is_no_node_is_told_from_one() {
     let registry = Registry::start(Setup::default());
     let nobody = format!("127.0.0.1:{}", process::free_port());
-    run(&nobody).failed(6, &["no node answers", &nobody, "--address"]);
-    run("nowhere.invalid:5055").failed(6, &["no node answers"]);
+    run(&nobody).failed(6, &["cannot connect", &nobody, "--address"]);
+    run("nowhere.invalid:5055").failed(6, &["cannot connect"]);
     run(&registry.address()).failed(6, &["cluster.admin.addr"]);
-    run("http://localhost:5055").failed(2, &["a host and a port"]);
+    run("http://localhost:5055").failed(2, &["a host and port"]);
     ask(&registry, &["gc", "status"]).ended(0);
 }
 

@@ -38,7 +38,7 @@ fn uploads_are_listed_and_cancelled_while_they_are_open() {
     assert_eq!(cancelled["is_cancelled"], true);
     upload.patch(b"more").refused(404, "BLOB_UPLOAD_UNKNOWN");
     registry.holds_objects(0);
-    let words = &["no upload has the id", "upload list"];
+    let words = &["not found", "upload list"];
     ask(&registry, &["upload", "cancel", &id_of(&upload)]).failed(5, words);
     ask(&registry, &["upload", "cancel", "nonsense"]).failed(5, words);
     let listed = ask_json(&registry, &["upload", "list"]);

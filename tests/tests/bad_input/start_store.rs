@@ -79,10 +79,10 @@ fn store_with_a_marker_and_no_metadata() {
     fs::remove_dir_all(registry.folder().join("metadata")).expect("it can be removed");
     check_refused(
         &mut registry,
-        &["belongs to", "metadata are empty", "restore", "join"],
+        &["belongs to", "has no metadata", "restore", "join"],
     );
     // And a second try finds what the first one found.
-    check_refused(&mut registry, &["belongs to", "metadata are empty"]);
+    check_refused(&mut registry, &["belongs to", "has no metadata"]);
 }
 
 #[test]

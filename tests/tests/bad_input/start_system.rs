@@ -33,7 +33,7 @@ fn debug_port_taken() {
 fn too_few_file_descriptors() {
     let mut registry = Registry::prepare(Setup::default().descriptors(200));
     let ended = registry.run_to_end();
-    ended.failed_saying(&["200", "files", "ulimit -n"]);
+    ended.failed_saying(&["200", "open file limit", "ulimit -n"]);
     assert_eq!(ended.status.code(), Some(4), "{}", ended.stderr);
     assert!(!registry.data().exists(), "the data folder was made");
 }

@@ -15,7 +15,8 @@ fn back_up(group: &Group, node: usize) -> PathBuf {
     let file = group.folder().join("backup");
     let path = file.display().to_string();
     let taken = ask(&group.nodes[node], &["cluster", "backup", &path]).ended(0);
-    assert!(taken.out.contains("objects kept for"), "{}", taken.out);
+    let source = "the longer of `gc.readingdelay` and `gc.backupretention`";
+    assert!(taken.out.contains(source), "{}", taken.out);
     file
 }
 
@@ -79,7 +80,7 @@ fn cluster_is_begun_anew_from_a_backup_that_was_taken_under_load() {
         file
     });
     let refused = restore(&group, 0, &file);
-    refused.failed(1, &["holds metadata already"]);
+    refused.failed(1, &["already contains metadata"]);
     let device = ask(&group.nodes[0], &["cluster", "backup", "/dev/null"]);
     device.failed(2, &["no file that could be replaced"]);
     lose_all(&mut group);
@@ -132,7 +133,7 @@ fn former_life_of_a_restored_cluster_takes_no_pushes() {
     let in_the_way = folder.join("lost+found");
     fs::create_dir_all(&in_the_way).expect("it can be made");
     let refused = restore(&group, other, &file);
-    refused.failed(1, &["is a mount point, or not empty"]);
+    refused.failed(1, &["is a mount point or not empty"]);
     group.nodes[0].variable(HEARTBEAT, "100");
     group.nodes[0].restart();
     fs::remove_dir(&in_the_way).expect("it is there");
@@ -140,14 +141,14 @@ fn former_life_of_a_restored_cluster_takes_no_pushes() {
     refused.failed(1, &["still run", "--take-over"]);
     group.client(0).repository("a/b").push_image("u", 2);
     restore_with(&group, other, &file, &["--take-over"]).ended(0);
-    group.nodes[0].says(&["pushes are refused"]);
+    group.nodes[0].says(&["pushes and garbage collection are suspended"]);
     let there = group.client(0).repository("a/b");
     let refused = there.request("POST", "blobs/uploads/").send();
     assert_eq!(refused.status, 503, "{refused}");
     there.get_manifest("t").expect(200);
     group.nodes[0].stop();
     let ended = group.nodes[0].run_to_end();
-    let words = "was restored since";
+    let words = "the cluster was restored";
     assert!(ended.stderr.contains(words), "{}", ended.stderr);
     group.nodes[other].run();
     let there = group.client(other).repository("a/b");
@@ -170,7 +171,7 @@ fn of_two_restores_one_is_refused() {
         let partial = group.nodes[other].folder().join("metadata.restoring");
         until("it has begun", LONG, || partial.exists().then_some(()));
         let impatient = restore_with(group, other, file, &["--take-over"]);
-        impatient.failed(1, &["another `roadstead cluster restore`", "at work"]);
+        impatient.failed(1, &["another `roadstead cluster restore`", "is running in"]);
         restore_with(group, 0, file, &["--take-over"]).ended(0);
         let refused = first.join().expect("it can be started");
         refused.failed(1, &["another `roadstead cluster restore`", "cluster.join"]);
@@ -274,9 +275,9 @@ fn what_is_no_backup_or_not_of_this_store_changes_nothing() {
     let middle = changed.len() / 2;
     changed[middle] ^= 1;
     for (bytes, words) in [
-        (&b"something else"[..], "no backup"),
-        (&bytes[..bytes.len() - 1], "cut off"),
-        (&bytes[..bytes.len() / 2], "cut off"),
+        (&b"something else"[..], "not a backup"),
+        (&bytes[..bytes.len() - 1], "truncated"),
+        (&bytes[..bytes.len() / 2], "truncated"),
         (&changed[..], "damaged"),
         (&[&bytes[..], b"\x01x"].concat()[..], "damaged"),
     ] {

@@ -65,7 +65,7 @@ fn what_was_pushed_after_a_rollback_point_waits_for_a_person() {
     fs::rename(&kept, &metadata).expect("the copy can be put there");
 
     registry.run();
-    registry.says(&["went on from these", "`roadstead verify`"]);
+    registry.says(&["metadata diverged", "`roadstead verify`"]);
     let repository = registry.repository("copied/app");
     let pulled = repository.get_manifest("before").expect(200);
     assert_eq!(pulled.body, before.manifest.bytes());
@@ -95,14 +95,14 @@ fn nothing_is_deleted_while_a_copy_runs_beside_the_original() {
     original.run();
     push(&original, "original", 2);
     copied.run();
-    copied.says(&["went on from these"]);
+    copied.says(&["metadata diverged"]);
     // Until then it would take for garbage what the copy is given.
-    original.says(&["went on from these"]);
+    original.says(&["metadata diverged"]);
     let image = copied.repository("copied/app").push_image("copy", 3);
 
     nothing_is_deleted(&original);
     for registry in [&original, &copied] {
-        let words = ["another node uses the object store", "stop the one"];
+        let words = ["another node uses the object store", "stop one of the two"];
         ask(registry, &["verify"]).failed(7, &words);
     }
     nothing_is_deleted(&original);

@@ -85,7 +85,7 @@ fn collection_stops_and_goes_on(kind: Change) {
     let before = folder::digests(&registry.data());
     assert_eq!(before.len(), 3);
     alarm_is(&registry, true);
-    registry.says(&["nothing is collected, and pushes are refused"]);
+    registry.says(&["pushes and garbage collection are suspended"]);
 
     // Pushes are refused, and told why.
     let begun = repository.request("POST", "blobs/uploads/").send();

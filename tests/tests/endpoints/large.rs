@@ -240,7 +240,7 @@ fn file_that_ends_too_early_breaks_the_connection() {
     raw.send("GET /v2/ HTTP/1.1\r\nHost: here\r\n\r\n");
     let (body, _) = raw.rest();
     assert!(body.len() <= kept && body[..] == content[..body.len()]);
-    registry.says(&["broke off in the middle", "ends at"]);
+    registry.says(&["blob read failed", "unexpected end of file"]);
     wait::until("others are served", LONG, || {
         registry.client().is_ready().then_some(())
     });

@@ -109,7 +109,7 @@ fn config_check_says_that_a_configuration_is_right_and_changes_nothing() {
     for arguments in [&["config", "check", "config.yml"][..], &["config", "check"]] {
         let output = run(folder.path(), arguments);
         check_status(&output, 0);
-        assert!(said(&output.stdout).contains("right"), "{output:?}");
+        assert!(said(&output.stdout).contains("is valid"), "{output:?}");
         assert!(output.stderr.is_empty(), "{output:?}");
     }
     let left: Vec<_> = std::fs::read_dir(folder.path()).unwrap().collect();

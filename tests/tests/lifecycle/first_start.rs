@@ -7,10 +7,10 @@ use roadstead_tests::{Registry, Setup, process};
 fn start_says_where_it_listens_where_data_lies_and_what_to_try() {
     let registry = Registry::start(Setup::default());
     let address = registry.address();
-    registry.says(&["listens", &format!("http://{address}")]);
+    registry.says(&["listening on", &format!("http://{address}")]);
     registry.says(&[&registry.data().display().to_string()]);
     registry.says(&[&registry.metadata().display().to_string()]);
-    registry.says(&["try next", "push", &address]);
+    registry.says(&["docker push", &address]);
 }
 
 #[test]

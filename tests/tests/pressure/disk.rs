@@ -46,12 +46,10 @@ fn below_the_reserve_pushes_wait_while_pulls_and_deletes_go_on() {
     });
     refused
         .refused(503, "UNAVAILABLE")
-        .names("kept in reserve")
-        .names("pulls and deletes go on");
+        .names("low disk space")
+        .names("pulls and deletes still work");
     let manifest = repository.put_manifest("another", &image.manifest);
-    manifest
-        .refused(503, "UNAVAILABLE")
-        .names("kept in reserve");
+    manifest.refused(503, "UNAVAILABLE").names("low disk space");
 
     repository.get_manifest("kept").expect(200);
     for layer in &image.layers {
@@ -91,7 +89,7 @@ fn an_upload_ends_at_the_reserve_and_goes_on_from_there() {
         .map(|(number, chunk)| upload.chunk(number * CHUNK, chunk))
         .find(|answer| answer.status != 202);
     let refused = refused.expect("the disk was never short");
-    refused.refused(503, "UNAVAILABLE").names("kept in reserve");
+    refused.refused(503, "UNAVAILABLE").names("low disk space");
 
     fs::remove_file(filler).unwrap();
     until("there is room", LONG, || {
@@ -215,7 +213,7 @@ fn a_disk_full_of_metadata_takes_the_deletes_that_make_room() {
     let mut answers = (0..MANIFESTS_MAX).map(push).enumerate();
     let refused = answers.find(|(_, answer)| answer.status != 201);
     let (count, refused) = refused.expect("the disk was never short");
-    refused.refused(503, "UNAVAILABLE").names("kept in reserve");
+    refused.refused(503, "UNAVAILABLE").names("low disk space");
     for number in 0..count {
         repository.delete_manifest(format!("t{number}")).expect(202);
     }

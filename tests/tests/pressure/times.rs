@@ -207,7 +207,7 @@ fn an_upload_that_cannot_be_let_go_does_not_hold_up_the_end() {
     });
     let began = Instant::now();
     registry.signal(rustix::process::Signal::TERM);
-    registry.says(&["some uploads were not released in time"]);
+    registry.says(&["timed out releasing uploads"]);
     check_between(began, 10, 25);
     frozen.thaw();
     registry.wait();

@@ -30,6 +30,9 @@ use crate::error::with_causes;
 use crate::server::{bootstrap, restore};
 use crate::verify::{Event, Finding, Kind, Report};
 
+/// The settings that decide how long a backup's blobs are kept.
+const RETENTION_SOURCE: &str = "the longer of `gc.readingdelay` and `gc.backupretention`";
+
 const FIRST_LINE: &[u8] = b"roadstead backup\n";
 
 /// Has a node send its state, and writes it.
@@ -46,7 +49,7 @@ pub(super) fn salvage(output: Output, path: &Path, config: PathBuf) -> Result<()
     let loaded = loaded.map_err(|error| Failure::config(error.to_string()))?;
     let cluster = loaded.config.cluster;
     let DataFolder::At(datadir) = &cluster.data else {
-        let reason = "`cluster.datadir` is not set, so that nothing was kept";
+        let reason = "`cluster.datadir` is not set, so there is no metadata to back up";
         return Err(Failure::here(reason.to_owned()));
     };
     let group = cluster.group.as_ref();
@@ -68,7 +71,7 @@ async fn keep(
     path: &Path,
 ) -> Result<(), Failure> {
     if fs::metadata(path).is_ok_and(|found| !found.is_file()) {
-        let reason = "it is there, and no file that could be replaced";
+        let reason = "exists and is not a regular file";
         return Err(Failure::usage(format!("{}: {reason}", path.display())));
     }
     // Another one may be written under the same name.
@@ -95,7 +98,7 @@ async fn keep(
     let mut table = facts(&head);
     table.fact("file", format!("{}, {}", path.display(), size(bytes)));
     let kept = age(head.reading_delay_ms);
-    table.fact("objects kept for", format!("{kept} (`gc.backupretention`)"));
+    table.fact("restorable for", format!("{kept} ({RETENTION_SOURCE})"));
     print_either(output, &document, &table.to_string())
 }
 
@@ -134,7 +137,7 @@ async fn write(
     }
     spinner.finish_and_clear();
     let head = head.filter(|_| is_whole);
-    let early = || Failure::here("the node ended the backup early; try again");
+    let early = || Failure::here("the backup stream ended early; try again");
     let head = head.ok_or_else(early)?;
     file.sync_all().map_err(written)?;
     Ok((head, bytes))
@@ -144,7 +147,7 @@ fn facts(head: &BackupHead) -> Table {
     let mut table = Table::of_facts();
     table.fact("cluster", cluster(head));
     table.fact("taken", time(head.taken_at_unix_ms));
-    table.fact("last entry", head.index.to_string());
+    table.fact("last index", head.index.to_string());
     table
 }
 
@@ -170,7 +173,7 @@ pub(super) fn restore(
     let runtime = Builder::new_multi_thread().enable_all().build();
     let runtime = runtime.map_err(|error| Failure::here(format!("cannot start: {error}")))?;
     let spinner = progress::spinner(output);
-    spinner.set_message("looking for what the backup names");
+    spinner.set_message("checking the blobs in the backup");
     let (sender, mut events) = mpsc::channel(EVENTS_WAITING);
     let (restored, (report, missing)) = runtime.block_on(async {
         let pieces = Box::pin(reader.pieces());
@@ -192,7 +195,10 @@ pub(super) fn restore(
                     }
                     Event::Report(found) => report = found,
                     Event::Progress(phase, found) => {
-                        spinner.set_message(format!("looking: {phase}, {} so far", found.blobs));
+                        spinner.set_message(format!(
+                            "checking {phase} ({} blobs so far)",
+                            found.blobs
+                        ));
                     }
                     Event::Finding(_) => {}
                 }
@@ -249,14 +255,14 @@ fn show(
         if let Some(kept) = restore::is_too_old(head, unix_ms()) {
             let kept = age(milliseconds(kept));
             print(&format!(
-                "The backup is older than objects are kept for it ({kept}, `gc.backupretention`): \
-                 what was collected since is missing, and the next push of it brings it back."
+                "The backup is older than the object retention of {kept} ({RETENTION_SOURCE}). \
+                 Blobs collected since then are missing until they are pushed again."
             ))?;
         }
         print(
-            "Nodes of the former life take no pushes from five seconds on: stop them. Start this \
-             node now; the others need empty folders, and join it. Nothing is deleted from the \
-             store until `roadstead verify` has run.",
+            "Stop any nodes of the old cluster; they refuse pushes within five seconds. Start \
+             this node, then join the others with empty data directories. Garbage collection is \
+             suspended until you run `roadstead verify`.",
         )?;
     }
     if lost + report.unreadable > 0 {
@@ -281,7 +287,9 @@ impl Backup {
         let mut first = [0; FIRST_LINE.len()];
         let read = file.read_exact(&mut first);
         if read.is_err() || first != FIRST_LINE {
-            return Err(invalid("this is no backup of `roadstead cluster backup`"));
+            return Err(invalid(
+                "not a backup written by `roadstead cluster backup`",
+            ));
         }
         Ok(Self { file })
     }
@@ -289,12 +297,14 @@ impl Backup {
     fn head(&mut self) -> io::Result<BackupHead> {
         match self.next()?.and_then(|piece| piece.piece) {
             Some(Piece::Head(head)) if head.format != BACKUP_FORMAT => Err(invalid(&format!(
-                "it has format {}, and this version reads only {BACKUP_FORMAT}; restore it by the \
-                 build that wrote it, version {}",
+                "unsupported backup format {} (expected {BACKUP_FORMAT}); restore it with \
+                 version {}, which wrote it",
                 head.format, head.version
             ))),
             Some(Piece::Head(head)) => Ok(head),
-            _ => Err(invalid("the backup has no head: it is cut off or damaged")),
+            _ => Err(invalid(
+                "the backup has no header; it is truncated or damaged",
+            )),
         }
     }
 
@@ -307,7 +317,7 @@ impl Backup {
                 return if length.is_empty() {
                     Ok(None)
                 } else {
-                    Err(invalid("the backup is cut off"))
+                    Err(invalid("the backup is truncated"))
                 };
             }
             length.push(byte[0]);
@@ -321,7 +331,7 @@ impl Backup {
         let length = length.filter(|length| *length <= BACKUP_PIECE_BYTES_MAX);
         let mut bytes = vec![0; length.ok_or_else(|| invalid("the backup is damaged"))?];
         let read = self.file.read_exact(&mut bytes);
-        read.map_err(|_| invalid("the backup is cut off"))?;
+        read.map_err(|_| invalid("the backup is truncated"))?;
         let piece = BackupPiece::decode(bytes.as_slice());
         piece
             .map(Some)
@@ -353,7 +363,7 @@ mod tests {
         let other = folder.path().join("other");
         fs::write(&other, "something else").unwrap();
         let error = Backup::open(&other).err().expect("it is none");
-        assert!(error.to_string().contains("no backup"), "{error}");
+        assert!(error.to_string().contains("not a backup"), "{error}");
         let head = BackupHead {
             format: BACKUP_FORMAT + 1,
             version: "9.9".to_owned(),
@@ -365,7 +375,7 @@ mod tests {
         let newer = piece.encode_length_delimited_to_vec();
         for (bytes, words) in [
             (&[][..], "no head"),
-            (&newer[..newer.len() - 1], "cut off"),
+            (&newer[..newer.len() - 1], "truncated"),
             (&[0xff; 12], "damaged"),
             (&[0xff, 0xff, 0xff, 0xff, 0x0f, 1], "damaged"),
             (&newer, "version 9.9"),

@@ -24,18 +24,18 @@ const DAY: Duration = Duration::from_secs(86_400);
 
 #[derive(Debug, Args)]
 pub(super) struct Arguments {
-    /// The folder to write to; the CA in it is used again.
-    #[arg(long, value_name = "FOLDER", default_value = "certs")]
+    /// Output directory. An existing CA in it is reused.
+    #[arg(long, value_name = "DIR", default_value = "certs")]
     folder: PathBuf,
-    /// For how many days the certificates of nodes and operators are valid.
+    /// Validity of node and operator certificates in days.
     #[arg(
         long,
         default_value_t = CERTIFICATE_DAYS,
         value_parser = clap::value_parser!(u32).range(1..=CA_DAYS as i64)
     )]
     days: u32,
-    /// Hosts of nodes, as in their `cluster.advertise`: a name or an IP address, or several of one
-    /// node with commas between. `operator` makes one for `roadstead cluster` alone.
+    /// Host name or IP address of each node, as in `cluster.advertise`. Separate several names of
+    /// one node with commas. Use `operator` for a CLI client certificate.
     #[arg(required = true, value_name = "HOST")]
     hosts: Vec<String>,
 }
@@ -53,12 +53,12 @@ fn make(arguments: &Arguments) -> Result<(), Box<dyn std::error::Error>> {
     for hosts in &arguments.hosts {
         let names: Vec<String> = hosts.split(',').map(str::to_owned).collect();
         let Some(name) = names.first().filter(|name| is_plain(name)) else {
-            return Err(format!("{hosts:?} is no name of a host").into());
+            return Err(format!("invalid host name {hosts:?}").into());
         };
         if name == "ca" {
             return Err(
-                "`ca` names the files of the CA itself, which is made with the first \
-                        certificate; begin with another name of the host"
+                "the name `ca` is reserved for the CA files, which are created automatically; \
+                 list another name of the host first"
                     .into(),
             );
         }
@@ -139,7 +139,7 @@ fn save(
     write(key_path, &key.serialize_pem(), 0o600)?;
     write(path, &certificate.pem(), 0o644)?;
     let saved = print(&format!("{} and {}", path.display(), key_path.display()));
-    saved.map_err(|_| "the output was closed")?;
+    saved.map_err(|_| "standard output is closed")?;
     Ok(())
 }
 

@@ -67,7 +67,7 @@ fn member(member: &Member) -> Value {
 fn words(status: &ClusterStatus) -> String {
     let mut facts = Table::of_facts();
     let name = if status.name.is_empty() {
-        "a node alone".to_owned()
+        "single node".to_owned()
     } else {
         status.name.clone()
     };
@@ -75,7 +75,7 @@ fn words(status: &ClusterStatus) -> String {
     facts.fact("quorum", quorum(status));
     let raise = if status.feature_level < status.feature_level_max {
         format!(
-            "; every node can apply {}: see `cluster raise-feature-level`",
+            "; all nodes support {}, see `cluster raise-feature-level`",
             status.feature_level_max
         )
     } else {
@@ -103,18 +103,36 @@ fn words(status: &ClusterStatus) -> String {
     format!("{facts}\n{table}")
 }
 
-fn quorum(status: &ClusterStatus) -> String {
+/// The number of reachable voters, and of all voters.
+fn voters(status: &ClusterStatus) -> (usize, usize) {
     let voters = status.members.iter().filter(|member| member.is_voter);
-    let count = voters.clone().count();
-    let answer = voters.filter(|member| member.status.is_some()).count();
+    let reachable = voters.clone().filter(|member| member.status.is_some());
+    (reachable.count(), voters.count())
+}
+
+/// Fails if a majority is unreachable. An election among reachable voters is worth waiting for.
+pub(super) fn require_quorum(status: &ClusterStatus) -> Result<(), Failure> {
+    let (reachable, count) = voters(status);
+    if status.has_quorum || reachable > count / 2 {
+        return Ok(());
+    }
+    Err(Failure::here(format!(
+        "no quorum: {reachable} of {count} voters reachable. Start the missing nodes. If they are \
+         lost permanently, stop this node, run `roadstead cluster backup FILE --config CONFIG`, \
+         then `roadstead cluster restore FILE --config CONFIG` with a new `cluster.datadir`"
+    )))
+}
+
+fn quorum(status: &ClusterStatus) -> String {
+    let (answer, count) = voters(status);
     let needed = count / 2 + 1;
     if status.has_quorum {
         let spare = answer.saturating_sub(needed);
-        format!("yes: {answer} of {count} voters answer, {spare} may be lost")
+        format!("yes: {answer} of {count} voters reachable, failure tolerance {spare}")
     } else {
         format!(
-            "no: {answer} of {count} voters answer, and {needed} are needed; what is shown is what \
-             node {} knows",
+            "no: {answer} of {count} voters reachable, {needed} required; showing the local \
+             state of node {}",
             status.answered_by
         )
     }
@@ -140,7 +158,7 @@ fn row(member: &Member, last: u64) -> [String; 10] {
             nothing(),
             nothing(),
             nothing(),
-            format!("does not answer: {}", member.failure),
+            format!("unreachable: {}", member.failure),
         ];
     };
     let state = match (status.is_draining, member.is_voter) {
@@ -215,6 +233,6 @@ mod tests {
         expect_file!["status.txt"].assert_eq(&words(&status));
         status.has_quorum = false;
         status.members.remove(0);
-        assert!(words(&status).contains("no: 1 of 2 voters answer, and 2 are needed"));
+        assert!(words(&status).contains("no: 1 of 2 voters reachable, 2 required"));
     }
 }

@@ -98,7 +98,7 @@ fn each_reason_to_stand_still_is_said() {
     let mut status = working();
     assert_eq!(state_of(&status), "deleting objects");
     status.is_leader = false;
-    assert!(state_of(&status).contains("another node leads"));
+    assert!(state_of(&status).contains("runs on the leader"));
     status.is_read_only = true;
     assert!(state_of(&status).contains("read-only"));
     status.is_paused = true;

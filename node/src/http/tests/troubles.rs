@@ -13,11 +13,11 @@ fn always(action: Action, failure: Failure) -> Plan {
 #[test]
 fn store_in_trouble_is_503_and_never_404() {
     for (failure, words) in [
-        (Failure::Unavailable, "cannot be reached"),
-        (Failure::PermissionDenied, "refuses this registry"),
+        (Failure::Unavailable, "is unavailable"),
+        (Failure::PermissionDenied, "denied access"),
         // The object is there when it is asked for in another way: the answer was wrong.
-        (Failure::NotFound, "cannot be reached"),
-        (Failure::Corrupt, "cannot be reached"),
+        (Failure::NotFound, "is unavailable"),
+        (Failure::Corrupt, "is unavailable"),
     ] {
         serve(always(Action::Read, failure), &[STREAMED], async |site| {
             let digest = site.push("hello").await;

@@ -113,7 +113,7 @@ impl AsyncRead for Connection {
         if this.frames.look(&buffer.filled()[before..]) {
             Poll::Ready(Ok(()))
         } else {
-            Poll::Ready(Err(io::Error::other("too many tiny pieces of a body")))
+            Poll::Ready(Err(io::Error::other("too many small body chunks")))
         }
     }
 }
@@ -164,7 +164,10 @@ impl Lane {
     ///
     /// Only one answer is under way on a connection, so that nothing else lies there.
     pub(crate) fn put(&self, region: FileRegion, sent: Sent) {
-        debug_assert!(self.transfer.borrow().is_none(), "two answers at once");
+        debug_assert!(
+            self.transfer.borrow().is_none(),
+            "overlapping responses on one connection"
+        );
         *self.transfer.borrow_mut() = Some(Transfer {
             loaded: region.range.start,
             rest: region.range,
@@ -249,13 +252,13 @@ impl Sent {
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Failure {
     /// The file system cannot do it, and nothing was sent.
-    #[error("the file system sends no files")]
+    #[error("the filesystem does not support sendfile")]
     Unsupported,
     /// The file ends too early.
-    #[error("the file ends at {0}")]
+    #[error("unexpected end of file at offset {0}")]
     Short(u64),
     /// The file cannot be read.
-    #[error("the file cannot be read")]
+    #[error("cannot read the file")]
     Unreadable(#[source] io::Error),
 }
 

@@ -84,7 +84,7 @@ impl MessageBody for FileBody {
             },
         };
         let error: Self::Error = error;
-        tracing::error!(%error, "a blob broke off in the middle of an answer");
+        tracing::error!(%error, "blob read failed during the response");
         Poll::Ready(Some(Err(error)))
     }
 }

@@ -61,7 +61,7 @@ impl Streams {
             STREAMS_PER_CONNECTION_MAX
         };
         if self.0.open.get() > max {
-            return Err(io::Error::other("too many requests at once"));
+            return Err(io::Error::other("too many concurrent requests"));
         }
         if self.0.has_moved.take() || self.0.waiting.get() == 0 {
             stall.moved();

@@ -31,7 +31,7 @@ pub(crate) async fn ready(shared: &Shared) -> Result<HttpResponse, RegistryError
     let checked = timeout(READY_TIME, shared.registry.check_metadata()).await;
     checked.map_err(|_elapsed| RegistryError::Unavailable {
         what: "the metadata",
-        source: "no majority of the nodes has answered".into(),
+        source: "no quorum".into(),
     })??;
     Ok(HttpResponse::Ok()
         .insert_header((CACHE_CONTROL, "no-cache"))

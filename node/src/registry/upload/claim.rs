@@ -117,7 +117,7 @@ pub(super) async fn lost(
     let cancel = Action::CancelUpload(CancelUpload { upload, epoch });
     match tools.propose(id, cancel).await {
         Ok(_) | Err(RegistryError::UploadUnknown(_)) => {
-            tracing::error!(%error, upload = %id, "the store has lost an upload; it is ended");
+            tracing::error!(%error, upload = %id, "upload data lost; cancelling the upload");
             RegistryError::UploadUnknown(id.to_string())
         }
         Err(error) => error,
@@ -138,7 +138,7 @@ pub(super) fn claimed_row(outcome: Outcome) -> Result<state::Upload, RegistryErr
     match outcome {
         Outcome::Claimed(claimed) => Ok(claimed.upload.unwrap_or_default()),
         _ => Err(RegistryError::internal(
-            "a claim was answered with something else",
+            "unexpected response to an upload claim",
         )),
     }
 }

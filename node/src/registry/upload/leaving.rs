@@ -48,7 +48,7 @@ impl Upload {
             .await
             .is_err()
         {
-            tracing::debug!(upload = %self.id, "what was written stays for now");
+            tracing::debug!(upload = %self.id, "deferring deletion of upload data");
         }
     }
 
@@ -56,13 +56,13 @@ impl Upload {
     /// made a blob of it.
     async fn delete_written(&self) {
         if let Err(error) = divergence::allow_delete(&self.tools.guard).await {
-            tracing::debug!(%error, upload = %self.id, "what was written stays for now");
+            tracing::debug!(%error, upload = %self.id, "deferring deletion of upload data");
             return;
         }
         let keys = std::slice::from_ref(&self.object_key);
         for deleted in self.tools.store.delete(keys).await {
             if let Err(error) = deleted {
-                tracing::debug!(%error, upload = %self.id, "what was written stays for now");
+                tracing::debug!(%error, upload = %self.id, "deferring deletion of upload data");
             }
         }
     }
@@ -74,7 +74,7 @@ impl Upload {
         if failure.is_usable
             && let Err(error) = self.release().await
         {
-            tracing::debug!(%error, upload = %id, "whoever goes on has to copy it");
+            tracing::debug!(%error, upload = %id, "cannot release upload; resuming will copy it");
         }
         failure.error
     }

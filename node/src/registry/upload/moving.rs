@@ -54,7 +54,7 @@ impl Upload {
         }
         let Some(mut writer) = self.writer.take() else {
             return Err(Failure::broken(RegistryError::internal(
-                "a move without a writer",
+                "cannot move an upload without a writer",
             )));
         };
         // That which sealed it, at no cost.
@@ -69,7 +69,7 @@ impl Upload {
         let row = self.claim_fresh_key().await?;
         if row.former_key != former.as_str() {
             let reason = format!(
-                "upload {} moves from {former}, which it does not have",
+                "cannot move upload {}: it does not own key {former}",
                 self.id
             );
             return Err(Failure::broken(RegistryError::internal(reason)));

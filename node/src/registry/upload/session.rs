@@ -164,7 +164,7 @@ impl Actor for UploadSession {
                 let released = upload.release().into_actor(actor);
                 context.wait(released.map(|result, actor, context| {
                     if let Err(error) = result {
-                        tracing::warn!(upload = %actor.id, %error, "an idle upload stays ours");
+                        tracing::warn!(upload = %actor.id, %error, "cannot release idle upload");
                     }
                     context.stop();
                 }));

@@ -318,7 +318,7 @@ impl Uploads {
         if let Err(error) = self.cancel_any(id).await
             && !matches!(error, RegistryError::UploadUnknown(_))
         {
-            tracing::warn!(%error, upload = %id, "an upload that nobody knows of stays behind");
+            tracing::warn!(%error, upload = %id, "cannot cancel abandoned upload");
         }
     }
 
@@ -503,8 +503,8 @@ impl Uploads {
         };
         match session.mailbox.ask(Release).await {
             Ok(Ok(())) | Err(Undelivered::Closed) => {}
-            Ok(Err(error)) => tracing::warn!(%error, upload = %id, "an upload was not released"),
-            Err(Undelivered::Full) => tracing::debug!(upload = %id, "an upload is busy"),
+            Ok(Err(error)) => tracing::warn!(%error, upload = %id, "cannot release upload"),
+            Err(Undelivered::Full) => tracing::debug!(upload = %id, "upload is busy"),
         }
     }
 
@@ -516,7 +516,7 @@ impl Uploads {
         let releases = sessions.iter().map(|session| session.mailbox.ask(Release));
         for released in futures::future::join_all(releases).await {
             if let Ok(Err(error)) = released {
-                tracing::warn!(%error, "an upload was not released; the next request copies it");
+                tracing::warn!(%error, "cannot release upload; the next request will copy it");
             }
         }
     }

@@ -224,7 +224,7 @@ fn variable_refines_the_level_of_the_configuration() {
         assert_eq!(found, expected, "{refinement}: {text}");
     }
     let refused = filter(config::Level::Info, "roadstead=loud").unwrap_err();
-    let expected = "RUST_LOG has \"roadstead=loud\", which is not a filter such as \
+    let expected = "invalid RUST_LOG \"roadstead=loud\"; expected a filter such as \
                     info,roadstead=debug";
     assert_eq!(refused.to_string(), expected);
 }
