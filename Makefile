@@ -94,6 +94,10 @@ deploy-check: ## Lint the Helm chart and test the Prometheus alerts
 	@deploy/setup deploy-check
 	tests/deploy/run static
 
+docs: ## Regenerate docs/reference from the code
+	@deploy/setup test
+	UPDATE_EXPECT=1 $(cargo_test) --lib -- cli::reference
+
 lint: ## Lint Python and shell files with ruff, mypy and shellcheck
 	@deploy/setup lint
 	.ci/lint
