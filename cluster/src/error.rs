@@ -37,6 +37,18 @@ pub enum Error {
         /// The limit.
         bytes_max: usize,
     },
+    /// The operation requires a higher feature level. Nothing was proposed.
+    #[error(
+        "this feature requires feature level {required}, but the cluster is at level {current}; \
+         upgrade every node, check `roadstead cluster status`, then run `roadstead cluster \
+         raise-feature-level {required}` (older releases can no longer run after that)"
+    )]
+    FeatureLevel {
+        /// The level that the operation requires.
+        required: u64,
+        /// The cluster's level.
+        current: u64,
+    },
 }
 
 /// Why the metadata could not be opened. Each says where, and what to do.

@@ -34,11 +34,7 @@ enum Step {
 }
 
 /// Waits until the node has founded its cluster or was taken in.
-pub(crate) async fn find(
-    place: &Place,
-    cluster: &Cluster,
-    feature_level_max: u64,
-) -> Result<Found, OpenError> {
+pub(crate) async fn find(place: &Place, cluster: &Cluster) -> Result<Found, OpenError> {
     let mut said = None;
     loop {
         let asked = asked(place, cluster)?;
@@ -68,7 +64,7 @@ pub(crate) async fn find(
                     });
                 }
             },
-            Step::Join(addresses) => match join(place, feature_level_max, &addresses).await {
+            Step::Join(addresses) => match join(place, &addresses).await {
                 Ok(found) => return Ok(found),
                 Err(status) if status.code() == Code::FailedPrecondition => {
                     return Err(OpenError::Refused(status.message().to_owned()));
@@ -187,18 +183,14 @@ fn check(place: &Place, address: &str, answer: &IntroduceResponse) -> Result<(),
     Err(OpenError::Refused(reason))
 }
 
-async fn join(
-    place: &Place,
-    feature_level_max: u64,
-    addresses: &[String],
-) -> Result<Found, Status> {
+async fn join(place: &Place, addresses: &[String]) -> Result<Found, Status> {
     let mut last = Status::unavailable("nobody was asked");
     for address in addresses {
         let request = JoinRequest {
             name: place.name.clone(),
             instance: place.instance.to_string(),
             address: place.address.clone(),
-            feature_level_max,
+            feature_level_max: place.feature_level_max,
             version: env!("CARGO_PKG_VERSION").to_owned(),
             is_forwarded: false,
         };

@@ -5,6 +5,7 @@
 mod backup;
 mod group;
 mod leader;
+mod level;
 mod members;
 mod requests;
 mod snapshot;
@@ -192,7 +193,9 @@ impl Metadata {
     pub async fn open(options: &Options) -> Result<Self, OpenError> {
         let mut identity = Identity::open(&options.datadir)?;
         let cluster = options.cluster.as_ref();
-        let place = Arc::new(place_of(&identity, &options.datadir, cluster));
+        let mut place = place_of(&identity, &options.datadir, cluster);
+        place.feature_level_max = options.feature_level_max;
+        let place = Arc::new(place);
         let datadir = options.datadir.clone();
         // What a crash has left of transfers and backups.
         for name in [SENDING, RECEIVING, SCRATCH] {
@@ -218,7 +221,7 @@ impl Metadata {
             let serving = Server::start(listener, Arc::clone(&place), receiving);
             served = Some(serving.map_err(OpenError::Listen)?);
             if identity.node == 0 {
-                let found = formation::find(&place, cluster, options.feature_level_max).await?;
+                let found = formation::find(&place, cluster).await?;
                 identity.settle(found.node)?;
                 if found.node == FIRST_NODE {
                     founded_with.clone_from(&place.members);

@@ -27,6 +27,6 @@ pub use error::{Error, OpenError};
 pub use handle::{BACKUP_FORMAT, Restore, restore, salvage};
 pub use handle::{Cluster, MemberStatus, Members, Metadata, Options, Seen, Status, Timing};
 pub use identity::Identity;
-pub use metadata::{garbage, read};
+pub use metadata::{FEATURE_LEVEL, garbage, read};
 pub use network::{Connection, Connector, Tls, TlsError, TlsFiles};
 pub use store::folder::create as create_folder;

@@ -64,3 +64,6 @@ mod garbage;
 
 #[path = "apply/reading.rs"]
 mod reading;
+
+#[path = "apply/credentials.rs"]
+mod credentials;

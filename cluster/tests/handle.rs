@@ -11,7 +11,8 @@ use roadstead_cluster::{Error, Metadata, OpenError, Options, read};
 use roadstead_proto::rpc::metadata::command::Action;
 use roadstead_proto::rpc::metadata::response::Outcome;
 use roadstead_proto::rpc::metadata::{
-    BeginUpload, CommitUpload, DeleteTag, FoundCluster, PutManifest, RaiseFeatureLevel, StartNode,
+    BeginUpload, CommitUpload, CreateRobot, DeleteTag, FoundCluster, PutManifest,
+    RaiseFeatureLevel, StartNode,
 };
 use roadstead_proto::rpc::state::Owner;
 
@@ -425,4 +426,39 @@ async fn two_processes_do_not_share_a_folder() {
         .expect_err("the folder is in use");
     assert!(matches!(error, OpenError::Locked(_)), "{error}");
     first.shutdown().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_level_2_command_stays_out_of_the_log_until_the_level_is_raised() {
+    let directory = tempfile::tempdir().unwrap();
+    let options = Options {
+        feature_level_max: 2,
+        ..options(directory.path())
+    };
+    let metadata = start_with(&options).await;
+    let create = Action::CreateRobot(CreateRobot {
+        name: "ci".to_owned(),
+        secret_hash: "hash".into(),
+        credential_id: "c1".to_owned(),
+        ..CreateRobot::default()
+    });
+    let before = metadata.hash_state().unwrap();
+    let error = metadata.propose(create.clone()).await.unwrap_err();
+    assert!(
+        error.to_string().contains("raise-feature-level 2"),
+        "{error}"
+    );
+    assert_eq!(metadata.hash_state().unwrap(), before);
+
+    propose(
+        &metadata,
+        Action::RaiseFeatureLevel(RaiseFeatureLevel { level: 2 }),
+    )
+    .await;
+    assert!(matches!(propose(&metadata, create).await, Outcome::Done(_)));
+    metadata.close().await.unwrap();
+    let metadata = start_with(&options).await;
+    let robot = metadata.read(|view| read::robot(view, "ci")).await;
+    assert_eq!(robot.unwrap().unwrap().credential_id, "c1");
+    metadata.close().await.unwrap();
 }

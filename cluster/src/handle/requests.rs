@@ -25,7 +25,7 @@ use super::group::{Leader, until};
 use super::{Metadata, Release, stopped};
 use crate::error::Error;
 use crate::limits::{ASK_TIME, COMMAND_BYTES_MAX, LEADER_TIME, RETRY_AFTER};
-use crate::metadata::{Fault, View, read};
+use crate::metadata::{Fault, View, level, read};
 
 /// Readers that wait for a barrier.
 #[derive(Debug, Default)]
@@ -78,6 +78,17 @@ impl Metadata {
         look: impl FnOnce(&dyn View) -> Result<T, Fault>,
     ) -> Result<T, Error> {
         self.barrier().await?;
+        Ok(self.state.view(look)?)
+    }
+
+    /// Reads this node's state without contacting the leader. The result may be stale.
+    ///
+    /// # Errors
+    /// [`Error::Fault`] when `look` fails.
+    pub fn read_local<T>(
+        &self,
+        look: impl FnOnce(&dyn View) -> Result<T, Fault>,
+    ) -> Result<T, Error> {
         Ok(self.state.view(look)?)
     }
 
@@ -150,12 +161,14 @@ impl Metadata {
     /// It happens once, however often it has to be proposed, and whoever leads.
     ///
     /// # Errors
-    /// [`Error::TimedOut`]: it may or may not happen. [`Error::TooLarge`]: it does not.
-    /// [`Error::Stopped`]: this node is ending.
+    /// [`Error::TimedOut`]: it may or may not happen. [`Error::TooLarge`] and
+    /// [`Error::FeatureLevel`]: it does not. [`Error::Stopped`]: this node is ending.
     ///
     /// # Cancel safety
     /// When the future is dropped the command may or may not happen.
     pub async fn propose(&self, action: Action) -> Result<Response, Error> {
+        self.require_feature_level(level::required_by(&action))
+            .await?;
         let serial = needs_origin(&action).then(|| self.shared.serials.next());
         let origin = serial.as_ref().map(|serial| Origin {
             node: self.shared.identity.node,
@@ -506,6 +519,10 @@ fn needs_origin(action: &Action) -> bool {
         | Action::PutManifest(_)
         | Action::DeleteManifest(_)
         | Action::DeleteTag(_)
-        | Action::DeleteRepository(_) => true,
+        | Action::DeleteRepository(_)
+        | Action::CreateRobot(_)
+        | Action::RotateRobot(_)
+        | Action::RevokeRobot(_)
+        | Action::PublishSigningKey(_) => true,
     }
 }

@@ -1,12 +1,17 @@
 //! `apply`: what a command does to the state. One line for each command.
 
 use roadstead_proto::rpc::metadata::command::Action;
+use roadstead_proto::rpc::metadata::refusal::Reason;
 use roadstead_proto::rpc::metadata::{Command, Response};
 use roadstead_proto::rpc::state::Clock;
 
+use super::refusal::refuse;
 use super::transaction::Transaction;
 use super::view::{Fault, View, ViewExt};
-use super::{blob, collection, deletion, keys, manifest, membership, repository, request, upload};
+use super::{
+    blob, collection, deletion, keys, level, manifest, membership, read, repository, request,
+    robot, signing_key, upload,
+};
 
 /// When a command happens: the same on every replica.
 #[derive(Debug, Clone, Copy)]
@@ -29,6 +34,30 @@ pub fn apply<V: View + ?Sized>(
     let Some(action) = &command.action else {
         return Err(Fault::UnknownCommand);
     };
+    if !has_level(transaction, level::required_by(action))? {
+        return Ok(refuse(Reason::FeatureLevel));
+    }
+    let response = execute_once(transaction, command, action)?;
+    // Members on an older release would not write these rows, and the replicas would diverge.
+    let written = transaction.take_written_level();
+    if !has_level(transaction, written)? {
+        return Err(Fault::Corrupt(format!(
+            "a command changed a table of feature level {written} before that level was enabled"
+        )));
+    }
+    Ok(response)
+}
+
+fn has_level<V: View + ?Sized>(view: &V, required: u64) -> Result<bool, Fault> {
+    Ok(required <= level::BASE_LEVEL || required <= read::feature_level(view)?)
+}
+
+/// Executes a command, or returns the recorded response if it is a retry.
+fn execute_once<V: View + ?Sized>(
+    transaction: &mut Transaction<'_, V>,
+    command: &Command,
+    action: &Action,
+) -> Result<Response, Fault> {
     let moment = advance_clock(transaction, command)?;
     let Some(origin) = &command.origin else {
         return dispatch(transaction, moment, action);
@@ -83,6 +112,11 @@ fn dispatch<V: View + ?Sized>(
         Action::ExpireManifests(expire) => {
             collection::expire_manifests(transaction, moment, expire)
         }
+
+        Action::CreateRobot(create) => robot::create(transaction, moment, create),
+        Action::RotateRobot(rotate) => robot::rotate(transaction, rotate),
+        Action::RevokeRobot(revoke) => robot::revoke(transaction, revoke),
+        Action::PublishSigningKey(publish) => signing_key::publish(transaction, publish),
     }
 }
 

@@ -21,6 +21,7 @@ pub fn check<V: View + ?Sized>(view: &V) -> Result<Vec<String>, Fault> {
     check_manifests(view, &mut broken)?;
     check_tags(view, &mut broken)?;
     check_counters(view, &mut broken)?;
+    check_credentials(view, &mut broken)?;
     Ok(broken)
 }
 
@@ -322,6 +323,23 @@ fn check_counters<V: View + ?Sized>(view: &V, broken: &mut Vec<String>) -> Resul
     }
     for name in counted.keys() {
         broken.push(format!("repository {name} has rows but no row of its own"));
+    }
+    Ok(())
+}
+
+/// The robot count is exact, and each signing key belongs to a different current member.
+fn check_credentials<V: View + ?Sized>(view: &V, broken: &mut Vec<String>) -> Result<(), Fault> {
+    let robots = all::<_, state::Robot>(view, keys::Table::Robots)?.len() as u64;
+    let count = view.row(&keys::robot_count())?.unwrap_or_default().value;
+    if robots != count {
+        broken.push(format!("{robots} robots exist, but the count is {count}"));
+    }
+    let mut nodes = BTreeSet::new();
+    for (_, key) in all::<_, state::SigningKey>(view, keys::Table::SigningKeys)? {
+        let member = view.row(&keys::member(key.node))?;
+        if member.is_none_or(|member| member.removed) || !nodes.insert(key.node) {
+            broken.push(format!("node {} has a stale signing key", key.node));
+        }
     }
     Ok(())
 }

@@ -5,6 +5,7 @@
 //! manifests have a one there: a repository's come right after its tags in the column family that
 //! both are in. Numbers are big endian, so that they sort as numbers.
 
+use std::borrow::Cow;
 use std::marker::PhantomData;
 
 use roadstead_proto::rpc::metadata::Response;
@@ -39,11 +40,14 @@ pub enum Table {
     Settings,
     Clock,
     Unheld,
+    Counters,
+    Robots,
+    SigningKeys,
 }
 
 impl Table {
     /// Every table.
-    pub const ALL: [Self; 25] = [
+    pub const ALL: [Self; 28] = [
         Self::Repositories,
         Self::Tags,
         Self::TaggedBy,
@@ -69,7 +73,44 @@ impl Table {
         Self::Settings,
         Self::Clock,
         Self::Unheld,
+        Self::Counters,
+        Self::Robots,
+        Self::SigningKeys,
     ];
+
+    /// The home of every table added since the first release, which left this column family empty
+    /// and cannot open a database that has additional ones.
+    const SHARED_HOME: Self = Self::Cursors;
+
+    /// The lowest feature level at which the table may be written.
+    pub fn feature_level(self) -> u64 {
+        match self {
+            Self::Repositories
+            | Self::Tags
+            | Self::TaggedBy
+            | Self::Manifests
+            | Self::ManifestIn
+            | Self::ManifestBodies
+            | Self::Contents
+            | Self::Deletions
+            | Self::Blobs
+            | Self::Committed
+            | Self::Links
+            | Self::LinkedIn
+            | Self::References
+            | Self::Referrers
+            | Self::Objects
+            | Self::Uploads
+            | Self::Candidates
+            | Self::Reclaimable
+            | Self::Requests
+            | Self::Members
+            | Self::Settings
+            | Self::Clock
+            | Self::Unheld => 1,
+            Self::Events | Self::Cursors | Self::Counters | Self::Robots | Self::SigningKeys => 2,
+        }
+    }
 
     /// The table whose column family this one's rows are in: most have their own.
     ///
@@ -78,7 +119,18 @@ impl Table {
     pub fn home(self) -> Self {
         match self {
             Self::ManifestBodies => Self::Tags,
+            Self::Events => Self::Events,
+            table if table.feature_level() > 1 => Self::SHARED_HOME,
             table => table,
+        }
+    }
+
+    /// A key as stored on disk. In the shared column family, it is prefixed with the table's name.
+    pub(crate) fn stored_key(self, key: &[u8]) -> Cow<'_, [u8]> {
+        if self.home() == Self::SHARED_HOME {
+            [self.name().as_bytes(), key].join(&SEPARATOR).into()
+        } else {
+            key.into()
         }
     }
 
@@ -96,7 +148,7 @@ impl Table {
         }
     }
 
-    /// The name; that of a home is on disk and never changes.
+    /// The name, which is stored on disk and never changes.
     pub fn name(self) -> &'static str {
         match self {
             Self::Repositories => "repositories",
@@ -124,6 +176,9 @@ impl Table {
             Self::Settings => "settings",
             Self::Clock => "clock",
             Self::Unheld => "unheld",
+            Self::Counters => "counters",
+            Self::Robots => "robots",
+            Self::SigningKeys => "signing_keys",
         }
     }
 
@@ -265,6 +320,11 @@ fn number_then(number: u64, rest: &[u8]) -> Vec<u8> {
 
 fn is_separator(byte: &u8) -> bool {
     [SEPARATOR, BODY_SEPARATOR].contains(byte)
+}
+
+/// Whether text can be a part of a key: it is not empty and contains no separator.
+pub(super) fn is_valid_part(text: &str) -> bool {
+    !text.is_empty() && !text.as_bytes().iter().any(is_separator)
 }
 
 /// The text parts of a key, in order. Keys are written by this file only, so they are text.
@@ -505,6 +565,36 @@ pub fn settings() -> Key<state::Settings> {
 /// Cluster time.
 pub fn clock() -> Key<state::Clock> {
     Key::new(Table::Clock, Vec::new())
+}
+
+/// A named counter.
+pub fn counter(name: &str) -> Key<state::Counter> {
+    Key::new(Table::Counters, join([name]))
+}
+
+/// The number of robot accounts.
+pub fn robot_count() -> Key<state::Counter> {
+    counter("robots")
+}
+
+/// A robot account.
+pub fn robot(name: &str) -> Key<state::Robot> {
+    Key::new(Table::Robots, join([name]))
+}
+
+/// All robot accounts, by name.
+pub fn robots() -> Prefix<state::Robot> {
+    Prefix::whole(Table::Robots)
+}
+
+/// A public key that verifies tokens.
+pub fn signing_key(key_id: &str) -> Key<state::SigningKey> {
+    Key::new(Table::SigningKeys, join([key_id]))
+}
+
+/// All public keys that verify tokens, by key ID.
+pub fn signing_keys() -> Prefix<state::SigningKey> {
+    Prefix::whole(Table::SigningKeys)
 }
 
 #[cfg(test)]

@@ -31,3 +31,21 @@ pub const COMMITTED_SWEPT_MAX: usize = 4;
 
 /// How long a commit is remembered, in milliseconds.
 pub const COMMITTED_FOR_MS: u64 = 60 * 60 * 1000;
+
+/// Robot accounts in a cluster.
+pub const ROBOTS_MAX: u64 = 10_000;
+
+/// Bytes in a robot's name, secret hash and credential ID, and in each glob and action.
+pub const ROBOT_FIELD_BYTES_MAX: usize = 256;
+
+/// Bytes in a robot's description.
+pub const ROBOT_DESCRIPTION_BYTES_MAX: usize = 1_024;
+
+/// Grants of one robot.
+pub const ROBOT_GRANTS_MAX: usize = 64;
+
+/// Actions in one grant.
+pub const ROBOT_ACTIONS_MAX: usize = 8;
+
+/// Encoded bytes of a published signing key, including its ID and algorithm.
+pub const SIGNING_KEY_BYTES_MAX: usize = 4_096;

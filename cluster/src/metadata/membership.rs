@@ -12,7 +12,7 @@ use super::apply::Moment;
 use super::refusal::{answer, done, refuse};
 use super::transaction::Transaction;
 use super::view::{Fault, View, ViewExt};
-use super::{keys, read};
+use super::{keys, read, signing_key};
 
 /// The id of the node that founds a cluster.
 const FOUNDER: u64 = 1;
@@ -94,6 +94,7 @@ pub(super) fn remove_node<V: View + ?Sized>(
         ..member
     };
     transaction.put(&key, &removed);
+    signing_key::remove(transaction, node)?;
     Ok(done())
 }
 
@@ -123,6 +124,7 @@ pub(super) fn restore<V: View + ?Sized>(
             ..member
         };
         transaction.put(&keys::member(node), &removed);
+        signing_key::remove(transaction, node)?;
     }
     // Before it starts for the first time: nobody else may be given its id.
     let member = Member {

@@ -3,7 +3,9 @@
 //! What is being deleted reads as absent.
 
 use bytes::Bytes;
-use roadstead_proto::rpc::state::{Blob, Manifest, Member, Repository, Settings, Tag, Upload};
+use roadstead_proto::rpc::state::{
+    Blob, Manifest, Member, Repository, Robot, Settings, SigningKey, Tag, Upload,
+};
 
 use super::keys;
 use super::view::{Fault, View, ViewExt};
@@ -316,4 +318,46 @@ pub fn members<V: View + ?Sized>(view: &V) -> Result<Vec<(u64, Member)>, Fault> 
 /// [`Fault`].
 pub fn now_ms<V: View + ?Sized>(view: &V) -> Result<u64, Fault> {
     Ok(view.row(&keys::clock())?.unwrap_or_default().now_ms)
+}
+
+/// The cluster's feature level; 0 before it is bootstrapped.
+///
+/// # Errors
+/// [`Fault`].
+pub fn feature_level<V: View + ?Sized>(view: &V) -> Result<u64, Fault> {
+    Ok(settings(view)?.map_or(0, |settings| settings.feature_level))
+}
+
+/// A robot account, even if it has expired.
+///
+/// # Errors
+/// [`Fault`].
+pub fn robot<V: View + ?Sized>(view: &V, name: &str) -> Result<Option<Robot>, Fault> {
+    view.row(&keys::robot(name))
+}
+
+/// At most `limit` robot accounts whose names sort after `last`.
+///
+/// # Errors
+/// [`Fault`].
+pub fn robots<V: View + ?Sized>(
+    view: &V,
+    last: Option<&str>,
+    limit: usize,
+) -> Result<Page<(String, Robot)>, Fault> {
+    let prefix = keys::robots();
+    let from = prefix.behind(last.unwrap_or_default());
+    let rows = view.rows(&prefix, &from, limit.saturating_add(1))?;
+    let named = rows
+        .into_iter()
+        .map(|(key, robot)| (keys::last_part(&key), robot));
+    Ok(Page::cut(named.collect(), limit))
+}
+
+/// The token-signing public key of a current member.
+///
+/// # Errors
+/// [`Fault`].
+pub fn signing_key<V: View + ?Sized>(view: &V, key_id: &str) -> Result<Option<SigningKey>, Fault> {
+    view.row(&keys::signing_key(key_id))
 }

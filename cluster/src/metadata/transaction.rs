@@ -18,6 +18,7 @@ pub type Changes = BTreeMap<(Table, Vec<u8>), Option<Vec<u8>>>;
 pub struct Transaction<'a, V: View + ?Sized> {
     view: &'a V,
     changes: Changes,
+    written_level: u64,
 }
 
 impl<'a, V: View + ?Sized> Transaction<'a, V> {
@@ -26,14 +27,14 @@ impl<'a, V: View + ?Sized> Transaction<'a, V> {
         Self {
             view,
             changes: Changes::new(),
+            written_level: 0,
         }
     }
 
     /// Writes a row.
     pub fn put<R: Message>(&mut self, key: &Key<R>, row: &R) {
         let encoded = row.encode_to_vec();
-        self.changes
-            .insert((key.table(), key.bytes().to_vec()), Some(encoded));
+        self.change(key.table(), key.bytes().to_vec(), Some(encoded));
     }
 
     /// Removes a row, if it is there.
@@ -43,7 +44,17 @@ impl<'a, V: View + ?Sized> Transaction<'a, V> {
 
     /// Removes a row whose key came from a scan.
     pub fn delete_raw(&mut self, table: Table, key: Vec<u8>) {
-        self.changes.insert((table, key), None);
+        self.change(table, key, None);
+    }
+
+    fn change(&mut self, table: Table, key: Vec<u8>, row: Option<Vec<u8>>) {
+        self.written_level = self.written_level.max(table.feature_level());
+        self.changes.insert((table, key), row);
+    }
+
+    /// The highest feature level among the tables changed since the previous call.
+    pub(super) fn take_written_level(&mut self) -> u64 {
+        std::mem::take(&mut self.written_level)
     }
 
     /// The changes, to be written.

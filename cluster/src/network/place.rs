@@ -14,6 +14,7 @@ use uuid::Uuid;
 
 use super::tls::Tls;
 use crate::consensus::Peer;
+use crate::metadata::FEATURE_LEVEL;
 use crate::store::transfers::Transfers;
 
 const CLUSTER: &str = "roadstead-cluster";
@@ -37,6 +38,8 @@ pub(crate) struct Place {
     pub(crate) transfers: Arc<Transfers>,
     /// `cluster.tls`; `None` speaks in the clear.
     pub(crate) tls: Option<Arc<Tls>>,
+    /// The highest feature level that this node supports.
+    pub(crate) feature_level_max: u64,
     node: OnceLock<u64>,
     cluster_id: OnceLock<String>,
     // Whom an operator has this node join.
@@ -84,6 +87,7 @@ impl Place {
             sending: PathBuf::new(),
             transfers: Arc::default(),
             tls: None,
+            feature_level_max: FEATURE_LEVEL,
             node: OnceLock::new(),
             cluster_id: OnceLock::new(),
             invitation: watch::Sender::new(None),

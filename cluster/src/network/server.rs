@@ -359,6 +359,7 @@ impl Peer for Server {
             node: place.node().unwrap_or_default(),
             cluster_id: place.cluster_id().unwrap_or_default().to_owned(),
             members: place.members.clone(),
+            feature_level_max: place.feature_level_max,
             address: place.address.clone(),
             version: env!("CARGO_PKG_VERSION").to_owned(),
         }))

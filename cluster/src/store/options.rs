@@ -19,6 +19,10 @@ use crate::metadata::keys::{Front, first_parts};
 /// buffer of all, and this table's own would be 64 MB.
 pub(crate) const UNUSED: &str = rocksdb::DEFAULT_COLUMN_FAMILY_NAME;
 
+/// The table file format of the first release. Pinned so that a RocksDB update cannot produce files
+/// that prevent a rollback, or snapshots that an older member cannot read.
+const TABLE_FORMAT_VERSION: i32 = 7;
+
 /// Settings of the state machine's database, which counts in `unwritten`.
 pub(crate) fn state_database(unwritten: &WriteBufferManager) -> Options {
     let mut options = database();
@@ -124,6 +128,7 @@ fn database() -> Options {
 
 fn blocks(cache: &Cache) -> BlockBasedOptions {
     let mut blocks = BlockBasedOptions::default();
+    blocks.set_format_version(TABLE_FORMAT_VERSION);
     blocks.set_block_cache(cache);
     blocks.set_cache_index_and_filter_blocks(true);
     // Most tables are a few small files: to find their filters should cost nothing.

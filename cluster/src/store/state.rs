@@ -230,6 +230,7 @@ impl StateStore {
         }
         let mut batch = WriteBatch::default();
         for ((table, key), row) in changes {
+            let key = table.stored_key(&key);
             let table = generation.home(table)?;
             match row {
                 Some(row) => batch.put_cf(table, key, row),
@@ -298,7 +299,7 @@ fn table_in<'d>(database: &'d DB, name: &str) -> io::Result<&'d ColumnFamily> {
 /// When it cannot be opened or written.
 pub(crate) fn place_in(folder: &Path, applied: &Applied) -> io::Result<()> {
     let cache = options::state_cache();
-    let tables = descriptors(&cache);
+    let tables = descriptors(&cache, folder);
     let settings = options::state_database(&options::state_unwritten());
     let database = DB::open_cf_descriptors(&settings, folder, tables).map_err(database_error)?;
     let table = table_in(&database, RAFT)?;
@@ -318,9 +319,14 @@ fn tables() -> impl Iterator<Item = (&'static str, Option<Table>)> {
     own.chain(others)
 }
 
-/// All tables with their settings.
-fn descriptors(cache: &Cache) -> Vec<ColumnFamilyDescriptor> {
+/// The column families to open, including any that a later release added to the database at `path`.
+fn descriptors(cache: &Cache, path: &Path) -> Vec<ColumnFamilyDescriptor> {
+    // Listing fails if the database is new or damaged. Opening it reports the damage.
+    let mut unknown = DB::list_cf(&options::reading(), path).unwrap_or_default();
+    unknown.retain(|name| tables().all(|(known, _)| known != name));
     tables()
+        .map(|(name, table)| (name.to_owned(), table))
+        .chain(unknown.into_iter().map(|name| (name, None)))
         .map(|(name, table)| ColumnFamilyDescriptor::new(name, options::state_table(cache, table)))
         .collect()
 }
@@ -356,9 +362,9 @@ impl Generation {
 
     fn open(root: &Path, number: u64) -> io::Result<Self> {
         let (cache, unwritten) = (options::state_cache(), options::state_unwritten());
-        let tables = descriptors(&cache);
         let path = root.join(number.to_string());
         torn::mend(&path)?;
+        let tables = descriptors(&cache, &path);
         let settings = options::state_database(&unwritten);
         let database = DB::open_cf_descriptors(&settings, &path, tables).map_err(database_error)?;
         folder::sync_parent(&path)?;
@@ -401,6 +407,7 @@ impl Generation {
     }
 
     fn get(&self, table: Table, key: &[u8], at: &ReadOptions) -> Result<Option<Vec<u8>>, Fault> {
+        let key = table.stored_key(key);
         let table = self.home(table);
         let table = table.map_err(|error| Fault::Read(error.into()))?;
         let row = self.database.get_cf_opt(table, key, at);
@@ -412,11 +419,15 @@ impl Generation {
         table: Table,
         prefix: &[u8],
         from: &[u8],
+        end: Option<&[u8]>,
         limit: usize,
         mut at: ReadOptions,
     ) -> Result<Vec<Row>, Fault> {
+        let namespace_len = table.stored_key(&[]).len();
+        let (prefix, from) = (&*table.stored_key(prefix), &*table.stored_key(from));
+        let end = end.map(|end| table.stored_key(end).into_owned());
         // Without it the last step of a scan goes over all that was deleted behind the prefix.
-        if let Some(end) = after_all(prefix) {
+        if let Some(end) = end.or_else(|| after_all(prefix)) {
             at.set_iterate_upper_bound(end);
         }
         // Filters may be asked only for what all keys have that are sought.
@@ -431,7 +442,7 @@ impl Generation {
             match (rows.key(), rows.value()) {
                 (Some(key), Some(row)) if key.starts_with(prefix) => {
                     if table.owns(key) {
-                        found.push((key.to_vec(), row.to_vec()));
+                        found.push((key[namespace_len..].to_vec(), row.to_vec()));
                     }
                 }
                 _ => break,
@@ -468,7 +479,7 @@ impl View for SnapshotView<'_> {
         // Whoever walks over all tags pushes nothing out that is pulled. A pull asks only whether
         // there is any row.
         at.fill_cache(limit == 1);
-        self.generation.scan(table, prefix, from, limit, at)
+        self.generation.scan(table, prefix, from, None, limit, at)
     }
 
     fn scan_to(
@@ -480,8 +491,7 @@ impl View for SnapshotView<'_> {
     ) -> Result<Vec<Row>, Fault> {
         let mut at = ReadOptions::default();
         at.set_snapshot(self.snapshot);
-        at.set_iterate_upper_bound(end);
-        self.generation.scan(table, &[], from, limit, at)
+        self.generation.scan(table, &[], from, Some(end), limit, at)
     }
 }
 
@@ -504,6 +514,6 @@ impl View for LatestView<'_> {
         limit: usize,
     ) -> Result<Vec<Row>, Fault> {
         self.generation
-            .scan(table, prefix, from, limit, ReadOptions::default())
+            .scan(table, prefix, from, None, limit, ReadOptions::default())
     }
 }

@@ -25,6 +25,7 @@ use crate::metadata::view::Memory;
 use crate::metadata::{Table, View, keys};
 
 mod bounds;
+mod families;
 mod filters;
 mod torn;
 

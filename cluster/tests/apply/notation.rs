@@ -19,6 +19,9 @@
 //! condemn REPOSITORY/DIGEST..           continue-repository REPOSITORY
 //! forget KEY..
 //! expire-upload UPLOAD/EPOCH..          expire REPOSITORY/MANIFEST..
+//!
+//! robot NAME CREDENTIAL [EXPIRY]        revoke NAME
+//! rotate NAME CREDENTIAL [EXPIRY]       publish KEY by NODE
 //! ```
 //!
 //! A setting is `reading MS`, `uploads MS`, `untagged MS`, `only REPOSITORY` (of `untagged`),
@@ -34,7 +37,7 @@ use roadstead_proto::rpc::metadata::command::Action;
 use roadstead_proto::rpc::metadata::{
     self as rpc, Command, Content, LinkName, ManifestName, Origin, UploadName,
 };
-use roadstead_proto::rpc::state::{Owner, Untagged};
+use roadstead_proto::rpc::state::{Grant, Owner, Untagged};
 
 /// What a wall clock reads when cluster time is zero.
 pub(crate) const UNIX_OFFSET_MS: u64 = 1000;
@@ -52,6 +55,7 @@ pub(crate) fn parse(line: &str, now_ms: u64) -> Command {
     let origin = words.origin();
     let name = words.text();
     let action = cluster_action(&name, &mut words)
+        .or_else(|| credential_action(&name, &mut words))
         .or_else(|| upload_action(&name, &mut words))
         .or_else(|| content_action(&name, &mut words));
     assert!(action.is_some(), "no command: {line}");
@@ -62,6 +66,42 @@ pub(crate) fn parse(line: &str, now_ms: u64) -> Command {
         origin,
         action,
     }
+}
+
+fn credential_action(name: &str, words: &mut Words) -> Option<Action> {
+    Some(match name {
+        "robot" => {
+            let (name, credential_id) = (words.text(), words.text());
+            Action::CreateRobot(rpc::CreateRobot {
+                name,
+                description: "builds".to_owned(),
+                secret_hash: format!("hash-{credential_id}").into(),
+                credential_id,
+                grants: vec![Grant {
+                    repository: "a/*".to_owned(),
+                    actions: vec!["pull".to_owned()],
+                }],
+                expires_at_unix_ms: words.optional_number().unwrap_or_default(),
+            })
+        }
+        "rotate" => {
+            let (name, credential_id) = (words.text(), words.text());
+            Action::RotateRobot(rpc::RotateRobot {
+                name,
+                secret_hash: format!("hash-{credential_id}").into(),
+                credential_id,
+                expires_at_unix_ms: words.optional_number(),
+            })
+        }
+        "revoke" => Action::RevokeRobot(rpc::RevokeRobot { name: words.text() }),
+        "publish" => Action::PublishSigningKey(rpc::PublishSigningKey {
+            key_id: words.text(),
+            node: words.number(),
+            algorithm: "ES256".to_owned(),
+            public_key: "public".into(),
+        }),
+        _ => return None,
+    })
 }
 
 fn cluster_action(name: &str, words: &mut Words) -> Option<Action> {

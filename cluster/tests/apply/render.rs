@@ -188,6 +188,17 @@ fn row_text(table: Table, bytes: &[u8]) -> String {
             decode::<state::Presence>(bytes);
             String::new()
         }
+        Table::Counters => decode::<state::Counter>(bytes).value.to_string(),
+        Table::Robots => robot(&decode(bytes)),
+        Table::SigningKeys => {
+            let row: state::SigningKey = decode(bytes);
+            format!(
+                "node {} {} {}",
+                row.node,
+                row.algorithm,
+                bytes_text(&row.public_key)
+            )
+        }
         Table::Events | Table::Cursors => unreachable!("no command writes these yet"),
     }
 }
@@ -268,5 +279,18 @@ fn settings(row: &state::Settings) -> String {
         flag(row.verify_due, "unverified"),
         number("heartbeat", Some(row.heartbeat).filter(|it| *it > 0)).unwrap_or_default(),
         number("outruns", Some(row.outruns).filter(|it| *it > 0)).unwrap_or_default(),
+    )
+}
+
+fn robot(row: &state::Robot) -> String {
+    let grant = |it: &state::Grant| format!("{}:{}", it.repository, it.actions.join(","));
+    format!(
+        "{} {} {} {} created u{} expires u{}",
+        row.description,
+        row.credential_id,
+        bytes_text(&row.secret_hash),
+        Vec::from_iter(row.grants.iter().map(grant)).join(" "),
+        row.created_at_unix_ms,
+        row.expires_at_unix_ms
     )
 }

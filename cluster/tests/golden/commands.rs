@@ -7,7 +7,7 @@ use roadstead_proto::rpc::metadata::response::Outcome;
 use roadstead_proto::rpc::metadata::{
     self as rpc, Command, Content, LinkName, ManifestName, Origin, Response, UploadName,
 };
-use roadstead_proto::rpc::state::{Owner, Untagged, Upload};
+use roadstead_proto::rpc::state::{Grant, Owner, Untagged, Upload};
 
 use crate::encoded;
 
@@ -42,11 +42,15 @@ fn place(action: &Action) -> usize {
         Action::AdmitNode(_) => 24,
         Action::RemoveNode(_) => 25,
         Action::RestoreCluster(_) => 26,
-        Action::ConfirmVerified(_) => ACTIONS - 1,
+        Action::ConfirmVerified(_) => 27,
+        Action::CreateRobot(_) => 28,
+        Action::RotateRobot(_) => 29,
+        Action::RevokeRobot(_) => 30,
+        Action::PublishSigningKey(_) => ACTIONS - 1,
     }
 }
 
-const ACTIONS: usize = 28;
+const ACTIONS: usize = 32;
 
 fn owner() -> Option<Owner> {
     Some(Owner { node: 3, boot: 5 })
@@ -238,6 +242,35 @@ fn leaving_actions() -> Vec<Action> {
     ]
 }
 
+fn credential_actions() -> Vec<Action> {
+    vec![
+        Action::CreateRobot(rpc::CreateRobot {
+            name: text("ci"),
+            description: text("d"),
+            secret_hash: vec![1, 2].into(),
+            credential_id: text("c"),
+            grants: vec![Grant {
+                repository: text("a/*"),
+                actions: vec![text("pull"), text("push")],
+            }],
+            expires_at_unix_ms: 300,
+        }),
+        Action::RotateRobot(rpc::RotateRobot {
+            name: text("ci"),
+            secret_hash: vec![1, 2].into(),
+            credential_id: text("c"),
+            expires_at_unix_ms: Some(0),
+        }),
+        Action::RevokeRobot(rpc::RevokeRobot { name: text("ci") }),
+        Action::PublishSigningKey(rpc::PublishSigningKey {
+            node: 3,
+            key_id: text("k"),
+            algorithm: text("ES256"),
+            public_key: vec![1, 2].into(),
+        }),
+    ]
+}
+
 fn samples() -> Vec<Action> {
     [
         cluster_actions(),
@@ -247,6 +280,7 @@ fn samples() -> Vec<Action> {
         expiry_actions(),
         joining_actions(),
         leaving_actions(),
+        credential_actions(),
     ]
     .concat()
 }

@@ -92,7 +92,32 @@ fn samples(table: Table) -> String {
         Table::Settings => settings(),
         Table::Clock => line(&keys::clock(), &state::Clock { now_ms: 300 }),
         Table::Unheld => presence(&keys::unheld(258, repository, "sha256:m")),
+        Table::Counters => line(&keys::robot_count(), &state::Counter { value: 300 }),
+        Table::Robots => robots(),
+        Table::SigningKeys => {
+            let row = state::SigningKey {
+                node: 3,
+                algorithm: text("ES256"),
+                public_key: vec![1, 2].into(),
+            };
+            line(&keys::signing_key("k"), &row)
+        }
     }
+}
+
+fn robots() -> String {
+    let row = state::Robot {
+        description: text("d"),
+        secret_hash: vec![1, 2].into(),
+        credential_id: text("c"),
+        grants: vec![state::Grant {
+            repository: text("a/*"),
+            actions: vec![text("pull"), text("push")],
+        }],
+        created_at_unix_ms: 1,
+        expires_at_unix_ms: 300,
+    };
+    line(&keys::robot("ci"), &row)
 }
 
 fn repositories(repository: &str) -> String {

@@ -57,6 +57,7 @@ impl Naive {
             Action::DeleteRepository(delete) => self.delete_repository(&delete.repository),
             Action::ExpireUploads(expire) => self.expire_uploads(expire),
             Action::ExpireManifests(expire) => self.expire_manifests(expire),
+            other => unreachable!("the model does not generate {other:?}"),
         };
         self.follow(&before);
         match response.outcome {

@@ -107,6 +107,9 @@ fn moved(shift: &Shift, state: &Memory, table: Table, key: Vec<u8>, row: Vec<u8>
         | Table::Referrers
         | Table::Events
         | Table::Cursors
+        | Table::Counters
+        | Table::Robots
+        | Table::SigningKeys
         | Table::Requests
         | Table::Members
         | Table::Settings => (key, row),

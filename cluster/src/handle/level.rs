@@ -1,0 +1,55 @@
+//! The cluster's feature level, as this node sees it.
+
+use super::Metadata;
+use crate::error::Error;
+use crate::formation;
+use crate::metadata::level::BASE_LEVEL;
+use crate::metadata::read;
+use crate::network::calls;
+
+impl Metadata {
+    /// The feature level applied on this node. The cluster's level is never lower.
+    ///
+    /// # Errors
+    /// [`Error::Fault`] if the local state cannot be read.
+    pub fn feature_level(&self) -> Result<u64, Error> {
+        self.read_local(|view| read::feature_level(view))
+    }
+
+    /// Checks that the cluster has reached a feature level. Contacts the leader only if this node
+    /// has not applied that level.
+    ///
+    /// # Errors
+    /// [`Error::FeatureLevel`], which explains how to raise the level; otherwise as [`Self::read`].
+    pub async fn require_feature_level(&self, required: u64) -> Result<(), Error> {
+        if required <= BASE_LEVEL || required <= self.feature_level()? {
+            return Ok(());
+        }
+        let current = self.read(|view| read::feature_level(view)).await?;
+        if current < required {
+            return Err(Error::FeatureLevel { required, current });
+        }
+        Ok(())
+    }
+
+    /// The level for a new cluster: the highest that all of `cluster.members` support. Waits until
+    /// each of them has responded.
+    pub async fn initial_feature_level(&self) -> u64 {
+        let place = &self.shared.place;
+        let mut level = self.feature_level_max();
+        let mut logged = None;
+        for address in place.members.iter().filter(|it| **it != place.address) {
+            let member = loop {
+                match calls::introduce(address, place).await {
+                    Ok(member) => break member,
+                    Err(_) => {
+                        formation::pause(&mut logged, &format!("cannot reach {address}")).await;
+                    }
+                }
+            };
+            // The first release does not report a level.
+            level = level.min(member.feature_level_max.max(BASE_LEVEL));
+        }
+        level
+    }
+}

@@ -1,0 +1,53 @@
+//! Feature levels keep new commands and tables away from members that run an older release.
+//!
+//! Level 1 is frozen: its commands, rows and results must match the first release byte for byte.
+//! A new command declares its level in [`required_by`], and a new table in
+//! [`Table::feature_level`](super::Table::feature_level). Below that level the command is never
+//! proposed, and `apply` neither executes it nor writes to the table.
+
+use roadstead_proto::rpc::metadata::command::Action;
+
+/// The level that every release supports.
+pub(crate) const BASE_LEVEL: u64 = 1;
+
+/// The highest feature level that this release supports.
+pub const FEATURE_LEVEL: u64 = 2;
+
+/// The feature level that introduced a command.
+pub(crate) fn required_by(action: &Action) -> u64 {
+    match action {
+        Action::FoundCluster(_)
+        | Action::StartNode(_)
+        | Action::ConfirmMarker(_)
+        | Action::ChangeSettings(_)
+        | Action::RaiseFeatureLevel(_)
+        | Action::AdmitNode(_)
+        | Action::RemoveNode(_)
+        | Action::RestoreCluster(_)
+        | Action::ConfirmVerified(_)
+        | Action::BeginUpload(_)
+        | Action::CheckpointUpload(_)
+        | Action::ReleaseUpload(_)
+        | Action::ClaimUpload(_)
+        | Action::CommitUpload(_)
+        | Action::CancelUpload(_)
+        | Action::MountBlob(_)
+        | Action::DeleteBlob(_)
+        | Action::RenewHold(_)
+        | Action::MarkDamaged(_)
+        | Action::PutManifest(_)
+        | Action::DeleteManifest(_)
+        | Action::ContinueDeletion(_)
+        | Action::DeleteTag(_)
+        | Action::DeleteRepository(_)
+        | Action::Condemn(_)
+        | Action::Forget(_)
+        | Action::ExpireUploads(_)
+        | Action::ExpireManifests(_) => BASE_LEVEL,
+
+        Action::CreateRobot(_)
+        | Action::RotateRobot(_)
+        | Action::RevokeRobot(_)
+        | Action::PublishSigningKey(_) => 2,
+    }
+}

@@ -1,0 +1,104 @@
+//! Commands for robot accounts. The state bounds their size; the node interprets grants and expiry.
+
+use roadstead_proto::rpc::metadata::refusal::Reason;
+use roadstead_proto::rpc::metadata::{CreateRobot, Response, RevokeRobot, RotateRobot};
+use roadstead_proto::rpc::state::{Grant, Robot};
+
+use super::apply::Moment;
+use super::keys;
+use super::limits::{
+    ROBOT_ACTIONS_MAX, ROBOT_DESCRIPTION_BYTES_MAX, ROBOT_FIELD_BYTES_MAX, ROBOT_GRANTS_MAX,
+    ROBOTS_MAX,
+};
+use super::refusal::{done, refuse};
+use super::transaction::Transaction;
+use super::view::{Fault, View, ViewExt};
+
+pub(super) fn create<V: View + ?Sized>(
+    transaction: &mut Transaction<'_, V>,
+    moment: Moment,
+    create: &CreateRobot,
+) -> Result<Response, Fault> {
+    let robot = Robot {
+        description: create.description.clone(),
+        secret_hash: create.secret_hash.clone(),
+        credential_id: create.credential_id.clone(),
+        grants: create.grants.clone(),
+        created_at_unix_ms: moment.unix_ms,
+        expires_at_unix_ms: create.expires_at_unix_ms,
+    };
+    if !fits(&create.name) || !keys::is_valid_part(&create.name) || !is_valid(&robot) {
+        return Ok(refuse(Reason::Invalid));
+    }
+    let key = keys::robot(&create.name);
+    if transaction.has(&key)? {
+        return Ok(refuse(Reason::RobotExists));
+    }
+    let mut count = transaction.row(&keys::robot_count())?.unwrap_or_default();
+    if count.value >= ROBOTS_MAX {
+        return Ok(refuse(Reason::LimitExceeded));
+    }
+    count.value += 1;
+    transaction.put(&keys::robot_count(), &count);
+    transaction.put(&key, &robot);
+    Ok(done())
+}
+
+pub(super) fn rotate<V: View + ?Sized>(
+    transaction: &mut Transaction<'_, V>,
+    rotate: &RotateRobot,
+) -> Result<Response, Fault> {
+    let key = keys::robot(&rotate.name);
+    let Some(previous) = transaction.row(&key)? else {
+        return Ok(refuse(Reason::RobotUnknown));
+    };
+    // Reusing the ID would keep tokens that were issued for the previous secret valid.
+    if previous.credential_id == rotate.credential_id {
+        return Ok(refuse(Reason::KeyUsed));
+    }
+    let robot = Robot {
+        secret_hash: rotate.secret_hash.clone(),
+        credential_id: rotate.credential_id.clone(),
+        expires_at_unix_ms: rotate
+            .expires_at_unix_ms
+            .unwrap_or(previous.expires_at_unix_ms),
+        ..previous
+    };
+    if !is_valid(&robot) {
+        return Ok(refuse(Reason::Invalid));
+    }
+    transaction.put(&key, &robot);
+    Ok(done())
+}
+
+pub(super) fn revoke<V: View + ?Sized>(
+    transaction: &mut Transaction<'_, V>,
+    revoke: &RevokeRobot,
+) -> Result<Response, Fault> {
+    let key = keys::robot(&revoke.name);
+    if !transaction.has(&key)? {
+        return Ok(refuse(Reason::RobotUnknown));
+    }
+    let mut count = transaction.row(&keys::robot_count())?.unwrap_or_default();
+    count.value = count.value.saturating_sub(1);
+    transaction.put(&keys::robot_count(), &count);
+    transaction.delete(&key);
+    Ok(done())
+}
+
+fn is_valid(robot: &Robot) -> bool {
+    let is_valid_grant = |grant: &Grant| {
+        fits(&grant.repository)
+            && grant.actions.len() <= ROBOT_ACTIONS_MAX
+            && grant.actions.iter().all(fits)
+    };
+    fits(&robot.secret_hash)
+        && fits(&robot.credential_id)
+        && robot.description.len() <= ROBOT_DESCRIPTION_BYTES_MAX
+        && robot.grants.len() <= ROBOT_GRANTS_MAX
+        && robot.grants.iter().all(is_valid_grant)
+}
+
+fn fits(field: &impl AsRef<[u8]>) -> bool {
+    (1..=ROBOT_FIELD_BYTES_MAX).contains(&field.as_ref().len())
+}

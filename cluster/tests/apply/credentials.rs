@@ -1,0 +1,137 @@
+//! Robot accounts and signing keys, and the feature level that gates them.
+
+use expect_test::expect;
+use roadstead_cluster::metadata::{Transaction, apply, keys, limits, read};
+use roadstead_proto::rpc::metadata::CreateRobot;
+use roadstead_proto::rpc::metadata::command::Action;
+use roadstead_proto::rpc::state::Counter;
+
+use crate::machine::{Machine, check};
+use crate::{notation, render};
+
+const LEVEL_2: &str = "
+    start 1 instance1 2
+    start 2 instance2 2
+    level 2
+";
+
+#[test]
+fn level_1_refuses_level_2_commands_without_changing_a_row() {
+    let mut machine = Machine::after("");
+    let before = machine.state.clone();
+    for command in [
+        "robot ci c1",
+        "rotate ci c2",
+        "revoke ci",
+        "publish k1 by 1",
+    ] {
+        let response = machine.apply(&format!("@50 1.1#1 {command}"));
+        assert_eq!(render::response(&response), "refused FEATURE_LEVEL");
+        assert_eq!(machine.state, before);
+    }
+}
+
+#[test]
+fn writing_a_level_2_table_at_level_1_is_a_fault() {
+    let machine = Machine::after("");
+    let mut transaction = Transaction::new(&machine.state);
+    transaction.put(&keys::robot_count(), &Counter { value: 1 });
+    let fault = apply(&mut transaction, &notation::parse("settings", 0)).unwrap_err();
+    assert!(fault.to_string().contains("feature level 2"), "{fault}");
+}
+
+#[test]
+fn a_robot_is_created_rotated_and_revoked() {
+    let commands = "
+        robot ci c1 5000
+        robot ci c2
+        rotate ci c1
+        rotate ci c2
+        rotate ci c3 0
+        revoke ci
+        revoke ci
+        rotate ci c4
+    ";
+    check(LEVEL_2, commands, expect![[""]]);
+}
+
+#[test]
+fn invalid_robots_are_refused() {
+    let cases: [fn(&mut CreateRobot); 9] = [
+        |robot| robot.name.clear(),
+        |robot| robot.name = "a\0b".to_owned(),
+        |robot| robot.name = "a".repeat(limits::ROBOT_FIELD_BYTES_MAX + 1),
+        |robot| robot.secret_hash.clear(),
+        |robot| robot.credential_id.clear(),
+        |robot| robot.description = "a".repeat(limits::ROBOT_DESCRIPTION_BYTES_MAX + 1),
+        |robot| robot.grants = vec![robot.grants[0].clone(); limits::ROBOT_GRANTS_MAX + 1],
+        |robot| robot.grants[0].repository.clear(),
+        |robot| robot.grants[0].actions = vec!["pull".to_owned(); limits::ROBOT_ACTIONS_MAX + 1],
+    ];
+    let mut machine = Machine::after(LEVEL_2);
+    let before = machine.state.clone();
+    for invalidate in cases {
+        let mut command = notation::parse("robot ci c1", 0);
+        if let Some(Action::CreateRobot(robot)) = &mut command.action {
+            invalidate(robot);
+        }
+        let response = render::response(&machine.execute(&command));
+        assert_eq!(response, "refused INVALID", "{command:?}");
+        assert_eq!(machine.state, before);
+    }
+}
+
+#[test]
+fn the_number_of_robots_is_limited() {
+    let mut machine = Machine::after(LEVEL_2);
+    let value = limits::ROBOTS_MAX - 1;
+    machine.put(&keys::robot_count(), &Counter { value });
+    let responses = ["robot a c1", "robot b c2", "revoke a", "robot b c2"]
+        .map(|line| render::response(&machine.execute(&notation::parse(line, 0))));
+    assert_eq!(
+        responses,
+        ["done", "refused LIMIT_EXCEEDED", "done", "done"]
+    );
+}
+
+#[test]
+fn robots_are_listed_in_pages() {
+    let mut machine = Machine::after(LEVEL_2);
+    machine.given("robot b c1\nrobot ab c2\nrobot a c3");
+    for (last, expected, has_more) in [(None, "a ab", true), (Some("a"), "ab b", false)] {
+        let page = read::robots(&machine.state, last, 2).unwrap();
+        let names: Vec<_> = page.items.into_iter().map(|(name, _)| name).collect();
+        assert_eq!(
+            (names.join(" ").as_str(), page.has_more),
+            (expected, has_more)
+        );
+    }
+}
+
+#[test]
+fn each_member_has_one_signing_key() {
+    let commands = "
+        publish k1 by 1
+        publish k1 by 1
+        publish k1 by 2
+        publish k2 by 2
+        publish k3 by 1
+        publish k4 by 9
+        remove 2
+        publish k2 by 2
+    ";
+    check(LEVEL_2, commands, expect![[""]]);
+}
+
+#[test]
+fn a_restore_drops_signing_keys_and_keeps_robots_and_the_level() {
+    let mut machine = Machine::after(LEVEL_2);
+    machine.given("robot ci c1\npublish k1 by 1\npublish k2 by 2");
+    assert!(read::signing_key(&machine.state, "k1").unwrap().is_some());
+    machine.given("restore cluster 2 3 instance3");
+    for key_id in ["k1", "k2"] {
+        assert_eq!(read::signing_key(&machine.state, key_id).unwrap(), None);
+    }
+    assert!(read::robot(&machine.state, "ci").unwrap().is_some());
+    assert_eq!(read::feature_level(&machine.state).unwrap(), 2);
+}
