@@ -59,7 +59,7 @@ pub(crate) struct Peer {
 fn invalid(what: &str) -> io::Error {
     io::Error::new(
         io::ErrorKind::InvalidData,
-        format!("the Raft log holds {what}"),
+        format!("the Raft log contains {what}"),
     )
 }
 
@@ -98,7 +98,7 @@ pub(crate) fn encode_vote(vote: &Vote) -> Vec<u8> {
 }
 
 pub(crate) fn decode_vote(bytes: &[u8]) -> io::Result<Vote> {
-    let vote = raft::Vote::decode(bytes).map_err(|_| invalid("a vote that does not decode"))?;
+    let vote = raft::Vote::decode(bytes).map_err(|_| invalid("a malformed vote"))?;
     Ok(vote_of(&vote))
 }
 
@@ -122,14 +122,14 @@ pub(crate) fn encode_entry(entry: &Entry) -> Vec<u8> {
 }
 
 pub(crate) fn decode_entry(bytes: &[u8]) -> io::Result<Entry> {
-    let entry = raft::Entry::decode(bytes).map_err(|_| invalid("an entry that does not decode"))?;
+    let entry = raft::Entry::decode(bytes).map_err(|_| invalid("a malformed entry"))?;
     entry_of(entry)
 }
 
 pub(crate) fn entry_of(entry: raft::Entry) -> io::Result<Entry> {
     let log_id = entry
         .log_id
-        .ok_or_else(|| invalid("an entry without an id"))?;
+        .ok_or_else(|| invalid("an entry without an ID"))?;
     let payload = match entry.payload {
         Some(raft::entry::Payload::Blank(_)) => EntryPayload::Blank,
         Some(raft::entry::Payload::Command(command)) => EntryPayload::Normal(Proposal(command)),
@@ -137,9 +137,7 @@ pub(crate) fn entry_of(entry: raft::Entry) -> io::Result<Entry> {
             EntryPayload::Membership(decode_membership(&membership)?)
         }
         None => {
-            return Err(invalid(
-                "an entry of a kind that this version does not know",
-            ));
+            return Err(invalid("an entry type that this version does not support"));
         }
     };
     Ok(Entry {
@@ -176,7 +174,7 @@ fn decode_membership(membership: &raft::Membership) -> io::Result<Membership> {
             (node.id, Peer { instance, address })
         })
         .collect();
-    Membership::new(voters, nodes).map_err(|_| invalid("a membership that contradicts itself"))
+    Membership::new(voters, nodes).map_err(|_| invalid("an inconsistent membership"))
 }
 
 /// The state machine's place in the log.
@@ -204,8 +202,7 @@ pub(crate) fn encode_applied(applied: &Applied) -> Vec<u8> {
 }
 
 pub(crate) fn decode_applied(bytes: &[u8]) -> io::Result<Applied> {
-    let applied =
-        raft::Applied::decode(bytes).map_err(|_| invalid("a position that does not decode"))?;
+    let applied = raft::Applied::decode(bytes).map_err(|_| invalid("a malformed log position"))?;
     applied_of(applied)
 }
 

@@ -12,18 +12,18 @@ type Source = Box<dyn StdError + Send + Sync>;
 #[non_exhaustive]
 pub enum Error {
     /// There is no leader, or no quorum answers. Trying again later helps.
-    #[error("the cluster has no leader that a quorum follows")]
+    #[error("the cluster has no leader or no quorum")]
     Unavailable(#[source] Source),
     /// No answer in time: whether the command happened is not known.
-    #[error("the cluster did not answer within {0:?}")]
+    #[error("the cluster did not respond within {0:?}")]
     TimedOut(std::time::Duration),
     /// The node has lost its storage or its place and is stopping.
-    #[error("the metadata of this node have stopped")]
+    #[error("the metadata service on this node has stopped")]
     Stopped(#[source] Source),
     /// The node was removed from its cluster, for ever.
     #[error(
-        "node {0} was removed from its cluster and must not go on; to have it back, remove its \
-         `cluster.datadir` and start it with `cluster.join`"
+        "node {0} was removed from its cluster; to rejoin, delete its `cluster.datadir` and start \
+         it with `cluster.join`"
     )]
     Removed(u64),
     /// The state cannot be read.
@@ -51,12 +51,19 @@ pub enum Error {
     },
 }
 
+impl Error {
+    /// What an operator can do about [`Self::Unavailable`].
+    pub const QUORUM_HINT: &str = "check `roadstead cluster status` and start the unreachable \
+        nodes. If a majority is permanently lost, stop a surviving node, run `roadstead cluster \
+        backup FILE --config CONFIG` on it, then `roadstead cluster restore`";
+}
+
 /// Why the metadata could not be opened. Each says where, and what to do.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum OpenError {
     /// The folder cannot be made, read or written.
-    #[error("cannot use the metadata folder {}: {source}; {hint}", .path.display())]
+    #[error("cannot use the data directory {}: {source}; {hint}", .path.display())]
     Folder {
         /// The folder or file.
         path: PathBuf,
@@ -67,15 +74,15 @@ pub enum OpenError {
     },
     /// Another process has it open.
     #[error(
-        "the metadata folder {} is in use by another process; stop that one, or give this one \
-         another `cluster.datadir`",
+        "the data directory {} is in use by another process; stop that process or set a different \
+         `cluster.datadir`",
         .0.display()
     )]
     Locked(PathBuf),
     /// It was written by a version that keeps its data in another way.
     #[error(
-        "the metadata folder {} has format {found}, but this version of roadstead reads only \
-         {supported}; start the version that wrote it",
+        "the data directory {} has format {found}, but this version of roadstead supports only \
+         format {supported}; run the version that wrote it",
         .path.display()
     )]
     OtherFormat {
@@ -88,8 +95,8 @@ pub enum OpenError {
     },
     /// What lies there is damaged.
     #[error(
-        "the metadata in {} are damaged: {reason}; nothing was changed; restore the folder from \
-         a backup, or look at the disk",
+        "the metadata in {} is damaged: {reason}; nothing was changed; check the disk or restore \
+         from a backup",
         .path.display()
     )]
     Corrupt {
@@ -99,10 +106,10 @@ pub enum OpenError {
         reason: String,
     },
     /// What was to be restored is not whole.
-    #[error("the backup is damaged or cut off: {0}; nothing was changed")]
+    #[error("the backup is damaged or truncated: {0}; nothing was changed")]
     Backup(String),
     /// A folder cannot be made a backup of.
-    #[error("{} cannot be backed up: {reason}", .path.display())]
+    #[error("cannot back up {}: {reason}", .path.display())]
     Unsalvageable {
         /// The folder.
         path: PathBuf,
@@ -110,13 +117,13 @@ pub enum OpenError {
         reason: String,
     },
     /// The cluster refuses this node.
-    #[error("the cluster refuses this node: {0}")]
+    #[error("this node cannot join the cluster: {0}")]
     Refused(String),
     /// Other nodes cannot be listened to.
-    #[error("cannot listen to other nodes: {0}; choose another `cluster.listen`")]
+    #[error("cannot listen for peer connections: {0}; check `cluster.listen`")]
     Listen(#[source] std::io::Error),
     /// Raft could not be started.
-    #[error("Raft could not be started")]
+    #[error("cannot start Raft")]
     Raft(#[source] Source),
     /// The node did not become ready.
     #[error(transparent)]

@@ -42,8 +42,8 @@ pub(crate) async fn find(place: &Place, cluster: &Cluster) -> Result<Found, Open
             pause(
                 &mut said,
                 &format!(
-                    "nobody has told it which: `cluster.members` and `cluster.join` are not set; \
-                 run `roadstead cluster add {}` on a node of the cluster",
+                    "neither `cluster.members` nor `cluster.join` is set; run `roadstead cluster \
+                     add {}` on an existing member",
                     place.address
                 ),
             )
@@ -56,7 +56,7 @@ pub(crate) async fn find(place: &Place, cluster: &Cluster) -> Result<Found, Open
         let waits_for = match step(place, &looked)? {
             Step::Found => match (&cluster.found_refusal, is_reached(place).await?) {
                 (Some(reason), _) => return Err(OpenError::Refused(reason.clone())),
-                (None, false) => format!("{} does not lead here yet", place.address),
+                (None, false) => format!("this node is not yet reachable at {}", place.address),
                 (None, true) => {
                     return Ok(Found {
                         node: FIRST_NODE,
@@ -69,7 +69,7 @@ pub(crate) async fn find(place: &Place, cluster: &Cluster) -> Result<Found, Open
                 Err(status) if status.code() == Code::FailedPrecondition => {
                     return Err(OpenError::Refused(status.message().to_owned()));
                 }
-                Err(status) => format!("the cluster cannot take this node in yet: {status}"),
+                Err(status) => format!("the cluster cannot admit this node yet: {status}"),
             },
             Step::Wait(reason) => reason,
         };
@@ -91,8 +91,8 @@ async fn is_reached(place: &Place) -> Result<bool, OpenError> {
     match calls::introduce(&place.address, place).await {
         Ok(answer) if answer.instance == place.instance.to_string() => Ok(true),
         Ok(answer) => Err(OpenError::Refused(format!(
-            "`cluster.advertise` is {}, where another node answers (instance {}); give each node \
-             an address of its own",
+            "`cluster.advertise` is {}, but another node (instance {}) responds at that address; \
+             give each node a unique address",
             place.address, answer.instance
         ))),
         Err(_) => Ok(false),
@@ -109,7 +109,7 @@ fn asked(place: &Place, cluster: &Cluster) -> Result<Vec<String>, OpenError> {
     }
     if !place.members.contains(&place.address) {
         return Err(OpenError::Refused(format!(
-            "`cluster.advertise` is {}, which is none of `cluster.members` ({})",
+            "`cluster.advertise` is {}, which is not listed in `cluster.members` ({})",
             place.address,
             place.members.join(", ")
         )));
@@ -145,10 +145,10 @@ fn step(
     } else if is_first && all_fresh {
         Step::Found
     } else if place.members.is_empty() {
-        Step::Wait("the node to join is of no cluster yet".to_owned())
+        Step::Wait("the node to join is not a cluster member yet".to_owned())
     } else {
         Step::Wait(format!(
-            "{} founds it",
+            "{} has not bootstrapped it yet",
             place.members.first().map_or("nobody", String::as_str)
         ))
     })
@@ -158,13 +158,13 @@ fn step(
 fn check(place: &Place, address: &str, answer: &IntroduceResponse) -> Result<(), OpenError> {
     let reason = if answer.instance == place.instance.to_string() {
         format!(
-            "{address} leads to this very node, whose `cluster.advertise` is {}; name every node \
-             once",
+            "{address} resolves to this node, whose `cluster.advertise` is {}; list each node \
+             only once",
             place.address
         )
     } else if answer.name != place.name {
         format!(
-            "{address} is of cluster {:?}, and `cluster.name` is {:?} here",
+            "{address} belongs to cluster {:?}, but this node's `cluster.name` is {:?}",
             answer.name, place.name
         )
     } else if !place.members.is_empty()
@@ -172,8 +172,8 @@ fn check(place: &Place, address: &str, answer: &IntroduceResponse) -> Result<(),
         && answer.members != place.members
     {
         format!(
-            "`cluster.members` is {} here, and {} at {address}; give every node the same list, or \
-             add this one with `cluster.join`",
+            "`cluster.members` is {} on this node but {} at {address}; give every node the same \
+             list, or add this node with `cluster.join`",
             place.members.join(", "),
             answer.members.join(", ")
         )
@@ -184,7 +184,7 @@ fn check(place: &Place, address: &str, answer: &IntroduceResponse) -> Result<(),
 }
 
 async fn join(place: &Place, addresses: &[String]) -> Result<Found, Status> {
-    let mut last = Status::unavailable("nobody was asked");
+    let mut last = Status::unavailable("no member to contact");
     for address in addresses {
         let request = JoinRequest {
             name: place.name.clone(),
@@ -251,7 +251,10 @@ mod tests {
         }
         let second = place("b:1");
         let waits = step(&second, &[("a:1", fresh()), ("c:1", fresh())]).unwrap();
-        assert_eq!(waits, Step::Wait("a:1 founds it".to_owned()));
+        assert_eq!(
+            waits,
+            Step::Wait("a:1 has not bootstrapped it yet".to_owned())
+        );
     }
 
     #[test]
@@ -273,7 +276,7 @@ mod tests {
         cases.push((other, "\"d\""));
         let mut other = answer(0, "");
         other.instance = Uuid::nil().to_string();
-        cases.push((other, "this very node"));
+        cases.push((other, "resolves to this node"));
         for (other, expected) in cases {
             let refused = step(&own, &[("b:1", Ok(other))]).expect_err(expected);
             assert!(refused.to_string().contains(expected), "{refused}");

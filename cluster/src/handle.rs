@@ -207,10 +207,11 @@ impl Metadata {
             // It has voted, and would vote again for somebody else.
             return Err(OpenError::Corrupt {
                 path: datadir,
-                reason: "its Raft log and its state are gone, though this node has taken part \
-                         before. If they cannot be brought back, remove the node from its cluster \
-                         and the whole folder, and let it join anew"
-                    .to_owned(),
+                reason:
+                    "the Raft log and state are missing, but this node has already voted. If they \
+                     cannot be recovered, run `roadstead cluster remove` for this node, delete \
+                     its data directory and rejoin"
+                        .to_owned(),
             });
         }
         let mut served = None;
@@ -437,9 +438,7 @@ impl Stores {
         let folder = datadir.join("log");
         let is_log_gone = !folder.exists() && holds_state(datadir);
         if is_log_gone {
-            return Err(corrupt(
-                "its Raft log is gone, while the state is still there",
-            ));
+            return Err(corrupt("the state exists, but the Raft log is missing"));
         }
         let log = LogStore::open(&folder).map_err(|error| open_error(folder, error))?;
         let machine = StateMachine::open(datadir);
@@ -452,7 +451,7 @@ impl Stores {
             .applied()
             .is_ok_and(|applied| applied.0.is_some());
         if is_fresh && has_state {
-            return Err(corrupt("its Raft log is empty, while the state is not"));
+            return Err(corrupt("the state exists, but the Raft log is empty"));
         }
         log.last()
             .and_then(|end| machine.stand_in_for_log(end))
@@ -498,7 +497,7 @@ fn open_error(path: PathBuf, source: io::Error) -> OpenError {
             reason: source.to_string(),
         },
         _ => {
-            let hint = "check the disk, the permissions and the limit of open files";
+            let hint = "check the disk, the permissions and the open file limit";
             OpenError::Folder { path, hint, source }
         }
     }

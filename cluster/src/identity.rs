@@ -19,7 +19,8 @@ pub(crate) const FORMAT: u64 = 3;
 const FILE: &str = "identity";
 const LOCK: &str = "lock";
 
-const WRITE_HINT: &str = "check that it exists or can be made, and that this user may write there";
+const WRITE_HINT: &str =
+    "check that the directory exists or can be created, and that this user has write permission";
 
 /// The first node of a cluster. Others get their id from the cluster that they join.
 pub(crate) const FIRST_NODE: u64 = 1;
@@ -65,7 +66,7 @@ impl Identity {
                 (instance, 0, false)
             }
             Err(error) if error.kind() == io::ErrorKind::InvalidData => {
-                return Err(corrupt(datadir, "its file `identity` is not text"));
+                return Err(corrupt(datadir, "the `identity` file is not valid UTF-8"));
             }
             Err(error) => return Err(failed(&path, hint)(error)),
         };
@@ -113,7 +114,8 @@ fn write(datadir: &Path, instance: Uuid, node: u64, has_begun: bool) -> Result<(
 
 fn lock(datadir: &Path) -> Result<File, OpenError> {
     let path = datadir.join(LOCK);
-    let hint = "check that this user may write there, and that the file system is not read-only";
+    let hint =
+        "check that this user has write permission and that the file system is not read-only";
     let failed = |source| OpenError::Folder {
         path: path.clone(),
         hint,
@@ -136,10 +138,7 @@ fn lock(datadir: &Path) -> Result<File, OpenError> {
 fn refuse_stray_data(datadir: &Path) -> Result<(), OpenError> {
     for name in ["log", "state"] {
         if datadir.join(name).exists() {
-            return Err(corrupt(
-                datadir,
-                "it holds metadata but its file `identity` is gone",
-            ));
+            return Err(corrupt(datadir, "the `identity` file is missing"));
         }
     }
     Ok(())
@@ -157,7 +156,7 @@ fn parse(datadir: &Path, text: &str) -> Result<(Uuid, u64, bool), OpenError> {
         let mut lines = text.lines();
         lines.find_map(|line| line.strip_prefix(name)?.strip_prefix(' '))
     };
-    let damaged = || corrupt(datadir, "its file `identity` cannot be read");
+    let damaged = || corrupt(datadir, "the `identity` file is malformed");
     let found: u64 = field("format")
         .and_then(|text| text.parse().ok())
         .ok_or_else(damaged)?;

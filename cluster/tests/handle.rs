@@ -320,7 +320,7 @@ async fn an_older_version_does_not_open_a_higher_feature_level() {
     metadata.close().await.unwrap();
     let refused = Metadata::open(&older).await.expect_err("it is older");
     assert!(
-        refused.to_string().contains("install a newer one"),
+        refused.to_string().contains("upgrade roadstead"),
         "{refused}"
     );
     let metadata = Metadata::open(&newer).await.expect("it is as it was");

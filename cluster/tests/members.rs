@@ -238,10 +238,7 @@ async fn wiped_node_neither_votes_nor_founds() {
     let wiped = start(sites[first].options(listener, &members, None));
     let refused = timeout(PATIENCE, wiped).await.expect("in time");
     let refused = refused.expect_err("its folder is another one");
-    assert!(
-        refused.to_string().contains("has to be removed"),
-        "{refused}"
-    );
+    assert!(refused.to_string().contains("cluster remove"), "{refused}");
     put(&nodes[0], "on").await;
     assert!(has(&nodes[1], "on").await);
     stop(nodes).await;
@@ -297,7 +294,7 @@ async fn node_that_has_another_address_before_it_votes_is_refused() {
     }
     let refused = timeout(PATIENCE, start(options)).await.expect("in time");
     let refused = refused.expect_err("its address is another one");
-    let words = "its members know this node as";
+    let words = "this node is registered as";
     assert!(refused.to_string().contains(words), "{refused}");
     put(&nodes[0], "on").await;
     stop(nodes).await;
@@ -405,7 +402,7 @@ async fn address_that_the_others_do_not_know_is_refused() {
     }
     let refused = timeout(PATIENCE, start(options)).await.expect("in time");
     let refused = refused.expect_err("its address is another one");
-    let words = "its members know this node as";
+    let words = "this node is registered as";
     assert!(refused.to_string().contains(words), "{refused}");
     stop(nodes).await;
 }
@@ -421,7 +418,7 @@ async fn member_that_would_not_listen_is_refused() {
     let refused = timeout(PATIENCE, start(options)).await.expect("in time");
     let refused = refused.expect_err("nobody could reach it");
     assert!(
-        refused.to_string().contains("has to be reached"),
+        refused.to_string().contains("must be reachable"),
         "{refused}"
     );
     stop(nodes).await;
@@ -438,10 +435,9 @@ async fn minority_answers_that_there_is_no_quorum() {
         matches!(read, Err(roadstead_cluster::Error::Unavailable(_))),
         "{read:?}"
     );
-    // `CHANGE_TIME`.
     let changed = timeout(PATIENCE, last.change(Change::Promote(1))).await;
-    let refused = changed.expect("in time").expect_err("nobody leads");
-    assert!(refused.message().contains("in 30s"), "{refused}");
+    let refused = changed.expect("in time").expect_err("there is no leader");
+    assert!(refused.message().contains("no quorum"), "{refused}");
     last.close().await.expect("it stops");
 }
 
@@ -478,7 +474,9 @@ async fn node_that_is_none_of_the_members_is_refused() {
     let refused = start(site.options(listener, &members, None)).await;
     let refused = refused.expect_err("it is not named");
     assert!(
-        refused.to_string().contains("none of `cluster.members`"),
+        refused
+            .to_string()
+            .contains("not listed in `cluster.members`"),
         "{refused}"
     );
 }
@@ -495,7 +493,7 @@ async fn folder_that_lost_its_log_and_state_does_not_vote_again() {
     let refused = timeout(PATIENCE, start(sites[1].options(listener, &[], None))).await;
     let refused = refused.expect("in time").expect_err("it has voted");
     assert!(
-        refused.to_string().contains("taken part before"),
+        refused.to_string().contains("has already voted"),
         "{refused}"
     );
     stop(nodes).await;

@@ -67,6 +67,8 @@ fn signed_size<'de, D: Deserializer<'de>>(deserializer: D) -> Result<u64, D::Err
     if i64::try_from(size).is_ok() {
         Ok(size)
     } else {
-        Err(serde::de::Error::custom("a size has at most 63 bits"))
+        Err(serde::de::Error::custom(
+            "size must fit in a signed 64-bit integer",
+        ))
     }
 }

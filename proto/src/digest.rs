@@ -73,13 +73,16 @@ impl FromStr for Algorithm {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum DigestError {
     /// There is no `algorithm:encoded` in it.
-    #[error("`{0}` is not a digest; expected `algorithm:hex`, such as `sha256:` and 64 digits")]
+    #[error(
+        "`{0}` is not a digest; expected `algorithm:hex`, such as `sha256:` followed by 64 \
+         hexadecimal digits"
+    )]
     Malformed(String),
     /// The algorithm is not one that this registry computes.
-    #[error("digest algorithm `{0}` is not supported; supported are sha256 and sha512")]
+    #[error("digest algorithm `{0}` is not supported; use sha256 or sha512")]
     UnsupportedAlgorithm(String),
     /// The encoded part has another length than the algorithm's.
-    #[error("a {algorithm} digest has {expected} hexadecimal digits, not {actual}")]
+    #[error("a {algorithm} digest must have {expected} hexadecimal digits, not {actual}")]
     WrongLength {
         /// The algorithm named.
         algorithm: Algorithm,

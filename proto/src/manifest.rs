@@ -53,18 +53,18 @@ pub enum Content {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ManifestError {
     /// Not JSON, or not of the shape that the type demands.
-    #[error("the manifest does not parse: {0}")]
+    #[error("cannot parse the manifest: {0}")]
     Malformed(String),
     /// Nested deeper than [`NESTING_MAX`].
     #[error("the manifest is nested more than {NESTING_MAX} levels deep")]
     TooDeep,
     /// More than [`DESCRIPTORS_MAX`] descriptors.
-    #[error("the manifest has {0} descriptors, more than {DESCRIPTORS_MAX}")]
+    #[error("the manifest has {0} descriptors; the limit is {DESCRIPTORS_MAX}")]
     TooManyDescriptors(usize),
     /// A type that is not stored as a manifest.
     #[error(
-        "manifests of type `{0}` are not supported; supported are OCI image manifests and \
-         indexes, Docker schema 2 manifests and manifest lists"
+        "manifests of type `{0}` are not supported; use an OCI image manifest or index, or a \
+         Docker schema 2 manifest or manifest list"
     )]
     UnsupportedMediaType(String),
     /// The `Content-Type` and the `mediaType` inside disagree.
@@ -76,7 +76,7 @@ pub enum ManifestError {
         body: String,
     },
     /// Both an image and an index, or neither: clients could read it in two ways.
-    #[error("the manifest is ambiguous: `{0}` does not belong in one of its type")]
+    #[error("the manifest is ambiguous: its media type does not allow `{0}`")]
     Ambiguous(&'static str),
     /// A part that the type demands is absent.
     #[error("the manifest has no `{0}`")]

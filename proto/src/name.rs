@@ -19,7 +19,7 @@ pub enum NameError {
     #[error("a repository name must not be empty")]
     Empty,
     /// It has more than [`NAME_BYTES_MAX`] bytes.
-    #[error("a repository name has at most 255 characters, not {0}")]
+    #[error("a repository name must have at most 255 characters, not {0}")]
     TooLong(usize),
     /// A component does not follow the grammar.
     #[error(

@@ -16,8 +16,8 @@ pub struct Tag(Box<str>);
 /// The text is not a tag.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "`{0}` is not a tag; expected 1 to 128 letters, digits, `_`, `.` or `-`, the first of them \
-     not `.` or `-`"
+    "`{0}` is not a tag; expected 1 to 128 letters, digits, `_`, `.` or `-`, not starting with \
+     `.` or `-`"
 )]
 pub struct TagError(String);
 

@@ -11,7 +11,7 @@ pub struct UploadId(Uuid);
 
 /// The text is not an upload id.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("not an upload id; take the one in the `Location` of the last answer")]
+#[error("invalid upload ID; use the `Location` header of the previous response")]
 pub struct UploadIdError;
 
 impl UploadId {
@@ -57,7 +57,10 @@ pub struct ContentRange {
 
 /// The text is not such a range.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("not a chunk's Content-Range; expected `<start>-<end>`, both offsets of bytes, in order")]
+#[error(
+    "invalid Content-Range; expected `<start>-<end>`, byte offsets with start not greater than \
+     end"
+)]
 pub struct ContentRangeError;
 
 impl ContentRange {

@@ -105,7 +105,9 @@ pub async fn salvage(
         reason,
     };
     if Metadata::is_fresh(datadir) {
-        return Err(unsalvageable("it holds no metadata".to_owned()));
+        return Err(unsalvageable(
+            "the directory contains no metadata".to_owned(),
+        ));
     }
     let failed = |error: io::Error| open_error(datadir.to_owned(), error);
     let identity = Identity::open(datadir)?;
@@ -185,7 +187,7 @@ pub async fn restore(
             }
             _ => failed(error),
         })?;
-    let empty = || OpenError::Backup("it holds nothing".to_owned());
+    let empty = || OpenError::Backup("it contains no metadata".to_owned());
     let last = applied.0.ok_or_else(empty)?;
     let mut machine = StateMachine::open(datadir).map_err(failed)?;
     let database = kept.folder().database();

@@ -138,7 +138,7 @@ where
             return Ok(found);
         }
         if metrics.changed().await.is_err() {
-            return Err(Error::Stopped("Raft has ended".into()));
+            return Err(Error::Stopped("Raft has stopped".into()));
         }
     }
 }

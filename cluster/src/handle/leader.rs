@@ -84,7 +84,7 @@ impl Metadata {
         let leader = match self.leader() {
             Leader::Here => None,
             Leader::There((_, peer)) if !request.is_forwarded => Some(peer),
-            _ => return Err(Status::unavailable("nobody leads")),
+            _ => return Err(Status::unavailable("no leader is elected")),
         };
         if let Some(peer) = leader {
             let request = JoinRequest {
@@ -95,7 +95,7 @@ impl Metadata {
             return calls::join(&peer.address, &self.shared.place, request, limit).await;
         }
         // Nobody joins before the founder has given the cluster its name.
-        let founding = || Status::unavailable("the cluster is being founded");
+        let founding = || Status::unavailable("the cluster is still bootstrapping");
         let cluster_id = self.shared.place.cluster_id().ok_or_else(founding)?;
         let admit = AdmitNode {
             instance: request.instance.clone(),
@@ -108,10 +108,10 @@ impl Metadata {
             Some(Outcome::Admitted(admitted)) => admitted.node,
             _ => {
                 return Err(Status::failed_precondition(format!(
-                    "the cluster does not take {} in: a node with that address and another data \
-                     folder is a member, or this version of roadstead is older than the \
-                     cluster's feature level. A node whose folder was lost has to be removed from \
-                     the cluster before another takes its address",
+                    "cannot admit {}: either a member with a different data directory has that \
+                     address, or this version of roadstead does not support the cluster's feature \
+                     level. If the node lost its data directory, run `roadstead cluster remove` \
+                     before reusing its address",
                     request.address
                 )));
             }
@@ -124,7 +124,7 @@ impl Metadata {
         if !self.is_settled_member(node) {
             let added = self.raft.add_learner(node, peer.clone(), false).await;
             added.map_err(|error| unavailable(&refused(error)))?;
-            tracing::info!(node, address = peer.address, "a node has joined");
+            tracing::info!(node, address = peer.address, "node joined as learner");
         }
         Ok(JoinResponse {
             node,

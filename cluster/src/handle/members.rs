@@ -23,7 +23,7 @@ use super::group::{Leader, until};
 use super::leader::refused;
 use super::{Metadata, stopped};
 use crate::consensus::Peer;
-use crate::error::with_source;
+use crate::error::{Error, with_source};
 use crate::limits::{CHANGE_TIME, DESCRIBE_TIME, PROMOTED_LAG_MAX, RETRY_AFTER, TRANSFER_TIME};
 use crate::metadata::{Fault, read};
 use crate::network::calls;
@@ -124,7 +124,10 @@ impl Metadata {
                     address: row.address.clone(),
                     is_voter: false,
                     feature_level_max: row.feature_level_max,
-                    status: Err("it joined or was removed by half; remove it".to_owned()),
+                    status: Err(
+                        "its join or removal was interrupted; run `roadstead cluster remove`"
+                            .to_owned(),
+                    ),
                 }),
         );
         members.sort_by_key(|member| member.node);
@@ -141,16 +144,16 @@ impl Metadata {
         let place = &self.shared.place;
         if place.address.is_empty() {
             return Err(Status::failed_precondition(
-                "this node is alone: set its `cluster.listen`, so that others reach it",
+                "clustering is not enabled on this node; set `cluster.listen` and restart it",
             ));
         }
         let found = calls::introduce(address, place).await;
         let found = found.map_err(|status| {
-            Status::unavailable(format!("{address} does not answer: {}", status.message()))
+            Status::unavailable(format!("{address} is unreachable: {}", status.message()))
         })?;
         if found.node != 0 {
             return Err(Status::failed_precondition(format!(
-                "{address} is node {} of a cluster already",
+                "{address} is already node {} of a cluster",
                 found.node
             )));
         }
@@ -163,8 +166,8 @@ impl Metadata {
         match timeout(CHANGE_TIME, voter).await {
             Ok(voter) => voter.map_err(|error| Status::unavailable(with_source(&error))),
             Err(_elapsed) => Err(Status::unavailable(format!(
-                "{address} was told to join, and does not vote yet: its log says what it waits \
-                 for, and `roadstead cluster status` shows when it does"
+                "{address} was invited but is not a voter yet; check its log and `roadstead \
+                 cluster status`"
             ))),
         }
     }
@@ -209,13 +212,19 @@ impl Metadata {
     /// `NotFound`, or `FailedPrecondition` with what to do; `Unavailable` when it may be tried
     /// again.
     pub async fn change(&self, change: Change) -> Result<(), Status> {
+        if let Err(error @ Error::Unavailable(_)) = self.barrier().await {
+            return Err(Status::unavailable(format!(
+                "{error}; {}",
+                Error::QUORUM_HINT
+            )));
+        }
         let deadline = Instant::now() + CHANGE_TIME;
         loop {
             let left = deadline.saturating_duration_since(Instant::now());
             let attempt = match self.leader() {
                 Leader::Here => self.change_here(change).await,
                 Leader::There(leader) => self.shared.calls.change(&leader, change, left).await,
-                Leader::Nobody => Err(Status::unavailable("nobody leads")),
+                Leader::Nobody => Err(Status::unavailable("no leader is elected")),
             };
             match attempt {
                 Err(status)
@@ -223,8 +232,8 @@ impl Metadata {
                         && Instant::now() + RETRY_AFTER < deadline => {}
                 Err(status) if status.code() == Code::Unavailable => {
                     return Err(Status::unavailable(format!(
-                        "no leader has made the change in {CHANGE_TIME:?}: {}; see by `roadstead \
-                         cluster status` whether a majority answers",
+                        "the membership change did not complete within {CHANGE_TIME:?}: {}; check \
+                         for a quorum with `roadstead cluster status`",
                         status.message()
                     )));
                 }
@@ -261,7 +270,7 @@ impl Metadata {
         }
         // Nothing is added to what the first half leads to.
         let change = ChangeMembers::AddVoterIds(BTreeSet::new());
-        self.change_voters(change, "a change of the members was finished".to_owned())
+        self.change_voters(change, "interrupted membership change completed".to_owned())
             .await
     }
 
@@ -271,7 +280,7 @@ impl Metadata {
         let members = self.describe_all().await.map_err(internal)?;
         let Some(status) = answer_of(&members, node) else {
             return Err(Status::failed_precondition(format!(
-                "node {node} does not answer: start it first, or remove it"
+                "node {node} is unreachable; start it or remove it"
             )));
         };
         let last = self.status().last_log_index;
@@ -297,7 +306,7 @@ impl Metadata {
         self.check_promotion(node).await?;
         self.change_voters(
             ChangeMembers::AddVoterIds(BTreeSet::from([node])),
-            format!("node {node} votes"),
+            format!("node {node} promoted to voter"),
         )
         .await
     }
@@ -324,7 +333,7 @@ impl Metadata {
             let voters = self.settled_voters();
             if voters.is_empty() {
                 return Err(Status::unavailable(
-                    "another change of the members is under way",
+                    "another membership change is in progress",
                 ));
             }
             let ids = BTreeSet::from([node]);
@@ -333,14 +342,15 @@ impl Metadata {
                 if node == self.shared.identity.node {
                     self.hand_over(0).await?;
                     return Err(Status::unavailable(
-                        "the node that is removed led until now",
+                        "leadership was transferred away from the node being removed; retry the \
+                         removal",
                     ));
                 }
                 ChangeMembers::RemoveVoters(ids)
             } else {
                 ChangeMembers::RemoveNodes(ids)
             };
-            let words = format!("node {node} is no member any more");
+            let words = format!("node {node} removed from the membership");
             self.change_voters(change, words).await?;
         }
         // After it has no vote any more: until then its vote may have been needed.
@@ -355,7 +365,7 @@ impl Metadata {
         left.remove(&node);
         if left.is_empty() {
             return Err(Status::failed_precondition(format!(
-                "node {node} is the only one that votes: add another before it is removed"
+                "node {node} is the only voter; add another node before removing it"
             )));
         }
         // They are asked now: what was heard from a follower lately may have been its last.
@@ -377,7 +387,9 @@ impl Metadata {
         });
         let changed = timeout(CHANGE_TIME, changing).await;
         let changed = changed.map_err(|_elapsed| {
-            Status::deadline_exceeded("the change has begun and waits for a majority to answer")
+            Status::deadline_exceeded(
+                "the membership change has started and is waiting for a quorum",
+            )
         })?;
         let changed = changed.map_err(|error| Status::unavailable(error.to_string()))?;
         changed.map_err(|error| Status::unavailable(with_source(&refused(error))))
@@ -402,15 +414,15 @@ impl Metadata {
         });
         match timeout(TRANSFER_TIME, moved).await {
             Ok(Ok(leader)) if wanted > 0 && leader != wanted => Err(Status::failed_precondition(
-                format!("node {leader} leads now, since node {wanted} did not take over"),
+                format!("node {leader} became the leader instead of node {wanted}"),
             )),
             Ok(leader) => {
                 let leader = leader.map_err(|error| Status::unavailable(with_source(&error)))?;
-                tracing::info!(leader, "the leadership was handed over");
+                tracing::info!(leader, "leadership transferred");
                 Ok(leader)
             }
             Err(_elapsed) => Err(Status::unavailable(format!(
-                "node {to} did not take over in {TRANSFER_TIME:?}"
+                "node {to} did not become the leader within {TRANSFER_TIME:?}"
             ))),
         }
     }
@@ -421,14 +433,14 @@ impl Metadata {
         others.remove(&own);
         if to > 0 {
             let refused = |reason: &str| {
-                let status = "`roadstead cluster status` shows who votes and answers";
+                let status = "run `roadstead cluster status` to list the reachable voters";
                 Err(Status::failed_precondition(format!(
                     "node {to} {reason}; {status}"
                 )))
             };
             return match (others.contains(&to), self.is_heard_from(to)) {
-                (false, _) => refused("does not vote"),
-                (true, false) => refused("does not answer"),
+                (false, _) => refused("is not a voter"),
+                (true, false) => refused("is unreachable"),
                 (true, true) => Ok(to),
             };
         }
@@ -440,7 +452,7 @@ impl Metadata {
         let alive = others.into_iter().filter(|node| self.is_heard_from(*node));
         let last = |node: &u64| matched.get(node).copied().flatten();
         alive.max_by_key(last).ok_or_else(|| {
-            Status::failed_precondition("no other voter answers, so that none can lead")
+            Status::failed_precondition("cannot transfer leadership: no other voter is reachable")
         })
     }
 
@@ -453,10 +465,7 @@ impl Metadata {
             return;
         }
         if let Err(status) = self.hand_over(0).await {
-            tracing::warn!(
-                reason = status.message(),
-                "the leadership was not handed over"
-            );
+            tracing::warn!(reason = status.message(), "leadership transfer failed");
         }
     }
 
@@ -473,7 +482,7 @@ impl Metadata {
         let told = self.shared.calls.drain(&there, DESCRIBE_TIME).await;
         told.map_err(|status| {
             Status::unavailable(format!(
-                "node {node} does not answer ({}): it has stopped already, or is lost",
+                "node {node} is unreachable ({}); it may have stopped already",
                 status.message()
             ))
         })
@@ -531,8 +540,8 @@ fn check_quorum(
         return Ok(());
     }
     Err(Status::failed_precondition(format!(
-        "{when} there would be {} voters, of which {needed} have to answer, and these do not: {}; \
-         start them, or remove them first",
+        "{when} the cluster would lose its quorum: it would have {} voters and need {needed}, but \
+         these nodes are unreachable: {}; start or remove them first",
         voters.len(),
         silent.join(", ")
     )))
@@ -544,6 +553,6 @@ fn internal(fault: Fault) -> Status {
 
 fn unknown(node: u64) -> Status {
     Status::not_found(format!(
-        "no member has the id {node}; `roadstead cluster status` shows who is there"
+        "no member has ID {node}; run `roadstead cluster status` to list the members"
     ))
 }

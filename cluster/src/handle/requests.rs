@@ -136,7 +136,9 @@ impl Metadata {
                 Err(_elapsed)
                     if began.elapsed() > ASK_TIME && self.outage_of(local_after)?.is_none() =>
                 {
-                    return Err(Error::Unavailable("this node lags behind".into()));
+                    return Err(Error::Unavailable(
+                        "this node is lagging behind the leader".into(),
+                    ));
                 }
                 Ok(Err(_)) | Err(_) => {}
             }
@@ -234,7 +236,7 @@ impl Metadata {
         let owner_there = (owner, peer);
         let asked = calls.release_upload(&owner_there, upload.to_owned(), ASK_TIME);
         if let Err(status) = asked.await {
-            tracing::debug!(%status, upload, owner, "the owner does not let go");
+            tracing::debug!(%status, upload, owner, "upload release request failed");
         }
     }
 
@@ -282,7 +284,7 @@ impl Metadata {
         // Every command brings the time, and this one brings nothing else.
         let nothing = Action::ChangeSettings(ChangeSettings::default());
         if let Err(error) = self.propose(nothing).await {
-            tracing::warn!(%error, "cluster time was not written down");
+            tracing::warn!(%error, "failed to persist cluster time");
         }
     }
 
@@ -317,7 +319,7 @@ impl Metadata {
         let limit = self.shared.proposal_timeout;
         match timeout(limit, passed).await {
             Ok(Ok(passed)) => Ok(Some(passed?)),
-            Ok(Err(_)) => Err(Error::Stopped("nobody runs barriers any more".into())),
+            Ok(Err(_)) => Err(Error::Stopped("the read barrier task has stopped".into())),
             // It came while a barrier was being sought in vain for those before it.
             Err(elapsed) => Err(Error::Unavailable(elapsed.into())),
         }
@@ -485,7 +487,7 @@ fn reason_of(error: &Error) -> String {
 }
 
 fn nobody() -> Error {
-    Error::Unavailable("nobody leads as far as this node knows".into())
+    Error::Unavailable("this node knows of no leader".into())
 }
 
 /// Upload and collection commands are idempotent by themselves, and so are those of the cluster's

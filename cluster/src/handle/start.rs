@@ -92,8 +92,8 @@ impl Metadata {
             return Ok(());
         }
         Err(OpenError::Refused(format!(
-            "this node is one of {} and has to be reached by the others; set `cluster.listen` as \
-             before",
+            "this node is one of {} members and must be reachable by its peers; restore its \
+             `cluster.listen` setting",
             others + 1
         )))
     }
@@ -105,9 +105,9 @@ impl Metadata {
         match self.peer_of(self.shared.identity.node) {
             Some(known) if known != own && !self.is_sole_voter() => {
                 Err(OpenError::Refused(format!(
-                    "its members know this node as {}, and `cluster.advertise` is {}; keep the \
-                     address and let the name lead elsewhere, or remove the node and its \
-                     `cluster.datadir`, and let it join anew",
+                    "this node is registered as {}, but `cluster.advertise` is {}; keep the \
+                     registered address and update its DNS record, or remove the node, delete its \
+                     `cluster.datadir` and rejoin",
                     known.address, own.address
                 )))
             }
@@ -140,7 +140,7 @@ impl Metadata {
                 let change = Change::Promote(node);
                 calls.change(&leader, change, ASK_TIME).await
             }
-            Leader::Nobody => Err(tonic::Status::unavailable("nobody leads")),
+            Leader::Nobody => Err(tonic::Status::unavailable("no leader is elected")),
         }
     }
 
@@ -177,7 +177,7 @@ impl Metadata {
             let Ok(found) = news.await else { return };
             (voters, expected) = found;
             if voters < expected {
-                tracing::info!("waiting for the other members: {voters} of {expected} vote");
+                tracing::info!("waiting for the other members: {voters} of {expected} are voters");
             }
         }
     }

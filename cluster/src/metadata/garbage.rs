@@ -39,7 +39,7 @@ fn due<V: View + ?Sized>(
     let items = found.into_iter().map(|(key, _)| {
         let (time_ms, rest) = keys::split_number(&key).ok_or_else(|| {
             let table = prefix.table().name();
-            Fault::Corrupt(format!("a key of `{table}` has no time"))
+            Fault::Corrupt(format!("a key in table `{table}` has no timestamp"))
         })?;
         Ok((time_ms, rest.to_vec()))
     });
@@ -51,8 +51,9 @@ fn due<V: View + ?Sized>(
 
 fn pair(rest: &[u8]) -> Result<(String, String), Fault> {
     let parts = <[String; 2]>::try_from(keys::parts(rest));
-    let [repository, digest] = parts
-        .map_err(|parts| Fault::Corrupt(format!("{parts:?} is not a repository with a digest")))?;
+    let [repository, digest] = parts.map_err(|parts| {
+        Fault::Corrupt(format!("key {parts:?} is not a repository and a digest"))
+    })?;
     Ok((repository, digest))
 }
 
@@ -114,7 +115,7 @@ pub fn reclaimed<V: View + ?Sized>(
         // Whoever asks will delete it: an index alone is no reason for that.
         let state = object(view, &object_key)?.and_then(|row| row.state);
         let Some(object::State::Reclaimed(Reclaimed { size, .. })) = state else {
-            let reason = format!("{object_key} is to be deleted, but is {state:?}");
+            let reason = format!("{object_key} is queued for deletion, but its state is {state:?}");
             return Err(Fault::Corrupt(reason));
         };
         Ok(ReclaimedObject {

@@ -124,12 +124,12 @@ pub(super) fn unlink<V: View + ?Sized>(
     let mut row = repository_or_new(transaction, moment, repository)?;
     row.links = row.links.checked_sub(1).ok_or_else(|| {
         Fault::Corrupt(format!(
-            "repository {repository} counts fewer links than it has"
+            "the link count of repository {repository} is too low"
         ))
     })?;
     transaction.put(&keys::repository(repository), &row);
     let mut blob = linked_blob(transaction, digest)?;
-    let miscounted = || Fault::Corrupt(format!("blob {digest} counts fewer links than it has"));
+    let miscounted = || Fault::Corrupt(format!("the link count of blob {digest} is too low"));
     blob.links = blob.links.checked_sub(1).ok_or_else(miscounted)?;
     if blob.links > 0 {
         transaction.put(&keys::blob(digest), &blob);

@@ -181,7 +181,7 @@ pub(super) fn remove_tag<V: View + ?Sized>(
     let mut counters = repository_or_new(transaction, moment, repository)?;
     counters.tags = counters.tags.checked_sub(1).ok_or_else(|| {
         Fault::Corrupt(format!(
-            "repository {repository} counts fewer tags than it has"
+            "the tag count of repository {repository} is too low"
         ))
     })?;
     transaction.put(&keys::repository(repository), &counters);
@@ -306,7 +306,7 @@ pub(super) fn remove<V: View + ?Sized>(
     let mut counters = repository_or_new(transaction, moment, repository)?;
     counters.manifests = counters.manifests.checked_sub(1).ok_or_else(|| {
         Fault::Corrupt(format!(
-            "repository {repository} counts fewer manifests than it has"
+            "the manifest count of repository {repository} is too low"
         ))
     })?;
     transaction.put(&keys::repository(repository), &counters);

@@ -305,8 +305,8 @@ pub fn members<V: View + ?Sized>(view: &V) -> Result<Vec<(u64, Member)>, Fault> 
     let rows = view.rows(&keys::members(), &[], usize::MAX)?;
     let numbered = rows.into_iter().map(|(key, member)| {
         let number = keys::split_number(&key);
-        let (node, _) =
-            number.ok_or_else(|| Fault::Corrupt("a key of `members` has no id".to_owned()))?;
+        let (node, _) = number
+            .ok_or_else(|| Fault::Corrupt("a key in table `members` has no node ID".to_owned()))?;
         Ok((node, member))
     });
     numbered.collect()

@@ -17,14 +17,15 @@ pub type Row = (Vec<u8>, Vec<u8>);
 #[derive(Debug, thiserror::Error)]
 pub enum Fault {
     /// The database failed.
-    #[error("the metadata database cannot be read")]
+    #[error("cannot read the metadata database")]
     Read(#[source] Box<dyn std::error::Error + Send + Sync>),
     /// A row does not decode, or contradicts another.
-    #[error("the metadata are corrupt: {0}")]
+    #[error("the metadata is corrupt: {0}")]
     Corrupt(String),
     /// The log holds a command that this binary does not know.
     #[error(
-        "the log holds a command that this version of roadstead does not know; start a newer one"
+        "the Raft log contains a command that this version of roadstead does not support; upgrade \
+         this node"
     )]
     UnknownCommand,
 }
@@ -155,7 +156,7 @@ impl<V: View + ?Sized> ViewExt for V {}
 fn decode<R: Message + Default>(table: Table, row: Vec<u8>) -> Result<R, Fault> {
     R::decode(Bytes::from(row)).map_err(|error| {
         Fault::Corrupt(format!(
-            "a row of table `{}` does not decode: {error}",
+            "cannot decode a row of table `{}`: {error}",
             table.name()
         ))
     })

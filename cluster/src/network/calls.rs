@@ -41,7 +41,9 @@ async fn in_time<T>(
 ) -> Result<T, Status> {
     match timeout(limit, answer).await {
         Ok(answer) => Ok(answer?.into_inner()),
-        Err(_elapsed) => Err(Status::deadline_exceeded(format!("no answer in {limit:?}"))),
+        Err(_elapsed) => Err(Status::deadline_exceeded(format!(
+            "no response within {limit:?}"
+        ))),
     }
 }
 
@@ -112,7 +114,7 @@ impl Calls {
         let command = Some(command);
         let request = self.place.addressed(ProposeRequest { command }, &side);
         let answer = self.answered(limit, client.propose(request)).await?;
-        let absent = || Status::internal("the leader answered without a response");
+        let absent = || Status::internal("the leader sent an empty response");
         answer.response.ok_or_else(absent)
     }
 

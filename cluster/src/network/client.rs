@@ -62,7 +62,7 @@ impl RaftNetworkFactory<TypeConfig> for Network {
     async fn new_client(&mut self, target: u64, peer: &Peer) -> Client {
         let connection = match peer.address.as_str() {
             "" => Err(Unreachable::new(&AnyError::error(
-                "this node is a cluster of one",
+                "clustering is not enabled on this node",
             ))),
             address => connection(address, self.place.tls.clone())
                 .map_err(|error| Unreachable::new(&error)),

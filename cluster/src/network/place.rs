@@ -130,7 +130,7 @@ impl Place {
     pub(crate) fn invite(&self, join: String) -> Result<(), Status> {
         if let Some(node) = self.node() {
             return Err(refused(format!(
-                "this node is node {node} of a cluster already"
+                "this node is already node {node} of a cluster"
             )));
         }
         self.invitation.send_replace(Some(join));
@@ -203,22 +203,26 @@ impl Place {
         let text = |name| headers.get(name).and_then(|value| value.to_str().ok());
         let side = |name| {
             let side = text(name).and_then(Side::decode);
-            side.ok_or_else(|| Status::invalid_argument(format!("the call has no header {name}")))
+            side.ok_or_else(|| {
+                Status::invalid_argument(format!("the request has no {name} header"))
+            })
         };
         let (from, to) = (side(FROM)?, side(TO)?);
         let Some(own) = self.own_side() else {
             // One that has just joined is often called before it has heard its id.
             return Err(Status::unavailable(
-                "this node has no place in a cluster yet",
+                "this node has not joined a cluster yet",
             ));
         };
         if to != own {
             let (to, own) = (to.encode(), own.encode());
-            return Err(refused(format!("{to} is meant, and this is {own}")));
+            return Err(refused(format!(
+                "the request is addressed to {to}, but this node is {own}"
+            )));
         }
         match (text(CLUSTER), self.cluster_id()) {
             (Some(theirs), Some(own)) if theirs != own => Err(refused(format!(
-                "the call is of cluster {theirs}, and this node is of {own}"
+                "the request is from cluster {theirs}, but this node belongs to {own}"
             ))),
             _ => Ok(from),
         }
@@ -226,13 +230,15 @@ impl Place {
 }
 
 /// The caller was removed from the cluster, which is final. Nothing else is answered so.
+///
+/// Peers of every release compare this message, so its wording must not change.
 pub(super) fn removed(node: u64) -> Status {
     Status::permission_denied(format!("node {node} was removed from the cluster"))
 }
 
 /// The call is not meant for this node, or comes from one that is not of the cluster.
 pub(super) fn refused(reason: String) -> Status {
-    tracing::warn!(reason, "a call of another node is refused");
+    tracing::warn!(reason, "peer request rejected");
     Status::failed_precondition(reason)
 }
 

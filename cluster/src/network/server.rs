@@ -163,7 +163,7 @@ impl Server {
             };
             tokio::select! {
                 served = serving => if let Err(error) = served {
-                    tracing::error!(%error, "other nodes are not answered any more");
+                    tracing::error!(%error, "peer server failed");
                 },
                 () = ended => {}
             }
@@ -177,7 +177,7 @@ impl Server {
 
     fn metadata(&self) -> Result<Metadata, Status> {
         let metadata = self.metadata.read().unwrap_or_else(PoisonError::into_inner);
-        let absent = || Status::unavailable("this node is starting, or stopping");
+        let absent = || Status::unavailable("this node is starting or stopping");
         metadata.clone().ok_or_else(absent)
     }
 
@@ -189,7 +189,7 @@ impl Server {
         match metadata.instance_of(from.node) {
             Some(instance) if instance == from.instance => Ok(metadata),
             Some(instance) => Err(refused(format!(
-                "node {} is known with the data folder {instance}, and not with {}",
+                "node {} is registered with data directory instance {instance}, not {}",
                 from.node, from.instance
             ))),
             None => match metadata.is_removed(from.node) {
@@ -206,7 +206,7 @@ impl Server {
         let from = self.place.check(headers)?;
         if metadata.instance_of(from.node).is_none() {
             return Err(Status::unavailable(format!(
-                "node {} is no member as far as this node knows",
+                "node {} is not a known member",
                 from.node
             )));
         }
@@ -221,7 +221,7 @@ async fn is_told(mut stopped: watch::Receiver<bool>) {
 }
 
 fn broken(error: &io::Error) -> Status {
-    tracing::warn!(%error, "a message of another node cannot be understood");
+    tracing::warn!(%error, "malformed peer message");
     Status::invalid_argument(error.to_string())
 }
 
@@ -239,7 +239,7 @@ async fn checked(
     let term = applied.0.map_or(0, |log_id| log_id.leader_id.term);
     if term > vote.leader_id.term {
         return Err(Status::invalid_argument(
-            "a snapshot of a later term than its sender's",
+            "the snapshot's term is later than its sender's",
         ));
     }
     let folder = received.folder().database();
@@ -247,7 +247,7 @@ async fn checked(
     let position = position.map_err(|error| failed(&error))?;
     let position = position.map_err(|error| broken(&error))?;
     if position != applied {
-        let reason = "a snapshot holds another position than it says";
+        let reason = "the snapshot's log position does not match its header";
         return Err(broken(&io::Error::new(io::ErrorKind::InvalidData, reason)));
     }
     Ok((received, applied))
@@ -265,7 +265,7 @@ impl Raft for Server {
         // What follows a message that is lost or broken is not looked at: the sender begins anew.
         let requests = request.into_inner().scan((), |(), message| {
             let message = message.inspect_err(|status| {
-                tracing::debug!(%status, "a stream of entries broke off");
+                tracing::debug!(%status, "replication stream interrupted");
             });
             let request = message.ok().and_then(|message| {
                 let decoded = wire::append_of(message);
@@ -313,7 +313,7 @@ impl Raft for Server {
                 },
                 snapshot: received.folder(),
             };
-            tracing::info!(position = ?snapshot.meta.last_log_id, "a snapshot arrived");
+            tracing::info!(position = ?snapshot.meta.last_log_id, "snapshot received");
             let installed = metadata.raft().install_full_snapshot(vote, snapshot).await;
             drop(received);
             installed.map_err(|fatal| failed(&fatal))
@@ -334,7 +334,9 @@ impl Raft for Server {
             to,
             last_log_id,
         } = request.into_inner();
-        let from = from.ok_or_else(|| Status::invalid_argument("a transfer without a vote"))?;
+        let from = from.ok_or_else(|| {
+            Status::invalid_argument("the leadership transfer request has no vote")
+        })?;
         let last_log_id = last_log_id.as_ref().map(decode_log_id);
         let transfer = Transfer::new(vote_of(&from), to, last_log_id);
         let answer = metadata.raft().handle_transfer_leader(transfer).await;
@@ -370,7 +372,7 @@ impl Peer for Server {
         request: Request<InviteRequest>,
     ) -> Result<Response<InviteResponse>, Status> {
         let join = request.into_inner().join;
-        tracing::info!(join, "an operator has this node join a cluster");
+        tracing::info!(join, "received an invitation to join a cluster");
         self.place.invite(join)?;
         Ok(Response::new(InviteResponse {}))
     }
@@ -379,7 +381,7 @@ impl Peer for Server {
         let message = request.into_inner();
         if message.name != self.place.name {
             return Err(refused(format!(
-                "`cluster.name` is {:?} here and {:?} at {}",
+                "`cluster.name` is {:?} on this node but {:?} at {}",
                 self.place.name, message.name, message.address
             )));
         }
@@ -394,7 +396,9 @@ impl Peer for Server {
         let (metadata, _) = self.answering_member(request.metadata())?;
         let change = request.into_inner().change;
         let change = change.ok_or_else(|| {
-            Status::invalid_argument("a change of a kind that this version does not know")
+            Status::invalid_argument(
+                "this version does not support the requested membership change",
+            )
         })?;
         metadata.change_here(change).await?;
         Ok(Response::new(ChangeResponse {}))
@@ -413,7 +417,7 @@ impl Peer for Server {
         request: Request<DrainRequest>,
     ) -> Result<Response<DrainResponse>, Status> {
         let (metadata, from) = self.answering_member(request.metadata())?;
-        tracing::info!(from, "an operator has this node drained, through another");
+        tracing::info!(from, "drain requested through a peer");
         metadata.drain_here();
         Ok(Response::new(DrainResponse {}))
     }
@@ -424,16 +428,19 @@ impl Peer for Server {
     ) -> Result<Response<ProposeResponse>, Status> {
         let (metadata, from) = self.answering_member(request.metadata())?;
         let command = request.into_inner().command;
-        let command = command.ok_or_else(|| Status::invalid_argument("no command"))?;
+        let command =
+            command.ok_or_else(|| Status::invalid_argument("the request has no command"))?;
         if command
             .origin
             .as_ref()
             .is_some_and(|origin| origin.node != from)
         {
-            return Err(refused(format!("node {from} asks in another's name")));
+            return Err(refused(format!(
+                "node {from} proposed a command on behalf of another node"
+            )));
         }
         if command.action.is_none() || command.encoded_len() > COMMAND_BYTES_MAX {
-            let reason = "a command that this version does not know, or too large for the log";
+            let reason = "the command is too large or is not supported by this version";
             return Err(refused(reason.to_owned()));
         }
         let response = metadata.propose_here(command).await;
@@ -457,7 +464,9 @@ impl Peer for Server {
         let (metadata, _) = self.answering_member(request.metadata())?;
         let index = metadata.read_index_here().await;
         let (index, now_ms) = index.map_err(|error| match error {
-            Error::TimedOut(_) => Status::aborted("the leader lags behind its own log"),
+            Error::TimedOut(_) => {
+                Status::aborted("the leader has not applied all committed entries yet")
+            }
             error => failed(&error),
         })?;
         Ok(Response::new(ReadIndexResponse { index, now_ms }))

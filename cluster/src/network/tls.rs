@@ -94,13 +94,15 @@ impl Tls {
     pub fn check(&self, host: &str) -> Result<(), TlsError> {
         let path = &self.files.certificate;
         let chain = certificates(path)?;
-        let leaf = chain.first().ok_or_else(|| error(path, "it is empty"))?;
+        let leaf = chain
+            .first()
+            .ok_or_else(|| error(path, "the file is empty"))?;
         let parsed = ParsedCertificate::try_from(leaf).map_err(|reason| error(path, reason))?;
         let name = ServerName::try_from(host.to_owned()).map_err(|reason| error(path, reason))?;
         verify_server_name(&parsed, &name).map_err(|_| {
             error(
                 path,
-                format!("it is not for {host}, where others reach this node"),
+                format!("the certificate is not valid for {host}, this node's advertised host"),
             )
         })?;
         let now = SystemTime::now()
@@ -108,7 +110,7 @@ impl Tls {
             .unwrap_or_default();
         let expires = u64::try_from(self.expires()).unwrap_or_default();
         if expires < now.as_secs() {
-            return Err(error(path, "it has ended"));
+            return Err(error(path, "the certificate has expired"));
         }
         Ok(())
     }
@@ -126,11 +128,11 @@ impl Tls {
         if changed != loaded.changed {
             match load(&self.files) {
                 Ok(fresh) => {
-                    tracing::info!("the certificates have changed");
+                    tracing::info!("peer certificates reloaded");
                     *loaded = fresh;
                 }
                 Err(error) => {
-                    tracing::error!(%error, "the former certificates stay in use");
+                    tracing::error!(%error, "reload failed; keeping the previous certificates");
                     loaded.changed = changed;
                 }
             }
@@ -180,7 +182,7 @@ fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, TlsError> {
     let found: Result<Vec<_>, _> = found.collect();
     let found = found.map_err(|reason| error(path, reason))?;
     if found.is_empty() {
-        return Err(error(path, "it holds no certificate in PEM"));
+        return Err(error(path, "the file contains no PEM certificate"));
     }
     Ok(found)
 }
@@ -196,7 +198,8 @@ fn load(files: &TlsFiles) -> Result<Loaded, TlsError> {
     let chain = certificates(&files.certificate)?;
     let key = PrivateKeyDer::from_pem_file(&files.key);
     let key = key.map_err(|reason| error(&files.key, reason))?;
-    let expires = expiry(&chain).ok_or_else(|| error(&files.certificate, "it cannot be read"))?;
+    let expires = expiry(&chain)
+        .ok_or_else(|| error(&files.certificate, "the certificate cannot be parsed"))?;
     let provider: Arc<CryptoProvider> = Arc::new(aws_lc_rs::default_provider());
     let unfit = |reason: rustls::Error| error(&files.certificate, reason);
     let verifier =
@@ -245,7 +248,7 @@ pub(super) fn incoming(
                 Ok(accepted) => return Some((accepted, listener)),
                 Err(error) => {
                     // Too many open files: some are closed in a moment.
-                    tracing::warn!(%error, "a connection of another node was not accepted");
+                    tracing::warn!(%error, "failed to accept a peer connection");
                     sleep(ACCEPT_PAUSE).await;
                 }
             }
@@ -261,7 +264,7 @@ pub(super) fn incoming(
             match tls.accept(stream).await {
                 Ok(connection) => Some(Ok(connection)),
                 Err(error) => {
-                    tracing::warn!(%peer, %error, "a connection to `cluster.listen` is refused");
+                    tracing::warn!(%peer, %error, "connection to `cluster.listen` rejected");
                     None
                 }
             }
@@ -298,7 +301,9 @@ impl Service<Uri> for Connector {
         let tls = self.tls.clone();
         Box::pin(async move {
             let (Some(host), Some(port)) = (uri.host(), uri.port_u16()) else {
-                return Err(io::Error::other(format!("{uri} is no host with a port")));
+                return Err(io::Error::other(format!(
+                    "{uri} is not a valid host:port address"
+                )));
             };
             let name = host.trim_start_matches('[').trim_end_matches(']');
             let addresses = names::look_up(name, port).await?;

@@ -35,7 +35,7 @@ pub(super) fn pieces(
     tokio::spawn(async move {
         // Without its end the receiver does not take it.
         if let Err(error) = send(head, &snapshot.folder().database(), &sender).await {
-            tracing::warn!(%error, "a snapshot was not sent whole");
+            tracing::warn!(%error, "failed to send snapshot");
         }
         drop(snapshot);
     });
@@ -48,16 +48,14 @@ pub(super) fn pieces(
 async fn send(head: SnapshotHead, database: &Path, sender: &mpsc::Sender<Piece>) -> io::Result<()> {
     let give = async |piece| {
         let given = sender.send(piece).await;
-        given.map_err(|_| io::Error::other("the receiver has gone"))
+        given.map_err(|_| io::Error::other("the receiver disconnected"))
     };
     give(Piece::Head(head)).await?;
     let mut count = 0;
     let mut entries = fs::read_dir(database).await?;
     while let Some(entry) = entries.next_entry().await? {
         let Ok(name) = entry.file_name().into_string() else {
-            return Err(io::Error::other(
-                "a file of the snapshot has no name in UTF-8",
-            ));
+            return Err(io::Error::other("a snapshot file name is not valid UTF-8"));
         };
         give(Piece::File(name)).await?;
         let mut file = File::open(entry.path()).await?;
@@ -111,7 +109,7 @@ impl Kept {
 impl Drop for Kept {
     fn drop(&mut self) {
         if let Err(error) = folder::remove(&self.path) {
-            tracing::warn!(%error, path = %self.path.display(), "a copy of a snapshot stays");
+            tracing::warn!(%error, path = %self.path.display(), "failed to remove snapshot copy");
         }
     }
 }
@@ -127,16 +125,22 @@ pub(crate) async fn receive<E: std::fmt::Display>(
 ) -> io::Result<(SnapshotHead, Kept)> {
     let mut next = async || match pieces.next().await {
         Some(Ok(SnapshotPiece { piece: Some(piece) })) => Ok(piece),
-        Some(Ok(_)) => Err(wrong("a piece of a kind that this version does not know")),
-        Some(Err(error)) => Err(io::Error::other(format!("the transfer broke off: {error}"))),
-        None => Err(wrong("the snapshot was cut off")),
+        Some(Ok(_)) => Err(wrong(
+            "the snapshot contains a chunk type that this version does not support",
+        )),
+        Some(Err(error)) => Err(io::Error::other(format!(
+            "the transfer was interrupted: {error}"
+        ))),
+        None => Err(wrong("the snapshot is truncated")),
     };
     let Piece::Head(head) = next().await? else {
-        return Err(wrong("a snapshot without a head"));
+        return Err(wrong("the snapshot has no header"));
     };
     if head.format != FORMAT {
         let found = head.format;
-        let reason = format!("a snapshot of format {found}, but this version reads only {FORMAT}");
+        let reason = format!(
+            "the snapshot has format {found}, but this version supports only format {FORMAT}"
+        );
         return Err(wrong(reason));
     }
     let received = Kept::below(root);
@@ -147,8 +151,8 @@ pub(crate) async fn receive<E: std::fmt::Display>(
         let name = match next().await? {
             Piece::File(name) => name,
             Piece::End(sent) if sent == count => return Ok((head, received)),
-            Piece::End(_) => return Err(wrong("files of the snapshot are missing")),
-            _ => return Err(wrong("a file without a name")),
+            Piece::End(_) => return Err(wrong("the snapshot is missing files")),
+            _ => return Err(wrong("the snapshot contains a file without a name")),
         };
         let mut file = File::create_new(database.join(plain(&name)?)).await?;
         let mut hasher = Hasher::new(Algorithm::Sha256);
@@ -160,11 +164,11 @@ pub(crate) async fn receive<E: std::fmt::Display>(
                 }
                 Piece::FileEnd(digest) => {
                     if digest != hasher.finish().as_str() {
-                        return Err(wrong(format!("{name} is not what was sent")));
+                        return Err(wrong(format!("checksum mismatch in {name}")));
                     }
                     break;
                 }
-                _ => return Err(wrong(format!("{name} was cut off"))),
+                _ => return Err(wrong(format!("{name} is truncated"))),
             }
         }
         // Installing it copies and syncs it.
@@ -194,20 +198,24 @@ pub(crate) async fn received(
 ) -> io::Result<(Applied, Kept)> {
     let mut pieces = pieces.map(|piece| match piece?.piece {
         Some(backup_piece::Piece::Snapshot(piece)) => Ok(piece),
-        _ => Err(wrong("a piece of a kind that this version does not know")),
+        _ => Err(wrong(
+            "the snapshot contains a chunk type that this version does not support",
+        )),
     });
     let (head, kept) = receive(root, &mut pieces).await?;
     if pieces.next().await.is_some() {
-        return Err(wrong("something follows its end"));
+        return Err(wrong("unexpected data after the end of the snapshot"));
     }
     let applied = head
         .applied
-        .ok_or_else(|| wrong("a head without a position"))?;
+        .ok_or_else(|| wrong("the snapshot header has no log position"))?;
     let applied = applied_of(applied)?;
     let database = kept.folder().database();
     let found = spawn_blocking(move || position_in(&database)).await;
     if found.map_err(io::Error::other)?? != applied {
-        return Err(wrong("it holds another position than it says"));
+        return Err(wrong(
+            "the snapshot's log position does not match its header",
+        ));
     }
     Ok((applied, kept))
 }
@@ -218,7 +226,7 @@ fn plain(name: &str) -> io::Result<&str> {
     if is_plain {
         Ok(name)
     } else {
-        Err(wrong(format!("{name:?} is no name of a file")))
+        Err(wrong(format!("{name:?} is not a valid file name")))
     }
 }
 

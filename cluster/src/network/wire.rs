@@ -18,7 +18,7 @@ use crate::identity::FORMAT;
 use roadstead_proto::rpc::raft;
 
 fn missing(what: &str) -> io::Error {
-    let message = format!("a message of another node has no {what}");
+    let message = format!("the peer message has no {what}");
     io::Error::new(io::ErrorKind::InvalidData, message)
 }
 
@@ -60,7 +60,7 @@ fn known_entry(entry: raft::Entry) -> io::Result<Entry> {
     if let Some(raft::entry::Payload::Command(command)) = &entry.payload
         && command.action.is_none()
     {
-        return Err(missing("action that this version knows"));
+        return Err(missing("action that this version supports"));
     }
     entry_of(entry)
 }

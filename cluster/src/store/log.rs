@@ -80,7 +80,7 @@ impl Drop for Flusher {
         if let Some(thread) = self.thread.take()
             && thread.join().is_err()
         {
-            tracing::error!("the thread that flushes the Raft log has panicked");
+            tracing::error!("Raft log flush thread panicked");
         }
     }
 }
@@ -143,7 +143,7 @@ impl LogStore {
                 tracing::warn!(
                     next,
                     found = index,
-                    "the Raft log has a hole, as a loss of power leaves; it is cut off there"
+                    "truncating the Raft log at a gap, probably caused by a power failure"
                 );
                 let mut batch = WriteBatch::default();
                 batch.delete_range_cf(table, index.to_be_bytes(), u64::MAX.to_be_bytes());
@@ -262,8 +262,7 @@ impl LogStore {
             let last = entries.last().map(|last| last.log_id.index);
             let expected = last.map_or(start, |last| last + 1);
             if index != expected && (last.is_some() || self.is_behind_others(index)?) {
-                let reason =
-                    format!("entry {index} of the Raft log comes where {expected} belongs");
+                let reason = format!("found Raft log entry {index}, expected {expected}");
                 return Err(io::Error::new(io::ErrorKind::InvalidData, reason));
             }
             entries.push(entry);
@@ -285,7 +284,7 @@ impl LogStore {
 }
 
 fn flusher_is_gone<E>(_: E) -> io::Error {
-    io::Error::other("the thread that flushes the Raft log has ended")
+    io::Error::other("the Raft log flush thread has stopped")
 }
 
 /// The flusher: as long as one waits, it takes all that do, syncs once, and tells them.
@@ -302,9 +301,11 @@ fn flush_all(database: &DB, mut waiting: mpsc::Receiver<Flush>) {
         // The newest first: what is told of it covers the others.
         for flush in group.drain(..).rev() {
             // The text is enough: each waiter needs an error of its own.
-            flush.complete(result.as_ref().copied().map_err(|error| {
-                io::Error::other(format!("the Raft log cannot be written: {error}"))
-            }));
+            flush.complete(
+                result.as_ref().copied().map_err(|error| {
+                    io::Error::other(format!("cannot write the Raft log: {error}"))
+                }),
+            );
         }
         if result.is_err() {
             // A later sync may succeed over pages that were lost: nothing is promised any more.

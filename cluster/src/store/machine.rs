@@ -94,8 +94,8 @@ impl StateMachine {
         let (level, max) = (settings.feature_level, self.feature_level_max);
         if level > max {
             return Err(io::Error::other(format!(
-                "this version of roadstead is older than the cluster's feature level; install a \
-                 newer one (the cluster is at {level}, and this version knows {max})"
+                "the cluster is at feature level {level}, but this node supports only level \
+                 {max}; upgrade roadstead, or raise `cluster.featurelevel` if it is set"
             )));
         }
         Ok(())
@@ -248,7 +248,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         if self.applied != expected {
             return Err(io::Error::new(
                 io::ErrorKind::InvalidData,
-                "the snapshot holds another position than it says",
+                "the snapshot's log position does not match its header",
             ));
         }
         self.check_feature_level()

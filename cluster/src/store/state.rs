@@ -75,7 +75,7 @@ impl Drop for Files {
             && let Err(error) = folder::remove(&self.path)
         {
             // It is removed at the next start instead.
-            tracing::warn!(path = %self.path.display(), %error, "old metadata remain on disk");
+            tracing::warn!(path = %self.path.display(), %error, "failed to remove old metadata");
         }
     }
 }
@@ -88,7 +88,7 @@ impl StateStore {
             Ok(text) => text.trim().parse().map_err(|_| {
                 io::Error::new(
                     io::ErrorKind::InvalidData,
-                    "the file `current` holds no number",
+                    "the `current` file does not contain a number",
                 )
             })?,
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
@@ -99,8 +99,8 @@ impl StateStore {
         };
         if !Generation::is_gapless(root, number)? {
             tracing::warn!(
-                "a loss of power has taken writes out of the middle of the state; it is made anew \
-                 from the last snapshot and the log"
+                "state database lost writes, probably in a power failure; rebuilding it from the \
+                 last snapshot and the Raft log"
             );
             // Another than any that there is: what was being installed may lie there in part.
             number = highest(root)? + 1;
@@ -289,7 +289,7 @@ fn applied_in(database: &DB) -> io::Result<Applied> {
 }
 
 fn table_in<'d>(database: &'d DB, name: &str) -> io::Result<&'d ColumnFamily> {
-    let absent = || io::Error::other(format!("the metadata have no table `{name}`"));
+    let absent = || io::Error::other(format!("the metadata has no table `{name}`"));
     database.cf_handle(name).ok_or_else(absent)
 }
 

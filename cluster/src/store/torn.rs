@@ -159,7 +159,8 @@ fn cut(path: &Path, length: u64) -> io::Result<()> {
         path = %path.display(),
         bytes,
         kept = %kept.display(),
-        "a log has a hole, as a loss of power leaves in what was not synced; it is cut off there"
+        "truncating a write-ahead log at a gap in unsynced data, probably caused by a power \
+         failure"
     );
     log.set_len(length)?;
     log.sync_all()

@@ -27,8 +27,8 @@ pub(super) const PADDING: &str = "padding";
 
 /// What a node says that could not go on for reasons that may pass.
 const GIVING_UP: [&str; 2] = [
-    "roadstead: the cluster did not answer within",
-    "roadstead: the cluster has no leader that a quorum follows",
+    "roadstead: the cluster did not respond within",
+    "roadstead: the cluster has no leader or no quorum",
 ];
 const FULL: &str = "No space left";
 

@@ -74,7 +74,7 @@ fn node_whose_folder_was_wiped_is_told_what_to_do() {
         let ended = node.run_to_end();
         assert!(!ended.status.success());
         assert!(
-            ended.stderr.contains("has to be removed from the cluster"),
+            ended.stderr.contains("roadstead cluster remove"),
             "{}",
             ended.stderr
         );

@@ -100,19 +100,31 @@ fn removal_that_would_lose_the_quorum_is_refused() {
     let (alive, dead) = (group.id(1), group.id(2));
     group.nodes[2].kill();
     let refused = ask(&group.nodes[0], &["cluster", "remove", &alive]);
-    refused.failed(7, &[&format!("these do not: {dead}")]);
+    refused.failed(7, &[&format!("unreachable: {dead}")]);
     group.client(1).repository("a/b").push_image("t", 1);
     let unknown = ask(&group.nodes[0], &["cluster", "remove", "99"]);
-    unknown.failed(5, &["no member has the id 99"]);
+    unknown.failed(5, &["no member has ID 99"]);
     let words = ask(&group.nodes[0], &["cluster", "remove", "nonsense"]);
     words.failed(2, &["neither the id nor the address"]);
+}
+
+#[test]
+fn commands_that_need_a_quorum_explain_how_to_recover() {
+    let mut group = Group::start(3);
+    let lost = group.id(2);
+    group.nodes[1].kill();
+    group.nodes[2].kill();
+    let file = group.folder().join("backup").display().to_string();
+    for command in [["cluster", "backup", &file], ["cluster", "remove", &lost]] {
+        ask(&group.nodes[0], &command).failed(6, &["no quorum", "roadstead cluster restore"]);
+    }
 }
 
 #[test]
 fn last_voter_cannot_be_removed() {
     let group = Group::start(1);
     let refused = ask(&group.nodes[0], &["cluster", "remove", "1"]);
-    refused.failed(7, &["the only one that votes"]);
+    refused.failed(7, &["the only voter"]);
 }
 
 #[test]
@@ -161,7 +173,7 @@ fn drained_node_hands_over_finishes_and_stops() {
     let ended = group.nodes[leader].ended();
     assert!(ended.success(), "{}", group.nodes[leader].logs());
     let logs = group.nodes[leader].logs();
-    assert!(logs.contains("the leadership was handed over"), "{logs}");
+    assert!(logs.contains("leadership transferred"), "{logs}");
     // Nobody waits for an election, and the upload goes on.
     let mut upload = upload.through(&group.client(other));
     upload.patch(&content[300_000..]).expect(202);
@@ -220,7 +232,7 @@ fn node_that_was_told_nothing_waits_until_it_is_added() {
     }
     let member = group.address(1).to_owned();
     let again = ask(&group.nodes[0], &["cluster", "add", &member]);
-    again.failed(7, &["of a cluster already"]);
+    again.failed(7, &["is already node"]);
     let nobody = ask(&group.nodes[0], &["cluster", "add", "127.0.0.1:1"]);
-    nobody.failed(1, &["does not answer"]);
+    nobody.failed(1, &["is unreachable"]);
 }

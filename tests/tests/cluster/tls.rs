@@ -85,19 +85,19 @@ fn who_has_no_certificate_of_the_ca_is_refused_and_said_in_the_log() {
     let folder = group.folder().join("certs");
     // None at all: what is spoken in the clear is no handshake.
     ask(&group, None, &["cluster", "status"]).ended(6);
-    group.nodes[0].says(&["a connection to `cluster.listen` is refused"]);
+    group.nodes[0].says(&["connection to `cluster.listen` rejected"]);
     // Of another CA, though the node's own is believed.
     let foreign = group.folder().join("foreign");
     certs(&foreign, &["operator"]);
     fs::copy(folder.join("ca.pem"), foreign.join("ca.pem")).expect("a copy");
     let refused = ask(&group, Some((&foreign, "operator")), &["cluster", "status"]);
     refused.ended(6);
-    group.nodes[0].says(&["is refused", "UnknownIssuer"]);
+    group.nodes[0].says(&["rejected", "UnknownIssuer"]);
     // Expired.
     expired(&folder, "late");
     let refused = ask(&group, Some((&folder, "late")), &["cluster", "status"]);
     refused.ended(6);
-    group.nodes[0].says(&["is refused", "certificate expired"]);
+    group.nodes[0].says(&["rejected", "certificate expired"]);
     // A node that is not believed is not spoken to either.
     let unbelieved = group.folder().join("unbelieved");
     certs(&unbelieved, &["operator"]);
@@ -169,7 +169,7 @@ fn renewed_certificate_is_used_without_a_restart() {
     // Half a file, as while it is written: what was read before stays.
     fs::write(folder.join("127.0.0.1.pem"), "half").expect("it can be written");
     ask(&group, operator, &["cluster", "status"]).ended(0);
-    group.nodes[0].says(&["the former certificates stay in use"]);
+    group.nodes[0].says(&["keeping the previous certificates"]);
 }
 
 #[test]
@@ -179,7 +179,7 @@ fn files_that_cannot_be_used_are_said_with_what_is_wrong() {
     fs::write(&file, "nothing").expect("it can be written");
     let ended = group.nodes[0].run_to_end();
     assert_eq!(ended.status.code(), Some(4));
-    for words in ["127.0.0.1.pem", "no certificate in PEM", "cluster certs"] {
+    for words in ["127.0.0.1.pem", "no PEM certificate", "cluster certs"] {
         assert!(ended.stderr.contains(words), "{words}: {}", ended.stderr);
     }
 }
@@ -195,7 +195,7 @@ fn certificate_for_another_host_is_refused_at_the_start() {
     }
     let ended = group.nodes[0].run_to_end();
     assert_eq!(ended.status.code(), Some(4));
-    let words = "it is not for 127.0.0.1";
+    let words = "not valid for 127.0.0.1";
     assert!(ended.stderr.contains(words), "{}", ended.stderr);
 }
 

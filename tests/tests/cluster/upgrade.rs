@@ -70,7 +70,12 @@ fn rolling_restart_behind_a_load_balancer_fails_no_request() {
 
 #[test]
 fn versions_differ_up_and_down_until_the_level_is_raised() {
-    let mut group = Group::start(3);
+    let mut group = Group::prepare(3);
+    for node in &mut group.nodes {
+        node.variable(LEVEL, "1");
+        node.spawn();
+    }
+    group.are_ready();
     let push = |group: &Group, tag: &str| {
         for node in 0..3 {
             group.client(node).repository("a/b").push_image(tag, 1);
@@ -100,9 +105,25 @@ fn versions_differ_up_and_down_until_the_level_is_raised() {
     group.nodes[1].stop();
     let refused = group.nodes[1].run_to_end();
     assert_eq!(refused.status.code(), Some(4));
-    let words = "older than the cluster's feature level; install a newer one";
+    let words = "feature level 2, but this node supports only level 1; upgrade roadstead";
     assert!(refused.stderr.contains(words), "{}", refused.stderr);
     group.nodes[1].variable(LEVEL, "2");
     group.nodes[1].run();
     push(&group, "after");
+}
+
+#[test]
+fn a_new_cluster_starts_at_the_highest_level_that_all_members_support() {
+    for level in [1, 2] {
+        let mut group = Group::prepare(2);
+        // The member with the lower address bootstraps the cluster.
+        let joining = usize::from(group.address(0) < group.address(1));
+        group.nodes[joining].variable(LEVEL, &level.to_string());
+        for node in &mut group.nodes {
+            node.spawn();
+        }
+        group.are_ready();
+        let status = ask_json(&group.nodes[0], &["cluster", "status"]);
+        assert_eq!(status["feature_level"], level);
+    }
 }

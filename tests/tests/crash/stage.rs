@@ -97,7 +97,7 @@ impl Stage {
     /// Whether the last start found a log with a hole, or a state that it could not use.
     pub(super) fn was_repaired(&self) -> bool {
         let said = self.registry.stderr();
-        said.contains("made anew") || said.contains("cut off there")
+        said.contains("state database lost writes") || said.contains("log at a gap")
     }
 
     /// Starts the registry, which may end before it is ready, and returns how, if it has.
