@@ -10,6 +10,7 @@ mod members;
 mod requests;
 mod snapshot;
 mod start;
+mod statistics;
 
 use std::convert::Infallible;
 use std::future::Future;
@@ -193,9 +194,6 @@ impl Metadata {
     pub async fn open(options: &Options) -> Result<Self, OpenError> {
         let mut identity = Identity::open(&options.datadir)?;
         let cluster = options.cluster.as_ref();
-        let mut place = place_of(&identity, &options.datadir, cluster);
-        place.feature_level_max = options.feature_level_max;
-        let place = Arc::new(place);
         let datadir = options.datadir.clone();
         // What a crash has left of transfers and backups.
         for name in [SENDING, RECEIVING, SCRATCH] {
@@ -214,6 +212,10 @@ impl Metadata {
                         .to_owned(),
             });
         }
+        let mut place = place_of(&identity, &options.datadir, cluster);
+        place.feature_level_max = options.feature_level_max;
+        place.recorder = stores.log.recorder();
+        let place = Arc::new(place);
         let mut served = None;
         let mut founded_with = Vec::new();
         if let Some(cluster) = cluster {

@@ -20,6 +20,7 @@ mod identity;
 mod limits;
 mod network;
 mod request;
+mod statistics;
 mod store;
 
 pub use clock::{milliseconds, unix_ms};
@@ -29,4 +30,5 @@ pub use handle::{Cluster, MemberStatus, Members, Metadata, Options, Seen, Status
 pub use identity::Identity;
 pub use metadata::{FEATURE_LEVEL, garbage, read};
 pub use network::{Connection, Connector, Tls, TlsError, TlsFiles};
+pub use statistics::{LatencyObserver, Statistics};
 pub use store::folder::create as create_folder;

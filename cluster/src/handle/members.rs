@@ -172,8 +172,8 @@ impl Metadata {
         }
     }
 
-    /// How this node is.
-    pub(crate) fn describe(&self) -> NodeStatus {
+    /// This node's role, log positions and disk space.
+    pub fn describe(&self) -> NodeStatus {
         let status = self.status();
         let role = self.raft.server_metrics().borrow_watched().state;
         let disk = statvfs(&self.shared.datadir).ok();

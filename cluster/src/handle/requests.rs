@@ -171,6 +171,15 @@ impl Metadata {
     pub async fn propose(&self, action: Action) -> Result<Response, Error> {
         self.require_feature_level(level::required_by(&action))
             .await?;
+        let started = Instant::now();
+        let response = self.propose_with_retries(action).await;
+        if let Some(observer) = self.shared.place.recorder.observer.get() {
+            observer.proposal(started.elapsed());
+        }
+        response
+    }
+
+    async fn propose_with_retries(&self, action: Action) -> Result<Response, Error> {
         let serial = needs_origin(&action).then(|| self.shared.serials.next());
         let origin = serial.as_ref().map(|serial| Origin {
             node: self.shared.identity.node,

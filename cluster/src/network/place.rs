@@ -15,6 +15,7 @@ use uuid::Uuid;
 use super::tls::Tls;
 use crate::consensus::Peer;
 use crate::metadata::FEATURE_LEVEL;
+use crate::statistics::Recorder;
 use crate::store::transfers::Transfers;
 
 const CLUSTER: &str = "roadstead-cluster";
@@ -40,6 +41,8 @@ pub(crate) struct Place {
     pub(crate) tls: Option<Arc<Tls>>,
     /// The highest feature level that this node supports.
     pub(crate) feature_level_max: u64,
+    /// Measurements for monitoring.
+    pub(crate) recorder: Arc<Recorder>,
     node: OnceLock<u64>,
     cluster_id: OnceLock<String>,
     // Whom an operator has this node join.
@@ -87,6 +90,7 @@ impl Place {
             sending: PathBuf::new(),
             transfers: Arc::default(),
             tls: None,
+            recorder: Arc::default(),
             feature_level_max: FEATURE_LEVEL,
             node: OnceLock::new(),
             cluster_id: OnceLock::new(),

@@ -274,6 +274,12 @@ impl Raft for Server {
             future::ready(request)
         });
         let answers = metadata.raft().stream_append(requests);
+        let recorder = Arc::clone(&self.place.recorder);
+        let answers = answers.inspect(move |answer| {
+            if matches!(answer, Ok(Ok(_))) {
+                recorder.leader_contact();
+            }
+        });
         let answers = answers.map(|answer| match answer {
             Ok(result) => Ok(wire::appended(result)),
             Err(fatal) => Err(failed(&fatal)),

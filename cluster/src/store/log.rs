@@ -10,6 +10,7 @@ use std::ops::{Bound, RangeBounds};
 use std::path::Path;
 use std::sync::{Arc, Weak};
 use std::thread;
+use std::time::Instant;
 
 use openraft::storage::{IOFlushed, RaftLogStorage};
 use openraft::{LogState, OptionalSend, RaftLogReader};
@@ -26,6 +27,7 @@ use crate::consensus::{
 };
 use crate::identity::Identity;
 use crate::limits::{ENTRIES_READ_BYTES_MAX, FLUSHES_WAITING_MAX};
+use crate::statistics::Recorder;
 
 const ENTRIES: &str = "entries";
 const META: &str = "meta";
@@ -41,6 +43,7 @@ pub(crate) struct LogStore {
     identity: Option<Arc<Identity>>,
     database: Arc<Database>,
     flusher: Arc<Flusher>,
+    recorder: Arc<Recorder>,
 }
 
 /// What the log takes of its disk. It keeps the log open only while it is at work.
@@ -114,7 +117,11 @@ impl LogStore {
         let database = Arc::new(Database::new(database));
         let (flushes, waiting) = mpsc::channel(FLUSHES_WAITING_MAX);
         let flushed = Arc::clone(&database);
-        let thread = thread::spawn(move || flush_all(&flushed, waiting));
+        let recorder = Arc::<Recorder>::default();
+        let thread = thread::spawn({
+            let recorder = Arc::clone(&recorder);
+            move || flush_all(&flushed, waiting, &recorder)
+        });
         let flusher = Flusher {
             flushes: Some(flushes),
             thread: Some(thread),
@@ -123,6 +130,7 @@ impl LogStore {
             database,
             flusher: Arc::new(flusher),
             identity: None,
+            recorder,
         };
         log.cut_behind_hole()?;
         Ok(log)
@@ -164,6 +172,10 @@ impl LogStore {
     /// Tells whether the database is still open somewhere.
     pub(crate) fn watch(&self) -> Watch {
         self.database.watch()
+    }
+
+    pub(crate) fn recorder(&self) -> Arc<Recorder> {
+        Arc::clone(&self.recorder)
     }
 
     pub(crate) fn files(&self) -> LogFiles {
@@ -288,7 +300,7 @@ fn flusher_is_gone<E>(_: E) -> io::Error {
 }
 
 /// The flusher: as long as one waits, it takes all that do, syncs once, and tells them.
-fn flush_all(database: &DB, mut waiting: mpsc::Receiver<Flush>) {
+fn flush_all(database: &DB, mut waiting: mpsc::Receiver<Flush>, recorder: &Recorder) {
     let mut group = Vec::new();
     while let Some(first) = waiting.blocking_recv() {
         group.push(first);
@@ -296,7 +308,11 @@ fn flush_all(database: &DB, mut waiting: mpsc::Receiver<Flush>) {
             group.push(next);
         }
         point(Point::LogFlush);
+        let started = Instant::now();
         let result = database.flush_wal(true);
+        if let Some(observer) = recorder.observer.get() {
+            observer.fsync(started.elapsed());
+        }
         point(Point::LogFlushed);
         // The newest first: what is told of it covers the others.
         for flush in group.drain(..).rev() {
@@ -362,7 +378,10 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         self.write_durably(batch).await?;
         // Not before: the other way round, a loss of power in between would look like a lost log.
         match &self.identity {
-            Some(identity) => identity.begin().map_err(io::Error::other),
+            Some(identity) => {
+                self.recorder.vote(identity.node, vote);
+                identity.begin().map_err(io::Error::other)
+            }
             None => Ok(()),
         }
     }
