@@ -266,7 +266,11 @@ impl Refused {
             | Reason::KeyUsed
             | Reason::IdentityMismatch
             | Reason::FeatureLevel
-            | Reason::Outrun => {
+            | Reason::Outrun
+            | Reason::RobotExists
+            | Reason::RobotUnknown
+            | Reason::LimitExceeded
+            | Reason::Invalid => {
                 RegistryError::internal(format!("unexpected refusal: {:?}", self.reason))
             }
         }

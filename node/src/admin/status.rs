@@ -14,7 +14,13 @@ pub(super) fn of(error: &RegistryError) -> Status {
 
 /// The metadata did not answer.
 pub(super) fn of_metadata(error: Error) -> Status {
-    of(&RegistryError::metadata(error))
+    match error {
+        Error::FeatureLevel { .. } => Status::failed_precondition(error.to_string()),
+        Error::Unavailable(_) => {
+            Status::unavailable(format!("{}; {}", with_causes(&error), Error::QUORUM_HINT))
+        }
+        error => of(&RegistryError::metadata(error)),
+    }
 }
 
 fn code(error: &RegistryError) -> Code {

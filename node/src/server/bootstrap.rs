@@ -4,7 +4,7 @@
 //! fence: it catches a node that was given another cluster's store, or an empty one.
 
 use futures::StreamExt;
-use roadstead_cluster::{Metadata, OpenError, TlsError, milliseconds, read};
+use roadstead_cluster::{FEATURE_LEVEL, Metadata, OpenError, TlsError, milliseconds, read};
 use roadstead_crash::bound;
 use roadstead_proto::rpc::metadata::command::Action;
 use roadstead_proto::rpc::metadata::refusal::Reason;
@@ -16,9 +16,6 @@ use uuid::Uuid;
 
 use super::limits::GRACE;
 use crate::error::{Refused, outcome};
-
-/// The highest feature level that this version can apply.
-const FEATURE_LEVEL: u64 = 1;
 
 /// The highest feature level that this node announces: what its version can apply, and no more than
 /// `cluster.featurelevel` allows.
@@ -168,7 +165,7 @@ async fn found(metadata: &Metadata) -> Result<Settings, FoundingError> {
     let found = FoundCluster {
         cluster_id: Uuid::new_v4().to_string(),
         grace_ms: milliseconds(GRACE),
-        feature_level: metadata.feature_level_max(),
+        feature_level: metadata.initial_feature_level().await,
     };
     propose(metadata, Action::FoundCluster(found)).await?;
     Ok(metadata.settings().await?)

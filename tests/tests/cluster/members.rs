@@ -116,7 +116,7 @@ fn commands_that_need_a_quorum_explain_how_to_recover() {
     group.nodes[2].kill();
     let file = group.folder().join("backup").display().to_string();
     for command in [["cluster", "backup", &file], ["cluster", "remove", &lost]] {
-        ask(&group.nodes[0], &command).failed(6, &["no quorum", "roadstead cluster restore"]);
+        ask(&group.nodes[0], &command).failed(1, &["no quorum", "roadstead cluster restore"]);
     }
 }
 
