@@ -30,6 +30,7 @@ mod s3;
 mod schema;
 mod size;
 mod storage;
+mod tls;
 mod tree;
 mod unsupported;
 mod validation;
@@ -51,6 +52,8 @@ pub use log::{Formatter, Level, Log};
 pub use reference::reference;
 pub use size::Reserve;
 pub use storage::{Driver, Storage, UploadPurging};
+pub use tls::HttpTls;
+pub(crate) use tls::{Acme, CertificateSource};
 pub use validation::{Platform, Platforms, Urls, Validation};
 
 use error::Report;
@@ -190,6 +193,9 @@ impl Config {
             Defaults::WithoutFile
         };
         let config = Self::read(&root, defaults, &report);
+        if let (Some(tls), Some(_)) = (&config.http.tls, &config.cluster.group) {
+            tls.check_clustered(&report);
+        }
         let warnings = report.close()?;
         let source = Source {
             file: path.map(Path::to_path_buf),

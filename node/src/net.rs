@@ -1,5 +1,8 @@
 //! Network building blocks that do not depend on a protocol handler.
 
 mod listener;
+pub(crate) mod reload;
+pub(crate) mod tls;
 
 pub use listener::Bound;
+pub(crate) use listener::{ListenSocket, Listener};

@@ -34,7 +34,7 @@ use crate::config::{Config, Driver, Group, Loaded};
 use crate::error::with_causes;
 use crate::gc;
 use crate::http::Anteroom;
-use crate::net::Bound;
+use crate::net::{Bound, ListenSocket, Listener};
 use crate::registry::Policy;
 use crate::runtime::limits::{Capacity, FILE_DESCRIPTORS_MIN};
 use crate::telemetry::Metrics;
@@ -59,6 +59,7 @@ pub fn run(loaded: Loaded) -> Result<(), Stopped> {
     let policy = Policy::new(&loaded.config).map_err(Stopped::Config)?;
     // Before anything opens files of its own.
     let capacity = file_capacity()?;
+    let inherited = ListenSocket::inherited().map_err(system_error("use the activation socket"))?;
     let logs = logs::install(&loaded.config.log).map_err(|error| start_error(&error))?;
     for warning in &loaded.warnings {
         tracing::warn!("{warning}");
@@ -68,7 +69,14 @@ pub fn run(loaded: Loaded) -> Result<(), Stopped> {
         .enable_all()
         .build()
         .map_err(system_error("start the runtime"))?;
-    let result = System::new().block_on(serve(loaded.config, policy, capacity, &runtime, &logs));
+    let result = System::new().block_on(serve(
+        loaded.config,
+        policy,
+        inherited,
+        capacity,
+        &runtime,
+        &logs,
+    ));
     // A call to a store that hangs is not waited for: nothing that it could still do was promised.
     runtime.shutdown_timeout(RELEASE_TIME);
     drop(logs);
@@ -107,6 +115,7 @@ struct Environment<'a> {
 async fn serve(
     mut config: Config,
     policy: Policy,
+    inherited: Option<ListenSocket>,
     capacity: Capacity,
     runtime: &Runtime,
     logs: &Logs,
@@ -116,8 +125,8 @@ async fn serve(
         config.http.drain_timeout = timeout;
     }
     let mut signals = Signals::listen().map_err(system_error("listen for signals"))?;
-    let mut listeners = Listeners::bind(&config)?;
-    let address = listeners.http.address;
+    let mut listeners = Listeners::bind(&config, inherited)?;
+    let (url, address) = (listeners.http.to_string(), listeners.http.address());
     let environment = Environment {
         folders: Folders::of(&config)?,
         metrics: Arc::new(Metrics::new()),
@@ -131,7 +140,7 @@ async fn serve(
         return Ok(());
     };
     let serving = Serving::start(&environment, listeners, policy, store, metadata.clone())?;
-    announce(address, &environment.folders);
+    announce(&url, address, &environment.folders);
 
     let result = wait(&mut signals, &metadata).await;
     serving.drain();
@@ -162,8 +171,9 @@ async fn find_cluster(
     // A node alone has nothing to wait for.
     let anteroom = match &group {
         Some(_) => {
-            let http = [&listeners.http].into_iter().chain(&listeners.debug);
-            let started = Anteroom::start(http, listeners.administration.as_ref(), *capacity);
+            let debug = listeners.debug.as_ref().map(Listener::plain);
+            let http = [listeners.http.try_clone()].into_iter().chain(debug);
+            let started = Anteroom::start_on(http, listeners.administration.as_ref(), *capacity);
             Some(started.map_err(system_error("start the startup listener"))?)
         }
         None => None,
@@ -336,22 +346,20 @@ fn file_capacity() -> Result<Capacity, Stopped> {
 }
 
 /// Says where things are, and what to try next.
-fn announce(address: std::net::SocketAddr, folders: &Folders) {
+fn announce(url: &str, address: Option<std::net::SocketAddr>, folders: &Folders) {
+    tracing::info!("roadstead {} listening on {url}", env!("CARGO_PKG_VERSION"));
+    tracing::info!(
+        blobs = %folders.data,
+        metadata = %absolute(&folders.metadata),
+        "storage opened"
+    );
+    let Some(address) = address else { return };
     let port = address.port();
     let host = if address.ip().is_unspecified() {
         format!("localhost:{port}")
     } else {
         address.to_string()
     };
-    tracing::info!(
-        "roadstead {} listening on http://{address}",
-        env!("CARGO_PKG_VERSION")
-    );
-    tracing::info!(
-        blobs = %folders.data,
-        metadata = %absolute(&folders.metadata),
-        "storage opened"
-    );
     tracing::info!("to push an image: docker tag IMAGE {host}/IMAGE && docker push {host}/IMAGE");
 }
 

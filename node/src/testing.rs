@@ -1,5 +1,7 @@
 //! What tests of several modules share.
 
+pub(crate) mod fuzz;
+
 use std::time::Duration;
 
 use tokio::time::{sleep, timeout};

@@ -2,6 +2,7 @@
 
 use std::fmt::Write;
 use std::fs;
+use std::net::TcpStream;
 use std::process::{Child, Stdio};
 
 use tempfile::TempDir;
@@ -25,13 +26,44 @@ pub struct Balancer {
 /// What it is told, but for the nodes and its own address.
 const SETTINGS: &str = include_str!("../haproxy.cfg");
 
+const PASSTHROUGH: &str = "defaults
+    mode tcp
+    timeout connect 2s
+    timeout client 60s
+    timeout server 60s
+    timeout check 5s
+    option redispatch 1
+backend nodes
+    balance roundrobin
+    option httpchk GET /readyz
+    default-server check check-ssl verify none inter 200ms fall 3 rise 1
+";
+
 impl Balancer {
     /// Starts one before nodes at these addresses, and waits until it reaches one of them.
     #[track_caller]
     pub fn start(nodes: &[String]) -> Self {
+        let balancer = Self::spawn(SETTINGS, nodes);
+        until("haproxy reaches a node", LONG, || {
+            balancer.client().is_ready().then_some(())
+        });
+        balancer
+    }
+
+    /// Starts one that forwards TLS connections unchanged, and so cannot retry a request.
+    #[track_caller]
+    pub fn passthrough(nodes: &[String]) -> Self {
+        let balancer = Self::spawn(PASSTHROUGH, nodes);
+        until("haproxy listens", LONG, || {
+            TcpStream::connect(("127.0.0.1", balancer.statistics_port)).ok()
+        });
+        balancer
+    }
+
+    fn spawn(settings: &str, nodes: &[String]) -> Self {
         let folder = tempfile::tempdir().expect("a temporary folder can be made");
         let (port, statistics_port) = (free_port(), free_port());
-        let mut text = SETTINGS.to_owned();
+        let mut text = settings.to_owned();
         for (number, node) in nodes.iter().enumerate() {
             let _ = writeln!(text, "    server node{number} {node}");
         }
@@ -41,7 +73,7 @@ impl Balancer {
             text,
             "frontend statistics\n    bind 127.0.0.1:{statistics_port}\n"
         );
-        text.push_str("    stats enable\n    stats uri /\n");
+        text.push_str("    mode http\n    stats enable\n    stats uri /\n");
         let path = folder.path().join("haproxy.cfg");
         fs::write(&path, text).expect("it can be written");
         // Where a user's own PATH need not lead.
@@ -50,17 +82,13 @@ impl Balancer {
         // It complains of nodes that go, which is what a test has them do.
         command.stdout(Stdio::null()).stderr(Stdio::null());
         let process = command.spawn().expect("haproxy can be started");
-        let balancer = Self {
+        Self {
             process,
             port,
             statistics_port,
             nodes: nodes.len(),
             _folder: folder,
-        };
-        until("haproxy reaches a node", LONG, || {
-            balancer.client().is_ready().then_some(())
-        });
-        balancer
+        }
     }
 
     /// Waits until it sends requests to every node.

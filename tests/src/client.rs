@@ -86,6 +86,14 @@ fn build(is_http2: bool, kept: usize, limit: Duration) -> reqwest::blocking::Cli
 }
 
 impl Client {
+    /// An HTTPS client of the registry at `host:port`.
+    pub fn https(address: &str, settings: reqwest::blocking::ClientBuilder) -> Self {
+        Self {
+            base: format!("https://{address}"),
+            http: settings.build().expect("valid TLS settings"),
+        }
+    }
+
     /// A client of the registry at `host:port`.
     pub fn new(address: &str) -> Self {
         Self {

@@ -96,6 +96,13 @@ impl Group {
         Self::of(addresses.collect(), founders, lines, base)
     }
 
+    /// Fresh nodes that serve HTTPS, with more lines in the section `cluster`.
+    pub fn prepare_https(count: usize, authority: &crate::tls::Authority, lines: &str) -> Self {
+        let addresses = (0..count).map(|_| format!("127.0.0.1:{}", free_port()));
+        let base = |_| Self::base().with_tls(authority, "");
+        Self::of(addresses.collect(), count, |_| lines.to_owned(), base)
+    }
+
     fn of(
         addresses: Vec<String>,
         founders: usize,

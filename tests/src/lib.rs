@@ -27,6 +27,7 @@ pub mod recent;
 pub mod seed;
 pub mod setup;
 pub mod shared;
+pub mod tls;
 pub mod volume;
 pub mod wait;
 

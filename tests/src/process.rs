@@ -186,7 +186,11 @@ impl Registry {
     /// As `run`, where it may be that it does not start; the reason holds its logs.
     pub fn try_run(&mut self) -> Result<(), String> {
         self.spawn();
-        let client = self.client();
+        let client = match &self.setup.authority {
+            // The registry may require a client certificate.
+            Some(ca) => ca.client_as(&self.address(), &ca.issue("probe", &[])),
+            None => self.client(),
+        };
         let has_come = wait::poll(LONG, || match self.try_wait() {
             Some(status) => Some(Err(format!("ended at start with {status}"))),
             None => client.is_ready().then_some(Ok(())),
@@ -452,7 +456,10 @@ impl Registry {
 
     /// A client of this registry.
     pub fn client(&self) -> Client {
-        self.client_of(&self.address())
+        match &self.setup.authority {
+            Some(authority) => authority.client(&self.address()),
+            None => self.client_of(&self.address()),
+        }
     }
 
     /// A client of what it serves to operators.

@@ -11,6 +11,7 @@ use std::path::{Path, PathBuf};
 
 use crate::Place;
 use crate::network::Host;
+use crate::tls::Authority;
 
 /// A configuration in the making.
 #[derive(Debug, Clone)]
@@ -23,6 +24,7 @@ pub struct Setup {
     has_default_administration: bool,
     place: Option<Place>,
     host: Option<Host>,
+    pub(crate) authority: Option<Authority>,
 }
 
 impl Default for Setup {
@@ -50,6 +52,7 @@ impl Setup {
             has_default_administration: false,
             place: None,
             host: None,
+            authority: None,
         }
     }
 
@@ -94,6 +97,15 @@ impl Setup {
         let mut setup = self.with("storage", &place.storage());
         setup.place = Some(place);
         setup
+    }
+
+    /// Serves HTTPS with the authority's server certificate. `lines` are added to `http.tls`.
+    pub fn with_tls(mut self, authority: &Authority, lines: &str) -> Self {
+        self.authority = Some(authority.clone());
+        let [certificate, key] = ["tls.crt", "tls.key"].map(|name| authority.file(name));
+        let (certificate, key) = (certificate.display(), key.display());
+        let section = format!("tls:\ncertificate: {certificate}\nkey: {key}\n{lines}");
+        self.with("http", &section.replace('\n', "\n  "))
     }
 
     pub(crate) fn place(&self) -> Option<&Place> {

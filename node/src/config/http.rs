@@ -1,5 +1,6 @@
 //! The section `http`: where and how the registry is served.
 
+use std::path::PathBuf;
 use std::time::Duration;
 
 use url::Url;
@@ -9,18 +10,18 @@ use super::address::Address;
 use super::headers::{self, Header};
 use super::reader::{Section, expected};
 use super::schema::Key;
-use super::unsupported;
+use super::tls::{self, HttpTls, optional};
 
 /// The keys of `http`.
 pub(super) const KEYS: &[Key] = &[
     Key::string("addr", "Listen address of the registry API.").default(":5000"),
-    Key::string("net", "Network type. Only `tcp` is supported.").default("tcp"),
+    Key::string("net", "`tcp`, or `unix` with a socket path in `http.addr`.").default("tcp"),
     Key::string("prefix", "Path prefix of the registry API.").default("/"),
     Key::string("host", "External URL, used in `Location` headers.").default("from the request"),
     Key::boolean("relativeurls", "Send relative `Location` headers.").default("false"),
     Key::duration("draintimeout", "Time for requests to finish at shutdown.").default("60s"),
     Key::headers("headers", "Headers added to every response."),
-    Key::unsupported("tls", "traffic would be unencrypted"),
+    Key::section("tls", tls::KEYS),
     Key::section(
         "http2",
         &[Key::boolean("disabled", "Disable HTTP/2.").default("false")],
@@ -80,6 +81,10 @@ pub struct Http {
     pub is_h2c_enabled: bool,
     /// `http.debug`: a second port, for operators. Default none, as in Distribution.
     pub debug: Option<Debug>,
+    /// `http.tls`: TLS for the registry API. Default none.
+    pub tls: Option<HttpTls>,
+    /// `http.addr` when `http.net` is `unix`. It replaces `addr`.
+    pub unix_socket: Option<PathBuf>,
 }
 
 /// A port for operators, which must not be reachable by strangers.
@@ -108,7 +113,11 @@ impl Http {
         const PORT: u16 = 5000;
         const DRAIN_TIMEOUT: Duration = Duration::from_secs(60);
         let mut section = root.section("http");
-        unsupported::refuse_net(&mut section);
+        let unix_socket = unix_socket(&mut section);
+        let addr = match unix_socket {
+            Some(_) => None,
+            None => section.parsed("addr", ADDRESS, Address::parse),
+        };
         let is_http2_disabled = section.section("http2").boolean("disabled", false);
         let h2c_default = defaults == Defaults::WithoutFile && !is_http2_disabled;
         let prefix_wanted = expected("a path of letters, digits and -._~", "/registry/");
@@ -117,9 +126,7 @@ impl Http {
             "https://registry.example.com",
         );
         Self {
-            addr: section
-                .parsed("addr", ADDRESS, Address::parse)
-                .unwrap_or_else(|| Address::every(PORT)),
+            addr: addr.unwrap_or_else(|| Address::every(PORT)),
             prefix: section
                 .parsed("prefix", prefix_wanted, prefix)
                 .unwrap_or_else(|| "/".to_owned()),
@@ -130,8 +137,24 @@ impl Http {
             is_http2_disabled,
             is_h2c_enabled: section.section("h2c").boolean("enabled", h2c_default),
             debug: debug(&mut section.section("debug")),
+            tls: HttpTls::read(&mut section.section("tls")),
+            unix_socket,
         }
     }
+}
+
+fn unix_socket(section: &mut Section<'_>) -> Option<PathBuf> {
+    let is_unix = optional(section, "net", expected("tcp or unix", "tcp"), |text| {
+        matches!(text, "tcp" | "unix").then_some(text == "unix")
+    });
+    if !is_unix? {
+        return None;
+    }
+    let wanted = expected("a socket path", "/run/roadstead/registry.sock");
+    if section.node("addr").is_none() {
+        section.missing("addr", wanted);
+    }
+    Some(section.string("addr", wanted).unwrap_or_default().into())
 }
 
 fn debug(section: &mut Section<'_>) -> Option<Debug> {

@@ -5,7 +5,7 @@
 
 use super::reader::Section;
 use super::schema::{Key, Shape};
-use super::tree::{Scalar, Value};
+use super::tree::Value;
 
 /// Those of Distribution's storage drivers that are not built yet.
 pub(super) const DRIVERS: [&str; 4] = ["gcs", "azure", "swift", "oss"];
@@ -60,27 +60,5 @@ pub(super) fn refuse_auth(root: &mut Section<'_>) {
     if !is_none {
         let reason = AUTH.description;
         root.report().error(&entry.origin, refusal("auth", reason));
-    }
-}
-
-/// Reports `http.net`, unless it says what is built: TCP.
-pub(super) fn refuse_net(http: &mut Section<'_>) {
-    let Some(node) = http.node("net") else { return };
-    let text = match &node.value {
-        Value::Scalar(Scalar { text, .. }) => text.as_str(),
-        Value::Null | Value::List(_) | Value::Map(_) => "?",
-    };
-    match text {
-        "" | "tcp" => {}
-        "unix" => {
-            let reason = "the registry would be exposed to the network";
-            http.report()
-                .error(&node.origin, refusal("http.net: unix", reason));
-        }
-        _ => {
-            let found = node.describe();
-            let message = format!("http.net is {found}; expected tcp, for example net: tcp");
-            http.report().error(&node.origin, message);
-        }
     }
 }

@@ -6,6 +6,7 @@ use std::time::SystemTime;
 
 use actix_web::body::BoxBody;
 use actix_web::dev::Payload;
+use actix_web::http::ConnectionType;
 use actix_web::http::header::{self, HeaderMap, HeaderValue};
 use actix_web::web::{self, Data};
 use actix_web::{HttpRequest, HttpResponse, ResponseError};
@@ -20,8 +21,8 @@ use super::limits::{QUOTED_METHOD_MAX, REQUEST_ID_BYTES_MAX};
 use super::observed::{Finished, Observed};
 use super::response::{API_VERSION, REQUEST_ID, in_pieces};
 use super::routes::Endpoint;
-use super::transport::connection::{Lane, Sent};
 use super::transport::idle::Requests;
+use super::transport::lane::{Lane, Sent};
 use super::transport::streams::Streams;
 use super::v2::{base, blobs, lists, manifests, uploads};
 use crate::error::RegistryError;
@@ -99,6 +100,12 @@ pub(super) async fn serve(
     let answered = answered.instrument(span).await;
     let mut response = in_pieces(answered, &shared.answer_room)
         .unwrap_or_else(|error| refuse(&shared, None, &error));
+    if shared.is_draining() {
+        // Behind a TCP load balancer, a client moves to another node only by reconnecting.
+        response
+            .head_mut()
+            .set_connection_type(ConnectionType::Close);
+    }
     let headers = response.headers_mut();
     let (name, value) = API_VERSION;
     headers.insert(name, value);

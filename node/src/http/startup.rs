@@ -5,21 +5,23 @@
 //! left. There is no access log, and requests are not counted.
 
 use std::io;
+use std::sync::Arc;
 
 use actix_web::http::ConnectionType;
 use actix_web::http::header::HeaderValue;
-use actix_web::{App, HttpRequest, HttpResponse, HttpServer, ResponseError, web};
+use actix_web::{HttpRequest, HttpResponse, ResponseError, web};
 use tokio::net::TcpListener;
 use tokio::task::JoinHandle;
 use tokio::time::sleep;
 
-use super::limits::{ACCEPT_PAUSE, DEBUG_DRAIN_SECONDS, REQUEST_HEAD_TIME};
+use super::limits::{ACCEPT_PAUSE, DEBUG_DRAIN_SECONDS};
 use super::request::request_id;
 use super::response::{API_VERSION, REQUEST_ID};
 use super::server::Server;
+use super::transport::accept::{self, Routes};
 use super::v2::base;
 use crate::error::RegistryError;
-use crate::net::Bound;
+use crate::net::{Bound, Listener};
 use crate::runtime::limits::Capacity;
 
 /// Serves until the node has found its cluster.
@@ -40,14 +42,30 @@ impl Anteroom {
         administration: Option<&Bound>,
         capacity: Capacity,
     ) -> io::Result<Self> {
-        let mut server = HttpServer::new(|| App::new().default_service(web::to(answer)))
+        Self::start_on(
+            http.into_iter().map(Listener::plain),
+            administration,
+            capacity,
+        )
+    }
+
+    /// As [`Self::start`], on any kind of listener.
+    pub(crate) fn start_on(
+        http: impl Iterator<Item = io::Result<Listener>>,
+        administration: Option<&Bound>,
+        capacity: Capacity,
+    ) -> io::Result<Self> {
+        let routes: Routes = Arc::new(|app| {
+            app.default_service(web::to(answer));
+        });
+        let mut server = actix_server::Server::build()
             .workers(1)
-            .max_connections(capacity.connections)
-            .client_request_timeout(REQUEST_HEAD_TIME)
+            .max_concurrent_connections(capacity.connections)
             .shutdown_timeout(DEBUG_DRAIN_SECONDS)
             .disable_signals();
-        for bound in http {
-            server = server.listen(bound.another()?)?;
+        for listener in http {
+            // HTTP/1 only, so that every response closes its connection.
+            server = accept::listen(server, listener?, false, Arc::clone(&routes))?;
         }
         let turned_away = administration.map(|bound| {
             let listener = bound.another()?;

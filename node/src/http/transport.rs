@@ -1,8 +1,13 @@
-//! Connection handling below the handlers: timeouts, HTTP/2 limits and `sendfile`.
+//! Connection handling below the handlers: TLS, timeouts, HTTP/2 limits and `sendfile`.
 
-pub(super) mod connection;
+pub(super) mod accept;
+mod connection;
 pub(super) mod file_body;
 mod frames;
+mod goaway;
+mod http10;
 pub(super) mod idle;
+pub(super) mod lane;
+mod socket;
 mod stall;
 pub(super) mod streams;

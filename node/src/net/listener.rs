@@ -1,8 +1,15 @@
-//! TCP listeners, bound before the services behind them start.
+//! Listeners, bound before the services behind them start.
 
-use std::io;
 use std::net::{SocketAddr, TcpListener, ToSocketAddrs};
+use std::os::unix::fs::FileTypeExt;
+use std::os::unix::net::{UnixListener, UnixStream};
+use std::path::Path;
+use std::{fmt, fs, io};
 
+use listenfd::ListenFd;
+use rustix::net::sockopt::socket_acceptconn;
+
+use super::tls::Acceptor;
 use crate::config::Address;
 
 /// A listener that is bound and not yet served.
@@ -14,6 +21,11 @@ pub struct Bound {
 }
 
 impl Bound {
+    fn new(listener: TcpListener) -> io::Result<Self> {
+        let address = listener.local_addr()?;
+        Ok(Self { listener, address })
+    }
+
     /// Binds the first of the addresses that can be bound.
     ///
     /// # Errors
@@ -25,10 +37,7 @@ impl Bound {
         );
         for candidate in address.to_socket_addrs()? {
             match TcpListener::bind(candidate) {
-                Ok(listener) => {
-                    let address = listener.local_addr()?;
-                    return Ok(Self { listener, address });
-                }
+                Ok(listener) => return Self::new(listener),
                 Err(error) => last = error,
             }
         }
@@ -43,5 +52,101 @@ impl Bound {
     /// The listener alone, for a server that is not HTTP.
     pub fn into_listener(self) -> TcpListener {
         self.listener
+    }
+}
+
+/// A listening stream socket.
+#[derive(Debug)]
+pub(crate) enum ListenSocket {
+    Tcp(Bound),
+    Unix(UnixListener),
+}
+
+impl ListenSocket {
+    /// Takes the socket passed by systemd socket activation, if any.
+    ///
+    /// This removes environment variables, so call it before starting threads.
+    pub(crate) fn inherited() -> io::Result<Option<Self>> {
+        let mut sockets = ListenFd::from_env();
+        if sockets.len() > 1 {
+            let message = format!("received {} sockets, expected one", sockets.len());
+            return Err(io::Error::other(message));
+        }
+        let socket = match sockets.take_tcp_listener(0) {
+            Ok(listener) => listener.map(Bound::new).transpose()?.map(Self::Tcp),
+            Err(_) => sockets.take_unix_listener(0)?.map(Self::Unix),
+        };
+        let is_listening = match &socket {
+            Some(Self::Tcp(bound)) => socket_acceptconn(&bound.listener)?,
+            Some(Self::Unix(listener)) => socket_acceptconn(listener)?,
+            None => return Ok(None),
+        };
+        if !is_listening {
+            return Err(io::Error::other("it is not listening; set Accept=no"));
+        }
+        Ok(socket)
+    }
+
+    /// Binds a Unix socket. Replaces a stale socket, but never a live one or another kind of file.
+    pub(crate) fn bind_unix(path: &Path) -> io::Result<Self> {
+        if let Ok(existing) = fs::symlink_metadata(path) {
+            if !existing.file_type().is_socket() {
+                return Err(io::Error::other("the file exists and is not a socket"));
+            }
+            let probe = UnixStream::connect(path);
+            if probe.is_err_and(|error| error.kind() == io::ErrorKind::ConnectionRefused) {
+                fs::remove_file(path)?;
+            }
+        }
+        UnixListener::bind(path).map(Self::Unix)
+    }
+}
+
+/// A socket that serves HTTP, and its TLS configuration.
+#[derive(Debug)]
+pub(crate) struct Listener {
+    pub(crate) socket: ListenSocket,
+    pub(crate) tls: Option<Acceptor>,
+}
+
+impl Listener {
+    /// An unencrypted listener that shares the socket of `bound`.
+    pub(crate) fn plain(bound: &Bound) -> io::Result<Self> {
+        let socket = ListenSocket::Tcp(Bound::new(bound.another()?)?);
+        Ok(Self { socket, tls: None })
+    }
+
+    pub(crate) fn try_clone(&self) -> io::Result<Self> {
+        let socket = match &self.socket {
+            ListenSocket::Tcp(bound) => Self::plain(bound)?.socket,
+            ListenSocket::Unix(listener) => ListenSocket::Unix(listener.try_clone()?),
+        };
+        Ok(Self {
+            socket,
+            tls: self.tls.clone(),
+        })
+    }
+
+    /// The TCP address; `None` for a Unix socket.
+    pub(crate) fn address(&self) -> Option<SocketAddr> {
+        match &self.socket {
+            ListenSocket::Tcp(bound) => Some(bound.address),
+            ListenSocket::Unix(_) => None,
+        }
+    }
+}
+
+impl fmt::Display for Listener {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let scheme = if self.tls.is_some() { "https" } else { "http" };
+        match &self.socket {
+            ListenSocket::Tcp(bound) => write!(formatter, "{scheme}://{}", bound.address),
+            ListenSocket::Unix(listener) => {
+                let address = listener.local_addr().ok();
+                let path = address.as_ref().and_then(|address| address.as_pathname());
+                let path = path.unwrap_or(Path::new("(abstract)"));
+                write!(formatter, "{scheme}+unix://{}", path.display())
+            }
+        }
     }
 }

@@ -2,12 +2,13 @@
 //! use is the first thing that is complained of.
 
 use super::Stopped;
-use crate::config::{Address, Administration, Config};
-use crate::net::Bound;
+use crate::config::{Address, Administration, Config, Http};
+use crate::net::tls::Acceptor;
+use crate::net::{Bound, ListenSocket, Listener};
 
 /// All of them, bound and not yet served.
 pub(super) struct Listeners {
-    pub(super) http: Bound,
+    pub(super) http: Listener,
     pub(super) debug: Option<Bound>,
     pub(super) administration: Option<Bound>,
     /// For other nodes, where there may be some.
@@ -15,11 +16,11 @@ pub(super) struct Listeners {
 }
 
 impl Listeners {
-    pub(super) fn bind(config: &Config) -> Result<Self, Stopped> {
+    pub(super) fn bind(config: &Config, inherited: Option<ListenSocket>) -> Result<Self, Stopped> {
         let debug = config.http.debug.as_ref();
         let group = config.cluster.group.as_ref();
         Ok(Self {
-            http: bind("http.addr", &config.http.addr)?,
+            http: bind_api(&config.http, inherited)?,
             debug: debug
                 .map(|debug| bind("http.debug.addr", &debug.addr))
                 .transpose()?,
@@ -29,6 +30,26 @@ impl Listeners {
                 .transpose()?,
         })
     }
+}
+
+/// A socket from the service manager takes precedence over the configured address.
+fn bind_api(http: &Http, inherited: Option<ListenSocket>) -> Result<Listener, Stopped> {
+    let tls = http.tls.as_ref().map(Acceptor::open).transpose();
+    let tls = tls.map_err(|error| Stopped::Start(format!("http.tls: {error}")))?;
+    let socket = match (inherited, &http.unix_socket) {
+        (Some(socket), _) => {
+            tracing::info!("using socket activation instead of http.addr");
+            socket
+        }
+        (None, Some(path)) => ListenSocket::bind_unix(path).map_err(|error| {
+            let path = path.display();
+            Stopped::Start(format!(
+                "cannot listen on {path}: {error}; check `http.addr`"
+            ))
+        })?,
+        (None, None) => ListenSocket::Tcp(bind("http.addr", &http.addr)?),
+    };
+    Ok(Listener { socket, tls })
 }
 
 fn bind(key: &str, address: &Address) -> Result<Bound, Stopped> {

@@ -139,7 +139,7 @@ impl Serving {
             &config.http,
             *capacity,
         ));
-        let server = Server::start(listeners.http, &config.http, &shared);
+        let server = Server::start_on(listeners.http, &config.http, &shared);
         let server = server.map_err(system_error("serve clients"))?;
         let debug_server = match (listeners.debug, &config.http.debug) {
             (Some(bound), Some(debug)) => {

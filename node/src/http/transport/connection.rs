@@ -1,92 +1,120 @@
-//! A plain TCP connection, which also sends parts of files without copying them.
+//! The stream that actix-http reads and writes. It sits above TLS, so its limits see plaintext.
 //!
-//! It speaks no HTTP: actix-http does, over this instead of over a bare stream. An answer leaves
-//! a part of a file on the connection's [`Lane`]; the next flush, which comes when the head of the
-//! answer is out, sends it by `sendfile`.
-//! As a rule a worker does not wait for a disk: what does not lie in memory at both ends of a
-//! window is loaded by the blocking pool first.
-//! Invariant: a client that takes nothing for long loses its connection, and so does one that asks
-//! for nothing.
+//! Invariant: a client that stops reading, or sends no request, loses its connection.
 
-use std::cell::{Cell, RefCell};
-use std::fs::File;
-use std::io::{self, IoSliceMut};
-use std::num::NonZeroU64;
-use std::ops::Range;
+use std::io::{self, IoSlice};
 use std::pin::Pin;
-use std::rc::Rc;
-use std::sync::Arc;
 use std::task::{Context, Poll, ready};
-use std::time::Duration;
 
-use actix_rt::net::TcpStream;
+use actix_http::Extensions;
 use actix_server::GracefulShutdownSignal;
-use roadstead_storage::FileRegion;
-use rustix::fs::Advice;
-use rustix::io::{Errno, ReadWriteFlags};
-use rustix::net::sockopt::set_tcp_cork;
-use tokio::io::{AsyncRead, AsyncWrite, Interest, ReadBuf};
-use tokio::task::JoinHandle;
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 use super::frames::Frames;
-use super::idle::{Idle, Requests};
+use super::goaway::GoAway;
+use super::http10::FirstRequest;
+use super::idle::Idle;
+use super::lane::Lane;
+use super::socket::Socket;
 use super::stall::Stall;
 use super::streams::Streams;
-use crate::http::limits::{
-    ANSWER_IDLE, BLOB_IDLE, FILE_CORKED_BYTES_MIN, FILE_READ_BYTES, FILE_TURN_BYTES,
-    FILE_WINDOW_BYTES,
-};
+use crate::http::limits::DISCONNECT_TIME;
+use crate::net::tls::{Encrypted, PeerIdentity};
 
 /// One connection.
 pub(crate) struct Connection {
-    stream: TcpStream,
-    share: Share,
+    socket: Socket,
+    identity: Option<PeerIdentity>,
+    protocol: Protocol,
     idle: Idle,
     stall: Stall,
-    // Of HTTP/2.
-    frames: Frames,
+    /// Bounds the wait to send TLS close_notify.
+    closing: Stall,
 }
 
-/// What the answers on a connection share with it.
-pub(crate) enum Share {
-    /// Files are sent as they lie.
-    Lane(Lane),
-    /// HTTP/2 puts its own bytes between those of a file, and has many requests open at once.
-    Streams(Streams),
+enum Protocol {
+    Http1 {
+        lane: Lane,
+        first: FirstRequest,
+    },
+    Http2 {
+        streams: Streams,
+        frames: Frames,
+        goaway: GoAway,
+    },
 }
 
 impl Connection {
-    /// A connection for HTTP/1.
-    pub(crate) fn http1(stream: TcpStream) -> Self {
-        // actix-http ends those that are idle when the server stops.
-        Self::new(stream, Share::Lane(Lane::default()), Idle::new(None))
+    /// A connection for HTTP/1. actix-http closes it when the server stops.
+    pub(super) fn http1(socket: Socket, identity: Option<PeerIdentity>) -> Self {
+        let protocol = Protocol::Http1 {
+            lane: Lane::default(),
+            first: FirstRequest::default(),
+        };
+        Self::new(socket, identity, protocol, Idle::new(None))
     }
 
-    /// A connection for HTTP/2. `draining` is over when the server begins to stop.
-    pub(crate) fn http2(stream: TcpStream, draining: GracefulShutdownSignal) -> Self {
-        let draining = async move { draining.notified().await };
-        let idle = Idle::new(Some(Box::pin(draining)));
-        Self::new(stream, Share::Streams(Streams::default()), idle)
+    /// A connection for HTTP/2. `draining` fires when the server begins to stop.
+    pub(super) fn http2(
+        socket: Socket,
+        identity: Option<PeerIdentity>,
+        draining: &GracefulShutdownSignal,
+    ) -> Self {
+        let notified = || {
+            let draining = draining.clone();
+            async move { draining.notified().await }
+        };
+        let protocol = Protocol::Http2 {
+            streams: Streams::default(),
+            frames: Frames::new(),
+            goaway: GoAway::after(notified()),
+        };
+        let idle = Idle::new(Some(Box::pin(notified())));
+        Self::new(socket, identity, protocol, idle)
     }
 
-    fn new(stream: TcpStream, share: Share, idle: Idle) -> Self {
+    fn new(socket: Socket, identity: Option<PeerIdentity>, protocol: Protocol, idle: Idle) -> Self {
         Self {
-            stream,
-            share,
+            socket,
+            identity,
+            protocol,
             idle,
             stall: Stall::default(),
-            frames: Frames::new(),
+            closing: Stall::default(),
         }
     }
 
-    /// What answers are to know.
-    pub(crate) fn share(&self) -> &Share {
-        &self.share
+    /// Provides the connection data that handlers read.
+    pub(super) fn describe(&self, data: &mut Extensions) {
+        data.insert(self.idle.requests().clone());
+        match &self.protocol {
+            Protocol::Http1 { lane, .. } => drop(data.insert(lane.clone())),
+            Protocol::Http2 { streams, .. } => drop(data.insert(streams.clone())),
+        }
+        if matches!(self.socket, Socket::Tls(_)) {
+            data.insert(Encrypted);
+        }
+        if let Some(identity) = &self.identity {
+            data.insert(identity.clone());
+        }
     }
 
-    /// What requests are counted with.
-    pub(crate) fn requests(&self) -> &Requests {
-        self.idle.requests()
+    fn write_with(
+        &mut self,
+        context: &mut Context<'_>,
+        write: impl FnOnce(Pin<&mut Socket>, &mut Context<'_>) -> Poll<io::Result<usize>>,
+    ) -> Poll<io::Result<usize>> {
+        match &mut self.protocol {
+            Protocol::Http1 { lane, .. } => {
+                let written = write(Pin::new(&mut self.socket), context);
+                self.stall.judge(written, lane.patience(), context)
+            }
+            // Stalled HTTP/2 responses are detected in `poll_read`.
+            Protocol::Http2 { goaway, .. } => {
+                ready!(goaway.poll_write(&mut self.socket, context))?;
+                write(Pin::new(&mut self.socket), context)
+            }
+        }
     }
 }
 
@@ -97,24 +125,25 @@ impl AsyncRead for Connection {
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
         let this = self.get_mut();
-        // Here, since the client is listened to all the time.
-        if let Share::Streams(streams) = &this.share {
-            streams.judge(&mut this.stall, context)?;
-        }
-        let before = buffer.filled().len();
-        let read = Pin::new(&mut this.stream).poll_read(context, buffer);
+        let read = match &mut this.protocol {
+            Protocol::Http1 { first, .. } => first.poll_read(&mut this.socket, context, buffer),
+            Protocol::Http2 {
+                streams, frames, ..
+            } => {
+                // Checked here because h2 always polls for input.
+                streams.judge(&mut this.stall, context)?;
+                let before = buffer.filled().len();
+                let read = Pin::new(&mut this.socket).poll_read(context, buffer);
+                if !frames.look(&buffer.filled()[before..]) {
+                    return Poll::Ready(Err(io::Error::other("too many tiny DATA frames")));
+                }
+                read
+            }
+        };
         if read.is_pending() {
             this.idle.judge(context)?;
         }
-        ready!(read)?;
-        if matches!(this.share, Share::Lane(_)) {
-            return Poll::Ready(Ok(()));
-        }
-        if this.frames.look(&buffer.filled()[before..]) {
-            Poll::Ready(Ok(()))
-        } else {
-            Poll::Ready(Err(io::Error::other("too many small body chunks")))
-        }
+        read
     }
 }
 
@@ -124,333 +153,51 @@ impl AsyncWrite for Connection {
         context: &mut Context<'_>,
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
-        let this = self.get_mut();
-        let written = Pin::new(&mut this.stream).poll_write(context, bytes);
-        match &this.share {
-            Share::Lane(lane) => this.stall.judge(written, lane.patience(), context),
-            // What waits to be written is part of answers that wait, whose clients are judged.
-            Share::Streams(_) => written,
-        }
+        self.get_mut()
+            .write_with(context, |socket, context| socket.poll_write(context, bytes))
+    }
+
+    fn poll_write_vectored(
+        self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        slices: &[IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        self.get_mut().write_with(context, |socket, context| {
+            socket.poll_write_vectored(context, slices)
+        })
+    }
+
+    /// Lets h2 write a frame's header and payload in one system call.
+    fn is_write_vectored(&self) -> bool {
+        true
     }
 
     fn poll_flush(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         let this = self.get_mut();
-        if let Share::Lane(lane) = &this.share {
-            let before = lane.position();
-            let sent = lane.poll_send(&this.stream, context);
-            if lane.position() != before || lane.is_loading() {
-                this.stall.moved();
+        match &mut this.protocol {
+            Protocol::Http1 { lane, .. } => {
+                let before = lane.position();
+                let flushed = match lane.poll_send(&mut this.socket, context)? {
+                    Poll::Ready(()) => Pin::new(&mut this.socket).poll_flush(context),
+                    Poll::Pending => Poll::Pending,
+                };
+                if lane.position() != before || lane.is_loading() {
+                    this.stall.moved();
+                }
+                this.stall.judge(flushed, lane.patience(), context)
             }
-            ready!(this.stall.judge(sent, lane.patience(), context))?;
+            Protocol::Http2 { goaway, .. } => {
+                // h2 flushes on every poll, and only after whole frames and header blocks.
+                goaway.check(context);
+                ready!(goaway.poll_write(&mut this.socket, context))?;
+                Pin::new(&mut this.socket).poll_flush(context)
+            }
         }
-        Pin::new(&mut this.stream).poll_flush(context)
     }
 
     fn poll_shutdown(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.get_mut().stream).poll_shutdown(context)
-    }
-}
-
-/// What a connection and the answers on it share: the part of a file that is sent next, and whether
-/// the answer is a blob.
-#[derive(Clone, Default)]
-pub(crate) struct Lane {
-    transfer: Rc<RefCell<Option<Transfer>>>,
-    is_blob: Rc<Cell<bool>>,
-}
-
-impl Lane {
-    /// Leaves a part of a file to be sent. `sent` is told of every byte that the kernel takes.
-    ///
-    /// Only one answer is under way on a connection, so that nothing else lies there.
-    pub(crate) fn put(&self, region: FileRegion, sent: Sent) {
-        debug_assert!(
-            self.transfer.borrow().is_none(),
-            "overlapping responses on one connection"
-        );
-        *self.transfer.borrow_mut() = Some(Transfer {
-            loaded: region.range.start,
-            rest: region.range,
-            file: region.file,
-            loading: None,
-            is_corked: false,
-            sent,
-            outcome: None,
-        });
-    }
-
-    /// Says whether the next answer is a blob, which proxies take in parts with long rests.
-    pub(crate) fn expect_blob(&self, is_blob: bool) {
-        self.is_blob.set(is_blob);
-    }
-
-    /// How long the client may take nothing.
-    fn patience(&self) -> Duration {
-        if self.is_blob.get() {
-            BLOB_IDLE
-        } else {
-            ANSWER_IDLE
-        }
-    }
-
-    /// How the sending ended, once it has. Meant for the task of the connection, which is woken.
-    pub(crate) fn take_outcome(&self) -> Option<Result<(), Failure>> {
-        let mut slot = self.transfer.borrow_mut();
-        let outcome = slot.as_mut()?.outcome.take()?;
-        *slot = None;
-        Some(outcome)
-    }
-
-    /// How far the file was sent, if there is one.
-    fn position(&self) -> Option<u64> {
-        self.transfer
-            .borrow()
-            .as_ref()
-            .map(|transfer| transfer.rest.start)
-    }
-
-    /// Whether the disk is waited for, and not the client.
-    fn is_loading(&self) -> bool {
-        let slot = self.transfer.borrow();
-        slot.as_ref()
-            .is_some_and(|transfer| transfer.loading.is_some())
-    }
-
-    /// Sends no more of what lies here.
-    pub(crate) fn clear(&self) {
-        *self.transfer.borrow_mut() = None;
-    }
-
-    /// Sends what lies here. An error is one of the connection; one of the file is an outcome.
-    fn poll_send(&self, stream: &TcpStream, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        let mut slot = self.transfer.borrow_mut();
-        let Some(transfer) = slot.as_mut().filter(|transfer| transfer.outcome.is_none()) else {
-            return Poll::Ready(Ok(()));
-        };
-        transfer.cork(stream);
-        let outcome = ready!(transfer.poll(stream, context))?;
-        transfer.uncork(stream);
-        transfer.outcome = Some(outcome);
-        // The answer is polled by the task that polls this.
-        context.waker().wake_by_ref();
-        Poll::Ready(Ok(()))
-    }
-}
-
-/// How many bytes of an answer went out on a lane.
-#[derive(Clone, Default)]
-pub(crate) struct Sent(Rc<Cell<u64>>);
-
-impl Sent {
-    /// The number so far.
-    pub(crate) fn bytes(&self) -> u64 {
-        self.0.get()
-    }
-}
-
-/// Why a part of a file was not sent to its end.
-#[derive(Debug, thiserror::Error)]
-pub(crate) enum Failure {
-    /// The file system cannot do it, and nothing was sent.
-    #[error("the filesystem does not support sendfile")]
-    Unsupported,
-    /// The file ends too early.
-    #[error("unexpected end of file at offset {0}")]
-    Short(u64),
-    /// The file cannot be read.
-    #[error("cannot read the file")]
-    Unreadable(#[source] io::Error),
-}
-
-/// The part of a file that is being sent.
-struct Transfer {
-    file: Arc<File>,
-    /// What was not sent yet.
-    rest: Range<u64>,
-    /// Up to where it lies in memory.
-    loaded: u64,
-    loading: Option<JoinHandle<()>>,
-    is_corked: bool,
-    sent: Sent,
-    outcome: Option<Result<(), Failure>>,
-}
-
-impl Transfer {
-    /// Has the kernel hold back what fills no packet. It sends a file in pieces of some pages, and
-    /// each would go out by itself, with all that a packet costs. Only a hint.
-    fn cork(&mut self, stream: &TcpStream) {
-        if !self.is_corked && self.rest.end - self.rest.start >= FILE_CORKED_BYTES_MIN {
-            self.is_corked = set_tcp_cork(stream, true).is_ok();
-        }
-    }
-
-    /// Has it send the rest.
-    fn uncork(&mut self, stream: &TcpStream) {
-        if self.is_corked {
-            // If it fails the connection is gone; else the kernel waits a fifth of a second.
-            let _ = set_tcp_cork(stream, false);
-            self.is_corked = false;
-        }
-    }
-
-    fn poll(
-        &mut self,
-        stream: &TcpStream,
-        context: &mut Context<'_>,
-    ) -> Poll<io::Result<Result<(), Failure>>> {
-        let turn_ends = self.rest.start.saturating_add(FILE_TURN_BYTES);
-        while !self.rest.is_empty() {
-            if self.rest.start >= turn_ends {
-                context.waker().wake_by_ref();
-                return Poll::Pending;
-            }
-            ready!(self.poll_loaded(context));
-            ready!(stream.poll_write_ready(context))?;
-            let mut position = self.rest.start;
-            // At most FILE_WINDOW_BYTES, so it fits.
-            let count = (self.loaded - position) as usize;
-            let sent = stream.try_io(Interest::WRITABLE, || {
-                let sent = rustix::fs::sendfile(stream, &self.file, Some(&mut position), count);
-                sent.map_err(io::Error::from)
-            });
-            match sent {
-                Ok(0) => return Poll::Ready(Ok(Err(Failure::Short(self.rest.start)))),
-                Ok(sent) => {
-                    self.rest.start += sent as u64;
-                    self.sent.0.set(self.sent.0.get() + sent as u64);
-                }
-                Err(error) => match self.judged(error) {
-                    Ok(None) => {}
-                    Ok(Some(failure)) => return Poll::Ready(Ok(Err(failure))),
-                    Err(error) => return Poll::Ready(Err(error)),
-                },
-            }
-        }
-        Poll::Ready(Ok(Ok(())))
-    }
-
-    /// Tells the file's failures from the connection's errors. `None`: try again.
-    fn judged(&self, error: io::Error) -> io::Result<Option<Failure>> {
-        if let io::ErrorKind::WouldBlock | io::ErrorKind::Interrupted = error.kind() {
-            return Ok(None);
-        }
-        match Errno::from_io_error(&error) {
-            Some(Errno::INVAL | Errno::NOSYS | Errno::OPNOTSUPP) if self.sent.bytes() == 0 => {
-                Ok(Some(Failure::Unsupported))
-            }
-            Some(
-                Errno::IO
-                | Errno::INVAL
-                | Errno::STALE
-                | Errno::OVERFLOW
-                | Errno::BADF
-                | Errno::ACCESS
-                | Errno::PERM,
-            ) => Ok(Some(Failure::Unreadable(error))),
-            _ => Err(error),
-        }
-    }
-
-    /// Waits until the next bytes lie in memory, as far as that can be told.
-    fn poll_loaded(&mut self, context: &mut Context<'_>) -> Poll<()> {
-        if self.rest.start < self.loaded {
-            return Poll::Ready(());
-        }
-        let end = self.rest.end.min(self.rest.start + FILE_WINDOW_BYTES);
-        let window = self.rest.start..end;
-        if self.loading.is_none() && !is_in_memory(&self.file, &window) {
-            let file = Arc::clone(&self.file);
-            let window = window.clone();
-            self.loading = Some(tokio::task::spawn_blocking(move || load(&file, window)));
-        }
-        if let Some(loading) = &mut self.loading {
-            // Only a runtime that ends, and with it the connection, does not do it.
-            let _ = ready!(Pin::new(loading).poll(context));
-            self.loading = None;
-        }
-        self.loaded = window.end;
-        Poll::Ready(())
-    }
-}
-
-/// Whether both ends of a part can be read without waiting for the disk. Where the file system
-/// cannot tell, it counts as absent.
-fn is_in_memory(file: &File, part: &Range<u64>) -> bool {
-    let is_there = |position| {
-        let mut byte = [0];
-        let buffers = &mut [IoSliceMut::new(&mut byte)];
-        rustix::io::preadv2(file, buffers, position, ReadWriteFlags::NOWAIT).is_ok()
-    };
-    is_there(part.start) && is_there(part.end - 1)
-}
-
-/// Reads a part of a file, so that it lies in memory, and has the kernel begin with the one after
-/// it. What cannot be read shows when it is sent. Runs on the blocking pool.
-fn load(file: &File, part: Range<u64>) {
-    // Only a hint: where it fails the next part comes later.
-    let _ = rustix::fs::fadvise(
-        file,
-        part.start,
-        NonZeroU64::new(2 * FILE_WINDOW_BYTES),
-        Advice::WillNeed,
-    );
-    let mut buffer = vec![0; FILE_READ_BYTES];
-    let mut position = part.start;
-    while position < part.end {
-        match rustix::io::pread(file, buffer.as_mut_slice(), position) {
-            Ok(0) => return,
-            Ok(read) => position += read as u64,
-            Err(Errno::INTR) => {}
-            Err(_) => return,
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use std::io::Write;
-
-    use super::*;
-
-    #[test]
-    fn failures_of_the_file_are_told_from_those_of_the_connection() {
-        let transfer = |bytes| Transfer {
-            file: Arc::new(tempfile::tempfile().unwrap()),
-            rest: 0..9,
-            loaded: 0,
-            loading: None,
-            is_corked: false,
-            sent: Sent(Rc::new(Cell::new(bytes))),
-            outcome: None,
-        };
-        let judged = |bytes, errno: Errno| transfer(bytes).judged(errno.into());
-        assert!(matches!(judged(0, Errno::AGAIN), Ok(None)));
-        assert!(matches!(judged(0, Errno::INTR), Ok(None)));
-        for errno in [Errno::INVAL, Errno::NOSYS, Errno::OPNOTSUPP] {
-            assert!(matches!(judged(0, errno), Ok(Some(Failure::Unsupported))));
-        }
-        assert!(matches!(
-            judged(1, Errno::INVAL),
-            Ok(Some(Failure::Unreadable(_)))
-        ));
-        assert!(matches!(
-            judged(0, Errno::IO),
-            Ok(Some(Failure::Unreadable(_)))
-        ));
-        assert!(judged(0, Errno::PIPE).is_err());
-        assert!(judged(0, Errno::CONNRESET).is_err());
-    }
-
-    #[test]
-    fn part_that_was_loaded_lies_in_memory() {
-        let mut file = tempfile::tempfile().unwrap();
-        file.write_all(&vec![7; 3 * FILE_READ_BYTES]).unwrap();
-        let part = 5..(3 * FILE_READ_BYTES as u64);
-        load(&file, part.clone());
-        // Where the file system cannot tell there is nothing to see.
-        let mut byte = [0];
-        let buffers = &mut [IoSliceMut::new(&mut byte)];
-        let told = rustix::io::preadv2(&file, buffers, 0, ReadWriteFlags::NOWAIT);
-        assert_eq!(is_in_memory(&file, &part), told.is_ok());
+        let this = self.get_mut();
+        let closed = Pin::new(&mut this.socket).poll_shutdown(context);
+        this.closing.judge(closed, DISCONNECT_TIME, context)
     }
 }

@@ -12,7 +12,7 @@ use futures::StreamExt;
 use futures::stream::BoxStream;
 use roadstead_storage::{BlobReader, Error as StorageError, FileRegion};
 
-use super::connection::{Failure, Lane, Sent};
+use super::lane::{Failure, Lane, Sent};
 
 /// A part of a file on its way over a lane.
 pub(crate) struct FileBody {

@@ -129,4 +129,19 @@ mod tests {
         }
         assert!(!frames.look(&frame(DATA, 0, 1)));
     }
+
+    #[test]
+    fn fuzz_frames() {
+        let sample = [
+            frame(1, 4, 5),
+            frame(DATA, 0, 1),
+            frame(DATA, PADDED, 3),
+            frame(DATA, 0, 130),
+        ];
+        crate::testing::fuzz::run(&[sample.concat()], |input| {
+            let counted = tiny(&[input.to_vec()]);
+            assert!(counted <= input.len() / HEAD);
+            counted > 0
+        });
+    }
 }

@@ -86,6 +86,8 @@ impl Idle {
             self.draining = None;
             self.patience = LAST_ANSWER_TIME;
             self.alarm = Alarm::default();
+            // Even a long-idle client must receive GOAWAY before the connection closes.
+            self.requests.0.idle_since.set(Instant::now());
         }
         let counts = &self.requests.0;
         let since = if counts.open.get() > 0 {

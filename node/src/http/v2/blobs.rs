@@ -17,8 +17,8 @@ use crate::http::response::{
     CONTENT_DIGEST, IMMUTABLE, LengthOnly, StreamedBlob, etag_matches, etag_of,
 };
 use crate::http::room;
-use crate::http::transport::connection::Lane;
 use crate::http::transport::file_body::FileBody;
+use crate::http::transport::lane::Lane;
 use crate::registry::OpenBlob;
 
 fn with_headers(mut response: HttpResponseBuilder, digest: &Digest) -> HttpResponseBuilder {
@@ -199,5 +199,17 @@ mod tests {
         ] {
             assert_eq!(parse_range(text, size).ok(), expected, "{text} of {size}");
         }
+    }
+
+    #[test]
+    fn fuzz_blob_ranges() {
+        crate::testing::fuzz::run_text(&["bytes=0-9", "bytes=-10", "bytes=90-"], |text| {
+            for size in [0, 1, 100, u64::MAX] {
+                for range in parse_range(text, size).into_iter().flatten() {
+                    assert!(range.start < range.end && range.end <= size);
+                }
+            }
+            parse_range(text, 100).is_ok()
+        });
     }
 }

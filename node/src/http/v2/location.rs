@@ -10,6 +10,7 @@ use roadstead_proto::{Digest, RepositoryName, UploadId};
 use url::Url;
 
 use crate::config::Http;
+use crate::net::tls::Encrypted;
 
 /// How addresses are made.
 #[derive(Debug, Clone)]
@@ -107,6 +108,7 @@ fn origin(request: &HttpRequest) -> Option<String> {
     let scheme = parameter(forwarded, "proto").or_else(|| first(headers, &FORWARDED_PROTO));
     let scheme = match scheme {
         Some(scheme) if scheme.eq_ignore_ascii_case("https") => "https",
+        None if request.conn_data::<Encrypted>().is_some() => "https",
         _ => "http",
     };
     Some(format!("{scheme}://{host}"))

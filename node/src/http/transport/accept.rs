@@ -1,0 +1,186 @@
+//! From a listening socket to requests: the TLS handshake, protocol selection and actix-http.
+
+use std::io;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use actix_http::error::DispatchError;
+use actix_http::{HttpService, Protocol};
+use actix_server::{GracefulShutdownSignal, ServerBuilder};
+use actix_service::{ServiceFactory, ServiceFactoryExt, fn_service, map_config};
+use actix_web::App;
+use actix_web::dev::AppConfig;
+use actix_web::web::ServiceConfig;
+use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
+use tokio::time::{sleep, timeout};
+
+use super::connection::Connection;
+use super::socket::Socket;
+use crate::http::limits::{
+    CONNECTION_WINDOW_BYTES, DISCONNECT_TIME, KEEP_ALIVE_MS, REQUEST_HEAD_TIME, STREAM_WINDOW_BYTES,
+};
+use crate::net::tls::{Acceptor, PeerIdentity};
+use crate::net::{ListenSocket, Listener};
+
+/// The start of the HTTP/2 connection preface (RFC 9113, 3.4).
+const H2_PREFACE: &[u8; 12] = b"PRI * HTTP/2";
+
+/// ALPN protocols in order of preference.
+const PROTOCOLS: [&[u8]; 3] = [b"h2", b"http/1.1", b"http/1.0"];
+
+/// Read buffer below TLS. Without one, rustls makes a system call for every 4 KiB.
+const TLS_READ_BYTES: usize = 32 * 1024;
+
+/// How long an idle HTTP/1 connection stays open at shutdown, for a request already in transit.
+const LAST_REQUEST_TIME: Duration = Duration::from_millis(500);
+
+const PLAINTEXT_REFUSAL: &[u8] = b"HTTP/1.0 400 Bad Request\r\n\r\nThis port requires HTTPS.\n";
+
+/// Registers handlers with each worker's application.
+pub(crate) type Routes = Arc<dyn Fn(&mut ServiceConfig) + Send + Sync>;
+
+type Accepted = (Connection, Protocol, Option<SocketAddr>);
+
+/// Adds a listener to a server.
+pub(crate) fn listen(
+    builder: ServerBuilder,
+    listener: Listener,
+    offers_http2: bool,
+    routes: Routes,
+) -> io::Result<ServerBuilder> {
+    let transport = Transport {
+        tls: listener.tls,
+        offers_http2,
+        draining: builder.graceful_shutdown_signal(),
+        routes,
+    };
+    match listener.socket {
+        ListenSocket::Tcp(bound) => builder.listen("http", bound.into_listener(), move || {
+            transport.clone().service(Socket::Tcp)
+        }),
+        ListenSocket::Unix(socket) => builder.listen_uds("http", socket, move || {
+            transport.clone().service(Socket::Unix)
+        }),
+    }
+}
+
+#[derive(Clone)]
+struct Transport {
+    tls: Option<Acceptor>,
+    offers_http2: bool,
+    draining: GracefulShutdownSignal,
+    routes: Routes,
+}
+
+impl Transport {
+    fn service<S: 'static>(self, wrap: fn(S) -> Socket) -> impl ServiceFactory<S, Config = ()> {
+        let http = http_service(&self.routes, self.draining.clone());
+        let accept = move |stream| {
+            let accepted = timeout(REQUEST_HEAD_TIME, self.clone().accept(wrap(stream)));
+            async {
+                Ok(accepted
+                    .await
+                    .map_err(|_| DispatchError::SlowRequestTimeout)??)
+            }
+        };
+        fn_service(accept).and_then(http)
+    }
+
+    async fn accept(self, mut socket: Socket) -> io::Result<Accepted> {
+        if let Some(stream) = socket.tcp() {
+            // Fails only if the client has already disconnected.
+            let _ = stream.set_nodelay(true);
+        }
+        let peer = socket.peer();
+        let mut identity = None;
+        if self.tls.is_some() || self.offers_http2 {
+            self.first_byte(&socket).await?;
+        }
+        if let Some(tls) = &self.tls {
+            let protocols = &PROTOCOLS[usize::from(!self.offers_http2)..];
+            let result = Box::pin(handshake(tls, socket, protocols)).await;
+            (socket, identity) = result.inspect_err(|error| {
+                // Other kinds are disconnects, such as those of TCP health checks.
+                if error.kind() == io::ErrorKind::InvalidData {
+                    let peer = peer.map(tracing::field::display);
+                    tracing::info!(peer, %error, "TLS handshake failed");
+                }
+            })?;
+        }
+        Ok(if self.offers_http2 && speaks_http2(&socket).await? {
+            (
+                Connection::http2(socket, identity, &self.draining),
+                Protocol::Http2,
+                peer,
+            )
+        } else {
+            (Connection::http1(socket, identity), Protocol::Http1, peer)
+        })
+    }
+
+    /// Waits until the client sends something. A silent client does not delay shutdown.
+    async fn first_byte(&self, socket: &Socket) -> io::Result<()> {
+        let mut byte = [0];
+        tokio::select! {
+            peeked = socket.peek(&mut byte) => peeked.map(drop),
+            () = closing(self.draining.clone()) => Err(io::ErrorKind::TimedOut.into()),
+        }
+    }
+}
+
+/// Completes when a stopping server closes its idle connections.
+async fn closing(draining: GracefulShutdownSignal) {
+    draining.notified().await;
+    sleep(LAST_REQUEST_TIME).await;
+}
+
+async fn handshake(
+    tls: &Acceptor,
+    socket: Socket,
+    protocols: &[&[u8]],
+) -> io::Result<(Socket, Option<PeerIdentity>)> {
+    let mut socket = BufReader::with_capacity(TLS_READ_BYTES, socket);
+    // An HTTP method starts with a letter; a TLS record does not.
+    if socket
+        .fill_buf()
+        .await?
+        .first()
+        .is_some_and(u8::is_ascii_uppercase)
+    {
+        socket.write_all(PLAINTEXT_REFUSAL).await?;
+        return Err(io::Error::new(
+            io::ErrorKind::InvalidData,
+            "the client sent plain HTTP",
+        ));
+    }
+    let (stream, identity) = tls.accept(socket, protocols).await?;
+    Ok((Socket::Tls(Box::new(stream)), identity))
+}
+
+async fn speaks_http2(socket: &Socket) -> io::Result<bool> {
+    if let Socket::Tls(stream) = socket {
+        return Ok(stream.get_ref().1.alpn_protocol() == Some(b"h2"));
+    }
+    let mut first = [0; H2_PREFACE.len()];
+    socket.peek(&mut first).await?;
+    Ok(first == *H2_PREFACE)
+}
+
+fn http_service(
+    routes: &Routes,
+    draining: GracefulShutdownSignal,
+) -> impl ServiceFactory<Accepted, Config = (), Error = DispatchError, InitError = ()> + use<> {
+    let keep_alive = roadstead_crash::bound("ROADSTEAD_KEEP_ALIVE_MS", KEEP_ALIVE_MS);
+    let app = App::new().configure(|config| routes(config));
+    HttpService::build()
+        .keep_alive(Duration::from_millis(keep_alive))
+        .client_request_timeout(REQUEST_HEAD_TIME)
+        .client_disconnect_timeout(DISCONNECT_TIME)
+        .h2_initial_window_size(STREAM_WINDOW_BYTES)
+        .h2_initial_connection_window_size(CONNECTION_WINDOW_BYTES)
+        .graceful_shutdown_signal(move || closing(draining.clone()))
+        .on_connect_ext(Connection::describe)
+        // Host names and schemes come from requests and connections, never from this.
+        .finish(map_config(app, |()| AppConfig::default()))
+}

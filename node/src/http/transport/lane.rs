@@ -1,0 +1,367 @@
+//! Sends file regions on an HTTP/1 connection, bypassing actix-http's buffers.
+//!
+//! A response leaves a region on the connection's [`Lane`]. The next flush, which follows the
+//! response head, sends it: with `sendfile` over plain TCP, otherwise through one buffer per
+//! worker. Regions that are not in the page cache are loaded by the blocking pool first.
+
+use std::cell::{Cell, RefCell};
+use std::fs::File;
+use std::io::{self, IoSliceMut};
+use std::num::NonZeroU64;
+use std::ops::Range;
+use std::os::unix::fs::FileExt;
+use std::pin::Pin;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::task::{Context, Poll, ready};
+use std::time::Duration;
+
+use roadstead_storage::FileRegion;
+use rustix::fs::Advice;
+use rustix::io::{Errno, ReadWriteFlags};
+use rustix::net::sockopt::set_tcp_cork;
+use tokio::io::{AsyncWrite, Interest};
+use tokio::task::JoinHandle;
+
+use super::socket::Socket;
+use crate::http::limits::{
+    ANSWER_IDLE, BLOB_IDLE, FILE_CORKED_BYTES_MIN, FILE_READ_BYTES, FILE_TURN_BYTES,
+    FILE_WINDOW_BYTES,
+};
+
+/// Bytes copied per write without `sendfile`: as many as rustls buffers, so none is read twice.
+const COPY_BYTES: usize = 64 * 1024;
+
+/// What a connection and the answers on it share: the part of a file that is sent next, and whether
+/// the answer is a blob.
+#[derive(Clone, Default)]
+pub(crate) struct Lane {
+    transfer: Rc<RefCell<Option<Transfer>>>,
+    is_blob: Rc<Cell<bool>>,
+}
+
+impl Lane {
+    /// Leaves a part of a file to be sent. `sent` is told of every byte that the kernel takes.
+    ///
+    /// Only one answer is under way on a connection, so that nothing else lies there.
+    pub(crate) fn put(&self, region: FileRegion, sent: Sent) {
+        debug_assert!(
+            self.transfer.borrow().is_none(),
+            "overlapping responses on one connection"
+        );
+        *self.transfer.borrow_mut() = Some(Transfer {
+            loaded: region.range.start,
+            rest: region.range,
+            file: region.file,
+            loading: None,
+            is_corked: false,
+            sent,
+            outcome: None,
+        });
+    }
+
+    /// Says whether the next answer is a blob, which proxies take in parts with long rests.
+    pub(crate) fn expect_blob(&self, is_blob: bool) {
+        self.is_blob.set(is_blob);
+    }
+
+    /// How long the client may take nothing.
+    pub(super) fn patience(&self) -> Duration {
+        if self.is_blob.get() {
+            BLOB_IDLE
+        } else {
+            ANSWER_IDLE
+        }
+    }
+
+    /// How the sending ended, once it has. Meant for the task of the connection, which is woken.
+    pub(crate) fn take_outcome(&self) -> Option<Result<(), Failure>> {
+        let mut slot = self.transfer.borrow_mut();
+        let outcome = slot.as_mut()?.outcome.take()?;
+        *slot = None;
+        Some(outcome)
+    }
+
+    /// How far the file was sent, if there is one.
+    pub(super) fn position(&self) -> Option<u64> {
+        self.transfer
+            .borrow()
+            .as_ref()
+            .map(|transfer| transfer.rest.start)
+    }
+
+    /// Whether the disk is waited for, and not the client.
+    pub(super) fn is_loading(&self) -> bool {
+        let slot = self.transfer.borrow();
+        slot.as_ref()
+            .is_some_and(|transfer| transfer.loading.is_some())
+    }
+
+    /// Sends no more of what lies here.
+    pub(crate) fn clear(&self) {
+        *self.transfer.borrow_mut() = None;
+    }
+
+    /// Sends what lies here. An error is one of the connection; one of the file is an outcome.
+    pub(super) fn poll_send(
+        &self,
+        stream: &mut Socket,
+        context: &mut Context<'_>,
+    ) -> Poll<io::Result<()>> {
+        let mut slot = self.transfer.borrow_mut();
+        let Some(transfer) = slot.as_mut().filter(|transfer| transfer.outcome.is_none()) else {
+            return Poll::Ready(Ok(()));
+        };
+        transfer.cork(stream);
+        let outcome = ready!(transfer.poll(stream, context))?;
+        transfer.uncork(stream);
+        transfer.outcome = Some(outcome);
+        // The answer is polled by the task that polls this.
+        context.waker().wake_by_ref();
+        Poll::Ready(Ok(()))
+    }
+}
+
+/// How many bytes of an answer went out on a lane.
+#[derive(Clone, Default)]
+pub(crate) struct Sent(Rc<Cell<u64>>);
+
+impl Sent {
+    /// The number so far.
+    pub(crate) fn bytes(&self) -> u64 {
+        self.0.get()
+    }
+}
+
+/// Why a part of a file was not sent to its end.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum Failure {
+    /// The file system cannot do it, and nothing was sent.
+    #[error("the filesystem does not support sendfile")]
+    Unsupported,
+    /// The file ends too early.
+    #[error("unexpected end of file at offset {0}")]
+    Short(u64),
+    /// The file cannot be read.
+    #[error("cannot read the file")]
+    Unreadable(#[source] io::Error),
+}
+
+/// The part of a file that is being sent.
+struct Transfer {
+    file: Arc<File>,
+    /// What was not sent yet.
+    rest: Range<u64>,
+    /// Up to where it lies in memory.
+    loaded: u64,
+    loading: Option<JoinHandle<()>>,
+    is_corked: bool,
+    sent: Sent,
+    outcome: Option<Result<(), Failure>>,
+}
+
+impl Transfer {
+    /// Has the kernel hold back what fills no packet. It sends a file in pieces of some pages, and
+    /// each would go out by itself, with all that a packet costs. Only a hint.
+    fn cork(&mut self, stream: &Socket) {
+        if !self.is_corked && self.rest.end - self.rest.start >= FILE_CORKED_BYTES_MIN {
+            self.is_corked = stream
+                .tcp()
+                .is_some_and(|tcp| set_tcp_cork(tcp, true).is_ok());
+        }
+    }
+
+    /// Has it send the rest.
+    fn uncork(&mut self, stream: &Socket) {
+        if self.is_corked
+            && let Some(stream) = stream.tcp()
+        {
+            // If it fails the connection is gone; else the kernel waits a fifth of a second.
+            let _ = set_tcp_cork(stream, false);
+            self.is_corked = false;
+        }
+    }
+
+    fn poll(
+        &mut self,
+        stream: &mut Socket,
+        context: &mut Context<'_>,
+    ) -> Poll<io::Result<Result<(), Failure>>> {
+        let turn_ends = self.rest.start.saturating_add(FILE_TURN_BYTES);
+        while !self.rest.is_empty() {
+            if self.rest.start >= turn_ends {
+                context.waker().wake_by_ref();
+                return Poll::Pending;
+            }
+            ready!(self.poll_loaded(context));
+            let mut position = self.rest.start;
+            // At most FILE_WINDOW_BYTES, so it fits.
+            let count = (self.loaded - position) as usize;
+            let sent = if let Socket::Tcp(stream) = &*stream {
+                ready!(stream.poll_write_ready(context))?;
+                stream.try_io(Interest::WRITABLE, || {
+                    let sent = rustix::fs::sendfile(stream, &self.file, Some(&mut position), count);
+                    sent.map_err(io::Error::from)
+                })
+            } else {
+                ready!(self.poll_copy(stream, count, context))
+            };
+            match sent {
+                Ok(0) => return Poll::Ready(Ok(Err(Failure::Short(self.rest.start)))),
+                Ok(sent) => {
+                    self.rest.start += sent as u64;
+                    self.sent.0.set(self.sent.0.get() + sent as u64);
+                }
+                Err(error) => match self.judged(error) {
+                    Ok(None) => {}
+                    Ok(Some(failure)) => return Poll::Ready(Ok(Err(failure))),
+                    Err(error) => return Poll::Ready(Err(error)),
+                },
+            }
+        }
+        Poll::Ready(Ok(Ok(())))
+    }
+
+    /// Sends up to `count` bytes through user space. Returns zero at the end of the file.
+    fn poll_copy(
+        &self,
+        stream: &mut Socket,
+        count: usize,
+        context: &mut Context<'_>,
+    ) -> Poll<io::Result<usize>> {
+        thread_local! {
+            static BUFFER: RefCell<Vec<u8>> = RefCell::new(vec![0; COPY_BYTES]);
+        }
+        ready!(Pin::new(&mut *stream).poll_flush(context))?;
+        BUFFER.with_borrow_mut(|buffer| {
+            let buffer = &mut buffer[..count.min(COPY_BYTES)];
+            let read = self.file.read_at(buffer, self.rest.start)?;
+            Pin::new(stream).poll_write(context, &buffer[..read])
+        })
+    }
+
+    /// Tells the file's failures from the connection's errors. `None`: try again.
+    fn judged(&self, error: io::Error) -> io::Result<Option<Failure>> {
+        if let io::ErrorKind::WouldBlock | io::ErrorKind::Interrupted = error.kind() {
+            return Ok(None);
+        }
+        match Errno::from_io_error(&error) {
+            Some(Errno::INVAL | Errno::NOSYS | Errno::OPNOTSUPP) if self.sent.bytes() == 0 => {
+                Ok(Some(Failure::Unsupported))
+            }
+            Some(
+                Errno::IO
+                | Errno::INVAL
+                | Errno::STALE
+                | Errno::OVERFLOW
+                | Errno::BADF
+                | Errno::ACCESS
+                | Errno::PERM,
+            ) => Ok(Some(Failure::Unreadable(error))),
+            _ => Err(error),
+        }
+    }
+
+    /// Waits until the next bytes lie in memory, as far as that can be told.
+    fn poll_loaded(&mut self, context: &mut Context<'_>) -> Poll<()> {
+        if self.rest.start < self.loaded {
+            return Poll::Ready(());
+        }
+        let end = self.rest.end.min(self.rest.start + FILE_WINDOW_BYTES);
+        let window = self.rest.start..end;
+        if self.loading.is_none() && !is_in_memory(&self.file, &window) {
+            let file = Arc::clone(&self.file);
+            let window = window.clone();
+            self.loading = Some(tokio::task::spawn_blocking(move || load(&file, window)));
+        }
+        if let Some(loading) = &mut self.loading {
+            // Only a runtime that ends, and with it the connection, does not do it.
+            let _ = ready!(Pin::new(loading).poll(context));
+            self.loading = None;
+        }
+        self.loaded = window.end;
+        Poll::Ready(())
+    }
+}
+
+/// Whether both ends of a part can be read without waiting for the disk. Where the file system
+/// cannot tell, it counts as absent.
+fn is_in_memory(file: &File, part: &Range<u64>) -> bool {
+    let is_there = |position| {
+        let mut byte = [0];
+        let buffers = &mut [IoSliceMut::new(&mut byte)];
+        rustix::io::preadv2(file, buffers, position, ReadWriteFlags::NOWAIT).is_ok()
+    };
+    is_there(part.start) && is_there(part.end - 1)
+}
+
+/// Reads a part of a file, so that it lies in memory, and has the kernel begin with the one after
+/// it. What cannot be read shows when it is sent. Runs on the blocking pool.
+fn load(file: &File, part: Range<u64>) {
+    // Only a hint: where it fails the next part comes later.
+    let _ = rustix::fs::fadvise(
+        file,
+        part.start,
+        NonZeroU64::new(2 * FILE_WINDOW_BYTES),
+        Advice::WillNeed,
+    );
+    let mut buffer = vec![0; FILE_READ_BYTES];
+    let mut position = part.start;
+    while position < part.end {
+        match rustix::io::pread(file, buffer.as_mut_slice(), position) {
+            Ok(0) => return,
+            Ok(read) => position += read as u64,
+            Err(Errno::INTR) => {}
+            Err(_) => return,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::Write;
+
+    use super::*;
+
+    #[test]
+    fn failures_of_the_file_are_told_from_those_of_the_connection() {
+        let transfer = |bytes| Transfer {
+            file: Arc::new(tempfile::tempfile().unwrap()),
+            rest: 0..9,
+            loaded: 0,
+            loading: None,
+            is_corked: false,
+            sent: Sent(Rc::new(Cell::new(bytes))),
+            outcome: None,
+        };
+        let judged = |bytes, errno: Errno| transfer(bytes).judged(errno.into());
+        assert!(matches!(judged(0, Errno::AGAIN), Ok(None)));
+        assert!(matches!(judged(0, Errno::INTR), Ok(None)));
+        for errno in [Errno::INVAL, Errno::NOSYS, Errno::OPNOTSUPP] {
+            assert!(matches!(judged(0, errno), Ok(Some(Failure::Unsupported))));
+        }
+        assert!(matches!(
+            judged(1, Errno::INVAL),
+            Ok(Some(Failure::Unreadable(_)))
+        ));
+        assert!(matches!(
+            judged(0, Errno::IO),
+            Ok(Some(Failure::Unreadable(_)))
+        ));
+        assert!(judged(0, Errno::PIPE).is_err());
+        assert!(judged(0, Errno::CONNRESET).is_err());
+    }
+
+    #[test]
+    fn part_that_was_loaded_lies_in_memory() {
+        let mut file = tempfile::tempfile().unwrap();
+        file.write_all(&vec![7; 3 * FILE_READ_BYTES]).unwrap();
+        let part = 5..(3 * FILE_READ_BYTES as u64);
+        load(&file, part.clone());
+        // Where the file system cannot tell there is nothing to see.
+        let mut byte = [0];
+        let buffers = &mut [IoSliceMut::new(&mut byte)];
+        let told = rustix::io::preadv2(&file, buffers, 0, ReadWriteFlags::NOWAIT);
+        assert_eq!(is_in_memory(&file, &part), told.is_ok());
+    }
+}

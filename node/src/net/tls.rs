@@ -1,0 +1,135 @@
+//! TLS termination for the registry API.
+
+mod acme;
+mod certificate;
+mod clients;
+
+use std::io;
+use std::sync::Arc;
+
+use rustls::ServerConfig;
+use rustls::crypto::aws_lc_rs::default_provider;
+use rustls::server::{ClientHello, NoServerSessionStorage, ResolvesServerCert};
+use rustls::sign::CertifiedKey;
+use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
+use tokio_rustls::LazyConfigAcceptor;
+use tokio_rustls::server::TlsStream;
+
+use self::acme::Issuer;
+use self::certificate::Certificate;
+pub(crate) use self::clients::PeerIdentity;
+use super::reload::Reloading;
+use crate::config::{CertificateSource, HttpTls};
+
+/// Connection data that is present on every TLS connection.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Encrypted;
+
+/// Performs server handshakes with the current certificates. Clones share them.
+#[derive(Clone, Debug)]
+pub(crate) struct Acceptor {
+    config: Reloading<ServerConfig>,
+    source: Source,
+    verifies_clients: bool,
+}
+
+#[derive(Clone, Debug)]
+enum Source {
+    Files(Reloading<Certificate>),
+    Acme(Arc<Issuer>),
+}
+
+impl Acceptor {
+    /// Loads the certificates. An error names the file and the cause.
+    pub(crate) fn open(settings: &HttpTls) -> Result<Self, String> {
+        let source = match settings.certificate.clone() {
+            CertificateSource::Files { certificate, key } => {
+                let paths = vec![certificate.clone(), key.clone()];
+                let parse = move |files: &[Vec<u8>]| {
+                    Certificate::parse((&certificate, &files[0]), (&key, &files[1]))
+                };
+                Source::Files(Reloading::watch("http.tls.certificate", paths, parse)?)
+            }
+            CertificateSource::Acme(acme) => Source::Acme(Arc::new(Issuer::open(acme)?)),
+        };
+        let config = Reloading::watch("http.tls.clientcas", settings.client_cas.clone(), {
+            let (settings, source) = (settings.clone(), source.clone());
+            move |client_cas| server_config(&settings, source.clone(), client_cas)
+        })?;
+        Ok(Self {
+            config,
+            source,
+            verifies_clients: settings.client_auth.is_verified,
+        })
+    }
+
+    /// Obtains and renews ACME certificates until dropped. Does nothing for certificate files.
+    pub(crate) async fn maintain(self) {
+        if let Source::Acme(issuer) = self.source {
+            issuer.maintain().await;
+        }
+    }
+
+    /// The earliest expiry of a served certificate in Unix seconds; zero while one is missing.
+    pub(crate) fn expires(&self) -> i64 {
+        match &self.source {
+            Source::Files(certificate) => certificate.get().validity.end,
+            Source::Acme(issuer) => issuer.expires(),
+        }
+    }
+
+    /// Performs a handshake, offering `protocols` in ALPN.
+    pub(crate) async fn accept<S: AsyncRead + AsyncWrite + Unpin>(
+        &self,
+        stream: S,
+        protocols: &[&[u8]],
+    ) -> io::Result<(TlsStream<S>, Option<PeerIdentity>)> {
+        let start = LazyConfigAcceptor::new(rustls::server::Acceptor::default(), stream).await?;
+        if let Source::Acme(issuer) = &self.source
+            && let Some(challenge) = issuer.challenge(&start.client_hello())
+        {
+            // This handshake skips client authentication, so it must never carry a request.
+            start.into_stream(challenge).await?.shutdown().await?;
+            return Err(io::ErrorKind::ConnectionAborted.into());
+        }
+        let mut config = ServerConfig::clone(&self.config.get());
+        config.alpn_protocols = protocols.iter().map(|name| name.to_vec()).collect();
+        let stream = start.into_stream(Arc::new(config)).await?;
+        let chain = stream.get_ref().1.peer_certificates();
+        let verified = chain.filter(|_| self.verifies_clients);
+        let identity = verified.and_then(|chain| PeerIdentity::of(chain.first()?));
+        Ok((stream, identity))
+    }
+}
+
+impl ResolvesServerCert for Source {
+    fn resolve(&self, hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
+        let certificate = match self {
+            Self::Files(certificate) => certificate.get(),
+            Self::Acme(issuer) => issuer.certificate(hello.server_name())?,
+        };
+        Some(Arc::clone(&certificate.key))
+    }
+}
+
+fn server_config(
+    settings: &HttpTls,
+    source: Source,
+    client_cas: &[Vec<u8>],
+) -> Result<ServerConfig, String> {
+    let mut provider = default_provider();
+    provider
+        .cipher_suites
+        .retain(|suite| settings.cipher_suites.contains(&suite.suite()));
+    let mut config = ServerConfig::builder_with_provider(Arc::new(provider))
+        .with_safe_default_protocol_versions()
+        .map_err(|error| error.to_string())?
+        .with_client_cert_verifier(clients::verifier(settings, client_cas)?)
+        .with_cert_resolver(Arc::new(source));
+    if !client_cas.is_empty() {
+        // A resumed session is not verified again and could outlive the client's certificate.
+        config.session_storage = Arc::new(NoServerSessionStorage {});
+        config.send_tls13_tickets = 0;
+    }
+    Ok(config)
+}
