@@ -16,6 +16,7 @@ use crate::error::Result;
 use crate::path::ObjectKey;
 use crate::store::{BlobStore, BlobWriter, ObjectInfo};
 
+pub mod large;
 pub mod listing;
 pub mod marking;
 pub mod reading;
@@ -122,6 +123,9 @@ where
             take_over_beyond_the_bytes_is_refused
             take_over_onto_an_object_is_refused
             upload_does_not_take_over_itself;
+        large:
+            parts_after_the_checkpoint_are_dropped
+            parts_are_taken_over;
         listing:
             objects_and_unfinished_writes_are_listed
             prefix_is_text

@@ -203,6 +203,26 @@ impl Error {
         }
     }
 
+    pub(crate) fn unavailable(subject: impl Into<String>, source: impl Into<Cause>) -> Self {
+        Self::Unavailable {
+            subject: subject.into(),
+            source: source.into(),
+        }
+    }
+
+    /// A setting is wrong; `reason` says what to do about it.
+    pub(crate) fn misconfigured(
+        setting: impl Into<String>,
+        reason: impl Into<String>,
+        source: Option<Cause>,
+    ) -> Self {
+        Self::Unsuitable {
+            subject: setting.into(),
+            reason: reason.into(),
+            source,
+        }
+    }
+
     pub(crate) fn not_found(subject: impl Into<String>) -> Self {
         Self::NotFound {
             subject: subject.into(),

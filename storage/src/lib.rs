@@ -31,16 +31,20 @@
 //! ```
 //!
 //! Modules in reading order: [`path`], [`store`], [`checkpoint`], [`marker`], [`error`],
-//! [`memory`], [`filesystem`], [`s3`] with what it shares with others (`parts`), then the
-//! decorators [`measured`] and [`faulty`].
+//! [`memory`], [`filesystem`], what object stores share (`parts`, `remote`), [`s3`], `rest` with
+//! [`gcs`], [`azure`] and [`swift`], then the decorators [`middleware`], [`measured`] and [`faulty`].
 
 pub mod action;
+pub mod azure;
+pub mod batch_delete;
 pub mod checkpoint;
 #[cfg(any(test, feature = "contract"))]
 pub mod contract;
 pub mod error;
 pub mod faulty;
 pub mod filesystem;
+mod forward;
+pub mod gcs;
 mod key_locks;
 pub mod limits;
 pub mod marker;
@@ -48,8 +52,13 @@ pub mod measured;
 pub mod memory;
 mod parts;
 pub mod path;
+mod remote;
+mod rest;
 pub mod s3;
+mod secret;
 pub mod store;
+pub mod swift;
+mod transport;
 
 pub use action::Action;
 pub use checkpoint::Checkpoint;
@@ -60,5 +69,7 @@ pub use marker::Marker;
 pub use measured::{Measured, Observer, Outcome};
 pub use memory::Memory;
 pub use path::ObjectKey;
+pub use rest::Buffers;
 pub use s3::S3;
+pub use secret::Secret;
 pub use store::{BlobReader, BlobStore, BlobWriter, FileRegion, ObjectInfo};

@@ -3,6 +3,7 @@
 //! It knows no metrics library and changes nothing about what the store does.
 
 use std::fmt;
+use std::net::IpAddr;
 use std::ops::Range;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -235,8 +236,17 @@ impl BlobStore for Measured {
     }
 
     async fn redirect_url(&self, key: &ObjectKey, valid_for: Duration) -> Result<Option<Url>> {
+        self.redirect_url_for(key, valid_for, None).await
+    }
+
+    async fn redirect_url_for(
+        &self,
+        key: &ObjectKey,
+        valid_for: Duration,
+        client: Option<IpAddr>,
+    ) -> Result<Option<Url>> {
         let timer = self.start(Action::RedirectUrl);
-        timer.stop(self.inner.redirect_url(key, valid_for).await)
+        timer.stop(self.inner.redirect_url_for(key, valid_for, client).await)
     }
 
     async fn read_marker(&self) -> Result<Option<Marker>> {

@@ -20,6 +20,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 
 use crate::error::Result;
+use crate::limits::{PART_BYTES_MAX, PARTS_AT_ONCE};
 
 mod block;
 mod budget;
@@ -34,8 +35,33 @@ mod writer;
 pub(crate) use budget::Budget;
 pub(crate) use opening::Opener;
 pub(crate) use payload::Part;
-pub(crate) use tail::parse;
+pub(crate) use tail::{name_of_segment, name_of_tail, parse, segment_owner};
 pub(crate) use writer::joined;
+
+/// What a service requires of multipart uploads.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct PartRules {
+    /// Every part but the last must have exactly this size (Cloudflare R2).
+    pub(crate) equal_bytes: Option<u64>,
+    /// An upload can only be completed with all of its parts (Ceph RGW).
+    pub(crate) needs_all_parts: bool,
+    /// Part numbers to skip on resume, because requests that use them may still be in flight.
+    pub(crate) number_gap: u32,
+    /// The largest range that one request copies.
+    pub(crate) copy_bytes_max: u64,
+}
+
+impl Default for PartRules {
+    /// The rules of Amazon S3.
+    fn default() -> Self {
+        Self {
+            equal_bytes: None,
+            needs_all_parts: false,
+            number_gap: PARTS_AT_ONCE as u32,
+            copy_bytes_max: PART_BYTES_MAX,
+        }
+    }
+}
 
 /// The requests of a store whose objects are made of parts.
 ///
@@ -45,6 +71,8 @@ pub(crate) use writer::joined;
 pub(crate) trait PartStore: fmt::Debug + Send + Sync + 'static {
     /// Begins every checkpoint: driver and format.
     fn tag(&self) -> &'static [u8];
+
+    fn rules(&self) -> PartRules;
 
     /// Stores an object in one request.
     async fn put(&self, name: &str, bytes: Bytes) -> Result<()>;
@@ -70,19 +98,25 @@ pub(crate) trait PartStore: fmt::Debug + Send + Sync + 'static {
     async fn put_part(&self, name: &str, upload: &str, number: u32, bytes: Bytes)
     -> Result<String>;
 
-    /// Stores a range of another object as a part, and answers its tag.
+    /// Copies a range of another object into a part and returns its tag, or `None` if the service
+    /// cannot copy that range.
     async fn copy_part(
         &self,
         source: &str,
         range: Range<u64>,
         to: (&str, &str, u32),
-    ) -> Result<String>;
+    ) -> Result<Option<String>>;
 
     /// Makes the object of the parts, in the order of their numbers. From then on no part reaches
     /// it. `size` is what comes of it.
     ///
     /// [`crate::Error::NotFound`] if there is no such upload, and no object of that size either.
     async fn complete(&self, name: &str, upload: &str, parts: &[Part], size: u64) -> Result<()>;
+
+    /// Like `complete`, for a takeover: the object only has to start with `parts`.
+    async fn fence(&self, name: &str, upload: &str, parts: &[Part], size: u64) -> Result<()> {
+        self.complete(name, upload, parts, size).await
+    }
 
     /// Ends the uploads in parts of a name, but for the one that its object is made of.
     async fn end_others(&self, name: &str, kept: Option<&str>) -> Result<()>;

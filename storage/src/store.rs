@@ -6,6 +6,7 @@
 use std::collections::HashSet;
 use std::fmt;
 use std::fs::File;
+use std::net::IpAddr;
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
@@ -219,6 +220,17 @@ pub trait BlobStore: fmt::Debug + Send + Sync + 'static {
     ///
     /// Nothing remains.
     async fn redirect_url(&self, key: &ObjectKey, valid_for: Duration) -> Result<Option<Url>>;
+
+    /// Like `redirect_url`, for a client whose address is known. Only middleware uses the address,
+    /// so a decorator around middleware must forward this method.
+    async fn redirect_url_for(
+        &self,
+        key: &ObjectKey,
+        valid_for: Duration,
+        _client: Option<IpAddr>,
+    ) -> Result<Option<Url>> {
+        self.redirect_url(key, valid_for).await
+    }
 
     /// The marker, or `None` on a store that has none.
     ///

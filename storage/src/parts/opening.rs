@@ -1,8 +1,10 @@
 //! How a writer comes to be: on a fresh key, from a checkpoint, or from another key.
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use futures::{StreamExt, TryStreamExt, stream};
 use tokio::runtime::Handle;
 
 use super::PartStore;
@@ -14,9 +16,12 @@ use super::writer::{Means, Writer, joined};
 use crate::checkpoint::Checkpoint;
 use crate::error::{Error, Result};
 use crate::key_locks::{KeyLock, KeyLocks};
-use crate::limits::{BUFFER_WAIT_TIME, PART_BYTES_MAX, PARTS_AT_ONCE};
+use crate::limits::{BUFFER_WAIT_TIME, PARTS_AT_ONCE};
 use crate::path::ObjectKey;
 use crate::store::BlobWriter;
+
+/// Size of the parts that pass through the node when the service cannot copy.
+const RELAYED_PART_BYTES: u64 = 16 << 20;
 
 /// Opens writers of one store.
 #[derive(Debug)]
@@ -140,7 +145,7 @@ async fn next_number(store: &dyn PartStore, name: &str, payload: &Payload) -> Re
         // Requests whose answer never came may still be under way.
         Ok(highest) => {
             check_tail(store, payload).await?;
-            Ok(highest.map_or(after, |highest| highest.max(after)) + PARTS_AT_ONCE as u32 + 1)
+            Ok(highest.map_or(after, |highest| highest.max(after)) + store.rules().number_gap + 1)
         }
         Err(Error::NotFound { subject, source }) => match store.size(name).await {
             Ok(_) => Err(Error::already_exists(name)),
@@ -225,7 +230,7 @@ impl TakingOver {
         Ok(buffer)
     }
 
-    async fn of_object(&self, range: std::ops::Range<u64>) -> Result<Bytes> {
+    async fn of_object(&self, range: Range<u64>) -> Result<Bytes> {
         let stored = self.store.size(&self.from).await?;
         if stored < range.end {
             return Err(more_than_stored(range.end, stored));
@@ -237,7 +242,7 @@ impl TakingOver {
     /// copy it.
     async fn copy(&self, bytes: u64) -> Result<(String, Vec<Part>, u64)> {
         let Payload { upload, parts, .. } = &self.payload;
-        match self.store.complete(&self.from, upload, parts, bytes).await {
+        match self.store.fence(&self.from, upload, parts, bytes).await {
             Ok(()) => {}
             // It was completed before: by a take-over as this, or by the former writer with more.
             Err(Error::NotFound { .. }) => {
@@ -249,12 +254,41 @@ impl TakingOver {
             Err(error) => return Err(error),
         }
         let upload = self.store.begin(&self.to).await?;
-        let mut copied = Vec::new();
-        for (number, range) in (1_u32..).zip(copies(bytes, PART_BYTES_MAX)) {
-            let to = (self.to.as_str(), upload.as_str(), number);
-            let tag = self.store.copy_part(&self.from, range, to).await?;
-            copied.push(Part { number, tag });
+        let parts = match self.copy_in_store(&upload, bytes).await? {
+            Some(parts) => parts,
+            None => self.copy_through_node(&upload, bytes).await?,
+        };
+        Ok((upload, parts, bytes))
+    }
+
+    /// `None` if the service cannot copy.
+    async fn copy_in_store(&self, upload: &str, bytes: u64) -> Result<Option<Vec<Part>>> {
+        let rules = self.store.rules();
+        let ranges = copies(bytes, rules.equal_bytes.unwrap_or(rules.copy_bytes_max));
+        let requests = (1..).zip(ranges).map(|(number, range)| async move {
+            let to = (self.to.as_str(), upload, number);
+            let tag = self.store.copy_part(&self.from, range, to).await;
+            tag.map(|tag| Some(Part { number, tag: tag? }))
+        });
+        let requests = stream::iter(requests.collect::<Vec<_>>());
+        let parts: Vec<_> = requests.buffered(PARTS_AT_ONCE).try_collect().await?;
+        Ok(parts.into_iter().collect())
+    }
+
+    async fn copy_through_node(&self, upload: &str, bytes: u64) -> Result<Vec<Part>> {
+        let mut parts = Vec::new();
+        for (number, range) in (1..).zip(copies(bytes, RELAYED_PART_BYTES)) {
+            let mut reservation = self.budget.buffer();
+            reservation
+                .reserve(range.end - range.start, BUFFER_WAIT_TIME)
+                .await?;
+            let content = self.store.get(&self.from, range).await?;
+            let tag = self
+                .store
+                .put_part(&self.to, upload, number, content)
+                .await?;
+            parts.push(Part { number, tag });
         }
-        Ok((upload, copied, bytes))
+        Ok(parts)
     }
 }

@@ -1,7 +1,17 @@
 //! How large each part is: small at first, so that little memory is taken, and large in the end, so
 //! that the largest object needs no more parts than a store takes.
 
-use crate::limits::{PART_BYTES_MAX, PART_GROWTH_NUMBERS};
+use crate::limits::{PART_BYTES_MAX, PART_BYTES_MIN, PART_GROWTH_NUMBERS};
+
+/// The smallest part to send as part `number`, however scarce memory is. It rises so that 100 GiB
+/// always fit into 10,000 parts.
+pub(super) fn smallest_part_bytes(number: u32) -> u64 {
+    if number <= 2_000 {
+        PART_BYTES_MIN
+    } else {
+        16 << 20
+    }
+}
 
 /// The size of the part with this number, which counts from 1. `first` is that of the first, and
 /// `most` what memory allows.
@@ -24,7 +34,7 @@ pub(super) fn copies(size: u64, most: u64) -> impl Iterator<Item = std::ops::Ran
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::limits::{OBJECT_BYTES_MAX, PART_BYTES_MIN, PART_NUMBER_MAX};
+    use crate::limits::{OBJECT_BYTES_MAX, PART_NUMBER_MAX};
 
     fn capacity(first: u64, most: u64) -> u64 {
         (1..=PART_NUMBER_MAX)
@@ -47,6 +57,12 @@ mod tests {
         assert_eq!(part_bytes(PART_NUMBER_MAX, 10 << 20, 64 << 20), 64 << 20);
         let by_default = capacity(10 << 20, 124 << 20);
         assert!(by_default >= 900 << 30, "it is {} GiB", by_default >> 30);
+    }
+
+    #[test]
+    fn smallest_parts_hold_100_gib() {
+        let total: u64 = (1..=PART_NUMBER_MAX).map(smallest_part_bytes).sum();
+        assert!(total >= 100 << 30);
     }
 
     #[test]

@@ -16,6 +16,8 @@ use crate::limits::{BUFFER_WAIT_TIME, PART_BYTES_MIN};
 use crate::path::ObjectKey;
 use crate::store::BlobWriter;
 
+mod rules;
+
 const MIB: usize = 1 << 20;
 
 /// Keeps what it is given, and notes what it is asked.
@@ -24,6 +26,7 @@ struct Strict {
     state: Mutex<State>,
     // With it, every request that writes waits for a permit.
     gate: Option<Semaphore>,
+    rules: PartRules,
 }
 
 #[derive(Debug, Default)]
@@ -81,6 +84,10 @@ fn tag_of(bytes: &Bytes) -> String {
 impl PartStore for Strict {
     fn tag(&self) -> &'static [u8] {
         b"strict"
+    }
+
+    fn rules(&self) -> PartRules {
+        self.rules
     }
 
     async fn put(&self, name: &str, bytes: Bytes) -> Result<()> {
@@ -177,11 +184,11 @@ impl PartStore for Strict {
         source: &str,
         range: Range<u64>,
         (name, upload, number): (&str, &str, u32),
-    ) -> Result<String> {
+    ) -> Result<Option<String>> {
         let bytes = self
             .object(source)
             .slice(range.start as usize..range.end as usize);
-        self.put_part(name, upload, number, bytes).await
+        self.put_part(name, upload, number, bytes).await.map(Some)
     }
 
     async fn complete(&self, name: &str, upload: &str, parts: &[Part], size: u64) -> Result<()> {
@@ -200,6 +207,10 @@ impl PartStore for Strict {
                 is_last || bytes.len() as u64 >= PART_BYTES_MIN,
                 "a part is too small"
             );
+            if let Some(equal) = self.rules.equal_bytes {
+                let size = bytes.len() as u64;
+                assert!(size == equal || (is_last && size < equal), "unequal parts");
+            }
             whole.extend_from_slice(bytes);
         }
         assert_eq!(whole.len() as u64, size);

@@ -16,12 +16,12 @@ use tokio::time::Instant;
 use super::PartStore;
 use super::budget::{Budget, Buffer, Kept};
 use super::payload::{Part, Payload, Tail};
-use super::schedule::part_bytes;
+use super::schedule::{part_bytes, smallest_part_bytes};
 use super::tail::name_of_tail;
 use crate::checkpoint::Checkpoint;
 use crate::error::{Error, Result};
 use crate::key_locks::KeyLock;
-use crate::limits::{BUFFER_WAIT_TIME, PART_BYTES_MIN, PART_NUMBER_MAX, PARTS_AT_ONCE};
+use crate::limits::{BUFFER_WAIT_TIME, PART_NUMBER_MAX, PARTS_AT_ONCE};
 use crate::store::BlobWriter;
 
 /// What all writers of a store work with.
@@ -80,6 +80,9 @@ enum Sealing {
     /// They are becoming that. Nothing else may follow, whatever comes of it.
     UnderWay(JoinHandle<Result<()>>),
     Sealed,
+    /// They are not, but unwanted parts follow them that the service cannot skip. More bytes need a
+    /// fresh key, as after sealing.
+    Blocked,
 }
 
 impl Writer {
@@ -114,8 +117,11 @@ impl Writer {
         writer.offset = payload.bytes + payload.tail_bytes();
         writer.sent = payload.bytes;
         writer.next_number = next_number;
+        let rules = writer.means.store.rules();
         writer.sealing = if payload.is_sealed {
             Sealing::Sealed
+        } else if rules.needs_all_parts && next_number > payload.next_number + rules.number_gap {
+            Sealing::Blocked
         } else {
             Sealing::Never
         };
@@ -187,17 +193,21 @@ impl Writer {
         })
     }
 
-    /// How large the next part is to be.
-    fn part_bytes(&self) -> u64 {
+    /// The smallest and the preferred size of the next part.
+    fn part_bytes(&self) -> (u64, u64) {
+        if let Some(bytes) = self.means.store.rules().equal_bytes {
+            return (bytes, bytes);
+        }
+        // By count: part numbers have a gap for each change of owner.
+        let stored = self.multipart.as_ref().map_or(0, |found| found.parts.len());
+        let count = u32::try_from(stored + self.under_way.len() + 1).unwrap_or(PART_NUMBER_MAX);
+        let smallest = smallest_part_bytes(count);
         if self.gathered.has_spare() {
-            return PART_BYTES_MIN;
+            return (smallest, smallest);
         }
         let most = self.means.budget.part_bytes_max();
-        // By how many there are: their numbers have gaps, one for each change of the owner.
-        let stored = self.multipart.as_ref().map_or(0, |found| found.parts.len());
-        let count = stored + self.under_way.len() + 1;
-        let count = u32::try_from(count).unwrap_or(PART_NUMBER_MAX);
-        part_bytes(count, self.means.first_part_bytes, most)
+        let preferred = part_bytes(count, self.means.first_part_bytes, most);
+        (smallest, preferred.max(smallest))
     }
 
     /// Takes in the answer of one part.
@@ -273,9 +283,12 @@ impl Writer {
         // From here on nothing waits, so that a dropped call has done all of it or nothing.
         let (store, key) = (Arc::clone(&self.means.store), self.key().to_owned());
         let number = self.next_number;
-        let fresh = self.means.budget.buffer();
-        let mut buffer = std::mem::replace(&mut self.gathered, fresh);
-        let (bytes, tenure) = (buffer.share(), self.lock.tenure());
+        let mut fresh = self.means.budget.buffer();
+        let (mut bytes, tenure) = (self.gathered.share(), self.lock.tenure());
+        if let Some(equal) = store.rules().equal_bytes {
+            fresh.push(&bytes.split_off(bytes.len().min(equal as usize)))?;
+        }
+        let buffer = std::mem::replace(&mut self.gathered, fresh);
         self.next_number += 1;
         self.sent += bytes.len() as u64;
         let request = async move {
@@ -340,8 +353,8 @@ impl Writer {
 
     /// Makes what is gathered durable without ending a part that is far from full.
     async fn store_rest(&mut self) -> Result<()> {
-        let is_large = self.gathered.len() >= PART_BYTES_MIN.max(self.part_bytes() / 2);
-        if is_large {
+        let (smallest, preferred) = self.part_bytes();
+        while self.gathered.len() >= smallest.max(preferred / 2) {
             self.send_part().await?;
         }
         self.settle().await?;
@@ -350,7 +363,7 @@ impl Writer {
             return Ok(());
         }
         if self.storing_tail.is_none() {
-            let name = name_of_tail(self.lock.key());
+            let name = name_of_tail(self.key());
             let (bytes, size) = (self.gathered.share(), self.gathered.len());
             let (store, to) = (Arc::clone(&self.means.store), name.clone());
             let storing = self.start(async move { store.put(&to, bytes).await });
@@ -460,7 +473,7 @@ impl BlobWriter for Writer {
     }
 
     fn is_sealed(&self) -> bool {
-        matches!(self.sealing, Sealing::UnderWay(_) | Sealing::Sealed)
+        !matches!(self.sealing, Sealing::Open | Sealing::Never)
     }
 
     async fn write(&mut self, bytes: Bytes) -> Result<()> {
@@ -474,13 +487,14 @@ impl BlobWriter for Writer {
         }
         self.forget_tail().await?;
         self.recall().await?;
-        if self.gathered.len() >= self.part_bytes() {
+        let (smallest, preferred) = self.part_bytes();
+        while self.gathered.len() >= preferred {
             self.send_part().await?;
         }
         let more = bytes.len() as u64;
         if !self.gathered.try_reserve(more) {
             // What is gathered is of more use in the store than here.
-            if self.gathered.len() >= PART_BYTES_MIN {
+            if self.gathered.len() >= smallest {
                 self.send_part().await?;
             }
             let (began, patience) = (Instant::now(), self.patience());
@@ -495,6 +509,9 @@ impl BlobWriter for Writer {
 
     async fn checkpoint(&mut self) -> Result<Checkpoint> {
         self.check()?;
+        if let (Sealing::Blocked, Some(durable)) = (&self.sealing, &self.durable) {
+            return durable.checkpoint(self.means.store.tag());
+        }
         self.settle_sealing().await?;
         self.settle().await?;
         let durable = self.durable.as_ref();
@@ -542,7 +559,7 @@ impl BlobWriter for Writer {
         if self.multipart.is_none() {
             self.seal().await?;
         } else {
-            if !self.gathered.is_empty() {
+            while !self.gathered.is_empty() {
                 self.send_part().await?;
             }
             self.settle().await?;

@@ -1,21 +1,22 @@
 //! The bucket, and what is common to all requests to it.
 
-use std::time::Duration;
-
 use aws_sdk_s3::Client;
-use aws_sdk_s3::presigning::PresigningConfig;
-use url::Url;
 
-use super::client::Clients;
 use super::failure::{Failure, mapped};
 use super::options::Options;
+use super::presigner::Presigner;
+use super::quirks::Quirks;
+use super::{client, connector};
 use crate::error::{Error, Result};
+use crate::transport::Transport;
 
 /// A bucket, and the prefix in it that everything lies under.
 #[derive(Debug)]
 pub(super) struct Bucket {
     pub(super) client: Client,
-    public: Client,
+    pub(super) transport: Transport,
+    pub(super) presigner: Presigner,
+    pub(super) quirks: Quirks,
     pub(super) options: Options,
     // Ends with a slash unless it is empty.
     root: String,
@@ -23,14 +24,17 @@ pub(super) struct Bucket {
 
 impl Bucket {
     pub(super) async fn new(options: Options) -> Result<Self> {
-        let clients = Clients::new(&options).await?;
+        let transport = connector::transport(options.skip_verify)?;
+        let (client, presigner) = client::connect(&options, &transport).await?;
         let root = match options.root.as_str() {
             "" => String::new(),
             root => format!("{root}/"),
         };
         Ok(Self {
-            client: clients.ours,
-            public: clients.public,
+            client,
+            transport,
+            presigner,
+            quirks: Quirks::of(&options),
             options,
             root,
         })
@@ -67,29 +71,70 @@ impl Bucket {
         let endpoint = self.options.endpoint.as_ref();
         endpoint.map_or(self.options.is_secure, |url| url.scheme() == "https")
     }
-
-    pub(super) async fn signed_url(&self, name: &str, valid_for: Duration) -> Result<Url> {
-        let unsuitable = |source: crate::error::Cause| Error::Unsuitable {
-            subject: self.subject("presign", name),
-            reason: "cannot create a presigned URL".to_owned(),
-            source: Some(source),
-        };
-        let signing = PresigningConfig::expires_in(valid_for).map_err(|e| unsuitable(e.into()))?;
-        let get = self
-            .public
-            .get_object()
-            .bucket(self.name())
-            .key(self.key(name));
-        let signed = get.presigned(signing).await;
-        let signed = signed.map_err(|error| self.failed("presign", name, error))?;
-        Url::parse(signed.uri()).map_err(|error| unsuitable(error.into()))
-    }
 }
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
+    use aws_credential_types::credential_fn::provide_credentials_fn;
+    use aws_sdk_s3::config::SharedCredentialsProvider;
+    use url::Url;
+
     use super::*;
+    use crate::remote::Backend;
     use crate::s3::Credentials;
+
+    fn options(endpoint: &str) -> Options {
+        Options {
+            bucket: "b".to_owned(),
+            region: Some("r".to_owned()),
+            endpoint: Some(Url::parse("http://127.0.0.1:1").unwrap()),
+            public_endpoint: Some(Url::parse(endpoint).unwrap()),
+            force_path_style: true,
+            credentials: Some(Credentials {
+                access_key: "a".to_owned(),
+                secret_key: "s".to_owned(),
+                session_token: None,
+            }),
+            root: "r".to_owned(),
+            is_secure: true,
+            skip_verify: false,
+            encrypt: false,
+            key_id: None,
+            storage_class: None,
+            object_acl: None,
+            use_dual_stack: false,
+            accelerate: false,
+            user_agent: Some("docker/20 build 1".to_owned()),
+            log_requests: false,
+            chunk_bytes: 10 << 20,
+            buffer_bytes: 64 << 20,
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn urls_never_outlive_their_credentials() {
+        let expiring = |key: &str, seconds| {
+            let expiry = std::time::SystemTime::now() + Duration::from_secs(seconds);
+            aws_sdk_s3::config::Credentials::new(key, "s", None, Some(expiry), "test")
+        };
+        let provider = provide_credentials_fn(move || async move { Ok(expiring("new", 3600)) });
+        let provider = SharedCredentialsProvider::new(provider);
+        let mut bucket = Bucket::new(options("https://cdn.example.com"))
+            .await
+            .unwrap();
+        let wanted = Duration::from_secs(1200);
+        bucket.presigner = Presigner::new(provider.clone(), expiring("old", 600));
+        let url = bucket.signed_url("x", wanted).await.unwrap().unwrap();
+        assert!(url.as_str().contains("X-Amz-Expires=5"), "{url}");
+        bucket.presigner = Presigner::new(provider, expiring("old", 20));
+        assert_eq!(bucket.signed_url("x", wanted).await.unwrap(), None);
+        tokio::time::advance(Duration::from_secs(30)).await;
+        let url = bucket.signed_url("x", wanted).await.unwrap().unwrap();
+        assert!(url.as_str().contains("Credential=new"), "{url}");
+        assert!(url.as_str().contains("X-Amz-Expires=1200"), "{url}");
+    }
 
     #[tokio::test]
     async fn signed_urls_keep_the_path_of_the_endpoint() {
@@ -99,36 +144,11 @@ mod tests {
             ("https://cdn.example.com/s3", "/s3/b/r/objects/x"),
             ("https://cdn.example.com/s3/", "/s3/b/r/objects/x"),
         ] {
-            let options = Options {
-                bucket: "b".to_owned(),
-                region: Some("r".to_owned()),
-                endpoint: Some(Url::parse("http://127.0.0.1:1").unwrap()),
-                public_endpoint: Some(Url::parse(endpoint).unwrap()),
-                force_path_style: true,
-                credentials: Some(Credentials {
-                    access_key: "a".to_owned(),
-                    secret_key: "s".to_owned(),
-                    session_token: None,
-                }),
-                root: "r".to_owned(),
-                is_secure: true,
-                skip_verify: false,
-                encrypt: false,
-                key_id: None,
-                storage_class: None,
-                object_acl: None,
-                use_dual_stack: false,
-                accelerate: false,
-                user_agent: Some("docker/20 build 1".to_owned()),
-                log_requests: false,
-                chunk_bytes: 10 << 20,
-                buffer_bytes: 64 << 20,
-            };
-            let bucket = Bucket::new(options).await.unwrap();
+            let bucket = Bucket::new(options(endpoint)).await.unwrap();
             let signed = bucket
                 .signed_url("objects/x", Duration::from_secs(60))
                 .await;
-            assert_eq!(signed.unwrap().path(), expected, "{endpoint}");
+            assert_eq!(signed.unwrap().unwrap().path(), expected, "{endpoint}");
         }
     }
 }

@@ -1,5 +1,6 @@
 //! The SDK's client, made of the settings.
 
+use aws_credential_types::provider::ProvideCredentials;
 use aws_sdk_s3::Client;
 use aws_sdk_s3::config::retry::{ClassifyRetry, RetryAction, RetryConfig};
 use aws_sdk_s3::config::timeout::TimeoutConfig;
@@ -9,14 +10,17 @@ use aws_sdk_s3::config::{
     StalledStreamProtectionConfig,
 };
 use aws_smithy_runtime_api::client::interceptors::context::InterceptorContext;
+use tokio::time::timeout;
 use url::Url;
 
 use super::connector::http_client;
 use super::options::Options;
-use crate::error::{Error, Result};
+use super::presigner::Presigner;
+use crate::error::{Cause, Error, Result};
 use crate::limits::{
     STORE_ATTEMPT_TIME, STORE_ATTEMPTS_MAX, STORE_BACKOFF_MAX, STORE_OPERATION_TIME,
 };
+use crate::transport::Transport;
 
 /// What AWS's own servers want of a client that has an endpoint and no region; others take any.
 const REGION_OF_ENDPOINTS: &str = "us-east-1";
@@ -41,29 +45,29 @@ impl ClassifyRetry for Conflicts {
     }
 }
 
-/// A client of the store as the node reaches it, and one as its clients do.
-pub(super) struct Clients {
-    pub(super) ours: Client,
-    pub(super) public: Client,
+/// Builds the client, after checking that credentials can be obtained.
+pub(super) async fn connect(
+    options: &Options,
+    transport: &Transport,
+) -> Result<(Client, Presigner)> {
+    let http = http_client(transport.clone(), options.log_requests);
+    let (region, provider) = region_and_credentials(options, &http).await?;
+    let credentials = timeout(STORE_OPERATION_TIME, provider.provide_credentials()).await;
+    let credentials = credentials
+        .map_err(|elapsed| no_credentials(Some(elapsed.into())))?
+        .map_err(|error| no_credentials(Some(error.into())))?;
+    let builder = builder(options, &region)?
+        .http_client(http)
+        .region(Region::new(region))
+        .credentials_provider(provider.clone());
+    let presigner = Presigner::new(provider, credentials);
+    Ok((Client::from_conf(builder.build()), presigner))
 }
 
-impl Clients {
-    pub(super) async fn new(options: &Options) -> Result<Self> {
-        let http = http_client(options.skip_verify, options.log_requests)?;
-        let (region, credentials) = region_and_credentials(options, &http).await?;
-        let builder = builder(options, &region)?
-            .http_client(http)
-            .region(Region::new(region))
-            .credentials_provider(credentials);
-        let public = match &options.public_endpoint {
-            Some(endpoint) => builder.clone().endpoint_url(text(endpoint)),
-            None => builder.clone(),
-        };
-        Ok(Self {
-            ours: Client::from_conf(builder.build()),
-            public: Client::from_conf(public.build()),
-        })
-    }
+fn no_credentials(source: Option<Cause>) -> Error {
+    let reason = "no credentials found; set storage.s3.accesskey and storage.s3.secretkey, select \
+                  a profile with AWS_PROFILE, or attach an IAM role";
+    Error::misconfigured("storage.s3", reason, source)
 }
 
 fn unsuitable(reason: impl Into<String>) -> Error {
@@ -75,7 +79,7 @@ fn unsuitable(reason: impl Into<String>) -> Error {
 }
 
 /// The SDK puts the bucket right behind it.
-fn text(endpoint: &Url) -> String {
+pub(super) fn endpoint_text(endpoint: &Url) -> String {
     match endpoint.as_str().trim_end_matches('/') {
         text if endpoint.path().trim_end_matches('/').is_empty() => text.to_owned(),
         text => format!("{text}/"),
@@ -122,12 +126,7 @@ async fn region_and_credentials(
         unsuitable("no region configured; set storage.s3.region, for example eu-central-1")
     })?;
     let credentials = credentials.or_else(|| found.credentials_provider());
-    let credentials = credentials.ok_or_else(|| {
-        unsuitable(
-            "no credentials found; set storage.s3.accesskey and storage.s3.secretkey, or attach \
-             an IAM role",
-        )
-    })?;
+    let credentials = credentials.ok_or_else(|| no_credentials(None))?;
     Ok((region, credentials))
 }
 
@@ -155,7 +154,7 @@ fn builder(options: &Options, region: &str) -> Result<Builder> {
         .retry_config(retries)
         .retry_classifier(Conflicts);
     if let Some(endpoint) = &options.endpoint {
-        builder = builder.endpoint_url(text(endpoint));
+        builder = builder.endpoint_url(endpoint_text(endpoint));
     } else if !options.is_secure {
         builder = builder.endpoint_url(format!("http://s3.{region}.amazonaws.com"));
     }

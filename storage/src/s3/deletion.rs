@@ -19,14 +19,7 @@ use crate::error::{Error, Result};
 use crate::limits::{STORE_DELETED_AT_ONCE, STORE_DELETES_AT_ONCE};
 use crate::parts::PartStore;
 use crate::path::ObjectKey;
-
-/// What of a key is to go.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Wanted {
-    Everything,
-    /// Not the object, nor what it may be made of.
-    Unfinished,
-}
+use crate::remote::Wanted;
 
 /// Removes what belongs to the keys, and answers for each of them.
 pub(super) async fn remove(

@@ -8,18 +8,20 @@ use uuid::Uuid;
 
 use super::bucket::Bucket;
 use super::failure::{Failure, code, status};
-use super::requests::http_range;
+use super::{presigner, quirks};
 use crate::error::{Error, Result};
 use crate::limits::STORE_READ_TIME;
 use crate::parts::PartStore;
 use crate::path::{ObjectKey, PROBE_PREFIX};
+use crate::remote::http_range;
 
 const CONTENT: &[u8] = b"roadstead storage probe";
 
 /// Writes, looks at, reads, lists and deletes an object, and begins and ends an upload in parts.
-pub(super) async fn run(bucket: &Bucket) -> Result<()> {
+pub(super) async fn run(bucket: &mut Bucket) -> Result<()> {
+    quirks::detect_path_style(bucket).await;
     let name = format!("{PROBE_PREFIX}{}", Uuid::new_v4());
-    let (client, key) = (&bucket.client, bucket.key(&name));
+    let (client, key) = (bucket.client.clone(), bucket.key(&name));
     bucket
         .put_object(&name, Bytes::from_static(CONTENT))
         .await
@@ -70,16 +72,16 @@ pub(super) async fn run(bucket: &Bucket) -> Result<()> {
             "the test object is missing from the listing",
         ));
     }
+    presigner::detect_host_style(bucket, &name, CONTENT).await;
+    let needs_all_parts = quirks::needs_all_parts(bucket, &name).await;
+    bucket.quirks.parts.needs_all_parts =
+        needs_all_parts.map_err(|error| explained(bucket, "s3:PutObject", error))?;
     // With everything that a policy of the bucket may ask for, as uploads have it.
     let upload = bucket.begin(&name).await;
     let upload = upload.map_err(|error| explained(bucket, "s3:PutObject", error))?;
-    let uploads = client
-        .list_multipart_uploads()
-        .bucket(bucket.name())
-        .prefix(&key)
-        .send()
-        .await;
-    uploads.map_err(|error| asked(bucket, "s3:ListBucketMultipartUploads", error))?;
+    let unprefixed = quirks::lists_uploads_without_prefix(bucket, &name).await;
+    bucket.quirks.lists_uploads_without_prefix =
+        unprefixed.map_err(|error| explained(bucket, "s3:ListBucketMultipartUploads", error))?;
     let parts = client
         .list_parts()
         .bucket(bucket.name())
@@ -160,7 +162,7 @@ fn explained(bucket: &Bucket, permission: &str, error: Error) -> Error {
     } else if said.contains("certificate") || said.contains("TLS") || said.contains("UnknownIssuer")
     {
         Some(
-            "cannot verify the server certificate; install its CA, point SSL_CERT_FILE at it, or \
+            "cannot verify the server certificate; install its CA, point AWS_CA_BUNDLE at it, or \
              set storage.s3.skipverify"
                 .to_owned(),
         )
@@ -171,14 +173,8 @@ fn explained(bucket: &Bucket, permission: &str, error: Error) -> Error {
     } else if matches!(error, Error::Unavailable { .. }) {
         let endpoint = bucket.options.endpoint.as_ref();
         let place = endpoint.map_or("AWS", |endpoint| endpoint.as_str().trim_end_matches('/'));
-        // The SDK then asks a host with the bucket's name before that of the endpoint.
-        let style = if endpoint.is_some() && !bucket.options.force_path_style {
-            " and storage.s3.forcepathstyle (most servers other than AWS need it)"
-        } else {
-            ""
-        };
         Some(format!(
-            "no valid S3 response from {place}; check storage.s3.regionendpoint{style}, and that \
+            "no valid S3 response from {place}; check storage.s3.regionendpoint, and that \
              the service is running and reachable"
         ))
     } else {

@@ -21,14 +21,15 @@ use bytes::Bytes;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::bucket::Bucket;
-use super::deletion;
 use super::failure::status;
+use super::{deletion, quirks};
 use crate::error::{Cause, Error, Result};
 use crate::limits::{
     STORE_ASSEMBLY_TIME, STORE_ATTEMPT_TIME, STORE_BYTES_PER_SECOND_MIN, STORE_COMPLETION_LOOK,
     STORE_COPIED_PER_SECOND_MIN, STORE_OPERATION_TIME, STORE_READ_TIME,
 };
-use crate::parts::{Part, PartStore};
+use crate::parts::{Part, PartRules, PartStore};
+use crate::remote::http_range;
 
 /// Begins every checkpoint of this driver. Never changed; a new format gets a new tag.
 const CHECKPOINT_TAG: &[u8] = b"s3-1";
@@ -153,6 +154,29 @@ impl Bucket {
         size.ok_or_else(|| self.cut_short("stat", name))
     }
 
+    /// Every part of an upload with its size, in order.
+    ///
+    /// The listing always starts at the first part: a marker at the last part crashes MinIO
+    /// 2025-01-20.
+    pub(super) async fn stored_parts(&self, name: &str, upload: &str) -> Result<Vec<(Part, u64)>> {
+        let list = self.client.list_parts().bucket(self.name());
+        let list = list.key(self.key(name)).upload_id(upload);
+        let mut pages = list.into_paginator().send();
+        let mut parts = Vec::new();
+        while let Some(page) = pages.next().await {
+            let page = page.map_err(|error| self.failed("list parts of", name, error))?;
+            parts.extend(page.parts().iter().filter_map(|part| {
+                let number = part.part_number()?.try_into().ok()?;
+                let tag = part.e_tag().unwrap_or_default().to_owned();
+                Some((
+                    Part { number, tag },
+                    part.size().unwrap_or(0).unsigned_abs(),
+                ))
+            }));
+        }
+        Ok(parts)
+    }
+
     async fn ask_to_complete(
         &self,
         name: &str,
@@ -217,6 +241,10 @@ fn numbered(number: u32) -> i32 {
 impl PartStore for Bucket {
     fn tag(&self) -> &'static [u8] {
         CHECKPOINT_TAG
+    }
+
+    fn rules(&self) -> PartRules {
+        self.quirks.parts
     }
 
     async fn put(&self, name: &str, bytes: Bytes) -> Result<()> {
@@ -289,27 +317,9 @@ impl PartStore for Bucket {
     }
 
     async fn highest_part(&self, name: &str, upload: &str, after: u32) -> Result<Option<u32>> {
-        let mut pages = self
-            .client
-            .list_parts()
-            .bucket(self.name())
-            .key(self.key(name))
-            .upload_id(upload)
-            .part_number_marker(after.to_string())
-            .into_paginator()
-            .send();
-        let mut highest = None;
-        while let Some(page) = pages.next().await {
-            let page = page.map_err(|error| self.failed("list parts of", name, error))?;
-            let numbers = page.parts().iter().filter_map(|part| part.part_number());
-            let numbers = numbers.filter_map(|number| u32::try_from(number).ok());
-            // Some servers ignore the marker.
-            highest = numbers
-                .filter(|number| *number > after)
-                .chain(highest)
-                .max();
-        }
-        Ok(highest)
+        let parts = self.stored_parts(name, upload).await?;
+        let numbers = parts.iter().map(|(part, _)| part.number);
+        Ok(numbers.filter(|number| *number > after).max())
     }
 
     async fn put_part(
@@ -348,7 +358,7 @@ impl PartStore for Bucket {
         source: &str,
         range: Range<u64>,
         (name, upload, number): (&str, &str, u32),
-    ) -> Result<String> {
+    ) -> Result<Option<String>> {
         let source = format!("{}/{}", self.name(), self.key(source));
         // Keys are of letters, digits and the like, but `rootdirectory` may be anything.
         let source: String = url::form_urlencoded::byte_serialize(source.as_bytes()).collect();
@@ -367,7 +377,7 @@ impl PartStore for Bucket {
         let answer = copy.send().await;
         let answer = answer.map_err(|error| self.failed("copy to", name, error))?;
         let tag = answer.copy_part_result.and_then(|result| result.e_tag);
-        tag.ok_or_else(|| self.cut_short("copy to", name))
+        tag.map(Some).ok_or_else(|| self.cut_short("copy to", name))
     }
 
     async fn complete(&self, name: &str, upload: &str, parts: &[Part], size: u64) -> Result<()> {
@@ -400,14 +410,16 @@ impl PartStore for Bucket {
         }
     }
 
+    async fn fence(&self, name: &str, upload: &str, parts: &[Part], size: u64) -> Result<()> {
+        if self.quirks.parts.needs_all_parts {
+            return quirks::complete_with_all_parts(self, name, upload, parts).await;
+        }
+        self.complete(name, upload, parts, size).await
+    }
+
     async fn end_others(&self, name: &str, kept: Option<&str>) -> Result<()> {
         deletion::end_others(self, name, kept).await
     }
-}
-
-/// A range that is not empty, as HTTP writes it.
-pub(super) fn http_range(range: &Range<u64>) -> String {
-    format!("bytes={}-{}", range.start, range.end.saturating_sub(1))
 }
 
 #[cfg(test)]

@@ -7,52 +7,44 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
-use aws_sdk_s3::operation::get_object::GetObjectOutput;
-use aws_sdk_s3::primitives::ByteStream;
 use bytes::Bytes;
 use futures::StreamExt;
 use futures::stream::{self, BoxStream};
 use tokio::runtime::Handle;
 use tokio::time::timeout;
 
-use super::AbortOnDrop;
-use super::bucket::Bucket;
-use super::failure::status;
-use super::requests::http_range;
-use crate::error::{Error, Result};
+use super::{AbortOnDrop, Backend, Download};
+use crate::error::{Cause, Error, Result};
 use crate::limits::{READ_CHUNK_BYTES, STORE_BACKOFF_FIRST, STORE_READ_TIME, STORE_REREADS_MAX};
 use crate::path::ObjectKey;
 use crate::store::{BlobReader, range_within};
 
 /// Opens an object, or the part of it that the range names.
 pub(super) async fn open(
-    bucket: Arc<Bucket>,
+    backend: Arc<dyn Backend>,
     key: ObjectKey,
     range: Option<Range<u64>>,
     runtime: Handle,
 ) -> Result<BlobReader> {
     let opened = match &range {
         Some(range) if range.is_empty() => None,
-        range => match get(&bucket, &key, range.as_ref()).await {
-            Ok(answer) => Some(answer),
-            Err(error) => match error {
-                Refused::Range => None,
-                Refused::Other(error) => return Err(error),
-            },
-        },
+        range => backend.download(key.as_str(), range.as_ref()).await?,
     };
-    let Some((size, body)) = opened else {
-        let size = bucket.size_of(key.as_str()).await?;
+    let Some(Download { size, body }) = opened else {
+        let size = backend.size(key.as_str()).await?;
         let range = range_within(range, size)?;
         if !range.is_empty() {
             let reason = "the store rejected a valid byte range";
-            return Err(Error::corrupt(bucket.subject("read", key.as_str()), reason));
+            return Err(Error::corrupt(
+                backend.subject("read", key.as_str()),
+                reason,
+            ));
         }
         return Ok(BlobReader::new(size, range, stream::empty().boxed()));
     };
     let range = range_within(range, size)?;
     let reading = Reading {
-        bucket,
+        backend,
         key,
         runtime,
         size,
@@ -64,54 +56,14 @@ pub(super) async fn open(
     Ok(BlobReader::new(size, range, reading.chunks()))
 }
 
-enum Refused {
-    /// The range is not within the object, or the store did not look at it.
-    Range,
-    Other(Error),
-}
-
-/// Asks for the bytes; answers the size of the whole object with them.
-async fn get(
-    bucket: &Bucket,
-    key: &ObjectKey,
-    range: Option<&Range<u64>>,
-) -> Result<(u64, ByteStream), Refused> {
-    let get = bucket
-        .client
-        .get_object()
-        .bucket(bucket.name())
-        .key(bucket.key(key.as_str()));
-    let get = get.set_range(range.map(http_range));
-    let answer = get.send().await.map_err(|error| match status(&error) {
-        Some(416) => Refused::Range,
-        _ => Refused::Other(bucket.failed("read", key.as_str(), error)),
-    })?;
-    if range.is_some() && answer.content_range().is_none() {
-        return Err(Refused::Range);
-    }
-    let size = whole_size(&answer).ok_or_else(|| {
-        let subject = bucket.subject("read", key.as_str());
-        let source = "the response has no object size".into();
-        Refused::Other(Error::Unavailable { subject, source })
-    })?;
-    Ok((size, answer.body))
-}
-
-fn whole_size(answer: &GetObjectOutput) -> Option<u64> {
-    match answer.content_range() {
-        Some(range) => range.rsplit_once('/')?.1.parse().ok(),
-        None => u64::try_from(answer.content_length()?).ok(),
-    }
-}
-
 struct Reading {
-    bucket: Arc<Bucket>,
+    backend: Arc<dyn Backend>,
     key: ObjectKey,
     runtime: Handle,
     size: u64,
     // What has not come yet.
     rest: Range<u64>,
-    body: ByteStream,
+    body: BoxStream<'static, Result<Bytes, Cause>>,
     // Has come, and is cut into chunks.
     ready: VecDeque<Bytes>,
     rereads: u32,
@@ -171,29 +123,29 @@ impl Reading {
             let (key, at) = (&self.key, self.rest.start);
             if self.rereads > STORE_REREADS_MAX {
                 return Err(Error::Unavailable {
-                    subject: self.bucket.subject("read", key.as_str()),
+                    subject: self.backend.subject("read", key.as_str()),
                     source: format!("download interrupted at byte {at}: {broken}").into(),
                 });
             }
             tracing::debug!(%key, at, broken, "resuming interrupted download");
-            let (bucket, key, range) = (Arc::clone(&self.bucket), key.clone(), self.rest.clone());
+            let (backend, key, range) = (Arc::clone(&self.backend), key.clone(), self.rest.clone());
             let wait = backoff(self.rereads);
             let asking = self.runtime.spawn(async move {
                 tokio::time::sleep(wait).await;
-                get(&bucket, &key, Some(&range)).await
+                backend.download(key.as_str(), Some(&range)).await
             });
             match AbortOnDrop(asking).await {
-                Ok(Ok((size, body))) if size == self.size => {
+                Ok(Ok(Some(Download { size, body }))) if size == self.size => {
                     self.body = body;
                     return Ok(());
                 }
-                Ok(Ok(_) | Err(Refused::Other(Error::NotFound { .. }))) => {
+                Ok(Ok(Some(_)) | Err(Error::NotFound { .. })) => {
                     return Err(self.damaged("the object changed during the download"));
                 }
-                Ok(Err(Refused::Range | Refused::Other(Error::Unavailable { .. }))) => {}
-                Ok(Err(Refused::Other(error))) => return Err(error),
+                Ok(Ok(None) | Err(Error::Unavailable { .. })) => {}
+                Ok(Err(error)) => return Err(error),
                 Err(error) => {
-                    let subject = self.bucket.subject("read", self.key.as_str());
+                    let subject = self.backend.subject("read", self.key.as_str());
                     let source = error.into();
                     return Err(Error::Unavailable { subject, source });
                 }
@@ -202,7 +154,7 @@ impl Reading {
     }
 
     fn damaged(&self, reason: &str) -> Error {
-        Error::corrupt(self.bucket.subject("read", self.key.as_str()), reason)
+        Error::corrupt(self.backend.subject("read", self.key.as_str()), reason)
     }
 }
 

@@ -1,0 +1,77 @@
+//! Glue for `object_store`, which obtains and renews Google and Azure credentials and signs URLs.
+
+use std::time::Duration;
+
+use async_trait::async_trait;
+use http::{HeaderValue, Method};
+use object_store::client::{
+    HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse, HttpService,
+};
+use object_store::signer::Signer;
+use object_store::{ClientOptions, RetryConfig};
+use url::Url;
+
+use crate::error::{Error, Result};
+use crate::limits::STORE_CONNECT_TIME;
+use crate::transport::Transport;
+
+/// Few retries, so that the real error surfaces before the storage request times out.
+pub(crate) fn retry() -> RetryConfig {
+    RetryConfig {
+        max_retries: 2,
+        retry_timeout: Duration::from_secs(2),
+        ..RetryConfig::default()
+    }
+}
+
+pub(crate) fn denied(error: object_store::Error) -> Error {
+    Error::PermissionDenied {
+        subject: "obtain credentials".to_owned(),
+        // Its message already includes its sources.
+        source: error.to_string().into(),
+    }
+}
+
+/// Sets a header without ever showing its value in an error.
+pub(crate) fn set_header(
+    request: &mut reqwest::Request,
+    name: &'static str,
+    value: &str,
+) -> Result<()> {
+    let value = HeaderValue::from_str(value);
+    let value = value.map_err(|_| Error::misconfigured(name, "invalid header value", None))?;
+    request.headers_mut().insert(name, value);
+    Ok(())
+}
+
+pub(crate) async fn signed_url(
+    signer: &dyn Signer,
+    path: &str,
+    valid_for: Duration,
+) -> Result<Url> {
+    let parsed = object_store::path::Path::parse(path);
+    let parsed = parsed.map_err(|error| Error::invalid_key(path, error.to_string()))?;
+    let signed = signer.signed_url(Method::GET, &parsed, valid_for).await;
+    signed.map_err(denied)
+}
+
+impl HttpConnector for Transport {
+    fn connect(&self, _: &ClientOptions) -> object_store::Result<HttpClient> {
+        Ok(HttpClient::new(self.clone()))
+    }
+}
+
+#[async_trait]
+impl HttpService for Transport {
+    async fn call(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
+        let failed = |error: reqwest::Error| HttpError::new(HttpErrorKind::Request, error);
+        let request = request.map(|body| body.as_bytes().cloned().unwrap_or_default());
+        let mut request = reqwest::Request::try_from(request).map_err(failed)?;
+        *request.timeout_mut() = Some(STORE_CONNECT_TIME);
+        let received = self.execute(request).await.map_err(failed)?;
+        let status = received.status();
+        let mut response = HttpResponse::new(received.bytes().await.map_err(failed)?.into());
+        *response.status_mut() = status;
+        Ok(response)
+    }
+}

@@ -1,0 +1,77 @@
+//! Connects the bucket to the shared object store implementation.
+
+use std::ops::Range;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use futures::{StreamExt, stream};
+use url::Url;
+
+use super::bucket::Bucket;
+use super::failure::status;
+use super::{deletion, listing};
+use crate::error::{Error, Result};
+use crate::path::ObjectKey;
+use crate::remote::{Backend, Cursor, Download, Page, Wanted, http_range};
+use crate::store::ObjectInfo;
+
+#[async_trait]
+impl Backend for Bucket {
+    fn driver(&self) -> &'static str {
+        "s3"
+    }
+
+    fn subject(&self, action: &str, name: &str) -> String {
+        Bucket::subject(self, action, name)
+    }
+
+    async fn download(&self, name: &str, range: Option<&Range<u64>>) -> Result<Option<Download>> {
+        let get = self.client.get_object().bucket(self.name());
+        let get = get.key(self.key(name)).set_range(range.map(http_range));
+        let response = match get.send().await {
+            Ok(response) => response,
+            Err(error) if status(&error) == Some(416) => return Ok(None),
+            Err(error) => return Err(self.failed("read", name, error)),
+        };
+        let size = match response.content_range() {
+            Some(range) => range.rsplit('/').next().and_then(|size| size.parse().ok()),
+            None if range.is_some() => return Ok(None),
+            None => response
+                .content_length
+                .and_then(|size| size.try_into().ok()),
+        };
+        let size = size.ok_or_else(|| {
+            Error::unavailable(
+                self.subject("read", name),
+                "the response has no object size",
+            )
+        })?;
+        let body = stream::unfold(response.body, |mut body| async move {
+            Some((body.next().await?.map_err(Into::into), body))
+        });
+        Ok(Some(Download {
+            size,
+            body: body.boxed(),
+        }))
+    }
+
+    async fn entries(&self, prefix: &str, cursor: Cursor) -> Result<Page<ObjectInfo>> {
+        match cursor {
+            Cursor::Objects(token) => listing::objects(self, prefix, token).await,
+            Cursor::Uploads(markers) => listing::uploads(self, prefix, markers).await,
+        }
+    }
+
+    async fn directories(&self, prefix: &str, cursor: Cursor) -> Result<Page<String>> {
+        listing::directories(self, prefix, cursor.into_token()).await
+    }
+
+    async fn delete(&self, keys: Vec<ObjectKey>, wanted: Wanted) -> Vec<Result<()>> {
+        deletion::remove(self, keys, wanted).await
+    }
+
+    async fn signed_url(&self, name: &str, valid_for: Duration) -> Result<Option<Url>> {
+        let signed = self.presigner.url(self, name, valid_for).await;
+        signed.map_err(|source| Error::unavailable(self.subject("presign", name), source))
+    }
+}

@@ -1,0 +1,77 @@
+//! HTTP connections to storage services: TLS, pooling and proxies.
+//!
+//! `HTTP_PROXY`, `HTTPS_PROXY` and `NO_PROXY` apply, except to addresses that only mean something
+//! on this machine: loopback and instance metadata services.
+
+use std::env;
+
+use reqwest::{Certificate, Client, Method, Request, Response};
+use url::{Host, Url};
+
+use crate::error::{Error, Result};
+use crate::limits::{STORE_CONNECT_TIME, STORE_CONNECTIONS_IDLE, STORE_IDLE_TIME};
+
+#[derive(Clone, Debug)]
+pub(crate) struct Transport {
+    direct: Client,
+    // Only built when needed: each client holds its own copy of the trusted certificates.
+    proxied: Option<Client>,
+}
+
+impl Transport {
+    /// Trusts `authorities` in addition to the system's.
+    pub(crate) fn new(skip_verify: bool, authorities: &[Certificate]) -> Result<Self> {
+        let builder = || {
+            Client::builder()
+                .http1_only()
+                .redirect(reqwest::redirect::Policy::none())
+                .user_agent(concat!("roadstead/", env!("CARGO_PKG_VERSION")))
+                .connect_timeout(STORE_CONNECT_TIME)
+                .pool_idle_timeout(STORE_IDLE_TIME)
+                .pool_max_idle_per_host(STORE_CONNECTIONS_IDLE)
+                .tls_danger_accept_invalid_certs(skip_verify)
+                .tls_certs_merge(authorities.iter().cloned())
+        };
+        let failed = |error: reqwest::Error| {
+            let reason = "cannot initialize TLS; install ca-certificates or set SSL_CERT_FILE";
+            Error::misconfigured("storage", reason, Some(error.into()))
+        };
+        let variables = ["HTTP_PROXY", "http_proxy", "HTTPS_PROXY", "https_proxy"];
+        let has_proxy = variables.iter().any(|name| env::var_os(name).is_some());
+        let proxied = has_proxy.then(|| builder().build().map_err(failed));
+        Ok(Self {
+            direct: builder().no_proxy().build().map_err(failed)?,
+            proxied: proxied.transpose()?,
+        })
+    }
+
+    /// Sends a request once. Errors omit the URL, whose query may hold a signature.
+    pub(crate) async fn execute(&self, request: Request) -> reqwest::Result<Response> {
+        let proxied = self.proxied.as_ref().filter(|_| !is_local(request.url()));
+        let response = proxied.unwrap_or(&self.direct).execute(request).await;
+        response.map_err(reqwest::Error::without_url)
+    }
+
+    /// Whether a client without credentials gets exactly `content` from the URL.
+    pub(crate) async fn serves(&self, url: &Url, content: &[u8]) -> bool {
+        let mut request = Request::new(Method::GET, url.clone());
+        *request.timeout_mut() = Some(STORE_CONNECT_TIME);
+        match self.execute(request).await {
+            Ok(response) if response.status().is_success() => {
+                response.bytes().await.is_ok_and(|body| body == content)
+            }
+            _ => false,
+        }
+    }
+}
+
+fn is_local(url: &Url) -> bool {
+    match url.host() {
+        Some(Host::Domain(name)) => matches!(name, "localhost" | "metadata.google.internal"),
+        Some(Host::Ipv4(address)) => address.is_loopback() || address.is_link_local(),
+        Some(Host::Ipv6(address)) => {
+            address.is_loopback() || address.segments()[..2] == [0xfd00, 0xec2]
+        }
+        None => false,
+    }
+}
