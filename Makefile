@@ -110,8 +110,7 @@ fix: ## Format the code and apply clippy's fixes
 	$(cargo) clippy $(selection) $(slow) --fix --allow-dirty --allow-staged
 
 # KILLS=1 kills and restarts the leader every few seconds.
-conformance_settings = $(if $(STORES),CONFORMANCE_STORE=s3) \
-	$(if $(NODES),CONFORMANCE_NODES=$(NODES)) $(if $(KILLS),CONFORMANCE_KILLS=$(KILLS))
+conformance_settings = $(if $(NODES),CONFORMANCE_NODES=$(NODES)) $(if $(KILLS),CONFORMANCE_KILLS=$(KILLS))
 conformance: ## Run the OCI conformance suite (STORES=garage, NODES=3, KILLS=1)
 	@deploy/setup conformance
 	$(build_test)
@@ -152,28 +151,28 @@ chaos: ## Check linearizability under node and network faults; requires root (SE
 	env $(chaos_settings) $(cargo_test) --test chaos -- $(ONLY) --nocapture --test-threads 2
 
 # Runs a suite with its blobs in the bucket that tests/stores/run created.
-on_store := env ROADSTEAD_SUITE_STORE=s3 $(cargo_test)
 # Runs a suite against three nodes behind HAProxy.
 several := ROADSTEAD_SUITE_NODES=3
 # The store tests count requests, so they run serially. The GC stress test is shortened because every
 # Garage listing scans all objects ever deleted.
-stores: ## Test the storage drivers against real object stores (STORES="garage versitygw")
+stores: ## Test the storage drivers against real object stores (STORES="minio azure")
 	@deploy/setup stores
 	$(cargo) build $(volatile)
 	$(build_test) --test stores --test collection --test crash --test endpoints
-	tests/stores/run $(STORES) -- $(cargo_test) --test stores -- $(ONLY) --test-threads 1
-	tests/stores/run $(STORES) -- $(on_store) --test endpoints
-	tests/stores/run $(STORES) -- env $(several) $(on_store) --test endpoints
-	tests/stores/run $(STORES) -- env ROADSTEAD_COLLECT_OPERATIONS=20000 $(on_store) \
+	tests/stores/run $(STORES) -- $(cargo_test) --test stores -- @applicable $(ONLY) --test-threads 1
+	tests/stores/run $(STORES) -- $(cargo_test) --test endpoints
+	tests/stores/run $(STORES) -- env $(several) $(cargo_test) --test endpoints
+	tests/stores/run $(STORES) -- env ROADSTEAD_COLLECT_OPERATIONS=20000 $(cargo_test) \
 		--test collection -- stress --nocapture
-	tests/stores/run $(STORES) -- $(on_store) --test crash -- kills --test-threads 1
+	tests/stores/run $(STORES) -- $(cargo_test) --test crash -- kills --test-threads 1
 
 stores-short: ## Run the quick store tests against one object store (STORES)
-	@deploy/setup stores
+	@deploy/setup stores-short
 	$(build_test) --test stores --test endpoints
-	tests/stores/run $(or $(STORES),versitygw) -- $(cargo_test) --test stores -- \
-		conflicts contract requests chunks damage --test-threads 1
-	tests/stores/run $(or $(STORES),versitygw) -- env $(several) $(on_store) --test endpoints
+	tests/stores/run $(or $(STORES),minio) -- $(cargo_test) --test stores -- \
+		@applicable conflicts contract requests chunks_of_1_mib damage leftovers serving minio \
+		middleware --test-threads 1
+	tests/stores/run $(or $(STORES),minio) -- env $(several) $(cargo_test) --test endpoints
 
 clients: ## Push and pull with docker, podman, containerd, crane, oras and other clients
 	@deploy/setup clients

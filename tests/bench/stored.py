@@ -10,6 +10,7 @@ import time
 from contextlib import ExitStack, contextmanager
 
 import signed
+import storeconfig
 from counting import Counting
 from gotools import Problem
 from parts import GIB, MIB, PEER, Rounds
@@ -27,15 +28,16 @@ COMMIT_ROUNDS = 5
 IMAGES = 100
 SMALL_LAYERS = 20
 UPLOADS = 32
-UPLOAD_SIZE = 256 * MIB
+UPLOAD_MIB = int(os.environ.get("BENCH_UPLOAD_MIB", "256"))
+UPLOAD_SIZE = UPLOAD_MIB * MIB
 # What the largest part leaves in the store, and half as much again.
-GIB_NEEDED = 16
+GIB_NEEDED = UPLOAD_MIB // 16
 
 
 def told(name):
-    value = os.environ.get(f"ROADSTEAD_S3_{name}")
+    value = os.environ.get(f"ROADSTEAD_STORE_{name}")
     if not value:
-        raise Problem(f"ROADSTEAD_S3_{name} is not set; `make bench-store` starts a store")
+        raise Problem(f"ROADSTEAD_STORE_{name} is not set; `make bench-store` starts a store")
     return value
 
 
@@ -50,15 +52,7 @@ class Bucket:
 
 def driver(root, endpoint=None):
     """The lines of a configuration that both understand."""
-    return f"""  s3:
-    region: {told("REGION")}
-    regionendpoint: {endpoint or told("ENDPOINT")}
-    bucket: {told("BUCKET")}
-    accesskey: {told("ACCESS_KEY")}
-    secretkey: {told("SECRET_KEY")}
-    secure: false
-    forcepathstyle: true
-    rootdirectory: /{root}"""
+    return "\n".join(storeconfig.lines(root=root, endpoint=endpoint))
 
 
 @contextmanager
@@ -76,7 +70,8 @@ def on_store(names, folder, endpoint=None):
     finally:
         for name in names:
             shutil.rmtree(folder / name, ignore_errors=True)
-        signed.remove(Bucket(), f"{place}/")
+        if told("CONFIG").startswith("s3:"):
+            signed.remove(Bucket(), f"{place}/")
 
 
 def fresh(size):
@@ -199,9 +194,9 @@ def memory(report, folder):
     with on_store((OURS,), folder) as (server,):
         took = upload_at_once(server.port, UPLOADS, UPLOAD_SIZE)
         peak = server.memory("VmHWM")
-    report.row(f"{UPLOADS} uploads of 256 MiB in parallel, peak memory, MB", {OURS: peak}, "{:.0f}")
+    report.row(f"{UPLOADS} uploads of {UPLOAD_MIB} MiB in parallel, peak memory, MB", {OURS: peak}, "{:.0f}")
     report.row("the same, seconds", {OURS: took}, "{:.1f}")
-    report.at_most(f"{UPLOADS} uploads of 256 MiB in parallel, peak memory, MB", peak, 400)
+    report.at_most(f"{UPLOADS} uploads of {UPLOAD_MIB} MiB in parallel, peak memory, MB", peak, 400)
 
 
 PARTS = {"layer": layer, "commit": commit, "images": images, "requests": requests, "memory": memory}

@@ -9,6 +9,7 @@ import secrets
 import time
 from pathlib import Path
 
+import storeconfig
 from gotools import Problem, cache
 from processes import fetched, free_ports, spawned, stop, tail, wait_until_ready
 
@@ -33,15 +34,9 @@ def storage(data, follows_redirects):
     store = os.environ.get("CONFORMANCE_STORE", "filesystem")
     if store == "filesystem":
         return ["  filesystem:", f"    rootdirectory: {data}"]
-    if store != "s3":
-        raise Problem(f"CONFORMANCE_STORE={store} is neither filesystem nor s3")
-    settings = {"rootdirectory": f"/conformance/{secrets.token_hex(4)}", "forcepathstyle": "true"}
-    for key in ("region", "bucket", "access_key", "secret_key", "endpoint"):
-        value = os.environ.get(f"ROADSTEAD_S3_{key.upper()}")
-        if not value:
-            raise Problem("CONFORMANCE_STORE=s3 is for a run within tests/stores/run")
-        settings["regionendpoint" if key == "endpoint" else key.replace("_", "")] = value
-    lines = ["  s3:", *(f"    {key}: {value}" for key, value in settings.items())]
+    if store != "bucket":
+        raise Problem(f"CONFORMANCE_STORE={store} is neither filesystem nor bucket")
+    lines = storeconfig.lines(root=f"conformance/{secrets.token_hex(4)}")
     if not follows_redirects:
         lines += ["  redirect:", "    disable: true"]
     return lines

@@ -11,6 +11,8 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use crate::fixture;
 use crate::wait::LONG;
 
+mod other_protocols;
+
 static HTTP: LazyLock<reqwest::blocking::Client> = LazyLock::new(|| {
     let builder = reqwest::blocking::Client::builder()
         // Loading the system roots is slow, and this client does not use TLS.
@@ -23,7 +25,7 @@ static HTTP: LazyLock<reqwest::blocking::Client> = LazyLock::new(|| {
 /// A bucket, and who may use it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Bucket {
-    /// Which server it is: `garage` or `versitygw`.
+    /// The name of the server in `tests/stores/run`.
     pub server: String,
     /// Where it is, as `http://host:port`.
     pub endpoint: String,
@@ -89,24 +91,30 @@ impl Bucket {
 
     /// The lines of a configuration's section `storage`, for a registry with this root.
     pub fn storage(&self, root: &str) -> String {
-        let Self {
-            server: _,
-            endpoint,
-            region,
-            name,
-            access_key,
-            secret_key,
-        } = self;
-        format!(
-            "s3:\n  region: {region}\n  regionendpoint: {endpoint}\n  bucket: {name}\n  \
-             accesskey: {access_key}\n  secretkey: {secret_key}\n  forcepathstyle: true\n  \
-             rootdirectory: /{root}"
-        )
+        variable("CONFIG")
+            .replace("<endpoint>", &self.endpoint)
+            .replace("<region>", &self.region)
+            .replace("<bucket>", &self.name)
+            .replace("<access_key>", &self.access_key)
+            .replace("<secret_key>", &self.secret_key)
+            // The Swift driver adds this directory itself.
+            .replace("<root>", root.trim_end_matches("/files"))
+    }
+
+    /// The storage driver for this server.
+    pub fn driver(&self) -> &str {
+        match self.server.as_str() {
+            name @ ("gcs" | "azure" | "swift") => name,
+            _ => "s3",
+        }
     }
 
     /// Every object whose key begins with this, by their keys.
     #[track_caller]
     pub fn objects(&self, prefix: &str) -> Vec<Object> {
+        if self.driver() != "s3" {
+            return other_protocols::objects(self, prefix);
+        }
         let mut found = Vec::new();
         let mut token = None::<String>;
         loop {
@@ -132,11 +140,17 @@ impl Bucket {
     /// The keys of the unfinished uploads that begin with this. There are few.
     #[track_caller]
     pub fn uploads(&self, prefix: &str) -> Vec<String> {
-        let query = [("uploads", ""), ("prefix", prefix)];
+        if self.driver() != "s3" {
+            // Their unfinished uploads are listed as objects.
+            return Vec::new();
+        }
+        // MinIO does not filter by prefix.
+        let query = [("uploads", "")];
         let text = self.ask("GET", "", &query, b"").xml(200);
         assert_ne!(element(&text, "IsTruncated"), "true", "too many uploads");
         let entries = elements(&text, "Upload").into_iter();
-        entries.map(|entry| element(entry, "Key")).collect()
+        let keys = entries.map(|entry| element(entry, "Key"));
+        keys.filter(|key| key.starts_with(prefix)).collect()
     }
 
     /// Begins an upload in parts, and answers its id.
@@ -164,7 +178,7 @@ impl Bucket {
     #[track_caller]
     pub fn delete(&self, key: &str) {
         let told = self.ask("DELETE", key, &[], b"");
-        assert!(matches!(told.status, 200 | 204), "{told:?}");
+        assert!(matches!(told.status, 200 | 202 | 204), "{told:?}");
     }
 
     /// One request, for an object or for the bucket itself.
@@ -176,6 +190,9 @@ impl Bucket {
             .collect();
         query.sort();
         let query = query.join("&");
+        if self.driver() != "s3" {
+            return other_protocols::send(self, method, key, &query, body);
+        }
         let path = format!("/{}/{}", self.name, quoted(key, "/"));
         let url = format!("{}{path}?{query}", self.endpoint);
         let method = method.parse().expect("a method");
@@ -248,7 +265,7 @@ impl Told {
 
 #[track_caller]
 fn variable(name: &str) -> String {
-    let name = format!("ROADSTEAD_S3_{name}");
+    let name = format!("ROADSTEAD_STORE_{name}");
     env::var(&name).unwrap_or_else(|_| panic!("{name} is not set: `make stores` runs these tests"))
 }
 

@@ -1,7 +1,7 @@
 //! `Place`: a root of a test's own in the bucket, and what lies below it.
 //!
-//! Suites that are not about object stores keep blobs in a folder. `ROADSTEAD_SUITE_STORE=s3` has
-//! them keep blobs in the bucket that `tests/stores/run` has made, and promise the same.
+//! Suites that are not about object stores keep blobs in a folder. `ROADSTEAD_SUITE_STORE=bucket`
+//! puts blobs in the bucket that `tests/stores/run` has made, and promise the same.
 
 use std::env;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -33,10 +33,16 @@ impl Place {
     pub fn fresh() -> Self {
         static NEXT: AtomicU32 = AtomicU32::new(0);
         let number = NEXT.fetch_add(1, Ordering::Relaxed);
+        let bucket = Bucket::given();
+        let suffix = if bucket.driver() == "swift" {
+            "/files"
+        } else {
+            ""
+        };
         Self {
-            bucket: Bucket::given(),
+            bucket,
             // A name for each process: a bucket may serve several.
-            root: format!("tests/{}/{number}", std::process::id()),
+            root: format!("tests/{}/{number}{suffix}", std::process::id()),
         }
     }
 
@@ -49,8 +55,8 @@ impl Place {
         match env::var(CHOICE) {
             Err(_) => None,
             Ok(choice) if choice == "filesystem" => None,
-            Ok(choice) if choice == "s3" => Some(Self::fresh()),
-            Ok(choice) => panic!("{CHOICE}={choice} is neither filesystem nor s3"),
+            Ok(choice) if choice == "bucket" => Some(Self::fresh()),
+            Ok(choice) => panic!("{CHOICE}={choice} is neither filesystem nor bucket"),
         }
     }
 

@@ -10,33 +10,18 @@ import secrets
 import socket
 import subprocess
 import time
+from collections.abc import Callable, Iterator
+from pathlib import Path
+from typing import Optional, Union
 
-import programs
-import signed
 from gotools import Problem
-from programs import say
 
 # Apart from those of the benchmark and of the registries under test.
 PORTS = range(7400, 7500)
-READY_WITHIN = 60
-STOPPED_WITHIN = 30
+READY_WITHIN = 180
 BUCKET = "registry"
 
-# Blocks and compression as docs/storage.md says.
-GARAGE_CONFIG = """metadata_dir = "{folder}/metadata"
-data_dir = "{folder}/data"
-db_engine = "sqlite"
-block_size = "10M"
-compression_level = "none"
-replication_factor = 1
-rpc_bind_addr = "127.0.0.1:{rpc}"
-rpc_public_addr = "127.0.0.1:{rpc}"
-rpc_secret = "{secret}"
-[s3_api]
-s3_region = "{region}"
-api_bind_addr = "127.0.0.1:{port}"
-root_domain = ".s3.garage.localhost"
-"""
+Argument = Union[str, Path]
 
 
 def free_ports(count):
@@ -62,114 +47,105 @@ def tail(path, lines=20):
 
 
 class Store:
-    """A started server with an empty bucket."""
+    """The processes of one server, and what a test needs to use its bucket."""
 
-    def __init__(self, name, folder):
+    def __init__(self, name: str, directory: Path) -> None:
         self.name = name
-        self.folder = folder
-        self.log = folder / "log"
+        self.directory = directory
+        self.log = directory / "log"
         self.bucket = BUCKET
         self.access_key = "GK" + secrets.token_hex(12)
         self.secret_key = secrets.token_hex(32)
-        self.region = "garage" if name == "garage" else "eu-central-1"
-        self.port, self._rpc = free_ports(2)
-        folder.mkdir(parents=True)
-        command, added = COMMANDS[name](self)
-        # Variables of the caller's shell would change what the server does.
-        strange = ("AWS_", "VGW_", "ROOT_", "GARAGE_", "OTEL_")
-        kept = {key: value for key, value in os.environ.items() if not key.startswith(strange)}
-        with open(self.log, "wb") as out:
-            self.process = subprocess.Popen(
-                command, env={**kept, **added}, cwd=folder, stdin=subprocess.DEVNULL, stdout=out, stderr=out,
-                # Ctrl-C reaches only us, and we end it in order.
+        self.region = "eu-central-1"
+        self.port, *self.spare_ports = free_ports(8)
+        self.endpoint = f"http://127.0.0.1:{self.port}"
+        # The driver's section of the configuration, with <placeholders> for the values above.
+        self.config = ""
+        # Lets tests inspect an Azure or Swift container without signing requests.
+        self.token = ""
+        self._processes: list[subprocess.Popen[bytes]] = []
+        directory.mkdir(parents=True)
+
+    def spawn(self, *command: Argument, **variables: str) -> None:
+        """Starts a server process, without the caller's cloud settings and proxies."""
+        environment = {"PATH": os.environ["PATH"], "HOME": str(self.directory), **variables}
+        with open(self.log, "ab") as log:
+            # In its own session, so that Ctrl-C reaches only this script, which stops it in order.
+            process = subprocess.Popen(
+                command,
+                env=environment,
+                cwd=self.directory,
+                stdin=subprocess.DEVNULL,
+                stdout=log,
+                stderr=log,
                 start_new_session=True,
-            )  # fmt: skip
-        try:
-            self._wait_until_ready()
-        except BaseException:
-            self.process.kill()
-            self.process.wait()
-            raise
-
-    def _garage(self):
-        config = self.folder / "garage.toml"
-        config.write_text(
-            GARAGE_CONFIG.format(
-                folder=self.folder, port=self.port, rpc=self._rpc, region=self.region, secret=secrets.token_hex(32)
             )
-        )
-        keys = {
-            "GARAGE_DEFAULT_ACCESS_KEY": self.access_key,
-            "GARAGE_DEFAULT_SECRET_KEY": self.secret_key,
-            "GARAGE_DEFAULT_BUCKET": self.bucket,
-        }
-        return [programs.garage(), "-c", config, "server", "--single-node", "--default-bucket"], keys
+        self._processes.append(process)
 
-    def _versitygw(self):
-        root = self.folder / "data"
-        # A folder of its root is a bucket.
-        (root / self.bucket).mkdir(parents=True)
-        keys = {"ROOT_ACCESS_KEY": self.access_key, "ROOT_SECRET_KEY": self.secret_key}
-        address = f"127.0.0.1:{self.port}"
-        return [programs.versitygw(), "--port", address, "--region", self.region, "--quiet", "posix", root], keys
+    def run(self, *command: Argument) -> str:
+        """Runs a setup command and returns its output."""
+        result = subprocess.run(command, cwd=self.directory, capture_output=True, text=True, check=False)
+        if result.returncode != 0:
+            raise Problem(f"{command[0]} failed: {result.stdout}{result.stderr}")
+        return result.stdout
 
-    def _wait_until_ready(self):
+    def request(
+        self, method: str, target: str, headers: dict[str, str], body: Optional[str] = None
+    ) -> http.client.HTTPResponse:
+        with contextlib.closing(http.client.HTTPConnection("127.0.0.1", self.port, timeout=30)) as connection:
+            connection.request(method, target, body, headers)
+            response = connection.getresponse()
+            content = response.read()
+            if response.status >= 300:
+                raise Problem(f"{method} {target} returned {response.status}: {content!r}")
+            return response
+
+    def wait_until(self, is_ready: Callable[[], object]) -> None:
         deadline = time.monotonic() + READY_WITHIN
-        status = "nothing"
-        while True:
-            with contextlib.suppress(OSError, http.client.HTTPException):
-                status, _ = signed.ask(self, "HEAD", f"/{self.bucket}")
-                if status == 200:
+        last = ""
+        while time.monotonic() < deadline:
+            self.check_alive()
+            try:
+                if is_ready():
                     return
-            if self.process.poll() is not None:
-                code = self.process.returncode
-                raise Problem(f"{self.name} ended with status {code} at start:\n{tail(self.log)}")
-            if time.monotonic() > deadline:
-                raise Problem(
-                    f"{self.name} answered {status} for its bucket after {READY_WITHIN} s:\n{tail(self.log)}"
-                )
-            time.sleep(0.05)
+            except (OSError, http.client.HTTPException, Problem) as error:
+                last = str(error)
+            time.sleep(0.1)
+        raise Problem(f"{self.name} was not ready after {READY_WITHIN} s: {last}\n{tail(self.log)}")
 
-    @property
-    def endpoint(self):
-        return f"http://127.0.0.1:{self.port}"
+    def check_alive(self) -> None:
+        for process in self._processes:
+            if process.poll() is not None:
+                raise Problem(f"{self.name} exited with status {process.returncode}:\n{tail(self.log)}")
 
-    def environment(self):
-        """What a suite has to know of it."""
+    def environment(self) -> dict[str, str]:
+        names = ("endpoint", "region", "bucket", "access_key", "secret_key", "config", "token")
         return {
-            "ROADSTEAD_S3_SERVER": self.name,
-            "ROADSTEAD_S3_ENDPOINT": self.endpoint,
-            "ROADSTEAD_S3_REGION": self.region,
-            "ROADSTEAD_S3_BUCKET": self.bucket,
-            "ROADSTEAD_S3_ACCESS_KEY": self.access_key,
-            "ROADSTEAD_S3_SECRET_KEY": self.secret_key,
+            "ROADSTEAD_SUITE_STORE": "bucket",
+            "CONFORMANCE_STORE": "bucket",
+            "ROADSTEAD_STORE_SERVER": self.name,
+            **{f"ROADSTEAD_STORE_{name.upper()}": getattr(self, name) for name in names},
+            # No SDK may fall back to a cloud's metadata service.
+            "AWS_EC2_METADATA_DISABLED": "true",
+            "GCE_METADATA_HOST": f"127.0.0.1:{self.port}",
+            "GCE_METADATA_IP": f"127.0.0.1:{self.port}",
+            "IDENTITY_ENDPOINT": self.endpoint,
         }
 
-    def stop(self):
-        if self.process.poll() is not None:
-            code = self.process.returncode
-            raise Problem(f"{self.name} ended with status {code} by itself:\n{tail(self.log)}")
-        self.process.terminate()
-        try:
-            self.process.wait(STOPPED_WITHIN)
-        except subprocess.TimeoutExpired:
-            say(f"{self.name} did not stop within {STOPPED_WITHIN} s and was killed")
-            self.process.kill()
-            self.process.wait()
-
-
-# How each is started: the command, and the variables that it gets.
-COMMANDS = {"garage": Store._garage, "versitygw": Store._versitygw}  # pylint: disable=protected-access
+    def stop(self) -> None:
+        # The data is discarded, so there is no reason to wait for a clean shutdown.
+        for process in self._processes:
+            process.kill()
+            process.wait()
 
 
 @contextlib.contextmanager
-def running(name, folder):
-    """A store in a fresh folder, from the start of the block to its end."""
-    store = Store(name, folder)
+def running(name: str, directory: Path, start: Callable[[Store], None]) -> Iterator[Store]:
+    """Runs a store in a fresh directory for the duration of the block."""
+    store = Store(name, directory)
     try:
+        start(store)
         yield store
-    except BaseException:
-        with contextlib.suppress(Problem):
-            store.stop()
-        raise
-    store.stop()
+        store.check_alive()
+    finally:
+        store.stop()

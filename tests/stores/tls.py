@@ -51,8 +51,8 @@ def before(store, folder):
     threading.Thread(target=accept, args=(listener, context, store.port), daemon=True).start()
     try:
         yield {
-            "ROADSTEAD_S3_TLS_ENDPOINT": f"https://127.0.0.1:{listener.getsockname()[1]}",
-            "ROADSTEAD_S3_TLS_AUTHORITY": authority,
+            "ROADSTEAD_STORE_TLS_ENDPOINT": f"https://127.0.0.1:{listener.getsockname()[1]}",
+            "ROADSTEAD_STORE_TLS_AUTHORITY": authority,
         }
     finally:
         # Closing alone would not wake the thread that accepts.

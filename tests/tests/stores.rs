@@ -1,19 +1,28 @@
-//! The S3 driver on real object stores: its contract, uploads in chunks, faults between node and
-//! store, requests counted, and what is wrong when a node starts.
+//! The storage drivers against real servers and emulators.
 //!
-//! `make stores` runs it beside Garage and versitygw; `make test` does not, because it needs them.
-//! Without a store it fails. `ROADSTEAD_STORES_SEED` repeats the choices of a run.
+//! `make stores` runs this suite once for each server. Modules named after a driver or server apply
+//! only there; `tests/stores/run` selects them. `ROADSTEAD_STORES_SEED` repeats a run's choices.
 
 mod stores {
+    mod azure;
     mod chunks;
     mod contract;
     mod damage;
-    mod down;
     mod faults;
-    mod hand;
-    mod leftovers;
-    mod requests;
+    mod gcs;
+    mod minio;
+    mod mock;
     mod seed;
+    mod serving;
     mod stage;
-    mod start;
+    mod swift;
+
+    mod s3 {
+        mod down;
+        mod hand;
+        mod leftovers;
+        mod middleware;
+        mod requests;
+        mod start;
+    }
 }

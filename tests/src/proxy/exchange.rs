@@ -76,6 +76,8 @@ impl Client {
             Some(Fault::Conflict) => return self.refuse(head, CONFLICT).await,
             Some(Fault::ErrorIn200) => return self.refuse(head, IN_200).await,
             Some(Fault::DoneIn200) => return self.refuse(head, DONE).await,
+            Some(Fault::InvalidPart) => return self.refuse(head, INVALID_PART).await,
+            Some(Fault::NotFound) => return self.refuse(head, NOT_FOUND).await,
             Some(Fault::Reset) => return Ok(Next::Reset),
             Some(Fault::Hang) => return self.hang().await,
             Some(Fault::Stall(limit)) => pause(limit).await,
@@ -275,6 +277,14 @@ const SLOW_DOWN: Refusal = Refusal {
 const CONFLICT: Refusal = Refusal {
     status: "409 Conflict",
     code: "ExistingObjectIsDirectory",
+};
+const INVALID_PART: Refusal = Refusal {
+    status: "400 Bad Request",
+    code: "InvalidPart",
+};
+const NOT_FOUND: Refusal = Refusal {
+    status: "404 Not Found",
+    code: "NoSuchBucket",
 };
 const IN_200: Refusal = Refusal {
     status: "200 OK",

@@ -39,6 +39,10 @@ pub enum Fault {
     /// A 200 as if parts had been put together, which they were not: versitygw says so to whoever
     /// asks again while it is still at it.
     DoneIn200,
+    /// 400 `InvalidPart`, as Ceph RGW and Cloudflare R2 return for part lists that S3 accepts.
+    InvalidPart,
+    /// 404 from the proxy, like a gateway that has lost its backend.
+    NotFound,
 }
 
 impl Fault {
@@ -50,7 +54,7 @@ impl Fault {
             Self::AnswerHangs | Self::AnswerTruncated | Self::AnswerShort => {
                 has_answer && !matches!(seen.kind, Kind::Put | Kind::UploadPart)
             }
-            Self::DoneIn200 => seen.kind == Kind::Complete,
+            Self::DoneIn200 | Self::InvalidPart => seen.kind == Kind::Complete,
             Self::ErrorIn200 => matches!(seen.kind, Kind::Complete | Kind::Copy | Kind::CopyPart),
             Self::Error
             | Self::SlowDown
@@ -58,6 +62,7 @@ impl Fault {
             | Self::Reset
             | Self::Stall(_)
             | Self::Hang
+            | Self::NotFound
             | Self::AnswerLost
             | Self::AnswerError => true,
         }

@@ -1,10 +1,11 @@
-//! The contract of every driver, kept by the S3 driver on this store.
+//! The contract suite, run with the driver for this store.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use roadstead_storage::contract::{self, Differences};
 use roadstead_storage::s3::{Credentials, Options};
-use roadstead_storage::{BlobStore, S3};
+use roadstead_storage::{BlobStore, Buffers, S3, Secret, azure, gcs, swift};
 use roadstead_tests::{Bucket, Place};
 
 use super::stage::PART_BYTES;
@@ -45,18 +46,72 @@ fn options(place: &Place) -> Options {
     }
 }
 
-async fn fresh() -> Arc<dyn BlobStore> {
-    let store = S3::open(options(&Place::fresh())).await;
-    Arc::new(store.expect("the store can be opened"))
+pub(super) async fn open(place: Place) -> Arc<dyn BlobStore> {
+    let Place { bucket, root } = place.clone();
+    let url = |path| {
+        format!("{}{path}", place.bucket.endpoint)
+            .parse()
+            .expect("a URL")
+    };
+    let buffers = Buffers {
+        chunk_bytes: PART_BYTES as u64,
+        total_bytes: 64 << 20,
+    };
+    let store = match place.bucket.driver() {
+        "gcs" => {
+            gcs::open(gcs::Options {
+                bucket: bucket.name,
+                root,
+                endpoint: Some(url("")),
+                credentials: gcs::Credentials::KeyFile(bucket.secret_key.into()),
+                user_agent: None,
+                buffers,
+            })
+            .await
+        }
+        "azure" => {
+            azure::open(azure::Options {
+                account: bucket.access_key,
+                container: bucket.name,
+                root,
+                endpoint: url("/test"),
+                credentials: azure::Credentials::SharedKey(Secret::new(bucket.secret_key)),
+                skip_verify: false,
+                retries: 5,
+                retry_delay: Duration::from_millis(100),
+                buffers,
+            })
+            .await
+        }
+        "swift" => {
+            swift::open(swift::Options {
+                login: swift::Login {
+                    url: url("/auth/v1.0"),
+                    username: bucket.access_key,
+                    password: Secret::new(bucket.secret_key),
+                    keystone: None,
+                },
+                container: bucket.name,
+                prefix: root.trim_end_matches("/files").to_owned(),
+                temp_url_key: Some(Secret::new("temp-url-key")),
+                skip_verify: false,
+                buffers,
+            })
+            .await
+        }
+        _ => S3::open(options(&place)).await.map(|s3| Arc::new(s3) as _),
+    };
+    store.expect("the store can be opened")
 }
 
+pub(super) const DIFFERENCES: Differences = Differences {
+    refuses_used_keys: false,
+    refuses_live_writers: false,
+    gives_redirect_urls: true,
+    seals_small_objects: true,
+};
+
 #[tokio::test(flavor = "multi_thread")]
-async fn s3_keeps_the_contract() {
-    let differences = Differences {
-        refuses_used_keys: false,
-        refuses_live_writers: false,
-        gives_redirect_urls: true,
-        seals_small_objects: true,
-    };
-    contract::run_all(fresh, &differences).await;
+async fn driver_keeps_the_contract() {
+    contract::run_all(|| open(Place::fresh()), &DIFFERENCES).await;
 }

@@ -273,26 +273,30 @@ fn acknowledged_blobs_survive_a_store_that_fails_at_random() {
     place.holds_exactly(&kept);
 }
 
-/// Nodes that start together look whether they can write, and delete what they wrote. The folder
-/// goes with its last object, and versitygw refuses who writes into it at that moment.
-#[test]
-fn write_that_conflicts_with_a_delete_is_repeated() {
-    let place = Place::fresh();
-    let proxy = Proxy::before(place.bucket.address());
-    let mut met = BTreeSet::new();
-    proxy.spoil(move |seen| {
-        let is_first = met.insert((seen.path.clone(), seen.kind));
-        is_first.then_some(Fault::Conflict)
-    });
-    let registry = Registry::start(place.setup_behind(&proxy));
-    let repository = registry.repository("conflict/app");
-    for size in [1_000, 2 * PART_BYTES] {
-        let content = random(1, size);
-        let digest = repository.push_blob(&content);
-        assert!(repository.get_blob(&digest).expect(200).body == content);
-    }
-    for kind in [Kind::Put, Kind::UploadPart, Kind::Complete] {
-        let met = proxy.count(|one| one.kind == kind && one.fault == Some(Fault::Conflict));
-        assert!(met > 0, "{kind:?} never conflicted");
+mod s3 {
+    use super::*;
+
+    /// Nodes that start together look whether they can write, and delete what they wrote. The folder
+    /// goes with its last object, and versitygw refuses who writes into it at that moment.
+    #[test]
+    fn write_that_conflicts_with_a_delete_is_repeated() {
+        let place = Place::fresh();
+        let proxy = Proxy::before(place.bucket.address());
+        let mut met = BTreeSet::new();
+        proxy.spoil(move |seen| {
+            let is_first = met.insert((seen.path.clone(), seen.kind));
+            is_first.then_some(Fault::Conflict)
+        });
+        let registry = Registry::start(place.setup_behind(&proxy));
+        let repository = registry.repository("conflict/app");
+        for size in [1_000, 2 * PART_BYTES] {
+            let content = random(1, size);
+            let digest = repository.push_blob(&content);
+            assert!(repository.get_blob(&digest).expect(200).body == content);
+        }
+        for kind in [Kind::Put, Kind::UploadPart, Kind::Complete] {
+            let met = proxy.count(|one| one.kind == kind && one.fault == Some(Fault::Conflict));
+            assert!(met > 0, "{kind:?} never conflicted");
+        }
     }
 }

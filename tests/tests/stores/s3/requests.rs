@@ -6,7 +6,7 @@ use roadstead_tests::fixture::{digest, random};
 use roadstead_tests::proxy::{Kind, Seen};
 use roadstead_tests::{Place, Proxy, Registry, Repository};
 
-use super::stage::{PART_BYTES, Stage};
+use crate::stores::stage::{PART_BYTES, Stage};
 
 /// A registry behind a proxy that counts.
 struct Counted {

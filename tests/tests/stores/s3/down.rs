@@ -9,7 +9,7 @@ use roadstead_tests::proxy::{Fault, Kind, Seen};
 use roadstead_tests::wait::{self, LONG};
 use roadstead_tests::{Place, Proxy, Registry, Repository};
 
-use super::stage::{PART_BYTES, Stage};
+use crate::stores::stage::{PART_BYTES, Stage};
 
 /// The longest that anybody waits for an answer while the store gives none.
 const ANSWERED_WITHIN: Duration = Duration::from_secs(55);

@@ -4,8 +4,8 @@ use roadstead_tests::asked::ask;
 use roadstead_tests::fixture::random;
 use roadstead_tests::{Place, Registry};
 
-use super::damage::key;
-use super::stage::{PART_BYTES, Stage};
+use crate::stores::damage::key;
+use crate::stores::stage::{PART_BYTES, Stage};
 
 /// Some stores go on listing an upload that they have completed. To end it takes the blob's bytes.
 #[test]
@@ -35,4 +35,16 @@ fn upload_that_a_blob_may_be_made_of_goes_with_the_blob_alone() {
 
     repository.delete_blob(&digest).expect(202);
     place.holds_exactly(&[]);
+}
+
+#[test]
+fn sweep_aborts_abandoned_uploads_under_its_own_root_only() {
+    let (place, other) = (Place::fresh(), Place::fresh());
+    let registry = Registry::start(place.setup());
+    for place in [&place, &other] {
+        let key = format!("{}3f/3fa9c1d2-0000-4000-8000-00000000009b", place.prefix());
+        place.bucket.begin_upload(&key);
+    }
+    ask(&registry, &["gc", "run", "--sweep"]).ended(0);
+    assert_eq!((place.counted().partial, other.counted().partial), (0, 1));
 }

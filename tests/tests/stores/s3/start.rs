@@ -8,7 +8,7 @@ use roadstead_tests::fixture::random;
 use roadstead_tests::process::{Ended, free_port};
 use roadstead_tests::{Bucket, Place, Registry, Setup};
 
-use super::stage::Stage;
+use crate::stores::stage::Stage;
 
 /// Long enough for retries and time-outs of a first check.
 const ENDED_WITHIN: Duration = Duration::from_secs(60);
@@ -39,7 +39,7 @@ fn told(change: impl FnOnce(&mut Bucket)) -> Setup {
 }
 
 fn tls(name: &str) -> String {
-    let name = format!("ROADSTEAD_S3_TLS_{name}");
+    let name = format!("ROADSTEAD_STORE_TLS_{name}");
     env::var(&name).unwrap_or_else(|_| panic!("{name} is not set: `make stores` runs these tests"))
 }
 
@@ -71,10 +71,15 @@ fn bucket_that_is_not_there() {
     is_refused(setup, &["storage.s3.bucket", "not-there"]);
 }
 
-#[test]
-fn wrong_region() {
-    let setup = told(|bucket| bucket.region = "mars-north-7".to_owned());
-    is_refused(setup, &["storage.s3.region"]);
+/// For servers that check the region.
+mod regional {
+    use super::*;
+
+    #[test]
+    fn wrong_region() {
+        let setup = told(|bucket| bucket.region = "mars-north-7".to_owned());
+        is_refused(setup, &["storage.s3.region"]);
+    }
 }
 
 #[test]
@@ -120,7 +125,13 @@ fn tls_that_is_not_verified() {
     Registry::start(set(&["skipverify: true"])).serves();
     // Or with the authority among those of the system.
     let authority = tls("AUTHORITY");
-    Registry::start(set(&[]).variable("SSL_CERT_FILE", &authority)).serves();
+    for variable in ["SSL_CERT_FILE", "AWS_CA_BUNDLE"] {
+        Registry::start(set(&[]).variable(variable, &authority)).serves();
+    }
+    is_refused(
+        set(&[]).variable("AWS_CA_BUNDLE", "/dev/null"),
+        &["AWS_CA_BUNDLE", "no PEM"],
+    );
 }
 
 /// As seen from the node it is the store's clock that is off; as seen from a third the node's.
@@ -148,4 +159,30 @@ fn clock_that_is_off() {
         .client()
         .request_to("GET", answer.header("location"));
     assert_eq!(answer.send().expect(200).body, content);
+}
+
+#[test]
+fn credentials_come_from_a_process_or_are_reported_missing() {
+    let directory = tempfile::tempdir().unwrap();
+    let profile = directory.path().join("config");
+    let mut setup = told(|bucket| (bucket.access_key, bucket.secret_key) = Default::default())
+        .variable("AWS_EC2_METADATA_DISABLED", "true")
+        .variable("AWS_PROFILE", "default");
+    for variable in ["AWS_CONFIG_FILE", "AWS_SHARED_CREDENTIALS_FILE"] {
+        setup = setup.variable(variable, profile.to_str().unwrap());
+    }
+    is_refused(
+        setup.clone(),
+        &["no credentials found", "storage.s3.accesskey"],
+    );
+    let bucket = Bucket::given();
+    let output = serde_json::json!({
+        "Version": 1, "AccessKeyId": bucket.access_key, "SecretAccessKey": bucket.secret_key,
+    });
+    std::fs::write(
+        profile,
+        format!("[default]\ncredential_process = echo '{output}'\n"),
+    )
+    .unwrap();
+    Registry::start(setup).serves();
 }

@@ -1,0 +1,93 @@
+"""Starts S3-compatible servers."""
+
+import json
+import secrets
+
+import programs
+import signed
+from server import Store
+
+CONFIG = """s3:
+  region: <region>
+  regionendpoint: <endpoint>
+  bucket: <bucket>
+  accesskey: <access_key>
+  secretkey: <secret_key>
+  forcepathstyle: true
+  rootdirectory: /<root>"""
+
+
+def create_bucket(store: Store) -> None:
+    store.config = CONFIG
+    store.wait_until(lambda: signed.ask(store, "PUT", f"/{store.bucket}")[0] in (200, 409))
+    store.wait_until(lambda: signed.ask(store, "PUT", f"/{store.bucket}/ready", body=b"x")[0] == 200)
+
+
+def minio(store: Store) -> None:
+    store.spawn(
+        programs.prebuilt("minio"),
+        *("server", "data", "--address", f"127.0.0.1:{store.port}"),
+        MINIO_ROOT_USER=store.access_key,
+        MINIO_ROOT_PASSWORD=store.secret_key,
+        MINIO_DOMAIN="buckets.localhost",
+        MINIO_UPDATE="off",
+        MINIO_BROWSER="off",
+        MINIO_CALLHOME_ENABLE="off",
+    )
+    create_bucket(store)
+
+
+def seaweedfs(store: Store) -> None:
+    credentials = [{"accessKey": store.access_key, "secretKey": store.secret_key}]
+    identity = {"name": "test", "actions": ["Admin", "Read", "Write", "List"], "credentials": credentials}
+    (store.directory / "s3.json").write_text(json.dumps({"identities": [identity]}))
+    flags = [f"{part}.{port}" for part in ("s3", "master", "volume", "filer") for port in ("port", "port.grpc")]
+    store.spawn(
+        programs.prebuilt("weed"),
+        *("server", "-dir=.", "-ip=127.0.0.1", "-ip.bind=127.0.0.1", "-master.telemetry=false"),
+        *("-master.volumeSizeLimitMB=1024", "-volume.max=100", "-s3", "-s3.config=s3.json", "-s3.port.iceberg=0"),
+        *(f"-{flag}={port}" for flag, port in zip(flags, [store.port, *store.spare_ports])),
+    )
+    create_bucket(store)
+
+
+def garage(store: Store) -> None:
+    # Block size and compression as docs/storage/s3.md recommends.
+    (store.directory / "garage.toml").write_text(f"""
+metadata_dir = "{store.directory}/metadata"
+data_dir = "{store.directory}/data"
+db_engine = "sqlite"
+block_size = "10M"
+compression_level = "none"
+replication_factor = 1
+rpc_bind_addr = "127.0.0.1:{store.spare_ports[0]}"
+rpc_public_addr = "127.0.0.1:{store.spare_ports[0]}"
+rpc_secret = "{secrets.token_hex(32)}"
+[s3_api]
+s3_region = "{store.region}"
+api_bind_addr = "127.0.0.1:{store.port}"
+""")
+    cli = (programs.prebuilt("garage"), "-c", "garage.toml")
+    store.spawn(*cli, "server")
+    store.wait_until(lambda: store.run(*cli, "status"))
+    node = store.run(*cli, "node", "id", "-q").partition("@")[0]
+    store.run(*cli, "layout", "assign", "-z", "z1", "-c", "100G", node)
+    store.run(*cli, "layout", "apply", "--version", "1")
+    store.run(*cli, "key", "import", "--yes", "-n", "test", store.access_key, store.secret_key)
+    store.run(*cli, "key", "allow", "--create-bucket", "test")
+    create_bucket(store)
+
+
+def versitygw(store: Store) -> None:
+    (store.directory / "data").mkdir()
+    store.spawn(
+        programs.built(programs.VERSITYGW),
+        *("--port", f"127.0.0.1:{store.port}", "--region", store.region, "--quiet", "posix"),
+        store.directory / "data",
+        ROOT_ACCESS_KEY=store.access_key,
+        ROOT_SECRET_KEY=store.secret_key,
+    )
+    # A directory under its root is a bucket.
+    store.config = CONFIG
+    (store.directory / "data" / store.bucket).mkdir()
+    store.wait_until(lambda: signed.ask(store, "HEAD", f"/{store.bucket}")[0] == 200)
