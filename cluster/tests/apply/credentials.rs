@@ -52,7 +52,34 @@ fn a_robot_is_created_rotated_and_revoked() {
         revoke ci
         rotate ci c4
     ";
-    check(LEVEL_2, commands, expect![[""]]);
+    check(
+        LEVEL_2,
+        commands,
+        expect![[r#"
+        > robot ci c1 5000
+        done
+        + counters robots = 1
+        + robots ci = builds c1 hash-c1 a/*:pull created u1000 expires u5000
+        > robot ci c2
+        refused ROBOT_EXISTS
+        > rotate ci c1
+        refused KEY_USED
+        > rotate ci c2
+        done
+        ~ robots ci = builds c2 hash-c2 a/*:pull created u1000 expires u5000
+        > rotate ci c3 0
+        done
+        ~ robots ci = builds c3 hash-c3 a/*:pull created u1000 expires u0
+        > revoke ci
+        done
+        ~ counters robots = 0
+        - robots ci
+        > revoke ci
+        refused ROBOT_UNKNOWN
+        > rotate ci c4
+        refused ROBOT_UNKNOWN
+    "#]],
+    );
 }
 
 #[test]
@@ -120,7 +147,34 @@ fn each_member_has_one_signing_key() {
         remove 2
         publish k2 by 2
     ";
-    check(LEVEL_2, commands, expect![[""]]);
+    check(
+        LEVEL_2,
+        commands,
+        expect![[r#"
+        > publish k1 by 1
+        done
+        + signing_keys k1 = node 1 ES256 public
+        > publish k1 by 1
+        done
+        > publish k1 by 2
+        refused KEY_USED
+        > publish k2 by 2
+        done
+        + signing_keys k2 = node 2 ES256 public
+        > publish k3 by 1
+        done
+        - signing_keys k1
+        + signing_keys k3 = node 1 ES256 public
+        > publish k4 by 9
+        refused IDENTITY_MISMATCH
+        > remove 2
+        done
+        ~ members 2 = instance2 host2 boot 2 lowest 0 level-max 2 version 0.1.0 removed
+        - signing_keys k2
+        > publish k2 by 2
+        refused IDENTITY_MISMATCH
+    "#]],
+    );
 }
 
 #[test]
