@@ -34,7 +34,7 @@ fn node_that_waits_for_the_others_says_so_and_ends_when_told() {
         let waiting = client.get("/readyz").expect(503);
         assert!(waiting.has("retry-after"), "{waiting}");
         let refusal = client.get("/v2/").refused(503, "UNAVAILABLE");
-        refusal.names("has not found its cluster yet");
+        refusal.names("waiting for its cluster");
     }
     assert!(node.stop().success());
 }

@@ -33,7 +33,7 @@ fn status_shows_every_member_and_works_without_a_quorum() {
     group.nodes[0].kill();
     group.nodes[2].kill();
     let shown = ask(&group.nodes[1], &["cluster", "status"]).ended(0);
-    for words in ["no: 1 of 3 voters answer", "does not answer"] {
+    for words in ["no: 1 of 3 voters reachable", "unreachable"] {
         assert!(shown.out.contains(words), "{words}: {}", shown.out);
     }
     let ready = group.client(1).request("GET", "/readyz").send();
@@ -47,7 +47,7 @@ fn lost_node_is_replaced_under_its_address() {
     let lost = group.id(2);
     group.nodes[2].kill();
     let removed = ask(&group.nodes[0], &["cluster", "remove", &lost]).ended(0);
-    assert!(removed.out.contains("no member any more"), "{removed:?}");
+    assert!(removed.out.contains("removed"), "{removed:?}");
     // Again: it was done.
     ask(&group.nodes[1], &["cluster", "remove", &lost]).ended(0);
     assert_eq!(members(&group, 0).len(), 2);
@@ -105,7 +105,7 @@ fn removal_that_would_lose_the_quorum_is_refused() {
     let unknown = ask(&group.nodes[0], &["cluster", "remove", "99"]);
     unknown.failed(5, &["no member has ID 99"]);
     let words = ask(&group.nodes[0], &["cluster", "remove", "nonsense"]);
-    words.failed(2, &["neither the id nor the address"]);
+    words.failed(2, &["no member has the ID or address"]);
 }
 
 #[test]
@@ -201,13 +201,13 @@ fn log_level_and_feature_level_are_set_or_refused_with_the_reason() {
     let group = Group::start(2);
     let node = &group.nodes[0];
     ask(node, &["cluster", "log-level", "debug"]).ended(0);
-    ask(node, &["cluster", "log-level", "=="]).failed(2, &["neither a level"]);
+    ask(node, &["cluster", "log-level", "=="]).failed(2, &["invalid log filter"]);
     ask(node, &["cluster", "log-level", " ,"]).failed(2, &["is empty"]);
     ask(node, &["cluster", "raise-feature-level", "1"]).ended(0);
     let refused = ask(node, &["cluster", "raise-feature-level", "9"]);
     refused.failed(7, &["not every member", "node 1, node 2"]);
     let lower = ask(node, &["cluster", "raise-feature-level", "0"]);
-    lower.failed(7, &["never lowered"]);
+    lower.failed(7, &["cannot be lowered"]);
 }
 
 #[test]

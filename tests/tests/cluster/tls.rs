@@ -75,7 +75,11 @@ fn nodes_with_certificates_form_a_cluster_and_are_administered() {
     let folder = group.folder().join("certs");
     let operator = Some((folder.as_path(), "operator"));
     let shown = ask(&group, operator, &["cluster", "status"]).ended(0);
-    assert!(shown.out.contains("3 of 3 voters answer"), "{}", shown.out);
+    assert!(
+        shown.out.contains("3 of 3 voters reachable"),
+        "{}",
+        shown.out
+    );
 }
 
 #[test]
@@ -84,7 +88,7 @@ fn who_has_no_certificate_of_the_ca_is_refused_and_said_in_the_log() {
     group.nodes[0].run();
     let folder = group.folder().join("certs");
     // None at all: what is spoken in the clear is no handshake.
-    ask(&group, None, &["cluster", "status"]).ended(6);
+    ask(&group, None, &["cluster", "status"]).failed(6, &["pass --ca, --certificate and --key"]);
     group.nodes[0].says(&["connection to `cluster.listen` rejected"]);
     // Of another CA, though the node's own is believed.
     let foreign = group.folder().join("foreign");
