@@ -6,8 +6,9 @@ use std::error::Error;
 use std::fs;
 use std::path::PathBuf;
 
-const FILES: [&str; 5] = [
+const FILES: [&str; 6] = [
     "proto/admin.proto",
+    "proto/events.proto",
     "proto/metadata.proto",
     "proto/peer.proto",
     "proto/state.proto",
@@ -21,12 +22,15 @@ fn main() -> Result<(), Box<dyn Error>> {
     prost.btree_map(["."]);
     // A manifest's body is shared, not copied, between log, state and answer.
     prost.bytes(["."]);
+    // Keeps commands, and the futures that hold them, small.
+    prost.boxed(".roadstead.metadata.v1.Command.caller");
     tonic_prost_build::configure().compile_fds_with_config(descriptors, prost)?;
 
     // For reflection, which wants the comments too.
     let mut compiler = protox::Compiler::new(["proto"])?;
     compiler.include_source_info(true).include_imports(true);
     compiler.open_file("proto/admin.proto")?;
+    compiler.open_file("proto/events.proto")?;
     let described = PathBuf::from(env::var("OUT_DIR")?).join("admin.bin");
     fs::write(described, compiler.encode_file_descriptor_set())?;
 

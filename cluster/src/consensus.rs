@@ -226,6 +226,7 @@ mod tests {
         let command = Command {
             now_ms: 7,
             unix_ms: 8,
+            caller: None,
             origin: None,
             action: Some(Action::DeleteTag(delete)),
         };

@@ -13,6 +13,7 @@ pub mod metadata;
 
 mod clock;
 mod consensus;
+mod context;
 mod error;
 mod formation;
 mod handle;
@@ -24,11 +25,12 @@ mod statistics;
 mod store;
 
 pub use clock::{milliseconds, unix_ms};
+pub use context::RequestContext;
 pub use error::{Error, OpenError};
 pub use handle::{BACKUP_FORMAT, Restore, restore, salvage};
 pub use handle::{Cluster, MemberStatus, Members, Metadata, Options, Seen, Status, Timing};
 pub use identity::Identity;
-pub use metadata::{FEATURE_LEVEL, garbage, read};
+pub use metadata::{FEATURE_LEVEL, events, garbage, read};
 pub use network::{Connection, Connector, Tls, TlsError, TlsFiles};
 pub use statistics::{LatencyObserver, Statistics};
 pub use store::folder::create as create_folder;

@@ -29,6 +29,7 @@ mod robot;
 mod signing_key;
 mod upload;
 
+pub mod events;
 pub mod garbage;
 pub mod invariant;
 pub mod limits;

@@ -5,6 +5,7 @@
 //! connections are made of, and `names` where they lead; `transfer` moves snapshots as files;
 //! `wire` translates. A node alone has no server, and its address is empty.
 
+mod accepted;
 pub(crate) mod calls;
 mod client;
 mod names;

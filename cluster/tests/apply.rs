@@ -67,3 +67,6 @@ mod reading;
 
 #[path = "apply/credentials.rs"]
 mod credentials;
+
+#[path = "apply/events.rs"]
+mod events;

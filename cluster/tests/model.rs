@@ -15,6 +15,8 @@ mod actions;
 mod architecture;
 #[path = "model/consequences.rs"]
 mod consequences;
+#[path = "model/events.rs"]
+mod events;
 #[path = "model/facts.rs"]
 mod facts;
 #[path = "model/members.rs"]
@@ -40,7 +42,7 @@ use roadstead_cluster::metadata::view::Memory;
 use roadstead_cluster::metadata::{Table, Transaction, View, apply, invariant};
 use roadstead_proto::rpc::metadata::command::Action;
 use roadstead_proto::rpc::metadata::response::Outcome;
-use roadstead_proto::rpc::metadata::{Command, Response};
+use roadstead_proto::rpc::metadata::{Command, RaiseFeatureLevel, Response};
 use roadstead_proto::rpc::state::Upload;
 
 use architecture::Watch;
@@ -86,15 +88,21 @@ fn follow(
 ) -> Result<(Vec<Command>, Memory), TestCaseError> {
     let mut scenario = Scenario::default();
     let (mut state, mut watch) = (Memory::default(), Watch::default());
-    let founding = Scenario::founding().map(|action| Command {
+    let mut founding = Vec::from(Scenario::founding());
+    // Half of the histories record events from the start.
+    if steps.len().is_multiple_of(2) {
+        founding.push(Action::RaiseFeatureLevel(RaiseFeatureLevel { level: 2 }));
+    }
+    let founding = Vec::from_iter(founding.into_iter().map(|action| Command {
         action: Some(action),
         ..Command::default()
-    });
+    }));
     for command in &founding {
         scenario.execute(command);
     }
     state = apply_all(state, &founding, &[1]);
     let mut before = Facts::of(&state);
+    let mut position = 0;
     for step in steps {
         let command = scenario.command(step);
         let response = apply_one(&mut state, &decoded(&command)?);
@@ -105,6 +113,10 @@ fn follow(
         let broken = invariant::check(&state).expect("rows that decode");
         prop_assert!(broken.is_empty(), "{:?} after {:?}", broken, command);
         watch.step(&before, &command, &after)?;
+        let emitted = roadstead_cluster::events::after(&state, position, usize::MAX);
+        let emitted = emitted.expect("events that decode");
+        events::check(&before, &emitted, &after)?;
+        position += emitted.len() as u64;
         seen(&command, &response, [&before, &after]);
         before = after;
     }

@@ -54,3 +54,11 @@ pub mod raft {
         include!(concat!(env!("OUT_DIR"), "/roadstead.raft.v1.rs"));
     }
 }
+
+/// The service for webhooks, the audit log and tag history.
+pub mod events {
+    pub use v1::*;
+    pub mod v1 {
+        include!(concat!(env!("OUT_DIR"), "/roadstead.events.v1.rs"));
+    }
+}

@@ -23,9 +23,10 @@ use tonic::{Code, Status};
 
 use super::group::{Leader, until};
 use super::{Metadata, Release, stopped};
+use crate::context::{RequestContext, Span};
 use crate::error::Error;
 use crate::limits::{ASK_TIME, COMMAND_BYTES_MAX, LEADER_TIME, RETRY_AFTER};
-use crate::metadata::{Fault, View, level, read};
+use crate::metadata::{Fault, View, events, level, read};
 
 /// Readers that wait for a barrier.
 #[derive(Debug, Default)]
@@ -187,10 +188,17 @@ impl Metadata {
             serial: serial.number(),
             lowest_outstanding: serial.lowest_outstanding(),
         });
+        let caller = match RequestContext::current().caller {
+            Some(caller) if self.feature_level()? >= events::LEVEL => {
+                Some(Box::new((*caller).clone()))
+            }
+            _ => None,
+        };
         let command = Command {
             now_ms: 0,
             unix_ms: 0,
             origin,
+            caller,
             action: Some(action),
         };
         let bytes = command.encoded_len();
@@ -205,7 +213,10 @@ impl Metadata {
         let mut was_sent = false;
         loop {
             let attempt = match self.leader() {
-                Leader::Here => self.propose_here(command.clone()).await,
+                Leader::Here => {
+                    let span = Span::child("raft commit");
+                    span.end(self.propose_here(command.clone()).await)
+                }
                 Leader::There(leader) => {
                     was_sent = true;
                     let left = deadline.saturating_duration_since(Instant::now());
@@ -313,6 +324,7 @@ impl Metadata {
         if self.is_alone() || is_mistaken {
             return Ok(None);
         }
+        let _span = Span::child("raft read barrier");
         let (sender, passed) = oneshot::channel();
         {
             let mut rounds = self.rounds();
@@ -522,7 +534,10 @@ fn needs_origin(action: &Action) -> bool {
         | Action::Condemn(_)
         | Action::Forget(_)
         | Action::ExpireUploads(_)
-        | Action::ExpireManifests(_) => false,
+        | Action::ExpireManifests(_)
+        | Action::OpenCursor(_)
+        | Action::AdvanceCursor(_)
+        | Action::TrimEvents(_) => false,
         Action::ChangeSettings(_)
         | Action::RaiseFeatureLevel(_)
         | Action::MountBlob(_)
@@ -534,6 +549,9 @@ fn needs_origin(action: &Action) -> bool {
         | Action::CreateRobot(_)
         | Action::RotateRobot(_)
         | Action::RevokeRobot(_)
-        | Action::PublishSigningKey(_) => true,
+        | Action::PublishSigningKey(_)
+        | Action::DeleteCursor(_)
+        | Action::RecordAdminCall(_)
+        | Action::SetTag(_) => true,
     }
 }

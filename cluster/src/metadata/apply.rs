@@ -9,8 +9,8 @@ use super::refusal::refuse;
 use super::transaction::Transaction;
 use super::view::{Fault, View, ViewExt};
 use super::{
-    blob, collection, deletion, keys, level, manifest, membership, read, repository, request,
-    robot, signing_key, upload,
+    blob, collection, deletion, events, keys, level, manifest, membership, read, repository,
+    request, robot, signing_key, upload,
 };
 
 /// When a command happens: the same on every replica.
@@ -37,7 +37,9 @@ pub fn apply<V: View + ?Sized>(
     if !has_level(transaction, level::required_by(action))? {
         return Ok(refuse(Reason::FeatureLevel));
     }
-    let response = execute_once(transaction, command, action)?;
+    let moment = advance_clock(transaction, command)?;
+    let response = execute_once(transaction, moment, command, action)?;
+    events::append(transaction, moment, command.caller.as_deref())?;
     // Members on an older release would not write these rows, and the replicas would diverge.
     let written = transaction.take_written_level();
     if !has_level(transaction, written)? {
@@ -55,10 +57,10 @@ fn has_level<V: View + ?Sized>(view: &V, required: u64) -> Result<bool, Fault> {
 /// Executes a command, or returns the recorded response if it is a retry.
 fn execute_once<V: View + ?Sized>(
     transaction: &mut Transaction<'_, V>,
+    moment: Moment,
     command: &Command,
     action: &Action,
 ) -> Result<Response, Fault> {
-    let moment = advance_clock(transaction, command)?;
     let Some(origin) = &command.origin else {
         return dispatch(transaction, moment, action);
     };
@@ -117,6 +119,13 @@ fn dispatch<V: View + ?Sized>(
         Action::RotateRobot(rotate) => robot::rotate(transaction, rotate),
         Action::RevokeRobot(revoke) => robot::revoke(transaction, revoke),
         Action::PublishSigningKey(publish) => signing_key::publish(transaction, publish),
+
+        Action::OpenCursor(open) => events::open_cursor(transaction, &open.name),
+        Action::AdvanceCursor(advance) => events::advance_cursor(transaction, advance),
+        Action::DeleteCursor(delete) => Ok(events::delete_cursor(transaction, &delete.name)),
+        Action::TrimEvents(trim) => events::trim(transaction, trim),
+        Action::RecordAdminCall(call) => Ok(events::record_admin_call(transaction, call)),
+        Action::SetTag(set) => manifest::tag_existing(transaction, moment, set),
     }
 }
 

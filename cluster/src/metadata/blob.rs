@@ -2,8 +2,11 @@
 
 use roadstead_proto::rpc::metadata::refusal::Reason;
 use roadstead_proto::rpc::metadata::{DeleteBlob, MarkDamaged, MountBlob, RenewHold, Response};
+use roadstead_proto::rpc::state::Event;
+use roadstead_proto::rpc::state::event::Kind;
 
 use super::apply::Moment;
+use super::events::event;
 use super::hold::{link, renew, unlink};
 use super::limits::REFERENCES_NAMED_MAX;
 use super::read::is_deleting;
@@ -27,13 +30,18 @@ pub(super) fn mount<V: View + ?Sized>(
         && transaction.has(&keys::link(&mount.from, &mount.digest))?;
     let blob = transaction.row(&keys::blob(&mount.digest))?;
     // A damaged blob is to be pushed again, not spread.
-    if !is_readable || blob.is_none_or(|blob| blob.damaged) {
+    let Some(blob) = blob.filter(|blob| is_readable && !blob.damaged) else {
         return Ok(refuse_naming(
             Reason::BlobUnknown,
             vec![mount.digest.clone()],
         ));
-    }
+    };
     link(transaction, moment, &mount.repository, &mount.digest)?;
+    transaction.emit(Event {
+        size: blob.size,
+        from_repository: mount.from.clone(),
+        ..event(Kind::BlobMount, &mount.repository, &mount.digest)
+    });
     Ok(done())
 }
 
@@ -56,6 +64,7 @@ pub(super) fn delete<V: View + ?Sized>(
         return Ok(refuse_naming(Reason::StillReferenced, names));
     }
     unlink(transaction, moment, repository, digest, &row)?;
+    transaction.emit(event(Kind::BlobDelete, repository, digest));
     Ok(done())
 }
 

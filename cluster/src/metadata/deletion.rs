@@ -5,9 +5,11 @@
 
 use roadstead_proto::rpc::metadata::refusal::Reason;
 use roadstead_proto::rpc::metadata::{ContinueDeletion, DeleteManifest, Response};
+use roadstead_proto::rpc::state::event::Kind;
 use roadstead_proto::rpc::state::{Deletion, Manifest};
 
 use super::apply::Moment;
+use super::events::event;
 use super::limits::{REFERRERS_PER_DELETION_STEP, TAGS_PER_DELETION_STEP};
 use super::manifest::{remove, remove_tag, renew_unheld};
 use super::read::is_deleting;
@@ -41,6 +43,7 @@ pub(super) fn begin<V: View + ?Sized>(
     digest: &str,
     mut row: Manifest,
 ) -> Result<Response, Fault> {
+    transaction.emit(event(Kind::ManifestDelete, repository, digest));
     row.deleting = true;
     transaction.put(&keys::manifest(repository, digest), &row);
     step(transaction, moment, repository, digest, Deletion::default())

@@ -43,11 +43,12 @@ pub enum Table {
     Counters,
     Robots,
     SigningKeys,
+    TagHistory,
 }
 
 impl Table {
     /// Every table.
-    pub const ALL: [Self; 28] = [
+    pub const ALL: [Self; 29] = [
         Self::Repositories,
         Self::Tags,
         Self::TaggedBy,
@@ -76,6 +77,7 @@ impl Table {
         Self::Counters,
         Self::Robots,
         Self::SigningKeys,
+        Self::TagHistory,
     ];
 
     /// The home of every table added since the first release, which left this column family empty
@@ -108,7 +110,12 @@ impl Table {
             | Self::Settings
             | Self::Clock
             | Self::Unheld => 1,
-            Self::Events | Self::Cursors | Self::Counters | Self::Robots | Self::SigningKeys => 2,
+            Self::Events
+            | Self::Cursors
+            | Self::Counters
+            | Self::Robots
+            | Self::SigningKeys
+            | Self::TagHistory => 2,
         }
     }
 
@@ -179,6 +186,7 @@ impl Table {
             Self::Counters => "counters",
             Self::Robots => "robots",
             Self::SigningKeys => "signing_keys",
+            Self::TagHistory => "tag_history",
         }
     }
 
@@ -595,6 +603,44 @@ pub fn signing_key(key_id: &str) -> Key<state::SigningKey> {
 /// All public keys that verify tokens, by key ID.
 pub fn signing_keys() -> Prefix<state::SigningKey> {
     Prefix::whole(Table::SigningKeys)
+}
+
+/// An entry of the event log.
+pub fn event(sequence: u64) -> Key<state::Event> {
+    Key::new(Table::Events, sequence.to_be_bytes().to_vec())
+}
+
+/// The sequence number of the newest event.
+pub fn last_event() -> Key<state::Counter> {
+    counter("last_event")
+}
+
+/// The number of events removed from the start of the log.
+pub fn trimmed_events() -> Key<state::Counter> {
+    counter("trimmed_events")
+}
+
+/// The position of a consumer in the event log.
+pub fn cursor(name: &str) -> Key<state::Cursor> {
+    Key::new(Table::Cursors, join([name]))
+}
+
+/// Marks an event as a change of a tag. The number is inverted so that the newest sorts first.
+pub fn tag_change(repository: &str, tag: &str, sequence: u64) -> Key<state::Presence> {
+    let mut bytes = join_prefix([repository, tag]);
+    bytes.extend((!sequence).to_be_bytes());
+    Key::new(Table::TagHistory, bytes)
+}
+
+/// The sequence number in a [`tag_change`] key; 0 if the key is too short.
+pub fn tag_change_sequence(key: &[u8]) -> u64 {
+    key.last_chunk()
+        .map_or(0, |bytes| !u64::from_be_bytes(*bytes))
+}
+
+/// The changes of a tag, newest first.
+pub fn tag_changes(repository: &str, tag: &str) -> Prefix<state::Presence> {
+    Prefix::new(Table::TagHistory, join_prefix([repository, tag]))
 }
 
 #[cfg(test)]

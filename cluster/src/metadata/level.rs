@@ -48,6 +48,12 @@ pub(crate) fn required_by(action: &Action) -> u64 {
         Action::CreateRobot(_)
         | Action::RotateRobot(_)
         | Action::RevokeRobot(_)
-        | Action::PublishSigningKey(_) => 2,
+        | Action::PublishSigningKey(_)
+        | Action::OpenCursor(_)
+        | Action::AdvanceCursor(_)
+        | Action::DeleteCursor(_)
+        | Action::TrimEvents(_)
+        | Action::RecordAdminCall(_)
+        | Action::SetTag(_) => 2,
     }
 }

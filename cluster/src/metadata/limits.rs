@@ -49,3 +49,9 @@ pub const ROBOT_ACTIONS_MAX: usize = 8;
 
 /// Encoded bytes of a published signing key, including its ID and algorithm.
 pub const SIGNING_KEY_BYTES_MAX: usize = 4_096;
+
+/// Events that one trim removes.
+pub const EVENTS_PER_TRIM: usize = 1_024;
+
+/// Consumers of the event log.
+pub const CURSORS_MAX: usize = 1_024;

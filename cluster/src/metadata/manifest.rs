@@ -5,13 +5,15 @@
 //! in `unheld` under that time leads the collector to it.
 
 use roadstead_proto::rpc::metadata::refusal::Reason;
-use roadstead_proto::rpc::metadata::{DeleteTag, PutManifest, Response};
-use roadstead_proto::rpc::state::{Contents, Manifest, ManifestBody, Presence, Tag};
+use roadstead_proto::rpc::metadata::{DeleteTag, PutManifest, Response, SetTag};
+use roadstead_proto::rpc::state::event::Kind;
+use roadstead_proto::rpc::state::{Contents, Event, Manifest, ManifestBody, Presence, Tag};
 
 use super::apply::Moment;
+use super::events::event;
 use super::hold::{renew, repository_or_new, retain};
 use super::keys;
-use super::read::is_deleting;
+use super::read::{self, is_deleting};
 use super::refusal::{done, refuse, refuse_naming};
 use super::transaction::Transaction;
 use super::view::{Fault, View, ViewExt};
@@ -45,6 +47,9 @@ pub(super) fn put<V: View + ?Sized>(
         media_type: row.media_type.clone(),
         size: row.size,
     };
+    if put.tags.is_empty() {
+        transaction.emit(pushed(repository, &pointer));
+    }
     for tag in &put.tags {
         let is_new = set_tag(transaction, moment, repository, tag, &pointer)?;
         counters.tags += u64::from(is_new);
@@ -58,6 +63,32 @@ pub(super) fn put<V: View + ?Sized>(
         set_unheld(transaction, repository, digest, row, since_ms);
     }
     Ok(done())
+}
+
+/// Tags a stored manifest, with the same effect as pushing it again.
+pub(super) fn tag_existing<V: View + ?Sized>(
+    transaction: &mut Transaction<'_, V>,
+    moment: Moment,
+    set: &SetTag,
+) -> Result<Response, Fault> {
+    if read::manifest(transaction, &set.repository, &set.digest)?.is_none() {
+        return Ok(refuse(Reason::ManifestUnknown));
+    }
+    let again = PutManifest {
+        repository: set.repository.clone(),
+        digest: set.digest.clone(),
+        tags: vec![set.tag.clone()],
+        ..PutManifest::default()
+    };
+    put(transaction, moment, &again)
+}
+
+fn pushed(repository: &str, manifest: &Tag) -> Event {
+    Event {
+        media_type: manifest.media_type.clone(),
+        size: manifest.size,
+        ..event(Kind::ManifestPush, repository, &manifest.digest)
+    }
 }
 
 /// Everything that must be there and is not, or is damaged.
@@ -142,6 +173,12 @@ fn set_tag<V: View + ?Sized>(
 ) -> Result<bool, Fault> {
     let (key, digest) = (keys::tag(repository, tag), row.digest.as_str());
     let former = transaction.row(&key)?;
+    let previous = former.as_ref().map(|former| former.digest.clone());
+    transaction.emit(Event {
+        tag: tag.to_owned(),
+        previous_digest: previous.unwrap_or_default(),
+        ..pushed(repository, row)
+    });
     transaction.put(&key, row);
     transaction.put(&keys::tagged_by(repository, digest, tag), &Presence {});
     let Some(former) = former else {
@@ -178,6 +215,11 @@ pub(super) fn remove_tag<V: View + ?Sized>(
     digest: &str,
 ) -> Result<(), Fault> {
     transaction.delete(&keys::tag(repository, tag));
+    transaction.emit(Event {
+        tag: tag.to_owned(),
+        previous_digest: digest.to_owned(),
+        ..event(Kind::TagDelete, repository, "")
+    });
     let mut counters = repository_or_new(transaction, moment, repository)?;
     counters.tags = counters.tags.checked_sub(1).ok_or_else(|| {
         Fault::Corrupt(format!(

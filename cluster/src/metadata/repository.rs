@@ -3,8 +3,10 @@
 use roadstead_proto::rpc::metadata::refusal::Reason;
 use roadstead_proto::rpc::metadata::{DeleteRepository, Response};
 use roadstead_proto::rpc::state::Deletion;
+use roadstead_proto::rpc::state::event::Kind;
 
 use super::apply::Moment;
+use super::events::event;
 use super::hold::unlink;
 use super::keys;
 use super::limits::{
@@ -26,6 +28,7 @@ pub(super) fn delete<V: View + ?Sized>(
     let Some(mut row) = transaction.row(&key)?.filter(|row| !row.deleting) else {
         return Ok(refuse(Reason::RepositoryUnknown));
     };
+    transaction.emit(event(Kind::RepositoryDelete, &delete.repository, ""));
     row.deleting = true;
     transaction.put(&key, &row);
     step(transaction, moment, &delete.repository, Deletion::default())

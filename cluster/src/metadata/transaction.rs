@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 
 use prost::Message;
+use roadstead_proto::rpc::state::Event;
 
 use super::keys::{Key, Table};
 use super::view::{Fault, Row, View};
@@ -19,6 +20,7 @@ pub struct Transaction<'a, V: View + ?Sized> {
     view: &'a V,
     changes: Changes,
     written_level: u64,
+    emitted: Vec<Event>,
 }
 
 impl<'a, V: View + ?Sized> Transaction<'a, V> {
@@ -28,6 +30,7 @@ impl<'a, V: View + ?Sized> Transaction<'a, V> {
             view,
             changes: Changes::new(),
             written_level: 0,
+            emitted: Vec::new(),
         }
     }
 
@@ -55,6 +58,16 @@ impl<'a, V: View + ?Sized> Transaction<'a, V> {
     /// The highest feature level among the tables changed since the previous call.
     pub(super) fn take_written_level(&mut self) -> u64 {
         std::mem::take(&mut self.written_level)
+    }
+
+    /// Reports a change. `apply` appends it to the event log when the command ends.
+    pub(super) fn emit(&mut self, event: Event) {
+        self.emitted.push(event);
+    }
+
+    /// The events emitted since the previous call.
+    pub(super) fn take_emitted(&mut self) -> Vec<Event> {
+        std::mem::take(&mut self.emitted)
     }
 
     /// The changes, to be written.

@@ -10,9 +10,11 @@ use roadstead_proto::rpc::metadata::{
     BeginUpload, CancelUpload, CheckpointUpload, ClaimUpload, Claimed, CommitUpload, ReleaseUpload,
     Response,
 };
-use roadstead_proto::rpc::state::{Blob, Committed, Object, Upload, object};
+use roadstead_proto::rpc::state::event::Kind;
+use roadstead_proto::rpc::state::{Blob, Committed, Event, Object, Upload, object};
 
 use super::apply::Moment;
+use super::events::event;
 use super::hold::{link, reclaim, renew};
 use super::limits::{COMMITTED_FOR_MS, COMMITTED_SWEPT_MAX};
 use super::read::is_deleting;
@@ -231,6 +233,10 @@ pub(super) fn commit<V: View + ?Sized>(
         transaction.put(&keys::blob(&commit.digest), &blob);
     }
     link(transaction, moment, &row.repository, &commit.digest)?;
+    transaction.emit(Event {
+        size: commit.size,
+        ..event(Kind::BlobPush, &row.repository, &commit.digest)
+    });
     transaction.delete(&keys::upload(&commit.upload));
     remember_commit(
         transaction,

@@ -18,6 +18,7 @@ use tonic::transport::Channel;
 use super::client::connection;
 use super::place::{Place, Side};
 use crate::consensus::Peer;
+use crate::context::Span;
 use crate::limits::{INTRODUCE_TIME, MESSAGE_BYTES_MAX};
 
 /// Asks other nodes.
@@ -112,8 +113,9 @@ impl Calls {
     ) -> Result<Response, Status> {
         let (side, mut client) = self.to(*node, peer)?;
         let command = Some(command);
-        let request = self.place.addressed(ProposeRequest { command }, &side);
-        let answer = self.answered(limit, client.propose(request)).await?;
+        let mut request = self.place.addressed(ProposeRequest { command }, &side);
+        let span = Span::client("raft forward", request.metadata_mut());
+        let answer = span.end(self.answered(limit, client.propose(request)).await)?;
         let absent = || Status::internal("the leader sent an empty response");
         answer.response.ok_or_else(absent)
     }

@@ -9,12 +9,12 @@ use std::pin::Pin;
 use std::sync::{Arc, PoisonError, RwLock};
 use std::task::{Context, Poll};
 
+use futures::TryStreamExt;
 use futures::future::BoxFuture;
 use futures::{Stream, StreamExt, future};
 use openraft::Snapshot;
 use openraft::raft::TransferLeaderRequest as Transfer;
 use prost::Message;
-use roadstead_proto::rpc::admin;
 use roadstead_proto::rpc::peer::peer_server::{Peer, PeerServer};
 use roadstead_proto::rpc::peer::raft_server::{Raft, RaftServer};
 use roadstead_proto::rpc::peer::{
@@ -29,13 +29,14 @@ use tokio::time::sleep;
 use tonic::body::Body;
 use tonic::codegen::{Service, http};
 use tonic::metadata::MetadataMap;
-use tonic::server::NamedService;
-use tonic::service::Routes;
+use tonic::service::{AxumBody, Routes};
 use tonic::{Request, Response, Status, Streaming};
 
+use super::accepted::Accepted;
 use super::place::{Place, refused, removed};
 use super::{tls, transfer, wire};
 use crate::consensus::{Applied, SnapshotMeta, Vote, decode_log_id, vote_message, vote_of};
+use crate::context::Span;
 use crate::error::Error;
 use crate::handle::Metadata;
 use crate::limits::{
@@ -96,11 +97,7 @@ impl Administration {
     }
 }
 
-impl NamedService for Administration {
-    const NAME: &'static str = admin::administration_server::SERVICE_NAME;
-}
-
-impl Service<http::Request<Body>> for Administration {
+impl Service<http::Request<AxumBody>> for Administration {
     type Response = http::Response<Body>;
     type Error = Infallible;
     type Future = BoxFuture<'static, Result<Self::Response, Infallible>>;
@@ -109,7 +106,7 @@ impl Service<http::Request<Body>> for Administration {
         Poll::Ready(Ok(()))
     }
 
-    fn call(&mut self, request: http::Request<Body>) -> Self::Future {
+    fn call(&mut self, request: http::Request<AxumBody>) -> Self::Future {
         let routes = self.routes.read().unwrap_or_else(PoisonError::into_inner);
         match routes.clone() {
             // Routes are always ready.
@@ -132,7 +129,7 @@ impl Server {
     ) -> io::Result<Served> {
         listener.set_nonblocking(true)?;
         let listener = tokio::net::TcpListener::from_std(listener)?;
-        let incoming = tls::incoming(listener, place.tls.clone());
+        let incoming = tls::incoming(listener, place.tls.clone()).map_ok(Accepted);
         let administration = Administration::default();
         let metadata: Arc<RwLock<Option<Metadata>>> = Arc::default();
         let server = Self {
@@ -147,12 +144,12 @@ impl Server {
         let peer = PeerServer::new(server)
             .max_decoding_message_size(MESSAGE_BYTES_MAX)
             .max_encoding_message_size(MESSAGE_BYTES_MAX);
+        let router = Routes::new(raft).add_service(peer).into_axum_router();
+        let router = router.fallback_service(administration.clone());
         let serving = tonic::transport::Server::builder()
             .http2_keepalive_interval(Some(ALIVE_ASKED))
             .http2_keepalive_timeout(Some(ALIVE_ANSWERED))
-            .add_service(raft)
-            .add_service(peer)
-            .add_service(administration.clone())
+            .add_routes(router.into())
             .serve_with_incoming_shutdown(incoming, is_told(stopped.clone()));
         tokio::spawn(async move {
             // Whoever has a connection is told to make another. A stop does not wait for streams
@@ -433,6 +430,7 @@ impl Peer for Server {
         request: Request<ProposeRequest>,
     ) -> Result<Response<ProposeResponse>, Status> {
         let (metadata, from) = self.answering_member(request.metadata())?;
+        let span = Span::server("raft commit", request.metadata());
         let command = request.into_inner().command;
         let command =
             command.ok_or_else(|| Status::invalid_argument("the request has no command"))?;
@@ -449,7 +447,7 @@ impl Peer for Server {
             let reason = "the command is too large or is not supported by this version";
             return Err(refused(reason.to_owned()));
         }
-        let response = metadata.propose_here(command).await;
+        let response = span.end(metadata.propose_here(command).await);
         let response = Some(response.map_err(|error| failed(&error))?);
         Ok(Response::new(ProposeResponse { response }))
     }

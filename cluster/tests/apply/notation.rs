@@ -22,6 +22,10 @@
 //!
 //! robot NAME CREDENTIAL [EXPIRY]        revoke NAME
 //! rotate NAME CREDENTIAL [EXPIRY]       publish KEY by NODE
+//!
+//! open-cursor NAME                      advance NAME POSITION
+//! delete-cursor NAME                    trim BEFORE KEEP
+//! set-tag TAG MANIFEST in REPOSITORY
 //! ```
 //!
 //! A setting is `reading MS`, `uploads MS`, `untagged MS`, `only REPOSITORY` (of `untagged`),
@@ -56,6 +60,7 @@ pub(crate) fn parse(line: &str, now_ms: u64) -> Command {
     let name = words.text();
     let action = cluster_action(&name, &mut words)
         .or_else(|| credential_action(&name, &mut words))
+        .or_else(|| event_action(&name, &mut words))
         .or_else(|| upload_action(&name, &mut words))
         .or_else(|| content_action(&name, &mut words));
     assert!(action.is_some(), "no command: {line}");
@@ -63,9 +68,32 @@ pub(crate) fn parse(line: &str, now_ms: u64) -> Command {
     Command {
         now_ms,
         unix_ms: now_ms + UNIX_OFFSET_MS,
+        caller: None,
         origin,
         action,
     }
+}
+
+fn event_action(name: &str, words: &mut Words) -> Option<Action> {
+    Some(match name {
+        "open-cursor" => Action::OpenCursor(rpc::OpenCursor { name: words.text() }),
+        "advance" => Action::AdvanceCursor(rpc::AdvanceCursor {
+            name: words.text(),
+            position: words.number(),
+            error: String::new(),
+        }),
+        "delete-cursor" => Action::DeleteCursor(rpc::DeleteCursor { name: words.text() }),
+        "trim" => Action::TrimEvents(rpc::TrimEvents {
+            before_ms: words.number(),
+            keep_max: words.number(),
+        }),
+        "set-tag" => Action::SetTag(rpc::SetTag {
+            tag: words.text(),
+            digest: words.text(),
+            repository: words.text(),
+        }),
+        _ => return None,
+    })
 }
 
 fn credential_action(name: &str, words: &mut Words) -> Option<Action> {

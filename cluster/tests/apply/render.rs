@@ -85,7 +85,7 @@ fn key_text(table: Table, key: &[u8]) -> String {
             let (number, rest) = split();
             format!("{number} {}", keys::parts(rest).join("/"))
         }
-        Table::Members => split().0.to_string(),
+        Table::Members | Table::Events => split().0.to_string(),
         Table::Requests => {
             let (node, rest) = split();
             let (boot, rest) = keys::split_number(rest).expect("a boot");
@@ -199,7 +199,9 @@ fn row_text(table: Table, bytes: &[u8]) -> String {
                 bytes_text(&row.public_key)
             )
         }
-        Table::Events | Table::Cursors => unreachable!("no command writes these yet"),
+        Table::Events => event(&decode(bytes)),
+        Table::Cursors => format!("{:?}", decode::<state::Cursor>(bytes)),
+        Table::TagHistory => String::new(),
     }
 }
 
@@ -293,4 +295,17 @@ fn robot(row: &state::Robot) -> String {
         row.created_at_unix_ms,
         row.expires_at_unix_ms
     )
+}
+
+pub(crate) fn event(row: &state::Event) -> String {
+    let mut parts = vec![
+        row.kind().as_str_name().to_owned(),
+        row.repository.clone(),
+        row.digest.clone(),
+        part("tag", &row.tag),
+        part("was", &row.previous_digest),
+        part("from", &row.from_repository),
+    ];
+    parts.retain(|part| !part.is_empty());
+    parts.join(" ")
 }

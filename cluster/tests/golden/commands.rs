@@ -7,7 +7,7 @@ use roadstead_proto::rpc::metadata::response::Outcome;
 use roadstead_proto::rpc::metadata::{
     self as rpc, Command, Content, LinkName, ManifestName, Origin, Response, UploadName,
 };
-use roadstead_proto::rpc::state::{Grant, Owner, Untagged, Upload};
+use roadstead_proto::rpc::state::{AdminCall, Grant, Owner, Untagged, Upload};
 
 use crate::encoded;
 
@@ -46,11 +46,17 @@ fn place(action: &Action) -> usize {
         Action::CreateRobot(_) => 28,
         Action::RotateRobot(_) => 29,
         Action::RevokeRobot(_) => 30,
-        Action::PublishSigningKey(_) => ACTIONS - 1,
+        Action::PublishSigningKey(_) => 31,
+        Action::OpenCursor(_) => 32,
+        Action::AdvanceCursor(_) => 33,
+        Action::DeleteCursor(_) => 34,
+        Action::TrimEvents(_) => 35,
+        Action::RecordAdminCall(_) => 36,
+        Action::SetTag(_) => ACTIONS - 1,
     }
 }
 
-const ACTIONS: usize = 32;
+const ACTIONS: usize = 38;
 
 fn owner() -> Option<Owner> {
     Some(Owner { node: 3, boot: 5 })
@@ -271,6 +277,41 @@ fn credential_actions() -> Vec<Action> {
     ]
 }
 
+fn event_actions() -> Vec<Action> {
+    vec![
+        Action::OpenCursor(rpc::OpenCursor { name: text("c") }),
+        Action::AdvanceCursor(rpc::AdvanceCursor {
+            name: text("c"),
+            position: 300,
+            error: text("e"),
+        }),
+        Action::DeleteCursor(rpc::DeleteCursor { name: text("c") }),
+        Action::TrimEvents(rpc::TrimEvents {
+            before_ms: 1,
+            keep_max: 2,
+        }),
+        Action::RecordAdminCall(AdminCall {
+            method: text("m"),
+            arguments: text("a"),
+            error: text("e"),
+        }),
+        Action::SetTag(rpc::SetTag {
+            repository: text("a/b"),
+            tag: text("t"),
+            digest: text("sha256:m"),
+        }),
+    ]
+}
+
+#[test]
+fn the_caller_keeps_its_field_number() {
+    let command = Command {
+        caller: Some(Box::default()),
+        ..Command::default()
+    };
+    expect!["2200"].assert_eq(&encoded(&command));
+}
+
 fn samples() -> Vec<Action> {
     [
         cluster_actions(),
@@ -281,6 +322,7 @@ fn samples() -> Vec<Action> {
         joining_actions(),
         leaving_actions(),
         credential_actions(),
+        event_actions(),
     ]
     .concat()
 }
@@ -342,6 +384,17 @@ fn commands_are_encoded_as_ever() {
         RestoreCluster 8a01220a07636c7573746572100418052208696e7374616e
             63652a09686f73743a37343030
         ConfirmVerified 920100
+        CreateRobot e203240a0263691201641a0201022201632a110a03612f2a
+            120470756c6c12047075736830ac02
+        RotateRobot ea030d0a026369120201021a01632000
+        RevokeRobot f203040a026369
+        PublishSigningKey fa0310080312016b1a05455332353622020102
+        OpenCursor b204030a0163
+        AdvanceCursor ba04090a016310ac021a0165
+        DeleteCursor c204030a0163
+        TrimEvents ca040408011002
+        RecordAdminCall d204090a016d1201611a0165
+        SetTag da04120a03612f621201741a087368613235363a6d
     "#]]
     .assert_eq(&lines);
 }
@@ -404,6 +457,7 @@ fn the_frame_of_a_command_is_encoded_as_ever() {
     let command = Command {
         now_ms: 1,
         unix_ms: 2,
+        caller: None,
         origin: Some(Origin {
             node: 3,
             boot: 4,
@@ -513,6 +567,10 @@ fn reasons_have_the_numbers_that_they_ever_had() {
         13 IDENTITY_MISMATCH
         14 FEATURE_LEVEL
         15 OUTRUN
+        16 ROBOT_EXISTS
+        17 ROBOT_UNKNOWN
+        18 LIMIT_EXCEEDED
+        19 INVALID
     "#]]
     .assert_eq(&lines);
 }

@@ -79,8 +79,16 @@ fn samples(table: Table) -> String {
         Table::Uploads => uploads(repository),
         Table::Candidates => presence(&keys::candidate(258, repository, digest)),
         Table::Reclaimable => presence(&keys::reclaimable(258, "k")),
-        // Nothing writes these yet.
-        Table::Events | Table::Cursors => String::new(),
+        Table::Events => events(),
+        Table::Cursors => {
+            let row = state::Cursor {
+                position: 1,
+                dropped: 2,
+                error: text("e"),
+            };
+            line(&keys::cursor("c"), &row)
+        }
+        Table::TagHistory => presence(&keys::tag_change(repository, "t", 258)),
         Table::Requests => {
             let deletion = Deletion { is_finished: true };
             let row = Response {
@@ -103,6 +111,42 @@ fn samples(table: Table) -> String {
             line(&keys::signing_key("k"), &row)
         }
     }
+}
+
+fn events() -> String {
+    let caller = state::Caller {
+        user: text("u"),
+        address: text("a"),
+        request_id: text("r"),
+        method: text("m"),
+        host: text("h"),
+        user_agent: text("g"),
+        base_url: text("b"),
+        node_address: text("n"),
+        node_instance: text("i"),
+    };
+    let row = state::Event {
+        sequence: 258,
+        at_ms: 1,
+        at_unix_ms: 2,
+        kind: state::event::Kind::ManifestPush.into(),
+        caller: Some(caller),
+        repository: text("a/b"),
+        digest: text("d"),
+        media_type: text("m"),
+        size: 300,
+        tag: text("t"),
+        previous_digest: text("p"),
+        from_repository: text("f"),
+        admin_call: Some(state::AdminCall {
+            method: text("m"),
+            arguments: text("a"),
+            error: text("e"),
+        }),
+    };
+    line(&keys::event(258), &row)
+        + &line(&keys::last_event(), &state::Counter { value: 258 })
+        + &line(&keys::trimmed_events(), &state::Counter { value: 257 })
 }
 
 fn robots() -> String {
@@ -308,6 +352,12 @@ fn keys_and_rows_are_encoded_as_ever() {
             300138ac02420201024a02030452016b58076008
         candidates 0000000000000102612f62007368613235363a64 = empty
         reclaimable 00000000000001026b = empty
+        events 0000000000000102 = 0882021001180220042a1b0a01751201611a017222016d2a
+            01683201673a016242016e4a01693203612f623a01644201
+            6d48ac025201745a01706201666a090a016d1201611a0165
+        counters 6c6173745f6576656e74 = 088202
+        counters 7472696d6d65645f6576656e7473 = 088102
+        cursors 63 = 080110021a0165
         requests 000000000000000100000000000000020000000000000102 = 2a020801
         members 0000000000000102 = 0a08696e7374616e63651209686f73743a37303030180520
             0628023205302e312e30380140044803
@@ -319,6 +369,11 @@ fn keys_and_rows_are_encoded_as_ever() {
             0270ac02
         clock empty = 08ac02
         unheld 0000000000000102612f62007368613235363a6d = empty
+        counters 726f626f7473 = 08ac02
+        robots 6369 = 0a0164120201021a016322110a03612f2a120470756c6c12
+            0470757368280130ac02
+        signing_keys 6b = 0803120545533235361a020102
+        tag_history 612f62007400fffffffffffffefd = empty
     "#]]
     .assert_eq(&lines);
 }
@@ -351,6 +406,10 @@ fn tables_have_the_names_that_they_ever_had() {
         members
         settings
         clock
-        unheld"#]]
+        unheld
+        counters
+        robots
+        signing_keys
+        tag_history"#]]
     .assert_eq(&names);
 }

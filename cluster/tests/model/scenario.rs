@@ -52,6 +52,7 @@ impl Scenario {
         Command {
             now_ms,
             unix_ms,
+            caller: None,
             origin: self.origin(&step.asker, &action),
             action: Some(action),
         }

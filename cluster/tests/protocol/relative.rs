@@ -107,6 +107,7 @@ fn moved(shift: &Shift, state: &Memory, table: Table, key: Vec<u8>, row: Vec<u8>
         | Table::Referrers
         | Table::Events
         | Table::Cursors
+        | Table::TagHistory
         | Table::Counters
         | Table::Robots
         | Table::SigningKeys

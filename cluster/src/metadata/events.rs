@@ -1,0 +1,251 @@
+//! The event log: one entry for each change, written in the same transaction as the change.
+//!
+//! Events are numbered from 1 without gaps. Each consumer has a named cursor at the last event it
+//! has processed. Trimming removes a prefix of the log, and passes a cursor only to enforce the
+//! size limit.
+
+use roadstead_proto::rpc::metadata::refusal::Reason;
+use roadstead_proto::rpc::metadata::{AdvanceCursor, Response, TrimEvents};
+use roadstead_proto::rpc::state::event::Kind;
+use roadstead_proto::rpc::state::{AdminCall, Caller, Counter, Cursor, Event, Presence};
+
+use super::apply::Moment;
+use super::keys::{self, Prefix, Table};
+use super::limits::{CURSORS_MAX, EVENTS_PER_TRIM};
+use super::read;
+use super::refusal::{done, refuse};
+use super::transaction::Transaction;
+use super::view::{Fault, View, ViewExt};
+
+/// The feature level from which events are recorded.
+pub const LEVEL: u64 = 2;
+
+/// The log contains the events after `trimmed`, up to and including `last`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Bounds {
+    /// The number of events that were removed.
+    pub trimmed: u64,
+    /// The number of events ever recorded.
+    pub last: u64,
+}
+
+/// The range of events in the log.
+pub fn bounds<V: View + ?Sized>(view: &V) -> Result<Bounds, Fault> {
+    Ok(Bounds {
+        trimmed: view.row(&keys::trimmed_events())?.unwrap_or_default().value,
+        last: last(view)?,
+    })
+}
+
+fn last<V: View + ?Sized>(view: &V) -> Result<u64, Fault> {
+    Ok(view.row(&keys::last_event())?.unwrap_or_default().value)
+}
+
+/// Up to `limit` events that follow `position`, oldest first.
+pub fn after<V: View + ?Sized>(view: &V, position: u64, limit: usize) -> Result<Vec<Event>, Fault> {
+    let from = keys::event(position.saturating_add(1));
+    let rows = view.rows(&Prefix::whole(Table::Events), from.bytes(), limit)?;
+    Ok(rows.into_iter().map(|(_, event)| event).collect())
+}
+
+/// Up to `limit` events that changed a tag and precede event `before`, newest first.
+pub fn tag_history<V: View + ?Sized>(
+    view: &V,
+    repository: &str,
+    tag: &str,
+    before: u64,
+    limit: usize,
+) -> Result<Vec<Event>, Fault> {
+    let from = keys::after(keys::tag_change(repository, tag, before).bytes());
+    let changes = view.keys(&keys::tag_changes(repository, tag), &from, limit)?;
+    let sequences = changes.iter().map(|key| keys::tag_change_sequence(key));
+    sequences.map(|sequence| stored(view, sequence)).collect()
+}
+
+fn stored<V: View + ?Sized>(view: &V, sequence: u64) -> Result<Event, Fault> {
+    view.row(&keys::event(sequence))?
+        .ok_or_else(|| Fault::Corrupt(format!("event {sequence} is missing")))
+}
+
+/// The cursor of one consumer.
+pub fn cursor<V: View + ?Sized>(view: &V, name: &str) -> Result<Option<Cursor>, Fault> {
+    view.row(&keys::cursor(name))
+}
+
+/// All cursors, by name.
+pub fn cursors<V: View + ?Sized>(view: &V) -> Result<Vec<(String, Cursor)>, Fault> {
+    let rows = view.rows(&Prefix::whole(Table::Cursors), &[], CURSORS_MAX)?;
+    let named = rows
+        .into_iter()
+        .map(|(key, row)| (keys::last_part(&key), row));
+    Ok(named.collect())
+}
+
+/// The events that `trim` would remove, oldest first.
+pub fn trimmable<V: View + ?Sized>(view: &V, trim: &TrimEvents) -> Result<Vec<Event>, Fault> {
+    let Bounds { trimmed, last } = bounds(view)?;
+    let positions = cursors(view)?.into_iter().map(|(_, row)| row.position);
+    let consumed = positions.min().unwrap_or(last);
+    let mut events = Vec::new();
+    for sequence in (trimmed + 1..=last).take(EVENTS_PER_TRIM) {
+        let event = stored(view, sequence)?;
+        let is_expired = event.at_ms < trim.before_ms && sequence <= consumed;
+        if !is_expired && last - sequence < trim.keep_max {
+            break;
+        }
+        events.push(event);
+    }
+    Ok(events)
+}
+
+/// An event for [`Transaction::emit`].
+pub(super) fn event(kind: Kind, repository: &str, digest: &str) -> Event {
+    Event {
+        kind: kind.into(),
+        repository: repository.to_owned(),
+        digest: digest.to_owned(),
+        ..Event::default()
+    }
+}
+
+fn changes_tag(event: &Event) -> bool {
+    !event.tag.is_empty() && event.digest != event.previous_digest
+}
+
+/// Numbers and stores the events that a command emitted.
+pub(super) fn append<V: View + ?Sized>(
+    transaction: &mut Transaction<'_, V>,
+    moment: Moment,
+    caller: Option<&Caller>,
+) -> Result<(), Fault> {
+    let emitted = transaction.take_emitted();
+    if emitted.is_empty() || read::feature_level(transaction)? < LEVEL {
+        return Ok(());
+    }
+    let mut sequence = last(transaction)?;
+    for event in emitted {
+        sequence += 1;
+        if changes_tag(&event) {
+            let key = keys::tag_change(&event.repository, &event.tag, sequence);
+            transaction.put(&key, &Presence {});
+        }
+        let event = Event {
+            sequence,
+            at_ms: moment.now_ms,
+            at_unix_ms: moment.unix_ms,
+            caller: caller.cloned(),
+            ..event
+        };
+        transaction.put(&keys::event(sequence), &event);
+    }
+    transaction.put(&keys::last_event(), &Counter { value: sequence });
+    Ok(())
+}
+
+pub(super) fn record_admin_call<V: View + ?Sized>(
+    transaction: &mut Transaction<'_, V>,
+    call: &AdminCall,
+) -> Response {
+    transaction.emit(Event {
+        admin_call: Some(call.clone()),
+        ..event(Kind::AdminCall, "", "")
+    });
+    done()
+}
+
+pub(super) fn open_cursor<V: View + ?Sized>(
+    transaction: &mut Transaction<'_, V>,
+    name: &str,
+) -> Result<Response, Fault> {
+    if !keys::is_valid_part(name) {
+        return Ok(refuse(Reason::Invalid));
+    }
+    if cursor(transaction, name)?.is_none() {
+        if cursors(transaction)?.len() >= CURSORS_MAX {
+            return Ok(refuse(Reason::LimitExceeded));
+        }
+        let row = Cursor {
+            position: last(transaction)?,
+            ..Cursor::default()
+        };
+        transaction.put(&keys::cursor(name), &row);
+    }
+    Ok(done())
+}
+
+pub(super) fn advance_cursor<V: View + ?Sized>(
+    transaction: &mut Transaction<'_, V>,
+    advance: &AdvanceCursor,
+) -> Result<Response, Fault> {
+    if advance.position > last(transaction)? {
+        return Ok(refuse(Reason::Invalid));
+    }
+    if let Some(mut row) = cursor(transaction, &advance.name)?
+        && row.position <= advance.position
+    {
+        row.position = advance.position;
+        row.error.clone_from(&advance.error);
+        transaction.put(&keys::cursor(&advance.name), &row);
+    }
+    Ok(done())
+}
+
+pub(super) fn delete_cursor<V: View + ?Sized>(
+    transaction: &mut Transaction<'_, V>,
+    name: &str,
+) -> Response {
+    transaction.delete(&keys::cursor(name));
+    done()
+}
+
+pub(super) fn trim<V: View + ?Sized>(
+    transaction: &mut Transaction<'_, V>,
+    trim: &TrimEvents,
+) -> Result<Response, Fault> {
+    let events = trimmable(transaction, trim)?;
+    let Some(trimmed) = events.last().map(|event| event.sequence) else {
+        return Ok(done());
+    };
+    for event in &events {
+        transaction.delete(&keys::event(event.sequence));
+        if changes_tag(event) {
+            transaction.delete(&keys::tag_change(
+                &event.repository,
+                &event.tag,
+                event.sequence,
+            ));
+        }
+    }
+    transaction.put(&keys::trimmed_events(), &Counter { value: trimmed });
+    for (name, mut row) in cursors(transaction)? {
+        if row.position < trimmed {
+            row.dropped += trimmed - row.position;
+            row.position = trimmed;
+            transaction.put(&keys::cursor(&name), &row);
+        }
+    }
+    Ok(done())
+}
+
+/// The log has no gaps, cursors point into it, and the tag history indexes exactly its tag changes.
+pub(super) fn check<V: View + ?Sized>(view: &V, broken: &mut Vec<String>) -> Result<(), Fault> {
+    let Bounds { trimmed, last } = bounds(view)?;
+    let events = after(view, 0, usize::MAX)?;
+    if !events.iter().map(|it| it.sequence).eq(trimmed + 1..=last) {
+        broken.push(format!("the event log does not span ({trimmed}, {last}]"));
+    }
+    for (name, row) in cursors(view)? {
+        if !(trimmed..=last).contains(&row.position) {
+            broken.push(format!("cursor {name} is outside the event log"));
+        }
+    }
+    let key = |it: &Event| keys::tag_change(&it.repository, &it.tag, it.sequence);
+    let changes = events.iter().filter(|event| changes_tag(event));
+    let mut expected: Vec<_> = changes.map(|it| key(it).bytes().to_vec()).collect();
+    expected.sort_unstable();
+    let index = Prefix::<Presence>::whole(Table::TagHistory);
+    if view.keys(&index, &[], usize::MAX)? != expected {
+        broken.push("the tag history does not match the event log".to_owned());
+    }
+    Ok(())
+}
