@@ -12,6 +12,7 @@ mod connections;
 mod events;
 pub(crate) mod limits;
 mod repositories;
+mod robots;
 mod status;
 mod uploads;
 mod verify;
@@ -23,6 +24,7 @@ use roadstead_cluster::Metadata;
 use roadstead_proto::rpc::admin::administration_server::{
     Administration as Rpc, AdministrationServer,
 };
+use roadstead_proto::rpc::admin::robots_server::{self, RobotsServer};
 use roadstead_proto::rpc::admin::{
     AddNodeRequest, AddNodeResponse, BackupRequest, CancelUploadRequest, CancelUploadResponse,
     ClusterStatus, CollectionProgress, CollectionStatus, DESCRIPTOR, DeleteRepositoryRequest,
@@ -133,7 +135,8 @@ impl Administration {
             tools,
             stopped: stopped.clone(),
         });
-        metadata.administer(Routes::new(service.clone()));
+        let robots = RobotsServer::new(robots::Service(metadata.clone()));
+        metadata.administer(Routes::new(service.clone()).add_service(robots.clone()));
         let Some(bound) = bound else {
             let ended = runtime.spawn(std::future::ready(()));
             return Ok(Self {
@@ -162,6 +165,7 @@ impl Administration {
                 .add_service(reflection().build_v1().map_err(io::Error::other)?)
                 .add_service(reflection().build_v1alpha().map_err(io::Error::other)?)
                 .add_service(service)
+                .add_service(robots)
                 .serve_with_incoming_shutdown(incoming, async move {
                     // Its end means the same.
                     let _ = signal.wait_for(|is_stopping| *is_stopping).await;
@@ -201,6 +205,7 @@ impl Administration {
 fn reflection() -> tonic_reflection::server::Builder<'static> {
     tonic_reflection::server::Builder::configure()
         .with_service_name(SERVICE)
+        .with_service_name(robots_server::SERVICE_NAME)
         .with_service_name(tonic_health::pb::health_server::SERVICE_NAME)
         .with_service_name(reflection_v1::server_reflection_server::SERVICE_NAME)
         .with_service_name(reflection_v1alpha::server_reflection_server::SERVICE_NAME)

@@ -5,6 +5,7 @@
 //! 5 nothing is there under that name; 6 the node cannot be reached; 7 it refuses; 8 `verify` found
 //! something wrong.
 
+mod access;
 mod cluster;
 mod collection;
 mod format;
@@ -14,6 +15,7 @@ mod progress;
 mod reference;
 mod remote;
 mod repositories;
+mod robots;
 mod table;
 mod uploads;
 mod verify;
@@ -27,6 +29,7 @@ use clap::{CommandFactory, Parser, Subcommand};
 use clap_complete::Shell;
 
 use self::limits::{FREED_BYTES_KEPT, LARGE_BUFFER_BYTES};
+use crate::auth::Backend;
 use crate::config::{Config, ConfigError, Loaded};
 use crate::registry::Policy;
 use crate::server::{self, Stopped};
@@ -62,6 +65,10 @@ enum Command {
     Repository(repositories::Arguments),
     /// List and cancel uploads in progress.
     Upload(uploads::Arguments),
+    /// Manage robot accounts.
+    Robot(robots::Arguments),
+    /// Test access rules.
+    Access(access::Arguments),
     /// Check the object store against the metadata while the registry runs.
     Verify(verify::Arguments),
     /// Print the version.
@@ -102,6 +109,8 @@ pub fn run(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
         Command::Cluster(arguments) => cluster::run(arguments),
         Command::Gc(arguments) => remote::run(collection::run(arguments)),
         Command::Repository(arguments) => remote::run(repositories::run(arguments)),
+        Command::Robot(arguments) => remote::run(robots::run(arguments)),
+        Command::Access(arguments) => remote::run(access::run(arguments)),
         Command::Upload(arguments) => remote::run(uploads::run(arguments)),
         Command::Verify(arguments) => remote::run(verify::run(arguments)),
         Command::Version => say(
@@ -157,7 +166,7 @@ fn check(path: Option<PathBuf>) -> ExitCode {
     for warning in &loaded.warnings {
         say(io::stderr(), &format!("warning: {warning}"));
     }
-    if let Err(message) = Policy::new(&loaded.config) {
+    if let Err(message) = Policy::new(&loaded.config).and_then(|_| Backend::load(&loaded)) {
         complain(&message);
         return ExitCode::from(3);
     }

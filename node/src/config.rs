@@ -11,7 +11,10 @@ use std::fs::File;
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
+mod access;
 mod address;
+mod auth;
+mod clients;
 mod cluster;
 mod collection;
 mod duration;
@@ -39,7 +42,11 @@ mod yaml;
 #[cfg(test)]
 mod tests;
 
+pub use access::Access;
+pub(crate) use access::{Action, Grant, ROBOT_PREFIX, Rule, Rules};
 pub use address::Address;
+pub use auth::{Auth, TokenServer};
+pub use clients::Clients;
 pub use cluster::{ADMINISTRATION_PORT, Administration, Cluster, DataFolder};
 pub(crate) use collection::for_whole_names;
 pub use collection::{Collection, Untagged};
@@ -72,7 +79,8 @@ const KEYS: &[Key] = &[
     Key::string("loglevel", "Deprecated; use `log.level`."),
     Key::section("storage", storage::KEYS),
     Key::section("http", http::KEYS),
-    unsupported::AUTH,
+    Key::section("auth", auth::KEYS),
+    Key::section("access", access::KEYS),
     Key::section("cluster", cluster::KEYS),
     unsupported::MIDDLEWARE,
     Key::section("gc", collection::KEYS),
@@ -109,6 +117,10 @@ pub struct Config {
     pub storage: Storage,
     /// `http`: where and how the registry is served.
     pub http: Http,
+    /// `auth`: how clients authenticate.
+    pub auth: Auth,
+    /// `access`: the access rules.
+    pub access: Option<Access>,
     /// `health`: what must work for the node to call itself healthy.
     pub health: Health,
     /// `validation`: what a manifest must be like to be accepted.
@@ -186,13 +198,17 @@ impl Config {
             return Err(report.into_error());
         };
         environment::expand_names(&mut root);
-        let variables = environment::overlay(&mut root, environment, &report);
+        let environment: Vec<_> = environment.collect();
+        let variables = environment::overlay(&mut root, environment.iter().cloned(), &report);
         let defaults = if path.is_some() {
             Defaults::OfDistribution
         } else {
             Defaults::WithoutFile
         };
-        let config = Self::read(&root, defaults, &report);
+        let mut config = Self::read(&root, defaults, &report);
+        if let Some(access) = &mut config.access {
+            access.keep_variables(environment, &variables);
+        }
         if let (Some(tls), Some(_)) = (&config.http.tls, &config.cluster.group) {
             tls.check_clustered(&report);
         }
@@ -211,7 +227,7 @@ impl Config {
     fn read(root: &Node, defaults: Defaults, report: &Report) -> Self {
         let mut root = Section::root(root, KEYS, report);
         check_version(&mut root, defaults);
-        unsupported::refuse_auth(&mut root);
+        let auth = Auth::read(&mut root);
         root.section("notifications");
         let page_wanted = expected("an integer from 1 to 1000000", "1000");
         let mut page = |section, key| {
@@ -225,9 +241,12 @@ impl Config {
             tags_per_page_max: page("tags", "maxtags"),
         };
         let storage = Storage::read(&mut root, defaults);
+        let http = Http::read(&mut root, defaults);
         Self {
             log: Log::read(&mut root),
-            http: Http::read(&mut root, defaults),
+            access: Access::read(&mut root, &auth, &http),
+            auth,
+            http,
             health: Health::read(&mut root, &storage.driver, defaults),
             validation: Validation::read(&mut root),
             catalog,
@@ -252,6 +271,10 @@ fn parse_file(path: &Path, report: &Report) -> Option<Node> {
             return None;
         }
     };
+    parse_bytes(bytes, report)
+}
+
+fn parse_bytes(bytes: Vec<u8>, report: &Report) -> Option<Node> {
     if bytes.len() as u64 > CONFIG_BYTES_MAX {
         report.error(
             &Origin::Whole,

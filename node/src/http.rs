@@ -5,6 +5,7 @@
 mod body;
 mod debug;
 mod error;
+mod guard;
 pub(crate) mod limits;
 mod observed;
 mod request;
@@ -16,9 +17,11 @@ mod startup;
 mod state;
 #[cfg(test)]
 mod tests;
+mod token;
 mod transport;
 mod v2;
 
+pub(crate) use guard::Guard;
 pub use server::Server;
 pub use startup::Anteroom;
 pub use state::Shared;

@@ -21,6 +21,7 @@ pub mod gc;
 pub mod registry;
 
 // Guards
+mod auth;
 pub mod health;
 pub mod integrity;
 

@@ -10,6 +10,7 @@ mod policy;
 pub(crate) mod repositories;
 mod repository_actor;
 pub mod upload;
+mod visibility;
 
 use std::sync::Arc;
 

@@ -29,11 +29,12 @@ use self::directories::{Folders, absolute};
 use self::limits::{LOG_ENTRIES_KEPT, RELEASE_TIME, SNAPSHOT_AFTER_ENTRIES};
 use self::listeners::Listeners;
 use self::serving::Serving;
+use crate::auth::{Authenticator, Backend};
 use crate::config::limits::PROPOSAL_TIMEOUT;
 use crate::config::{Config, Driver, Group, Loaded};
 use crate::error::with_causes;
 use crate::gc;
-use crate::http::Anteroom;
+use crate::http::{Anteroom, Guard};
 use crate::net::{Bound, ListenSocket, Listener};
 use crate::registry::Policy;
 use crate::runtime::limits::{Capacity, FILE_DESCRIPTORS_MIN};
@@ -64,6 +65,7 @@ pub fn run(loaded: Loaded) -> Result<(), Stopped> {
     for warning in &loaded.warnings {
         tracing::warn!("{warning}");
     }
+    let backend = Backend::load(&loaded).map_err(Stopped::Config)?;
     let runtime = Builder::new_multi_thread()
         .thread_name("roadstead")
         .enable_all()
@@ -72,6 +74,7 @@ pub fn run(loaded: Loaded) -> Result<(), Stopped> {
     let result = System::new().block_on(serve(
         loaded.config,
         policy,
+        backend,
         inherited,
         capacity,
         &runtime,
@@ -115,6 +118,7 @@ struct Environment<'a> {
 async fn serve(
     mut config: Config,
     policy: Policy,
+    backend: Option<Backend>,
     inherited: Option<ListenSocket>,
     capacity: Capacity,
     runtime: &Runtime,
@@ -139,7 +143,18 @@ async fn serve(
     let Some((store, metadata)) = found else {
         return Ok(());
     };
-    let serving = Serving::start(&environment, listeners, policy, store, metadata.clone())?;
+    let guard = tokio::select! {
+        guard = start_guard(&environment, backend, &policy, &metadata) => guard?,
+        () = signals.next() => return Ok(()),
+    };
+    let serving = Serving::start(
+        &environment,
+        listeners,
+        policy,
+        guard,
+        store,
+        metadata.clone(),
+    )?;
     announce(&url, address, &environment.folders);
 
     let result = wait(&mut signals, &metadata).await;
@@ -155,6 +170,30 @@ async fn serve(
     serving.stop(is_graceful, signals.interrupted()).await;
     tracing::info!("stopped");
     result
+}
+
+/// Sets up authentication and rate limits. It may wait for a quorum.
+async fn start_guard(
+    environment: &Environment<'_>,
+    backend: Option<Backend>,
+    policy: &Policy,
+    metadata: &Metadata,
+) -> Result<Guard, Stopped> {
+    let config = &environment.config;
+    let authenticator = match backend {
+        Some(backend) => {
+            let (access, datadir) = (config.access.as_ref(), &environment.folders.metadata);
+            let local_after = policy.reads().local_after;
+            let started = Authenticator::start(backend, access, datadir, metadata, local_after);
+            Some(started.await.map_err(Stopped::Start)?)
+        }
+        None => None,
+    };
+    Ok(Guard::new(
+        authenticator,
+        &config.http,
+        &environment.metrics,
+    ))
 }
 
 /// Opens store and metadata, and waits until there is a cluster that decides. `None`: somebody did

@@ -7,6 +7,7 @@
 //! store.
 
 pub mod digest;
+pub mod glob;
 pub mod limits;
 pub mod media_type;
 pub mod name;
@@ -23,6 +24,7 @@ pub mod rpc;
 pub use descriptor::Descriptor;
 pub use digest::{Algorithm, Digest, Hasher};
 pub use error_code::ErrorCode;
+pub use glob::RepositoryGlob;
 pub use manifest::Manifest;
 pub use media_type::MediaType;
 pub use name::RepositoryName;

@@ -92,6 +92,9 @@ class Registry:
         self.address = f"127.0.0.1:{self.port}"
         self.log = folder / "access.log"
         self.errors = folder / "registry.log"
+        self.settings = ""
+        self.headers = {"User-Agent": OURS}
+        self.client_variables = {}
         self._binary = binary
         self._folder = folder
         self._fences = 0
@@ -102,7 +105,7 @@ class Registry:
             "version: 0.1\n"
             f"storage:\n  filesystem:\n    rootdirectory: {self._folder / 'data'}\n"
             "  delete:\n    enabled: true\n"
-            f"http:\n  addr: {self.address}\n"
+            f"http:\n  addr: {self.address}\n{self.settings}"
         )
         with open(self.log, "wb") as out, open(self.errors, "wb") as errors:
             self._process = subprocess.Popen(
@@ -186,12 +189,16 @@ class Registry:
 
     # --- Plain HTTP -----------------------------------------------------------------------------
 
+    def connect(self) -> http.client.HTTPConnection:
+        return http.client.HTTPConnection("127.0.0.1", self.port, timeout=ANSWERED_WITHIN)
+
     def ask(self, method, path, accept=()):
         """Status, headers and body."""
-        connection = http.client.HTTPConnection("127.0.0.1", self.port, timeout=ANSWERED_WITHIN)
+        connection = self.connect()
         with contextlib.closing(connection):
             connection.putrequest(method, path, skip_accept_encoding=True)
-            connection.putheader("User-Agent", OURS)
+            for name, value in self.headers.items():
+                connection.putheader(name, value)
             for media_type in accept:
                 connection.putheader("Accept", media_type)
             connection.endheaders()
@@ -225,10 +232,10 @@ class Registry:
 
     def check_blob(self, repository, digest, size):
         """Reads a blob whole, in pieces, and compares its digest and size."""
-        connection = http.client.HTTPConnection("127.0.0.1", self.port, timeout=ANSWERED_WITHIN)
+        connection = self.connect()
         with contextlib.closing(connection):
             path = f"/v2/{repository}/blobs/{digest}"
-            connection.request("GET", path, headers={"User-Agent": OURS})
+            connection.request("GET", path, headers=self.headers)
             response = connection.getresponse()
             if response.status != 200:
                 raise AssertionError(f"GET {path} answered {response.status}")

@@ -151,6 +151,7 @@ class Stage:
             "TMPDIR": str(self.home),
             "XDG_RUNTIME_DIR": str(self.home),
             "LANG": "C.UTF-8",
+            **self.registry.client_variables,
             **(variables or {}),
         }
 

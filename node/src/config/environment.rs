@@ -3,8 +3,9 @@
 //! The rules: the name is split at `_` and matched to settings without regard to letter case;
 //! the value is YAML; shorter names apply before the longer ones that begin with them; a number
 //! in the name is an index into a list, and the index just past its end appends.
-//! A variable that means no setting is a warning, never an error, because Kubernetes puts names
+//! A variable that means no setting is only a warning, because Kubernetes puts names
 //! such as `REGISTRY_PORT` into the environment of every pod beside a service `registry`.
+//! Misspelled authentication settings are the exception.
 
 use std::cmp::Ordering;
 
@@ -69,6 +70,12 @@ fn apply(root: &mut Node, name: &str, text: &str, report: &Report) -> bool {
         Ok(steps) => steps,
         Err(unknown) => {
             report.warn(&origin, ignored(&segments, &unknown));
+            if super::auth::is_misspelled_variable(&segments) {
+                report.error(
+                    &origin,
+                    "could leave the registry unprotected; correct or unset it",
+                );
+            }
             return false;
         }
     };
@@ -82,6 +89,13 @@ fn apply(root: &mut Node, name: &str, text: &str, report: &Report) -> bool {
     let Some(value) = yaml::parse(text, &|_| origin.clone(), report) else {
         return false;
     };
+    if steps == [Step::Key("auth")] && value.is_null() {
+        report.warn(
+            &origin,
+            "is empty, and is ignored; `none` disables authentication",
+        );
+        return false;
+    }
     let applied = put(root, &steps, value, &origin, report);
     expand_names(root);
     applied
@@ -197,7 +211,10 @@ pub(super) fn expand_names(root: &mut Node) {
         let Value::Scalar(scalar) = &entry.node.value else {
             continue;
         };
-        let name = scalar.text.clone();
+        let name = match section {
+            "auth" => scalar.text.to_lowercase(),
+            _ => scalar.text.clone(),
+        };
         let origin = entry.node.origin.clone();
         let child = Entry {
             origin: origin.clone(),

@@ -7,6 +7,7 @@ use url::Url;
 
 use super::Defaults;
 use super::address::Address;
+use super::clients::{self, Clients};
 use super::headers::{self, Header};
 use super::reader::{Section, expected};
 use super::schema::Key;
@@ -31,6 +32,8 @@ pub(super) const KEYS: &[Key] = &[
         &[Key::boolean("enabled", "Accept HTTP/2 without TLS.")
             .default("`false`; `true` without a file")],
     ),
+    clients::TRUSTED_PROXIES,
+    clients::RATE_LIMIT,
     Key::section("debug", DEBUG),
     Key::ignored("secret", "upload state is replicated, not signed"),
 ];
@@ -81,6 +84,8 @@ pub struct Http {
     pub is_h2c_enabled: bool,
     /// `http.debug`: a second port, for operators. Default none, as in Distribution.
     pub debug: Option<Debug>,
+    /// `http.trustedproxies` and `http.ratelimit`.
+    pub clients: Clients,
     /// `http.tls`: TLS for the registry API. Default none.
     pub tls: Option<HttpTls>,
     /// `http.addr` when `http.net` is `unix`. It replaces `addr`.
@@ -136,6 +141,7 @@ impl Http {
             headers: headers::read(&mut section, "headers"),
             is_http2_disabled,
             is_h2c_enabled: section.section("h2c").boolean("enabled", h2c_default),
+            clients: Clients::read(&mut section),
             debug: debug(&mut section.section("debug")),
             tls: HttpTls::read(&mut section.section("tls")),
             unix_socket,

@@ -3,9 +3,7 @@
 //! They are errors rather than warnings: a registry must not silently drop a protection that its
 //! operator configured.
 
-use super::reader::Section;
 use super::schema::{Key, Shape};
-use super::tree::Value;
 
 /// Those of Distribution's storage drivers that are not built yet.
 pub(super) const DRIVERS: [&str; 4] = ["gcs", "azure", "swift", "oss"];
@@ -35,30 +33,3 @@ pub(super) const NOTIFICATIONS: Key = Key::section(
 
 pub(super) const PROXY: Key = Key::unsupported("proxy", "nothing would be fetched from upstream")
     .shape(Shape::Section(&[Key::string("remoteurl", "")]));
-
-pub(super) const AUTH: Key =
-    Key::unsupported("auth", "anyone could pull and push").shape(Shape::Section(&[
-        Key::new("none", Shape::Any, ""),
-        Key::new("silly", Shape::Any, ""),
-        Key::new("token", Shape::Any, ""),
-        Key::new("htpasswd", Shape::Any, ""),
-    ]));
-
-/// Refuses every `auth` backend except `none`.
-pub(super) fn refuse_auth(root: &mut Section<'_>) {
-    let Some(entry) = root.entry("auth") else {
-        return;
-    };
-    // Distribution takes the backend `none` to mean that there is none.
-    let is_none = match &entry.node.value {
-        Value::Map(map) => map
-            .iter()
-            .all(|(name, _)| name.eq_ignore_ascii_case("none")),
-        Value::Null => true,
-        Value::Scalar(_) | Value::List(_) => false,
-    };
-    if !is_none {
-        let reason = AUTH.description;
-        root.report().error(&entry.origin, refusal("auth", reason));
-    }
-}

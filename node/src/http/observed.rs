@@ -5,11 +5,11 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::{Duration, SystemTime};
 
-use actix_web::HttpRequest;
 use actix_web::body::{BodySize, BoxBody, MessageBody};
 use actix_web::http::header::{self, HeaderValue};
 use actix_web::http::{Method, Version};
 use actix_web::web::Data;
+use actix_web::{HttpMessage, HttpRequest};
 use bytes::Bytes;
 
 use super::Shared;
@@ -18,6 +18,7 @@ use super::routes::Endpoint;
 use super::transport::idle::OpenRequest;
 use super::transport::lane::Sent;
 use super::transport::streams::Stream;
+use crate::auth::Principal;
 use crate::telemetry::access_log::Entry;
 use crate::telemetry::metrics::{Completed, Method as CountedMethod, RequestInFlight};
 
@@ -124,8 +125,8 @@ impl Drop for Observed {
         }
         let headers = request.headers();
         shared.access_log.record(&Entry {
-            remote: request.peer_addr().map(|address| address.ip()),
-            user: None,
+            remote: Some(shared.guard.client(request).0),
+            user: request.extensions().get().and_then(Principal::name),
             received_at: *received_at,
             method: request.method().as_str(),
             target: request

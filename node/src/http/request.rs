@@ -15,7 +15,6 @@ use tracing::Instrument;
 use url::form_urlencoded;
 use uuid::Uuid;
 
-use super::Shared;
 use super::body::drain;
 use super::limits::{QUOTED_METHOD_MAX, REQUEST_ID_BYTES_MAX};
 use super::observed::{Finished, Observed};
@@ -25,6 +24,7 @@ use super::transport::idle::Requests;
 use super::transport::lane::{Lane, Sent};
 use super::transport::streams::Streams;
 use super::v2::{base, blobs, lists, manifests, uploads};
+use super::{Shared, guard, token};
 use crate::error::RegistryError;
 use crate::telemetry::metrics::Handler;
 
@@ -34,8 +34,11 @@ pub(super) struct Query(Vec<(String, String)>);
 
 impl Query {
     pub(super) fn of(request: &HttpRequest) -> Self {
-        let pairs = form_urlencoded::parse(request.query_string().as_bytes());
-        Self(pairs.into_owned().collect())
+        Self::parse(request.query_string().as_bytes())
+    }
+
+    pub(super) fn parse(form: &[u8]) -> Self {
+        Self(form_urlencoded::parse(form).into_owned().collect())
     }
 
     pub(super) fn get(&self, name: &str) -> Option<&str> {
@@ -162,13 +165,21 @@ async fn route(
         // As Distribution: while a check fails, every request is refused.
         return Err(RegistryError::Unhealthy);
     }
-    let _window = shared.pump.admit(request, payload)?;
+    let window = shared.pump.admit(request, payload)?;
+    if let Some(refusal) = guard::check(shared, request, endpoint).await? {
+        drop(window);
+        drain(payload).await;
+        return Ok(refusal);
+    }
     // The future of a request has room for the largest of these, and is moved about: those that
     // pulls do not need lie elsewhere.
     let response = match (endpoint, method.as_str()) {
         (Endpoint::Alive | Endpoint::Live, "GET" | "HEAD") => base::alive(),
         (Endpoint::Ready, "GET" | "HEAD") => base::ready(shared).await?,
         (Endpoint::Base, "GET" | "HEAD") => base::base(),
+        (Endpoint::Token, "GET" | "POST") => {
+            Box::pin(token::issue(shared, request, payload)).await?
+        }
         (Endpoint::Catalog, "GET" | "HEAD") => Box::pin(lists::catalog(shared, request)).await?,
         (Endpoint::Tags(name), "GET" | "HEAD") => {
             Box::pin(lists::tags(shared, request, name)).await?

@@ -18,6 +18,8 @@ pub(super) enum Endpoint {
     Ready,
     /// end-1.
     Base,
+    /// The built-in token service.
+    Token,
     /// The list of repositories.
     Catalog,
     /// end-2 and end-10.
@@ -50,6 +52,7 @@ impl Endpoint {
         match below {
             "" => return Ok(Self::Alive),
             "v2" | "v2/" => return Ok(Self::Base),
+            "v2/token" => return Ok(Self::Token),
             "v2/_catalog" => return Ok(Self::Catalog),
             _ => {}
         }
@@ -98,6 +101,7 @@ impl Endpoint {
             Self::Blob(..) => "GET, HEAD, DELETE",
             Self::Manifest(..) => "GET, HEAD, PUT, DELETE",
             Self::Uploads(_) => "POST",
+            Self::Token => "GET, POST",
             Self::Upload(..) => "GET, HEAD, PATCH, PUT, DELETE",
         }
     }
@@ -122,7 +126,7 @@ impl Endpoint {
     /// What metrics tell it by.
     pub(super) fn handler(&self) -> Handler {
         match self {
-            Self::Alive | Self::Live | Self::Ready => Handler::Other,
+            Self::Alive | Self::Live | Self::Ready | Self::Token => Handler::Other,
             Self::Base => Handler::Base,
             Self::Catalog => Handler::Catalog,
             Self::Blob(..) => Handler::Blob,

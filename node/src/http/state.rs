@@ -7,6 +7,7 @@ use actix_web::http::header::{HeaderName, HeaderValue};
 use tokio::sync::Semaphore;
 
 use super::body::{ManifestRoom, Pump};
+use super::guard::Guard;
 use super::limits::{ANSWER_BYTES_AT_WORK, STREAMS_MAX};
 use super::v2::location::Locations;
 use crate::config::Http;
@@ -20,6 +21,7 @@ use crate::telemetry::{AccessLog, Metrics};
 pub struct Shared {
     pub(super) registry: Registry,
     pub(super) health: Health,
+    pub(super) guard: Guard,
     pub(super) metrics: Arc<Metrics>,
     pub(super) locations: Locations,
     pub(super) manifest_room: ManifestRoom,
@@ -60,6 +62,7 @@ impl Shared {
             pump: Pump::new(registry.space().clone()),
             registry,
             health,
+            guard: Guard::default(),
             metrics,
             locations: Locations::new(http),
             manifest_room: ManifestRoom::new(),
@@ -77,6 +80,11 @@ impl Shared {
     /// From now on load balancers are told to send requests elsewhere.
     pub fn drain(&self) {
         self.is_draining.store(true, Ordering::Release);
+    }
+
+    /// Enables authentication and rate limits.
+    pub(crate) fn with_guard(self, guard: Guard) -> Self {
+        Self { guard, ..self }
     }
 
     pub(super) fn is_draining(&self) -> bool {

@@ -20,7 +20,7 @@ use crate::gc::CollectionState;
 use crate::gc::limits::UNTAGGED_LOOK;
 use crate::gc::{Collector, CollectorOptions};
 use crate::health::Health;
-use crate::http::{Server, Shared};
+use crate::http::{Guard, Server, Shared};
 use crate::integrity::disk_space::Space;
 use crate::integrity::divergence::Heartbeats;
 use crate::integrity::marker::StoreGuard;
@@ -54,6 +54,7 @@ impl Serving {
         environment: &Environment<'_>,
         listeners: Listeners,
         policy: Policy,
+        http_guard: Guard,
         store: Arc<dyn BlobStore>,
         metadata: Metadata,
     ) -> Result<Self, Stopped> {
@@ -131,14 +132,15 @@ impl Serving {
             AccessLog::start(&config.log).map_err(system_error("write the access log"))?;
         metrics.show_dropped("access", access_log.dropped());
         metrics.show_dropped("main", logs.dropped());
-        let shared = Arc::new(Shared::new(
+        let shared = Shared::new(
             registry,
             health,
             Arc::clone(metrics),
             access_log.clone(),
             &config.http,
             *capacity,
-        ));
+        );
+        let shared = Arc::new(shared.with_guard(http_guard));
         let server = Server::start_on(listeners.http, &config.http, &shared);
         let server = server.map_err(system_error("serve clients"))?;
         let debug_server = match (listeners.debug, &config.http.debug) {

@@ -84,6 +84,7 @@ fn the_service_describes_itself() {
             "grpc.reflection.v1.ServerReflection",
             "grpc.reflection.v1alpha.ServerReflection",
             SERVICE,
+            "roadstead.admin.v1.Robots",
         ];
         let mut questions = vec![MessageRequest::ListServices(String::new())];
         let symbols = services.map(|name| MessageRequest::FileContainingSymbol(name.to_owned()));

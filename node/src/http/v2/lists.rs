@@ -11,13 +11,13 @@ use serde_json::{Value, json};
 use url::form_urlencoded;
 
 use crate::error::RegistryError;
-use crate::http::Shared;
 use crate::http::limits::{
     CATALOG_PAGE, QUOTED_MAX, REFERRERS_BYTES_MAX, REFERRERS_LOOKED_AT_MAX, REFERRERS_PER_PAGE,
     REFERRERS_PER_READ, TAGS_PER_READ,
 };
 use crate::http::request::Query;
 use crate::http::response::OCI_FILTERS;
+use crate::http::{Shared, guard};
 use crate::registry::Registry;
 
 /// The page size that is asked for.
@@ -55,7 +55,11 @@ pub(crate) async fn catalog(
             max,
         });
     }
-    let page = shared.registry.catalog(query.get("last"), size).await?;
+    let principal = guard::principal(request)?;
+    let page = shared
+        .registry
+        .catalog_for(&principal, query.get("last"), size)
+        .await?;
     let mut response = HttpResponse::Ok();
     if let Some(last) = page.items.last().filter(|_| page.has_more) {
         let path = shared.locations.path("v2/_catalog");

@@ -75,6 +75,15 @@ impl Locations {
         }
     }
 
+    /// The URL of the token endpoint. Clients require an absolute one, even with `relativeurls`.
+    pub(crate) fn token(&self, request: &HttpRequest) -> String {
+        let locations = Self {
+            is_relative: false,
+            ..self.clone()
+        };
+        locations.absolute(request, "v2/token")
+    }
+
     fn absolute(&self, request: &HttpRequest, below: &str) -> String {
         if let Some(host) = &self.host {
             return format!("{}/{below}", host.as_str().trim_end_matches('/'));

@@ -6,10 +6,10 @@ use actix_web::{HttpRequest, HttpResponse, HttpResponseBuilder};
 use roadstead_proto::{Algorithm, ContentRange, Digest, RepositoryName, UploadId};
 
 use crate::error::RegistryError;
-use crate::http::Shared;
 use crate::http::body::drain;
 use crate::http::request::{Query, content_length};
 use crate::http::response::{CONTENT_DIGEST, UPLOAD_UUID, range_of};
+use crate::http::{Shared, guard};
 
 /// What the client must know to go on.
 fn progress(
@@ -51,12 +51,16 @@ pub(crate) async fn begin(
     if let Some(digest) = query.get("mount") {
         let digest: Digest = digest.parse()?;
         let from = query.get("from").map(|from| from.parse()).transpose()?;
-        if shared
-            .registry
-            .mount_blob(name, &digest, from.as_ref())
-            .await?
-        {
-            return Ok(created(shared, request, name, &digest));
+        let principal = guard::principal(request)?;
+        let sources = shared.registry.mount_sources(&principal, &digest, from);
+        for from in sources.await? {
+            if shared
+                .registry
+                .mount_blob(name, &digest, Some(&from))
+                .await?
+            {
+                return Ok(created(shared, request, name, &digest));
+            }
         }
     }
     let algorithm = match query.get("digest-algorithm") {

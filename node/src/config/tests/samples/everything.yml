@@ -29,7 +29,7 @@ storage:
       dryrun: true
     readonly:
       enabled: true
-auth:
+auth: none
 middleware:
   storage: []
 catalog:

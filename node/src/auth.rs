@@ -1,0 +1,36 @@
+//! Authentication and authorization, independent of the HTTP framework.
+//!
+//! A [`Backend`] loads the configured files before the node starts. The [`Authenticator`] turns
+//! [`Credentials`] into a [`Principal`], which answers every later question about access.
+
+mod authenticator;
+mod backend;
+mod backoff;
+mod cache;
+mod clients;
+mod credentials;
+mod error;
+mod external;
+mod htpasswd;
+mod issuer;
+pub(crate) mod limits;
+pub(crate) mod metrics;
+mod passwords;
+mod principal;
+pub(crate) mod robots;
+pub(crate) mod rules;
+mod scope;
+#[cfg(test)]
+mod tests;
+mod text;
+mod token;
+mod trust;
+
+pub(crate) use authenticator::{Authenticator, Challenge};
+pub(crate) use backend::Backend;
+pub(crate) use clients::{ClientAddress, Clients};
+pub(crate) use credentials::Credentials;
+pub(crate) use error::{AuthError, Denied};
+pub(crate) use issuer::SERVICE;
+pub(crate) use principal::{Principal, Requirement, User};
+pub(crate) use scope::Scope;

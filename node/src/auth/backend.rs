@@ -1,0 +1,97 @@
+//! Loads the files that `auth` and `access` refer to, before the node opens a port.
+
+use std::sync::Arc;
+
+use super::external::External;
+use super::passwords::Passwords;
+use crate::config::{Access, Auth, Loaded, Rules, Source};
+use crate::net::reload::Reloading;
+
+/// How clients authenticate.
+pub(crate) enum Backend {
+    Silly {
+        realm: String,
+        service: String,
+    },
+    External(External),
+    /// `auth.htpasswd` alone: every user has access to every repository.
+    Basic {
+        realm: String,
+        passwords: Passwords,
+    },
+    /// `access`, with the built-in token service.
+    Rules {
+        rules: CurrentRules,
+        passwords: Option<Passwords>,
+    },
+}
+
+impl Backend {
+    /// Returns `None` only if neither `auth` nor `access` is configured.
+    pub(crate) fn load(loaded: &Loaded) -> Result<Option<Self>, String> {
+        let rules = loaded
+            .config
+            .access
+            .as_ref()
+            .map(|access| CurrentRules::load(access, &loaded.source));
+        Ok(Some(
+            match (loaded.config.auth.clone(), rules.transpose()?) {
+                (Auth::None, None) => return Ok(None),
+                (Auth::Silly { realm, service }, None) => Self::Silly { realm, service },
+                (Auth::Token(server), None) => Self::External(External::load(&server)?),
+                (Auth::Htpasswd { realm, path }, None) => Self::Basic {
+                    realm,
+                    passwords: Passwords::load(&path)?,
+                },
+                (Auth::Htpasswd { path, .. }, Some(rules)) => Self::Rules {
+                    rules,
+                    passwords: Some(Passwords::load(&path)?),
+                },
+                (Auth::None, Some(rules)) => Self::Rules {
+                    rules,
+                    passwords: None,
+                },
+                (Auth::Silly { .. } | Auth::Token(_), Some(_)) => {
+                    return Err(
+                        "access cannot be combined with auth.token or auth.silly".to_owned()
+                    );
+                }
+            },
+        ))
+    }
+
+    pub(super) fn passwords(&self) -> Option<&Passwords> {
+        match self {
+            Self::Basic { passwords, .. } => Some(passwords),
+            Self::Rules { passwords, .. } => passwords.as_ref(),
+            Self::Silly { .. } | Self::External(_) => None,
+        }
+    }
+}
+
+/// The rules in effect.
+pub(crate) enum CurrentRules {
+    /// From the environment or a pipe.
+    Fixed(Arc<Rules>),
+    Watched(Reloading<Rules>),
+}
+
+impl CurrentRules {
+    fn load(access: &Access, source: &Source) -> Result<Self, String> {
+        let Some(path) = source.file.clone().filter(|path| path.is_file()) else {
+            return Ok(Self::Fixed(Arc::new(access.rules.clone())));
+        };
+        let variables = access.variables.clone();
+        let watched = Reloading::watch("access", vec![path.clone()], move |contents| {
+            Rules::reload(&path, &contents[0], &variables)
+        });
+        watched.map(Self::Watched)
+    }
+
+    pub(super) fn get(&self) -> Arc<Rules> {
+        match self {
+            Self::Fixed(rules) => Arc::clone(rules),
+            Self::Watched(rules) => rules.get(),
+        }
+    }
+}

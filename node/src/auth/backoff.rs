@@ -1,0 +1,88 @@
+//! Exponential back-off for password guesses.
+
+use std::hash::Hash;
+use std::time::{Duration, Instant};
+
+use super::AuthError;
+use super::cache::{Cache, Fingerprint};
+use super::limits::{BACKOFF_MAX, FAILURE_WINDOW};
+
+pub(super) struct Backoff<K> {
+    /// The number of guesses after which the delay starts.
+    threshold: u32,
+    guesses: Cache<K, Guesses>,
+}
+
+struct Guesses {
+    count: u32,
+    first_at: Instant,
+    blocked_until: Instant,
+    /// Clients send one password on many connections, which is a single guess.
+    latest: Option<Fingerprint>,
+}
+
+impl<K: Hash + Eq> Backoff<K> {
+    pub(super) fn new(threshold: u32) -> Self {
+        Self {
+            threshold,
+            guesses: Cache::default(),
+        }
+    }
+
+    pub(super) fn check(&self, key: &K, guess: Fingerprint, now: Instant) -> Result<(), AuthError> {
+        match self.guesses.lock().get(key) {
+            Some(guesses) if guesses.blocked_until > now && guesses.latest != Some(guess) => {
+                Err(AuthError::Backoff(guesses.blocked_until - now))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    pub(super) fn record(&self, key: K, guess: Fingerprint, now: Instant) {
+        let fresh = || Guesses {
+            count: 0,
+            first_at: now,
+            blocked_until: now,
+            latest: None,
+        };
+        let mut all = self.guesses.lock();
+        let guesses = all.get_or_insert_mut(key, fresh);
+        if now > guesses.first_at + FAILURE_WINDOW {
+            *guesses = fresh();
+        }
+        if guesses.latest.replace(guess) == Some(guess) {
+            return;
+        }
+        guesses.count += 1;
+        if let Some(excess) = guesses.count.checked_sub(self.threshold) {
+            guesses.blocked_until =
+                now + Duration::from_secs(2_u64.saturating_pow(excess)).min(BACKOFF_MAX);
+        }
+    }
+
+    pub(super) fn clear(&self, key: &K) {
+        self.guesses.lock().pop(key);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn delay_doubles_for_distinct_guesses_and_expires() {
+        let (backoff, now) = (Backoff::new(3), Instant::now());
+        let delay_after = |guess, now| {
+            backoff.record("a", [guess; 32], now);
+            match backoff.check(&"a", [0; 32], now) {
+                Err(AuthError::Backoff(delay)) => delay.as_secs(),
+                _ => 0,
+            }
+        };
+        let delays = [1, 1, 1, 2, 3, 4, 5, 6, 7, 8, 9].map(|guess| delay_after(guess, now));
+        assert_eq!(delays, [0, 0, 0, 0, 1, 2, 4, 8, 16, 32, 60]);
+        assert!(backoff.check(&"b", [0; 32], now).is_ok());
+        assert!(backoff.check(&"a", [0; 32], now + BACKOFF_MAX).is_ok());
+        assert_eq!(delay_after(10, now + 2 * FAILURE_WINDOW), 0);
+    }
+}

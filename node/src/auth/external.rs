@@ -1,0 +1,59 @@
+//! `auth.token`: tokens issued by an external server.
+
+use std::sync::Arc;
+
+use super::AuthError;
+use super::text::decode;
+use super::token::{Claims, UNTRUSTED, Verifier};
+use super::trust::TrustedKeys;
+use crate::config::TokenServer;
+use crate::net::reload::Reloading;
+
+pub(crate) struct External {
+    pub(super) config: TokenServer,
+    // Replaced together, so that removing a key also drops the tokens that it verified.
+    current: Reloading<(TrustedKeys, Verifier)>,
+}
+
+impl External {
+    pub(super) fn load(config: &TokenServer) -> Result<Self, String> {
+        let paths: Vec<_> = config
+            .root_bundle
+            .iter()
+            .chain(&config.jwks)
+            .cloned()
+            .collect();
+        let server = config.clone();
+        let current = Reloading::watch("auth.token", paths.clone(), move |contents| {
+            let mut keys = TrustedKeys::default();
+            for (path, bytes) in paths.iter().zip(contents) {
+                let added = if server.root_bundle.as_ref() == Some(path) {
+                    keys.add_bundle(&decode(bytes))
+                } else {
+                    keys.add_jwks(&decode(bytes))
+                };
+                added.map_err(|error| format!("{}: {error}", path.display()))?;
+            }
+            Ok((keys, Verifier::new(&server.issuer, &server.service)))
+        });
+        Ok(Self {
+            config: config.clone(),
+            current: current.map_err(|error| format!("auth.token: {error}"))?,
+        })
+    }
+
+    pub(super) fn verify(&self, token: &str) -> Result<Arc<Claims>, AuthError> {
+        let (keys, verifier) = &*self.current.get();
+        if let Some(claims) = verifier.cached(token) {
+            return Ok(claims);
+        }
+        let header = jsonwebtoken::decode_header(token)?;
+        let allowed = &self.config.algorithms;
+        if !allowed.is_empty() && !allowed.contains(&header.alg) {
+            return Err(AuthError::InvalidToken(
+                "the signing algorithm is not allowed",
+            ));
+        }
+        verifier.verify(token, &keys.find(&header).ok_or(UNTRUSTED)?, header.alg)
+    }
+}

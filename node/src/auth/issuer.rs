@@ -1,0 +1,172 @@
+//! The built-in token service. Each node signs with its own key and replicates the public half.
+
+use std::fs;
+use std::io::{self, Write};
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use aws_lc_rs::signature::{Ed25519KeyPair, KeyPair};
+use bytes::Bytes;
+use data_encoding::HEXLOWER;
+use jsonwebtoken::{Algorithm, DecodingKey, EncodingKey, Header, get_current_timestamp};
+use roadstead_cluster::{Error, Metadata, read};
+use roadstead_proto::rpc::metadata::PublishSigningKey;
+use roadstead_proto::rpc::metadata::command::Action;
+use serde_json::json;
+
+use super::principal::Identity;
+use super::token::{Claims, UNTRUSTED, Verifier};
+use super::{AuthError, Principal, Scope};
+use crate::error::{RegistryError, outcome, with_causes};
+
+/// The issuer and audience of built-in tokens.
+pub(crate) const SERVICE: &str = "roadstead";
+
+/// The private key in the data directory, as PKCS#8 DER.
+const KEY_FILE: &str = "token.key";
+
+const PUBLISH_RETRY: Duration = Duration::from_millis(200);
+
+pub(crate) struct Issuer {
+    pub(crate) lifetime: Duration,
+    key_id: String,
+    private_key: EncodingKey,
+    public_key: Bytes,
+    verifier: Verifier,
+    metadata: Metadata,
+    local_after: Duration,
+}
+
+impl Issuer {
+    /// Loads or creates this node's key, and waits until other nodes can verify its tokens.
+    pub(super) async fn start(
+        datadir: &Path,
+        lifetime: Duration,
+        metadata: Metadata,
+        local_after: Duration,
+    ) -> Result<Self, String> {
+        let path = datadir.join(KEY_FILE);
+        let der = load_or_create_key(datadir)
+            .map_err(|error| format!("cannot open {}: {error}", path.display()))?;
+        let pair = Ed25519KeyPair::from_pkcs8(&der).map_err(|_| {
+            format!(
+                "{} is corrupt; delete it to generate a new key",
+                path.display()
+            )
+        })?;
+        let public_key = Bytes::copy_from_slice(pair.public_key().as_ref());
+        let issuer = Self {
+            lifetime,
+            key_id: format!(
+                "{}-{}",
+                metadata.identity().node,
+                HEXLOWER.encode(&public_key[..8])
+            ),
+            private_key: EncodingKey::from_ed_der(&der),
+            public_key,
+            verifier: Verifier::new(SERVICE, SERVICE),
+            metadata,
+            local_after,
+        };
+        // A standalone node has no peers to tell, so it works at any feature level.
+        if !issuer.metadata.address().is_empty() {
+            issuer.publish().await.map_err(|error| {
+                format!("access: cannot publish the token signing key: {error}")
+            })?;
+        }
+        Ok(issuer)
+    }
+
+    async fn publish(&self) -> Result<(), String> {
+        let command = Action::PublishSigningKey(PublishSigningKey {
+            node: self.metadata.identity().node,
+            key_id: self.key_id.clone(),
+            algorithm: "EdDSA".to_owned(),
+            public_key: self.public_key.clone(),
+        });
+        loop {
+            match self.metadata.propose(command.clone()).await {
+                Ok(response) => {
+                    return outcome(response)
+                        .map(drop)
+                        .map_err(|refused| with_causes(&refused.other()));
+                }
+                Err(error @ (Error::Unavailable(_) | Error::TimedOut(_))) => {
+                    tracing::info!(%error, "waiting for a quorum to publish the token signing key");
+                    tokio::time::sleep(PUBLISH_RETRY).await;
+                }
+                Err(error) => return Err(with_causes(&error)),
+            }
+        }
+    }
+
+    /// Signs a token. Its scopes are an upper bound: the rules are evaluated on every request.
+    pub(crate) fn issue(
+        &self,
+        principal: &Principal,
+        scopes: &[Scope],
+    ) -> Result<String, RegistryError> {
+        let now = get_current_timestamp();
+        let mut claims = json!({
+            "iss": SERVICE,
+            "aud": SERVICE,
+            "sub": principal.name().unwrap_or_default(),
+            "iat": now,
+            "exp": now + self.lifetime.as_secs(),
+            "access": scopes,
+        });
+        if let Identity::Robot(robot) = &principal.identity {
+            claims["roadstead_credential"] = json!(robot.credential_id);
+        }
+        let mut header = Header::new(Algorithm::EdDSA);
+        header.kid = Some(self.key_id.clone());
+        jsonwebtoken::encode(&header, &claims, &self.private_key)
+            .map_err(|error| RegistryError::Internal(error.into()))
+    }
+
+    pub(super) async fn verify(&self, token: &str) -> Result<Arc<Claims>, AuthError> {
+        if let Some(claims) = self.verifier.cached(token) {
+            // Removing a member withdraws its key.
+            self.public_key(&claims.key_id).await?;
+            return Ok(claims);
+        }
+        let key_id = jsonwebtoken::decode_header(token)?.kid.ok_or(UNTRUSTED)?;
+        let key = DecodingKey::from_ed_der(&self.public_key(&key_id).await?);
+        self.verifier.verify(token, &key, Algorithm::EdDSA)
+    }
+
+    async fn public_key(&self, id: &str) -> Result<Bytes, AuthError> {
+        if id == self.key_id {
+            return Ok(self.public_key.clone());
+        }
+        if let Some(key) = self
+            .metadata
+            .read_local(|view| read::signing_key(view, id))?
+        {
+            return Ok(key.public_key);
+        }
+        // This node may not have applied the key of a new member yet.
+        let seen = self
+            .metadata
+            .read_settled(self.local_after, |view| read::signing_key(view, id));
+        Ok(Box::pin(seen).await?.found.ok_or(UNTRUSTED)?.public_key)
+    }
+}
+
+fn load_or_create_key(datadir: &Path) -> io::Result<Vec<u8>> {
+    let path = datadir.join(KEY_FILE);
+    match fs::read(&path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+        found => return found,
+    }
+    let key = Ed25519KeyPair::generate()
+        .and_then(|pair| pair.to_pkcs8())
+        .map_err(io::Error::other)?;
+    // Created with mode 0600.
+    let mut file = tempfile::NamedTempFile::new_in(datadir)?;
+    file.write_all(key.as_ref())?;
+    file.as_file().sync_all()?;
+    file.persist(path)?;
+    Ok(key.as_ref().to_vec())
+}

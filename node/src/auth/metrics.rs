@@ -1,0 +1,42 @@
+//! Metrics of authentication.
+
+use prometheus_client::metrics::counter::Counter;
+use prometheus_client::metrics::family::Family;
+
+use super::AuthError;
+use crate::telemetry::Metrics;
+
+/// Counts refused requests by reason.
+#[derive(Debug, Default)]
+pub(crate) struct Refusals(Family<[(&'static str, &'static str); 1], Counter>);
+
+impl Refusals {
+    pub(crate) fn register(&self, metrics: &Metrics) {
+        let counts = self.0.clone();
+        metrics.set_source("auth", move |scrape| {
+            let help = "Requests refused by authentication, access rules or rate limits";
+            scrape.metric("roadstead_auth_refusals", help, &counts)
+        });
+    }
+
+    pub(crate) fn count(&self, error: &AuthError) {
+        let reason = match error {
+            AuthError::Required => "anonymous",
+            AuthError::InvalidCredentials | AuthError::RobotExpired => "invalid_credentials",
+            AuthError::InvalidToken(_) => "invalid_token",
+            AuthError::InsufficientScope => "insufficient_scope",
+            AuthError::Forbidden { .. } => "denied",
+            AuthError::Backoff(_) => "backoff",
+            AuthError::RateLimited(_) => "rate_limit",
+            AuthError::BadRequest(_) | AuthError::Registry(_) => return,
+        };
+        self.0.get_or_create(&[("reason", reason)]).inc();
+    }
+}
+
+#[cfg(test)]
+pub(crate) fn sample_metrics(metrics: &Metrics) {
+    let refusals = Refusals::default();
+    refusals.register(metrics);
+    refusals.count(&AuthError::Required);
+}

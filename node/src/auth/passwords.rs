@@ -1,0 +1,144 @@
+//! Checks passwords off the request threads, with cached results and back-off.
+
+use std::net::IpAddr;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Instant;
+
+use sha2::{Digest, Sha256};
+use tokio::sync::Semaphore;
+use tokio::time::timeout;
+use uuid::Uuid;
+
+use super::backoff::Backoff;
+use super::cache::{Cache, Fingerprint};
+use super::htpasswd::Htpasswd;
+use super::limits::{FAILURES_PER_ADDRESS, FAILURES_PER_USER, HASH_QUEUE_TIMEOUT};
+use super::{AuthError, ClientAddress, User};
+use crate::error::RegistryError;
+use crate::net::reload::Reloading;
+
+pub(crate) struct Passwords {
+    source: Reloading<Source>,
+    salt: Uuid,
+    hashing: Arc<Semaphore>,
+    by_user: Backoff<(IpAddr, String)>,
+    by_address: Arc<Backoff<IpAddr>>,
+}
+
+/// One version of the file. A reload discards the cached results with it.
+struct Source {
+    file: Htpasswd,
+    accepted: Cache<Fingerprint, Arc<User>>,
+    // Separate, so that wrong passwords cannot evict correct ones.
+    rejected: Cache<Fingerprint, ()>,
+}
+
+impl Source {
+    fn cached(&self, guess: &Fingerprint) -> Option<Result<Arc<User>, AuthError>> {
+        if let Some(user) = self.accepted.lock().get(guess) {
+            return Some(Ok(Arc::clone(user)));
+        }
+        self.rejected
+            .lock()
+            .get(guess)
+            .map(|()| Err(AuthError::InvalidCredentials))
+    }
+}
+
+impl Passwords {
+    pub(super) fn load(path: &Path) -> Result<Self, String> {
+        let name = path.display().to_string();
+        let source = Reloading::watch("auth.htpasswd", vec![path.to_owned()], move |contents| {
+            Ok(Source {
+                file: Htpasswd::parse(&contents[0]).map_err(|error| format!("{name}:{error}"))?,
+                accepted: Cache::default(),
+                rejected: Cache::default(),
+            })
+        });
+        let cores = std::thread::available_parallelism().map_or(1, usize::from);
+        Ok(Self {
+            source: source.map_err(|error| format!("auth.htpasswd: {error}"))?,
+            salt: Uuid::new_v4(),
+            hashing: Arc::new(Semaphore::new(cores.div_ceil(2))),
+            by_user: Backoff::new(FAILURES_PER_USER),
+            by_address: Arc::new(Backoff::new(FAILURES_PER_ADDRESS)),
+        })
+    }
+
+    /// The user, if the account still exists.
+    pub(super) fn user(&self, name: &str) -> Option<Arc<User>> {
+        self.source.get().file.user(name)
+    }
+
+    pub(super) async fn verify(
+        &self,
+        name: &str,
+        password: &[u8],
+        client: ClientAddress,
+    ) -> Result<Arc<User>, AuthError> {
+        let guess = self.fingerprint(name, password);
+        let key = (client.network(), name.to_owned());
+        let now = Instant::now();
+        // Before the cache, which would otherwise confirm guesses at full speed.
+        self.by_user.check(&key, guess, now)?;
+        if let Some(result) = self.source.get().cached(&guess) {
+            return result;
+        }
+        // Before hashing, so that concurrent and abandoned guesses count.
+        self.by_user.record(key.clone(), guess, now);
+        let user = Box::pin(self.hash(name, password, guess, key.0)).await?;
+        self.by_user.clear(&key);
+        Ok(user)
+    }
+
+    async fn hash(
+        &self,
+        name: &str,
+        password: &[u8],
+        guess: Fingerprint,
+        network: IpAddr,
+    ) -> Result<Arc<User>, AuthError> {
+        let Ok(Ok(permit)) = timeout(
+            HASH_QUEUE_TIMEOUT,
+            Arc::clone(&self.hashing).acquire_owned(),
+        )
+        .await
+        else {
+            return Err(AuthError::Backoff(HASH_QUEUE_TIMEOUT));
+        };
+        let source = self.source.get();
+        if let Some(result) = source.cached(&guess) {
+            return result;
+        }
+        self.by_address.check(&network, guess, Instant::now())?;
+        let (name, password, by_address) = (
+            name.to_owned(),
+            password.to_vec(),
+            Arc::clone(&self.by_address),
+        );
+        let hashed = tokio::task::spawn_blocking(move || {
+            let _permit = permit;
+            let Some(user) = source.file.verify(&name, &password) else {
+                source.rejected.lock().put(guess, ());
+                by_address.record(network, guess, Instant::now());
+                return Err(AuthError::InvalidCredentials);
+            };
+            source.accepted.lock().put(guess, Arc::clone(&user));
+            Ok(user)
+        });
+        hashed
+            .await
+            .map_err(|error| RegistryError::Internal(error.into()))?
+    }
+
+    fn fingerprint(&self, name: &str, password: &[u8]) -> Fingerprint {
+        Sha256::new()
+            .chain_update(self.salt)
+            .chain_update(name.len().to_le_bytes())
+            .chain_update(name)
+            .chain_update(password)
+            .finalize()
+            .into()
+    }
+}

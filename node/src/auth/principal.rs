@@ -1,0 +1,151 @@
+//! An authenticated client and what it may do.
+
+use std::sync::Arc;
+
+use roadstead_proto::RepositoryName;
+
+use super::AuthError;
+use super::robots::Robot;
+use super::token::Claims;
+use crate::config::{Action, Rules};
+
+/// A person or machine that access rules can name.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct User {
+    pub(crate) name: String,
+    /// Groups asserted by the source of the identity, in addition to `access.groups`.
+    pub(crate) groups: Vec<String>,
+}
+
+impl User {
+    pub(super) fn named(name: &str) -> Arc<Self> {
+        Arc::new(Self {
+            name: name.to_owned(),
+            groups: Vec::new(),
+        })
+    }
+}
+
+#[derive(Debug, Clone)]
+pub(super) enum Identity {
+    Anonymous,
+    User(Arc<User>),
+    Robot(Arc<Robot>),
+}
+
+/// The access that a request needs.
+#[derive(Debug)]
+pub(crate) enum Requirement<'a> {
+    /// Any valid credentials, including an anonymous token.
+    Login,
+    Catalog,
+    Repository(&'a RepositoryName, Action),
+    /// Push access, with a hint to reuse a blob of another repository.
+    Mount {
+        to: &'a RepositoryName,
+        from: RepositoryName,
+    },
+}
+
+/// The client of one request.
+#[derive(Debug, Clone)]
+pub(crate) struct Principal {
+    pub(super) identity: Identity,
+    /// `None` if `access` is not configured.
+    pub(super) rules: Option<Arc<Rules>>,
+    /// The presented token, whose scopes narrow what the identity may do.
+    pub(super) token: Option<Arc<Claims>>,
+}
+
+impl Principal {
+    /// The client of a registry without authentication.
+    pub(crate) const UNRESTRICTED: Self = Self {
+        identity: Identity::Anonymous,
+        rules: None,
+        token: None,
+    };
+
+    /// The user name, or `None` for an anonymous client.
+    pub(crate) fn name(&self) -> Option<&str> {
+        match &self.identity {
+            Identity::Anonymous => None,
+            Identity::User(user) => Some(&user.name),
+            Identity::Robot(robot) => Some(&robot.username),
+        }
+    }
+
+    pub(crate) fn may(&self, action: Action, repository: &str) -> bool {
+        self.is_granted(action, repository) && self.is_in_scope(action, repository)
+    }
+
+    /// Whether a listing may show the repository's name.
+    pub(crate) fn may_list(&self, repository: &str) -> bool {
+        self.is_granted(Action::Pull, repository) && self.has_scope("registry", "catalog", "*")
+    }
+
+    pub(crate) fn check(&self, requirement: &Requirement<'_>) -> Result<(), AuthError> {
+        let is_anonymous = self.name().is_none();
+        let is_in_scope = match *requirement {
+            // Without a challenge here, clients would never send the credentials they have.
+            Requirement::Login | Requirement::Catalog
+                if is_anonymous && self.token.is_none() && self.rules.is_some() =>
+            {
+                return Err(AuthError::Required);
+            }
+            Requirement::Login => true,
+            Requirement::Catalog => self.has_scope("registry", "catalog", "*"),
+            Requirement::Repository(name, action) if self.is_granted(action, name.as_str()) => {
+                self.is_in_scope(action, name.as_str())
+            }
+            Requirement::Repository(..) if is_anonymous => return Err(AuthError::Required),
+            Requirement::Repository(name, action) => {
+                return Err(AuthError::Forbidden {
+                    action,
+                    repository: name.to_string(),
+                });
+            }
+            Requirement::Mount { to, ref from } => {
+                self.check(&Requirement::Repository(to, Action::Push))?;
+                // If no token could read the source, the mount falls back to an upload.
+                !self.is_granted(Action::Pull, from.as_str())
+                    || self.is_in_scope(Action::Pull, from.as_str())
+            }
+        };
+        if is_in_scope {
+            Ok(())
+        } else {
+            Err(AuthError::InsufficientScope)
+        }
+    }
+
+    fn is_granted(&self, action: Action, repository: &str) -> bool {
+        match (&self.identity, &self.rules) {
+            (Identity::Robot(robot), rules) => {
+                robot
+                    .grants
+                    .iter()
+                    .any(|grant| grant.allows(action, repository))
+                    || rules
+                        .as_ref()
+                        .is_some_and(|rules| rules.allow(None, action, repository))
+            }
+            (Identity::User(user), Some(rules)) => rules.allow(Some(user), action, repository),
+            (Identity::Anonymous, Some(rules)) => rules.allow(None, action, repository),
+            (Identity::User(_) | Identity::Anonymous, None) => action != Action::Admin,
+        }
+    }
+
+    fn is_in_scope(&self, action: Action, repository: &str) -> bool {
+        let has = |action: Action| self.has_scope("repository", repository, action.as_str());
+        has(action) && (action != Action::Push || has(Action::Pull))
+    }
+
+    fn has_scope(&self, kind: &str, name: &str, action: &str) -> bool {
+        self.token.as_ref().is_none_or(|token| {
+            token
+                .access
+                .iter()
+                .any(|scope| scope.covers(kind, name, action))
+        })
+    }
+}

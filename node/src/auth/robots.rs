@@ -1,0 +1,148 @@
+//! Robot accounts: their secrets, and their lookup in replicated state.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use aws_lc_rs::constant_time::verify_slices_are_equal;
+use bytes::Bytes;
+use data_encoding::HEXLOWER;
+use roadstead_cluster::{Metadata, read, unix_ms};
+use roadstead_proto::RepositoryGlob;
+use roadstead_proto::rpc::state;
+use sha2::{Digest, Sha256};
+use uuid::Uuid;
+
+use super::AuthError;
+use super::cache::Cache;
+use crate::config::{Grant, ROBOT_PREFIX};
+use crate::error::RegistryError;
+
+/// Lets secret scanners recognize a robot secret.
+pub(crate) const SECRET_PREFIX: &str = "rsr_";
+
+/// A new secret. It has 256 random bits, so a fast hash protects it.
+pub(crate) struct Secret {
+    pub(crate) text: String,
+    pub(crate) hash: Bytes,
+    pub(crate) id: String,
+}
+
+impl Secret {
+    pub(crate) fn generate() -> Result<Self, RegistryError> {
+        let mut random = [0; 32];
+        aws_lc_rs::rand::fill(&mut random)
+            .map_err(|error| RegistryError::Internal(error.into()))?;
+        let text = format!("{SECRET_PREFIX}{}", HEXLOWER.encode(&random));
+        Ok(Self {
+            hash: Bytes::copy_from_slice(&Sha256::digest(&text)),
+            id: Uuid::new_v4().to_string(),
+            text,
+        })
+    }
+}
+
+pub(crate) fn parse_grant(repository: &str, actions: &[String]) -> Result<Grant, String> {
+    if actions.is_empty() {
+        return Err("a grant needs at least one action".to_owned());
+    }
+    Ok(Grant {
+        repositories: vec![
+            repository
+                .parse::<RepositoryGlob>()
+                .map_err(|error| error.to_string())?,
+        ],
+        actions: actions
+            .iter()
+            .map(|action| action.parse())
+            .collect::<Result<_, _>>()?,
+    })
+}
+
+pub(crate) fn is_expired(robot: &state::Robot) -> bool {
+    (1..=unix_ms()).contains(&robot.expires_at_unix_ms)
+}
+
+/// An authenticated robot.
+#[derive(Debug)]
+pub(super) struct Robot {
+    pub(super) username: String,
+    pub(super) credential_id: String,
+    pub(super) grants: Vec<Grant>,
+}
+
+pub(super) struct Robots {
+    metadata: Metadata,
+    local_after: Duration,
+    /// Compiled grants by credential ID.
+    compiled: Cache<String, Arc<Robot>>,
+}
+
+impl Robots {
+    pub(super) fn new(metadata: Metadata, local_after: Duration) -> Self {
+        Self {
+            metadata,
+            local_after,
+            compiled: Cache::default(),
+        }
+    }
+
+    pub(super) async fn by_secret(
+        &self,
+        name: &str,
+        secret: &[u8],
+    ) -> Result<Arc<Robot>, AuthError> {
+        let hash = Sha256::digest(secret);
+        let row = self
+            .row(name)
+            .await?
+            .filter(|row| verify_slices_are_equal(&row.secret_hash, &hash).is_ok());
+        match row {
+            Some(row) if is_expired(&row) => Err(AuthError::RobotExpired),
+            Some(row) => Ok(self.compile(name, row)),
+            None => Err(AuthError::InvalidCredentials),
+        }
+    }
+
+    pub(super) async fn by_token(
+        &self,
+        name: &str,
+        credential_id: Option<&str>,
+    ) -> Result<Arc<Robot>, AuthError> {
+        match self.row(name).await? {
+            Some(row) if credential_id == Some(&row.credential_id) && !is_expired(&row) => {
+                Ok(self.compile(name, row))
+            }
+            _ => Err(AuthError::InvalidToken(
+                "the robot account was revoked or rotated, or has expired",
+            )),
+        }
+    }
+
+    /// Linearizable while there is a quorum, so a revocation applies to the next request.
+    async fn row(&self, name: &str) -> Result<Option<state::Robot>, AuthError> {
+        let seen = self
+            .metadata
+            .read_settled(self.local_after, |view| read::robot(view, name));
+        Ok(Box::pin(seen).await?.found)
+    }
+
+    fn compile(&self, name: &str, row: state::Robot) -> Arc<Robot> {
+        if let Some(robot) = self.compiled.lock().get(&row.credential_id) {
+            return Arc::clone(robot);
+        }
+        // A grant that only a newer version understands allows nothing.
+        let grants = row
+            .grants
+            .iter()
+            .filter_map(|grant| parse_grant(&grant.repository, &grant.actions).ok());
+        let robot = Arc::new(Robot {
+            username: format!("{ROBOT_PREFIX}{name}"),
+            credential_id: row.credential_id.clone(),
+            grants: grants.collect(),
+        });
+        self.compiled
+            .lock()
+            .put(row.credential_id, Arc::clone(&robot));
+        robot
+    }
+}

@@ -1,0 +1,69 @@
+//! Evaluates access rules. Rules only grant, so their order does not matter.
+
+use super::User;
+use crate::config::{Action, Grant, Rule, Rules};
+
+impl Grant {
+    pub(crate) fn matches(&self, repository: &str) -> bool {
+        self.repositories
+            .iter()
+            .any(|glob| glob.matches(repository))
+    }
+
+    /// `admin` includes every action. `push` includes `pull`, which clients need in order to push.
+    pub(crate) fn includes(&self, action: Action) -> bool {
+        self.actions.iter().any(|granted| {
+            *granted == action
+                || matches!(
+                    (granted, action),
+                    (Action::Admin, _) | (Action::Push, Action::Pull)
+                )
+        })
+    }
+
+    pub(crate) fn allows(&self, action: Action, repository: &str) -> bool {
+        self.includes(action) && self.matches(repository)
+    }
+}
+
+/// Why a rule applies to a client.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Subject<'a> {
+    Everyone,
+    User(&'a str),
+    Group(&'a str),
+}
+
+impl Rules {
+    /// Why `rule` applies to `user`, if it does. Anonymous clients and robots are `None`.
+    pub(crate) fn subject<'a>(&self, rule: &'a Rule, user: Option<&User>) -> Option<Subject<'a>> {
+        if rule.is_anonymous {
+            return Some(Subject::Everyone);
+        }
+        let user = user?;
+        if let Some(name) = rule
+            .users
+            .iter()
+            .find(|name| *name == "*" || **name == user.name)
+        {
+            return Some(Subject::User(name));
+        }
+        let is_member = |group: &&String| {
+            user.groups.contains(group)
+                || self
+                    .groups
+                    .get(*group)
+                    .is_some_and(|members| members.contains(&user.name))
+        };
+        rule.groups
+            .iter()
+            .find(is_member)
+            .map(|group| Subject::Group(group))
+    }
+
+    pub(crate) fn allow(&self, user: Option<&User>, action: Action, repository: &str) -> bool {
+        self.list
+            .iter()
+            .any(|rule| self.subject(rule, user).is_some() && rule.grant.allows(action, repository))
+    }
+}

@@ -1,0 +1,46 @@
+//! Scopes of the registry token protocol, such as `repository:team/app:pull,push`.
+
+use roadstead_proto::RepositoryName;
+use serde::{Deserialize, Serialize};
+
+use super::token::null_as_default;
+
+/// One entry of a token's `access` claim.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Scope {
+    #[serde(rename = "type")]
+    kind: String,
+    name: String,
+    #[serde(default, deserialize_with = "null_as_default")]
+    actions: Vec<String>,
+}
+
+impl Scope {
+    /// Parses a requested scope. Unknown resources and actions are dropped, because a token
+    /// server grants the part of a request that it can.
+    pub(crate) fn parse(text: &str) -> Option<Self> {
+        let (kind, rest) = text.split_once(':')?;
+        let (name, requested) = rest.rsplit_once(':')?;
+        // Docker appends a class, as in `repository(plugin)`.
+        let kind = kind.split('(').next()?;
+        let is_known = match kind {
+            "repository" => name.parse::<RepositoryName>().is_ok(),
+            "registry" => name == "catalog",
+            _ => false,
+        };
+        let actions = ["pull", "push", "delete", "*"]
+            .into_iter()
+            .filter(|action| requested.split(',').any(|it| it == *action));
+        is_known.then(|| Self {
+            kind: kind.to_owned(),
+            name: name.to_owned(),
+            actions: actions.map(str::to_owned).collect(),
+        })
+    }
+
+    pub(super) fn covers(&self, kind: &str, name: &str, action: &str) -> bool {
+        self.kind == kind
+            && self.name == name
+            && self.actions.iter().any(|it| it == action || it == "*")
+    }
+}

@@ -1,0 +1,166 @@
+//! The keys that an external token server may sign with.
+
+use std::collections::HashMap;
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use data_encoding::BASE32_NOPAD;
+use jsonwebtoken::jwk::{Jwk, JwkSet, PublicKeyUse, ThumbprintHash};
+use jsonwebtoken::{DecodingKey, Header};
+use rustls::pki_types::pem::PemObject;
+use rustls::pki_types::{CertificateDer, UnixTime};
+use sha2::{Digest, Sha256};
+use webpki::{EndEntityCert, ExtendedKeyUsageValidator, KeyPurposeIdIter};
+use x509_parser::oid_registry::{
+    OID_KEY_TYPE_EC_PUBLIC_KEY, OID_PKCS1_RSAENCRYPTION, OID_SIG_ED25519,
+};
+use x509_parser::parse_x509_certificate;
+use x509_parser::x509::SubjectPublicKeyInfo;
+
+#[derive(Default)]
+pub(super) struct TrustedKeys {
+    roots: Vec<CertificateDer<'static>>,
+    by_id: HashMap<String, DecodingKey>,
+}
+
+impl TrustedKeys {
+    /// Trusts each certificate as a CA, and its key under both styles of key ID.
+    pub(super) fn add_bundle(&mut self, pem: &str) -> Result<(), String> {
+        let lines: Vec<_> = pem.split(['\r', '\n']).map(str::trim).collect();
+        for (der, number) in CertificateDer::pem_slice_iter(lines.join("\n").as_bytes()).zip(1..) {
+            let invalid = || format!("certificate {number} is malformed");
+            let der = der.map_err(|_| invalid())?;
+            let (_, certificate) = parse_x509_certificate(&der).map_err(|_| invalid())?;
+            if let Some(key) = decoding_key(certificate.public_key()) {
+                let jwk = Jwk::from_decoding_key(&key, None).ok();
+                self.insert(
+                    &key,
+                    [
+                        jwk.as_ref().and_then(thumbprint),
+                        Some(libtrust_id(certificate.public_key().raw)),
+                    ],
+                );
+            }
+            self.roots.push(der);
+        }
+        if self.roots.is_empty() {
+            return Err("contains no PEM certificate".to_owned());
+        }
+        Ok(())
+    }
+
+    pub(super) fn add_jwks(&mut self, json: &str) -> Result<(), String> {
+        // The parser's message could quote a symmetric key.
+        let set: JwkSet = serde_json::from_str(json).map_err(|error| {
+            format!(
+                "invalid JSON Web Key Set at line {}, column {}",
+                error.line(),
+                error.column()
+            )
+        })?;
+        for (jwk, number) in set.keys.iter().zip(1..) {
+            if jwk.common.public_key_use != Some(PublicKeyUse::Encryption) {
+                let key = DecodingKey::from_jwk(jwk)
+                    .map_err(|_| format!("key {number} is malformed or of an unsupported type"))?;
+                self.insert(&key, [jwk.common.key_id.clone(), thumbprint(jwk)]);
+            }
+        }
+        if self.by_id.is_empty() {
+            return Err("contains no signing key".to_owned());
+        }
+        Ok(())
+    }
+
+    fn insert(&mut self, key: &DecodingKey, ids: [Option<String>; 2]) {
+        self.by_id
+            .extend(ids.into_iter().flatten().map(|id| (id, key.clone())));
+    }
+
+    /// The trusted key that a token names. An embedded JWK only selects a key.
+    pub(super) fn find(&self, header: &Header) -> Option<DecodingKey> {
+        let jwk = header.jwk.as_ref();
+        let chain = header
+            .x5c
+            .as_ref()
+            .or_else(|| jwk?.common.x509_chain.as_ref());
+        if let Some(key) = chain.and_then(|chain| self.verify_chain(chain)) {
+            return Some(key);
+        }
+        let ids = [
+            jwk.and_then(|jwk| jwk.common.key_id.clone()),
+            jwk.and_then(thumbprint),
+            header.kid.clone(),
+        ];
+        ids.iter()
+            .flatten()
+            .find_map(|id| self.by_id.get(id))
+            .cloned()
+    }
+
+    fn verify_chain(&self, chain: &[String]) -> Option<DecodingKey> {
+        let decode = |text| STANDARD.decode(text).ok().map(CertificateDer::from);
+        let chain: Vec<_> = chain.iter().map(decode).collect::<Option<_>>()?;
+        let (leaf, intermediates) = chain.split_first()?;
+        if !self.roots.contains(leaf) {
+            let anchors: Vec<_> = self
+                .roots
+                .iter()
+                .filter(|root| {
+                    parse_x509_certificate(root)
+                        .is_ok_and(|(_, root)| root.is_ca() && root.validity().is_valid())
+                })
+                .filter_map(|root| webpki::anchor_from_trusted_cert(root).ok())
+                .collect();
+            let algorithms = webpki::ALL_VERIFICATION_ALGS;
+            EndEntityCert::try_from(leaf)
+                .ok()?
+                .verify_for_usage(
+                    algorithms,
+                    &anchors,
+                    intermediates,
+                    UnixTime::now(),
+                    AnyUsage,
+                    None,
+                    None,
+                )
+                .ok()?;
+        }
+        let (_, leaf) = parse_x509_certificate(leaf).ok()?;
+        decoding_key(leaf.public_key()).filter(|_| leaf.validity().is_valid())
+    }
+}
+
+/// No extended key usage is defined for signing tokens.
+struct AnyUsage;
+
+impl ExtendedKeyUsageValidator for AnyUsage {
+    fn validate(&self, _usages: KeyPurposeIdIter<'_, '_>) -> Result<(), webpki::Error> {
+        Ok(())
+    }
+}
+
+fn decoding_key(info: &SubjectPublicKeyInfo<'_>) -> Option<DecodingKey> {
+    let bytes = &info.subject_public_key.data;
+    match &info.algorithm.algorithm {
+        oid if *oid == OID_PKCS1_RSAENCRYPTION => Some(DecodingKey::from_rsa_der(bytes)),
+        oid if *oid == OID_KEY_TYPE_EC_PUBLIC_KEY => Some(DecodingKey::from_ec_der(bytes)),
+        oid if *oid == OID_SIG_ED25519 => Some(DecodingKey::from_ed_der(bytes)),
+        _ => None,
+    }
+}
+
+/// The key ID of Distribution 3 (RFC 7638).
+fn thumbprint(jwk: &Jwk) -> Option<String> {
+    jwk.thumbprint(ThumbprintHash::SHA256).ok()
+}
+
+/// The key ID of Distribution 2: 240 bits of the key's hash, in 12 groups of base32.
+fn libtrust_id(public_key_info: &[u8]) -> String {
+    let text = BASE32_NOPAD.encode(&Sha256::digest(public_key_info)[..30]);
+    let groups: Vec<_> = text
+        .as_bytes()
+        .chunks(4)
+        .map(String::from_utf8_lossy)
+        .collect();
+    groups.join(":")
+}

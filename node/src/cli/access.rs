@@ -1,0 +1,164 @@
+//! `roadstead access test`: explains an access decision.
+
+use std::path::PathBuf;
+
+use clap::{Args, Subcommand};
+use roadstead_proto::RepositoryName;
+use serde_json::json;
+
+use super::remote::{Failure, Node, Options, print_either};
+use crate::auth::User;
+use crate::auth::robots::parse_grant;
+use crate::auth::rules::Subject;
+use crate::config::{Action, Grant, ROBOT_PREFIX, Rules};
+
+#[derive(Debug, Args)]
+pub(super) struct Arguments {
+    #[command(flatten)]
+    options: Options,
+    #[command(subcommand)]
+    command: Command,
+}
+
+#[derive(Debug, Subcommand)]
+enum Command {
+    /// Explain whether the access rules allow an action. Exits with 0 if so and 8 if not.
+    ///
+    /// Reads the rules from the configuration. Contacts a node only to look up a robot account.
+    Test(Test),
+}
+
+#[derive(Debug, Args)]
+struct Test {
+    /// User name, robot+NAME, or `anonymous`.
+    user: String,
+    /// One of pull, push, delete and admin.
+    action: Action,
+    /// Repository name.
+    repository: RepositoryName,
+    /// Add a group, such as an organization in a client certificate. Repeatable.
+    #[arg(long = "group", value_name = "GROUP")]
+    groups: Vec<String>,
+    /// Configuration file [default: $REGISTRY_CONFIGURATION_PATH].
+    #[arg(long, value_name = "FILE")]
+    config: Option<PathBuf>,
+}
+
+struct Decision {
+    is_allowed: bool,
+    reasons: Vec<String>,
+}
+
+pub(super) async fn run(arguments: Arguments) -> Result<(), Failure> {
+    let Command::Test(test) = arguments.command;
+    let loaded =
+        super::load(test.config.clone()).map_err(|error| Failure::config(error.to_string()))?;
+    let Some(access) = loaded.config.access else {
+        return Err(Failure::config(
+            "the configuration has no access section; pass the node's file with --config",
+        ));
+    };
+    let user = User {
+        name: test.user.clone(),
+        groups: test.groups.clone(),
+    };
+    let Decision {
+        is_allowed,
+        mut reasons,
+    } = match test.user.strip_prefix(ROBOT_PREFIX) {
+        Some(name) => {
+            test.for_robot(&access.rules, name, &arguments.options)
+                .await?
+        }
+        None => test.for_user(
+            &access.rules,
+            Some(&user).filter(|user| user.name != "anonymous"),
+        ),
+    };
+    if reasons.is_empty() {
+        reasons.push(format!("no rule matches {}", test.repository));
+    }
+    let verdict = if is_allowed { "allowed" } else { "denied" };
+    let document = json!({ "is_allowed": is_allowed, "reasons": reasons });
+    print_either(
+        arguments.options.output,
+        &document,
+        &format!("{verdict}\n  {}", reasons.join("\n  ")),
+    )?;
+    if is_allowed {
+        Ok(())
+    } else {
+        Err(Failure::found())
+    }
+}
+
+impl Test {
+    fn for_user(&self, rules: &Rules, user: Option<&User>) -> Decision {
+        let repository = self.repository.as_str();
+        let matching = rules
+            .list
+            .iter()
+            .enumerate()
+            .filter(|(_, rule)| rule.grant.matches(repository));
+        let reasons = matching.map(|(index, rule)| {
+            let subject = match rules.subject(rule, user) {
+                None => return format!("access.rules[{index}] does not apply to {}", self.user),
+                Some(Subject::Everyone) => "everyone".to_owned(),
+                Some(Subject::User("*")) => "every user".to_owned(),
+                Some(Subject::User(name)) => format!("user {name}"),
+                Some(Subject::Group(name)) => format!("group {name}"),
+            };
+            format!(
+                "access.rules[{index}] {} to {subject}",
+                self.effect(&rule.grant)
+            )
+        });
+        Decision {
+            is_allowed: rules.allow(user, self.action, repository),
+            reasons: reasons.collect(),
+        }
+    }
+
+    async fn for_robot(
+        &self,
+        rules: &Rules,
+        name: &str,
+        options: &Options,
+    ) -> Result<Decision, Failure> {
+        let robots = super::robots::list(&Node::connect(options).await?).await?;
+        let Some(robot) = robots
+            .iter()
+            .find(|robot| robot.name == name && !robot.is_expired)
+        else {
+            return Ok(Decision {
+                is_allowed: false,
+                reasons: vec![format!(
+                    "robot account {name} does not exist or has expired"
+                )],
+            });
+        };
+        let mut decision = self.for_user(rules, None);
+        for stored in &robot.grants {
+            let grant = parse_grant(&stored.repository, &stored.actions).map_err(Failure::here)?;
+            if grant.matches(self.repository.as_str()) {
+                decision.is_allowed |= grant.includes(self.action);
+                decision.reasons.push(format!(
+                    "the robot account {} in {}",
+                    self.effect(&grant),
+                    stored.repository
+                ));
+            }
+        }
+        Ok(decision)
+    }
+
+    fn effect(&self, grant: &Grant) -> String {
+        let actions: Vec<_> = grant.actions.iter().map(|action| action.as_str()).collect();
+        let only = if grant.includes(self.action) {
+            ""
+        } else {
+            "only "
+        };
+        format!("grants {only}{}", actions.join(", "))
+    }
+}

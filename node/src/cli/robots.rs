@@ -1,0 +1,198 @@
+//! `roadstead robot`: manages robot accounts.
+
+use clap::{Args, Subcommand};
+use roadstead_cluster::milliseconds;
+use roadstead_proto::rpc::admin::robots_client::RobotsClient;
+use roadstead_proto::rpc::admin::{
+    CreateRobotRequest, ListRobotsRequest, RevokeRobotRequest, Robot, RobotCredential, RobotGrant,
+    RotateRobotRequest,
+};
+use serde_json::json;
+
+use super::format::time;
+use super::remote::{EXIT_CODES, Failure, Node, Options, Output, print_either};
+use super::table::{Table, left};
+use crate::auth::robots::parse_grant;
+
+#[derive(Debug, Args)]
+#[command(after_help = EXIT_CODES)]
+pub(super) struct Arguments {
+    #[command(flatten)]
+    options: Options,
+    #[command(subcommand)]
+    command: Command,
+}
+
+#[derive(Debug, Subcommand)]
+enum Command {
+    /// Create a robot account and print its secret.
+    Create {
+        /// Account name. The user name is robot+NAME.
+        name: String,
+        /// Allow actions in repositories, as in 'team/**:pull,push'. Repeatable.
+        #[arg(long = "grant", value_name = "PATTERN:ACTIONS", required = true, value_parser = grant)]
+        grants: Vec<RobotGrant>,
+        /// Lifetime, such as 12h or 30d, or `never` [default: 90d].
+        #[arg(long, value_name = "DURATION", value_parser = lifetime_ms)]
+        expires: Option<u64>,
+        /// Purpose of the account.
+        #[arg(long)]
+        description: Option<String>,
+    },
+    /// List robot accounts.
+    List,
+    /// Replace a robot's secret and invalidate its tokens.
+    Rotate {
+        /// Account name.
+        name: String,
+        /// New lifetime from now, or `never`. By default the expiry time is unchanged.
+        #[arg(long, value_name = "DURATION", value_parser = lifetime_ms)]
+        expires: Option<u64>,
+    },
+    /// Delete a robot account and invalidate its tokens.
+    Revoke {
+        /// Account name.
+        name: String,
+    },
+}
+
+fn grant(text: &str) -> Result<RobotGrant, String> {
+    let (repository, actions) = text
+        .rsplit_once(':')
+        .ok_or("expected PATTERN:ACTIONS, as in 'team/**:pull,push'")?;
+    let actions: Vec<_> = actions.split(',').map(|it| it.trim().to_owned()).collect();
+    parse_grant(repository, &actions)?;
+    Ok(RobotGrant {
+        repository: repository.to_owned(),
+        actions,
+    })
+}
+
+fn lifetime_ms(text: &str) -> Result<u64, &'static str> {
+    match humantime::parse_duration(text).map(milliseconds) {
+        Ok(lifetime @ 1..) => Ok(lifetime),
+        _ if text == "never" => Ok(0),
+        _ => Err("expected a positive duration such as 12h or 30d, or `never`"),
+    }
+}
+
+pub(super) async fn run(Arguments { options, command }: Arguments) -> Result<(), Failure> {
+    let node = Node::connect(&options).await?;
+    let mut client = RobotsClient::new(node.channel.clone());
+    let failed = |status| node.failed(&status);
+    match command {
+        Command::Create {
+            name,
+            grants,
+            expires,
+            description,
+        } => {
+            let request = CreateRobotRequest {
+                name,
+                description: description.unwrap_or_default(),
+                grants,
+                lifetime_ms: expires,
+            };
+            let response = client.create_robot(request).await.map_err(failed)?;
+            print_credential(options.output, response.get_ref())
+        }
+        Command::List => print_robots(options.output, &list(&node).await?),
+        Command::Rotate { name, expires } => {
+            let response = client
+                .rotate_robot(RotateRobotRequest {
+                    name,
+                    lifetime_ms: expires,
+                })
+                .await
+                .map_err(failed)?;
+            print_credential(options.output, response.get_ref())
+        }
+        Command::Revoke { name } => {
+            client
+                .revoke_robot(RevokeRobotRequest { name: name.clone() })
+                .await
+                .map_err(failed)?;
+            print_either(
+                options.output,
+                &json!({ "name": name, "is_revoked": true }),
+                &format!("robot account {name} revoked"),
+            )
+        }
+    }
+}
+
+pub(super) async fn list(node: &Node) -> Result<Vec<Robot>, Failure> {
+    let mut client = RobotsClient::new(node.channel.clone());
+    let mut robots: Vec<Robot> = Vec::new();
+    loop {
+        let last = robots
+            .last()
+            .map(|robot| robot.name.clone())
+            .unwrap_or_default();
+        let page = client
+            .list_robots(ListRobotsRequest { last, limit: 0 })
+            .await;
+        let page = page.map_err(|status| node.failed(&status))?.into_inner();
+        robots.extend(page.robots);
+        if !page.has_more {
+            return Ok(robots);
+        }
+    }
+}
+
+fn expiry(unix_ms: u64) -> String {
+    if unix_ms == 0 {
+        "never".to_owned()
+    } else {
+        time(unix_ms)
+    }
+}
+
+fn print_credential(output: Output, credential: &RobotCredential) -> Result<(), Failure> {
+    let mut table = Table::of_facts();
+    table.fact("username", &credential.username);
+    table.fact("secret", &credential.secret);
+    table.fact("expires", expiry(credential.expires_at_unix_ms));
+    let document = json!({
+        "username": credential.username,
+        "secret": credential.secret,
+        "expires_at_unix_ms": credential.expires_at_unix_ms,
+    });
+    print_either(
+        output,
+        &document,
+        &format!("{table}\nStore the secret now; it cannot be shown again."),
+    )
+}
+
+fn print_robots(output: Output, robots: &[Robot]) -> Result<(), Failure> {
+    let mut table = Table::new(&["NAME", "GRANTS", "EXPIRES", "DESCRIPTION"].map(left));
+    let mut documents = Vec::new();
+    for robot in robots {
+        let grants: Vec<_> = robot
+            .grants
+            .iter()
+            .map(|it| format!("{}:{}", it.repository, it.actions.join(",")))
+            .collect();
+        let note = if robot.is_expired { " (expired)" } else { "" };
+        table.row([
+            robot.name.clone(),
+            grants.join(" "),
+            expiry(robot.expires_at_unix_ms) + note,
+            robot.description.clone(),
+        ]);
+        let grants = robot
+            .grants
+            .iter()
+            .map(|it| json!({ "repository": it.repository, "actions": it.actions }));
+        documents.push(json!({
+            "name": robot.name,
+            "description": robot.description,
+            "grants": grants.collect::<Vec<_>>(),
+            "created_at_unix_ms": robot.created_at_unix_ms,
+            "expires_at_unix_ms": robot.expires_at_unix_ms,
+            "is_expired": robot.is_expired,
+        }));
+    }
+    print_either(output, &json!({ "robots": documents }), &table.to_string())
+}

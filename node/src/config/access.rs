@@ -1,0 +1,309 @@
+//! The section `access`: who may do what in which repositories.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
+use std::str::FromStr;
+use std::time::Duration;
+
+use roadstead_proto::RepositoryGlob;
+
+use super::error::Report;
+use super::reader::{Section, expected};
+use super::schema::{Key, Shape};
+use super::tree::{Node, Origin, Value};
+use super::{Auth, Http};
+
+/// The keys of `access`.
+pub(super) const KEYS: &[Key] = &[
+    Key::list("rules", &Shape::Section(RULE)),
+    Key::new(
+        "groups",
+        Shape::Names(&Shape::List(&Shape::Value("string"))),
+        "User names by group. Groups and rules are reloaded on change.",
+    ),
+    Key::boolean(
+        "clientcertificates",
+        "Use a client certificate's common name as the user and its organizations as groups.",
+    )
+    .default("false"),
+    Key::duration("tokenlifetime", "Lifetime of issued tokens, at least `1m`.").default("5m"),
+];
+
+const RULE: &[Key] = &[
+    Key::strings(
+        "repositories",
+        "Repository patterns, such as `team/**`. Required.",
+    ),
+    Key::strings(
+        "actions",
+        "Any of `pull`, `push`, `delete` and `admin`. Required.",
+    ),
+    Key::strings(
+        "users",
+        "User names. `*` is every authenticated user, excluding robots.",
+    ),
+    Key::strings("groups", "Group names."),
+    Key::boolean(
+        "anonymous",
+        "Apply the rule to everyone, even without credentials.",
+    )
+    .default("false"),
+];
+
+/// Starts the user name of every robot account, and of nobody else.
+pub(crate) const ROBOT_PREFIX: &str = "robot+";
+
+/// The settings of `access`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Access {
+    pub(crate) rules: Rules,
+    pub(crate) uses_certificates: bool,
+    pub(crate) token_lifetime: Duration,
+    /// The variables that override the section, which are applied again on reload.
+    pub(crate) variables: Vec<(String, String)>,
+}
+
+/// The part of `access` that is reloaded.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Rules {
+    pub(crate) groups: BTreeMap<String, BTreeSet<String>>,
+    pub(crate) list: Vec<Rule>,
+}
+
+/// A grant and who receives it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Rule {
+    pub(crate) grant: Grant,
+    pub(crate) users: Vec<String>,
+    pub(crate) groups: Vec<String>,
+    pub(crate) is_anonymous: bool,
+}
+
+/// Actions allowed in a set of repositories.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Grant {
+    pub(crate) repositories: Vec<RepositoryGlob>,
+    pub(crate) actions: Vec<Action>,
+}
+
+/// An operation on a repository.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Action {
+    Pull,
+    Push,
+    Delete,
+    Admin,
+}
+
+impl Action {
+    pub(crate) fn as_str(self) -> &'static str {
+        match self {
+            Self::Pull => "pull",
+            Self::Push => "push",
+            Self::Delete => "delete",
+            Self::Admin => "admin",
+        }
+    }
+}
+
+impl FromStr for Action {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        [Self::Pull, Self::Push, Self::Delete, Self::Admin]
+            .into_iter()
+            .find(|action| action.as_str() == text)
+            .ok_or_else(|| format!("unknown action {text:?}; use pull, push, delete or admin"))
+    }
+}
+
+impl Access {
+    pub(super) fn read(root: &mut Section<'_>, auth: &Auth, http: &Http) -> Option<Self> {
+        let origin = &root.entry("access")?.origin;
+        let access = Self::of(&mut root.section("access"));
+        if matches!(auth, Auth::Token(_) | Auth::Silly { .. }) {
+            let message = "access cannot be combined with auth.token or auth.silly, which decide \
+                           access themselves";
+            root.report().error(origin, message);
+        }
+        if access.uses_certificates
+            && http
+                .tls
+                .as_ref()
+                .is_none_or(|tls| tls.client_cas.is_empty())
+        {
+            root.report().error(
+                origin,
+                "access.clientcertificates requires http.tls.clientcas",
+            );
+        }
+        Some(access)
+    }
+
+    /// Keeps those of the `applied` variables that belong to this section.
+    pub(super) fn keep_variables(
+        &mut self,
+        mut environment: Vec<(String, String)>,
+        applied: &[String],
+    ) {
+        environment.retain(|(name, _)| {
+            applied.contains(name) && name.to_uppercase().starts_with("REGISTRY_ACCESS")
+        });
+        self.variables = environment;
+    }
+
+    fn of(section: &mut Section<'_>) -> Self {
+        if section.node("rules").is_none() {
+            section.missing(
+                "rules",
+                expected("a list of rules", "[] to allow only robot accounts"),
+            );
+        }
+        let uses_certificates = section.boolean("clientcertificates", false);
+        let groups = groups(section);
+        let read = |mut section: Section<'_>| {
+            let rule = rule(&mut section);
+            // Certificates bring groups of their own.
+            let is_unknown = |group: &&String| !uses_certificates && !groups.contains_key(*group);
+            for group in rule.groups.iter().filter(is_unknown) {
+                invalid(
+                    &mut section,
+                    "groups",
+                    &format!("{group:?} is not defined in access.groups"),
+                );
+            }
+            rule
+        };
+        let list = section.sections("rules").into_iter().map(read).collect();
+        Self {
+            rules: Rules { groups, list },
+            uses_certificates,
+            variables: Vec::new(),
+            token_lifetime: section.duration(
+                "tokenlifetime",
+                Duration::from_mins(1),
+                Duration::from_mins(5),
+            ),
+        }
+    }
+}
+
+impl Rules {
+    /// Reads the rules from the new contents of a configuration file, ignoring other sections.
+    pub(crate) fn reload(
+        path: &Path,
+        contents: &[u8],
+        variables: &[(String, String)],
+    ) -> Result<Self, String> {
+        let report = Report::new(Some(path.display().to_string()));
+        let Some(mut whole) = super::parse_bytes(contents.to_vec(), &report) else {
+            return Err(report.into_error().to_string());
+        };
+        super::environment::overlay(&mut whole, variables.iter().cloned(), &report);
+        let mut root = Node::empty_map(Origin::Whole);
+        if let (Value::Map(whole), Value::Map(root)) = (&mut whole.value, &mut root.value)
+            && let Some(entry) = whole.remove("access")
+        {
+            root.put("access".to_owned(), entry);
+        }
+        let access = Access::of(&mut Section::root(&root, super::KEYS, &report).section("access"));
+        report.close().map_err(|error| error.to_string())?;
+        Ok(access.rules)
+    }
+}
+
+fn groups(section: &mut Section<'_>) -> BTreeMap<String, BTreeSet<String>> {
+    let member = |node: &Node| match &node.value {
+        Value::Scalar(name) if is_user(&name.text) => Some(name.text.clone()),
+        _ => None,
+    };
+    let mut groups = BTreeMap::new();
+    for (name, entry) in section.names("groups") {
+        let members = match &entry.node.value {
+            Value::List(items) => items.iter().map(member).collect(),
+            Value::Null => Some(BTreeSet::new()),
+            _ => None,
+        };
+        if members.is_none() {
+            let wanted = expected(
+                "a list of user names, without robots or wildcards",
+                "[alice, bob]",
+            );
+            section.refuse(&entry.node, &format!("groups.{name}"), wanted);
+        }
+        groups.insert(name.to_owned(), members.unwrap_or_default());
+    }
+    groups
+}
+
+fn is_user(name: &str) -> bool {
+    !name.starts_with(ROBOT_PREFIX) && !name.contains('*')
+}
+
+fn rule(section: &mut Section<'_>) -> Rule {
+    let rule = Rule {
+        grant: Grant {
+            repositories: required_list(section, "repositories", "[\"team/**\"]"),
+            actions: required_list(section, "actions", "[pull, push]"),
+        },
+        users: section.strings("users", expected("a list of user names", "[alice]")),
+        groups: section.strings("groups", expected("a list of group names", "[developers]")),
+        is_anonymous: section.boolean("anonymous", false),
+    };
+    let has_names = section.node("users").is_some() || section.node("groups").is_some();
+    if !has_names && !rule.is_anonymous {
+        section.missing(
+            "users",
+            expected("users, groups or `anonymous: true`", "users: [alice]"),
+        );
+    }
+    if rule.is_anonymous && rule.grant.actions.contains(&Action::Admin) {
+        invalid(
+            section,
+            "actions",
+            "admin cannot be granted to anonymous clients",
+        );
+    }
+    for user in rule
+        .users
+        .iter()
+        .filter(|user| *user != "*" && !is_user(user))
+    {
+        let reason = format!(
+            "{user:?} is not a user name; only `*` alone is a wildcard, and robots have their own grants"
+        );
+        invalid(section, "users", &reason);
+    }
+    rule
+}
+
+fn required_list<T: FromStr<Err: ToString>>(
+    section: &mut Section<'_>,
+    key: &'static str,
+    example: &'static str,
+) -> Vec<T> {
+    let wanted = expected("a non-empty list", example);
+    if section
+        .node(key)
+        .is_none_or(|node| node.value == Value::List(Vec::new()))
+    {
+        section.missing(key, wanted);
+    }
+    let mut items = Vec::new();
+    for text in section.strings(key, wanted) {
+        match text.parse::<T>() {
+            Ok(item) => items.push(item),
+            Err(error) => invalid(section, key, &error.to_string()),
+        }
+    }
+    items
+}
+
+fn invalid(section: &mut Section<'_>, key: &'static str, reason: &str) {
+    let origin = section
+        .node(key)
+        .map_or(section.origin(), |node| &node.origin);
+    section
+        .report()
+        .error(origin, format!("{}: {reason}", section.name(key)));
+}

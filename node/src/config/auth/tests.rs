@@ -1,0 +1,91 @@
+//! Mistakes in security settings must stop the node.
+
+use crate::config::{Auth, Config, Loaded};
+
+const HTPASSWD: &str = "auth: {htpasswd: {realm: r, path: p}}";
+
+fn load(section: &str, variable: Option<(&str, &str)>) -> Result<Loaded, String> {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&file, format!("version: 0.1\nstorage: inmemory\n{section}")).unwrap();
+    let variable = variable.map(|(name, value)| (format!("REGISTRY_{name}"), value.to_owned()));
+    Config::load(Some(file.path()), variable.into_iter()).map_err(|error| error.to_string())
+}
+
+#[test]
+fn misspelled_or_incomplete_sections_are_refused() {
+    for (section, expected) in [
+        ("auht: {htpasswd: {}}", "did you mean auth?"),
+        ("auth: {htpaswd: }", "did you mean auth.htpasswd?"),
+        ("auth:\nhtpasswd: {path: p}", "not a known key"),
+        ("auth: htpasswd", "auth.htpasswd.path is missing"),
+        ("auth: true", "not a known key"),
+        ("auth: [htpasswd]", "expected a map"),
+        ("auth: {none: , token: }", "several backends"),
+        ("auth: {token: {realm: r}}", "rootcertbundle is missing"),
+        (
+            "auth: {token: {signingalgorithms: [none]}}",
+            "not supported",
+        ),
+        (
+            "auth: {token: {signingalgorithms: [ES512]}}",
+            "not supported",
+        ),
+        ("auth: {silly: {realm: \"a\\nb\"}}", "one line"),
+        ("auth: silly\naccess: {rules: []}", "cannot be combined"),
+        ("access:", "access.rules is missing"),
+        ("access: {clientcertificates: true}", "clientcas"),
+        ("access: {groups: {a: b}}", "list of user names"),
+        ("access: {rules: [{}]}", "users is missing"),
+        ("access: {rules: [{actions: []}]}", "actions is missing"),
+        ("access: {rules: [{actions: [write]}]}", "unknown action"),
+        ("access: {rules: [{repositories: [A]}]}", "lowercase"),
+        ("access: {rules: [{groups: [a]}]}", "not defined"),
+        ("access: {rules: [{users: [robot+a]}]}", "own grants"),
+        (
+            "access: {rules: [{anonymous: true, actions: [admin]}]}",
+            "cannot be granted",
+        ),
+        ("http: {trustedproxies: [proxy]}", "CIDR"),
+        ("http: {ratelimit: {burst: 1}}", "rate is missing"),
+    ] {
+        let error = load(section, None).unwrap_err();
+        assert!(error.contains(expected), "{section}: {error}");
+    }
+}
+
+#[test]
+fn misspelled_variables_are_errors_unless_other_software_sets_them() {
+    for name in [
+        "AUTH_HTPASWD_PATH",
+        "AUHT",
+        "AUTH_HTPASSWD_FILE",
+        "_AUTH",
+        "HTPASSWD_PATH",
+        "ACCESS_RULE",
+    ] {
+        let error = load("", Some((name, "x"))).unwrap_err();
+        assert!(error.contains("unprotected"), "{name}: {error}");
+    }
+    for name in [
+        "AUTH_FILE",
+        "AUTH_PORT_80_TCP",
+        "AUTH_SERVICE_HOST",
+        "ACCESS_TOKEN",
+        "AUTHOR",
+    ] {
+        assert_eq!(
+            load("", Some((name, "x"))).unwrap().warnings.len(),
+            1,
+            "{name}"
+        );
+    }
+}
+
+#[test]
+fn only_an_explicit_none_overrides_a_backend() {
+    let auth = |value| load(HTPASSWD, Some(("AUTH", value))).unwrap().config.auth;
+    assert!(matches!(auth(""), Auth::Htpasswd { .. }));
+    assert_eq!(auth("none"), Auth::None);
+    assert_eq!(auth("NONE"), Auth::None);
+    assert!(load("auth:", None).unwrap().warnings[0].contains("anyone can pull and push"));
+}

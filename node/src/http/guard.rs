@@ -1,0 +1,166 @@
+//! Admits or refuses each request before any lookup or body read.
+
+mod refusal;
+
+use std::fmt;
+use std::net::Ipv4Addr;
+
+use actix_web::http::header::{AUTHORIZATION, HeaderValue, X_FORWARDED_FOR};
+use actix_web::{HttpMessage, HttpRequest, HttpResponse};
+
+pub(super) use self::refusal::refuse;
+use super::Shared;
+use super::limits::QUOTED_METHOD_MAX;
+use super::request::Query;
+use super::routes::Endpoint;
+use crate::auth::metrics::Refusals;
+use crate::auth::{
+    AuthError, Authenticator, ClientAddress, Clients, Credentials, Principal, Requirement,
+};
+use crate::config::{Action, Http};
+use crate::error::RegistryError;
+use crate::net::tls::PeerIdentity;
+use crate::telemetry::Metrics;
+
+/// Authentication and rate limits. The default has neither.
+#[derive(Default)]
+pub(crate) struct Guard {
+    pub(super) authenticator: Option<Authenticator>,
+    clients: Clients,
+    refusals: Refusals,
+}
+
+impl fmt::Debug for Guard {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.debug_struct("Guard").finish_non_exhaustive()
+    }
+}
+
+impl Guard {
+    pub(crate) fn new(
+        authenticator: Option<Authenticator>,
+        http: &Http,
+        metrics: &Metrics,
+    ) -> Self {
+        let refusals = Refusals::default();
+        if authenticator.is_some() || http.clients.rate_limit.is_some() {
+            refusals.register(metrics);
+        }
+        Self {
+            authenticator,
+            clients: Clients::new(&http.clients),
+            refusals,
+        }
+    }
+
+    /// The client's address. The peer of a Unix socket counts as 127.0.0.1.
+    pub(super) fn client(&self, request: &HttpRequest) -> ClientAddress {
+        let peer = request
+            .peer_addr()
+            .map_or(Ipv4Addr::LOCALHOST.into(), |peer| peer.ip());
+        self.clients.resolve(
+            peer,
+            request
+                .headers()
+                .get_all(X_FORWARDED_FOR)
+                .map(HeaderValue::as_bytes),
+        )
+    }
+
+    /// Authenticates and rate-limits a request, and records its client in the extensions.
+    pub(super) async fn identify(
+        &self,
+        request: &HttpRequest,
+        credentials: &Credentials<'_>,
+        certificate: Option<&PeerIdentity>,
+    ) -> Result<Principal, AuthError> {
+        let client = self.client(request);
+        request.extensions_mut().insert(client);
+        let principal = match &self.authenticator {
+            Some(authenticator) => {
+                authenticator
+                    .authenticate(credentials, certificate, client)
+                    .await
+            }
+            None => Ok(Principal::UNRESTRICTED),
+        };
+        if let Ok(principal) = &principal {
+            request.extensions_mut().insert(principal.clone());
+        }
+        self.clients
+            .limit(principal.as_ref().ok().and_then(Principal::name), client)?;
+        principal
+    }
+}
+
+/// The access that each route needs; `None` if it is public. A route that is missing here is
+/// refused, so it cannot be served unchecked.
+fn requirement<'a>(
+    endpoint: &'a Endpoint,
+    request: &HttpRequest,
+) -> Result<Option<Requirement<'a>>, RegistryError> {
+    use Endpoint as E;
+    use Requirement::Repository;
+    Ok(Some(match (endpoint, request.method().as_str()) {
+        // Browsers send CORS preflights without credentials. The token endpoint checks its own.
+        (_, "OPTIONS")
+        | (E::Alive | E::Live | E::Ready, "GET" | "HEAD")
+        | (E::Token, "GET" | "POST") => return Ok(None),
+        (E::Base, "GET" | "HEAD") => Requirement::Login,
+        (E::Catalog, "GET" | "HEAD") => Requirement::Catalog,
+        (
+            E::Blob(name, _) | E::Manifest(name, _) | E::Tags(name) | E::Referrers(name, _),
+            "GET" | "HEAD",
+        ) => Repository(name, Action::Pull),
+        (E::Blob(name, _) | E::Manifest(name, _), "DELETE") => Repository(name, Action::Delete),
+        (E::Manifest(name, _), "PUT")
+        | (E::Upload(name, _), "GET" | "HEAD" | "PATCH" | "PUT" | "DELETE") => {
+            Repository(name, Action::Push)
+        }
+        (E::Uploads(to), "POST") => match Query::of(request).get("from").map(str::parse) {
+            Some(Ok(from)) => Requirement::Mount { to, from },
+            _ => Repository(to, Action::Push),
+        },
+        (_, method) => {
+            return Err(RegistryError::MethodUnknown {
+                method: method.chars().take(QUOTED_METHOD_MAX).collect(),
+                allowed: endpoint.allowed(),
+            });
+        }
+    }))
+}
+
+/// Returns the response that refuses the request, or `None` if it may proceed.
+pub(super) async fn check(
+    shared: &Shared,
+    request: &HttpRequest,
+    endpoint: &Endpoint,
+) -> Result<Option<HttpResponse>, RegistryError> {
+    let Some(requirement) = requirement(endpoint, request)? else {
+        return Ok(None);
+    };
+    let credentials = credentials(request);
+    let principal = shared
+        .guard
+        .identify(request, &credentials, request.conn_data())
+        .await;
+    match principal.and_then(|principal| principal.check(&requirement)) {
+        Ok(()) => Ok(None),
+        Err(error) => refuse(shared, request, &credentials, &requirement, error).map(Some),
+    }
+}
+
+/// The principal of a request that passed [`check`] on a route that is not public.
+pub(super) fn principal(request: &HttpRequest) -> Result<Principal, RegistryError> {
+    let principal = request.extensions().get::<Principal>().cloned();
+    principal.ok_or_else(|| RegistryError::Internal("the request was not authenticated".into()))
+}
+
+pub(super) fn credentials(request: &HttpRequest) -> Credentials<'_> {
+    let mut headers = request.headers().get_all(AUTHORIZATION);
+    match (headers.next(), headers.next()) {
+        (None, _) => Credentials::None,
+        (Some(header), None) => Credentials::parse(header.as_bytes()),
+        (Some(_), Some(_)) => Credentials::Malformed,
+    }
+}

@@ -1,0 +1,172 @@
+//! Responses to refused requests: status, challenge, log entry and metric.
+
+use actix_web::http::StatusCode;
+use actix_web::http::header::{HOST, RETRY_AFTER, WWW_AUTHENTICATE, X_FORWARDED_PROTO};
+use actix_web::{HttpMessage, HttpRequest, HttpResponse};
+use roadstead_proto::ErrorCode;
+use serde_json::{Value, json};
+
+use crate::auth::robots::SECRET_PREFIX;
+use crate::auth::{AuthError, Challenge, Credentials, Denied, Principal, Requirement, SERVICE};
+use crate::config::Action;
+use crate::error::RegistryError;
+use crate::http::Shared;
+
+/// A resource's type and name, and the actions needed on it.
+type Needed<'a> = (&'static str, &'a str, &'static str);
+
+pub(crate) fn refuse(
+    shared: &Shared,
+    request: &HttpRequest,
+    credentials: &Credentials<'_>,
+    requirement: &Requirement<'_>,
+    error: AuthError,
+) -> Result<HttpResponse, RegistryError> {
+    use AuthError as E;
+    let (status, code) = match error {
+        E::Registry(error) => return Err(error),
+        E::Required
+        | E::InvalidCredentials
+        | E::RobotExpired
+        | E::InvalidToken(_)
+        | E::InsufficientScope => (StatusCode::UNAUTHORIZED, ErrorCode::Unauthorized),
+        E::Forbidden { .. } => (StatusCode::FORBIDDEN, ErrorCode::Denied),
+        E::Backoff(_) | E::RateLimited(_) => {
+            (StatusCode::TOO_MANY_REQUESTS, ErrorCode::TooManyRequests)
+        }
+        E::BadRequest(_) => (StatusCode::BAD_REQUEST, ErrorCode::Unsupported),
+    };
+    shared.guard.refusals.count(&error);
+    if code == ErrorCode::Denied
+        || code == ErrorCode::Unauthorized && *credentials != Credentials::None
+    {
+        log(shared, request, credentials, requirement, &error);
+    }
+    let needed = needed(requirement);
+    let mut response = HttpResponse::build(status);
+    if let E::Backoff(delay) | E::RateLimited(delay) = error {
+        response.insert_header((RETRY_AFTER, delay.as_secs() + 1));
+    }
+    if code == ErrorCode::Unauthorized
+        && let Some(challenge) = challenge(shared, request, &needed, &error)
+    {
+        response.insert_header((WWW_AUTHENTICATE, challenge));
+    }
+    let error =
+        json!({ "code": code.as_str(), "message": error.to_string(), "detail": detail(&needed) });
+    Ok(response.json(json!({ "errors": [error] })))
+}
+
+fn needed<'a>(requirement: &'a Requirement<'_>) -> Vec<Needed<'a>> {
+    match requirement {
+        Requirement::Login => Vec::new(),
+        Requirement::Catalog => vec![("registry", "catalog", "*")],
+        Requirement::Repository(name, Action::Push) => {
+            vec![("repository", name.as_str(), "pull,push")]
+        }
+        Requirement::Repository(name, action) => {
+            vec![("repository", name.as_str(), action.as_str())]
+        }
+        Requirement::Mount { to, from } => vec![
+            ("repository", to.as_str(), "pull,push"),
+            ("repository", from.as_str(), "pull"),
+        ],
+    }
+}
+
+/// The needed access in Distribution's format.
+fn detail(needed: &[Needed<'_>]) -> Option<Value> {
+    let records = needed.iter().flat_map(|(kind, name, actions)| {
+        let record =
+            move |action| json!({ "Type": kind, "Class": "", "Name": name, "Action": action });
+        actions.split(',').map(record)
+    });
+    (!needed.is_empty()).then(|| records.collect())
+}
+
+fn challenge(
+    shared: &Shared,
+    request: &HttpRequest,
+    needed: &[Needed<'_>],
+    error: &AuthError,
+) -> Option<String> {
+    let (realm, service) = match shared.guard.authenticator.as_ref()?.challenge() {
+        Challenge::Basic { realm } => return Some(format!("Basic realm={}", quoted(realm))),
+        Challenge::Bearer {
+            realm,
+            service,
+            redirect_path,
+        } => {
+            let redirect = redirect_path.and_then(|path| redirect(request, path));
+            (redirect.unwrap_or_else(|| realm.to_owned()), service)
+        }
+        Challenge::BuiltIn => (shared.locations.token(request), SERVICE),
+    };
+    let mut challenge = format!(
+        "Bearer realm={},service={}",
+        quoted(&realm),
+        quoted(service)
+    );
+    if !needed.is_empty() {
+        let scopes: Vec<_> = needed
+            .iter()
+            .map(|(kind, name, actions)| format!("{kind}:{name}:{actions}"))
+            .collect();
+        challenge += &format!(",scope={}", quoted(&scopes.join(" ")));
+    }
+    challenge += match error {
+        AuthError::InvalidToken(_) => ",error=\"invalid_token\"",
+        AuthError::InsufficientScope => ",error=\"insufficient_scope\"",
+        _ => "",
+    };
+    Some(challenge)
+}
+
+/// The realm for `autoredirect`. As in Distribution, it is HTTPS unless a proxy reports HTTP.
+fn redirect(request: &HttpRequest, path: &str) -> Option<String> {
+    let header = |name| request.headers().get(name)?.to_str().ok();
+    let host = header(HOST).or_else(|| Some(request.uri().authority()?.as_str()))?;
+    let scheme = header(X_FORWARDED_PROTO).filter(|scheme| *scheme == "http");
+    Some(format!("{}://{host}{path}", scheme.unwrap_or("https")))
+}
+
+fn quoted(text: &str) -> String {
+    format!("\"{}\"", text.replace('\\', "\\\\").replace('"', "\\\""))
+}
+
+fn log(
+    shared: &Shared,
+    request: &HttpRequest,
+    credentials: &Credentials<'_>,
+    requirement: &Requirement<'_>,
+    error: &AuthError,
+) {
+    let (action, repository) = match requirement {
+        Requirement::Login => ("login", None),
+        Requirement::Catalog => ("catalog", None),
+        Requirement::Repository(name, action) => (action.as_str(), Some(name.to_string())),
+        Requirement::Mount { to, .. } => ("push", Some(to.to_string())),
+    };
+    let client = shared.guard.client(request).0;
+    let mut extensions = request.extensions_mut();
+    // A misconfigured job may swap its user name and secret.
+    let claimed = credentials
+        .user()
+        .filter(|name| !name.contains(SECRET_PREFIX));
+    let user = extensions.get().and_then(Principal::name).or(claimed);
+    let denied = Denied {
+        user: user.map(str::to_owned),
+        action,
+        repository,
+        reason: error.to_string(),
+    };
+    tracing::warn!(
+        user = denied.user,
+        %client,
+        action = denied.action,
+        repository = denied.repository,
+        reason = denied.reason,
+        "access denied"
+    );
+    extensions.insert(denied);
+}

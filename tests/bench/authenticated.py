@@ -1,0 +1,66 @@
+"""Manifest GET with each kind of credential, compared with a registry without authentication."""
+
+import base64
+import contextlib
+import json
+import shutil
+import statistics
+import urllib.request
+from pathlib import Path
+
+import credentials
+from parts import ROUNDS, wrk
+from report import Report
+from scale import SCALE
+from servers import Server, free_port, ran, roadstead, running
+from wire import Connection, Image
+
+
+class GuardedServer(Server):
+    """A registry that responds to `/v2/` with a challenge."""
+
+    ready_path = "/readyz"
+
+
+def token(server: Server, authorization: str) -> str:
+    url = f"http://127.0.0.1:{server.port}/v2/token?scope=repository:bench/app:pull"
+    opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+    with opener.open(urllib.request.Request(url, headers={"Authorization": authorization}), timeout=30) as response:
+        return f"Bearer {json.load(response)['token']}"
+
+
+def robot(admin: str) -> str:
+    command = f"robot create bench --grant bench/*:pull --output json --address {admin}"
+    account = json.loads(ran([roadstead(), *command.split()]))
+    return "Basic " + base64.b64encode(f"{account['username']}:{account['secret']}".encode()).decode()
+
+
+def manifest_auth(report: Report, folder: Path) -> None:
+    """GET of a manifest by tag with access rules, on 16 connections."""
+    root = folder / "auth"
+    with contextlib.ExitStack() as stack:
+        stack.callback(shutil.rmtree, root, ignore_errors=True)
+        for name in ("open", "guarded"):
+            with running("roadstead", root / name) as server, Connection(server.port) as connection:
+                connection.push_image("bench/app", "v1", Image("manifest"))
+        admin = f"127.0.0.1:{free_port(range(7400, 7500))}"
+        settings = credentials.auth_settings(root, "access") + f"cluster:\n  admin:\n    addr: {admin}\n"
+        guarded = GuardedServer("roadstead", root / "guarded", settings=settings)
+        stack.callback(guarded.stop)
+        cases = {
+            "no authentication": (stack.enter_context(running("roadstead", root / "open")), None),
+            "password": (guarded, credentials.BASIC),
+            "user token": (guarded, token(guarded, credentials.BASIC)),
+            "robot token": (guarded, token(guarded, robot(admin))),
+        }
+        rates: dict[str, list[float]] = {name: [] for name in cases}
+        for _ in range(max(int(ROUNDS * SCALE), 1)):
+            for name, (server, authorization) in cases.items():
+                url = f"http://127.0.0.1:{server.port}/v2/bench/app/manifests/v1"
+                rates[name].append(wrk(url, seconds=2, authorization=authorization)[0])
+    medians = {name: statistics.median(values) for name, values in rates.items()}
+    for name, rate in medians.items():
+        report.row(f"manifest GET with {name}, requests per second", {"roadstead": rate}, "{:,.0f}")
+    baseline = medians.pop("no authentication")
+    for name, rate in medians.items():
+        report.at_least(f"manifest GET with {name}, relative to no authentication", rate / baseline, 0.8)

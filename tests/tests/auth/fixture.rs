@@ -1,0 +1,118 @@
+//! Registries with users and rules, and clients with credentials.
+
+use std::fs;
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use reqwest::header::{AUTHORIZATION, HeaderMap};
+use roadstead_tests::asked::ask_json;
+use roadstead_tests::tls::Authority;
+use roadstead_tests::{Client, Registry, Setup};
+
+pub(super) const PASSWORD: &str = "correct:horse";
+pub(super) const HTPASSWD: &str = "htpasswd: {realm: test, path: '{folder}/htpasswd'}";
+pub(super) const RULES: &str = "\
+groups:
+  developers: [writer]
+rules:
+  - {repositories: [public/**], actions: [pull], anonymous: true}
+  - {repositories: [team/**], actions: [pull], users: [reader]}
+  - {repositories: [team/**], actions: [push], groups: [developers]}
+  - {repositories: [team/**], actions: [delete], users: [cleaner]}
+  - {repositories: [shared/*], actions: [push], users: ['*']}
+  - {repositories: ['**'], actions: [admin], users: [root]}";
+
+pub(super) fn entry(user: &str, password: &str) -> String {
+    format!(
+        "{user}:{}\n",
+        bcrypt::hash(password, 4).expect("a valid cost")
+    )
+}
+
+pub(super) fn write(registry: &Registry, file: &str, contents: &str) {
+    fs::write(registry.folder().join(file), contents).expect("a writable directory");
+}
+
+pub(super) fn write_users(registry: &Registry) {
+    let users = ["root", "reader", "writer", "cleaner", "outsider"];
+    write(
+        registry,
+        "htpasswd",
+        &users.map(|user| entry(user, PASSWORD)).concat(),
+    );
+}
+
+/// Starts a registry with `auth.htpasswd`.
+pub(super) fn start(setup: Setup) -> Registry {
+    let mut registry = Registry::prepare(
+        setup
+            .with("auth", HTPASSWD)
+            .variable("ROADSTEAD_RELOAD_MS", "50"),
+    );
+    write_users(&registry);
+    registry.run();
+    registry
+}
+
+pub(super) fn with_rules() -> Registry {
+    start(Setup::default().with("access", RULES))
+}
+
+/// Accepts client certificates without requiring them.
+pub(super) fn mutual_tls(ca: &Authority) -> Setup {
+    let tls = format!(
+        "clientcas: ['{}']\nclientauth: verify-client-cert-if-given",
+        ca.path().display()
+    );
+    Setup::default().with_tls(ca, &tls).with("access", RULES)
+}
+
+pub(super) fn basic(user: &str, password: &str) -> String {
+    format!("Basic {}", STANDARD.encode(format!("{user}:{password}")))
+}
+
+pub(super) fn headers(authorization: &str) -> HeaderMap {
+    HeaderMap::from_iter([(
+        AUTHORIZATION,
+        authorization.parse().expect("a header value"),
+    )])
+}
+
+/// A plain HTTP client that sends this `Authorization` header.
+pub(super) fn client(registry: &Registry, authorization: &str) -> Client {
+    let builder = reqwest::blocking::Client::builder()
+        .no_proxy()
+        .tls_certs_only([])
+        .pool_max_idle_per_host(0);
+    Client::with(
+        &registry.address(),
+        &builder
+            .default_headers(headers(authorization))
+            .build()
+            .expect("a client"),
+    )
+}
+
+pub(super) fn user(registry: &Registry, name: &str) -> Client {
+    client(registry, &basic(name, PASSWORD))
+}
+
+/// Obtains a token and returns its `Authorization` header.
+pub(super) fn bearer(client: &Client, scopes: &str) -> String {
+    let response = client
+        .get(&format!("/v2/token?service=roadstead&scope={scopes}"))
+        .expect(200)
+        .json();
+    format!("Bearer {}", response["token"].as_str().expect("a token"))
+}
+
+/// Runs `roadstead robot` and returns the `Authorization` header for the printed secret.
+pub(super) fn robot(registry: &Registry, command: &str) -> String {
+    let printed = ask_json(registry, &words(&format!("robot {command}")));
+    let field = |name| printed[name].as_str().expect("a string");
+    basic(field("username"), field("secret"))
+}
+
+pub(super) fn words(command: &str) -> Vec<&str> {
+    command.split(' ').collect()
+}

@@ -1,0 +1,60 @@
+//! `auth.htpasswd`: loading, reloading and logs.
+
+use roadstead_tests::asked::Asked;
+use roadstead_tests::{Registry, Setup, process};
+
+use super::fixture::{
+    HTPASSWD, PASSWORD, basic, bearer, client, entry, start, user, with_rules, write,
+};
+
+#[test]
+fn missing_or_invalid_file_prevents_startup() {
+    let mut registry = Registry::prepare(Setup::default().with("auth", HTPASSWD));
+    registry
+        .run_to_end()
+        .failed_saying(&["cannot read", "/htpasswd"]);
+    write(&registry, "htpasswd", "# users\nalice:hunter2\n");
+    registry
+        .run_to_end()
+        .failed_saying(&["/htpasswd:2:", "htpasswd -B"]);
+    assert!(!registry.logs().contains("hunter2"));
+    let checked = process::command()
+        .args(["config", "check"])
+        .arg(registry.config())
+        .output();
+    Asked::from(checked.unwrap()).failed(3, &["/htpasswd:2:"]);
+}
+
+#[test]
+fn reload_discards_cached_results_and_tokens_of_removed_users() {
+    let registry = with_rules();
+    let clients = [
+        user(&registry, "root"),
+        client(&registry, &basic("root", "new")),
+        client(&registry, &bearer(&user(&registry, "reader"), "")),
+    ];
+    let statuses = || clients.each_ref().map(|client| client.get("/v2/").status);
+    write(&registry, "htpasswd", "root");
+    registry.says(&["reload failed", "/htpasswd:1:"]);
+    assert_eq!(statuses(), [200, 401, 200]);
+    write(&registry, "htpasswd", &entry("root", "new"));
+    registry.says(&["reloaded", "auth.htpasswd"]);
+    assert_eq!(statuses(), [401, 200, 401]);
+}
+
+#[test]
+fn logs_and_metrics_name_users_but_no_secrets() {
+    let registry = start(Setup::default().with_debug().with("log", "level: debug"));
+    let wrong = client(&registry, &basic("reader", "hunter2")).get("/v2/");
+    assert_eq!(wrong.header("www-authenticate"), "Basic realm=\"test\"");
+    assert_eq!(wrong.body, user(&registry, "nobody").get("/v2/").body);
+    user(&registry, "root").get("/v2/").expect(200);
+    registry.says(&["access denied", "nobody", "127.0.0.1"]);
+    registry.says(&["127.0.0.1 - root [", " 200 "]);
+    let metrics = registry.debug_client().get("/metrics").body;
+    let output = registry.logs() + str::from_utf8(&metrics).unwrap();
+    assert!(output.contains("roadstead_auth_refusals_total{reason=\"invalid_credentials\"} 2"));
+    for secret in ["hunter2", PASSWORD, &basic("root", PASSWORD)[6..], "$2b$"] {
+        assert!(!output.contains(secret), "{secret}");
+    }
+}
