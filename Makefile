@@ -192,9 +192,15 @@ models: ## Run the model checks that are too long for `make test`
 	@deploy/setup test
 	$(cargo_test) --test protocol --test model -- $(ONLY) --ignored
 
+fuzz: ## Fuzz the parsers with seeded mutations (CASES=50000 per target, SEED=n, ONLY=names)
+	@deploy/setup build
+	ROADSTEAD_FUZZ_CASES=$(or $(CASES),50000) ROADSTEAD_FUZZ_SEED=$(or $(SEED),$$(date +%s)) \
+		$(cargo_test) --lib -- fuzz_$(ONLY)
+
 nightly: export OPT_LEVEL := 3
 nightly: ## Run every slow suite in full on an optimized build; takes hours
 	$(MAKE) models
+	$(MAKE) fuzz CASES=1000000
 	ROADSTEAD_CRASH_KILLS=3000 $(MAKE) crash
 	ROADSTEAD_COLLECT_OPERATIONS=500000 ROADSTEAD_COLLECT_KILLS=100 $(MAKE) collect
 	$(MAKE) pressure

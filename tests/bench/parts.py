@@ -15,6 +15,7 @@ import statistics
 import subprocess
 import time
 
+from encrypted import blob_get_tls
 from growth import growth
 from gotools import Problem
 from servers import all_running, apart, program, running, say
@@ -322,6 +323,7 @@ def uploads(report, folder):
 PARTS = {
     "manifest": manifest,
     "blob-get": blob_get,
+    "blob-get-tls": blob_get_tls,
     "blob-push": blob_push,
     "images": images,
     "idle": idle,

@@ -1,0 +1,82 @@
+"""Blob GET over TLS: server CPU per GiB compared with nginx, using the same cipher suite."""
+
+import contextlib
+import os
+import shutil
+import statistics
+import time
+from pathlib import Path
+
+from gotools import Problem
+from report import Report
+from scale import SCALE
+from servers import Server, apart, command_of, free_port, program, ran, running
+from wire import Connection, digest_of
+
+MIB = 1 << 20
+BLOB_MIB = 100
+GETS = max(int(10 * SCALE), 1)
+ROUNDS = 5
+
+
+class TlsServer(Server):
+    """Roadstead or nginx with a self-signed certificate."""
+
+    def __init__(self, name: str, directory: Path) -> None:
+        port = free_port()
+        self.certificate, key = directory / "tls.crt", directory / "tls.key"
+        settings = f"  tls:\n    certificate: {self.certificate}\n    key: {key}\n"
+        command = command_of(name, directory, port, settings)
+        request = "req -x509 -newkey rsa:2048 -nodes -subj /CN=bench -addext subjectAltName=IP:127.0.0.1"
+        ran([program("openssl"), *request.split(), "-keyout", key, "-out", self.certificate])
+        if name == "nginx":
+            config = directory / "config"
+            tls = f"ssl_protocols TLSv1.3; ssl_certificate {self.certificate}; ssl_certificate_key {key};"
+            config.write_text(config.read_text().replace(f":{port};", f":{port} ssl http2; {tls}"))
+        self.spawn(name, directory, port, command)
+        self.become_ready()
+
+    def get(self, path: str, count: int, *options: str) -> list[str]:
+        """Returns the HTTP version and body size of each response."""
+        command = [program("curl"), "-fsS", "--noproxy", "*", "--cacert", self.certificate, *options]
+        command += ["--tls13-ciphers", "TLS_AES_128_GCM_SHA256", "-w", "%{http_version} %{size_download}\n"]
+        return ran(command + ["-o", os.devnull, f"https://127.0.0.1:{self.port}{path}"] * count).splitlines()
+
+    def wait_until_ready(self, _began: float) -> None:
+        self.get(self.ready_path, 1, "--retry", "5", "--retry-connrefused")
+
+
+def measure(server: TlsServer, path: str, version: str) -> tuple[float, float]:
+    """Returns CPU seconds per GiB and GiB per second."""
+    began, before = time.monotonic(), server.cpu()
+    responses = server.get(path, GETS, f"--http{version}")
+    if responses != [f"{version} {BLOB_MIB * MIB}"] * GETS:
+        raise Problem(f"unexpected responses from {server.name}: {responses}")
+    gib = GETS * BLOB_MIB / 1024
+    return (server.cpu() - before) / gib, gib / (time.monotonic() - began)
+
+
+def blob_get_tls(report: Report, folder: Path) -> None:
+    """GET of a cached 100 MiB blob over TLS 1.3."""
+    content = os.urandom(MIB) * BLOB_MIB
+    digest = digest_of(content)
+    paths = {"roadstead": f"/v2/bench/app/blobs/{digest}", "nginx": "/blob"}
+    root = folder / "tls"
+    with contextlib.ExitStack() as stack:
+        stack.callback(shutil.rmtree, root, ignore_errors=True)
+        with running("roadstead", root / "roadstead") as plain, Connection(plain.port) as connection:
+            connection.push_blob("bench/app", content, digest)
+        servers = {}
+        for name in paths:
+            servers[name] = TlsServer(name, root / name)
+            stack.callback(servers[name].stop)
+        (root / "nginx" / "data" / "blob").write_bytes(content)
+        stack.enter_context(apart(*servers.values()))
+        for version in ("1.1", "2"):
+            rounds = [{name: measure(servers[name], paths[name], version) for name in paths} for _ in range(ROUNDS)]
+            cpu = {name: statistics.median(each[name][0] for each in rounds) for name in paths}
+            rate = {name: statistics.median(each[name][1] for each in rounds) for name in paths}
+            what = f"TLS blob GET, HTTP/{version}"
+            report.row(f"{what}, CPU seconds per GiB", cpu, "{:.2f}")
+            report.row(f"{what}, GiB per second", rate, "{:.2f}")
+            report.at_most(f"{what}, CPU relative to nginx", cpu["roadstead"] / cpu["nginx"], 1.25)
