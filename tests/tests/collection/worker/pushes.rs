@@ -243,7 +243,7 @@ impl Worker<'_> {
         let now = Instant::now();
         let record = &self.records[which];
         let ends = record.promised().filter(|(blob, until)| {
-            (now..now + NEAR).contains(until) && record.blob_until(blob) == **until
+            (now..now + NEAR).contains(*until) && record.blob_until(blob) == **until
         });
         let Some((blob, until)) = ends.min_by_key(|(_, until)| **until) else {
             return Ok(());
