@@ -9,6 +9,8 @@ mod access;
 mod cluster;
 mod collection;
 mod format;
+mod health;
+mod htpasswd;
 pub(crate) mod limits;
 mod progress;
 #[cfg(test)]
@@ -71,6 +73,16 @@ enum Command {
     Access(access::Arguments),
     /// Check the object store against the metadata while the registry runs.
     Verify(verify::Arguments),
+    /// Check that the local node is ready. Exits with status 1 if it is not.
+    Health {
+        /// Configuration file that the node was started with.
+        config: Option<PathBuf>,
+    },
+    /// Print an htpasswd entry for the password on standard input.
+    Htpasswd {
+        /// User name.
+        user: String,
+    },
     /// Print the version.
     Version,
     /// Print a completion script for a shell.
@@ -113,6 +125,8 @@ pub fn run(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
         Command::Access(arguments) => remote::run(access::run(arguments)),
         Command::Upload(arguments) => remote::run(uploads::run(arguments)),
         Command::Verify(arguments) => remote::run(verify::run(arguments)),
+        Command::Health { config } => remote::run(health::run(config)),
+        Command::Htpasswd { user } => remote::ended(htpasswd::run(&user)),
         Command::Version => say(
             io::stdout(),
             &format!("roadstead {}", env!("CARGO_PKG_VERSION")),

@@ -1,0 +1,73 @@
+//! `roadstead health`: checks the local node at the addresses in its configuration.
+
+use std::error::Error;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use roadstead_proto::rpc::admin::GetClusterStatusRequest;
+use roadstead_proto::rpc::admin::administration_client::AdministrationClient;
+
+use super::remote::{Failure, print};
+use crate::config::{Address, CertificateSource, Config, HttpTls};
+use crate::error::with_causes;
+
+/// Longer than the node waits for a quorum, and shorter than the image's health check timeout.
+const TIMEOUT: Duration = Duration::from_secs(8);
+
+/// Every failure exits with status 1, the only status that Docker defines as unhealthy.
+pub(super) async fn run(path: Option<PathBuf>) -> Result<(), Failure> {
+    let loaded = super::load(path).map_err(|error| Failure::here(error.to_string()))?;
+    let reason = match tokio::time::timeout(TIMEOUT, check(&loaded.config)).await {
+        Ok(Ok(())) => return print("ready"),
+        Ok(Err(error)) => with_causes(error.as_ref()),
+        Err(_) => format!("no response within {TIMEOUT:?}"),
+    };
+    Err(Failure::here(format!("the node is not ready: {reason}")))
+}
+
+async fn check(config: &Config) -> Result<(), Box<dyn Error>> {
+    let http = &config.http;
+    let admin = &config.cluster.administration.addr;
+    match (&http.debug, &http.tls) {
+        (Some(debug), _) => check_ready("http", &debug.addr).await,
+        _ if http.unix_socket.is_some() => check_quorum(admin).await,
+        (None, None) => check_ready("http", &http.addr).await,
+        (None, Some(tls)) if accepts_probes(tls) => check_ready("https", &http.addr).await,
+        (None, Some(_)) => check_quorum(admin).await,
+    }
+}
+
+/// Whether a handshake succeeds without a server name or a client certificate.
+fn accepts_probes(tls: &HttpTls) -> bool {
+    !matches!(tls.certificate, CertificateSource::Acme(_))
+        && (tls.client_cas.is_empty() || !tls.client_auth.is_required)
+}
+
+async fn check_ready(scheme: &str, listener: &Address) -> Result<(), Box<dyn Error>> {
+    let address = match listener.host() {
+        None | Some("0.0.0.0") => Address::loopback(listener.port()).to_string(),
+        Some("::") => format!("[::1]:{}", listener.port()),
+        Some(_) => listener.to_string(),
+    };
+    // The certificate is for the public name, not this address. The request carries no credentials.
+    let client = reqwest::Client::builder()
+        .tls_danger_accept_invalid_certs(true)
+        .no_proxy()
+        .build()?;
+    let request = client.get(format!("{scheme}://{address}/readyz"));
+    request.send().await?.error_for_status()?;
+    Ok(())
+}
+
+async fn check_quorum(admin: &Address) -> Result<(), Box<dyn Error>> {
+    let channel = tonic::transport::Endpoint::from_shared(format!("http://{admin}"))?;
+    let mut client = AdministrationClient::new(channel.connect().await?);
+    let status = client
+        .get_cluster_status(GetClusterStatusRequest {})
+        .await?;
+    if status.into_inner().has_quorum {
+        Ok(())
+    } else {
+        Err("the cluster has no quorum".into())
+    }
+}
