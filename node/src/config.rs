@@ -205,7 +205,8 @@ impl Config {
         } else {
             Defaults::WithoutFile
         };
-        let mut config = Self::read(&root, defaults, &report);
+        let default_datadir = cluster::default_datadir(&environment);
+        let mut config = Self::read(&root, defaults, default_datadir, &report);
         if let Some(access) = &mut config.access {
             access.keep_variables(environment, &variables);
         }
@@ -224,7 +225,12 @@ impl Config {
         })
     }
 
-    fn read(root: &Node, defaults: Defaults, report: &Report) -> Self {
+    fn read(
+        root: &Node,
+        defaults: Defaults,
+        default_datadir: Option<PathBuf>,
+        report: &Report,
+    ) -> Self {
         let mut root = Section::root(root, KEYS, report);
         check_version(&mut root, defaults);
         let auth = Auth::read(&mut root);
@@ -251,7 +257,7 @@ impl Config {
             validation: Validation::read(&mut root),
             catalog,
             tags,
-            cluster: Cluster::read(&mut root, &storage.driver, defaults),
+            cluster: Cluster::read(&mut root, &storage.driver, defaults, default_datadir),
             collection: Collection::read(&mut root, &storage),
             storage,
         }

@@ -143,7 +143,12 @@ pub enum DataFolder {
 
 impl Cluster {
     /// Reads `cluster` from the whole configuration.
-    pub(super) fn read(root: &mut Section<'_>, driver: &Driver, defaults: Defaults) -> Self {
+    pub(super) fn read(
+        root: &mut Section<'_>,
+        driver: &Driver,
+        defaults: Defaults,
+        default_datadir: Option<PathBuf>,
+    ) -> Self {
         let mut section = root.section("cluster");
         let wanted = expected("a local directory", "/var/lib/roadstead/metadata");
         let given = section.string("datadir", wanted).map(PathBuf::from);
@@ -156,6 +161,9 @@ impl Cluster {
                 DataFolder::At(root.join("roadstead").join("metadata"))
             }
             (None, Driver::InMemory, Defaults::WithoutFile) => DataFolder::Temporary,
+            (None, _, _) if let (Some(directory), None) = (&default_datadir, &group) => {
+                fall_back(&section, driver, directory.clone())
+            }
             (None, Driver::Filesystem { .. } | Driver::InMemory | Driver::S3(_), _) => {
                 if !is_given {
                     section.missing("datadir", wanted);
@@ -169,6 +177,28 @@ impl Cluster {
             administration: administration(&mut section.section("admin")),
         }
     }
+}
+
+/// The data directory of a single node whose storage driver implies none. The container image sets
+/// it, because configurations written for Distribution have no `cluster.datadir`.
+pub(super) fn default_datadir(environment: &[(String, String)]) -> Option<PathBuf> {
+    environment
+        .iter()
+        .find(|(name, value)| name == "ROADSTEAD_DEFAULT_DATADIR" && !value.is_empty())
+        .map(|(_, value)| value.into())
+}
+
+fn fall_back(section: &Section<'_>, driver: &Driver, directory: PathBuf) -> DataFolder {
+    if matches!(driver, Driver::InMemory) {
+        return DataFolder::Temporary;
+    }
+    let message = format!(
+        "cluster.datadir is not set; tags and manifests are stored in {}, which must be on a \
+         persistent volume",
+        directory.display()
+    );
+    section.report().warn(section.origin(), message);
+    DataFolder::At(directory)
 }
 
 fn administration(section: &mut Section<'_>) -> Administration {

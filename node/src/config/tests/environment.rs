@@ -266,3 +266,31 @@ fn variable_below_a_value_of_the_wrong_type_changes_nothing() {
     expect_file!["snapshots/variable_below_a_value_of_the_wrong_type_changes_nothing.txt"]
         .assert_eq(&found);
 }
+
+#[test]
+fn default_datadir_applies_only_to_a_single_node_on_an_object_store() {
+    let data = |variables: &[(&str, &str)]| {
+        let variables = [variables, &[("ROADSTEAD_DEFAULT_DATADIR", "/image")]].concat();
+        let (_directory, outcome) = with_file(SMALLEST, &variables);
+        outcome.ok().map(|loaded| loaded.config.cluster.data)
+    };
+    let at = |path: &str| Some(DataFolder::At(path.into()));
+    let s3 = (
+        "REGISTRY_STORAGE",
+        "s3: {bucket: images, region: us-east-1}",
+    );
+    assert_eq!(data(&[s3]), at("/image"));
+    assert_eq!(
+        data(&[s3, ("REGISTRY_CLUSTER_DATADIR", "/own")]),
+        at("/own")
+    );
+    assert_eq!(
+        data(&[s3, ("REGISTRY_CLUSTER_LISTEN", "127.0.0.1:7400")]),
+        None
+    );
+    assert_eq!(data(&[]), at("/var/lib/registry/roadstead/metadata"));
+    assert_eq!(
+        data(&[("REGISTRY_STORAGE", "inmemory")]),
+        Some(DataFolder::Temporary)
+    );
+}
