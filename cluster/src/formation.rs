@@ -167,10 +167,12 @@ fn check(place: &Place, address: &str, answer: &IntroduceResponse) -> Result<(),
             "{address} belongs to cluster {:?}, but this node's `cluster.name` is {:?}",
             answer.name, place.name
         )
-    } else if !place.members.is_empty()
+    } else if answer.node == 0
+        && !place.members.is_empty()
         && !answer.members.is_empty()
         && answer.members != place.members
     {
+        // Only nodes that could still bootstrap must agree. A member's list may predate a scale-up.
         format!(
             "`cluster.members` is {} on this node but {} at {address}; give every node the same \
              list, or add this node with `cluster.join`",
@@ -255,6 +257,18 @@ mod tests {
             waits,
             Step::Wait("a:1 has not bootstrapped it yet".to_owned())
         );
+    }
+
+    #[test]
+    fn new_node_joins_members_that_started_with_a_shorter_list() {
+        let next = |cluster_id| {
+            let mut member = answer(2, cluster_id);
+            member.members.remove(0);
+            step(&place("a:1"), &[("b:1", Ok(member))]).unwrap()
+        };
+        assert_eq!(next("x"), Step::Join(vec!["b:1".to_owned()]));
+        // The member is still starting. The new node sorts first, but must not bootstrap.
+        assert!(matches!(next(""), Step::Wait(_)));
     }
 
     #[test]
