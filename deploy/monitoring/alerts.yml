@@ -156,7 +156,7 @@ groups:
           runbook_url: docs/runbook.md#roadsteadpeercertificateexpiring
 
       - alert: RoadsteadServerCertificateExpiring
-        expr: roadstead_tls_certificate_expiry_seconds - time() < 14 * 86400
+        expr: roadstead_http_certificate_expiry_seconds - time() < 14 * 86400
         for: 15m
         labels: {severity: warning}
         annotations:

@@ -267,8 +267,8 @@ tests:
 
   - interval: 1m
     input_series:
-      - {series: 'roadstead_tls_certificate_expiry_seconds{job="roadstead-ok",instance="a"}', values: '1300000x90'}
-      - {series: 'roadstead_tls_certificate_expiry_seconds{job="roadstead-bad",instance="a"}', values: '1200000x90'}
+      - {series: 'roadstead_http_certificate_expiry_seconds{job="roadstead-ok",instance="a"}', values: '1300000x90'}
+      - {series: 'roadstead_http_certificate_expiry_seconds{job="roadstead-bad",instance="a"}', values: '1200000x90'}
     alert_rule_test:
       - alertname: RoadsteadServerCertificateExpiring
         eval_time: 1h
