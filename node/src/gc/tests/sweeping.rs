@@ -173,7 +173,7 @@ async fn what_later_metadata_may_name_is_not_swept() {
         ..Run::default()
     };
     for _ in 0..3 {
-        heartbeat::leave(&node.pass.tools.guard)
+        divergence::leave(&node.pass.tools.guard)
             .await
             .expect("a heartbeat");
     }
@@ -192,7 +192,7 @@ async fn what_later_metadata_may_name_is_not_swept() {
             "{ended:?}"
         );
         // The other one still lives.
-        heartbeat::leave(&node.pass.tools.guard)
+        divergence::leave(&node.pass.tools.guard)
             .await
             .expect("a heartbeat");
     }
