@@ -4,6 +4,7 @@
 //! behaves the same. Invariant: no request and no actor ever waits for a log or a scrape.
 
 pub mod access_log;
+pub(crate) mod cluster;
 pub(crate) mod limits;
 pub mod logs;
 pub mod metrics;

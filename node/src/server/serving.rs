@@ -33,7 +33,7 @@ use crate::runtime::Arbiters;
 use crate::runtime::leader;
 use crate::telemetry::limits::LOG_LAST_LINES_TIME;
 use crate::telemetry::metrics::RaftState;
-use crate::telemetry::{AccessLog, Metrics};
+use crate::telemetry::{self, AccessLog, Metrics};
 use crate::verify::Verifier;
 
 /// A node that serves.
@@ -67,6 +67,7 @@ impl Serving {
             folders,
         } = environment;
         show_raft(metrics, metadata.clone());
+        telemetry::cluster::register(metrics, metadata.clone(), runtime.handle());
         let workers = std::thread::available_parallelism().map_or(1, usize::from);
         let arbiters = Arbiters::new((0..workers).map(|_| Arbiter::new().handle()).collect());
         let guard = StoreGuard::new(metadata.clone(), Arc::clone(&store));
