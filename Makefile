@@ -110,8 +110,9 @@ fix: ## Format the code and apply clippy's fixes
 	$(cargo) clippy $(selection) $(slow) --fix --allow-dirty --allow-staged
 
 # KILLS=1 kills and restarts the leader every few seconds.
-conformance_settings = $(if $(NODES),CONFORMANCE_NODES=$(NODES)) $(if $(KILLS),CONFORMANCE_KILLS=$(KILLS))
-conformance: ## Run the OCI conformance suite (STORES=garage, NODES=3, KILLS=1)
+conformance_settings = $(if $(NODES),CONFORMANCE_NODES=$(NODES)) $(if $(KILLS),CONFORMANCE_KILLS=$(KILLS)) \
+	$(if $(AUTH),CONFORMANCE_AUTH=$(AUTH))
+conformance: ## Run the OCI conformance suite (STORES=garage, NODES=3, KILLS=1, AUTH=access)
 	@deploy/setup conformance
 	$(build_test)
 	$(if $(STORES),tests/stores/run $(STORES) --) env $(conformance_settings) tests/conformance/run
@@ -207,6 +208,7 @@ nightly: ## Run every slow suite in full on an optimized build; takes hours
 	$(MAKE) chaos SECONDS=1800
 	$(MAKE) chaos ONLY=random SECONDS=900 NODES=5
 	$(MAKE) conformance NODES=3 KILLS=1
+	$(MAKE) conformance AUTH=htpasswd
 	$(MAKE) stores
 	$(MAKE) clients
 	$(MAKE) deploy-test deploy-test-install

@@ -6,13 +6,14 @@ use std::error::Error;
 use std::fs;
 use std::path::PathBuf;
 
-const FILES: [&str; 6] = [
+const FILES: [&str; 7] = [
     "proto/admin.proto",
     "proto/events.proto",
     "proto/metadata.proto",
     "proto/peer.proto",
     "proto/state.proto",
     "proto/raft.proto",
+    "proto/robots.proto",
 ];
 
 fn main() -> Result<(), Box<dyn Error>> {
@@ -31,6 +32,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     compiler.include_source_info(true).include_imports(true);
     compiler.open_file("proto/admin.proto")?;
     compiler.open_file("proto/events.proto")?;
+    compiler.open_file("proto/robots.proto")?;
     let described = PathBuf::from(env::var("OUT_DIR")?).join("admin.bin");
     fs::write(described, compiler.encode_file_descriptor_set())?;
 

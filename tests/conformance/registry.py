@@ -10,11 +10,20 @@ import time
 from pathlib import Path
 
 import storeconfig
+import credentials
 from gotools import Problem, cache
 from processes import fetched, free_ports, spawned, stop, tail, wait_until_ready
 
 LEADS_WITHIN = 60
 LEADS = "\nroadstead_raft_is_leader 1\n"
+
+
+def auth_mode() -> str:
+    """One of `credentials.MODES`, or empty for plain HTTP without authentication."""
+    mode = os.environ.get("CONFORMANCE_AUTH", "")
+    if mode and mode not in credentials.MODES:
+        raise Problem(f"CONFORMANCE_AUTH must be one of {', '.join(credentials.MODES)}")
+    return mode
 
 
 def binary():
@@ -89,7 +98,8 @@ class Node:
         self._process = spawned(self._command, self._log, cwd=self._folder)
 
     def become_ready(self):
-        wait_until_ready(self.name, self._process, self.port, self._ready_path, self._log)
+        port = self._debug if auth_mode() else self.port
+        wait_until_ready(self.name, self._process, port, self._ready_path, self._log)
 
     def leads(self):
         return LEADS in fetched(self._debug, "/metrics")[1]
@@ -135,6 +145,9 @@ def prepared(program, run, count, folder, results):
         if count > 1:
             lines += ["  debug:", f"    addr: 127.0.0.1:{debug}", "    prometheus:", "      enabled: true"]
             cluster += membership(addresses[number], addresses)
+        elif mode := auth_mode():
+            lines += ["  debug:", f"    addr: 127.0.0.1:{debug}"]
+            lines += (credentials.tls_settings(folder) + credentials.auth_settings(folder, mode)).splitlines()
         path = results / ("config.yml" if count == 1 else f"{file}.yml")
         path.write_text("\n".join(lines + cluster) + "\n")
         command = [str(program), "serve", str(path)]

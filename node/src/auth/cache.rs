@@ -15,10 +15,7 @@ pub(super) struct Cache<K, V>(Mutex<LruCache<K, V>>);
 
 impl<K: Hash + Eq, V> Default for Cache<K, V> {
     fn default() -> Self {
-        // `LruCache::new` would allocate the full capacity.
-        let mut entries = LruCache::unbounded();
-        entries.resize(CACHE_ENTRIES);
-        Self(Mutex::new(entries))
+        Self(Mutex::new(LruCache::sparse(CACHE_ENTRIES)))
     }
 }
 

@@ -4,12 +4,14 @@ use std::net::IpAddr;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use jsonwebtoken::{Algorithm, DecodingKey, EncodingKey, Header, get_current_timestamp};
 use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
 use roadstead_proto::RepositoryGlob;
 
 use super::htpasswd::Htpasswd;
+use super::token::Verifier;
 use super::{Clients, Credentials, Scope};
 use crate::config;
 
@@ -158,4 +160,17 @@ fn fuzz_authorization() {
         }
         credentials != Credentials::Malformed
     });
+}
+
+#[test]
+fn cache_does_not_extend_the_lifetime_of_a_token() {
+    let (verifier, secret, now) = (Verifier::new("i", "a"), [7; 32], get_current_timestamp());
+    for exp in [now - 1, now + 600] {
+        let claims = serde_json::json!({ "iss": "i", "aud": "a", "exp": exp });
+        let key = EncodingKey::from_secret(&secret).unwrap();
+        let token = jsonwebtoken::encode(&Header::default(), &claims, &key).unwrap();
+        let key = DecodingKey::from_secret(&secret).unwrap();
+        verifier.verify(&token, &key, Algorithm::HS256).unwrap();
+        assert_eq!(verifier.cached(&token).is_some(), exp > now);
+    }
 }

@@ -6,7 +6,11 @@ const HTPASSWD: &str = "auth: {htpasswd: {realm: r, path: p}}";
 
 fn load(section: &str, variable: Option<(&str, &str)>) -> Result<Loaded, String> {
     let file = tempfile::NamedTempFile::new().unwrap();
-    std::fs::write(&file, format!("version: 0.1\nstorage: inmemory\n{section}")).unwrap();
+    std::fs::write(
+        &file,
+        format!("version: 0.1\nstorage: filesystem\n{section}"),
+    )
+    .unwrap();
     let variable = variable.map(|(name, value)| (format!("REGISTRY_{name}"), value.to_owned()));
     Config::load(Some(file.path()), variable.into_iter()).map_err(|error| error.to_string())
 }
