@@ -171,7 +171,8 @@ impl Bucket {
     /// Writes an object, whatever was there.
     #[track_caller]
     pub fn put(&self, key: &str, content: &[u8]) {
-        self.ask("PUT", key, &[], content).expect(200);
+        let told = self.ask("PUT", key, &[], content);
+        assert!(matches!(told.status, 200 | 201), "{told:?}");
     }
 
     /// Removes an object.

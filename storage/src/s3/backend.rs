@@ -33,6 +33,10 @@ impl Backend for Bucket {
             Err(error) if status(&error) == Some(416) => return Ok(None),
             Err(error) => return Err(self.failed("read", name, error)),
         };
+        // SeaweedFS serves a directory as an empty object without an ETag; only HEAD returns 404.
+        if response.e_tag() == Some("\"\"") {
+            self.size_of(name).await?;
+        }
         let size = match response.content_range() {
             Some(range) => range.rsplit('/').next().and_then(|size| size.parse().ok()),
             None if range.is_some() => return Ok(None),

@@ -67,17 +67,17 @@ fn dynamic_large_object_is_listed_read_and_deleted_with_its_segments() {
     for name in ["/1", "/2"] {
         bucket.put(&format!("{segments}{name}"), name.as_bytes());
     }
-    let client = roadstead_tests::Client::new(bucket.address());
-    client
-        .request(
-            "PUT",
-            &format!("/v1/AUTH_test/{}/{}/{key}", bucket.name, place.root),
-        )
-        .header("x-auth-token", &token())
-        .header("x-object-manifest", &format!("{}/{segments}", bucket.name))
-        .header("content-length", "0")
-        .send()
-        .expect(201);
+    let client = reqwest::blocking::Client::builder()
+        .no_proxy()
+        .build()
+        .unwrap();
+    let (endpoint, container, root) = (&bucket.endpoint, &bucket.name, &place.root);
+    let manifest = client
+        .put(format!("{endpoint}/v1/AUTH_test/{container}/{root}/{key}"))
+        .header("x-auth-token", token())
+        .header("x-object-manifest", format!("{container}/{segments}"))
+        .header("content-length", "0");
+    assert_eq!(manifest.send().unwrap().status(), 201);
     tokio::runtime::Runtime::new().unwrap().block_on(async {
         let store = super::contract::open(place.clone()).await;
         let listed: Vec<ObjectInfo> = store.list("docker/").try_collect().await.unwrap();
