@@ -14,25 +14,30 @@ use std::path::{Path, PathBuf};
 mod access;
 mod address;
 mod auth;
+mod azure;
 mod clients;
 mod cluster;
 mod collection;
 mod duration;
 mod environment;
 mod error;
+mod gcs;
 mod group;
 mod headers;
 mod health;
 mod http;
 pub(crate) mod limits;
 mod log;
+mod middleware;
 mod nearest;
+mod parameters;
 mod reader;
 mod reference;
 mod s3;
 mod schema;
 mod size;
 mod storage;
+mod swift;
 mod tls;
 mod tree;
 mod unsupported;
@@ -82,7 +87,7 @@ const KEYS: &[Key] = &[
     Key::section("auth", auth::KEYS),
     Key::section("access", access::KEYS),
     Key::section("cluster", cluster::KEYS),
-    unsupported::MIDDLEWARE,
+    Key::section("middleware", middleware::KEYS),
     Key::section("gc", collection::KEYS),
     unsupported::NOTIFICATIONS,
     Key::section("health", health::KEYS),

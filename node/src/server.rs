@@ -218,7 +218,7 @@ async fn find_cluster(
         None => None,
     };
     let mut opening = environment.runtime.spawn(open(
-        config.storage.driver.clone(),
+        config.storage.clone(),
         environment.folders.metadata.clone(),
         group,
         Arc::clone(&environment.metrics),
@@ -248,15 +248,18 @@ async fn find_cluster(
 
 /// Opens the object store and the metadata, and makes sure that they belong together.
 async fn open(
-    driver: Driver,
+    storage: crate::config::Storage,
     datadir: PathBuf,
     group: Option<(Group, Bound)>,
     metrics: Arc<Metrics>,
 ) -> Result<(Arc<dyn BlobStore>, Metadata), bootstrap::FoundingError> {
-    if let (Some(_), Driver::Filesystem { root }) = (&group, &driver) {
+    if let (Some(_), Driver::Filesystem { root }) = (&group, &storage.driver) {
         nfs::warn_of_absent_names(root);
     }
-    let store = open_store(driver).await?;
+    let mut store = open_store(storage.driver).await?;
+    for middleware in storage.middleware {
+        store = middleware.wrap(store)?;
+    }
     let store: Arc<dyn BlobStore> = Arc::new(Measured::new(store, metrics));
     let proposal_timeout = group.as_ref().map(|(group, _)| group.proposal_timeout);
     let allowed = group.as_ref().and_then(|(group, _)| group.feature_level);
@@ -299,6 +302,9 @@ pub async fn open_store(driver: Driver) -> roadstead_storage::Result<Arc<dyn Blo
         Driver::Filesystem { root } => Arc::new(Filesystem::open(root).await?),
         Driver::InMemory => Arc::new(Memory::new()),
         Driver::S3(options) => Arc::new(S3::open(*options).await?),
+        Driver::Gcs(options) => roadstead_storage::gcs::open(*options).await?,
+        Driver::Azure(options) => roadstead_storage::azure::open(*options).await?,
+        Driver::Swift(options) => roadstead_storage::swift::open(*options).await?,
     })
 }
 

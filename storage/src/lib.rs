@@ -32,7 +32,8 @@
 //!
 //! Modules in reading order: [`path`], [`store`], [`checkpoint`], [`marker`], [`error`],
 //! [`memory`], [`filesystem`], what object stores share (`parts`, `remote`), [`s3`], `rest` with
-//! [`gcs`], [`azure`] and [`swift`], then the decorators [`middleware`], [`measured`] and [`faulty`].
+//! [`gcs`], [`azure`] and [`swift`], then the decorators [`middleware`], [`measured`]
+//! and [`faulty`].
 
 pub mod action;
 pub mod azure;
@@ -50,6 +51,7 @@ pub mod limits;
 pub mod marker;
 pub mod measured;
 pub mod memory;
+pub mod middleware;
 mod parts;
 pub mod path;
 mod remote;

@@ -164,7 +164,7 @@ impl Cluster {
             (None, _, _) if let (Some(directory), None) = (&default_datadir, &group) => {
                 fall_back(&section, driver, directory.clone())
             }
-            (None, Driver::Filesystem { .. } | Driver::InMemory | Driver::S3(_), _) => {
+            (None, _, _) => {
                 if !is_given {
                     section.missing("datadir", wanted);
                 }

@@ -147,7 +147,7 @@ impl Health {
     pub(super) fn read(root: &mut Section<'_>, driver: &Driver, defaults: Defaults) -> Self {
         const STORAGE_THRESHOLD: u32 = 3;
         let mut section = root.section("health");
-        let is_watched = defaults == Defaults::WithoutFile || matches!(driver, Driver::S3(_));
+        let is_watched = defaults == Defaults::WithoutFile || driver.is_object_store();
         let threshold = if is_watched { STORAGE_THRESHOLD } else { 1 };
         let mut storage = section.section("storagedriver");
         Self {

@@ -4,16 +4,15 @@
 //! answer, such as whether the bucket exists, is not asked here.
 //! Invariant: no complaint shows a secret.
 
-use roadstead_storage::ObjectKey;
 use roadstead_storage::limits::{BUFFER_BYTES_DEFAULT, PART_BYTES_DEFAULT, PART_BYTES_MIN};
 use roadstead_storage::s3::{Credentials, Options};
 use url::Url;
 
-use super::limits::{S3_CHUNK_BYTES_MAX, S3_ROOT_BYTES_MAX};
+use super::limits::S3_CHUNK_BYTES_MAX;
+use super::parameters::{ROOT, address, complain, flag, name, parsed, printable, root, text, warn};
 use super::reader::{Expected, Section, expected};
 use super::schema::Key;
 use super::size;
-use super::tree::{Kind, Scalar, Value};
 use super::unsupported;
 
 /// The keys of `storage.s3`.
@@ -65,18 +64,10 @@ pub(super) const KEYS: &[Key] = &[
 ];
 
 const BUCKET: Expected = expected("the name of a bucket", "registry");
-const ENDPOINT: Expected = expected(
-    "an http or https URL without credentials or a query",
-    "https://s3.example.com",
-);
 const CHUNK: Expected = expected("a size from 5MiB to 5GiB", "10MiB");
 const BUFFER: Expected = expected("a size of at least twice the chunksize", "256MiB");
 const CLASS: Expected = expected("a non-archive storage class, or NONE", "STANDARD");
 const ACL: Expected = expected("one of S3's canned ACLs", "private");
-const ROOT: Expected = expected(
-    "a key prefix of at most 512 bytes without empty or dot segments",
-    "registry/blobs",
-);
 
 /// Where a region is needed to sign and the store has none: what such stores take.
 const REGION_OF_ENDPOINTS: &str = "us-east-1";
@@ -272,57 +263,11 @@ fn buffer_bytes(section: &mut Section<'_>, chunk_bytes: u64) -> u64 {
     parsed(section, "buffermemory", BUFFER, parse).unwrap_or(default)
 }
 
-/// An address. As in Distribution, `secure` says how to speak to one that does not.
-fn address(section: &mut Section<'_>, key: &'static str, is_secure: bool) -> Option<Url> {
-    let written = text(section, key, ENDPOINT)?;
-    if written.contains('@') {
-        // It may hold a password, so it is not shown.
-        let path = section.name(key);
-        complain(
-            section,
-            key,
-            format!("{path} contains credentials; use accesskey and secretkey instead"),
-        );
-        return None;
-    }
-    parsed(section, key, ENDPOINT, |text| {
-        let scheme = if is_secure { "https" } else { "http" };
-        let url = if text.contains("://") {
-            Url::parse(text)
-        } else {
-            Url::parse(&format!("{scheme}://{text}"))
-        };
-        let is_plain = |url: &Url| {
-            matches!(url.scheme(), "http" | "https")
-                && url.has_host()
-                && url.query().is_none()
-                && url.fragment().is_none()
-        };
-        url.ok().filter(is_plain)
-    })
-}
-
 /// The name of a bucket, or the ARN of an access point.
 fn bucket(text: &str) -> Option<String> {
     let is_arn = text.starts_with("arn:");
     let fits = |byte: u8| byte.is_ascii_graphic() && (is_arn || !matches!(byte, b'/' | b':'));
     text.bytes().all(fits).then(|| text.to_owned())
-}
-
-fn name(text: &str) -> Option<String> {
-    let fits = |byte: u8| byte.is_ascii_graphic();
-    text.bytes().all(fits).then(|| text.to_owned())
-}
-
-fn printable(text: &str) -> Option<String> {
-    let fits = |byte: u8| byte.is_ascii_graphic() || byte == b' ';
-    text.bytes().all(fits).then(|| text.to_owned())
-}
-
-fn root(text: &str) -> Option<String> {
-    let root = text.trim_matches('/');
-    let fits = root.is_empty() || ObjectKey::parse(root).is_ok();
-    (fits && root.len() <= S3_ROOT_BYTES_MAX).then(|| root.to_owned())
 }
 
 /// `Some(None)` is none. Stores have classes of their own, so that any name will do.
@@ -348,64 +293,4 @@ fn log_level(text: &str) -> Option<bool> {
         return Some(false);
     }
     LOG_LEVELS.contains(&level.as_str()).then(|| level != "off")
-}
-
-/// What a key says, as it is written: `no` is the name of a region too. Empty is as good as
-/// missing, as in Distribution: templates write empty strings for what is not set.
-fn text(section: &mut Section<'_>, key: &'static str, wanted: Expected) -> Option<String> {
-    let node = section.node(key)?;
-    match &node.value {
-        Value::Scalar(Scalar { text, .. }) => Some(text.clone()).filter(|text| !text.is_empty()),
-        Value::Null | Value::List(_) | Value::Map(_) => {
-            section.refuse(node, key, wanted);
-            None
-        }
-    }
-}
-
-fn parsed<T>(
-    section: &mut Section<'_>,
-    key: &'static str,
-    wanted: Expected,
-    parse: impl FnOnce(&str) -> Option<T>,
-) -> Option<T> {
-    let parsed = parse(&text(section, key, wanted)?);
-    if parsed.is_none()
-        && let Some(node) = section.node(key)
-    {
-        section.refuse(node, key, wanted);
-    }
-    parsed
-}
-
-/// A boolean, which Distribution's driver also takes in quotes.
-fn flag(section: &mut Section<'_>, key: &'static str, default: bool) -> bool {
-    let Some(node) = section.node(key) else {
-        return default;
-    };
-    match &node.value {
-        Value::Scalar(Scalar {
-            kind: Kind::Boolean(value),
-            ..
-        }) => *value,
-        Value::Scalar(Scalar { text, .. }) if text.is_empty() => default,
-        Value::Scalar(Scalar { text, .. }) if text.eq_ignore_ascii_case("true") => true,
-        Value::Scalar(Scalar { text, .. }) if text.eq_ignore_ascii_case("false") => false,
-        Value::Null | Value::Scalar(_) | Value::List(_) | Value::Map(_) => {
-            section.refuse(node, key, expected("true or false", "true"));
-            default
-        }
-    }
-}
-
-fn complain(section: &mut Section<'_>, key: &'static str, message: String) {
-    let node = section.node(key);
-    let origin = node.map_or(section.origin(), |node| &node.origin);
-    section.report().error(origin, message);
-}
-
-fn warn(section: &mut Section<'_>, key: &'static str, message: String) {
-    let node = section.node(key);
-    let origin = node.map_or(section.origin(), |node| &node.origin);
-    section.report().warn(origin, message);
 }

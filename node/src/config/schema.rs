@@ -172,7 +172,13 @@ impl Shape {
         let mut right = 0;
         while right < segments.len() {
             // A key may have a `_` itself, which is no reason to take it for two.
-            let found = [1, 2].into_iter().find_map(|taken| {
+            // The longest declared key wins: `private_key_id` over `private_key`.
+            let longest = if matches!(shape, Self::Section(_)) {
+                5
+            } else {
+                1
+            };
+            let found = (1..=longest).rev().find_map(|taken| {
                 let segments = segments.get(right..right + taken)?;
                 let (step, next) = shape.step(&segments.join("_"))?;
                 Some((step, next, taken))

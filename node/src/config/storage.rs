@@ -3,17 +3,18 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
+use roadstead_storage::middleware::Middleware;
 use roadstead_storage::s3::Options;
 
 use super::Defaults;
 use super::error::Report;
 use super::limits::UPLOAD_PURGING_TIME_MIN;
 use super::reader::{Section, expected};
-use super::s3;
 use super::schema::{Key, Shape};
 use super::size::Reserve;
 use super::tree::{Entry, Origin};
 use super::unsupported;
+use super::{azure, gcs, middleware, s3, swift};
 
 /// The keys of `storage`.
 pub(super) const KEYS: &[Key] = &[
@@ -25,9 +26,9 @@ pub(super) const KEYS: &[Key] = &[
     ),
     Key::section("s3", s3::KEYS),
     Key::new("s3aws", Shape::Section(s3::KEYS), "Alias of `storage.s3`."),
-    Key::unsupported("gcs", unsupported::DRIVER_REASON),
-    Key::unsupported("azure", unsupported::DRIVER_REASON),
-    Key::unsupported("swift", unsupported::DRIVER_REASON),
+    Key::section("gcs", gcs::KEYS),
+    Key::section("azure", azure::KEYS),
+    Key::section("swift", swift::KEYS),
     Key::unsupported("oss", unsupported::DRIVER_REASON),
     Key::size(
         "reserve",
@@ -102,6 +103,8 @@ pub struct Storage {
     /// `storage.maintenance.readonly.enabled`: whether everything that would change the registry
     /// is refused. Default false, as in Distribution.
     pub is_read_only: bool,
+    /// `middleware.storage`, innermost first.
+    pub middleware: Vec<Middleware>,
 }
 
 /// A place for blobs.
@@ -117,6 +120,23 @@ pub enum Driver {
     InMemory,
     /// `storage.s3`, or `storage.s3aws`: a bucket of an S3 store.
     S3(Box<Options>),
+    /// `storage.gcs`: a Google Cloud Storage bucket.
+    Gcs(Box<roadstead_storage::gcs::Options>),
+    /// `storage.azure`: an Azure Blob Storage container.
+    Azure(Box<roadstead_storage::azure::Options>),
+    /// `storage.swift`: an OpenStack Swift container.
+    Swift(Box<roadstead_storage::swift::Options>),
+}
+
+impl Driver {
+    /// Whether blobs are stored in a service, which can fail independently of this machine and can
+    /// serve clients directly.
+    pub(crate) fn is_object_store(&self) -> bool {
+        match self {
+            Self::Filesystem { .. } | Self::InMemory => false,
+            Self::S3(_) | Self::Gcs(_) | Self::Azure(_) | Self::Swift(_) => true,
+        }
+    }
 }
 
 /// What becomes of uploads that were begun and not finished.
@@ -142,7 +162,9 @@ pub struct UploadPurging {
 impl Storage {
     /// Whether clients may be sent to the store for the bytes of a blob.
     pub fn may_redirect(&self) -> bool {
-        matches!(self.driver, Driver::S3(_)) && !self.is_redirect_disabled
+        let issues_urls = |one: &Middleware| !matches!(one, Middleware::Rewrite(_));
+        (self.driver.is_object_store() || self.middleware.iter().any(issues_urls))
+            && !self.is_redirect_disabled
     }
 
     /// Reads `storage` from the whole configuration.
@@ -156,6 +178,7 @@ impl Storage {
         );
         let mut maintenance = section.section("maintenance");
         Self {
+            middleware: middleware::read(root, &driver),
             driver,
             is_delete_enabled: section
                 .section("delete")
@@ -170,9 +193,17 @@ impl Storage {
 
 fn driver(section: &mut Section<'_>, defaults: Defaults) -> Driver {
     let mut chosen: Vec<(&'static str, &Entry)> = Vec::new();
-    for name in ["filesystem", "inmemory", "s3", "s3aws"]
-        .into_iter()
-        .chain(unsupported::DRIVERS)
+    for name in [
+        "filesystem",
+        "inmemory",
+        "s3",
+        "s3aws",
+        "gcs",
+        "azure",
+        "swift",
+    ]
+    .into_iter()
+    .chain(unsupported::DRIVERS)
     {
         if let Some(entry) = section.entry(name) {
             chosen.push((name, entry));
@@ -196,19 +227,27 @@ fn driver(section: &mut Section<'_>, defaults: Defaults) -> Driver {
     // Each is read in any case, so that mistakes in those not chosen show too.
     let root = filesystem_root(&mut section.section("filesystem"), defaults);
     drop(section.section("inmemory"));
-    let mut s3_options = None;
-    for name in ["s3", "s3aws"] {
-        if section.entry(name).is_some() {
-            s3_options = Some(s3::read(&mut section.section(name)));
-        }
+    let mut service = None;
+    for (name, _) in &chosen {
+        service = match *name {
+            "s3" | "s3aws" => Some(Driver::S3(s3::read(&mut section.section(name)).into())),
+            "gcs" => Some(Driver::Gcs(gcs::read(&mut section.section(name)).into())),
+            "azure" => azure::read(&mut section.section(name))
+                .map(Box::new)
+                .map(Driver::Azure),
+            "swift" => swift::read(&mut section.section(name))
+                .map(Box::new)
+                .map(Driver::Swift),
+            _ => None,
+        };
     }
-    match (chosen.as_slice(), s3_options) {
+    match (chosen.as_slice(), service) {
         ([("inmemory", entry)], _) => {
             let message = "storage.inmemory loses all blobs when the process exits";
             report.warn(&entry.origin, message);
             Driver::InMemory
         }
-        ([_], Some(options)) => Driver::S3(Box::new(options)),
+        ([_], Some(driver)) => driver,
         _ => Driver::Filesystem { root },
     }
 }

@@ -1,5 +1,6 @@
 //! Tests of whole configurations, from text and environment to types, warnings and errors.
 
+mod drivers;
 mod environment;
 mod file;
 mod group;

@@ -6,7 +6,7 @@
 use super::schema::{Key, Shape};
 
 /// Those of Distribution's storage drivers that are not built yet.
-pub(super) const DRIVERS: [&str; 4] = ["gcs", "azure", "swift", "oss"];
+pub(super) const DRIVERS: [&str; 1] = ["oss"];
 
 /// Why a storage driver must not be ignored.
 pub(super) const DRIVER_REASON: &str = "blobs would be stored in the wrong location";
@@ -15,13 +15,6 @@ pub(super) const DRIVER_REASON: &str = "blobs would be stored in the wrong locat
 pub(super) fn refusal(path: &str, reason: &str) -> String {
     format!("{path} is not supported; if it were ignored, {reason}. Remove it to start without it")
 }
-
-pub(super) const MIDDLEWARE: Key =
-    Key::unsupported("middleware", "content would bypass it").shape(Shape::Section(&[
-        Key::list("registry", &Shape::Any),
-        Key::list("repository", &Shape::Any),
-        Key::list("storage", &Shape::Any),
-    ]));
 
 pub(super) const NOTIFICATIONS: Key = Key::section(
     "notifications",

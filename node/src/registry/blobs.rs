@@ -1,5 +1,6 @@
 //! Blobs that are stored: look, open, mount, delete.
 
+use std::net::IpAddr;
 use std::ops::Range;
 use std::time::Duration;
 
@@ -120,6 +121,17 @@ impl Registry {
         digest: &Digest,
         range: impl Fn(u64) -> Result<Option<Range<u64>>, RegistryError>,
     ) -> Result<OpenBlob, RegistryError> {
+        self.open_blob_for(None, repository, digest, range).await
+    }
+
+    /// Like [`Self::open_blob`]. Storage middleware may choose the redirect by client address.
+    pub(crate) async fn open_blob_for(
+        &self,
+        client: Option<IpAddr>,
+        repository: &RepositoryName,
+        digest: &Digest,
+        range: impl Fn(u64) -> Result<Option<Range<u64>>, RegistryError>,
+    ) -> Result<OpenBlob, RegistryError> {
         let (seen, valid_for) = self.blob_to_open(repository, digest).await?;
         let Seen {
             mut found,
@@ -142,7 +154,7 @@ impl Registry {
                 .object_key
                 .parse()
                 .map_err(RegistryError::store)?;
-            if let Some(url) = self.redirect(digest, &key, valid_for).await {
+            if let Some(url) = self.redirect(digest, &key, valid_for, client).await {
                 return Ok(OpenBlob::Elsewhere(url));
             }
             let range = range(found.blob.size)?;
@@ -213,8 +225,9 @@ impl Registry {
         digest: &Digest,
         key: &ObjectKey,
         valid_for: Option<Duration>,
+        client: Option<IpAddr>,
     ) -> Option<Url> {
-        match self.store.redirect_url(key, valid_for?).await {
+        match self.store.redirect_url_for(key, valid_for?, client).await {
             Ok(url) => url,
             Err(error) => {
                 // If the store is down the client hears of it next, when the blob is opened.

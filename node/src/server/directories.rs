@@ -26,6 +26,12 @@ impl Folders {
             Driver::Filesystem { root } => absolute(root),
             Driver::InMemory => "memory (not persistent)".to_owned(),
             Driver::S3(options) => bucket(options),
+            Driver::Gcs(gcs) => format!("gs://{}/{}", gcs.bucket, gcs.root),
+            Driver::Azure(azure) => format!(
+                "azure://{}/{}/{}",
+                azure.account, azure.container, azure.root
+            ),
+            Driver::Swift(swift) => format!("swift://{}/{}", swift.container, swift.prefix),
         };
         let (metadata, temporary) = match &config.cluster.data {
             DataFolder::At(path) => (path.clone(), None),
@@ -46,7 +52,7 @@ impl Folders {
     pub(super) fn on_disk(&self, config: &Config, metadata: &Metadata) -> Vec<Disk> {
         let root = match &config.storage.driver {
             Driver::Filesystem { root } => Some(root),
-            Driver::InMemory | Driver::S3(_) => None,
+            _ => None,
         };
         let device = |folder: &Path| fs::metadata(folder).ok().map(|found| found.dev());
         let mut disks = vec![Disk {

@@ -359,15 +359,28 @@ fn store_is_watched_unless_told_otherwise() {
 /// The configurations that operators copy.
 #[test]
 fn configurations_of_the_storage_page_are_right() {
-    let page = include_str!("../../../../docs/storage.md");
-    let texts: Vec<_> = page
+    let pages = concat!(
+        include_str!("../../../../docs/storage/filesystem.md"),
+        include_str!("../../../../docs/storage/s3.md"),
+        include_str!("../../../../docs/storage/gcs.md"),
+        include_str!("../../../../docs/storage/azure.md"),
+        include_str!("../../../../docs/storage/swift.md"),
+        include_str!("../../../../docs/storage/redirects.md"),
+    );
+    let texts: Vec<_> = pages
         .split("```yaml\n")
         .skip(1)
         .filter_map(|rest| rest.split_once("```"))
         .map(|(text, _)| text)
         .collect();
-    assert_eq!(texts.len(), 5);
-    for text in texts {
-        assert_eq!(show_file(text), "ok", "{text}");
+    assert_eq!(texts.len(), 9);
+    for text in &texts {
+        // Middleware examples extend the first S3 example.
+        let base = if text.starts_with("middleware") {
+            texts[1]
+        } else {
+            ""
+        };
+        assert_eq!(show_file(&format!("{base}{text}")), "ok", "{text}");
     }
 }

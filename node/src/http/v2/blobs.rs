@@ -70,7 +70,14 @@ pub(crate) async fn get(
     };
     let lane = request.conn_data::<Lane>();
     let place = place(shared, lane).await?;
-    let (size, reader) = match shared.registry.open_blob(name, digest, pick).await? {
+    // As in Distribution, forwarding headers count: they only select between CDN and store.
+    let forwarded = request
+        .headers()
+        .get("x-forwarded-for")
+        .and_then(|value| value.to_str().ok()?.split(',').next()?.trim().parse().ok());
+    let client = forwarded.or_else(|| Some(request.peer_addr()?.ip()));
+    let opened = shared.registry.open_blob_for(client, name, digest, pick);
+    let (size, reader) = match opened.await? {
         OpenBlob::Here { size, reader } => (size, reader),
         OpenBlob::Elsewhere(url) => {
             // A key to the blob for as long as it is valid: nobody may keep it for others.
