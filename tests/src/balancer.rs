@@ -26,6 +26,7 @@ pub struct Balancer {
 /// What it is told, but for the nodes and its own address.
 const SETTINGS: &str = include_str!("../haproxy.cfg");
 
+/// `inter` also limits the TLS handshake of a check, so a short one fails on a busy machine.
 const PASSTHROUGH: &str = "defaults
     mode tcp
     timeout connect 2s
@@ -36,7 +37,7 @@ const PASSTHROUGH: &str = "defaults
 backend nodes
     balance roundrobin
     option httpchk GET /readyz
-    default-server check check-ssl verify none inter 200ms fall 3 rise 1
+    default-server check check-ssl verify none inter 1s fastinter 200ms fall 2 rise 1
 ";
 
 impl Balancer {

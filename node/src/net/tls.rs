@@ -133,3 +133,61 @@ fn server_config(
     }
     Ok(config)
 }
+
+#[cfg(test)]
+mod tests {
+    use rcgen::{CertificateParams, DnType, KeyPair};
+    use rustls::{ClientConfig, RootCertStore};
+    use tokio_rustls::TlsConnector;
+
+    use super::*;
+    use crate::config::Config;
+
+    #[tokio::test]
+    async fn only_verifying_modes_provide_an_identity() {
+        // One self-signed certificate is the server's, the client's and the root.
+        let key = KeyPair::generate().unwrap();
+        let mut params = CertificateParams::new(["localhost".to_owned()]).unwrap();
+        params.distinguished_name.push(DnType::CommonName, "alice");
+        params
+            .distinguished_name
+            .push(DnType::OrganizationName, "dev");
+        let certificate = params.self_signed(&key).unwrap();
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(file.path(), certificate.pem() + &key.serialize_pem()).unwrap();
+        let mut roots = RootCertStore::empty();
+        roots.add(certificate.der().clone()).unwrap();
+        let client = ClientConfig::builder()
+            .with_root_certificates(roots)
+            .with_client_auth_cert(vec![certificate.into()], key.into());
+        let connector = TlsConnector::from(Arc::new(client.unwrap()));
+        let alice = PeerIdentity {
+            common_name: "alice".to_owned(),
+            organizations: vec!["dev".to_owned()],
+        };
+        for (mode, expected) in [
+            ("require-and-verify-client-cert", Some(&alice)),
+            ("verify-client-cert-if-given", Some(&alice)),
+            ("require-any-client-cert", None),
+            ("request-client-cert", None),
+        ] {
+            let path = file.path().to_str().unwrap();
+            let variables = [
+                ("CERTIFICATE", path),
+                ("KEY", path),
+                ("CLIENTCAS_0", path),
+                ("CLIENTAUTH", mode),
+            ];
+            let variables = variables
+                .map(|(name, value)| (format!("REGISTRY_HTTP_TLS_{name}"), value.to_owned()));
+            let config = Config::load(None, variables.into_iter()).unwrap().config;
+            let acceptor = Acceptor::open(&config.http.tls.unwrap()).unwrap();
+            let (near, far) = tokio::io::duplex(64 * 1024);
+            let (accepted, _client) = tokio::join!(
+                acceptor.accept(near, &[]),
+                connector.connect("localhost".try_into().unwrap(), far)
+            );
+            assert_eq!(accepted.unwrap().1.as_ref(), expected, "{mode}");
+        }
+    }
+}

@@ -54,7 +54,7 @@ fn goaway_stops_new_streams_and_leaves_a_download_intact() {
 #[test]
 fn rolling_restart_fails_no_request() {
     let ca = Authority::new();
-    let mut group = Group::prepare_https(3, &ca, "drain:\n  notice: 2s");
+    let mut group = Group::prepare_https(3, &ca, "drain:\n  notice: 3s");
     group.nodes.iter_mut().for_each(Registry::spawn);
     group.are_ready();
     let addresses: Vec<_> = group.nodes.iter().map(Registry::address).collect();
