@@ -25,7 +25,7 @@ find_config() {
 served_config() {
     for pid in $(pidof roadstead registry); do
         tr '\0' '\n' <"/proc/$pid/cmdline" | sed -n '2{/^serve$/!q};3p'
-    done
+    done | head -n 1
 }
 
 run_with_config() { # path or "", subcommand...
