@@ -182,7 +182,7 @@ fn fuzz_manifests() {
 fn fuzz_configuration() {
     let samples = [
         include_str!("../config/tests/samples/everything.yml"),
-        "version: 0.1\nstorage: {inmemory: {}}\nhttp:\n  net: unix\n  addr: &a s\n  tls:\n    \
+        "version: 0.1\nstorage: {filesystem: }\nhttp:\n  net: unix\n  addr: &a s\n  tls:\n    \
          clientcas: [*a]\n    ciphersuites: [TLS_AES_128_GCM_SHA256]\n    \
          letsencrypt: {cachefile: d, hosts: [a.test]}\n",
     ];
