@@ -24,7 +24,12 @@ fn status_is_a_table_and_a_document() {
     assert_eq!(status["grace_ms"], 86_400_000);
     assert!(status["last_sweep"].is_null() && status["alarm"].is_null());
     let table = ask(&registry, &["gc", "status"]).ended(0).out;
-    for words in ["collection", "1, all still held", "of 500 objects/s", "1 d"] {
+    for words in [
+        "collection",
+        "1, all still held",
+        "of 500 objects/s",
+        "1day",
+    ] {
         assert!(table.contains(words), "{words}: {table}");
     }
 }

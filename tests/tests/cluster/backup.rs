@@ -82,7 +82,7 @@ fn cluster_is_begun_anew_from_a_backup_that_was_taken_under_load() {
     let refused = restore(&group, 0, &file);
     refused.failed(1, &["already contains metadata"]);
     let device = ask(&group.nodes[0], &["cluster", "backup", "/dev/null"]);
-    device.failed(2, &["no file that could be replaced"]);
+    device.failed(2, &["not a regular file"]);
     lose_all(&mut group);
     let restored = restore(&group, 0, &file).ended(0);
     assert!(restored.out.contains("0 are missing"), "{}", restored.out);

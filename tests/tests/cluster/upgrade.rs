@@ -88,7 +88,7 @@ fn versions_differ_up_and_down_until_the_level_is_raised() {
         push(&group, &format!("up{node}"));
         if node < 2 {
             let early = ask(&group.nodes[node], &["cluster", "raise-feature-level", "2"]);
-            early.failed(7, &["not every member", "update"]);
+            early.failed(7, &["not every member", "upgrade"]);
         }
     }
     // Down again, and up.

@@ -1,7 +1,7 @@
 //! These tests notice a missing fsync: each kind is left out in turn, and something must be lost.
 //!
 //! The file system leaves it out, so that RocksDB's are tried as well.
-//! `docs/durability.md` has the table of those that were taken out of the code.
+//! `docs/durability.md` lists the fsyncs that no test covers.
 
 use std::time::Duration;
 
