@@ -239,7 +239,7 @@ mod tests {
             (RegistryError::ManifestTooLarge, 413, "4194304"),
             (RegistryError::TooManyTags(65), 414, "65"),
             (RegistryError::TooMany("uploads"), 429, "uploads"),
-            (RegistryError::Deleting, 503, "deleted"),
+            (RegistryError::Deleting, 503, "deletion"),
             (RegistryError::Crowded("secret".into()), 503, "memory"),
             (RegistryError::Waiting, 503, "cluster"),
             (RegistryError::ReadOnly, 405, "read-only"),
