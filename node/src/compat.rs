@@ -15,6 +15,9 @@ pub mod actor {
 
 /// Limits of all features. Each is defined by its feature.
 pub mod limits {
+    pub use roadstead_storage::batch_delete::TIMEOUT as DELETE_PATIENCE;
+
+    pub use super::unused_limits::*;
     pub use crate::admin::limits::*;
     pub use crate::cli::limits::*;
     pub use crate::config::limits::*;
@@ -32,6 +35,69 @@ pub mod limits {
 
 /// Items that moved out of a module that still exists and re-exports them.
 pub(crate) mod moved {
-    pub use crate::gc::CollectionState;
+    pub use super::adaptive_pace::Factor;
+    pub use crate::gc::{CollectionState, Throttle as Pace};
     pub use crate::net::Bound;
+}
+
+#[allow(
+    missing_docs,
+    reason = "released constants that no longer affect the GC throttle"
+)]
+mod unused_limits {
+    use std::time::Duration;
+
+    pub const SLOW_REQUEST: Duration = Duration::from_millis(100);
+    pub const PACE_LOOK: Duration = Duration::from_millis(500);
+    pub const PACE_FACTOR_MIN: f64 = 0.05;
+    pub const COLLECTED_BESIDE_REQUESTS: usize = 8;
+    pub const REST_PER_WORK: u32 = 99;
+    pub const STEP_ALONE: Duration = Duration::from_millis(100);
+    pub const LATE_FOR_HALF_RESTS: Duration = Duration::from_secs(15 * 60);
+    pub const AWAITED_AS_LATE_AS: Duration = LATE_FOR_HALF_RESTS;
+    pub const REST_MAX_MS: u64 = 1_000;
+}
+
+mod adaptive_pace {
+    use std::sync::Arc;
+
+    use crate::gc::{Collector, CollectorOptions, RATE_FACTOR, Throttle, Tools};
+    use crate::runtime::Arbiters;
+    use crate::telemetry::Metrics;
+
+    /// The fraction of `gc.rate` in effect.
+    #[derive(Debug, Clone)]
+    pub struct Factor;
+
+    impl Factor {
+        /// Always 1: client traffic does not lower the rate.
+        pub fn get(&self) -> f64 {
+            RATE_FACTOR
+        }
+    }
+
+    impl Throttle {
+        /// A throttle with a rate limit only.
+        pub fn new(rate: u32, _metrics: Arc<Metrics>) -> Self {
+            Self::with_limits(rate, 100)
+        }
+
+        /// The fraction of `gc.rate` in effect.
+        pub fn factor(&self) -> Factor {
+            Factor
+        }
+    }
+
+    impl Collector {
+        /// Starts a collector with a rate limit only.
+        pub fn start(
+            tools: Tools,
+            options: CollectorOptions,
+            _metrics: Arc<Metrics>,
+            arbiters: &Arbiters,
+            runtime: tokio::runtime::Handle,
+        ) -> Self {
+            Self::spawn(tools, options, 100, arbiters, runtime)
+        }
+    }
 }

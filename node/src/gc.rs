@@ -31,7 +31,11 @@ pub use progress::{Counts, Phase, Progress, Swept, Waits};
 pub use scanner::{Pass, Run, Tools};
 pub use settings::settle_ages;
 pub(crate) use sweeper::orphans;
-pub use throttle::{Factor, Pace};
+pub use throttle::Throttle;
 
+pub use crate::compat::moved::{Factor, Pace};
 pub use crate::error::CollectionError;
 pub use crate::integrity::divergence::change_settings;
+
+/// The fraction of `gc.rate` in effect, which the API and metrics report. The rate is never lowered.
+pub(crate) const RATE_FACTOR: f64 = 1.0;

@@ -65,7 +65,7 @@ class Collecting:
         self.command("resume")
 
     def run(self):
-        """Has it work for somebody who waits: then it rests less."""
+        """Starts `roadstead gc run`."""
         self.resume()
         command = [roadstead(), "gc", "run", "--address", f"127.0.0.1:{self.admin}"]
         self.awaited = subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)

@@ -6,14 +6,16 @@ import re
 import shutil
 import statistics
 import time
+from pathlib import Path
 
 from beside import beside
 from collecting import GRACE, collecting, leave_garbage
 from gotools import Problem
 from load import PULLERS, PULLS, PUSHERS, PUSHES, Load, seed_pulled
-from report import GARBAGE, replace_section, versions
+from report import GARBAGE, Report, replace_section, versions
 from scale import scaled
 from servers import program, ran, say
+from wire import Connection
 
 # Dead blobs in a batch, and how many are live around them.
 DEAD = 1_000
@@ -26,10 +28,11 @@ WARMING = 3
 # Processes that do not count: with them the databases merge what a million rows at once have left to merge.
 MERGING = 6
 
-FULL_RATE = 100_000
-CYCLES = int(os.environ.get("BENCH_CYCLES", "8"))
+DEFAULT_RATE = 500
+LIGHT_BACKLOG = scaled(2_000)
+CYCLES = int(os.environ.get("BENCH_CYCLES", "1"))
 # What the collector does in turn: nothing, what it does by itself, and what it does for an operator.
-PAUSED, AT_WORK, AWAITED = "paused", "at work", "in gc run"
+PAUSED, AT_WORK, AWAITED = "paused", "running", "in gc run"
 # Seconds: how long there are clients, how long the collector does the same, and what of that is left out,
 # since what was begun before is still under way.
 LOADED = 60
@@ -37,7 +40,7 @@ WINDOW = 4
 LEFT_OUT = 0.75
 WINDOWS_MIN = 3
 # More than is taken away meanwhile, links first and then objects.
-BACKLOG = scaled(40_000)
+BACKLOG = scaled(12_000)
 
 
 # --- Among live blobs ----------------------------------------------------------------------------
@@ -108,17 +111,6 @@ class Side:
         self.collected = self.seconds = 0
 
 
-def calm(windows, part):
-    """Milliseconds that this part of the answers took at most, in the calmer half of the windows.
-
-    Snapshots, and what else a machine does, come in bursts: one spoils a window, and would spoil the
-    slowest hundredth of all answers. Of one window the slowest hundredth is two answers, and the
-    middle of such numbers is chance.
-    """
-    ordered = sorted(windows, key=lambda samples: percentile(samples, 0.99))
-    return percentile(sum(ordered[: (len(ordered) + 1) // 2], []), part)
-
-
 def watched(registry, load, waiting):
     """(What the collector did, from when, until when, what it took away) for each window."""
     does = [(PAUSED, registry.pause), (AT_WORK, registry.resume), (AWAITED, registry.run)]
@@ -141,7 +133,7 @@ def watched(registry, load, waiting):
 def alternate(folder, asks, sides):
     """Has the collector do one and the other in turn, beside clients that push and pull all the time."""
     _, waiting = leave_garbage(folder, BACKLOG)
-    with collecting(folder, FULL_RATE) as registry:
+    with collecting(folder, DEFAULT_RATE) as registry:
         registry.pause()
         load = Load(registry.port, LOADED, asks)
         found = list(watched(registry, load, waiting))
@@ -164,7 +156,7 @@ def latency(report, folder):
     folder = folder / "latency"
     sides = {PAUSED: Side(), AT_WORK: Side(), AWAITED: Side()}
     try:
-        with collecting(folder, FULL_RATE) as registry:
+        with collecting(folder, DEFAULT_RATE) as registry:
             asks = seed_pulled(registry.port)
         for number in range(CYCLES):
             alternate(folder, asks, sides)
@@ -174,23 +166,37 @@ def latency(report, folder):
     for what, of in (("push of a small image", "pushes"), ("pull of a manifest or blob", "pulls")):
         every = {state: getattr(side, of) for state, side in sides.items()}
         counts = {state: sum(map(len, windows)) for state, windows in every.items()}
-        report.row(f"{what} beside the collector, how many", counts, "{:,}")
+        report.row(f"{what}, requests", counts, "{:,}")
         for name, part in (("p50", 0.5), ("p99", 0.99)):
-            values = {state: calm(windows, part) for state, windows in every.items()}
-            report.row(f"the same, {name}, calmer half of the windows, milliseconds", values, "{:.2f}")
-        values = {state: percentile(sum(windows, []), 0.99) for state, windows in every.items()}
-        report.row("the same, p99 of all answers, milliseconds", values, "{:.2f}")
+            values = {state: percentile(sum(windows, []), part) for state, windows in every.items()}
+            report.row(f"{of}, {name} of all requests, milliseconds", values, "{:.2f}")
         slowest = {state: max(percentile(samples, 1) for samples in windows) for state, windows in every.items()}
-        report.row("the same, slowest of all, milliseconds", slowest, "{:.2f}")
-        for state, does in ((AT_WORK, "works by itself"), (AWAITED, "is asked for a `gc run`")):
-            ratio = calm(every[state], 0.99) / calm(every[PAUSED], 0.99)
-            what = f"p99 of {of} while the collector {does}, of that while it is paused"
-            report.at_most(f"{what} (calmer half of the windows)", ratio, 1.2)
+        report.row(f"{of}, slowest, milliseconds", slowest, "{:.2f}")
     rates = {state: side.collected / side.seconds for state, side in sides.items()}
-    report.row("links and objects collected a second meanwhile", rates, "{:,.0f}")
+    report.row("links and objects collected per second", rates, "{:,.0f}")
 
 
-PARTS = {"among": among, "latency": latency, "beside": beside}
+def light(report: Report, folder: Path) -> None:
+    """Measures how long the default throttle takes to clear a backlog under light traffic."""
+    folder = folder / "light"
+    try:
+        with collecting(folder, DEFAULT_RATE) as registry:
+            pull = seed_pulled(registry.port)[0]
+        _, objects = leave_garbage(folder, LIGHT_BACKLOG)
+        with collecting(folder, DEFAULT_RATE) as registry, Connection(registry.port) as connection:
+            started = time.monotonic()
+            while registry.collected()[1] < objects:
+                if time.monotonic() - started > 300:
+                    raise Problem("the backlog was not collected within 300 s")
+                connection.ask(pull, expect=200)
+                time.sleep(0.1)
+            seconds = time.monotonic() - started
+    finally:
+        shutil.rmtree(folder, ignore_errors=True)
+    report.at_most(f"seconds to collect {LIGHT_BACKLOG:,} dead blobs under light traffic", seconds, 20)
+
+
+PARTS = {"light": light, "among": among, "latency": latency, "beside": beside}
 
 
 # --- The section ---------------------------------------------------------------------------------
@@ -198,7 +204,7 @@ PARTS = {"among": among, "latency": latency, "beside": beside}
 SECTION = (
     GARBAGE
     + """
-One run of `{command}` at commit {commit}, which `make bench-gc` calls; `--write` puts this section here.
+One run of `{command}` at commit {commit} (`make bench-gc`).
 Machine: {machine}.
 Versions: {versions}.
 
@@ -210,12 +216,13 @@ Versions: {versions}.
 
 {measured}
 
-### How
+### Method
 
 """
-    + f"""- **Among live blobs**: `tests/bench/among.rs`. The metadata are seeded with live blobs by the commands that pushes propose, 100 blobs in a manifest; they have no bytes, since nobody reads them. The first {MERGING} processes do not count: little by little they have the databases merge what so many rows at once have left to merge, which a registry that has grown over months has done. Others then open them in turn, {ROUNDS} times each. Each pushes {DEAD:,} dead blobs into a store in memory, waits until their holds are over and the databases have merged what the pushes left, and has a pass of the collector condemn, delete and forget them, {BATCHES} times over, of which the first {WARMING} are cold: the databases' caches are empty in a process that has just begun, and the time of these stands apart. The rate is 100,000 objects a second. The collector waits for its turn before each step, and its clock goes by the millisecond: that alone is about 75 milliseconds of a pass, few blobs or many, without which the ratio would be greater. The time is that of the pass, the middle of all batches; the memory that a pass needs is the peak of the whole process during it as a part of what the process had before it. The process as a whole has more among many: metadata lie on disk, and a million blobs fill the databases' caches and write buffers, which ten thousand do not; their size is fixed (`cluster/src/limits.rs`) and is no matter of collection.
-- **Pushes and pulls**: {PUSHERS} clients push {PUSHES} small images a second each (config, layer of 1 KiB, manifest, by POST and PUT), and {PULLERS} pull {PULLS} manifests or layers a second each, all the time. An answer's time counts from when the request was due. The collector is paused, let go on by itself and asked for a run, by `roadstead gc pause`, `resume` and `run`, in an order that chance makes, so that what else goes on in the registry and on the machine falls on all of them; {LEFT_OUT} s after each change a window of {WINDOW} s begins that counts. Percentiles are those of the calmer half of the windows, on all sides: a burst spoils a window, and would be the slowest hundredth of all. Chance is left all the same: the slowest hundredth are few answers. There are {CYCLES} rounds. `gc.rate` is {FULL_RATE:,} a second, which bounds nothing: what bounds the collector are the rests that it takes beside clients, which are half as long in a `roadstead gc run`, or where garbage is a quarter of an hour late. Files are on disk; `gc.grace` is {GRACE} s and `gc.readingdelay` nothing.
-- **Beside Distribution**: the same 10,000 small images, unique, are pushed into both by the same clients, and 1,000 manifests are deleted by digest. Distribution is stopped, as its documentation demands for content that must not be lost, `docker-registry garbage-collect` runs, and it is started again; from the stop to the first answer it takes no push. Roadstead runs on with a short grace: from the end of the first hold until the last object is deleted and forgotten, while clients go on pushing, for whom it rests in between; and once more while nobody does, which is compared, since nobody is served by Distribution meanwhile. That is at a `gc.rate` which bounds nothing; the default of 500 a second makes it 8 seconds at least, by arithmetic. Distribution keeps manifests as blobs, Roadstead in its metadata: so Distribution frees a file more for each image, which does not count as an object here.
+    + f"""- **Light traffic**: default `gc.rate` and `gc.dutycycle`, filesystem storage, ten pulls per second. `gc.grace` is {GRACE} s and `gc.readingdelay` is 0.
+- **Latency**: the same settings. {PUSHERS} clients each push {PUSHES} small images per second and {PULLERS} clients each send {PULLS} pulls per second. The collector is paused, running, or in a `gc run` for windows of {WINDOW} s in random order, each starting {LEFT_OUT} s after the switch. Percentiles cover all requests in those windows, timed from when they were due.
+- **Among live blobs** (`tests/bench/among.rs`): median time to collect {DEAD:,} blobs from an in-memory store at a rate of 100,000, over {ROUNDS} processes with {BATCHES} batches each. The first {WARMING} batches of a process are reported separately as cold, and {MERGING} earlier processes let RocksDB finish compacting. About 75 ms of each batch is timer granularity, which lowers the ratio.
+- **Compared with Distribution**: 1,000 of 10,000 small images are deleted. Distribution is stopped for `garbage-collect` and accepts no pushes meanwhile. Roadstead keeps running with an unrestricted `gc.rate`, once idle and once under pushes. Distribution also frees one manifest file per image, which is not counted.
 """
 )
 

@@ -252,8 +252,6 @@ impl Registry {
             // The default is one port for all.
             command.env("REGISTRY_CLUSTER_ADMIN_ADDR", "127.0.0.1:0");
         }
-        // Those who ask for what is collected are requests that it rests beside.
-        command.env("ROADSTEAD_GC_REST_MAX_MS", "100");
         for (name, value) in self.setup.environment() {
             command.env(name, self.fill_in(value));
         }

@@ -149,9 +149,7 @@ fn status_table(status: &CollectionStatus) -> String {
     let backlog = status.backlog.unwrap_or_default();
     let mut table = Table::of_facts();
     table.fact("collection", state_of(status));
-    let (pace, rate) = (status.pace, status.rate);
-    let pace = format!("up to {pace:.0} of {rate} objects/s, throttled under client load");
-    table.fact("rate", pace);
+    table.fact("rate", format!("up to {} items/s", status.rate));
     table.fact("grace", age(status.grace_ms));
     table.fact("reading delay", age(status.reading_delay_ms));
     table.fact("uploads expire", expiry(status.upload_age_ms, &[]));

@@ -22,15 +22,14 @@ use super::limits::{
     BACKLOG_COUNTED, COLLECTION_LOOK, COLLECTION_REPEAT, COLLECTOR_MAILBOX, FIRST_SWEEP,
 };
 use super::{
-    CollectionError, Counts, Factor, Pace, Pass, Phase, Progress, Run, Swept, Tools, Waits,
-    change_settings,
+    CollectionError, Counts, Pass, Phase, Progress, RATE_FACTOR, Run, Swept, Throttle, Tools,
+    Waits, change_settings,
 };
 use crate::config;
 use crate::error::{RegistryError, with_causes};
 use crate::integrity::marker::StoreGuard;
 use crate::runtime::Arbiters;
 use crate::runtime::mailbox::{Mailbox, Undelivered};
-use crate::telemetry::Metrics;
 
 /// How collection goes on this node.
 #[derive(Debug, Clone)]
@@ -65,7 +64,6 @@ struct Shared {
     deleter: Mutex<Pass>,
     sweeper: Mutex<Pass>,
     progress: Arc<Progress>,
-    factor: Factor,
     is_stopping: Arc<AtomicBool>,
     runtime: runtime::Handle,
 }
@@ -83,7 +81,7 @@ pub struct Status {
     pub phase: &'static str,
     /// `gc.rate`.
     pub rate: u32,
-    /// The part of the rate that slow requests leave.
+    /// The fraction of `gc.rate` in effect.
     pub factor: f64,
     /// What waits.
     pub waits: Waits,
@@ -134,21 +132,18 @@ pub(super) struct GarbageCollector {
 
 impl Collector {
     /// Starts the actor on one of the arbiters; its work is done on `runtime`.
-    pub fn start(
+    pub fn spawn(
         tools: Tools,
         options: Options,
-        metrics: Arc<Metrics>,
+        duty_cycle: u32,
         arbiters: &Arbiters,
         runtime: runtime::Handle,
     ) -> Self {
-        let pace = Pace::new(options.rate, metrics);
-        let (metadata, guard, factor) =
-            (tools.metadata.clone(), tools.guard.clone(), pace.factor());
-        let pass = Pass::new(tools, pace);
+        let (metadata, guard) = (tools.metadata.clone(), tools.guard.clone());
+        let pass = Pass::new(tools, Throttle::with_limits(options.rate, duty_cycle));
         let shared = Arc::new(Shared {
             metadata,
             guard,
-            factor,
             is_stopping: pass.stopping(),
             model: pass.beside(),
             deleter: Mutex::new(pass.beside()),
@@ -225,7 +220,7 @@ impl Collector {
             alarm: shared.guard.alarm().or(unverified),
             phase: shared.progress.phase().as_str(),
             rate: shared.options.rate,
-            factor: shared.factor.get(),
+            factor: RATE_FACTOR,
             waits,
             counts: shared.progress.counts(),
             swept: shared.progress.swept(),
@@ -243,9 +238,9 @@ impl Collector {
         self.shared.guard.alarm().is_some()
     }
 
-    /// The part of the rate that slow requests leave.
+    /// The fraction of `gc.rate` in effect.
     pub fn factor(&self) -> f64 {
-        self.shared.factor.get()
+        RATE_FACTOR
     }
 }
 
@@ -258,7 +253,7 @@ fn answered<T>(
         Ok(Err(CollectionError::Metadata(error))) => Err(RegistryError::metadata(error)),
         Ok(Err(CollectionError::Store(error))) => Err(RegistryError::store(error)),
         Ok(Err(error)) => Err(RegistryError::CollectionStopped(error.to_string())),
-        Err(Undelivered::Full) => Err(RegistryError::TooMany("requests to the collector")),
+        Err(Undelivered::Full) => Err(RegistryError::TooMany("garbage collection requests")),
         Err(Undelivered::Closed) => Err(RegistryError::Draining),
     }
 }
@@ -482,7 +477,7 @@ impl GarbageCollector {
             }
             // With the node, which has cut it short.
             Err(error) if error.is_cancelled() => {}
-            Err(error) => tracing::error!(%error, "collection has ended"),
+            Err(error) => tracing::error!(%error, "garbage collection task failed"),
         }
         None
     }
@@ -521,7 +516,7 @@ impl GarbageCollector {
             *known == text && now.duration_since(*at) < COLLECTION_REPEAT
         });
         if !is_known {
-            tracing::warn!("collection did not come to its end: {text}");
+            tracing::warn!(error = text, "garbage collection cycle failed");
             self.complaint = Some((text, now));
         }
     }

@@ -5,23 +5,20 @@
 //! come less often the longer the store refuses something. So refused deletes hold up nothing, and
 //! nobody has to remember them, however many there are.
 
-use std::slice;
 use std::time::Duration;
 
-use futures::future::join_all;
 use roadstead_cluster::metadata::View;
 use roadstead_cluster::{garbage, read};
 use roadstead_proto::rpc::metadata::Forget;
 use roadstead_proto::rpc::metadata::command::Action;
-use roadstead_storage::{BlobStore, Error as StoreError, ObjectKey};
-use tokio::time::{Instant, timeout};
+use roadstead_storage::batch_delete::{Attempt, BatchDeleter};
+use roadstead_storage::{Error as StoreError, ObjectKey};
+use tokio::time::Instant;
 
 use super::CollectionError;
-use super::limits::{
-    COLLECTION_REPEAT, DELETE_BACKOFF_MAX, DELETE_BACKOFF_MIN, DELETE_PATIENCE, DELETED_PER_STEP,
-};
+use super::limits::{COLLECTION_REPEAT, DELETE_BACKOFF_MAX, DELETE_BACKOFF_MIN, DELETED_PER_STEP};
 use super::progress::{Phase, Progress};
-use super::scanner::{Pass, Place, Run, Turn, between};
+use super::scanner::{Pass, Place, Run, Turn};
 use super::throttle::Step;
 use crate::error::with_causes;
 use crate::integrity::divergence;
@@ -43,10 +40,7 @@ pub(super) struct Deletes {
     // Since the last round has ended.
     is_refused: bool,
     has_gone_round: bool,
-    // How long a service may take for a request of a round.
-    patience: Duration,
-    // Until then each object has a request of its own, since one has spoilt that of others.
-    singly_until: Instant,
+    batches: BatchDeleter,
     // Until then no round goes on, since the store did not answer a step of one.
     rests_until: Instant,
     // When it was last said that deletes fail.
@@ -65,8 +59,7 @@ impl Default for Deletes {
             backoff: Duration::ZERO,
             is_refused: false,
             has_gone_round: false,
-            patience: DELETE_PATIENCE,
-            singly_until: now,
+            batches: BatchDeleter::default(),
             rests_until: now,
             said: None,
         }
@@ -119,7 +112,6 @@ impl Deletes {
             // The store may be slow, and is waited for longer the next time. Or just these objects
             // are stuck, and so what is new has the time in between.
             self.rests_until = Instant::now() + took.max(DELETE_BACKOFF_MIN);
-            self.patience = (self.patience * 2).min(DELETE_BACKOFF_MAX);
         }
         if tried.next.is_none() {
             self.end_round();
@@ -199,8 +191,9 @@ impl Pass {
             self.go_round(run, progress).await?;
         }
         if !self.deletes.is_round_resting() {
+            self.deletes.batches.reset_timeout();
             self.deletes = Deletes {
-                singly_until: self.deletes.singly_until,
+                batches: std::mem::take(&mut self.deletes.batches),
                 ..Deletes::default()
             };
             self.go_round(run, progress).await?;
@@ -224,7 +217,6 @@ impl Pass {
     /// # Errors
     /// [`CollectionError`]; what was begun goes on with the next turn.
     pub async fn delete(&mut self, run: Run, progress: &Progress) -> Result<(), CollectionError> {
-        self.pace.set_awaited(run.is_awaited);
         progress.set_beside(Phase::Delete, true);
         let ended = self.turns(run, progress).await;
         progress.set_beside(Phase::Delete, false);
@@ -237,12 +229,13 @@ impl Pass {
             let Some(due_ms) = self.due_ms(run).await? else {
                 // Nothing is old enough.
                 self.deletes.has_gone_round = true;
+                self.deletes.new = None;
                 return Ok(());
             };
             let is_first = self.deletes.new.is_none();
             let place = self.deletes.next_new(due_ms);
             let until_ms = place.until_ms;
-            let step = self.delete_step(run, place, due_ms, DELETE_PATIENCE, progress);
+            let step = self.delete_step(run, place, Attempt::First, progress);
             let tried = step.await?;
             if is_first {
                 self.deletes.complete_ms = tried.complete_ms;
@@ -263,7 +256,7 @@ impl Pass {
                 return Ok(());
             };
             let place = Place::next(self.deletes.round.clone(), due_ms);
-            let step = self.delete_step(run, place, due_ms, self.deletes.patience, progress);
+            let step = self.delete_step(run, place, Attempt::Retry, progress);
             let tried = step.await?;
             self.deletes.go_on(tried);
             if turn.is_over() {
@@ -282,22 +275,16 @@ impl Pass {
         Ok(self.now_ms().await?.checked_sub(delay_ms))
     }
 
-    /// A folder has this machine delete, and a service does so by itself.
     pub(super) fn deletes_per_step(&self) -> usize {
-        if self.tools.store.is_local() {
-            self.pace.local_batch(DELETED_PER_STEP)
-        } else {
-            self.pace.batch(DELETED_PER_STEP)
-        }
+        self.throttle.batch(DELETED_PER_STEP)
     }
 
-    /// Deletes what comes next. A service has `patience` for each request.
+    /// Deletes what comes next.
     async fn delete_step(
         &mut self,
         run: Run,
         place: Place,
-        due_ms: u64,
-        patience: Duration,
+        attempt: Attempt,
         progress: &Progress,
     ) -> Result<Tried, CollectionError> {
         let Place { from, until_ms } = place;
@@ -314,9 +301,9 @@ impl Pass {
             failures: 0,
             silence: None,
         };
-        let Some(first) = objects.first() else {
+        if objects.is_empty() {
             return Ok(tried);
-        };
+        }
         if run.is_dry {
             progress.count(|counts| {
                 counts.objects += objects.len() as u64;
@@ -324,18 +311,15 @@ impl Pass {
             });
             return Ok(tried);
         }
-        let late = between(first.since_ms, due_ms);
         let tried_count = objects.len();
-        let step = self.step(run, tried_count, late).await?;
+        let step = self.step(run, tried_count).await?;
         let keys = objects.iter().map(|object| object.object_key.as_str());
         let began = Instant::now();
         let fates = self
-            .remove(&step, keys, Removal::Everything, patience)
+            .remove(&step, keys, Removal::Everything, attempt)
             .await?;
         if fates.iter().all(|fate| *fate == Fate::Unknown) {
             tried.silence = Some(began.elapsed());
-        } else {
-            self.deletes.patience = DELETE_PATIENCE;
         }
         let gone = objects.into_iter().zip(fates);
         let gone = gone.filter_map(|(object, fate)| (fate == Fate::Gone).then_some(object));
@@ -355,31 +339,6 @@ impl Pass {
         Ok(tried)
     }
 
-    /// Has the store delete the keys. Some services fail a whole request for one key, or never
-    /// answer it: then each has a request of its own for a while, all at the same time.
-    async fn delete_keys(
-        &mut self,
-        keys: &[ObjectKey],
-        patience: Duration,
-    ) -> Vec<Result<(), StoreError>> {
-        let store = self.tools.store.as_ref();
-        if store.is_local() {
-            // It answers for each, and tells by itself a call that hangs from one that is long.
-            return store.delete(keys).await;
-        }
-        if keys.len() > 1 && Instant::now() >= self.deletes.singly_until {
-            let results = ask(store, keys, patience).await;
-            if !results.iter().all(is_silence) {
-                return results;
-            }
-            self.deletes.singly_until = Instant::now() + DELETE_BACKOFF_MAX;
-        }
-        let deletes = keys
-            .iter()
-            .map(|key| ask(store, slice::from_ref(key), patience));
-        join_all(deletes).await.into_iter().flatten().collect()
-    }
-
     /// Removes in this step what nothing names from the store, if that is still the cluster's and
     /// nobody else's.
     pub(super) async fn remove(
@@ -387,13 +346,16 @@ impl Pass {
         _step: &Step,
         keys: impl Iterator<Item = &str>,
         removal: Removal,
-        patience: Duration,
+        attempt: Attempt,
     ) -> Result<Vec<Fate>, CollectionError> {
         let keys: Vec<Option<ObjectKey>> = keys.map(|key| key.parse().ok()).collect();
         let valid: Vec<ObjectKey> = keys.iter().flatten().cloned().collect();
         divergence::allow_delete(&self.tools.guard).await?;
         let results = match removal {
-            Removal::Everything => self.delete_keys(&valid, patience).await,
+            Removal::Everything => {
+                let store = self.tools.store.as_ref();
+                self.deletes.batches.delete(store, &valid, attempt).await
+            }
             Removal::Unfinished => self.tools.store.discard_unfinished(&valid).await,
         };
         let mut results = results.into_iter();
@@ -413,30 +375,10 @@ impl Pass {
         {
             let count = fates.iter().filter(|fate| **fate != Fate::Gone).count();
             let error = with_causes(&error);
-            tracing::warn!(
-                error,
-                count,
-                "objects could not be deleted; they are tried again"
-            );
+            tracing::warn!(error, count, "failed to delete objects; will retry");
         }
         Ok(fates)
     }
-}
-
-/// Has the store delete the keys in one call, and waits for that no longer than `patience`.
-async fn ask(
-    store: &dyn BlobStore,
-    keys: &[ObjectKey],
-    patience: Duration,
-) -> Vec<Result<(), StoreError>> {
-    let silence = |key: &ObjectKey| {
-        Err(StoreError::Unavailable {
-            subject: format!("delete {key}"),
-            source: format!("no answer within {} s", patience.as_secs()).into(),
-        })
-    };
-    let answer = timeout(patience, store.delete(keys)).await;
-    answer.unwrap_or_else(|_elapsed| keys.iter().map(silence).collect())
 }
 
 fn is_silence(result: &Result<(), StoreError>) -> bool {

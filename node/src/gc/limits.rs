@@ -1,4 +1,4 @@
-//! The bounds of garbage collection: its steps, its pace, and its patience with a store.
+//! Limits of garbage collection: batch sizes, intervals and back-off.
 //!
 //! Not the ages at which things become garbage, which are settings of the cluster.
 
@@ -45,41 +45,9 @@ pub const DELETE_BACKOFF_MIN: Duration = Duration::from_secs(1);
 /// The longest time between two of them.
 pub const DELETE_BACKOFF_MAX: Duration = Duration::from_secs(300);
 
-/// How long a service has to answer a delete. After a step of a round that it does not answer, it
-/// has twice that for the next one.
-pub const DELETE_PATIENCE: Duration = Duration::from_secs(5);
-
-/// Requests are slow when those that move few bytes take longer than this on average.
-pub const SLOW_REQUEST: Duration = Duration::from_millis(100);
-
-/// How often collection looks whether they are.
-pub const PACE_LOOK: Duration = Duration::from_millis(500);
-
-/// The least part of `gc.rate` that slow requests leave.
-pub const PACE_FACTOR_MIN: f64 = 0.05;
-
-/// What one step of collection takes at most while requests are served, where this machine has to
-/// do it: whoever comes beside it waits for so much.
-pub const COLLECTED_BESIDE_REQUESTS: usize = 8;
-
-/// How often the time of a step collection rests after it while requests are served: one in a
-/// hundred comes beside a step, so that the others do not notice it (`make bench-gc`).
-pub const REST_PER_WORK: u32 = 99;
-
-/// How long other workers of collection wait for a step to end while requests are served. One that
-/// takes longer waits for a store, and is in nobody's way.
-pub const STEP_ALONE: Duration = Duration::from_millis(100);
-
-/// Rests are half as long for garbage that should have gone so long ago, and shorter after that: it
-/// does not pile up for ever beside clients that never stop asking.
-pub const LATE_FOR_HALF_RESTS: Duration = Duration::from_secs(15 * 60);
-
-/// What somebody waits for is collected as if it was so late. With a third of the rests, the p99 of
-/// pulls was 1.3 times as long beside steps that only condemn links.
-pub const AWAITED_AS_LATE_AS: Duration = LATE_FOR_HALF_RESTS;
-
-/// The longest rest, in milliseconds: who waits for a store elsewhere is in nobody's way.
-pub const REST_MAX_MS: u64 = 1_000;
+/// Longest delay that the duty cycle adds after a step, so that a stalled step does not suspend its
+/// worker for minutes.
+pub(crate) const STEP_DELAY_MAX: Duration = Duration::from_secs(5);
 
 /// What waits for collection is counted up to here: the count is taken in place. No test reaches
 /// it: it would have to make so much garbage, and counting is tested with a smaller bound.

@@ -21,7 +21,7 @@ pub struct CollectionState {
     pub waits: Option<Waits>,
     /// The last sweep of this node.
     pub swept: Option<Swept>,
-    /// The part of `gc.rate` that slow requests leave.
+    /// The fraction of `gc.rate` in effect.
     pub factor: f64,
     /// Whether the store is not the cluster's any more.
     pub is_alarmed: bool,
@@ -46,10 +46,11 @@ impl Scrape<'_> {
         if let Some(swept) = &state.swept {
             self.swept(swept)?;
         }
-        let help = "The part of gc.rate that slow requests leave to collection";
+        let help = "Fraction of gc.rate in effect; always 1";
         let factor = ConstGauge::new(state.factor);
         self.metric("roadstead_gc_pace_factor", help, &factor)?;
-        let help = "Whether the object store is not the cluster's any more";
+        let help =
+            "Whether the store marker is missing or belongs to another cluster (1) or not (0)";
         let alarm = ConstGauge::new(u64::from(state.is_alarmed));
         self.metric("roadstead_gc_store_alarm", help, &alarm)
     }
@@ -66,12 +67,12 @@ impl Scrape<'_> {
         ] {
             collected.get_or_create(&KindLabels { kind }).inc_by(count);
         }
-        let help = "What garbage collection has taken away";
+        let help = "Number of items removed by garbage collection, by kind";
         self.metric("roadstead_gc_collected", help, &collected)?;
-        let help = "Bytes of the objects that garbage collection has deleted";
+        let help = "Size of the objects deleted by garbage collection in bytes";
         let bytes = ConstCounter::new(counts.bytes);
         self.metric("roadstead_gc_collected_bytes", help, &bytes)?;
-        let help = "Deletes that the object store refused; they are tried again";
+        let help = "Number of failed object deletes; they are retried";
         let failures = ConstCounter::new(counts.failures);
         self.metric("roadstead_gc_delete_failures", help, &failures)
     }
@@ -92,19 +93,18 @@ impl Scrape<'_> {
                 .get_or_create(&KindLabels { kind })
                 .set(age.as_secs_f64());
         }
-        let help = "What may be collected once its time has come, counted up to a bound";
+        let help = "Number of items queued for garbage collection, by kind, counted up to 10000";
         self.metric("roadstead_gc_waiting", help, &waiting)?;
-        let help = "For how long the first link in line is due, and the first object and manifest \
-                    in line wait";
+        let help = "Time in seconds that the oldest link has been overdue, or the oldest object or \
+                    manifest has been queued";
         self.metric("roadstead_gc_oldest_seconds", help, &oldest)?;
-        let help = "Repositories and manifests whose deletion has begun and not ended, counted up \
-                    to a bound";
+        let help = "Number of repository and manifest deletions in progress, counted up to 10000";
         let deletions = ConstGauge::new(waits.deletions);
         self.metric("roadstead_deletions_unfinished", help, &deletions)?;
-        let help = "Whether an operator has stopped collection in the cluster";
+        let help = "Whether garbage collection is paused (1) or not (0)";
         let paused = ConstGauge::new(u64::from(waits.is_paused));
         self.metric("roadstead_gc_paused", help, &paused)?;
-        let help = "Whether nothing is collected in the cluster until `roadstead verify` has run";
+        let help = "Whether garbage collection is waiting for `roadstead verify` (1) or not (0)";
         let due = ConstGauge::new(u64::from(waits.is_verify_due));
         self.metric("roadstead_gc_verify_due", help, &due)
     }
@@ -114,27 +114,27 @@ impl Scrape<'_> {
         let gauges = [
             (
                 "roadstead_gc_sweep_start_time_seconds",
-                "When the last search for orphans began, in seconds since 1970",
+                "Start of the last orphan sweep in seconds since the Unix epoch",
                 started.as_secs_f64(),
             ),
             (
                 "roadstead_gc_sweep_duration_seconds",
-                "How long it took",
+                "Duration of the last orphan sweep in seconds",
                 swept.duration.as_secs_f64(),
             ),
             (
                 "roadstead_gc_sweep_orphans",
-                "Objects that it found and nothing names",
+                "Number of orphaned objects found by the last sweep",
                 swept.orphans as f64,
             ),
             (
                 "roadstead_gc_sweep_leftovers",
-                "Unfinished writes that it found beside objects of blobs",
+                "Number of leftover partial writes found by the last sweep",
                 swept.leftovers as f64,
             ),
             (
                 "roadstead_gc_sweep_failed",
-                "Whether it ended early, or the store refused a delete",
+                "Whether the last orphan sweep failed (1) or not (0)",
                 f64::from(u8::from(swept.error.is_some())),
             ),
         ];

@@ -23,7 +23,7 @@ use super::deleter::Deletes;
 use super::limits::{COLLECTED_PER_STEP, COLLECTION_TURN, CONDEMNED_PER_STEP, EXPIRED_PER_STEP};
 use super::policy::Policy;
 use super::progress::{Phase, Progress, Swept};
-use super::throttle::{Pace, Step};
+use super::throttle::{Step, Throttle};
 use super::{CollectionError, sweeper};
 use crate::error::outcome;
 use crate::integrity::marker::StoreGuard;
@@ -50,7 +50,7 @@ pub struct Run {
     pub manifests: bool,
     /// Objects that nothing names: a [`Pass::sweep`] of its own.
     pub sweep: bool,
-    /// Somebody waits for it: it rests less beside clients.
+    /// Whether an operator requested the run. The same throttle applies either way.
     pub is_awaited: bool,
 }
 
@@ -59,7 +59,7 @@ pub struct Run {
 #[derive(Debug)]
 pub struct Pass {
     pub(super) tools: Tools,
-    pub(super) pace: Pace,
+    pub(super) throttle: Throttle,
     pub(super) deletes: Deletes,
     places: Places,
     is_stopping: Arc<AtomicBool>,
@@ -113,21 +113,21 @@ impl Turn {
 
 impl Pass {
     /// A collector that has done nothing yet.
-    pub fn new(tools: Tools, pace: Pace) -> Self {
+    pub fn new(tools: Tools, throttle: Throttle) -> Self {
         Self {
             tools,
-            pace,
+            throttle,
             deletes: Deletes::default(),
             places: Places::default(),
             is_stopping: Arc::default(),
         }
     }
 
-    /// Another worker, which keeps to the same pace and stops with this one.
+    /// Another worker, which keeps to the same throttle and stops with this one.
     pub fn beside(&self) -> Self {
         Self {
             is_stopping: Arc::clone(&self.is_stopping),
-            ..Self::new(self.tools.clone(), self.pace.clone())
+            ..Self::new(self.tools.clone(), self.throttle.clone())
         }
     }
 
@@ -161,7 +161,6 @@ impl Pass {
     /// # Errors
     /// [`CollectionError`]; what was begun goes on with the next look.
     pub async fn look(&mut self, run: Run, progress: &Progress) -> Result<(), CollectionError> {
-        self.pace.set_awaited(run.is_awaited);
         let ended = self.steps(run, progress).await;
         progress.enter(Phase::Idle);
         ended
@@ -175,7 +174,6 @@ impl Pass {
     pub async fn sweep(&mut self, run: Run, progress: &Progress) -> Result<Swept, CollectionError> {
         // A store is not listed for nothing.
         self.check(run).await?;
-        self.pace.set_awaited(run.is_awaited);
         progress.set_beside(Phase::Sweep, true);
         let ended = sweeper::sweep(self, run, progress).await;
         progress.set_beside(Phase::Sweep, false);
@@ -233,17 +231,11 @@ impl Pass {
         Ok(settings)
     }
 
-    /// Waits until the pace allows a step, as [`Pace::take`]. Looks after that whether it may be
+    /// Waits until the throttle allows a step, as [`Throttle::take`]. Looks after that whether it may be
     /// taken, since an operator may have paused collection meanwhile.
-    pub(super) async fn step(
-        &self,
-        run: Run,
-        count: usize,
-        late: Duration,
-    ) -> Result<Step, CollectionError> {
-        let mut step = self.pace.take(count, late).await;
+    pub(super) async fn step(&self, run: Run, count: usize) -> Result<Step, CollectionError> {
+        let step = self.throttle.take(count).await;
         self.check(run).await?;
-        step.begin();
         Ok(step)
     }
 
@@ -267,12 +259,12 @@ impl Pass {
                 return Ok(None);
             };
             let Place { from, until_ms } = Place::next(place, until_ms);
-            let limit = self.pace.local_batch(EXPIRED_PER_STEP);
+            let limit = self.throttle.batch(EXPIRED_PER_STEP);
             let look = |view: &dyn View| garbage::idle_uploads(view, &from, until_ms, limit);
             let found = self.tools.metadata.read(look).await?;
             let mut count = found.items.len() as u64;
             if count > 0 && !run.is_dry {
-                let _step = self.step(run, found.items.len(), Duration::ZERO).await?;
+                let _step = self.step(run, found.items.len()).await?;
                 let uploads = found.items;
                 let expire = ExpireUploads { uploads };
                 count = expired(self.propose(Action::ExpireUploads(expire)).await?);
@@ -300,7 +292,7 @@ impl Pass {
                 |view: &dyn View| garbage::idle_uploads(view, &from, until_ms, COLLECTED_PER_STEP);
             let found = self.tools.metadata.read(look).await?;
             for name in found.items {
-                tracing::info!(upload = %name.upload, "an abandoned upload would be removed");
+                tracing::info!(upload = %name.upload, "dry run: would purge abandoned upload");
             }
             match found.next {
                 Some(next) => from = next,
@@ -328,7 +320,7 @@ impl Pass {
                 return Ok(None);
             };
             let Place { from, until_ms } = Place::next(place, until_ms);
-            let limit = self.pace.local_batch(EXPIRED_PER_STEP);
+            let limit = self.throttle.batch(EXPIRED_PER_STEP);
             let is_for = |repository: &str| policy.is_for(repository);
             let look = |view: &dyn View| garbage::unheld(view, &from, until_ms, limit, is_for);
             let found = self.tools.metadata.read(look).await?;
@@ -338,7 +330,7 @@ impl Pass {
                 let expire = ExpireManifests {
                     manifests: manifests.clone(),
                 };
-                let step = self.step(run, manifests.len(), Duration::ZERO).await?;
+                let step = self.step(run, manifests.len()).await?;
                 count = expired(self.propose(Action::ExpireManifests(expire)).await?);
                 drop(step);
                 self.finish_deletions(run, manifests).await?;
@@ -369,7 +361,7 @@ impl Pass {
                     repository: repository.clone(),
                     digest: digest.clone(),
                 };
-                let _step = self.step(run, 1, Duration::ZERO).await?;
+                let _step = self.step(run, 1).await?;
                 self.propose(Action::ContinueDeletion(further)).await?;
             }
         }
@@ -388,15 +380,12 @@ impl Pass {
         loop {
             let Place { from, until_ms } = Place::next(place, now_ms);
             self.check(run).await?;
-            let limit = self.pace.local_batch(CONDEMNED_PER_STEP);
+            let limit = self.throttle.batch(CONDEMNED_PER_STEP);
             let look = |view: &dyn View| garbage::due_links(view, &from, until_ms, limit);
             let found = self.tools.metadata.read(look).await?;
             let mut links = found.items.len() as u64;
-            if let Some(first) = found.items.first()
-                && !run.is_dry
-            {
-                let late = between(first.since_ms, now_ms);
-                let _step = self.step(run, found.items.len(), late).await?;
+            if links > 0 && !run.is_dry {
+                let _step = self.step(run, found.items.len()).await?;
                 let condemn = Condemn {
                     links: found.items.into_iter().map(|link| link.name).collect(),
                 };
@@ -412,11 +401,6 @@ impl Pass {
             }
         }
     }
-}
-
-/// From one cluster time to another; nothing where that one comes first.
-pub(super) fn between(from_ms: u64, until_ms: u64) -> Duration {
-    Duration::from_millis(until_ms.saturating_sub(from_ms))
 }
 
 fn expired(outcome: Outcome) -> u64 {

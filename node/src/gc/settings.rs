@@ -27,7 +27,7 @@ pub async fn settle_ages(
     if change == ChangeSettings::default() {
         return Ok(());
     }
-    tracing::info!(?change, "the cluster's settings are changed");
+    tracing::debug!(?change, "updating cluster settings");
     change_settings(metadata, change).await
 }
 

@@ -12,18 +12,17 @@
 //! by nobody, and when it was finished since it was listed there is nothing to discard. A store
 //! that cannot tell it from what the object is made of keeps it.
 
-use std::time::Duration;
-
 use futures::{StreamExt, stream};
 use roadstead_cluster::metadata::View;
 use roadstead_cluster::{garbage, unix_ms};
 use roadstead_proto::rpc::state::object::State;
+use roadstead_storage::batch_delete::Attempt;
 use roadstead_storage::{Error as StoreError, ObjectInfo, path};
 use tokio::time::Instant;
 
 use super::CollectionError;
 use super::deleter::{Fate, Removal};
-use super::limits::{COLLECTED_PER_STEP, DELETE_PATIENCE, VERIFIED_AT_ONCE};
+use super::limits::{COLLECTED_PER_STEP, VERIFIED_AT_ONCE};
 use super::progress::{Counts, Progress, Swept};
 use super::scanner::{Pass, Run, Tools};
 use crate::error::with_causes;
@@ -118,16 +117,16 @@ async fn remove(
         return Ok(0);
     }
     let what = match removal {
-        Removal::Everything => "objects that nothing names are about to be deleted",
-        Removal::Unfinished => "unfinished writes beside objects are about to be discarded",
+        Removal::Everything => "deleting orphaned objects",
+        Removal::Unfinished => "discarding leftover partial writes",
     };
     tracing::info!(found = found.len(), first = %first.key, "{what}");
     let mut refused = 0;
     // No more at once than other steps take, which may have to wait for it.
     for objects in found.chunks(pass.deletes_per_step()) {
-        let step = pass.step(run, objects.len(), Duration::ZERO).await?;
+        let step = pass.step(run, objects.len()).await?;
         let keys = objects.iter().map(|info| info.key.as_str());
-        let removed = pass.remove(&step, keys, removal, DELETE_PATIENCE).await?;
+        let removed = pass.remove(&step, keys, removal, Attempt::First).await?;
         let gone = removed.iter().filter(|fate| **fate == Fate::Gone).count() as u64;
         let stayed = removed.len() as u64 - gone;
         refused += stayed;

@@ -71,7 +71,7 @@ async fn node() -> Node {
     let node = Node {
         metadata,
         store,
-        pass: Pass::new(tools, Pace::new(100_000, Arc::new(Metrics::new()))),
+        pass: Pass::new(tools, Throttle::with_limits(100_000, 100)),
         progress: Arc::default(),
         _folder: folder,
     };
@@ -87,7 +87,7 @@ async fn node() -> Node {
 /// A node that collects five things in a second: a turn is over before nine are gone.
 async fn slow_node() -> Node {
     let mut node = node().await;
-    let pace = Pace::new(5, Arc::new(Metrics::new()));
+    let pace = Throttle::with_limits(5, 100);
     node.pass = Pass::new(node.pass.tools.clone(), pace);
     node
 }
@@ -254,7 +254,7 @@ async fn a_delete_that_arrives_after_the_digest_was_pushed_again_leaves_the_new_
     let former = node.key(&blob).await.expect("a key");
     node.drop_blob(&blob).await;
     let gate = node.store.hold_deletes();
-    let pace = Pace::new(100, Arc::new(Metrics::new()));
+    let pace = Throttle::with_limits(100, 100);
     let mut pass = Pass::new(node.pass.tools.clone(), pace);
     let late = tokio::spawn(async move {
         let progress = Progress::default();

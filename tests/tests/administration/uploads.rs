@@ -101,7 +101,7 @@ fn uploads_that_would_expire_are_listed_once_and_not_during_a_pause() {
         let logs = registry.stderr() + &registry.stdout();
         let lines = logs
             .lines()
-            .filter(|line| line.contains("would be removed"));
+            .filter(|line| line.contains("would purge abandoned upload"));
         lines.count()
     };
     let early = poll(Duration::from_secs(4), || {
@@ -109,7 +109,7 @@ fn uploads_that_would_expire_are_listed_once_and_not_during_a_pause() {
     });
     assert!(early.is_none(), "{}", registry.logs());
     ask(&registry, &["gc", "resume"]).ended(0);
-    registry.says(&["would be removed", &id_of(&upload)]);
+    registry.says(&["would purge abandoned upload", &id_of(&upload)]);
     let again = poll(Duration::from_secs(3), || {
         (listed(&registry) > 1).then_some(())
     });

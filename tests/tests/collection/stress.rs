@@ -53,7 +53,7 @@ fn setup(administration: &str) -> Setup {
         .with_debug()
         .with("gc", COLLECTION)
         .variable("REGISTRY_CLUSTER_ADMIN_ADDR", administration)
-        .variable("ROADSTEAD_GC_REST_MAX_MS", "0")
+        .variable("REGISTRY_GC_DUTYCYCLE", "100")
 }
 
 fn common(registry: &Registry, administration: &str) -> Common {

@@ -36,7 +36,7 @@ async fn a_step_that_waits_for_its_time_is_not_taken_after_a_pause() {
     let blob = node.push(b"waiting").await;
     node.drop_blob(&blob).await;
     // One in a second: that long the first has to wait.
-    let pace = Pace::new(1, Arc::new(Metrics::new()));
+    let pace = Throttle::with_limits(1, 100);
     node.pass = Pass::new(node.pass.tools.clone(), pace);
     let (metadata, progress) = (&node.metadata, &node.progress);
     let pausing = async {

@@ -1,7 +1,9 @@
 //! A store that refuses deletes: others go on, and nothing is forgotten.
 
+use roadstead_storage::batch_delete::TIMEOUT;
+
 use super::*;
-use crate::gc::limits::{COLLECTION_TURN, DELETE_BACKOFF_MIN, DELETE_PATIENCE, DELETED_PER_STEP};
+use crate::gc::limits::{COLLECTION_TURN, DELETE_BACKOFF_MIN, DELETED_PER_STEP};
 
 /// Pushes garbage that a later command follows: what the last one has reclaimed stays new.
 async fn push_old_garbage(node: &Node, data: &'static [u8]) -> ObjectKey {
@@ -167,8 +169,5 @@ async fn a_new_key_that_hangs_does_not_get_the_patience_of_a_round() {
         () = asked_again => {}
     }
     let took = began.elapsed();
-    assert!(
-        (DELETE_PATIENCE..2 * DELETE_PATIENCE).contains(&took),
-        "{took:?}"
-    );
+    assert!((TIMEOUT..2 * TIMEOUT).contains(&took), "{took:?}");
 }
