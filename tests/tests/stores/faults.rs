@@ -276,7 +276,7 @@ fn acknowledged_blobs_survive_a_store_that_fails_at_random() {
 mod s3 {
     use super::*;
 
-    /// Nodes that start together look whether they can write, and delete what they wrote. The folder
+    /// Nodes that start together each write and delete a test object. The directory
     /// goes with its last object, and versitygw refuses who writes into it at that moment.
     #[test]
     fn write_that_conflicts_with_a_delete_is_repeated() {
