@@ -27,7 +27,7 @@ fn status_is_a_table_and_a_document() {
     for words in [
         "collection",
         "1, all still held",
-        "of 500 objects/s",
+        "up to 500 items/s",
         "1day",
     ] {
         assert!(table.contains(words), "{words}: {table}");
