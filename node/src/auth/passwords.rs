@@ -23,6 +23,8 @@ pub(crate) struct Passwords {
     salt: Uuid,
     hashing: Arc<Semaphore>,
     by_user: Backoff<(IpAddr, String)>,
+    // Separate, so that made-up names cannot evict the failures of real users.
+    by_unknown_user: Backoff<(IpAddr, String)>,
     by_address: Arc<Backoff<IpAddr>>,
 }
 
@@ -62,6 +64,7 @@ impl Passwords {
             salt: Uuid::new_v4(),
             hashing: Arc::new(Semaphore::new(cores.div_ceil(2))),
             by_user: Backoff::new(FAILURES_PER_USER),
+            by_unknown_user: Backoff::new(FAILURES_PER_USER),
             by_address: Arc::new(Backoff::new(FAILURES_PER_ADDRESS)),
         })
     }
@@ -80,15 +83,19 @@ impl Passwords {
         let guess = self.fingerprint(name, password);
         let key = (client.network(), name.to_owned());
         let now = Instant::now();
+        let backoff = match self.user(name) {
+            Some(_) => &self.by_user,
+            None => &self.by_unknown_user,
+        };
         // Before the cache, which would otherwise confirm guesses at full speed.
-        self.by_user.check(&key, guess, now)?;
+        backoff.check(&key, guess, now)?;
         if let Some(result) = self.source.get().cached(&guess) {
             return result;
         }
         // Before hashing, so that concurrent and abandoned guesses count.
-        self.by_user.record(key.clone(), guess, now);
+        backoff.record(key.clone(), guess, now);
         let user = Box::pin(self.hash(name, password, guess, key.0)).await?;
-        self.by_user.clear(&key);
+        backoff.clear(&key);
         Ok(user)
     }
 
@@ -140,5 +147,33 @@ impl Passwords {
             .chain_update(password)
             .finalize()
             .into()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::auth::limits::{CACHE_ENTRIES, FAILURE_WINDOW};
+
+    #[tokio::test]
+    async fn unknown_users_do_not_reset_the_backoff_of_a_real_user() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let hash = bcrypt::hash("secret", 4).unwrap();
+        std::fs::write(&file, format!("alice:{hash}")).unwrap();
+        let passwords = Passwords::load(file.path()).unwrap();
+        let client = ClientAddress(IpAddr::from([192, 0, 2, 1]));
+        passwords.verify("alice", b"secret", client).await.unwrap();
+        // Dated in the future, so that the delays outlast the test.
+        let later = Instant::now() + FAILURE_WINDOW;
+        for guess in (0..=u8::MAX).map(|byte| [byte; 32]) {
+            let key = (client.0, "alice".to_owned());
+            passwords.by_user.record(key, guess, later);
+            passwords.by_address.record(client.0, guess, later);
+        }
+        let unknown = (0..CACHE_ENTRIES.get()).map(|number| number.to_string());
+        for name in unknown.chain(["alice".to_owned()]) {
+            let result = passwords.verify(&name, b"secret", client).await;
+            assert!(matches!(result, Err(AuthError::Backoff(_))), "{name}");
+        }
     }
 }
