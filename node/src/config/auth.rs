@@ -211,6 +211,8 @@ pub(super) fn is_misspelled_variable(segments: &[&str]) -> bool {
         _ if segments.contains(&"PORT") || name.ends_with("_SERVICE_HOST") => false,
         // Registry clients and CI systems use these.
         [] | ["AUTH", "FILE" | "PREFERENCE"] | ["ACCESS", "TOKEN" | "KEY" | "LOG", ..] => false,
+        // Client certificates can be the only access control.
+        ["HTTP", "TLS", key, ..] => key.starts_with("CL") || key.starts_with("CA"),
         [first, ..] => {
             let meant = ["AUTH", "AUTHENTICATION", "ACCESS", "HTPASSWD"];
             meant.into_iter().any(|meant| resembles(first, meant))

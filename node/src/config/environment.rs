@@ -96,6 +96,13 @@ fn apply(root: &mut Node, name: &str, text: &str, report: &Report) -> bool {
         );
         return false;
     }
+    if steps == ["http", "tls", "clientcas"].map(Step::Key) && value.is_null() {
+        report.warn(
+            &origin,
+            "is empty, and is ignored; `[]` disables client certificates",
+        );
+        return false;
+    }
     let applied = put(root, &steps, value, &origin, report);
     expand_names(root);
     applied

@@ -66,6 +66,9 @@ fn misspelled_variables_are_errors_unless_other_software_sets_them() {
         "_AUTH",
         "HTPASSWD_PATH",
         "ACCESS_RULE",
+        "HTTP_TLS_CLIENTCA",
+        "HTTP_TLS_CLIENT_CAS_0",
+        "HTTP_TLS_CA",
     ] {
         let error = load("", Some((name, "x"))).unwrap_err();
         assert!(error.contains("unprotected"), "{name}: {error}");
@@ -92,4 +95,14 @@ fn only_an_explicit_none_overrides_a_backend() {
     assert_eq!(auth("none"), Auth::None);
     assert_eq!(auth("NONE"), Auth::None);
     assert!(load("auth:", None).unwrap().warnings[0].contains("anyone can pull and push"));
+}
+
+#[test]
+fn only_an_explicit_empty_list_overrides_client_cas() {
+    let section = "http: {tls: {certificate: c, key: k, clientcas: [ca]}}";
+    for (value, count) in [("", 1), ("[]", 0)] {
+        let loaded = load(section, Some(("HTTP_TLS_CLIENTCAS", value))).unwrap();
+        assert_eq!(loaded.config.http.tls.unwrap().client_cas.len(), count);
+    }
+    assert!(load(section, Some(("HTTP_TLS_CLIENTCAS_0", ""))).is_err());
 }
