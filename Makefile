@@ -189,6 +189,12 @@ deploy-test-install: ## Test `cargo install` of HEAD (ROCKSDB_LIB_DIR=directory 
 	@deploy/setup deploy-test-install
 	tests/deploy/run install
 
+upgrade: ## Upgrade from the previous release and roll back under load
+	@deploy/setup test
+	$(build_test) --test upgrade
+	previous=$$(tests/upgrade/build-release) && \
+	ROADSTEAD_PREVIOUS_RELEASE=$$previous $(cargo_test) --test upgrade -- $(ONLY) --test-threads 1
+
 models: ## Run the model checks that are too long for `make test`
 	@deploy/setup test
 	$(cargo_test) --test protocol --test model -- $(ONLY) --ignored
@@ -205,6 +211,7 @@ nightly: ## Run every slow suite in full on an optimized build; takes hours
 	ROADSTEAD_CRASH_KILLS=3000 $(MAKE) crash
 	ROADSTEAD_COLLECT_OPERATIONS=500000 ROADSTEAD_COLLECT_KILLS=100 $(MAKE) collect
 	$(MAKE) pressure
+	$(MAKE) upgrade
 	$(MAKE) chaos SECONDS=1800
 	$(MAKE) chaos ONLY=random SECONDS=900 NODES=5
 	$(MAKE) conformance NODES=3 KILLS=1

@@ -24,6 +24,7 @@ pub mod process;
 pub mod proxy;
 pub mod raw;
 pub mod recent;
+pub mod release;
 pub mod seed;
 pub mod setup;
 pub mod shared;

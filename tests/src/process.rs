@@ -40,6 +40,8 @@ pub struct Registry {
     process: Option<Child>,
     // Counts the processes, each of which has log files of its own.
     run: u32,
+    // The binary of an earlier release to run instead of this build.
+    release: Option<PathBuf>,
 }
 
 /// A process that ended by itself when it was to start.
@@ -145,6 +147,7 @@ impl Registry {
             debug_port: free_port(),
             process: None,
             run: 0,
+            release: None,
         };
         if let Some(text) = registry.setup.file() {
             registry.write_config(&registry.fill_in(&text));
@@ -155,6 +158,16 @@ impl Registry {
     /// Sets an environment variable for the next start.
     pub fn variable(&mut self, name: &str, value: &str) {
         self.setup = self.setup.clone().variable(name, value);
+    }
+
+    /// Selects the binary for the next start: an earlier release, or this build if `None`.
+    pub fn use_release(&mut self, binary: Option<PathBuf>) {
+        self.release = binary;
+    }
+
+    /// The binary that this registry runs.
+    pub fn binary(&self) -> PathBuf {
+        self.release.clone().unwrap_or_else(binary)
     }
 
     /// Writes the configuration file anew.
@@ -227,7 +240,7 @@ impl Registry {
         let program = if self.setup.is_unprivileged() && is_root {
             self.copy_binary().expect("the binary can be copied")
         } else {
-            binary()
+            self.binary()
         };
         let mut command = match self.setup.descriptors_max() {
             None => self.program(&program),
@@ -269,7 +282,7 @@ impl Registry {
     /// Somebody else may not be allowed to go where the binary lies.
     fn copy_binary(&self) -> io::Result<PathBuf> {
         let copy = self.folder().join("roadstead");
-        let original = fs::canonicalize(binary())?;
+        let original = fs::canonicalize(self.binary())?;
         if !copy.exists() && fs::hard_link(&original, &copy).is_err() {
             fs::copy(&original, &copy)?;
         }
@@ -446,8 +459,11 @@ impl Registry {
     #[track_caller]
     pub fn administration(&self) -> String {
         const WORDS: &str = "administration is served on ";
-        let line = self.says(&[WORDS]);
-        let (_, rest) = line.split_once(WORDS).expect("the words are there");
+        // Release ffbcb9b logs this, whatever this build does.
+        const RELEASED_WORDS: &str = "administration is served on ";
+        let words = self.release.as_ref().map_or(WORDS, |_| RELEASED_WORDS);
+        let line = self.says(&[words]);
+        let (_, rest) = line.split_once(words).expect("the words are there");
         let end = |c: char| c.is_whitespace() || c == '"';
         rest.split(end).next().unwrap_or_default().to_owned()
     }

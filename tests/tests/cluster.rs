@@ -6,7 +6,9 @@ mod cluster {
     mod formation;
     mod members;
     mod messages;
+    mod metrics;
     mod outage;
+    mod release;
     mod requests;
     mod tls;
     mod upgrade;

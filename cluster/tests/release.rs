@@ -1,0 +1,56 @@
+//! The previous release's data directory yields the same state, row for row, in this build.
+
+use std::fs;
+use std::process::Command;
+use std::time::Duration;
+
+use roadstead_cluster::metadata::invariant;
+use roadstead_cluster::{FEATURE_LEVEL, Metadata, Options};
+
+const ARCHIVE: &str = concat!(
+    env!("CARGO_MANIFEST_DIR"),
+    "/../tests/upgrade/ffbcb9b.tar.gz"
+);
+
+/// Opens the fixture without some of its directories, and compares the state with the hash that
+/// the previous release reported.
+async fn check_without(removed: &[&str]) {
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let mut tar = Command::new("tar");
+    tar.args(["-xzf", ARCHIVE]).current_dir(directory.path());
+    assert!(tar.status().expect("tar is installed").success());
+    let datadir = directory.path().join("data/roadstead/metadata");
+    for name in removed {
+        fs::remove_dir_all(datadir.join(name)).expect("the directory exists");
+    }
+    let options = Options {
+        datadir,
+        proposal_timeout: Duration::from_secs(30),
+        snapshot_after_entries: 1_000,
+        keep_entries: 1_000,
+        feature_level_max: FEATURE_LEVEL,
+        cluster: None,
+    };
+    let metadata = Metadata::open(&options).await.expect("the fixture opens");
+    let violations = metadata.read(|view| invariant::check(view)).await;
+    assert_eq!(violations.expect("all rows decode"), [""; 0]);
+    let expected = fs::read_to_string(directory.path().join("hash")).expect("a saved hash");
+    let (_, hash) = metadata.hash_state().expect("the state is readable");
+    assert_eq!(hash.to_string(), expected);
+    metadata.close().await.expect("the node stops");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_stored_state_is_unchanged() {
+    check_without(&[]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_snapshot_and_the_log_yield_the_same_state() {
+    check_without(&["state"]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn replaying_the_whole_log_yields_the_same_state() {
+    check_without(&["state", "snapshots"]).await;
+}

@@ -1,0 +1,164 @@
+//! The content of the release fixture: how it is written, and how it is checked.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use serde_json::json;
+
+use crate::asked::{Asked, ask, ask_json};
+use crate::fixture::{self, CONFIG, Document, LAYER};
+use crate::{Registry, Setup, process};
+
+/// The bytes of the interrupted upload that were sent before the fixture was saved.
+const UPLOADED: usize = 600;
+
+/// An archive of the files that release ffbcb9b wrote.
+pub fn archive() -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("upgrade/ffbcb9b.tar.gz")
+}
+
+/// A stopped registry whose directory contains the fixture.
+pub fn unpack() -> Registry {
+    let registry = Registry::prepare(Setup::default());
+    let mut tar = Command::new("tar");
+    tar.arg("-xzf")
+        .arg(archive())
+        .current_dir(registry.folder());
+    assert!(tar.status().expect("tar is installed").success());
+    registry
+}
+
+/// Saves the metadata as `backup` in the registry's directory.
+pub fn back_up(registry: &Registry) {
+    let file = registry.folder().join("backup").display().to_string();
+    ask(registry, &["cluster", "backup", &file]).ended(0);
+}
+
+/// Deletes a stopped registry's data directory, if any, and restores `backup` with its binary.
+pub fn restore(registry: &Registry) -> Asked {
+    if registry.metadata().exists() {
+        fs::remove_dir_all(registry.metadata()).expect("the data directory is removable");
+    }
+    let mut command = process::clean(Command::new(registry.binary()));
+    command.args(["cluster", "restore", "backup", "--take-over", "--config"]);
+    command
+        .arg(registry.config())
+        .current_dir(registry.folder());
+    command.output().expect("the binary starts").into()
+}
+
+fn blob(seed: u64) -> Vec<u8> {
+    fixture::random(seed, 1_000)
+}
+
+/// The manifests of `team/app` with their tags. Together they reference blobs 0 to 3.
+fn manifests() -> [(Document, &'static [&'static str]); 5] {
+    let config = fixture::descriptor(CONFIG, &blob(0));
+    let layers = |seed| [fixture::descriptor(LAYER, &blob(seed))];
+    let image = fixture::image(&config, &layers(1));
+    let docker = fixture::docker_manifest(&config, &layers(2));
+    let index = fixture::index(&[image.descriptor()]);
+    let list = fixture::docker_list(&[docker.descriptor()]);
+    let signature = fixture::image(&config, &layers(3))
+        .with("subject", image.descriptor())
+        .with("artifactType", json!("application/example.signature"))
+        .with("annotations", json!({"signer": "Zoë"}));
+    [
+        (image, &["latest", "v1"]),
+        (docker, &[]),
+        (index, &["index"]),
+        (list, &["list"]),
+        (signature, &[]),
+    ]
+}
+
+/// Fills an empty registry. Part of the content ends up in a snapshot, and the rest only in logs.
+pub fn populate(registry: &Registry) {
+    let (app, other) = (
+        registry.repository("team/app"),
+        registry.repository("other"),
+    );
+    for seed in 0..4 {
+        app.push_blob(&blob(seed));
+    }
+    let deleted = fixture::image(&fixture::descriptor(CONFIG, &blob(0)), &[]);
+    for tag in ["latest", "deleted"] {
+        app.put_manifest(tag, &deleted).expect(201);
+    }
+    for (manifest, tags) in manifests() {
+        app.put_manifest(manifest.digest(), &manifest).expect(201);
+        for tag in tags.iter().chain(&["moved"]) {
+            app.put_manifest(tag, &manifest).expect(201);
+        }
+    }
+    ask(registry, &["cluster", "snapshot"]).ended(0);
+    app.delete_manifest("moved").expect(202);
+    app.delete_manifest(deleted.digest()).expect(202);
+    let mount = format!(
+        "blobs/uploads/?from=team/app&mount={}",
+        fixture::digest(&blob(1))
+    );
+    other.request("POST", &mount).send().expect(201);
+    let sha512 = fixture::sha512(&blob(4)).to_string();
+    other.start_upload().put(&sha512, &blob(4)).expect(201);
+    other.delete_blob(&other.push_blob(&blob(5))).expect(202);
+    let mut upload = other.start_upload();
+    upload.chunk(0, &blob(6)[..UPLOADED]).expect(202);
+    fs::write(registry.folder().join("upload"), upload.path()).expect("the file is writable");
+    ask(registry, &["gc", "pause"]).ended(0);
+}
+
+/// Asserts that the registry serves everything that [`populate`] left, and nothing that it deleted.
+pub fn check(registry: &Registry) {
+    let catalog = registry.client().get("/v2/_catalog").expect(200).json();
+    assert_eq!(catalog["repositories"], json!(["other", "team/app"]));
+    let (app, other) = (
+        registry.repository("team/app"),
+        registry.repository("other"),
+    );
+    let tags = app.tags("").expect(200).json();
+    assert_eq!(tags["tags"], json!(["index", "latest", "list", "v1"]));
+    for (manifest, tags) in manifests() {
+        for reference in [tags, &[&manifest.digest().to_string()]].concat() {
+            let response = app.get_manifest(reference).expect(200);
+            assert_eq!(response.body, manifest.bytes());
+            assert_eq!(response.header("content-type"), manifest.media_type);
+        }
+    }
+    let [(image, _), .., (signature, _)] = manifests();
+    let mut referrer = signature.descriptor();
+    for field in ["artifactType", "annotations"] {
+        referrer[field] = signature.value[field].clone();
+    }
+    let referrers = app.referrers(&image.digest(), "").expect(200).json();
+    assert_eq!(referrers["manifests"], json!([referrer]));
+    for (repository, seed) in [(&app, 0), (&app, 1), (&app, 2), (&app, 3), (&other, 1)] {
+        let response = repository.get_blob(&fixture::digest(&blob(seed)));
+        assert_eq!(response.expect(200).body, blob(seed));
+    }
+    let response = other.get_blob(&fixture::sha512(&blob(4)));
+    assert_eq!(response.expect(200).body, blob(4));
+    other.get_blob(&fixture::digest(&blob(5))).expect(404);
+    assert_eq!(ask_json(registry, &["gc", "status"])["is_paused"], true);
+    ask(registry, &["verify", "--hash"]).ended(0);
+}
+
+/// Completes the interrupted upload, which depends on its saved checkpoint and hash state.
+pub fn finish_upload(registry: &Registry) {
+    let path = fs::read_to_string(registry.folder().join("upload")).expect("the upload was saved");
+    let other = registry.repository("other");
+    let mut upload = other.upload(&registry.client().get(&path).expect(204));
+    assert_eq!(upload.offset(), UPLOADED);
+    let digest = fixture::digest(&blob(6));
+    upload
+        .put_chunk(&digest.to_string(), UPLOADED, &blob(6)[UPLOADED..])
+        .expect(201);
+    assert_eq!(other.get_blob(&digest).expect(200).body, blob(6));
+}
+
+/// The cluster's feature level, and the highest level that all its members support.
+pub fn levels(registry: &Registry) -> [u64; 2] {
+    let status = ask_json(registry, &["cluster", "status"]);
+    ["feature_level", "feature_level_max"].map(|field| status[field].as_u64().expect("a level"))
+}

@@ -1,0 +1,242 @@
+//! Upgrades and rollbacks between the previous release's binary and this build: `make upgrade`.
+
+use std::path::PathBuf;
+use std::process::Command;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::{env, fs, thread};
+
+use roadstead_tests::asked::{ask, ask_json};
+use roadstead_tests::balancer::Balancer;
+use roadstead_tests::client::Image;
+use roadstead_tests::wait::{LONG, Over, until};
+use roadstead_tests::{Client, Group, Registry, Setup, fixture, release};
+
+const RAISE: [&str; 3] = ["cluster", "raise-feature-level", "2"];
+
+/// How the previous release refuses data of a higher feature level.
+const TOO_OLD: &str = "older than the cluster's feature level";
+
+/// Selects this build in [`Registry::use_release`].
+const CURRENT: Option<PathBuf> = None;
+
+fn previous() -> Option<PathBuf> {
+    let path = env::var_os("ROADSTEAD_PREVIOUS_RELEASE");
+    Some(
+        path.expect("`make upgrade` builds the previous release")
+            .into(),
+    )
+}
+
+/// Clients behind a load balancer. They never retry, so any failed request fails the test.
+struct Load {
+    balancer: Balancer,
+    next_seed: AtomicU64,
+    images: Vec<(u64, Image)>,
+}
+
+impl Load {
+    /// Runs `step` under load, then compares the state of all nodes.
+    fn during(&mut self, group: &mut Group, step: impl FnOnce(&mut Group)) {
+        self.balancer.sees_all();
+        let is_over = AtomicBool::new(false);
+        let pushed = thread::scope(|scope| {
+            let over = Over(&is_over);
+            let workers = [(); 2].map(|()| scope.spawn(|| self.work(&is_over)));
+            step(group);
+            self.balancer.sees_all();
+            let target = self.next_seed.load(Ordering::Relaxed) + 4;
+            until("clients make progress", LONG, || {
+                let has_failed = workers.iter().any(thread::ScopedJoinHandle::is_finished);
+                (has_failed || self.next_seed.load(Ordering::Relaxed) >= target).then_some(())
+            });
+            drop(over);
+            workers.map(|worker| worker.join().expect("no request fails"))
+        });
+        self.images.extend(pushed.into_iter().flatten());
+        group.have_one_state(LONG).expect("state hashes are equal");
+    }
+
+    /// Pushes, pulls and deletes. Returns the images that it did not delete.
+    fn work(&self, is_over: &AtomicBool) -> Vec<(u64, Image)> {
+        let client = self.balancer.client();
+        let repository = client.repository("load");
+        let mut kept = Vec::new();
+        while !is_over.load(Ordering::Acquire) {
+            let seed = self.next_seed.fetch_add(1, Ordering::Relaxed);
+            let image = repository.push_image(&seed.to_string(), seed);
+            pull(&client, seed, &image);
+            if seed.is_multiple_of(3) {
+                repository.delete_manifest(seed).expect(202);
+                repository
+                    .delete_manifest(image.manifest.digest())
+                    .expect(202);
+                repository
+                    .delete_blob(&fixture::digest(&image.config))
+                    .expect(202);
+            } else {
+                kept.push((seed, image));
+            }
+        }
+        kept
+    }
+
+    /// Restarts one node with another binary.
+    fn replace(&mut self, group: &mut Group, node: usize, binary: Option<PathBuf>) {
+        self.during(group, |group| {
+            group.nodes[node].use_release(binary);
+            group.nodes[node].restart();
+        });
+    }
+}
+
+fn pull(client: &Client, seed: u64, image: &Image) {
+    let repository = client.repository("load");
+    assert_eq!(
+        repository.get_manifest(seed).expect(200).body,
+        image.manifest.bytes()
+    );
+    for blob in image.layers.iter().chain([&image.config]) {
+        assert!(repository.get_blob(&fixture::digest(blob)).expect(200).body == *blob);
+    }
+}
+
+/// A field of the status of each reachable member.
+fn indexes(node: &Registry, field: &str) -> Vec<u64> {
+    let status = ask_json(node, &["cluster", "status"]);
+    let members = status["members"].as_array().expect("a list of members");
+    members
+        .iter()
+        .filter_map(|member| member["status"][field].as_u64())
+        .collect()
+}
+
+/// Stops node 2, which runs the previous release, until the others have purged the entries it needs.
+fn send_snapshot_to_old_node(group: &mut Group) {
+    assert!(group.nodes[2].stop().success());
+    let last = indexes(&group.nodes[0], "last_log_index").into_iter().max();
+    until("both upgraded nodes purge their logs", LONG * 4, || {
+        let purged = indexes(&group.nodes[0], "purged_index");
+        (purged.len() == 2 && purged.into_iter().min() > last).then_some(())
+    });
+    group.nodes[2].run();
+    group.nodes[2].says(&["a snapshot arrived"]);
+}
+
+#[test]
+fn rolling_upgrade_and_rollback_fail_no_request() {
+    let mut group = Group::prepare_with(3, |_| "drain:\n  notice: 2s".to_owned());
+    for node in &mut group.nodes {
+        // Only test builds read these, so they take effect after the upgrade.
+        node.variable("ROADSTEAD_SNAPSHOT_AFTER", "300");
+        node.variable("ROADSTEAD_LOG_KEPT", "10");
+        node.use_release(previous());
+        node.spawn();
+    }
+    group.are_ready();
+    let addresses: Vec<_> = group.nodes.iter().map(Registry::address).collect();
+    let mut load = Load {
+        balancer: Balancer::start(&addresses),
+        next_seed: AtomicU64::new(1),
+        images: Vec::new(),
+    };
+
+    load.replace(&mut group, 0, CURRENT);
+    load.replace(&mut group, 1, CURRENT);
+    ask(&group.nodes[0], &RAISE).failed(7, &[&format!("node {}", group.id(2))]);
+    load.during(&mut group, send_snapshot_to_old_node);
+    load.replace(&mut group, 2, CURRENT);
+    assert_eq!(release::levels(&group.nodes[0]), [1, 2]);
+
+    for (binary, levels) in [(previous(), [1, 1]), (CURRENT, [1, 2])] {
+        for node in 0..3 {
+            load.replace(&mut group, node, binary.clone());
+        }
+        assert_eq!(release::levels(&group.nodes[0]), levels);
+    }
+
+    load.during(&mut group, |group| {
+        ask(&group.nodes[0], &RAISE).ended(0);
+    });
+    assert_eq!(release::levels(&group.nodes[1]), [2, 2]);
+    load.during(&mut group, |group| {
+        let node = &mut group.nodes[1];
+        node.stop();
+        node.use_release(previous());
+        node.run_to_end().failed_saying(&[TOO_OLD]);
+        node.use_release(CURRENT);
+        node.run();
+    });
+    for (index, (seed, image)) in load.images.iter().enumerate() {
+        pull(&group.client(index % 3), *seed, image);
+    }
+}
+
+#[test]
+fn a_new_cluster_with_an_old_member_starts_at_level_1() {
+    let mut group = Group::prepare(2);
+    // The member with the lower address bootstraps the cluster.
+    let joining = usize::from(group.address(0) < group.address(1));
+    group.nodes[joining].use_release(previous());
+    for node in &mut group.nodes {
+        node.spawn();
+    }
+    group.are_ready();
+    group.nodes[joining].serves();
+    assert_eq!(release::levels(&group.nodes[0]), [1, 1]);
+    group.have_one_state(LONG).unwrap();
+}
+
+#[test]
+fn the_previous_release_restores_backups_of_level_1_only() {
+    let mut registry = release::unpack();
+    registry.run();
+    release::back_up(&registry);
+    registry.stop();
+    registry.use_release(previous());
+    release::restore(&registry).ended(0);
+    registry.run();
+    release::check(&registry);
+
+    registry.use_release(CURRENT);
+    registry.restart();
+    ask(&registry, &RAISE).ended(0);
+    release::back_up(&registry);
+    registry.stop();
+    registry.use_release(previous());
+    let refused = release::restore(&registry).ended(1);
+    assert!(refused.error.contains(TOO_OLD), "{refused:?}");
+    registry.use_release(CURRENT);
+    release::restore(&registry).ended(0);
+    registry.run();
+    release::check(&registry);
+}
+
+#[test]
+#[ignore = "rewrites the checked-in fixture"]
+fn write_fixture() {
+    let mut registry = Registry::prepare(Setup::default());
+    registry.use_release(previous());
+    registry.run();
+    release::populate(&registry);
+    release::check(&registry);
+    release::back_up(&registry);
+    let state = ask_json(&registry, &["cluster", "hash"]);
+    // A clean shutdown would change the state after it was hashed.
+    registry.kill();
+    fs::write(
+        registry.folder().join("hash"),
+        state["hash"].as_str().unwrap(),
+    )
+    .unwrap();
+    let mut tar = Command::new("tar");
+    tar.arg("-czf").arg(release::archive());
+    // RocksDB's informational logs contain local paths.
+    tar.args(["--exclude=LOG*", "--owner=0", "--group=0", "--sort=name"]);
+    tar.args(["data", "backup", "hash", "upload"]);
+    assert!(
+        tar.current_dir(registry.folder())
+            .status()
+            .unwrap()
+            .success()
+    );
+}
