@@ -29,6 +29,7 @@ pub mod seed;
 pub mod setup;
 pub mod shared;
 pub mod tls;
+mod unprivileged;
 pub mod volume;
 pub mod wait;
 

@@ -238,7 +238,8 @@ impl Registry {
     fn command(&self) -> Command {
         let is_root = rustix::process::geteuid().is_root();
         let program = if self.setup.is_unprivileged() && is_root {
-            self.copy_binary().expect("the binary can be copied")
+            crate::unprivileged::install(&self.binary(), self.folder())
+                .expect("the binary can be copied")
         } else {
             self.binary()
         };
@@ -255,6 +256,7 @@ impl Registry {
         };
         if self.setup.is_unprivileged() && is_root {
             command.uid(NOBODY).gid(NOBODY);
+            command.env("LD_LIBRARY_PATH", self.folder());
         }
         let mut command = clean(command);
         command.current_dir(self.folder()).arg("serve");
@@ -277,16 +279,6 @@ impl Registry {
             None => Command::new(program),
             Some(host) => host.program(program),
         }
-    }
-
-    /// Somebody else may not be allowed to go where the binary lies.
-    fn copy_binary(&self) -> io::Result<PathBuf> {
-        let copy = self.folder().join("roadstead");
-        let original = fs::canonicalize(self.binary())?;
-        if !copy.exists() && fs::hard_link(&original, &copy).is_err() {
-            fs::copy(&original, &copy)?;
-        }
-        Ok(copy)
     }
 
     /// Asks the process to end, and waits until it has.
