@@ -154,10 +154,11 @@ impl Registry {
                 .object_key
                 .parse()
                 .map_err(RegistryError::store)?;
+            // Before any redirect, because stores differ in how they treat invalid ranges.
+            let range = range(found.blob.size)?;
             if let Some(url) = self.redirect(digest, &key, valid_for, client).await {
                 return Ok(OpenBlob::Elsewhere(url));
             }
-            let range = range(found.blob.size)?;
             match self.store.read(&key, range).await {
                 Ok(reader) if reader.size() == found.blob.size => {
                     let size = found.blob.size;

@@ -50,6 +50,8 @@ fn redirect_leads_to_the_blob() {
         .client()
         .request_to("GET", response.header("location"));
     assert_eq!(download.send().expect(200).body, "layer");
+    let reversed = repository.request("GET", &format!("blobs/{}", digest(b"layer")));
+    reversed.header("range", "bytes=3-0").send().expect(416);
 }
 
 #[test]
