@@ -1,7 +1,9 @@
 #!/bin/sh
 # Accepts a configuration path, a roadstead subcommand, or any other program.
+# Also installed as `roadstead` and `registry`, so that `docker exec` uses the same configuration.
 set -eu
 
+binary=/usr/bin/roadstead
 v2=/etc/docker/registry/config.yml
 v3=/etc/distribution/config.yml
 
@@ -23,9 +25,20 @@ find_config() {
 
 # The path that the running server was started with, if any.
 served_config() {
-    for pid in $(pidof roadstead registry); do
-        tr '\0' '\n' <"/proc/$pid/cmdline" | sed -n '2{/^serve$/!q};3p'
+    for pid in $(pidof roadstead); do
+        tr '\0' '\n' 2>/dev/null <"/proc/$pid/cmdline" | sed -n '2{/^serve$/!q};3p'
     done | head -n 1
+}
+
+# Executes a program with the variables that this shell drops because of their names, such as
+# REGISTRY_HTTP_HEADERS_Access-Control-Allow-Origin. \001 stands for a newline within a value.
+run() {
+    while IFS= read -r variable; do
+        [ -z "$variable" ] || set -- "$(printf %s "$variable" | tr '\001' '\n')" "$@"
+    done <<VARIABLES
+$(tr '\n\000' '\001\n' </proc/$$/environ | grep '^REGISTRY_[^=]*[^=A-Za-z0-9_][^=]*=')
+VARIABLES
+    exec env "$@"
 }
 
 run_with_config() { # path or "", subcommand...
@@ -35,22 +48,35 @@ run_with_config() { # path or "", subcommand...
     case ${REGISTRY_HTTP_ADDR:-} in
     *:5001) if is_default "$config"; then export REGISTRY_HTTP_DEBUG="${REGISTRY_HTTP_DEBUG:-null}"; fi ;;
     esac
-    exec roadstead "$@" "$config"
+    run $binary "$@" "$config"
 }
 
+serve() { # path or ""
+    old=${REGISTRY_STORAGE_FILESYSTEM_ROOTDIRECTORY:-/var/lib/registry}/docker/registry/v2
+    if [ -d "$old/repositories" ]; then
+        echo "warning: $old contains images stored by Distribution, which are not served" \
+            "until you migrate them; see docs/from-distribution.md" >&2
+    fi
+    run_with_config "$1" serve
+}
+
+[ $# -gt 0 ] || [ "${0##*/}" = entrypoint.sh ] || exec $binary
 case ${1:-} in
 registry | roadstead) shift ;;
 esac
 case $#:$* in
-0: | 1:serve) run_with_config "" serve ;;
-1:*.yml | 1:*.yaml) run_with_config "$1" serve ;;
-"2:serve "[!-]*) run_with_config "$2" serve ;;
-"2:config check") run_with_config "" config check ;;
-1:health) run_with_config "$(served_config)" health ;;
+0: | 1:serve) serve "" ;;
+1:*.yml | 1:*.yaml) serve "$1" ;;
+"2:serve "[!-]*) serve "$2" ;;
+"2:config check" | 1:health) run_with_config "$(served_config)" "$@" ;;
+esac
+case $* in
+*" --config"*) ;;
+"access test "* | "cluster restore "*) run_with_config "$(served_config)" "$@" --config ;;
 esac
 if [ $# -eq 1 ] && [ -f "$1" ] && [ ! -x "$1" ]; then
-    run_with_config "$1" serve
-elif which -- "$1" >/dev/null && ! roadstead help "$1" >/dev/null 2>&1; then
-    exec "$@"
+    serve "$1"
+elif [ "${0##*/}" = entrypoint.sh ] && which -- "$1" >/dev/null && ! $binary help "$1" >/dev/null 2>&1; then
+    run "$@"
 fi
-exec roadstead "$@"
+run $binary "$@"

@@ -44,6 +44,23 @@ class Image(unittest.TestCase):
     def test_existing_root_owned_volume(self):
         self.assert_survives_replacement(f"--volume={directory()}:/var/lib/registry")
 
+    def test_unmigrated_distribution_images_are_reported(self):
+        volume = directory()
+        (volume / "docker/registry/v2/repositories/app").mkdir(parents=True)
+        self.assertIn("until you migrate them", logs(self.start(f"--volume={volume}:/var/lib/registry")))
+
+    def test_restore_uses_the_configuration_of_the_image(self):
+        files = directory()
+        volume = f"--volume={files}:/var/lib/registry"
+        container = self.start(volume)
+        layer = client.push()
+        docker("exec", container, "roadstead", "cluster", "backup", "/var/lib/registry/backup")
+        self.stop(container)
+        (files / "roadstead/metadata").rename(files / "old")
+        docker("run", "--rm", volume, image(), "cluster", "restore", "/var/lib/registry/backup", "--take-over")
+        self.start(volume)
+        self.assertEqual(client.pull(), layer)
+
     def test_non_root_user_on_a_read_only_root(self):
         self.assert_survives_replacement("--user=65532", "--read-only", "--cap-drop=ALL", "--volume=new:/var/lib/registry")
 
@@ -68,10 +85,15 @@ class Image(unittest.TestCase):
         wait_for("the restart", client.ready)
         client.request("GET", "/v2/app/manifests/latest", 404)
 
+    def test_variables_with_hyphens_reach_the_server(self):
+        self.start("--user=65532", "--read-only", "--env=REGISTRY_HTTP_HEADERS_Access-Control-Allow-Origin=['*']")
+        self.assertEqual(client.request("GET", "/v2/").headers["Access-Control-Allow-Origin"], "*")
+
     def test_configuration_locations(self):
         for path, options, arguments in [
             (V2, [], []),
             (V3, [], []),
+            (V3, ["--entrypoint=roadstead"], ["serve"]),
             ("/my config.yaml", [], ["/my config.yaml"]),
             ("/registry.conf", [], ["/registry.conf"]),
             ("/c.yml", ["--init"], ["serve", "/c.yml"]),
@@ -82,6 +104,8 @@ class Image(unittest.TestCase):
             with self.subTest(path=path, options=options, arguments=arguments):
                 container = self.start(f"--volume={config()}:{path}:ro", *options, arguments=arguments, port=6000)
                 client.request("GET", "/v2/")
+                self.assertIn(path, docker("exec", container, "roadstead", "config", "check"))
+                self.assertEqual(docker("exec", container, "registry", "health"), "ready")
                 self.stop(container)
 
     def test_unclear_configuration_never_falls_back_to_the_default(self):
