@@ -54,6 +54,28 @@ class Chart(unittest.TestCase):
         for text in ("chunksize: 33554432", "'{{ a }}'", "enabled: false"):
             self.assertIn(text, config)
 
+    def test_empty_tls_section_does_not_disable_https(self):
+        rendered = helm("template", CHART, "--set=tls.existingSecret=s", "--values=-", stdin="config: {http: {tls: }}")
+        self.assertIn(b"/etc/roadstead/tls/tls.crt", base64.b64decode(re.search(r"config.yml: (\S+)", rendered)[1]))
+
+    def test_ingress_accepts_large_layers_and_uses_the_protocol_of_the_pods(self):
+        ingress = "ingress.enabled=true,ingress.host=registry.example.com"
+        self.assertIn('proxy-body-size: "0"', render(ingress))
+        self.assertNotIn("backend-protocol", render(ingress))
+        self.assertIn("backend-protocol: HTTPS", render(ingress, "tls.existingSecret=s"))
+
+    def test_maintenance_pods_are_not_restarted_and_receive_no_traffic(self):
+        normal, maintenance = render(), render("maintenance=true")
+        for text in ("[roadstead, serve]", "startupProbe", "livenessProbe"):
+            self.assertIn(text, normal)
+            self.assertNotIn(text, maintenance)
+        self.assertIn("readinessProbe", maintenance)
+
+    def test_notes_warn_only_without_authentication(self):
+        for values, warns in {"{}": True, "config: {access: {rules: []}}": False}.items():
+            notes = helm("install", "registry", CHART, "--dry-run=client", "--values=-", stdin=values)
+            self.assertEqual("authentication is disabled" in notes, warns)
+
     def test_default_images_match_the_crate_version(self):
         version = re.search(r'^version = "(.*)"', (REPOSITORY / "Cargo.toml").read_text(), re.M)[1]
         for text in [render(), *(file.read_text() for file in DEPLOY.glob("compose/*.yaml"))]:

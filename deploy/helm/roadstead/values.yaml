@@ -2,6 +2,9 @@
 # Before lowering this, remove the departing members with `roadstead cluster remove`.
 replicas: 1
 
+# Runs the pods without the registry, to restore a backup. See docs/kubernetes.md.
+maintenance: false
+
 image:
   # The name that `make image` builds. Load it into your nodes, or push it and set this value.
   repository: localhost/roadstead
@@ -67,7 +70,11 @@ ingress:
   className: ""
   host: ""
   tlsSecret: ""
-  annotations: {}
+  # Layers are large. With another controller, also disable its body size limit and request buffering.
+  annotations:
+    nginx.ingress.kubernetes.io/proxy-body-size: "0"
+    nginx.ingress.kubernetes.io/proxy-request-buffering: "off"
+    nginx.ingress.kubernetes.io/proxy-read-timeout: "300"
 
 serviceMonitor:
   enabled: false

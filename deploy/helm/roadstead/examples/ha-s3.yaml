@@ -31,11 +31,6 @@ ingress:
   enabled: true
   host: registry.example.com
   tlsSecret: registry-tls
-  # Layers are large: disable your controller's body size limit and request buffering.
-  annotations:
-    nginx.ingress.kubernetes.io/proxy-body-size: "0"
-    nginx.ingress.kubernetes.io/proxy-request-buffering: "off"
-    nginx.ingress.kubernetes.io/proxy-read-timeout: "300"
 
 resources:
   requests:

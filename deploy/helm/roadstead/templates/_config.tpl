@@ -76,5 +76,7 @@ cluster:
 
 {{- define "roadstead.config" -}}
 {{- include "roadstead.validate" . -}}
-{{ mergeOverwrite (include "roadstead.baseConfig" . | fromYaml) (deepCopy .Values.config) | toYaml }}
+{{- $base := include "roadstead.baseConfig" . | fromYaml -}}
+{{- /* The chart's http settings come last, so that an empty config.http.tls cannot disable HTTPS. */ -}}
+{{ mergeOverwrite (deepCopy $base) (deepCopy .Values.config) (pick $base "http") | toYaml }}
 {{- end }}

@@ -5,7 +5,11 @@ kind: Ingress
 metadata:
   name: {{ include "roadstead.name" . }}
   {{- include "roadstead.metadata" . | nindent 2 }}
-  {{- with .Values.ingress.annotations }}
+  {{- $defaults := dict }}
+  {{- if or .Values.tls.existingSecret (.Values.config.http).tls }}
+  {{- $defaults = dict "nginx.ingress.kubernetes.io/backend-protocol" "HTTPS" }}
+  {{- end }}
+  {{- with mergeOverwrite $defaults (.Values.ingress.annotations | default dict) }}
   annotations:
     {{- toYaml . | nindent 4 }}
   {{- end }}

@@ -50,7 +50,11 @@ spec:
           image: {{ print .repository (empty .digest | ternary ":" "@") (coalesce .digest .tag $.Chart.AppVersion) | quote }}
           imagePullPolicy: {{ .pullPolicy }}
           {{- end }}
+          {{- if .Values.maintenance }}
+          command: [sh, -c, "trap 'exit 0' TERM; while sleep 1; do :; done"]
+          {{- else }}
           command: [roadstead, serve]
+          {{- end }}
           env:
             - name: REGISTRY_CONFIGURATION_PATH
               value: /etc/roadstead/config/config.yml
@@ -75,6 +79,7 @@ spec:
             - {name: registry, containerPort: 5000}
             - {name: metrics, containerPort: 5001}
             - {name: peer, containerPort: 7400}
+          {{- if not .Values.maintenance }}
           startupProbe:
             httpGet: {path: /livez, port: metrics}
             periodSeconds: 2
@@ -83,6 +88,7 @@ spec:
             httpGet: {path: /livez, port: metrics}
             timeoutSeconds: 5
             failureThreshold: 6
+          {{- end }}
           readinessProbe:
             httpGet: {path: /readyz, port: metrics}
             periodSeconds: 3
