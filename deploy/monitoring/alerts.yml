@@ -11,7 +11,10 @@ groups:
           runbook_url: docs/runbook.md#roadsteadnodedown
 
       - alert: RoadsteadDown
-        expr: max by (job) (up{job=~".*roadstead.*"}) == 0
+        # Pods that cannot be scheduled are not targets, so their `up` series disappear.
+        expr: |
+          max by (job) (up{job=~".*roadstead.*"}) == 0
+            or (max by (job) (last_over_time(up{job=~".*roadstead.*"}[1d])) unless on (job) up)
         for: 2m
         labels: {severity: critical}
         annotations:

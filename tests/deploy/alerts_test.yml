@@ -31,6 +31,20 @@ tests:
 
   - interval: 1m
     input_series:
+      - {series: 'up{job="roadstead-ok",instance="a"}', values: '1x90'}
+      - {series: 'up{job="roadstead-ok",instance="b"}', values: '1x30 stale'}
+      - {series: 'up{job="roadstead-bad",instance="a"}', values: '1x30 stale'}
+    alert_rule_test:
+      - alertname: RoadsteadDown
+        eval_time: 1h
+        exp_alerts:
+          - exp_labels: {job: roadstead-bad, severity: critical}
+            exp_annotations:
+              summary: Prometheus cannot scrape any node.
+              runbook_url: docs/runbook.md#roadsteaddown
+
+  - interval: 1m
+    input_series:
       - {series: 'roadstead_raft_has_leader{job="roadstead-ok",instance="a"}', values: '1x90'}
       - {series: 'roadstead_raft_has_leader{job="roadstead-ok",instance="b"}', values: '0x90'}
       - {series: 'roadstead_raft_has_leader{job="roadstead-bad",instance="a"}', values: '0x90'}
