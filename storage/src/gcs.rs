@@ -232,7 +232,14 @@ impl Service for Gcs {
         let request = Request::new(Method::POST, self.uploads.clone())
             .query("uploadType", "media")
             .query("name", path);
-        self.client.call(request.body(bytes)).await.map(drop)
+        let sent = bytes.len() as u64;
+        let response = self.client.call(request.body(bytes)).await?;
+        // The status alone could come from a gateway's maintenance page.
+        let (_, stored) = response.json::<Object>()?.parse(&response)?;
+        if stored != sent {
+            return Err(response.malformed(format!("stored {stored} of {sent} bytes")));
+        }
+        Ok(())
     }
 
     async fn delete(&self, path: &str) -> Result<()> {

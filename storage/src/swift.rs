@@ -183,7 +183,7 @@ impl Service for Swift {
 
     async fn put(&self, path: &str, bytes: Bytes) -> Result<()> {
         let request = self.request(Method::PUT, path).body(bytes);
-        self.client.call(request).await.map(drop)
+        self.client.send(request).await?.created()
     }
 
     async fn delete(&self, path: &str) -> Result<()> {

@@ -149,6 +149,17 @@ impl Response {
         Error::unavailable(&self.subject, format!("invalid response: {}", cause.into()))
     }
 
+    /// Expects the status with which Azure and Swift confirm a write. A 200 comes from something
+    /// else, such as a gateway's maintenance page.
+    pub(crate) fn created(self) -> Result<()> {
+        let response = self.success()?;
+        match response.status {
+            // Swift returns 202 if it already has a newer version.
+            201 | 202 => Ok(()),
+            status => Err(response.malformed(format!("status {status} does not confirm a write"))),
+        }
+    }
+
     /// Maps a status other than 2xx to an error. Anything uncertain is an outage.
     pub(crate) fn success(self) -> Result<Self> {
         if (200..300).contains(&self.status) {

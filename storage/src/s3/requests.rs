@@ -119,9 +119,12 @@ impl Bucket {
             put
         };
         let answer = put.send().await;
+        let answer = answer.map_err(|error| self.failed("write", name, error))?;
+        // The status alone could come from a gateway's maintenance page.
         answer
+            .e_tag
             .map(drop)
-            .map_err(|error| self.failed("write", name, error))
+            .ok_or_else(|| self.cut_short("write", name))
     }
 
     pub(super) async fn size_of(&self, name: &str) -> Result<u64> {

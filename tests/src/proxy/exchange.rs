@@ -75,7 +75,9 @@ impl Client {
             Some(Fault::SlowDown) => return self.refuse(head, SLOW_DOWN).await,
             Some(Fault::Conflict) => return self.refuse(head, CONFLICT).await,
             Some(Fault::ErrorIn200) => return self.refuse(head, IN_200).await,
-            Some(Fault::DoneIn200) => return self.refuse(head, DONE).await,
+            Some(Fault::DoneIn200 | Fault::MaintenancePage) => {
+                return self.refuse(head, DONE).await;
+            }
             Some(Fault::InvalidPart) => return self.refuse(head, INVALID_PART).await,
             Some(Fault::NotFound) => return self.refuse(head, NOT_FOUND).await,
             Some(Fault::Reset) => return Ok(Next::Reset),

@@ -43,6 +43,8 @@ pub enum Fault {
     InvalidPart,
     /// 404 from the proxy, like a gateway that has lost its backend.
     NotFound,
+    /// 200 from the proxy, like a gateway that serves a maintenance page.
+    MaintenancePage,
 }
 
 impl Fault {
@@ -63,6 +65,7 @@ impl Fault {
             | Self::Stall(_)
             | Self::Hang
             | Self::NotFound
+            | Self::MaintenancePage
             | Self::AnswerLost
             | Self::AnswerError => true,
         }

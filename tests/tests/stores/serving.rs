@@ -81,6 +81,27 @@ fn small_layer_takes_one_request_each_way_and_survives_outages() {
     }
 }
 
+#[test]
+fn push_fails_if_a_gateway_answers_instead_of_the_store() {
+    let place = Place::fresh();
+    let proxy = Proxy::before(place.bucket.address());
+    let registry = Registry::start(place.setup_behind(&proxy));
+    let repository = registry.repository("app");
+    let digest = digest(b"layer");
+    proxy.spoil(|seen| {
+        let is_blob = seen.path.contains("objects") || seen.query.contains("objects");
+        is_blob.then_some(Fault::MaintenancePage)
+    });
+    repository
+        .start_upload()
+        .put(digest.as_str(), b"layer")
+        .expect(503);
+    proxy.heal();
+    repository.get_blob(&digest).expect(404);
+    repository.push_blob(b"layer");
+    assert_eq!(repository.get_blob(&digest).expect(200).body, "layer");
+}
+
 /// This sequence crashes MinIO 2025-01-20 if parts are listed from the last one.
 #[test]
 fn upload_resumes_after_a_restart() {
