@@ -10,7 +10,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use http::Method;
 use object_store::azure::{
-    AzureAuthorizer, AzureConfigKey, AzureCredential, AzureCredentialProvider, MicrosoftAzure,
+    AzureAuthorizer, AzureConfigKey, AzureCredential, AzureCredentialProvider,
     MicrosoftAzureBuilder,
 };
 use object_store::client::{HttpRequest, HttpRequestBody};
@@ -27,6 +27,8 @@ use crate::rest::{
 use crate::secret::Secret;
 use crate::store::BlobStore;
 use crate::transport::Transport;
+
+mod sas;
 
 const BLOCKS_MAX: usize = 50_000;
 // Block lists cannot be nested.
@@ -101,7 +103,9 @@ pub async fn open(options: Options) -> Result<Arc<dyn BlobStore>> {
         ),
         Credentials::Default => (environment, "credentials"),
     };
-    let signer = builder
+    let account_key = builder.get_config_value(&AzureConfigKey::AccessKey);
+    let signer = sas::Signer::new(&options, account_key);
+    let identity = builder
         .with_account(&options.account)
         .with_container_name(&options.container)
         .with_endpoint(options.endpoint.as_str().trim_end_matches('/').to_owned())
@@ -113,7 +117,7 @@ pub async fn open(options: Options) -> Result<Arc<dyn BlobStore>> {
         })?;
     let authorizer = Account {
         name: options.account,
-        provider: Arc::clone(signer.credentials()),
+        provider: Arc::clone(identity.credentials()),
     };
     let retry = Retry {
         retries: options.retries,
@@ -162,7 +166,7 @@ impl Authorizer for Account {
 struct Azure {
     client: Client,
     container: Url,
-    signer: MicrosoftAzure,
+    signer: sas::Signer,
 }
 
 #[derive(Deserialize)]
@@ -253,7 +257,7 @@ impl Service for Azure {
             self.delete(path).await?;
             response = self.client.send(request()).await?;
         }
-        response.success().map(drop)
+        response.created()
     }
 
     async fn delete(&self, path: &str) -> Result<()> {
@@ -275,8 +279,9 @@ impl Service for Azure {
 
     async fn put_part(&self, path: &str, id: &str, bytes: Bytes) -> Result<String> {
         self.client
-            .call(self.put_block(path, id).body(bytes))
-            .await?;
+            .send(self.put_block(path, id).body(bytes))
+            .await?
+            .created()?;
         Ok(id.to_owned())
     }
 
@@ -287,7 +292,11 @@ impl Service for Azure {
         source: &str,
         range: Range<u64>,
     ) -> Result<Option<String>> {
-        let Ok(url) = tokens::signed_url(&self.signer, source, COPY_URL_VALIDITY).await else {
+        let Ok(url) = self
+            .signer
+            .url(&self.client, source, COPY_URL_VALIDITY)
+            .await
+        else {
             return Ok(None);
         };
         let request = self
@@ -298,7 +307,7 @@ impl Service for Azure {
             .assembling(range.end - range.start);
         // Account firewalls and emulators reject server-side copies.
         let response = self.client.send(request).await?;
-        Ok(response.success().is_ok().then(|| id.to_owned()))
+        Ok(response.created().is_ok().then(|| id.to_owned()))
     }
 
     async fn assemble(&self, _: &str, tags: &[String], target: &str) -> Result<()> {
@@ -319,12 +328,13 @@ impl Service for Azure {
         match response.header("x-ms-error-code") {
             Some("BlobAlreadyExists") => Err(Error::already_exists(target)),
             Some("InvalidBlockList") => Err(Error::not_found(target)),
-            _ => response.success().map(drop),
+            _ => response.created(),
         }
     }
 
     async fn signed_url(&self, path: &str, valid_for: Duration) -> Result<Option<Url>> {
-        tokens::signed_url(&self.signer, path, valid_for)
+        self.signer
+            .url(&self.client, path, valid_for)
             .await
             .map(Some)
     }
