@@ -218,6 +218,7 @@ impl Azure {
 
 #[async_trait]
 impl Service for Azure {
+    const SERVES_SUFFIX_RANGES: bool = false;
     const PROFILE: Profile = Profile {
         driver: "azure",
         checkpoint_tag: b"azure-1",

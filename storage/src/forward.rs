@@ -18,6 +18,10 @@ macro_rules! forward_to_inner {
                     self.inner.name()
                 }
 
+                fn serves_suffix_ranges(&self) -> bool {
+                    self.inner.serves_suffix_ranges()
+                }
+
                 fn is_local(&self) -> bool {
                     self.inner.is_local()
                 }

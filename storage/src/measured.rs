@@ -165,6 +165,10 @@ impl BlobStore for Measured {
         self.inner.name()
     }
 
+    fn serves_suffix_ranges(&self) -> bool {
+        self.inner.serves_suffix_ranges()
+    }
+
     fn is_local(&self) -> bool {
         self.inner.is_local()
     }

@@ -27,6 +27,10 @@ pub(crate) trait Backend: PartStore {
     /// The driver's name in the configuration.
     fn driver(&self) -> &'static str;
 
+    fn serves_suffix_ranges(&self) -> bool {
+        true
+    }
+
     /// Describes an action on an object, for errors.
     fn subject(&self, action: &str, name: &str) -> String;
 
@@ -186,6 +190,10 @@ impl<T> Drop for AbortOnDrop<T> {
 impl BlobStore for Remote {
     fn name(&self) -> &'static str {
         self.backend.driver()
+    }
+
+    fn serves_suffix_ranges(&self) -> bool {
+        self.backend.serves_suffix_ranges()
     }
 
     async fn create(&self, key: &ObjectKey) -> Result<Box<dyn BlobWriter>> {

@@ -88,6 +88,7 @@ pub(crate) struct Listing {
 #[async_trait]
 pub(crate) trait Service: Send + Sync + 'static {
     const PROFILE: Profile;
+    const SERVES_SUFFIX_RANGES: bool = true;
 
     fn client(&self) -> &Client;
 

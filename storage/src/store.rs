@@ -49,6 +49,11 @@ pub trait BlobStore: fmt::Debug + Send + Sync + 'static {
         false
     }
 
+    /// Whether its redirect URLs support `Range: bytes=-N`.
+    fn serves_suffix_ranges(&self) -> bool {
+        true
+    }
+
     /// Opens a writer on a key that was never used.
     ///
     /// Nothing is readable under the key before `checkpoint` or `finish`.

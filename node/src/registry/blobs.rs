@@ -156,6 +156,10 @@ impl Registry {
                 .map_err(RegistryError::store)?;
             // Before any redirect, because stores differ in how they treat invalid ranges.
             let range = range(found.blob.size)?;
+            let is_suffix = range
+                .as_ref()
+                .is_some_and(|range| range.start > 0 && range.end == found.blob.size);
+            let valid_for = valid_for.filter(|_| !is_suffix || self.store.serves_suffix_ranges());
             if let Some(url) = self.redirect(digest, &key, valid_for, client).await {
                 return Ok(OpenBlob::Elsewhere(url));
             }

@@ -106,6 +106,10 @@ impl<S: Service> Backend for Bucket<S> {
         S::PROFILE.driver
     }
 
+    fn serves_suffix_ranges(&self) -> bool {
+        S::SERVES_SUFFIX_RANGES
+    }
+
     fn subject(&self, action: &str, name: &str) -> String {
         format!("{action} {self:?}{name}")
     }

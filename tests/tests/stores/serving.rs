@@ -52,6 +52,15 @@ fn redirect_leads_to_the_blob() {
     assert_eq!(download.send().expect(200).body, "layer");
     let reversed = repository.request("GET", &format!("blobs/{}", digest(b"layer")));
     reversed.header("range", "bytes=3-0").send().expect(416);
+    let suffix = repository.request("GET", &format!("blobs/{}", digest(b"layer")));
+    let mut response = suffix.header("range", "bytes=-2").send();
+    if response.status == 307 {
+        let download = registry
+            .client()
+            .request_to("GET", response.header("location"));
+        response = download.header("range", "bytes=-2").send();
+    }
+    assert_eq!(response.expect(206).body, "er");
 }
 
 #[test]
