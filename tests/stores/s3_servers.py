@@ -1,5 +1,6 @@
 """Starts S3-compatible servers."""
 
+import copy
 import json
 import secrets
 
@@ -38,9 +39,14 @@ def minio(store: Store) -> None:
 
 
 def seaweedfs(store: Store) -> None:
-    credentials = [{"accessKey": store.access_key, "secretKey": store.secret_key}]
-    identity = {"name": "test", "actions": ["Admin", "Read", "Write", "List"], "credentials": credentials}
-    (store.directory / "s3.json").write_text(json.dumps({"identities": [identity]}))
+    # Tests do not run as the administrator, whose writes create missing buckets.
+    admin = copy.copy(store)
+    admin.access_key = "admin"
+    identities = [
+        {"name": key, "actions": actions, "credentials": [{"accessKey": key, "secretKey": store.secret_key}]}
+        for key, actions in (("admin", ["Admin"]), (store.access_key, ["Read", "Write", "List"]))
+    ]
+    (store.directory / "s3.json").write_text(json.dumps({"identities": identities}))
     flags = [f"{part}.{port}" for part in ("s3", "master", "volume", "filer") for port in ("port", "port.grpc")]
     store.spawn(
         programs.prebuilt("weed"),
@@ -48,7 +54,8 @@ def seaweedfs(store: Store) -> None:
         *("-master.volumeSizeLimitMB=1024", "-volume.max=100", "-s3", "-s3.config=s3.json", "-s3.port.iceberg=0"),
         *(f"-{flag}={port}" for flag, port in zip(flags, [store.port, *store.spare_ports])),
     )
-    create_bucket(store)
+    create_bucket(admin)
+    store.config = CONFIG
 
 
 def garage(store: Store) -> None:
