@@ -6,9 +6,11 @@
 //! Not here: who may ask. Whoever can connect may administer, so that the configuration allows
 //! loopback addresses only; where other nodes reach this one it is served by the same TLS as they.
 
+mod audit;
 mod cluster;
 mod collection;
 mod connections;
+mod event_log;
 mod events;
 pub(crate) mod limits;
 mod repositories;
@@ -37,6 +39,7 @@ use roadstead_proto::rpc::admin::{
     TakeSnapshotResponse, TransferLeadershipRequest, TransferLeadershipResponse, UploadPage,
     VerifyEvent, VerifyRequest,
 };
+use roadstead_proto::rpc::events::events_server::{self, EventsServer};
 use roadstead_proto::rpc::peer::change_request::Change;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
@@ -50,12 +53,14 @@ use tonic::{Request, Response, Status};
 use tonic_health::server::{HealthReporter, health_reporter};
 use tonic_reflection::pb::{v1 as reflection_v1, v1alpha as reflection_v1alpha};
 
+use self::audit::Audited;
 use self::limits::{
     ADMINISTRATION_CALLS, ADMINISTRATION_PAGE, ADMINISTRATION_SILENCE, ADMINISTRATION_STOP,
 };
 use crate::error::RegistryError;
 use crate::gc::Collector;
 use crate::net::Bound;
+use crate::notifications::Notifier;
 use crate::registry::upload::Uploads;
 use crate::telemetry::{Metrics, logs};
 use crate::verify::Verifier;
@@ -128,15 +133,33 @@ impl Administration {
     /// # Errors
     /// When the listener cannot be used.
     pub fn start(bound: Option<Bound>, tools: Tools, runtime: &Handle) -> io::Result<Self> {
+        let notifier = Notifier::idle(tools.metadata.clone());
+        Self::start_with(bound, tools, notifier, runtime)
+    }
+
+    /// As [`Self::start`], for a node that delivers webhooks.
+    pub(crate) fn start_with(
+        bound: Option<Bound>,
+        tools: Tools,
+        notifier: Notifier,
+        runtime: &Handle,
+    ) -> io::Result<Self> {
         let (stopping, stopped) = watch::channel(false);
         let (health, health_service) = health_reporter();
         let metadata = tools.metadata.clone();
+        let event_log = EventsServer::new(event_log::Service {
+            tools: tools.clone(),
+            notifier,
+        });
         let service = AdministrationServer::new(Service {
             tools,
             stopped: stopped.clone(),
         });
         let robots = RobotsServer::new(robots::Service(metadata.clone()));
-        metadata.administer(Routes::new(service.clone()).add_service(robots.clone()));
+        let routes = Routes::new(Audited::new(service, &metadata))
+            .add_service(Audited::new(event_log, &metadata))
+            .add_service(Audited::new(robots, &metadata));
+        metadata.administer(routes.clone());
         let Some(bound) = bound else {
             let ended = runtime.spawn(std::future::ready(()));
             return Ok(Self {
@@ -161,11 +184,10 @@ impl Administration {
             let served = Server::builder()
                 .max_concurrent_streams(ADMINISTRATION_CALLS)
                 .http2_keepalive_interval(Some(ADMINISTRATION_SILENCE / 3))
+                .add_routes(routes)
                 .add_service(health_service)
                 .add_service(reflection().build_v1().map_err(io::Error::other)?)
                 .add_service(reflection().build_v1alpha().map_err(io::Error::other)?)
-                .add_service(service)
-                .add_service(robots)
                 .serve_with_incoming_shutdown(incoming, async move {
                     // Its end means the same.
                     let _ = signal.wait_for(|is_stopping| *is_stopping).await;
@@ -205,6 +227,7 @@ impl Administration {
 fn reflection() -> tonic_reflection::server::Builder<'static> {
     tonic_reflection::server::Builder::configure()
         .with_service_name(SERVICE)
+        .with_service_name(events_server::SERVICE_NAME)
         .with_service_name(robots_server::SERVICE_NAME)
         .with_service_name(tonic_health::pb::health_server::SERVICE_NAME)
         .with_service_name(reflection_v1::server_reflection_server::SERVICE_NAME)
@@ -281,6 +304,7 @@ impl Rpc for Service {
         &self,
         request: Request<DeleteRepositoryRequest>,
     ) -> Answer<Self::DeleteRepositoryStream> {
+        audit::arguments(format!("repository={}", request.get_ref().repository));
         let name = &request.get_ref().repository;
         let events = repositories::delete(&self.tools, &self.stopped, name);
         events.await.map(Response::new)
@@ -295,6 +319,7 @@ impl Rpc for Service {
         &self,
         request: Request<CancelUploadRequest>,
     ) -> Answer<CancelUploadResponse> {
+        audit::arguments(format!("id={}", request.get_ref().id));
         uploads::cancel(&self.tools, &request.get_ref().id).await?;
         Ok(Response::new(CancelUploadResponse {}))
     }
@@ -312,6 +337,7 @@ impl Rpc for Service {
     }
 
     async fn add_node(&self, request: Request<AddNodeRequest>) -> Answer<AddNodeResponse> {
+        audit::arguments(format!("address={}", request.get_ref().address));
         let added = cluster::add(&self.tools, &request.get_ref().address);
         added.await.map(Response::new)
     }
@@ -320,11 +346,13 @@ impl Rpc for Service {
         &self,
         request: Request<PromoteNodeRequest>,
     ) -> Answer<PromoteNodeResponse> {
+        audit::arguments(format!("node={}", request.get_ref().node));
         cluster::change(&self.tools, Change::Promote(request.get_ref().node)).await?;
         Ok(Response::new(PromoteNodeResponse {}))
     }
 
     async fn remove_node(&self, request: Request<RemoveNodeRequest>) -> Answer<RemoveNodeResponse> {
+        audit::arguments(format!("node={}", request.get_ref().node));
         cluster::change(&self.tools, Change::Remove(request.get_ref().node)).await?;
         Ok(Response::new(RemoveNodeResponse {}))
     }
@@ -333,11 +361,13 @@ impl Rpc for Service {
         &self,
         request: Request<TransferLeadershipRequest>,
     ) -> Answer<TransferLeadershipResponse> {
+        audit::arguments(format!("node={}", request.get_ref().node));
         let transferred = cluster::transfer(&self.tools, request.get_ref().node);
         transferred.await.map(Response::new)
     }
 
     async fn drain_node(&self, request: Request<DrainNodeRequest>) -> Answer<DrainNodeResponse> {
+        audit::arguments(format!("node={}", request.get_ref().node));
         cluster::drain(&self.tools, request.get_ref().node).await?;
         Ok(Response::new(DrainNodeResponse {}))
     }
@@ -353,6 +383,7 @@ impl Rpc for Service {
         &self,
         request: Request<RaiseFeatureLevelRequest>,
     ) -> Answer<RaiseFeatureLevelResponse> {
+        audit::arguments(format!("level={}", request.get_ref().level));
         cluster::raise_level(&self.tools, request.get_ref().level).await?;
         Ok(Response::new(RaiseFeatureLevelResponse {}))
     }
@@ -361,6 +392,7 @@ impl Rpc for Service {
         &self,
         request: Request<SetLogLevelRequest>,
     ) -> Answer<SetLogLevelResponse> {
+        audit::arguments(format!("filter={}", request.get_ref().filter));
         cluster::set_log_level(&self.tools, &request.get_ref().filter)?;
         Ok(Response::new(SetLogLevelResponse {}))
     }

@@ -6,12 +6,14 @@
 //! something wrong.
 
 mod access;
+mod audit;
 mod cluster;
 mod collection;
 mod format;
 mod health;
 mod htpasswd;
 pub(crate) mod limits;
+mod notifications;
 mod progress;
 #[cfg(test)]
 mod reference;
@@ -19,6 +21,7 @@ mod remote;
 mod repositories;
 mod robots;
 mod table;
+mod tags;
 mod uploads;
 mod verify;
 
@@ -33,6 +36,8 @@ use clap_complete::Shell;
 use self::limits::{FREED_BYTES_KEPT, LARGE_BUFFER_BYTES};
 use crate::auth::Backend;
 use crate::config::{Config, ConfigError, Loaded};
+use crate::error::with_causes;
+use crate::notifications::Endpoints;
 use crate::registry::Policy;
 use crate::server::{self, Stopped};
 
@@ -65,6 +70,12 @@ enum Command {
     Gc(collection::Arguments),
     /// List and delete repositories.
     Repository(repositories::Arguments),
+    /// Show the history of a tag, or restore an earlier value.
+    Tag(tags::Arguments),
+    /// Search the audit log.
+    Audit(audit::Arguments),
+    /// Inspect and control webhook delivery.
+    Notifications(notifications::Arguments),
     /// List and cancel uploads in progress.
     Upload(uploads::Arguments),
     /// Manage robot accounts.
@@ -123,6 +134,9 @@ pub fn run(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
         Command::Repository(arguments) => remote::run(repositories::run(arguments)),
         Command::Robot(arguments) => remote::run(robots::run(arguments)),
         Command::Access(arguments) => remote::run(access::run(arguments)),
+        Command::Tag(arguments) => remote::run(tags::run(arguments)),
+        Command::Audit(arguments) => remote::run(audit::run(arguments)),
+        Command::Notifications(arguments) => remote::run(notifications::run(arguments)),
         Command::Upload(arguments) => remote::run(uploads::run(arguments)),
         Command::Verify(arguments) => remote::run(verify::run(arguments)),
         Command::Health { config } => remote::run(health::run(config)),
@@ -182,6 +196,10 @@ fn check(path: Option<PathBuf>) -> ExitCode {
     }
     if let Err(message) = Policy::new(&loaded.config).and_then(|_| Backend::load(&loaded)) {
         complain(&message);
+        return ExitCode::from(3);
+    }
+    if let Err(error) = Endpoints::new(&loaded.config.notifications) {
+        complain(&with_causes(&error));
         return ExitCode::from(3);
     }
     let source = loaded

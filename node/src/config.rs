@@ -13,6 +13,7 @@ use std::path::{Path, PathBuf};
 
 mod access;
 mod address;
+mod audit;
 mod auth;
 mod azure;
 mod clients;
@@ -30,6 +31,7 @@ pub(crate) mod limits;
 mod log;
 mod middleware;
 mod nearest;
+mod notifications;
 mod parameters;
 mod reader;
 mod reference;
@@ -50,6 +52,7 @@ mod tests;
 pub use access::Access;
 pub(crate) use access::{Action, Grant, ROBOT_PREFIX, Rule, Rules};
 pub use address::Address;
+pub use audit::Audit;
 pub use auth::{Auth, TokenServer};
 pub use clients::Clients;
 pub use cluster::{ADMINISTRATION_PORT, Administration, Cluster, DataFolder};
@@ -61,6 +64,8 @@ pub use headers::Header;
 pub use health::{FileCheck, Health, HttpCheck, Pace, StorageDriver, TcpCheck};
 pub use http::{Debug, Http, Prometheus};
 pub use log::{Formatter, Level, Log};
+pub use notifications::Notifications;
+pub(crate) use notifications::Webhook;
 pub use reference::reference;
 pub use size::Reserve;
 pub use storage::{Driver, Storage, UploadPurging};
@@ -89,7 +94,8 @@ const KEYS: &[Key] = &[
     Key::section("cluster", cluster::KEYS),
     Key::section("middleware", middleware::KEYS),
     Key::section("gc", collection::KEYS),
-    unsupported::NOTIFICATIONS,
+    Key::section("notifications", notifications::KEYS),
+    Key::section("audit", audit::KEYS),
     Key::section("health", health::KEYS),
     unsupported::PROXY,
     Key::section("validation", validation::KEYS),
@@ -138,6 +144,10 @@ pub struct Config {
     pub cluster: Cluster,
     /// `gc`: garbage collection.
     pub collection: Collection,
+    /// `notifications`: webhooks.
+    pub notifications: Notifications,
+    /// `audit`: retention of the event log.
+    pub audit: Audit,
 }
 
 /// The list of repositories.
@@ -239,7 +249,6 @@ impl Config {
         let mut root = Section::root(root, KEYS, report);
         check_version(&mut root, defaults);
         let auth = Auth::read(&mut root);
-        root.section("notifications");
         let page_wanted = expected("an integer from 1 to 1000000", "1000");
         let mut page = |section, key| {
             root.section(section)
@@ -264,6 +273,8 @@ impl Config {
             tags,
             cluster: Cluster::read(&mut root, &storage.driver, defaults, default_datadir),
             collection: Collection::read(&mut root, &storage),
+            notifications: Notifications::read(&mut root),
+            audit: Audit::read(&mut root),
             storage,
         }
     }

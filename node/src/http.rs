@@ -5,6 +5,7 @@
 mod body;
 mod debug;
 mod error;
+mod events;
 mod guard;
 pub(crate) mod limits;
 mod observed;
@@ -18,9 +19,11 @@ mod state;
 #[cfg(test)]
 mod tests;
 mod token;
+mod trace;
 mod transport;
 mod v2;
 
+pub(crate) use events::EventSource;
 pub(crate) use guard::Guard;
 pub use server::Server;
 pub use startup::Anteroom;

@@ -14,6 +14,8 @@ pub mod admin;
 pub mod http;
 
 // Features
+mod audit;
+mod notifications;
 pub mod verify;
 
 // Core

@@ -1,6 +1,7 @@
 //! Network building blocks that do not depend on a protocol handler.
 
 mod listener;
+pub(crate) mod outbound;
 pub(crate) mod reload;
 pub(crate) mod tls;
 

@@ -5,6 +5,7 @@
 
 pub mod bootstrap;
 mod directories;
+mod events;
 pub(crate) mod limits;
 mod listeners;
 mod maintenance;
@@ -36,10 +37,12 @@ use crate::error::with_causes;
 use crate::gc;
 use crate::http::{Anteroom, Guard};
 use crate::net::{Bound, ListenSocket, Listener};
+use crate::notifications::Endpoints;
 use crate::registry::Policy;
 use crate::runtime::limits::{Capacity, FILE_DESCRIPTORS_MIN};
 use crate::telemetry::Metrics;
 use crate::telemetry::logs::{self, Logs};
+use crate::telemetry::traces;
 
 /// Why a node is not running.
 #[derive(Debug)]
@@ -71,6 +74,7 @@ pub fn run(loaded: Loaded) -> Result<(), Stopped> {
         .enable_all()
         .build()
         .map_err(system_error("start the runtime"))?;
+    let exporter = traces::install(runtime.handle());
     let result = System::new().block_on(serve(
         loaded.config,
         policy,
@@ -80,6 +84,7 @@ pub fn run(loaded: Loaded) -> Result<(), Stopped> {
         &runtime,
         &logs,
     ));
+    drop(exporter);
     // A call to a store that hangs is not waited for: nothing that it could still do was promised.
     runtime.shutdown_timeout(RELEASE_TIME);
     drop(logs);
@@ -112,6 +117,7 @@ struct Environment<'a> {
     logs: &'a Logs,
     metrics: Arc<Metrics>,
     folders: Folders,
+    webhooks: Endpoints,
 }
 
 /// Starts a node, waits until it is to end, and stops it.
@@ -132,6 +138,8 @@ async fn serve(
     let mut listeners = Listeners::bind(&config, inherited)?;
     let (url, address) = (listeners.http.to_string(), listeners.http.address());
     let environment = Environment {
+        webhooks: Endpoints::new(&config.notifications)
+            .map_err(|error| Stopped::Config(with_causes(&error)))?,
         folders: Folders::of(&config)?,
         metrics: Arc::new(Metrics::new()),
         config,
@@ -233,8 +241,14 @@ async fn find_cluster(
         }
     };
     let (store, metadata) = opened.map_err(|error| start_error(&error))?;
+    let configured = async {
+        settle_ages(&metadata, config)
+            .await
+            .map_err(|error| start_error(&error))?;
+        events::register(&environment.webhooks, &metadata).await
+    };
     tokio::select! {
-        settled = settle_ages(&metadata, config) => settled.map_err(|error| start_error(&error))?,
+        configured = configured => configured?,
         () = signals.next() => {
             tracing::info!("stopped while waiting for quorum");
             return Ok(None);
@@ -260,7 +274,7 @@ async fn open(
     for middleware in storage.middleware {
         store = middleware.wrap(store)?;
     }
-    let store: Arc<dyn BlobStore> = Arc::new(Measured::new(store, metrics));
+    let store: Arc<dyn BlobStore> = Arc::new(Measured::new(traces::instrument(store), metrics));
     let proposal_timeout = group.as_ref().map(|(group, _)| group.proposal_timeout);
     let allowed = group.as_ref().and_then(|(group, _)| group.feature_level);
     let feature_level = bootstrap::feature_level(allowed);

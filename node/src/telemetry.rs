@@ -9,6 +9,7 @@ pub(crate) mod limits;
 pub mod logs;
 pub mod metrics;
 mod spool;
+pub(crate) mod traces;
 
 pub use access_log::AccessLog;
 pub use logs::Logs;

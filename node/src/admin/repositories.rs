@@ -1,5 +1,6 @@
 //! Calls about repositories: which there are, and delete one with all that is in it.
 
+use roadstead_cluster::RequestContext;
 use roadstead_proto::RepositoryName;
 use roadstead_proto::rpc::admin::{
     DeletionProgress, ListRepositoriesRequest, Repository, RepositoryPage,
@@ -51,10 +52,11 @@ pub(super) async fn delete(
         )),
         error => status::of(&error),
     })?;
+    let request = RequestContext::current();
     Ok(events(stopped, move |teller| async move {
         // A slow or absent client must not delay the deletion.
         let finished = deletion.finish(|left| drop(teller.try_send(Ok(progress(left, false)))));
-        let last = match finished.await {
+        let last = match request.scope(finished).await {
             Ok(()) => Ok(progress(&state::Repository::default(), true)),
             Err(error) => Err(status::of(&error)),
         };

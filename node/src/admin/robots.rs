@@ -15,7 +15,7 @@ use roadstead_proto::rpc::metadata::{CreateRobot, RevokeRobot, RotateRobot};
 use roadstead_proto::rpc::state;
 use tonic::{Request, Response, Status};
 
-use super::{Answer, page_length, status};
+use super::{Answer, audit, page_length, status};
 use crate::auth::limits::ROBOT_LIFETIME;
 use crate::auth::robots::{Secret, is_expired, parse_grant};
 use crate::config::ROBOT_PREFIX;
@@ -34,6 +34,7 @@ impl Robots for Service {
     async fn create_robot(&self, request: Request<CreateRobotRequest>) -> Answer<RobotCredential> {
         let request = request.into_inner();
         let name = account_name(&request.name)?;
+        audit::arguments(format!("robot={name}"));
         if request.description.len() > ROBOT_DESCRIPTION_BYTES_MAX
             || request.description.contains(char::is_control)
         {
@@ -88,6 +89,7 @@ impl Robots for Service {
     async fn rotate_robot(&self, request: Request<RotateRobotRequest>) -> Answer<RobotCredential> {
         let request = request.into_inner();
         let name = account_name(&request.name)?;
+        audit::arguments(format!("robot={name}"));
         let row = self.0.read(|view| read::robot(view, name)).await;
         let row = row
             .map_err(status::of_metadata)?
@@ -119,6 +121,7 @@ impl Robots for Service {
         request: Request<RevokeRobotRequest>,
     ) -> Answer<RevokeRobotResponse> {
         let name = account_name(&request.get_ref().name)?;
+        audit::arguments(format!("robot={name}"));
         self.propose(
             name,
             Action::RevokeRobot(RevokeRobot {

@@ -46,13 +46,26 @@ impl Table {
 
     /// Adds a row, with a cell for each column.
     pub(super) fn row<const N: usize>(&mut self, cells: [String; N]) {
-        self.rows.push(cells.into());
+        self.rows
+            .push(cells.iter().map(|cell| escape(cell)).collect());
     }
 
     /// Adds a name and its value.
     pub(super) fn fact(&mut self, name: &str, value: impl Into<String>) {
         self.row([name.to_owned(), value.into()]);
     }
+}
+
+/// Escapes characters that would break a row or control the terminal.
+fn escape(cell: &str) -> String {
+    let mut text = String::new();
+    for character in cell.chars() {
+        match character {
+            '"' | '\'' | '\\' => text.push(character),
+            _ => text.extend(character.escape_debug()),
+        }
+    }
+    text
 }
 
 impl fmt::Display for Table {

@@ -21,6 +21,15 @@ pub(super) fn read(section: &mut Section<'_>, key: &'static str) -> Vec<Header> 
     let path = section.name(key);
     let report = section.report();
     let mut headers: Vec<Header> = Vec::new();
+    if let Some(node) = section.node(key)
+        && matches!(node.value, Value::Scalar(_))
+    {
+        report.error(
+            &node.origin,
+            format!("{path} must be a map, for example `Name: [value]`"),
+        );
+        return headers;
+    }
     for (name, entry) in section.names(key) {
         if !is_token(name) {
             let message = format!("{path} has an invalid header name {name:?}");
@@ -41,7 +50,15 @@ pub(super) fn read(section: &mut Section<'_>, key: &'static str) -> Vec<Header> 
         let items = match &entry.node.value {
             Value::List(items) => items.as_slice(),
             Value::Null => continue,
-            Value::Scalar(_) | Value::Map(_) => {
+            Value::Scalar(_) => {
+                // The value may be a password, so it is not shown.
+                report.error(
+                    &entry.node.origin,
+                    format!("{path} must be a list; put the value in brackets"),
+                );
+                continue;
+            }
+            Value::Map(_) => {
                 section.refuse(&entry.node, &format!("{key}.{name}"), wanted);
                 continue;
             }

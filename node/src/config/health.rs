@@ -12,7 +12,6 @@ use super::limits::HEALTH_THRESHOLD_MAX;
 use super::reader::{Expected, Section, expected};
 use super::schema::{Key, Shape};
 use super::storage::Driver;
-use super::unsupported;
 
 /// The keys of `health`.
 pub(super) const KEYS: &[Key] = &[
@@ -42,7 +41,7 @@ const FILE: &[Key] = &[
 
 /// The keys of an HTTP check.
 const HTTP: &[Key] = &[
-    Key::string("uri", "`http` URL to check. Required."),
+    Key::string("uri", "`http` or `https` URL to check. Required."),
     Key::headers("headers", "Request headers."),
     Key::integer("statuscode", "Expected response status.").default("200"),
     TIMEOUT_KEY,
@@ -119,7 +118,7 @@ pub struct FileCheck {
 /// An address that must answer.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HttpCheck {
-    /// `uri`: what to ask for. Required, and `http`.
+    /// `uri`: what to ask for. Required.
     pub uri: Url,
     /// `headers`: what to send along. Default none, as in Distribution.
     pub headers: Vec<Header>,
@@ -193,20 +192,9 @@ fn file(mut section: Section<'_>) -> Option<FileCheck> {
 
 fn http(mut section: Section<'_>) -> Option<HttpCheck> {
     const STATUS_OK: u16 = 200;
-    let wanted = expected("an http URL", "http://other.example.com/health");
+    let wanted = expected("an http or https URL", "http://other.example.com/health");
     let parse = |text: &str| Url::parse(text).ok().filter(is_checkable);
     let uri = required(&mut section, "uri", wanted, parse);
-    if let Some(uri) = &uri
-        && uri.scheme() == "https"
-    {
-        let reason = "the check would always fail";
-        let message = unsupported::refusal(&format!("{}: https", section.name("uri")), reason);
-        let origin = section
-            .node("uri")
-            .map_or(section.origin(), |node| &node.origin)
-            .clone();
-        section.report().error(&origin, message);
-    }
     let wanted = expected("an HTTP status from 100 to 599", "200");
     let status = section.integer("statuscode", 100..=599, u32::from(STATUS_OK), wanted);
     let headers = headers::read(&mut section, "headers");

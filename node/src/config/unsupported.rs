@@ -16,13 +16,5 @@ pub(super) fn refusal(path: &str, reason: &str) -> String {
     format!("{path} is not supported; if it were ignored, {reason}. Remove it to start without it")
 }
 
-pub(super) const NOTIFICATIONS: Key = Key::section(
-    "notifications",
-    &[
-        Key::ignored("events", "no events are sent").field("eventconfig"),
-        Key::unsupported("endpoints", "events would not be delivered"),
-    ],
-);
-
 pub(super) const PROXY: Key = Key::unsupported("proxy", "nothing would be fetched from upstream")
     .shape(Shape::Section(&[Key::string("remoteurl", "")]));

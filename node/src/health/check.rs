@@ -9,14 +9,15 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use reqwest::header::{HeaderMap, HeaderName, HeaderValue};
+use reqwest::redirect::Policy;
 use reqwest::{Client, Method, Request};
 use roadstead_storage::BlobStore;
 use tokio::net::TcpStream;
 use url::Url;
 
 use super::limits::HEALTH_CHECK_TIME;
-use crate::config::{Header, HttpCheck, TcpCheck};
+use crate::config::{HttpCheck, TcpCheck};
+use crate::net::outbound;
 
 /// Something to look at.
 pub(super) enum Check {
@@ -143,27 +144,17 @@ impl Http {
 
 /// A `HEAD`, as Distribution sends it.
 fn prepare(config: &HttpCheck) -> Result<(Client, Request), String> {
-    let client = Client::builder()
-        // A kept connection may be one that its other end has forgotten.
-        .pool_max_idle_per_host(0)
-        .build()
-        .map_err(|error| format!("cannot build the request: {}", sentence(&error)))?;
+    // A kept connection may be one that its other end has forgotten.
+    let client = outbound::client(&config.uri, None, |builder| {
+        builder
+            .pool_max_idle_per_host(0)
+            .redirect(Policy::default())
+    })
+    .map_err(|error| format!("cannot build the request: {}", sentence(&error)))?;
     let mut request = Request::new(Method::HEAD, config.uri.clone());
-    for header in &config.headers {
-        append(request.headers_mut(), header)
-            .map_err(|error| format!("invalid header {}: {error}", header.name))?;
-    }
+    *request.headers_mut() =
+        outbound::headers(&config.headers).map_err(|error| error.to_string())?;
     Ok((client, request))
-}
-
-fn append(headers: &mut HeaderMap, header: &Header) -> Result<(), Box<dyn Error>> {
-    let name = HeaderName::from_bytes(header.name.as_bytes())?;
-    for value in &header.values {
-        let mut value = HeaderValue::from_bytes(value.as_bytes())?;
-        value.set_sensitive(true);
-        headers.append(&name, value);
-    }
-    Ok(())
 }
 
 fn without_password(uri: &Url) -> String {

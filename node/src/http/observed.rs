@@ -29,6 +29,7 @@ pub(super) struct Finished {
     pub(super) received_at: SystemTime,
     // Taken when it is done.
     pub(super) in_flight: Option<RequestInFlight>,
+    pub(super) trace: Option<opentelemetry::Context>,
 }
 
 impl Finished {
@@ -100,6 +101,9 @@ impl MessageBody for Observed {
 
 impl Drop for Observed {
     fn drop(&mut self) {
+        if let Some(trace) = &self.finished.trace {
+            super::trace::end(trace, self.status);
+        }
         let in_flight = self.finished.in_flight.take();
         let Finished {
             shared,

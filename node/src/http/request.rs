@@ -2,6 +2,7 @@
 
 use std::cell::Cell;
 use std::hash::{BuildHasher, RandomState};
+use std::pin::pin;
 use std::time::SystemTime;
 
 use actix_web::body::BoxBody;
@@ -24,7 +25,7 @@ use super::transport::idle::Requests;
 use super::transport::lane::{Lane, Sent};
 use super::transport::streams::Streams;
 use super::v2::{base, blobs, lists, manifests, uploads};
-use super::{Shared, guard, token};
+use super::{Shared, events, guard, token, trace};
 use crate::error::RegistryError;
 use crate::telemetry::metrics::Handler;
 
@@ -82,9 +83,19 @@ pub(super) async fn serve(
         lane.expect_blob(handler == Handler::Blob);
     }
     let in_flight = shared.metrics.request_started(handler);
+    let trace = trace::start(&request, handler, &id);
     let answered = async {
         let (endpoint, error) = match endpoint {
-            Ok(endpoint) => match route(&shared, &request, &mut payload, &endpoint).await {
+            Ok(endpoint) => match route(
+                &shared,
+                &request,
+                &mut payload,
+                &endpoint,
+                &id,
+                trace.as_ref(),
+            )
+            .await
+            {
                 Ok(response) => {
                     if !request.method().is_safe() {
                         point(Point::Answer);
@@ -124,6 +135,7 @@ pub(super) async fn serve(
         request,
         received_at,
         in_flight: Some(in_flight),
+        trace,
     };
     response.map_body(|head, body| {
         BoxBody::new(Observed {
@@ -158,8 +170,9 @@ async fn route(
     request: &HttpRequest,
     payload: &mut Payload,
     endpoint: &Endpoint,
+    id: &str,
+    trace: Option<&opentelemetry::Context>,
 ) -> Result<HttpResponse, RegistryError> {
-    let method = request.method();
     let is_probe = matches!(endpoint, Endpoint::Alive | Endpoint::Live | Endpoint::Ready);
     if !is_probe && !shared.health.is_healthy() {
         // As Distribution: while a check fails, every request is refused.
@@ -171,6 +184,23 @@ async fn route(
         drain(payload).await;
         return Ok(refusal);
     }
+    let handled = pin!(dispatch(shared, request, payload, endpoint));
+    let response = match events::context(shared, request, id, trace) {
+        Some(context) => context.scope(handled).await?,
+        None => handled.await?,
+    };
+    events::pulled(shared, request, id, endpoint, &response);
+    Ok(response)
+}
+
+/// Calls the handler of an admitted request.
+async fn dispatch(
+    shared: &Shared,
+    request: &HttpRequest,
+    payload: &mut Payload,
+    endpoint: &Endpoint,
+) -> Result<HttpResponse, RegistryError> {
+    let method = request.method();
     // The future of a request has room for the largest of these, and is moved about: those that
     // pulls do not need lie elsewhere.
     let response = match (endpoint, method.as_str()) {

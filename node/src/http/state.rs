@@ -7,6 +7,7 @@ use actix_web::http::header::{HeaderName, HeaderValue};
 use tokio::sync::Semaphore;
 
 use super::body::{ManifestRoom, Pump};
+use super::events::EventSource;
 use super::guard::Guard;
 use super::limits::{ANSWER_BYTES_AT_WORK, STREAMS_MAX};
 use super::v2::location::Locations;
@@ -38,6 +39,7 @@ pub struct Shared {
     /// Headers that every answer gets (`http.headers`).
     pub(super) headers: Vec<(HeaderName, HeaderValue)>,
     pub(super) capacity: Capacity,
+    pub(super) events: Option<EventSource>,
     is_draining: AtomicBool,
 }
 
@@ -73,7 +75,16 @@ impl Shared {
             access_log,
             headers: pairs.collect(),
             capacity,
+            events: None,
             is_draining: AtomicBool::new(false),
+        }
+    }
+
+    /// Enables pull events, and names this node in all events.
+    pub(crate) fn with_events(self, source: EventSource) -> Self {
+        Self {
+            events: Some(source),
+            ..self
         }
     }
 

@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use actix::fut::{ActorFutureExt, WrapFuture};
 use actix::{Actor, ActorContext, AsyncContext, AtomicResponse, Context, Handler, Message};
-use roadstead_cluster::Metadata;
+use roadstead_cluster::{Metadata, RequestContext};
 use roadstead_proto::RepositoryName;
 use roadstead_proto::rpc::metadata::command::Action;
 use roadstead_proto::rpc::metadata::response::Outcome;
@@ -35,17 +35,17 @@ struct RepositoryActor {
 /// Store a manifest and set tags.
 #[derive(Message)]
 #[rtype(result = "Result<Response, RegistryError>")]
-struct PutManifest(command::PutManifest);
+struct PutManifest(command::PutManifest, RequestContext);
 
 /// Delete a manifest and its tags.
 #[derive(Message)]
 #[rtype(result = "Result<Response, RegistryError>")]
-struct DeleteManifest(command::DeleteManifest);
+struct DeleteManifest(command::DeleteManifest, RequestContext);
 
 /// Delete a tag.
 #[derive(Message)]
 #[rtype(result = "Result<Response, RegistryError>")]
-struct DeleteTag(command::DeleteTag);
+struct DeleteTag(command::DeleteTag, RequestContext);
 
 /// End, to make room for another.
 #[derive(Message)]
@@ -56,9 +56,9 @@ type Answer = AtomicResponse<RepositoryActor, Result<Response, RegistryError>>;
 
 impl RepositoryActor {
     /// Proposes while later messages wait: what came first happens first.
-    fn write(&self, action: Action) -> Answer {
+    fn write(&self, action: Action, request: RequestContext) -> Answer {
         let metadata = self.metadata.clone();
-        let proposed = async move { propose(&metadata, action).await };
+        let proposed = request.scope(async move { propose(&metadata, action).await });
         AtomicResponse::new(Box::pin(proposed.into_actor(self).map(
             |answer, actor, _context| {
                 actor.used = Instant::now();
@@ -108,16 +108,24 @@ impl Actor for RepositoryActor {
 impl Handler<PutManifest> for RepositoryActor {
     type Result = Answer;
 
-    fn handle(&mut self, PutManifest(put): PutManifest, _context: &mut Context<Self>) -> Answer {
-        self.write(Action::PutManifest(put))
+    fn handle(
+        &mut self,
+        PutManifest(put, request): PutManifest,
+        _context: &mut Context<Self>,
+    ) -> Answer {
+        self.write(Action::PutManifest(put), request)
     }
 }
 
 impl Handler<DeleteTag> for RepositoryActor {
     type Result = Answer;
 
-    fn handle(&mut self, DeleteTag(delete): DeleteTag, _context: &mut Context<Self>) -> Answer {
-        self.write(Action::DeleteTag(delete))
+    fn handle(
+        &mut self,
+        DeleteTag(delete, request): DeleteTag,
+        _context: &mut Context<Self>,
+    ) -> Answer {
+        self.write(Action::DeleteTag(delete), request)
     }
 }
 
@@ -133,7 +141,7 @@ impl Handler<DeleteManifest> for RepositoryActor {
     type Result = Answer;
 
     fn handle(&mut self, message: DeleteManifest, _context: &mut Context<Self>) -> Answer {
-        let DeleteManifest(delete) = message;
+        let DeleteManifest(delete, request) = message;
         let metadata = self.metadata.clone();
         let deleted = async move {
             let response = propose(&metadata, Action::DeleteManifest(delete.clone())).await?;
@@ -144,7 +152,7 @@ impl Handler<DeleteManifest> for RepositoryActor {
                 _ => Ok(response),
             }
         };
-        AtomicResponse::new(Box::pin(deleted.into_actor(self).map(
+        AtomicResponse::new(Box::pin(request.scope(deleted).into_actor(self).map(
             |answer, actor, _context| {
                 actor.used = Instant::now();
                 answer
@@ -183,7 +191,10 @@ impl Repositories {
         repository: &RepositoryName,
         put: command::PutManifest,
     ) -> Result<Response, RegistryError> {
-        self.ask(repository, || PutManifest(put.clone())).await
+        self.ask(repository, || {
+            PutManifest(put.clone(), RequestContext::current())
+        })
+        .await
     }
 
     /// Deletes a manifest and the tags that point at it.
@@ -192,8 +203,10 @@ impl Repositories {
         repository: &RepositoryName,
         delete: command::DeleteManifest,
     ) -> Result<Response, RegistryError> {
-        self.ask(repository, || DeleteManifest(delete.clone()))
-            .await
+        self.ask(repository, || {
+            DeleteManifest(delete.clone(), RequestContext::current())
+        })
+        .await
     }
 
     /// Deletes a tag.
@@ -202,7 +215,10 @@ impl Repositories {
         repository: &RepositoryName,
         delete: command::DeleteTag,
     ) -> Result<Response, RegistryError> {
-        self.ask(repository, || DeleteTag(delete.clone())).await
+        self.ask(repository, || {
+            DeleteTag(delete.clone(), RequestContext::current())
+        })
+        .await
     }
 
     /// Asks the actor of a repository. One that ended just now, because it was idle, is started

@@ -65,6 +65,7 @@ impl Serving {
             logs,
             metrics,
             folders,
+            ..
         } = environment;
         show_raft(metrics, metadata.clone());
         telemetry::cluster::register(metrics, metadata.clone(), runtime.handle());
@@ -106,6 +107,7 @@ impl Serving {
             folders.metadata.clone(),
         ));
 
+        let events = super::events::start(environment, &metadata, &listeners.http.socket);
         let tools = admin::Tools {
             metadata: metadata.clone(),
             collector: collector.clone(),
@@ -115,9 +117,13 @@ impl Serving {
             is_read_only: config.storage.is_read_only,
             log_filter: logs.filter(),
         };
-        let administration =
-            Administration::start(listeners.administration, tools, runtime.handle())
-                .map_err(system_error("serve the admin API"))?;
+        let administration = Administration::start_with(
+            listeners.administration,
+            tools,
+            events.notifier.clone(),
+            runtime.handle(),
+        )
+        .map_err(system_error("serve the admin API"))?;
 
         let health = Health::start(&config.health, Arc::clone(&store), runtime.handle());
         let registry = Registry::new(
@@ -141,7 +147,7 @@ impl Serving {
             &config.http,
             *capacity,
         );
-        let shared = Arc::new(shared.with_guard(http_guard));
+        let shared = Arc::new(shared.with_guard(http_guard).with_events(events));
         let server = Server::start_on(listeners.http, &config.http, &shared);
         let server = server.map_err(system_error("serve clients"))?;
         let debug_server = match (listeners.debug, &config.http.debug) {

@@ -84,7 +84,8 @@ impl Locations {
         locations.absolute(request, "v2/token")
     }
 
-    fn absolute(&self, request: &HttpRequest, below: &str) -> String {
+    /// The URL of a path below the prefix.
+    pub(crate) fn absolute(&self, request: &HttpRequest, below: &str) -> String {
         if let Some(host) = &self.host {
             return format!("{}/{below}", host.as_str().trim_end_matches('/'));
         }

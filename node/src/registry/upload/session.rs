@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use actix::fut::{self, ActorFutureExt, WrapFuture};
 use actix::{Actor, ActorContext, Addr, AsyncContext, AtomicResponse, Context, Handler, Message};
-use roadstead_cluster::milliseconds;
+use roadstead_cluster::{RequestContext, milliseconds};
 use roadstead_proto::{Digest, UploadId};
 use tokio::time::Instant;
 
@@ -72,7 +72,7 @@ fn ms_between(began: Instant, now: Instant) -> u64 {
 /// end-5: take in a chunk; answers the acknowledged offset.
 #[derive(Debug, Message)]
 #[rtype(result = "Result<u64, RegistryError>")]
-pub(super) struct Append(pub(super) Chunk);
+pub(super) struct Append(pub(super) Chunk, pub(super) RequestContext);
 
 /// end-6: take in a last chunk, if there is one, and make the upload a blob.
 #[derive(Debug, Message)]
@@ -82,6 +82,7 @@ pub(super) struct Commit {
     pub(super) digest: Digest,
     /// The chunk that the request carries.
     pub(super) chunk: Chunk,
+    pub(super) request: RequestContext,
 }
 
 /// end-13: acknowledge all that came in; answers the offset.
@@ -183,12 +184,14 @@ impl Handler<Append> for UploadSession {
     type Result = AtomicResponse<Self, Result<u64, RegistryError>>;
 
     fn handle(&mut self, append: Append, _context: &mut Context<Self>) -> Self::Result {
-        self.work(|mut upload| async move {
-            let result = match upload.append(append.0).await {
-                Ok(()) => upload.acknowledge().await,
-                Err(failure) => Err(failure),
-            };
-            settle(upload, result)
+        self.work(|mut upload| {
+            append.1.scope(async move {
+                let result = match upload.append(append.0).await {
+                    Ok(()) => upload.acknowledge().await,
+                    Err(failure) => Err(failure),
+                };
+                settle(upload, result)
+            })
         })
     }
 }
@@ -197,12 +200,14 @@ impl Handler<Commit> for UploadSession {
     type Result = AtomicResponse<Self, Result<(), RegistryError>>;
 
     fn handle(&mut self, commit: Commit, _context: &mut Context<Self>) -> Self::Result {
-        self.work(|mut upload| async move {
-            upload.expect(commit.digest.algorithm());
-            match upload.append(commit.chunk).await {
-                Ok(()) => (None, upload.commit(&commit.digest).await),
-                Err(failure) => settle(upload, Err(failure)),
-            }
+        self.work(|mut upload| {
+            commit.request.scope(async move {
+                upload.expect(commit.digest.algorithm());
+                match upload.append(commit.chunk).await {
+                    Ok(()) => (None, upload.commit(&commit.digest).await),
+                    Err(failure) => settle(upload, Err(failure)),
+                }
+            })
         })
     }
 }

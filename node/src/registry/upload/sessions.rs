@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use actix::{Actor, Addr, AsyncContext, Context, Handler, Message, MessageResponse, MessageResult};
+use roadstead_cluster::RequestContext;
 use roadstead_proto::rpc::state;
 use roadstead_proto::{Algorithm, Digest, RepositoryName, UploadId};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -268,7 +269,7 @@ impl Uploads {
         let session = self.session(repository, id).await?;
         session
             .mailbox
-            .ask(Append(chunk))
+            .ask(Append(chunk, RequestContext::current()))
             .await
             .map_err(session_error)?
     }
@@ -283,7 +284,7 @@ impl Uploads {
     ) -> Result<(), RegistryError> {
         let (uploads, repository, digest) = (self.clone(), repository.clone(), digest.clone());
         let work = async move { uploads.commit_or_cancel(&repository, &digest, chunk).await };
-        let worked = actix_rt::spawn(work).await;
+        let worked = actix_rt::spawn(RequestContext::current().scope(work)).await;
         worked.unwrap_or(Err(RegistryError::UploadMoving))
     }
 
@@ -297,6 +298,7 @@ impl Uploads {
         let commit = Commit {
             digest: digest.clone(),
             chunk,
+            request: RequestContext::current(),
         };
         let committed = match self.session(repository, id).await {
             Ok(session) => session
@@ -339,6 +341,7 @@ impl Uploads {
         let commit = Commit {
             digest: digest.clone(),
             chunk,
+            request: RequestContext::current(),
         };
         match session.mailbox.ask(commit).await {
             Ok(Err(RegistryError::UploadMoving)) | Err(Undelivered::Closed) => {

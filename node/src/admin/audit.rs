@@ -1,0 +1,162 @@
+//! Records administration calls in the audit log.
+//!
+//! Every method is recorded unless it is known to be a query, so a new one cannot be forgotten.
+
+use std::convert::Infallible;
+use std::sync::{Arc, OnceLock};
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use futures::future::BoxFuture;
+use roadstead_cluster::{Metadata, RequestContext, events};
+use roadstead_proto::rpc::metadata::command::Action;
+use roadstead_proto::rpc::state::{AdminCall, Caller};
+use tokio::sync::oneshot;
+use tokio::time::timeout;
+use tonic::body::Body;
+use tonic::codegen::Service;
+use tonic::codegen::http::header::USER_AGENT;
+use tonic::codegen::http::{Request, Response};
+use tonic::server::NamedService;
+use tonic::transport::server::TcpConnectInfo;
+use tonic::{Code, Status};
+
+use crate::audit::field;
+use crate::error::with_causes;
+
+/// Name prefixes of the methods that are not recorded.
+const QUERIES: [&str; 4] = ["Get", "List", "Explain", "Hash"];
+
+/// How long a response waits for its entry. Some calls must work without a quorum.
+const RECORD_TIMEOUT: Duration = Duration::from_secs(2);
+
+tokio::task_local! {
+    static ARGUMENTS: Arc<OnceLock<String>>;
+}
+
+/// Adds the arguments of the current call to its audit entry. They must not contain secrets.
+pub(super) fn arguments(text: String) {
+    // Fails only outside an audited call.
+    let _ = ARGUMENTS.try_with(|arguments| arguments.set(field(text)));
+}
+
+/// A gRPC service whose calls are audited.
+#[derive(Debug, Clone)]
+pub(super) struct Audited<S> {
+    service: S,
+    metadata: Metadata,
+}
+
+impl<S> Audited<S> {
+    pub(super) fn new(service: S, metadata: &Metadata) -> Self {
+        Self {
+            service,
+            metadata: metadata.clone(),
+        }
+    }
+
+    fn caller(&self, request: &Request<Body>) -> Caller {
+        // The cluster port identifies its clients; the local port knows only their address.
+        let mut caller: Caller = request.extensions().get().cloned().unwrap_or_default();
+        if let Some(address) = request
+            .extensions()
+            .get()
+            .and_then(TcpConnectInfo::remote_addr)
+        {
+            caller.address = address.to_string();
+        }
+        Caller {
+            user_agent: request
+                .headers()
+                .get(USER_AGENT)
+                .map(field)
+                .unwrap_or_default(),
+            node_instance: self.metadata.identity().instance.to_string(),
+            ..caller
+        }
+    }
+}
+
+impl<S: NamedService> NamedService for Audited<S> {
+    const NAME: &'static str = S::NAME;
+}
+
+impl<S> Service<Request<Body>> for Audited<S>
+where
+    S: Service<Request<Body>, Response = Response<Body>, Error = Infallible>,
+    S::Future: Send + 'static,
+{
+    type Response = Response<Body>;
+    type Error = Infallible;
+    type Future = BoxFuture<'static, Result<Self::Response, Infallible>>;
+
+    fn poll_ready(&mut self, context: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
+        self.service.poll_ready(context)
+    }
+
+    fn call(&mut self, request: Request<Body>) -> Self::Future {
+        let method = field(request.uri().path().rsplit('/').next().unwrap_or_default());
+        if QUERIES.iter().any(|prefix| method.starts_with(prefix)) {
+            return Box::pin(self.service.call(request));
+        }
+        let caller = Arc::new(self.caller(&request));
+        let context = RequestContext {
+            caller: Some(Arc::clone(&caller)),
+            trace: None,
+        };
+        let arguments = Arc::<OnceLock<String>>::default();
+        let handled = ARGUMENTS.scope(Arc::clone(&arguments), self.service.call(request));
+        let (finish, finished) = oneshot::channel();
+        let metadata = self.metadata.clone();
+        // A separate task, so that a client cannot avoid the entry by disconnecting.
+        let recorded = tokio::spawn(context.clone().scope(async move {
+            let error = match finished.await.unwrap_or(Code::Cancelled) {
+                Code::Ok => String::new(),
+                code => format!("{code:?}"),
+            };
+            let arguments = arguments.get().cloned().unwrap_or_default();
+            record(
+                &metadata,
+                &caller,
+                AdminCall {
+                    method,
+                    arguments,
+                    error,
+                },
+            )
+            .await;
+        }));
+        Box::pin(async move {
+            let response = context.scope(handled).await?;
+            let status = Status::from_header_map(response.headers());
+            let _ = finish.send(status.map_or(Code::Ok, |status| status.code()));
+            let _ = timeout(RECORD_TIMEOUT, recorded).await;
+            Ok(response)
+        })
+    }
+}
+
+async fn record(metadata: &Metadata, caller: &Caller, call: AdminCall) {
+    tracing::info!(
+        method = call.method,
+        arguments = call.arguments,
+        status = if call.error.is_empty() {
+            "Ok"
+        } else {
+            &call.error
+        },
+        user = caller.user,
+        address = caller.address,
+        "administration call"
+    );
+    if metadata
+        .feature_level()
+        .is_ok_and(|level| level >= events::LEVEL)
+        && let Err(error) = metadata.propose(Action::RecordAdminCall(call)).await
+    {
+        tracing::warn!(
+            error = with_causes(&error),
+            "failed to write an audit entry"
+        );
+    }
+}

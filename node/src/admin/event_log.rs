@@ -1,0 +1,152 @@
+//! The `Events` service: webhooks, the audit log and tag history.
+
+use std::fmt::Display;
+use std::str::FromStr;
+
+use roadstead_proto::Digest;
+use roadstead_proto::rpc::events::events_server::Events;
+use roadstead_proto::rpc::events::{
+    AuditEntry, AuditPage, Endpoint, ListAuditEntriesRequest, ListEndpointsRequest,
+    ListEndpointsResponse, ListTagHistoryRequest, RestoreTagRequest, RestoreTagResponse,
+    SkipEventsRequest, SkipEventsResponse, TestEndpointRequest, TestEndpointResponse,
+};
+use roadstead_proto::rpc::state::Event;
+use tonic::{Request, Response, Status};
+
+use super::audit::arguments;
+use super::{Answer, Tools, page_length, status};
+use crate::audit::{self, Filter, Page};
+use crate::notifications::{Error, Notifier};
+
+#[derive(Debug)]
+pub(super) struct Service {
+    pub(super) tools: Tools,
+    pub(super) notifier: Notifier,
+}
+
+#[tonic::async_trait]
+impl Events for Service {
+    async fn list_endpoints(
+        &self,
+        _request: Request<ListEndpointsRequest>,
+    ) -> Answer<ListEndpointsResponse> {
+        let backlogs = self.notifier.backlogs().await.map_err(failed)?;
+        let endpoints = backlogs.into_iter().map(|backlog| Endpoint {
+            is_configured: self.notifier.is_configured(&backlog.endpoint),
+            name: backlog.endpoint,
+            backlog: backlog.length,
+            oldest_age_ms: backlog.oldest_age_ms,
+            dropped: backlog.cursor.dropped,
+            last_error: backlog.cursor.error,
+        });
+        let endpoints = endpoints.collect();
+        Ok(Response::new(ListEndpointsResponse { endpoints }))
+    }
+
+    async fn test_endpoint(
+        &self,
+        request: Request<TestEndpointRequest>,
+    ) -> Answer<TestEndpointResponse> {
+        let name = request.into_inner().name;
+        arguments(format!("endpoint={name}"));
+        let http_status = self.notifier.test(&name).await.map_err(failed)?.into();
+        Ok(Response::new(TestEndpointResponse { http_status }))
+    }
+
+    async fn skip_events(&self, request: Request<SkipEventsRequest>) -> Answer<SkipEventsResponse> {
+        let SkipEventsRequest { name, all } = request.into_inner();
+        arguments(format!("endpoint={name} all={all}"));
+        let skipped = self.notifier.skip(&name, all).await.map_err(failed)?;
+        Ok(Response::new(SkipEventsResponse { skipped }))
+    }
+
+    async fn list_audit_entries(
+        &self,
+        request: Request<ListAuditEntriesRequest>,
+    ) -> Answer<AuditPage> {
+        let request = request.into_inner();
+        let filter = Filter {
+            repository: parse_optional(&request.repository)?,
+            user: parse_optional(&request.user)?,
+            unix_ms: request.since_unix_ms..request.until_unix_ms.unwrap_or(u64::MAX),
+        };
+        let limit = page_length(request.limit);
+        let found = audit::search(&self.tools.metadata, &filter, request.before, limit);
+        found.await.map(page).map_err(status::of_metadata)
+    }
+
+    async fn list_tag_history(&self, request: Request<ListTagHistoryRequest>) -> Answer<AuditPage> {
+        let request = request.into_inner();
+        let (repository, tag) = (parse(&request.repository)?, parse(&request.tag)?);
+        let (metadata, limit) = (&self.tools.metadata, page_length(request.limit));
+        let found = audit::tag_history(metadata, &repository, &tag, request.before, limit);
+        found.await.map(page).map_err(status::of_metadata)
+    }
+
+    async fn restore_tag(&self, request: Request<RestoreTagRequest>) -> Answer<RestoreTagResponse> {
+        let request = request.into_inner();
+        let (repository, tag) = (parse(&request.repository)?, parse(&request.tag)?);
+        arguments(format!("tag={repository}:{tag}"));
+        self.tools.check_write()?;
+        let metadata = &self.tools.metadata;
+        let digest = match parse_optional::<Digest>(&request.digest)? {
+            Some(digest) => digest.to_string(),
+            None => audit::previous_digest(metadata, &repository, &tag)
+                .await
+                .map_err(status::of_metadata)?
+                .ok_or_else(|| {
+                    Status::not_found(format!("{repository}:{tag} has no recorded earlier value"))
+                })?,
+        };
+        let restored = audit::restore_tag(metadata, &repository, &tag, &digest).await;
+        restored.map_err(|error| status::of(&error))?;
+        Ok(Response::new(RestoreTagResponse { digest }))
+    }
+}
+
+fn parse<T: FromStr<Err: Display>>(text: &str) -> Result<T, Status> {
+    T::from_str(text).map_err(|error| Status::invalid_argument(error.to_string()))
+}
+
+fn parse_optional<T: FromStr<Err: Display>>(text: &str) -> Result<Option<T>, Status> {
+    (!text.is_empty()).then(|| parse(text)).transpose()
+}
+
+fn failed(error: Error) -> Status {
+    match error {
+        Error::Metadata(error) => status::of_metadata(error),
+        Error::Unknown(_) => Status::not_found(error.to_string()),
+        _ => Status::unavailable(error.to_string()),
+    }
+}
+
+fn page(page: Page) -> Response<AuditPage> {
+    Response::new(AuditPage {
+        entries: page.events.into_iter().map(entry).collect(),
+        next: page.next,
+    })
+}
+
+fn entry(event: Event) -> AuditEntry {
+    let action = audit::action(&event);
+    let caller = event.caller.unwrap_or_default();
+    let call = event.admin_call.unwrap_or_default();
+    AuditEntry {
+        sequence: event.sequence,
+        at_unix_ms: event.at_unix_ms,
+        action,
+        repository: event.repository,
+        tag: event.tag,
+        digest: event.digest,
+        previous_digest: event.previous_digest,
+        detail: match event.from_repository.as_str() {
+            "" => call.arguments,
+            from => format!("from={from}"),
+        },
+        error: call.error,
+        user: caller.user,
+        address: caller.address,
+        user_agent: caller.user_agent,
+        request_id: caller.request_id,
+    }
+}

@@ -1,0 +1,184 @@
+//! `roadstead audit`: search the audit log.
+
+use std::io;
+
+use chrono::{DateTime, NaiveDate, NaiveTime};
+use clap::{Args, Subcommand, value_parser};
+use roadstead_cluster::{milliseconds, unix_ms};
+use roadstead_proto::rpc::events::events_client::EventsClient;
+use roadstead_proto::rpc::events::{AuditEntry, AuditPage, ListAuditEntriesRequest};
+use serde_json::{Value, json};
+use tonic::{Response, Status};
+
+use super::format::time;
+use super::remote::{EXIT_CODES, Failure, Node, Options, Output, print_either};
+use super::say;
+use super::table::{Table, left};
+
+#[derive(Debug, Args)]
+#[command(after_help = EXIT_CODES)]
+pub(super) struct Arguments {
+    #[command(flatten)]
+    options: Options,
+    #[command(subcommand)]
+    command: Command,
+}
+
+#[derive(Debug, Subcommand)]
+enum Command {
+    /// List changes and administration calls, newest first.
+    List {
+        /// Show only repositories that match this name or glob.
+        #[arg(long, value_name = "GLOB")]
+        repository: Option<String>,
+        /// Show only this user.
+        #[arg(long)]
+        user: Option<String>,
+        /// Start at this time: an age such as 24h, a UTC date, or an RFC 3339 timestamp.
+        #[arg(long, value_name = "TIME", value_parser = parse_time)]
+        since: Option<u64>,
+        /// End before this time.
+        #[arg(long, value_name = "TIME", value_parser = parse_time)]
+        until: Option<u64>,
+        #[command(flatten)]
+        paging: Paging,
+    },
+}
+
+#[derive(Debug, Args)]
+pub(super) struct Paging {
+    /// Show at most this many entries.
+    #[arg(long, default_value_t = 100, value_parser = value_parser!(u32).range(1..=100_000))]
+    limit: u32,
+    /// Continue with the entries before this sequence number.
+    #[arg(long, value_name = "SEQUENCE")]
+    before: Option<u64>,
+}
+
+impl Paging {
+    /// Calls `fetch(before, limit)` until there are enough entries or no more pages.
+    pub(super) async fn collect(
+        self,
+        mut fetch: impl AsyncFnMut(Option<u64>, u32) -> Result<Response<AuditPage>, Status>,
+    ) -> Result<AuditPage, Status> {
+        let mut all = fetch(self.before, self.limit).await?.into_inner();
+        while all.next.is_some() && all.entries.len() < self.limit as usize {
+            let missing = self.limit - all.entries.len() as u32;
+            let page = fetch(all.next, missing).await?.into_inner();
+            all.entries.extend(page.entries);
+            all.next = page.next;
+        }
+        Ok(all)
+    }
+}
+
+fn parse_time(text: &str) -> Result<u64, &'static str> {
+    if let Ok(age) = humantime::parse_duration(text) {
+        return Ok(unix_ms().saturating_sub(milliseconds(age)));
+    }
+    let time = match text.parse::<NaiveDate>() {
+        Ok(date) => Ok(date.and_time(NaiveTime::MIN).and_utc()),
+        Err(_) => text.parse::<DateTime<_>>(),
+    };
+    let time =
+        time.map_err(|_| "expected a time such as 24h, 2026-01-31 or 2026-01-31T12:00:00Z")?;
+    Ok(time.timestamp_millis().try_into().unwrap_or(0))
+}
+
+pub(super) async fn run(Arguments { options, command }: Arguments) -> Result<(), Failure> {
+    let Command::List {
+        repository,
+        user,
+        since,
+        until,
+        paging,
+    } = command;
+    let node = Node::connect(&options).await?;
+    let mut client = EventsClient::new(node.channel.clone());
+    let page = paging.collect(async |before, limit| {
+        let request = ListAuditEntriesRequest {
+            repository: repository.clone().unwrap_or_default(),
+            user: user.clone().unwrap_or_default(),
+            since_unix_ms: since.unwrap_or_default(),
+            until_unix_ms: until,
+            before,
+            limit,
+        };
+        client.list_audit_entries(request).await
+    });
+    let page = page.await.map_err(|status| node.failed(&status))?;
+    let mut table = Table::new(&["TIME", "USER", "ADDRESS", "ACTION", "TARGET"].map(left));
+    for entry in &page.entries {
+        table.row([
+            time(entry.at_unix_ms),
+            or_dash(&entry.user),
+            or_dash(&entry.address),
+            entry.action.clone(),
+            target(entry),
+        ]);
+    }
+    print_page(options.output, &page, &table)
+}
+
+pub(super) fn or_dash(text: &str) -> String {
+    if text.is_empty() { "-" } else { text }.to_owned()
+}
+
+fn target(entry: &AuditEntry) -> String {
+    let mut text = entry.repository.clone();
+    for (prefix, part) in [
+        (":", &entry.tag),
+        ("@", &entry.digest),
+        (" ", &entry.detail),
+        (" failed: ", &entry.error),
+    ] {
+        if !part.is_empty() {
+            text.extend([prefix, part]);
+        }
+    }
+    text.trim_start().to_owned()
+}
+
+pub(super) fn print_page(output: Output, page: &AuditPage, table: &Table) -> Result<(), Failure> {
+    let entries: Vec<_> = page.entries.iter().map(document).collect();
+    let document = json!({ "entries": entries, "next": page.next });
+    print_either(output, &document, &table.to_string())?;
+    if let (Output::Table, Some(next)) = (output, page.next) {
+        say(
+            io::stderr(),
+            &format!("for older entries, add --before {next}"),
+        );
+    }
+    Ok(())
+}
+
+fn document(entry: &AuditEntry) -> Value {
+    json!({
+        "sequence": entry.sequence,
+        "at_unix_ms": entry.at_unix_ms,
+        "action": entry.action,
+        "repository": entry.repository,
+        "tag": entry.tag,
+        "digest": entry.digest,
+        "previous_digest": entry.previous_digest,
+        "detail": entry.detail,
+        "error": entry.error,
+        "user": entry.user,
+        "address": entry.address,
+        "user_agent": entry.user_agent,
+        "request_id": entry.request_id,
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn times_are_dates_timestamps_or_what_the_table_shows() {
+        for text in ["1970-01-02", "1970-01-02T01:00:00+01:00", &time(86_400_000)] {
+            assert_eq!(parse_time(text), Ok(86_400_000), "{text}");
+        }
+        assert!(parse_time("yesterday").is_err());
+    }
+}

@@ -1,0 +1,109 @@
+//! `roadstead notifications`: inspect and control webhook delivery.
+
+use clap::{Args, Subcommand};
+use roadstead_proto::rpc::events::events_client::EventsClient;
+use roadstead_proto::rpc::events::{
+    Endpoint, ListEndpointsRequest, SkipEventsRequest, TestEndpointRequest,
+};
+use serde_json::{Value, json};
+
+use super::format::{age, count};
+use super::remote::{EXIT_CODES, Failure, Node, Options, print_either};
+use super::table::{Table, left, right};
+
+#[derive(Debug, Args)]
+#[command(after_help = EXIT_CODES)]
+pub(super) struct Arguments {
+    #[command(flatten)]
+    options: Options,
+    #[command(subcommand)]
+    command: Command,
+}
+
+#[derive(Debug, Subcommand)]
+enum Command {
+    /// Show the backlog and last error of each endpoint.
+    Status,
+    /// Send a test event to an endpoint.
+    Test {
+        /// Endpoint name.
+        name: String,
+    },
+    /// Discard the oldest undelivered event of an endpoint.
+    Skip {
+        /// Endpoint name.
+        name: String,
+        /// Discard the whole backlog. Also removes an endpoint that is no longer configured.
+        #[arg(long)]
+        all: bool,
+    },
+}
+
+pub(super) async fn run(Arguments { options, command }: Arguments) -> Result<(), Failure> {
+    let node = Node::connect(&options).await?;
+    let mut client = EventsClient::new(node.channel.clone());
+    let failed = |status| node.failed(&status);
+    let (document, text) = match command {
+        Command::Status => {
+            let response = client.list_endpoints(ListEndpointsRequest {}).await;
+            let endpoints = response.map_err(failed)?.into_inner().endpoints;
+            let documents: Vec<_> = endpoints.iter().map(document).collect();
+            (json!({ "endpoints": documents }), table(endpoints))
+        }
+        Command::Test { name } => {
+            let response = client.test_endpoint(TestEndpointRequest { name }).await;
+            let status = response.map_err(failed)?.into_inner().http_status;
+            (
+                json!({ "http_status": status }),
+                format!("test event accepted with status {status}"),
+            )
+        }
+        Command::Skip { name, all } => {
+            let response = client.skip_events(SkipEventsRequest { name, all }).await;
+            let skipped = response.map_err(failed)?.into_inner().skipped;
+            (
+                json!({ "skipped": skipped }),
+                format!("skipped {}", count(skipped, "event")),
+            )
+        }
+    };
+    print_either(options.output, &document, &text)
+}
+
+fn document(endpoint: &Endpoint) -> Value {
+    json!({
+        "name": endpoint.name,
+        "is_configured": endpoint.is_configured,
+        "backlog": endpoint.backlog,
+        "oldest_age_ms": endpoint.oldest_age_ms,
+        "dropped": endpoint.dropped,
+        "last_error": endpoint.last_error,
+    })
+}
+
+fn table(endpoints: Vec<Endpoint>) -> String {
+    let mut table = Table::new(&[
+        left("ENDPOINT"),
+        left("STATE"),
+        right("BACKLOG"),
+        right("OLDEST"),
+        right("DROPPED"),
+        left("LAST ERROR"),
+    ]);
+    for endpoint in endpoints {
+        let state = match (endpoint.is_configured, endpoint.last_error.is_empty()) {
+            (false, _) => "not configured",
+            (true, false) => "failing",
+            (true, true) => "ok",
+        };
+        table.row([
+            endpoint.name,
+            state.to_owned(),
+            endpoint.backlog.to_string(),
+            age(endpoint.oldest_age_ms),
+            endpoint.dropped.to_string(),
+            endpoint.last_error,
+        ]);
+    }
+    table.to_string()
+}

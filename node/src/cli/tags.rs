@@ -1,0 +1,114 @@
+//! `roadstead tag`: show the history of a tag, and restore an earlier value.
+
+use clap::{Args, Subcommand};
+use roadstead_proto::Digest;
+use roadstead_proto::rpc::events::events_client::EventsClient;
+use roadstead_proto::rpc::events::{ListTagHistoryRequest, RestoreTagRequest};
+use serde_json::json;
+
+use super::audit::{Paging, or_dash, print_page};
+use super::format::time;
+use super::remote::{EXIT_CODES, Failure, Node, Options, Output, print_either};
+use super::table::{Table, left};
+
+#[derive(Debug, Args)]
+#[command(after_help = EXIT_CODES)]
+pub(super) struct Arguments {
+    #[command(flatten)]
+    options: Options,
+    #[command(subcommand)]
+    command: Command,
+}
+
+#[derive(Debug, Subcommand)]
+enum Command {
+    /// Show what a tag has pointed to, newest first.
+    History {
+        /// The tag, such as team/app:latest.
+        #[arg(value_name = "REPOSITORY:TAG", value_parser = parse_name)]
+        name: Name,
+        #[command(flatten)]
+        paging: Paging,
+    },
+    /// Point a tag back at an earlier manifest.
+    Restore {
+        /// The tag, such as team/app:latest.
+        #[arg(value_name = "REPOSITORY:TAG", value_parser = parse_name)]
+        name: Name,
+        /// Manifest digest. Defaults to the tag's previous value.
+        digest: Option<Digest>,
+    },
+}
+
+/// A repository and a tag.
+type Name = (String, String);
+
+fn parse_name(text: &str) -> Result<Name, &'static str> {
+    let (repository, tag) = text.split_once(':').ok_or("expected REPOSITORY:TAG")?;
+    Ok((repository.to_owned(), tag.to_owned()))
+}
+
+pub(super) async fn run(Arguments { options, command }: Arguments) -> Result<(), Failure> {
+    let node = Node::connect(&options).await?;
+    match command {
+        Command::History { name, paging } => history(node, options.output, name, paging).await,
+        Command::Restore { name, digest } => restore(node, options.output, name, digest).await,
+    }
+}
+
+async fn history(node: Node, output: Output, name: Name, paging: Paging) -> Result<(), Failure> {
+    let mut client = EventsClient::new(node.channel.clone());
+    let page = paging.collect(async |before, limit| {
+        let (repository, tag) = name.clone();
+        client
+            .list_tag_history(ListTagHistoryRequest {
+                repository,
+                tag,
+                before,
+                limit,
+            })
+            .await
+    });
+    let page = page.await.map_err(|status| node.failed(&status))?;
+    let mut table = Table::new(&["TIME", "USER", "CHANGE", "DIGEST"].map(left));
+    for entry in &page.entries {
+        let (change, digest) = match (entry.previous_digest.as_str(), entry.digest.as_str()) {
+            (previous, "") => ("deleted", previous),
+            ("", digest) => ("created", digest),
+            (_, digest) => ("moved", digest),
+        };
+        table.row([
+            time(entry.at_unix_ms),
+            or_dash(&entry.user),
+            change.to_owned(),
+            digest.to_owned(),
+        ]);
+    }
+    print_page(output, &page, &table)
+}
+
+async fn restore(
+    node: Node,
+    output: Output,
+    (repository, tag): Name,
+    digest: Option<Digest>,
+) -> Result<(), Failure> {
+    let request = RestoreTagRequest {
+        repository: repository.clone(),
+        tag: tag.clone(),
+        digest: digest.map(|it| it.to_string()).unwrap_or_default(),
+    };
+    let response = EventsClient::new(node.channel.clone())
+        .restore_tag(request)
+        .await;
+    let digest = response
+        .map_err(|status| node.failed(&status))?
+        .into_inner()
+        .digest;
+    let document = json!({ "repository": repository, "tag": tag, "digest": digest });
+    print_either(
+        output,
+        &document,
+        &format!("{repository}:{tag} now points to {digest}"),
+    )
+}

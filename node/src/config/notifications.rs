@@ -1,0 +1,227 @@
+//! The `notifications` section: webhook endpoints.
+
+use std::fmt;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use roadstead_proto::RepositoryGlob;
+use url::Url;
+
+use super::headers::{self, Header};
+use super::reader::{Section, expected};
+use super::schema::{Key, Shape};
+
+const ENDPOINTS_MAX: usize = 100;
+const NAME_BYTES_MAX: usize = 128;
+const THRESHOLD: u32 = 10;
+const ACTIONS: [&str; 4] = ["push", "pull", "mount", "delete"];
+
+pub(super) const KEYS: &[Key] = &[
+    Key::section("events", EVENTS).field("eventconfig"),
+    Key::list("endpoints", &Shape::Section(ENDPOINT)),
+];
+
+const EVENTS: &[Key] = &[Key::boolean(
+    "includereferences",
+    "List what a manifest refers to in its events.",
+)
+.default("false")];
+
+const ENDPOINT: &[Key] = &[
+    Key::string(
+        "name",
+        "Unique name that identifies the endpoint's backlog. Required.",
+    ),
+    Key::boolean("disabled", "Send nothing to this endpoint.").default("false"),
+    Key::string(
+        "url",
+        "`http` or `https` URL that receives events. Required.",
+    ),
+    Key::headers("headers", "Request headers."),
+    Key::duration("timeout", "Timeout of one request.").default("1s"),
+    Key::integer(
+        "threshold",
+        "Consecutive failures before `backoff` applies.",
+    )
+    .default("10"),
+    Key::duration(
+        "backoff",
+        "Delay between attempts after `threshold` failures.",
+    )
+    .default("1s"),
+    Key::strings("ignoredmediatypes", "Same as `ignore.mediatypes`."),
+    Key::section("ignore", IGNORE),
+    Key::strings(
+        "repositories",
+        "Send events only for repositories that match one of these globs.",
+    ),
+    Key::string(
+        "secret",
+        "Key for the HMAC-SHA256 signature of each request.",
+    ),
+    Key::string(
+        "ca",
+        "PEM file of additional certificate authorities to trust.",
+    ),
+];
+
+const IGNORE: &[Key] = &[
+    Key::strings("mediatypes", "Target media types to exclude."),
+    Key::strings(
+        "actions",
+        "Actions to exclude: `push`, `pull`, `mount` or `delete`.",
+    ),
+    Key::strings("repositories", "Repository globs to exclude."),
+];
+
+/// Webhook settings.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Notifications {
+    pub(crate) includes_references: bool,
+    /// The endpoints that are not disabled.
+    pub(crate) endpoints: Vec<Webhook>,
+}
+
+/// One endpoint. The URL, headers and secret are confidential.
+#[derive(Clone, PartialEq, Eq)]
+pub(crate) struct Webhook {
+    pub(crate) name: String,
+    pub(crate) url: Url,
+    pub(crate) headers: Vec<Header>,
+    pub(crate) secret: Option<String>,
+    pub(crate) ca: Option<PathBuf>,
+    pub(crate) timeout: Duration,
+    pub(crate) threshold: u32,
+    pub(crate) backoff: Duration,
+    pub(crate) repositories: Vec<RepositoryGlob>,
+    pub(crate) ignored_repositories: Vec<RepositoryGlob>,
+    pub(crate) ignored_media_types: Vec<String>,
+    pub(crate) ignored_actions: Vec<String>,
+}
+
+impl fmt::Debug for Webhook {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter
+            .debug_struct("Webhook")
+            .field("name", &self.name)
+            .finish_non_exhaustive()
+    }
+}
+
+impl Notifications {
+    pub(super) fn read(root: &mut Section<'_>) -> Self {
+        let mut section = root.section("notifications");
+        let mut endpoints: Vec<Webhook> = Vec::new();
+        for mut item in section.sections("endpoints") {
+            let Some(endpoint) = endpoint(&mut item) else {
+                continue;
+            };
+            if endpoints.iter().any(|other| other.name == endpoint.name) {
+                invalid(&mut item, "name", "is already used by another endpoint");
+            }
+            endpoints.push(endpoint);
+        }
+        if endpoints.len() > ENDPOINTS_MAX {
+            invalid(
+                &mut section,
+                "endpoints",
+                &format!("has more than {ENDPOINTS_MAX} entries"),
+            );
+        }
+        Self {
+            includes_references: section
+                .section("events")
+                .boolean("includereferences", false),
+            endpoints,
+        }
+    }
+}
+
+fn endpoint(section: &mut Section<'_>) -> Option<Webhook> {
+    if section.boolean("disabled", false) {
+        // The other values may be placeholders.
+        for key in ENDPOINT {
+            section.entry(key.name);
+        }
+        return None;
+    }
+    let (name, url) = (name(section), url(section));
+    let wanted = expected("a list of media types", "[application/octet-stream]");
+    let mut ignore = section.section("ignore");
+    let mut ignored_media_types = section.strings("ignoredmediatypes", wanted);
+    ignored_media_types.extend(ignore.strings("mediatypes", wanted));
+    let ignored_actions = ignore.strings("actions", expected("a list of actions", "[pull]"));
+    for action in ignored_actions
+        .iter()
+        .filter(|it| !ACTIONS.contains(&it.as_str()))
+    {
+        let problem = format!("contains {action:?}; expected {}", ACTIONS.join(", "));
+        invalid(&mut ignore, "actions", &problem);
+    }
+    let wanted = expected("a non-negative integer", "10");
+    let threshold = section.integer("threshold", 0..=u32::MAX, THRESHOLD, wanted);
+    let ca = section.string("ca", expected("a path", "/etc/roadstead/ca.pem"));
+    Some(Webhook {
+        headers: headers::read(section, "headers"),
+        secret: section.string("secret", expected("a string", "a long random value")),
+        ca: ca.map(PathBuf::from),
+        timeout: section.interval("timeout", Duration::from_secs(1)),
+        threshold: if threshold == 0 { THRESHOLD } else { threshold },
+        backoff: section.interval("backoff", Duration::from_secs(1)),
+        repositories: globs(section),
+        ignored_repositories: globs(&mut ignore),
+        ignored_media_types,
+        ignored_actions,
+        // Last, so that every key is checked even if these are invalid.
+        name: name?,
+        url: url?,
+    })
+}
+
+fn name(section: &mut Section<'_>) -> Option<String> {
+    let wanted = expected(
+        "up to 128 bytes without quotes, backslashes or control characters",
+        "scanner",
+    );
+    if section.node("name").is_none() {
+        section.missing("name", wanted);
+    }
+    // The name is used as a metric label value.
+    let is_unsafe = |it: char| it.is_control() || matches!(it, '"' | '\\');
+    section.parsed("name", wanted, |name| {
+        (name.len() <= NAME_BYTES_MAX && !name.contains(is_unsafe)).then(|| name.to_owned())
+    })
+}
+
+fn url(section: &mut Section<'_>) -> Option<Url> {
+    let wanted = expected("an http or https URL", "https://ci.example.com/events");
+    if section.node("url").is_none() {
+        section.missing("url", wanted);
+    }
+    let url = Url::parse(&section.string("url", wanted)?).ok();
+    let url = url.filter(|url| matches!(url.scheme(), "http" | "https"));
+    if url.is_none() {
+        invalid(section, "url", "is not an http or https URL");
+    }
+    url
+}
+
+fn globs(section: &mut Section<'_>) -> Vec<RepositoryGlob> {
+    let mut globs = Vec::new();
+    for text in section.strings("repositories", expected("a list of globs", "[\"prod/**\"]")) {
+        match text.parse() {
+            Ok(glob) => globs.push(glob),
+            Err(error) => invalid(section, "repositories", &format!("is invalid: {error}")),
+        }
+    }
+    globs
+}
+
+/// Reports a problem without quoting the value.
+fn invalid(section: &mut Section<'_>, key: &'static str, problem: &str) {
+    if let Some(node) = section.node(key) {
+        section
+            .report()
+            .error(&node.origin, format!("{} {problem}", section.name(key)));
+    }
+}

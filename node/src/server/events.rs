@@ -1,0 +1,52 @@
+//! Starts the consumers of the event log.
+
+use roadstead_cluster::Metadata;
+
+use super::{Environment, Stopped, waits_for_quorum};
+use crate::audit::Trimmer;
+use crate::error::with_causes;
+use crate::http::EventSource;
+use crate::net::ListenSocket;
+use crate::notifications::{Endpoints, Error, Notifier};
+use crate::runtime::leader;
+
+/// Registers the webhook endpoints, waiting for a quorum if necessary.
+pub(super) async fn register(endpoints: &Endpoints, metadata: &Metadata) -> Result<(), Stopped> {
+    loop {
+        let error = match endpoints.register(metadata).await {
+            Ok(()) => return Ok(()),
+            Err(Error::Metadata(reason)) if waits_for_quorum(&reason) => continue,
+            Err(error) => with_causes(&error),
+        };
+        return Err(Stopped::Start(format!(
+            "remove notifications.endpoints until this is resolved: {error}"
+        )));
+    }
+}
+
+/// Starts webhook delivery and log trimming. `socket` is the registry's listener.
+pub(super) fn start(
+    environment: &Environment<'_>,
+    metadata: &Metadata,
+    socket: &ListenSocket,
+) -> EventSource {
+    let (config, runtime) = (&environment.config, environment.runtime.handle());
+    let trimmer = Trimmer {
+        metadata: metadata.clone(),
+        limits: config.audit,
+    };
+    runtime.spawn(leader::run(metadata.clone(), trimmer));
+    let endpoints = environment.webhooks.clone();
+    let notifier = Notifier::start(metadata.clone(), endpoints, &config.notifications, runtime);
+    notifier.export_metrics(&environment.metrics);
+    let host = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
+    let address = match socket {
+        ListenSocket::Tcp(bound) => format!("{}:{}", host.trim(), bound.address.port()),
+        ListenSocket::Unix(_) => host.trim().to_owned(),
+    };
+    EventSource {
+        notifier,
+        address,
+        instance: metadata.identity().instance.to_string(),
+    }
+}
