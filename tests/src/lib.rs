@@ -23,6 +23,7 @@ pub mod place;
 pub mod process;
 pub mod proxy;
 pub mod raw;
+pub mod receiver;
 pub mod recent;
 pub mod release;
 pub mod seed;

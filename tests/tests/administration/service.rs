@@ -84,6 +84,7 @@ fn the_service_describes_itself() {
             "grpc.reflection.v1.ServerReflection",
             "grpc.reflection.v1alpha.ServerReflection",
             SERVICE,
+            "roadstead.events.v1.Events",
             "roadstead.admin.v1.Robots",
         ];
         let mut questions = vec![MessageRequest::ListServices(String::new())];

@@ -1,0 +1,209 @@
+//! Delivery from a single node.
+
+use std::net::TcpListener;
+
+use aws_lc_rs::hmac;
+use roadstead_tests::asked::{ask, ask_json};
+use roadstead_tests::receiver::Receiver;
+use roadstead_tests::{Registry, fixture};
+use serde_json::json;
+
+use super::scenario::{ENDPOINTS, column, has_metric, last_error, push, setup, status};
+
+#[test]
+fn requests_have_the_configured_headers_and_a_signature() {
+    let receiver = Receiver::start(200);
+    let registry = Registry::start(setup(json!([{
+        "name": "ci", "url": receiver.url(), "timeout": "30s",
+        "secret": "key", "headers": { "Authorization": ["Bearer token"] },
+    }])));
+    let path = format!("blobs/uploads/?digest={}", fixture::digest(b"blob"));
+    let request = registry.repository("app").request("POST", &path);
+    request
+        .header("user-agent", &"a".repeat(2_000))
+        .body("blob")
+        .send()
+        .expect(201);
+    assert_eq!(
+        receiver.wait_for(1)[0]["request"]["useragent"],
+        "a".repeat(512)
+    );
+    let delivery = &receiver.deliveries()[0];
+    let tag = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, b"key"), &delivery.body);
+    let hex: String = tag.as_ref().iter().map(|it| format!("{it:02x}")).collect();
+    assert_eq!(
+        delivery.headers["x-roadstead-signature-256"],
+        format!("sha256={hex}")
+    );
+    assert_eq!(delivery.headers["authorization"], "Bearer token");
+    has_metric(
+        &registry,
+        r#"registry_notifications_events_total{endpoint="ci",type="Successes"} 1"#,
+    );
+    has_metric(
+        &registry,
+        r#"registry_notifications_status_total{endpoint="ci",code="200 OK"} 1"#,
+    );
+
+    ask(&registry, &["notifications", "test", "ci"]).ended(0);
+    assert_eq!(receiver.events()[1]["action"], "test");
+    ask(&registry, &["notifications", "test", "other"]).failed(5, &["other"]);
+}
+
+#[test]
+fn filters_exclude_actions_media_types_and_repositories() {
+    let receiver = Receiver::start(200);
+    let registry = Registry::start(setup(json!([{
+        "name": "ci", "url": receiver.url(), "repositories": ["prod/**"],
+        "ignoredmediatypes": ["application/octet-stream"],
+        "ignore": { "actions": ["delete"], "repositories": ["prod/tmp"] },
+    }, {
+        "name": "off", "url": receiver.url(), "disabled": true,
+    }])));
+    push(&registry, "dev/app", &["other"]);
+    push(&registry, "prod/tmp", &["ignored"]);
+    let repository = registry.repository("prod/a/b");
+    repository.push_image("first", 1);
+    repository.delete_manifest("first").expect(202);
+    push(&registry, "prod/app", &["last"]);
+    status(&registry, "ci", |it| it["backlog"] == 0);
+    assert_eq!(column(&receiver.events(), "/target/tag"), ["first", "last"]);
+}
+
+#[test]
+fn the_backlog_survives_a_crash_and_a_run_without_the_endpoint() {
+    let receiver = Receiver::start(503);
+    let endpoints = json!([{ "name": "ci", "url": receiver.url(), "timeout": "30s" }]);
+    let mut registry = Registry::start(setup(endpoints.clone()));
+    push(&registry, "app", &["1", "2"]);
+    assert!(last_error(&registry, "ci").contains("503"));
+    has_metric(
+        &registry,
+        r#"registry_notifications_pending_total{endpoint="ci"} 2"#,
+    );
+    registry.kill();
+    registry.variable(ENDPOINTS, "[]");
+    registry.run();
+    push(&registry, "app", &["3"]);
+    status(&registry, "ci", |it| {
+        it["is_configured"] == false && it["backlog"] == 3
+    });
+
+    receiver.respond_with(200);
+    registry.variable(ENDPOINTS, &endpoints.to_string());
+    registry.restart();
+    let events = receiver.wait_for(3);
+    assert_eq!(column(&events, "/target/tag"), ["1", "2", "3"]);
+    assert_eq!(events[0], receiver.deliveries()[0].event);
+    status(&registry, "ci", |it| {
+        it["last_error"] == "" && it["backlog"] == 0
+    });
+}
+
+#[test]
+fn a_stalled_endpoint_blocks_nothing_and_its_pull_queue_is_bounded() {
+    let stalled = TcpListener::bind("127.0.0.1:0").unwrap();
+    let url = format!("http://{}", stalled.local_addr().unwrap());
+    let receiver = Receiver::start(200);
+    let registry = Registry::start(setup(json!([
+        { "name": "stalled", "url": url, "timeout": "1h" },
+        { "name": "ci", "url": receiver.url(), "ignore": { "actions": ["pull"] } },
+    ])));
+    push(&registry, "app", &["1"]);
+    let repository = registry.client().keeping_connections().repository("app");
+    // One is in flight, 1024 wait, and 5 are dropped.
+    for _ in 0..1_030 {
+        repository.head_manifest("1").expect(200);
+    }
+    push(&registry, "app", &["2"]);
+    assert_eq!(column(&receiver.wait_for(2), "/target/tag"), ["1", "2"]);
+    has_metric(
+        &registry,
+        r#"roadstead_notifications_dropped_total{endpoint="stalled",queue="pull"} 5"#,
+    );
+    status(&registry, "stalled", |it| it["backlog"] == 2);
+}
+
+#[test]
+fn a_full_log_drops_and_counts_the_oldest_events() {
+    let receiver = Receiver::start(500);
+    let setup = setup(json!([{ "name": "ci", "url": receiver.url() }]));
+    let mut registry = Registry::start(setup.with("audit", "maxentries: 2"));
+    push(&registry, "app", &["1", "2", "3", "4", "5"]);
+    has_metric(
+        &registry,
+        r#"roadstead_notifications_dropped_total{endpoint="ci",queue="log"} 3"#,
+    );
+    registry.restart();
+    receiver.respond_with(200);
+    assert_eq!(column(&receiver.wait_for(2), "/target/tag"), ["4", "5"]);
+}
+
+#[test]
+fn skip_discards_one_event_or_a_former_endpoint() {
+    let receiver = Receiver::start(400);
+    let mut registry = Registry::start(setup(json!([{ "name": "ci", "url": receiver.url() }])));
+    push(&registry, "app", &["rejected", "next"]);
+    assert_eq!(
+        ask_json(&registry, &["notifications", "skip", "ci"])["skipped"],
+        1
+    );
+    last_error(&registry, "ci");
+    receiver.respond_with(200);
+    assert_eq!(column(&receiver.wait_for(1), "/target/tag"), ["next"]);
+
+    registry.variable(ENDPOINTS, "[]");
+    registry.restart();
+    ask(&registry, &["notifications", "skip", "ci", "--all"]).ended(0);
+    assert_eq!(
+        ask_json(&registry, &["notifications", "status"])["endpoints"],
+        json!([])
+    );
+}
+
+#[test]
+fn a_delivery_error_contains_no_secret() {
+    let stalled = TcpListener::bind("127.0.0.1:0").unwrap();
+    let url = format!(
+        "http://user:hunter2@{}/hunter2?hunter2",
+        stalled.local_addr().unwrap()
+    );
+    let setup = setup(json!([{
+        "name": "ci", "url": url, "timeout": "50ms",
+        "secret": "hunter2", "headers": { "X-Token": ["hunter2"] },
+    }]));
+    let registry = Registry::start(setup.with("log", "level: debug"));
+    push(&registry, "app", &["1"]);
+    let error = last_error(&registry, "ci");
+    assert!(error.contains("timed out"), "{error}");
+    let test = ask(&registry, &["notifications", "test", "ci"]).ended(1);
+    registry.says(&["webhook delivery failed"]);
+    for text in [
+        error,
+        test.error,
+        registry.stderr(),
+        registry.settled_metrics(),
+    ] {
+        assert!(!text.contains("hunter2"), "{text}");
+    }
+}
+
+#[test]
+fn invalid_endpoints_are_reported_without_their_secrets() {
+    let receiver = Receiver::start(200);
+    let mut registry = Registry::prepare(setup(json!([
+        { "url": "hunter2", "headers": { "Authorization": "hunter2" } },
+        { "name": "ci", "url": receiver.url(), "ignore": { "actions": ["pul"] } },
+        { "name": "ci", "url": receiver.url(), "repositories": ["a["], "headers": "hunter2" },
+    ])));
+    let ended = registry.run_to_end();
+    ended.failed_saying(&[
+        "[0].name",
+        "[0].url",
+        "Authorization",
+        "\"pul\"",
+        "already used",
+        "[2].repositories",
+    ]);
+    assert!(!ended.stderr.contains("hunter2"), "{}", ended.stderr);
+}
