@@ -87,10 +87,10 @@ impl Serving {
             store: Arc::clone(&store),
             guard: guard.clone(),
         };
-        let collector = Collector::start(
+        let collector = Collector::spawn(
             collection_tools.clone(),
             collector_options(config),
-            Arc::clone(metrics),
+            config.collection.duty_cycle,
             &arbiters,
             runtime.handle().clone(),
         );
