@@ -178,7 +178,11 @@ async fn route(
         // As Distribution: while a check fails, every request is refused.
         return Err(RegistryError::Unhealthy);
     }
-    let window = shared.pump.admit(request, payload)?;
+    let window = match (endpoint, request.method().as_str()) {
+        // Anyone can stall this small body, so it must not hold a slot that pushes need.
+        (Endpoint::Token, "POST") => None,
+        _ => shared.pump.admit(request, payload)?,
+    };
     if let Some(refusal) = guard::check(shared, request, endpoint).await? {
         drop(window);
         drain(payload).await;

@@ -1,9 +1,12 @@
 //! Login back-off, rate limits and trusted proxies.
 
+use std::io::{Read, Write};
+use std::net::TcpStream;
+
 use roadstead_tests::wait::{LONG, until};
 use roadstead_tests::{Answer, Client, Registry, Setup};
 
-use super::fixture::{basic, client, start, user};
+use super::fixture::{RULES, basic, client, start, user};
 
 const PROXY: &str = "trustedproxies: [127.0.0.0/8]";
 const LIMIT: &str = "ratelimit: {rate: 1, burst: 3}";
@@ -100,4 +103,46 @@ fn forwarded_addresses_count_only_from_trusted_proxies() {
     forwarded(&client, "203.0.113.2:4711").expect(200);
     proxied.says(&["203.0.113.2 - - ["]);
     exhaust(|number| forwarded(&client, &format!("2001:db8::{number}")));
+}
+
+#[test]
+fn stalled_token_requests_do_not_use_up_http2_upload_slots() {
+    const SLOTS: u32 = 512;
+    const DATA: u8 = 0;
+    const HEADERS: u8 = 1;
+    const END_STREAM: u8 = 1;
+    const END_HEADERS: u8 = 4;
+    let setup = Setup::default().with("http", "h2c: {enabled: true}");
+    let registry = start(setup.with("access", RULES));
+    let post = |stream: u32, flags: u8, path: &str| {
+        let length = u8::try_from(path.len()).unwrap();
+        let mut frame = vec![0, 0, length + 7, HEADERS, flags];
+        frame.extend(stream.to_be_bytes());
+        // HPACK for `POST http://r`, followed by the path.
+        frame.extend([0x83, 0x86, 1, 1, b'r', 4, length]);
+        frame.extend(path.bytes());
+        frame
+    };
+    let mut frames = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0".to_vec();
+    frames.extend((0..SLOTS).flat_map(|slot| post(2 * slot + 1, END_HEADERS, "/v2/token")));
+    let upload = 2 * SLOTS + 1;
+    frames.extend(post(
+        upload,
+        END_HEADERS | END_STREAM,
+        "/v2/team/app/blobs/uploads/",
+    ));
+    let mut connection = TcpStream::connect(registry.address()).unwrap();
+    connection.set_read_timeout(Some(LONG)).unwrap();
+    connection.write_all(&frames).unwrap();
+    let body = loop {
+        let mut head = [0_u8; 9];
+        connection.read_exact(&mut head).unwrap();
+        let mut payload = vec![0; usize::from(u16::from_be_bytes([head[1], head[2]]))];
+        connection.read_exact(&mut payload).unwrap();
+        if head[3] == DATA && head[5..] == upload.to_be_bytes() {
+            break String::from_utf8(payload).unwrap();
+        }
+    };
+    // Only a request that has a slot reaches the access check.
+    assert!(body.contains("UNAUTHORIZED"), "{body}");
 }
