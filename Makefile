@@ -195,6 +195,12 @@ upgrade: ## Upgrade from the previous release and roll back under load
 	previous=$$(tests/upgrade/build-release) && \
 	ROADSTEAD_PREVIOUS_RELEASE=$$previous $(cargo_test) --test upgrade -- $(ONLY) --test-threads 1
 
+integrations: export ROTEL ?= $(cache)/tools/rotel/rotel/rotel-agent
+integrations: ## Compare webhooks with Distribution's and export traces to a collector
+	@deploy/setup integrations
+	$(build_test) --test integrations
+	$(cargo_test) --test integrations -- $(ONLY)
+
 models: ## Run the model checks that are too long for `make test`
 	@deploy/setup test
 	$(cargo_test) --test protocol --test model -- $(ONLY) --ignored
@@ -242,6 +248,11 @@ bench-store: ## Compare with Distribution on an object store (STORES)
 	@deploy/setup bench-store
 	$(build_product)
 	tests/stores/run $(or $(STORES),garage) -- tests/bench/run-store $(bench_arguments)
+
+bench-events: ## Measure the cost of webhooks and their backlog
+	@deploy/setup bench-events
+	$(build_product)
+	tests/bench/run-events $(bench_arguments)
 
 bench-cluster: ## Compare a three-node cluster with Distribution and etcd
 	@deploy/setup bench-cluster

@@ -19,7 +19,8 @@ SERVERS = ("roadstead", "distribution", "olareg", "nginx", "etcd")
 GARBAGE = "## Garbage collection\n"
 STORES = "## Object stores\n"
 NODES = "## Cluster\n"
-SECTIONS = (GARBAGE, STORES, NODES)
+WEBHOOKS = "## Webhooks\n"
+SECTIONS = (GARBAGE, STORES, NODES, WEBHOOKS)
 
 PAGE = """# Benchmarks
 

@@ -90,7 +90,10 @@ pub fn command() -> Command {
 pub(crate) fn clean(mut command: Command) -> Command {
     for (name, _) in std::env::vars_os() {
         let text = name.to_string_lossy();
-        if text.starts_with("REGISTRY_") || text == "ROADSTEAD_ADMIN_ADDR" {
+        if text.starts_with("REGISTRY_")
+            || text.starts_with("OTEL_")
+            || text == "ROADSTEAD_ADMIN_ADDR"
+        {
             command.env_remove(name);
         }
     }
