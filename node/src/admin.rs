@@ -267,6 +267,8 @@ impl Rpc for Service {
         &self,
         request: Request<RunCollectionRequest>,
     ) -> Answer<Self::RunCollectionStream> {
+        let RunCollectionRequest { dry_run, sweep } = request.get_ref();
+        audit::arguments(format!("dry_run={dry_run} sweep={sweep}"));
         let events = collection::run(&self.tools, &self.stopped, request.get_ref());
         Ok(Response::new(events))
     }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use roadstead_cluster::metadata::View;
 use roadstead_cluster::metadata::limits::EVENTS_PER_TRIM;
-use roadstead_cluster::{Error, Metadata, events, milliseconds};
+use roadstead_cluster::{Error, Metadata, events, milliseconds, read};
 use roadstead_proto::rpc::metadata::command::Action;
 use roadstead_proto::rpc::metadata::refusal::Reason;
 use roadstead_proto::rpc::metadata::{SetTag, TrimEvents};
@@ -131,12 +131,37 @@ pub(crate) async fn previous_digest(
     repository: &RepositoryName,
     tag: &Tag,
 ) -> Result<Option<String>, Error> {
-    // Two changes, because the tag may have been deleted and created again.
-    let changes = tag_history(metadata, repository, tag, None, 2)
+    // The tag may have been deleted and created again with the same digest, even repeatedly.
+    let changes = tag_history(metadata, repository, tag, None, SEARCH_WINDOW as usize)
         .await?
         .events;
+    let current = changes.first().map(|event| event.digest.clone());
     let mut digests = changes.into_iter().map(|event| event.previous_digest);
-    Ok(digests.find(|digest| !digest.is_empty()))
+    Ok(digests.find(|digest| !digest.is_empty() && Some(digest) != current.as_ref()))
+}
+
+/// A manifest that the index `digest` lists and the repository does not contain.
+pub(crate) async fn missing_child(
+    metadata: &Metadata,
+    repository: &RepositoryName,
+    digest: &str,
+) -> Result<Option<String>, Error> {
+    let repository = repository.as_str();
+    let found = metadata.read(|view| {
+        if read::manifest(view, repository, digest)?.is_none() {
+            return Ok(None);
+        }
+        let body = read::manifest_body(view, repository, digest)?;
+        let index: serde_json::Value = serde_json::from_slice(&body).unwrap_or_default();
+        let children = index["manifests"].as_array().into_iter().flatten();
+        for child in children.filter_map(|it| it["digest"].as_str()) {
+            if read::manifest(view, repository, child)?.is_none() {
+                return Ok(Some(child.to_owned()));
+            }
+        }
+        Ok(None)
+    });
+    found.await
 }
 
 /// Points a tag at a manifest that still exists.

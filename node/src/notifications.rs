@@ -217,10 +217,14 @@ impl Notifier {
             .into_iter()
             .find(|it| it.endpoint == name);
         let backlog = backlog.ok_or_else(|| Error::Unknown(name.to_owned()))?;
-        let skipped = if all {
-            backlog.length
+        let last = backlog.cursor.position + backlog.length;
+        let (position, skipped) = if all {
+            (last, backlog.length)
         } else {
-            backlog.length.min(1)
+            let oldest = self
+                .oldest_pending(name, backlog.cursor.position, last)
+                .await?;
+            oldest.map_or((last, 0), |sequence| (sequence, 1))
         };
         let action = if all && !self.is_configured(name) {
             Action::DeleteCursor(DeleteCursor {
@@ -229,11 +233,35 @@ impl Notifier {
         } else {
             Action::AdvanceCursor(AdvanceCursor {
                 name: cursor_name(name),
-                position: backlog.cursor.position + skipped,
+                position,
                 error: String::new(),
             })
         };
         self.metadata.propose(action).await?;
         Ok(skipped)
+    }
+
+    /// The first event after `position`, up to `last`, that would be sent to the endpoint.
+    async fn oldest_pending(
+        &self,
+        name: &str,
+        mut position: u64,
+        last: u64,
+    ) -> Result<Option<u64>, Error> {
+        let endpoint = self.endpoints.find(name);
+        loop {
+            let next = self
+                .metadata
+                .read_local(|view| events::after(view, position, 1))?
+                .pop();
+            let Some(event) = next.filter(|it| it.sequence <= last) else {
+                return Ok(None);
+            };
+            if envelope::action(&event).is_some() && endpoint.is_none_or(|it| it.wants(&event)) {
+                return Ok(Some(event.sequence));
+            }
+            position = event.sequence;
+            tokio::task::yield_now().await;
+        }
     }
 }

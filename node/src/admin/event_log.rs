@@ -98,6 +98,16 @@ impl Events for Service {
                     Status::not_found(format!("{repository}:{tag} has no recorded earlier value"))
                 })?,
         };
+        // An explicit digest is not checked, because an index may have been pushed incomplete.
+        if request.digest.is_empty() {
+            let missing = audit::missing_child(metadata, &repository, &digest).await;
+            if let Some(child) = missing.map_err(status::of_metadata)? {
+                return Err(Status::not_found(format!(
+                    "index {digest} lists the missing manifest {child:?}; \
+                     to restore it anyway, specify the digest of the index"
+                )));
+            }
+        }
         let restored = audit::restore_tag(metadata, &repository, &tag, &digest).await;
         restored.map_err(|error| status::of(&error))?;
         Ok(Response::new(RestoreTagResponse { digest }))

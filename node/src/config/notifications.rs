@@ -163,7 +163,7 @@ fn endpoint(section: &mut Section<'_>) -> Option<Webhook> {
     let ca = section.string("ca", expected("a path", "/etc/roadstead/ca.pem"));
     Some(Webhook {
         headers: headers::read(section, "headers"),
-        secret: section.string("secret", expected("a string", "a long random value")),
+        secret: secret(section),
         ca: ca.map(PathBuf::from),
         timeout: section.interval("timeout", Duration::from_secs(1)),
         threshold: if threshold == 0 { THRESHOLD } else { threshold },
@@ -204,6 +204,20 @@ fn url(section: &mut Section<'_>) -> Option<Url> {
         invalid(section, "url", "is not an http or https URL");
     }
     url
+}
+
+/// An empty value is an error, because it would turn signing off unnoticed.
+fn secret(section: &mut Section<'_>) -> Option<String> {
+    if let Some(entry) = section.entry("secret")
+        && entry.node.is_null()
+    {
+        let name = section.name("secret");
+        let message = format!(
+            "{name} is empty; set it, in quotes if it starts with punctuation, or remove it"
+        );
+        section.report().error(&entry.origin, message);
+    }
+    section.string("secret", expected("a string", "a long random value"))
 }
 
 fn globs(section: &mut Section<'_>) -> Vec<RepositoryGlob> {

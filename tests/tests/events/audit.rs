@@ -200,3 +200,58 @@ fn users_and_robot_accounts_are_recorded_but_denied_requests_are_not() {
     // No proxy is trusted, so the forwarded address is ignored.
     assert!(column(&all, "/address")[1].starts_with("127.0.0.1:"));
 }
+
+#[test]
+fn a_restore_moves_a_tag_that_was_created_again_with_the_same_digest() {
+    let registry = Registry::start(Setup::default());
+    let repository = registry.repository("app");
+    let (good, bad) = (manifest("good"), manifest("bad"));
+    repository.put_manifest("live", &good).expect(201);
+    repository.put_manifest("live", &bad).expect(201);
+    repository.delete_manifest("live").expect(202);
+    repository.put_manifest("live", &bad).expect(201);
+    ask(&registry, &["tag", "restore", "app:live"]).ended(0);
+    assert_eq!(
+        repository.get_manifest("live").expect(200).body,
+        good.bytes()
+    );
+}
+
+#[test]
+fn an_incomplete_index_is_restored_only_by_digest() {
+    let registry = Registry::start(Setup::default());
+    let repository = registry.repository("app");
+    let child = repository.push_image("amd64", 1).manifest;
+    let digest = child.digest().to_string();
+    let index = manifest("old").with(
+        "manifests",
+        json!([{ "mediaType": child.media_type, "digest": digest, "size": child.bytes().len() }]),
+    );
+    repository.put_manifest("live", &index).expect(201);
+    push(&registry, "app", &["live"]);
+    let restore = || ask(&registry, &["tag", "restore", "app:live"]);
+    let served = || repository.get_manifest("live").expect(200).body;
+    restore().ended(0);
+    assert_eq!(served(), index.bytes());
+
+    push(&registry, "app", &["live"]);
+    repository.delete_manifest(&digest).expect(202);
+    restore().failed(5, &[&digest]);
+    assert_eq!(served(), manifest("live").bytes());
+    ask(
+        &registry,
+        &["tag", "restore", "app:live", &index.digest().to_string()],
+    )
+    .ended(0);
+    assert_eq!(served(), index.bytes());
+}
+
+#[test]
+fn a_dry_run_is_recorded_as_such() {
+    let registry = Registry::start(Setup::default());
+    ask(&registry, &["gc", "run", "--dry-run"]).ended(0);
+    let entry = until("the call is recorded", LONG, || {
+        entries(&registry, "audit list").pop()
+    });
+    assert_eq!(entry["detail"], "dry_run=true sweep=false");
+}

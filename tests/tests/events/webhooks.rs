@@ -207,3 +207,35 @@ fn invalid_endpoints_are_reported_without_their_secrets() {
     ]);
     assert!(!ended.stderr.contains("hunter2"), "{}", ended.stderr);
 }
+
+#[test]
+fn skip_does_not_count_filtered_entries() {
+    let receiver = Receiver::start(400);
+    let mut registry = Registry::start(setup(json!([{
+        "name": "ci", "url": receiver.url(), "repositories": ["app"],
+        "threshold": 1, "backoff": "1h", "timeout": "30s",
+    }])));
+    for tag in ["1", "2", "3"] {
+        push(&registry, "app", &[tag]);
+        push(&registry, "filtered", &[tag]);
+    }
+    last_error(&registry, "ci");
+    for _ in 0..2 {
+        ask(&registry, &["notifications", "skip", "ci"]).ended(0);
+    }
+    receiver.respond_with(200);
+    registry.restart();
+    assert_eq!(column(&receiver.wait_for(1), "/target/tag"), ["3"]);
+}
+
+#[test]
+fn an_empty_secret_does_not_turn_signing_off() {
+    let receiver = Receiver::start(200);
+    let mut registry = Registry::prepare(setup(json!([{ "name": "ci", "url": receiver.url() }])));
+    for secret in ["", "#hunter2"] {
+        registry.variable("REGISTRY_NOTIFICATIONS_ENDPOINTS_0_SECRET", secret);
+        let ended = registry.run_to_end();
+        ended.failed_saying(&["[0].secret is empty"]);
+        assert!(!ended.stderr.contains("hunter2"), "{}", ended.stderr);
+    }
+}
