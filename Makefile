@@ -151,7 +151,6 @@ chaos: ## Check linearizability under node and network faults; requires root (SE
 	$(build_test)
 	env $(chaos_settings) $(cargo_test) --test chaos -- $(ONLY) --nocapture --test-threads 2
 
-# Runs a suite with its blobs in the bucket that tests/stores/run created.
 # Runs a suite against three nodes behind HAProxy.
 several := ROADSTEAD_SUITE_NODES=3
 # The store tests count requests, so they run serially. The GC stress test is shortened because every

@@ -199,7 +199,7 @@ impl Administration {
                 tracing::error!(%error, "admin server failed");
             }
         });
-        tracing::info!("administration is served on {address}");
+        tracing::info!("admin API available at {address}");
         Ok(Self {
             health,
             stopping,

@@ -453,7 +453,7 @@ impl Registry {
     /// Where the running process is administered, as `host:port`.
     #[track_caller]
     pub fn administration(&self) -> String {
-        const WORDS: &str = "administration is served on ";
+        const WORDS: &str = "admin API available at ";
         // Release ffbcb9b logs this, whatever this build does.
         const RELEASED_WORDS: &str = "administration is served on ";
         let words = self.release.as_ref().map_or(WORDS, |_| RELEASED_WORDS);
