@@ -123,8 +123,8 @@ mod tests {
             has_more: false,
         };
         expect![[r#"
-            ID        REPOSITORY      RECEIVED  STARTED                       IDLE  NODE
-            2f0c1f2e  library/alpine   5.0 MiB  2026-11-22 16:30:11 UTC  1 min 1 s     1
+            ID        REPOSITORY      RECEIVED  STARTED                   IDLE  NODE
+            2f0c1f2e  library/alpine  5.00 MiB  2026-11-22 16:30:11 UTC  1m 1s     1
         "#]]
         .assert_eq(&page_table(&page));
         let document = page_json(&page);

@@ -54,42 +54,42 @@ fn status_says_what_waits_and_what_was_done() {
     check(
         &status_table(&working()),
         expect![[r#"
-        collection          deleting objects
-        pace                up to 250 of 500 objects a second, fewer beside requests
-        grace               1 d
-        reading delay       1 h
-        uploads expire      never
-        untagged expire     never
-        links unreferenced  3, all still held
-        objects to delete   100000 or more, the oldest for 1 h 1 min
-        manifests unheld    0
-        counted since       the start of this node
-        freed               39 objects (117 MiB)
-        removed             40 links, 2 manifests, 1 upload
-        orphans             1
-        leftovers           4
-        refused             2 deletes by the store; tried again
-        sweep               2026-11-22 16:30:11 UTC, for 1 min 1 s
-        swept               1000 objects, 1 orphan, 4 leftovers, 2 of a foreign name
-    "#]],
+            collection          deleting objects
+            rate                up to 250 of 500 objects/s, throttled under client load
+            grace               1day
+            reading delay       1h
+            uploads expire      never
+            untagged expire     never
+            unreferenced links  3, all still held
+            objects to delete   100000 or more, oldest waiting 1h 1m 40s
+            untagged manifests  0
+            counted since       node start
+            freed               39 objects (117.74 MiB)
+            removed             40 links, 2 manifests, 1 upload
+            orphans             1
+            leftovers           4
+            refused             2 deletes by the store; will retry
+            sweep               2026-11-22 16:30:11 UTC, took 1m 1s
+            swept               1000 objects, 1 orphan, 4 leftovers, 2 with an unrecognized key
+        "#]],
     );
     check(
         &status_table(&CollectionStatus::default()),
         expect![[r#"
-        collection          another node leads, and collects
-        pace                up to 0 of 0 objects a second, fewer beside requests
-        grace               0 ms
-        reading delay       0 ms
-        uploads expire      never
-        untagged expire     never
-        links unreferenced  0
-        objects to delete   0
-        manifests unheld    0
-        counted since       the start of this node
-        freed               0 objects (0 B)
-        removed             0 links, 0 manifests, 0 uploads
-        sweep               none yet
-    "#]],
+            collection          runs on the leader, which is another node
+            rate                up to 0 of 0 objects/s, throttled under client load
+            grace               0s
+            reading delay       0s
+            uploads expire      never
+            untagged expire     never
+            unreferenced links  0
+            objects to delete   0
+            untagged manifests  0
+            counted since       node start
+            freed               0 objects (0 B)
+            removed             0 links, 0 manifests, 0 uploads
+            sweep               none yet
+        "#]],
     );
 }
 
@@ -118,19 +118,19 @@ fn a_run_says_what_it_did() {
     check(
         &run_table(&last, false),
         expect![[r#"
-        freed      39 objects (117 MiB)
-        removed    40 links, 2 manifests, 1 upload
-        orphans    1
-        leftovers  4
-        refused    2 deletes by the store; tried again
-        sweep      2026-11-22 16:30:11 UTC, for 1 min 1 s
-        swept      1000 objects, 1 orphan, 4 leftovers, 2 of a foreign name
-    "#]],
+            freed      39 objects (117.74 MiB)
+            removed    40 links, 2 manifests, 1 upload
+            orphans    1
+            leftovers  4
+            refused    2 deletes by the store; will retry
+            sweep      2026-11-22 16:30:11 UTC, took 1m 1s
+            swept      1000 objects, 1 orphan, 4 leftovers, 2 with an unrecognized key
+        "#]],
     );
     check(
         &run_table(&CollectionProgress::default(), true),
         expect![[r#"
-            dry run  nothing was changed; a run would have done this
+            dry run  nothing was changed; a real run would do the following
             freed    0 objects (0 B)
             removed  0 links, 0 manifests, 0 uploads
         "#]],
@@ -200,37 +200,37 @@ fn an_explanation_names_every_reason() {
     check(
         &explanation_words(&explanation),
         expect![[r#"
-        manifest and blob  sha256:abc
-        size               1.5 KiB
-        stored             2026-11-22 16:30:11 UTC
-        object             key
-        damaged            its bytes are missing or wrong; the next push heals it
+            manifest and blob  sha256:abc
+            size               1.50 KiB
+            stored             2026-11-22 16:30:11 UTC
+            object             key
+            damaged            data is missing or corrupt; push the blob again to repair it
 
-        a
-          tagged latest
-          referenced by the manifest sha256:def
-          held by its subject sha256:123
+            a
+              tagged latest
+              referenced by the manifest sha256:def
+              held by its subject sha256:123
 
-        b
-          unreferenced, held for another 1 min 30 s
-          held by nothing for 1 s: it stays, for `gc.untagged` does not expire it
+            b
+              unreferenced, held for another 1m 30s
+              unreferenced for 1s: kept by the `gc.untagged` policy
 
-        c
-          unreferenced, its hold is over: it is collected next
+            c
+              unreferenced, hold expired; due for collection
 
-        d
-          a manifest of this repository
+            d
+              a manifest of this repository
 
-        e
-          held by nothing for 1 s: it expires in 1 min
+            e
+              unreferenced for 1s: expires in 1m
 
-        f
-          held by nothing for 1 min 1 s: it expires next
+            f
+              unreferenced for 1m 1s: due to expire
 
-        g
-          being deleted
+            g
+              being deleted
 
-        and more that is not shown
-    "#]],
+            more results omitted
+        "#]],
     );
 }
