@@ -55,7 +55,7 @@ fn status_says_what_waits_and_what_was_done() {
         &status_table(&working()),
         expect![[r#"
             collection          deleting objects
-            rate                up to 250 of 500 objects/s, throttled under client load
+            rate                up to 500 items/s
             grace               1day
             reading delay       1h
             uploads expire      never
@@ -77,7 +77,7 @@ fn status_says_what_waits_and_what_was_done() {
         &status_table(&CollectionStatus::default()),
         expect![[r#"
             collection          runs on the leader, which is another node
-            rate                up to 0 of 0 objects/s, throttled under client load
+            rate                up to 0 items/s
             grace               0s
             reading delay       0s
             uploads expire      never
