@@ -225,7 +225,7 @@ fn hint(bucket: &Bucket, permission: &str, code: &str, status: Option<u16>) -> O
             .to_owned(),
         ("AccessDenied" | "Forbidden" | "AllAccessDisabled", _) | (_, Some(403)) => format!(
             "access denied: the credentials are wrong or lack {permission} on \
-             {name}; check storage.s3.accesskey and storage.s3.secretkey"
+             {name}; check storage.s3.bucket, storage.s3.accesskey and storage.s3.secretkey"
         ),
         _ => return None,
     };
