@@ -84,8 +84,8 @@ fn the_service_describes_itself() {
             "grpc.reflection.v1.ServerReflection",
             "grpc.reflection.v1alpha.ServerReflection",
             SERVICE,
-            "roadstead.events.v1.Events",
             "roadstead.admin.v1.Robots",
+            "roadstead.events.v1.Events",
         ];
         let mut questions = vec![MessageRequest::ListServices(String::new())];
         let symbols = services.map(|name| MessageRequest::FileContainingSymbol(name.to_owned()));
