@@ -3,7 +3,6 @@
 //! Invariant: what was started is ended: by `stop`, by `kill`, or when the value goes.
 
 use std::fs::{self, File};
-use std::io;
 use std::net::TcpListener;
 use std::os::unix::fs::PermissionsExt;
 use std::os::unix::process::{CommandExt, ExitStatusExt};
