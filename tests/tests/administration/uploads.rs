@@ -32,7 +32,7 @@ fn uploads_are_listed_and_cancelled_while_they_are_open() {
     assert_eq!(row["repository"], "up/here");
     assert_eq!(row["offset"], 70_000);
     let table = ask(&registry, &["upload", "list"]).ended(0).out;
-    assert!(table.contains("68 KiB"), "{table}");
+    assert!(table.contains("68.36 KiB"), "{table}");
 
     let cancelled = ask_json(&registry, &["upload", "cancel", &id_of(&upload)]);
     assert_eq!(cancelled["is_cancelled"], true);
