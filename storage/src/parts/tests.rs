@@ -559,7 +559,7 @@ async fn failed_part_stops_the_writer_and_the_checkpoint_before_serves() {
     assert!(bench.store.object("a") == whole);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn many_uploads_share_little_memory() {
     let bench = Arc::new(bench_with(Strict::default(), 24 << 20));
     let whole = pattern(9 * MIB);
