@@ -192,7 +192,8 @@ upgrade: ## Upgrade from the previous release and roll back under load
 	@deploy/setup test
 	$(build_test) --test upgrade
 	previous=$$(tests/upgrade/build-release) && \
-	ROADSTEAD_PREVIOUS_RELEASE=$$previous $(cargo_test) --test upgrade -- $(ONLY) --test-threads 1
+	ROADSTEAD_PREVIOUS_RELEASE=$$previous $(cargo_test) --test upgrade -- $(ONLY) --ignored \
+		$(if $(filter write_fixture,$(ONLY)),,--skip write_fixture) --test-threads 1
 
 integrations: export ROTEL ?= $(cache)/tools/rotel/rotel/rotel-agent
 integrations: ## Compare webhooks with Distribution's and export traces to a collector

@@ -123,6 +123,7 @@ fn send_snapshot_to_old_node(group: &mut Group) {
 }
 
 #[test]
+#[ignore = "needs the previous release; run `make upgrade`"]
 fn rolling_upgrade_and_rollback_fail_no_request() {
     let mut group = Group::prepare_with(3, |_| "drain:\n  notice: 2s".to_owned());
     for node in &mut group.nodes {
@@ -172,6 +173,7 @@ fn rolling_upgrade_and_rollback_fail_no_request() {
 }
 
 #[test]
+#[ignore = "needs the previous release; run `make upgrade`"]
 fn a_new_cluster_with_an_old_member_starts_at_level_1() {
     let mut group = Group::prepare(2);
     // The member with the lower address bootstraps the cluster.
@@ -187,6 +189,7 @@ fn a_new_cluster_with_an_old_member_starts_at_level_1() {
 }
 
 #[test]
+#[ignore = "needs the previous release; run `make upgrade`"]
 fn the_previous_release_restores_backups_of_level_1_only() {
     let mut registry = release::unpack();
     registry.run();
