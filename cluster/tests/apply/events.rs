@@ -13,7 +13,7 @@ fn at_level_2(commands: &str) -> Machine {
 }
 
 fn log(machine: &Machine) -> Vec<Event> {
-    events::after(&machine.state, 0, usize::MAX).unwrap()
+    events::after(&machine.state, 0, usize::MAX).expect("the log is readable")
 }
 
 fn lines(events: &[Event]) -> Vec<String> {
@@ -22,7 +22,8 @@ fn lines(events: &[Event]) -> Vec<String> {
 
 /// The position of a cursor and the number of events dropped for it.
 fn cursor(machine: &Machine, name: &str) -> (u64, u64) {
-    let row = events::cursor(&machine.state, name).unwrap().unwrap();
+    let row = events::cursor(&machine.state, name).expect("the cursor is readable");
+    let row = row.expect("the cursor exists");
     (row.position, row.dropped)
 }
 

@@ -41,7 +41,7 @@ impl Node {
     async fn commit(&self, upload: Upload, content: &'static [u8], reclaimed: &[ObjectKey]) {
         let (id, key) = (upload.id(), upload.object_key.clone());
         let digest = Algorithm::Sha256.digest(content);
-        upload.commit(&digest).await.expect("it commits");
+        Box::pin(upload.commit(&digest)).await.expect("it commits");
         assert_eq!(self.blob(&digest).await.expect("it is there"), content);
         assert_eq!(self.row(id).await, None);
         assert_eq!(
