@@ -20,7 +20,7 @@ CLIENTS = 8
 GRACE = 10
 DEFAULT_RATE = 500
 FULL_RATE = 100_000
-# Seconds. No target: beside clients the collector rests most of the time.
+# A timeout in seconds, not a target.
 COLLECTED_WITHIN = 600
 
 
