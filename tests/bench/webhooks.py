@@ -92,7 +92,11 @@ def backlog(report, directory):
 
 
 def write_section(path, report, _parts):
-    blocks = ["Measured with `make bench-events`.", markdown(report.measured()), markdown(report.judged())]
+    method = (
+        "Measured with `make bench-events`.\n"
+        "Eight clients push small images, in five rounds. The backlog is 100,000 tag pushes, ten per request."
+    )
+    blocks = [method, markdown(report.measured()), markdown(report.judged())]
     replace_section(path, WEBHOOKS, WEBHOOKS + "\n" + "\n\n".join(blocks))
 
 
