@@ -6,7 +6,7 @@
 name: roadstead-cluster
 
 x-image: &image
-  image: ${ROADSTEAD_IMAGE:-localhost/roadstead:0.1.0}
+  image: ${ROADSTEAD_IMAGE:-localhost/roadstead:0.2.0}
   pull_policy: never
 
 x-restricted: &restricted

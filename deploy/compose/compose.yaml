@@ -3,7 +3,7 @@ name: roadstead
 
 services:
   registry:
-    image: ${ROADSTEAD_IMAGE:-localhost/roadstead:0.1.0}
+    image: ${ROADSTEAD_IMAGE:-localhost/roadstead:0.2.0}
     build:
       context: ../..
       dockerfile: deploy/Dockerfile
