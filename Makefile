@@ -258,3 +258,8 @@ bench-cluster: ## Compare a three-node cluster with Distribution and etcd
 	@deploy/setup bench-cluster
 	$(build_product)
 	tests/bench/run-cluster $(bench_arguments)
+
+bench-features: ## Measure recovery, import, the cache, policies and the web UI
+	@deploy/setup bench-features
+	$(build_product)
+	tests/bench/run-features $(bench_arguments)

@@ -20,7 +20,8 @@ GARBAGE = "## Garbage collection\n"
 STORES = "## Object stores\n"
 NODES = "## Cluster\n"
 WEBHOOKS = "## Webhooks\n"
-SECTIONS = (GARBAGE, STORES, NODES, WEBHOOKS)
+FEATURES = "## Recovery, import, cache, policies and UI\n"
+SECTIONS = (GARBAGE, STORES, NODES, WEBHOOKS, FEATURES)
 
 PAGE = """# Benchmarks
 
