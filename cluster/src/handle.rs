@@ -25,6 +25,7 @@ use futures::future::BoxFuture;
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::errors::Fatal;
 use openraft::{Config, Raft, ServerState, SnapshotPolicy};
+use roadstead_proto::rpc::metadata::{Command, Response};
 use tokio::runtime::Handle;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep};
@@ -35,6 +36,7 @@ use self::group::until;
 pub use self::members::{MemberStatus, Members};
 use self::requests::Rounds;
 pub use self::requests::Seen;
+use crate::batcher::Batcher;
 use crate::clock::LeaderClock;
 use crate::consensus::TypeConfig;
 use crate::error::{Error, OpenError};
@@ -164,6 +166,7 @@ struct Shared {
     runtime: Handle,
     place: Arc<Place>,
     calls: Calls,
+    appends: Batcher<Command, Result<Response, Error>>,
     rounds: Mutex<Rounds>,
     served: Option<Served>,
     release: Mutex<Option<Release>>,
@@ -272,7 +275,8 @@ impl Metadata {
             boot: AtomicU64::new(0),
             own_entry_in_term: AtomicU64::new(0),
             runtime: Handle::current(),
-            calls: Calls::new(Arc::clone(&place)),
+            calls: Calls::new(Arc::clone(&place), options.proposal_timeout),
+            appends: Batcher::new(Handle::current()),
             place,
             rounds: Mutex::default(),
             served,

@@ -11,6 +11,7 @@
 
 pub mod metadata;
 
+mod batcher;
 mod clock;
 mod consensus;
 mod context;

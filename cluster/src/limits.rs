@@ -203,3 +203,6 @@ pub(crate) const LOOKUP_TIME: Duration = Duration::from_millis(100);
 /// How long sending a snapshot may take, in milliseconds: tens of gigabytes over a slow network. No
 /// test reaches it: it is an hour.
 pub(crate) const SNAPSHOT_SENT_TIME: u64 = 3_600_000;
+
+/// How long proposals wait for the previous batch before they are sent alongside it.
+pub(crate) const BATCH_WAIT: Duration = Duration::from_millis(2);

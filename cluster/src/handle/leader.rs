@@ -1,6 +1,8 @@
 //! What the leader does for the other nodes.
 
+use futures::StreamExt;
 use openraft::errors::{ClientWriteError, RaftError};
+use prost::Message;
 use roadstead_crash::{Point, point};
 use roadstead_proto::rpc::metadata::command::Action;
 use roadstead_proto::rpc::metadata::response::Outcome;
@@ -39,19 +41,15 @@ impl Metadata {
         command.now_ms = self.clock_here(term)?;
         command.unix_ms = unix_ms();
         point(Point::Propose);
-        // In a task of its own, which ends by itself: where Raft has stopped, and whoever asks
-        // first does not stay to hear why, openraft panics when the next one asks.
-        let raft = self.raft.clone();
-        let proposed = self
-            .shared
-            .runtime
-            .spawn(async move { raft.client_write(Proposal(command)).await });
+        let (raft, bytes) = (self.raft.clone(), command.encoded_len());
+        let send = move |commands| append(raft.clone(), commands);
+        let proposed = self.shared.appends.submit(command, bytes, send);
         match timeout_at(deadline, proposed).await {
-            Ok(Ok(Ok(written))) => {
+            Ok(Ok(Ok(response))) => {
                 point(Point::Proposed);
-                Ok(written.data)
+                Ok(response)
             }
-            Ok(Ok(Err(error))) => Err(refused(error)),
+            Ok(Ok(Err(error))) => Err(error),
             Ok(Err(ended)) => Err(Error::Stopped(ended.into())),
             Err(_elapsed) => Err(Error::TimedOut(limit)),
         }
@@ -131,6 +129,24 @@ impl Metadata {
             cluster_id: cluster_id.to_owned(),
         })
     }
+}
+
+/// Appends commands to the log and waits until they are applied.
+///
+/// Must not be cancelled: after Raft has stopped, that makes openraft panic on the next call.
+async fn append(raft: StateRaft, commands: Vec<Command>) -> Vec<Result<Response, Error>> {
+    let count = commands.len();
+    let proposals: Vec<_> = commands.into_iter().map(Proposal).collect();
+    let results = match raft.client_write_many(proposals).await {
+        Ok(results) => results,
+        Err(fatal) => return (0..count).map(|_| Err(stopped(fatal.clone()))).collect(),
+    };
+    let responses = results.map(|result| match result {
+        Ok(Ok(written)) => Ok(written.response),
+        Ok(Err(error)) => Err(Error::Unavailable(error.into())),
+        Err(fatal) => Err(stopped(fatal)),
+    });
+    responses.collect().await
 }
 
 pub(super) fn refused(error: RaftError<TypeConfig, ClientWriteError<TypeConfig>>) -> Error {

@@ -188,12 +188,11 @@ impl Metadata {
             serial: serial.number(),
             lowest_outstanding: serial.lowest_outstanding(),
         });
-        let caller = match RequestContext::current().caller {
-            Some(caller) if self.feature_level()? >= events::LEVEL => {
-                Some(Box::new((*caller).clone()))
-            }
-            _ => None,
-        };
+        let (context, level) = (RequestContext::current(), self.feature_level()?);
+        let caller = context.caller.filter(|_| level >= events::LEVEL);
+        let caller = caller.map(|caller| Box::new((*caller).clone()));
+        // A leader on the first release has no batch call.
+        let is_batched = level > level::BASE_LEVEL && context.trace.is_none();
         let command = Command {
             now_ms: 0,
             unix_ms: 0,
@@ -220,10 +219,13 @@ impl Metadata {
                 Leader::There(leader) => {
                     was_sent = true;
                     let left = deadline.saturating_duration_since(Instant::now());
-                    let asked = self.shared.calls.propose(&leader, command.clone(), left);
-                    asked
-                        .await
-                        .map_err(|status| Error::Unavailable(status.into()))
+                    let (calls, command) = (&self.shared.calls, command.clone());
+                    let response = if is_batched {
+                        calls.propose_batched(&leader, command, left).await
+                    } else {
+                        Box::pin(calls.propose(&leader, command, left)).await
+                    };
+                    response.map_err(|status| Error::Unavailable(status.into()))
                 }
                 Leader::Nobody => Err(nobody()),
             };

@@ -4,19 +4,22 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use prost::Message;
 use roadstead_proto::rpc::metadata::{Command, Response};
 use roadstead_proto::rpc::peer::peer_client::PeerClient;
 use roadstead_proto::rpc::peer::{
     ChangeRequest, DescribeRequest, DrainRequest, IntroduceRequest, IntroduceResponse,
-    InviteRequest, JoinRequest, JoinResponse, NodeStatus, ProposeRequest, ReadIndexRequest,
-    ReadIndexResponse, ReleaseUploadRequest, change_request,
+    InviteRequest, JoinRequest, JoinResponse, NodeStatus, ProposeBatchRequest, ProposeRequest,
+    ReadIndexRequest, ReadIndexResponse, ReleaseUploadRequest, change_request,
 };
+use tokio::runtime::Handle;
 use tokio::time::timeout;
 use tonic::Status;
 use tonic::transport::Channel;
 
 use super::client::connection;
 use super::place::{Place, Side};
+use crate::batcher::Batcher;
 use crate::consensus::Peer;
 use crate::context::Span;
 use crate::limits::{INTRODUCE_TIME, MESSAGE_BYTES_MAX};
@@ -25,7 +28,38 @@ use crate::limits::{INTRODUCE_TIME, MESSAGE_BYTES_MAX};
 #[derive(Debug)]
 pub(crate) struct Calls {
     place: Arc<Place>,
-    connections: Mutex<BTreeMap<u64, (Peer, PeerClient<Channel>)>>,
+    connections: Mutex<BTreeMap<u64, Arc<Link>>>,
+    runtime: Handle,
+    proposal_timeout: Duration,
+}
+
+/// The connection to one node.
+#[derive(Debug)]
+struct Link {
+    node: u64,
+    peer: Peer,
+    place: Arc<Place>,
+    client: PeerClient<Channel>,
+    proposals: Batcher<Command, Result<Response, Status>>,
+}
+
+impl Link {
+    async fn propose_batch(
+        self: Arc<Self>,
+        commands: Vec<Command>,
+        limit: Duration,
+    ) -> Vec<Result<Response, Status>> {
+        let (count, side) = (commands.len(), Side::of(self.node, &self.peer));
+        let request = ProposeBatchRequest { commands };
+        let request = self.place.addressed(request, &side);
+        match in_time(limit, self.client.clone().propose_batch(request)).await {
+            Ok(batch) => batch.responses.into_iter().map(Ok).collect(),
+            Err(status) => {
+                self.place.heed(&status);
+                vec![Err(status); count]
+            }
+        }
+    }
 }
 
 fn client(address: &str, place: &Place) -> Result<PeerClient<Channel>, Status> {
@@ -73,27 +107,39 @@ pub(crate) async fn join(
 }
 
 impl Calls {
-    pub(crate) fn new(place: Arc<Place>) -> Self {
+    /// Connections and batches run on the current runtime.
+    pub(crate) fn new(place: Arc<Place>, proposal_timeout: Duration) -> Self {
         Self {
             place,
             connections: Mutex::default(),
+            runtime: Handle::current(),
+            proposal_timeout,
         }
     }
 
-    fn to(&self, node: u64, peer: &Peer) -> Result<(Side, PeerClient<Channel>), Status> {
+    fn link(&self, node: u64, peer: &Peer) -> Result<Arc<Link>, Status> {
         let mut connections = self
             .connections
             .lock()
             .unwrap_or_else(PoisonError::into_inner);
-        let side = Side::of(node, peer);
-        if let Some((known, client)) = connections.get(&node)
-            && known == peer
-        {
-            return Ok((side, client.clone()));
+        if let Some(link) = connections.get(&node).filter(|link| link.peer == *peer) {
+            return Ok(Arc::clone(link));
         }
-        let client = client(&peer.address, &self.place)?;
-        connections.insert(node, (peer.clone(), client.clone()));
-        Ok((side, client))
+        // The caller may be an HTTP worker, which stops before the connection is last needed.
+        let _runtime = self.runtime.enter();
+        let link = Arc::new(Link {
+            node,
+            peer: peer.clone(),
+            place: Arc::clone(&self.place),
+            client: client(&peer.address, &self.place)?,
+            proposals: Batcher::new(self.runtime.clone()),
+        });
+        connections.insert(node, Arc::clone(&link));
+        Ok(link)
+    }
+
+    fn to(&self, node: u64, peer: &Peer) -> Result<(Side, PeerClient<Channel>), Status> {
+        Ok((Side::of(node, peer), self.link(node, peer)?.client.clone()))
     }
 
     async fn answered<T>(
@@ -118,6 +164,24 @@ impl Calls {
         let answer = span.end(self.answered(limit, client.propose(request)).await)?;
         let absent = || Status::internal("the leader sent an empty response");
         answer.response.ok_or_else(absent)
+    }
+
+    /// Like [`Self::propose`], but shares a call with concurrent proposals and carries no trace.
+    pub(crate) async fn propose_batched(
+        &self,
+        (node, peer): &(u64, Peer),
+        command: Command,
+        limit: Duration,
+    ) -> Result<Response, Status> {
+        let link = self.link(*node, peer)?;
+        let (proposals, batch_limit) = (link.proposals.clone(), self.proposal_timeout);
+        let send = move |commands| Arc::clone(&link).propose_batch(commands, batch_limit);
+        let bytes = command.encoded_len();
+        match timeout(limit, proposals.submit(command, bytes, send)).await {
+            Ok(Ok(response)) => response,
+            Ok(Err(_)) => Err(Status::internal("the leader sent too few responses")),
+            Err(elapsed) => Err(Status::deadline_exceeded(elapsed.to_string())),
+        }
     }
 
     pub(crate) async fn read_index(

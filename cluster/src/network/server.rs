@@ -15,14 +15,16 @@ use futures::{Stream, StreamExt, future};
 use openraft::Snapshot;
 use openraft::raft::TransferLeaderRequest as Transfer;
 use prost::Message;
+use roadstead_proto::rpc::metadata::Command;
 use roadstead_proto::rpc::peer::peer_server::{Peer, PeerServer};
 use roadstead_proto::rpc::peer::raft_server::{Raft, RaftServer};
 use roadstead_proto::rpc::peer::{
     AppendRequest, AppendResponse, ChangeRequest, ChangeResponse, DescribeRequest, DrainRequest,
     DrainResponse, InstallSnapshotResponse, IntroduceRequest, IntroduceResponse, InviteRequest,
-    InviteResponse, JoinRequest, JoinResponse, NodeStatus, ProposeRequest, ProposeResponse,
-    ReadIndexRequest, ReadIndexResponse, ReleaseUploadRequest, ReleaseUploadResponse,
-    SnapshotPiece, TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
+    InviteResponse, JoinRequest, JoinResponse, NodeStatus, ProposeBatchRequest,
+    ProposeBatchResponse, ProposeRequest, ProposeResponse, ReadIndexRequest, ReadIndexResponse,
+    ReleaseUploadRequest, ReleaseUploadResponse, SnapshotPiece, TransferLeaderRequest,
+    TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use tokio::sync::watch;
 use tokio::time::sleep;
@@ -224,6 +226,23 @@ fn broken(error: &io::Error) -> Status {
 
 fn failed(error: &impl std::fmt::Display) -> Status {
     Status::unavailable(error.to_string())
+}
+
+fn check_forwarded(command: &Command, from: u64) -> Result<(), Status> {
+    if command
+        .origin
+        .as_ref()
+        .is_some_and(|origin| origin.node != from)
+    {
+        return Err(refused(format!(
+            "node {from} proposed a command on behalf of another node"
+        )));
+    }
+    if command.action.is_none() || command.encoded_len() > COMMAND_BYTES_MAX {
+        let reason = "the command is too large or is not supported by this version";
+        return Err(refused(reason.to_owned()));
+    }
+    Ok(())
 }
 
 /// A snapshot that holds what its head says. Another one must not reach Raft, which would put it
@@ -434,22 +453,25 @@ impl Peer for Server {
         let command = request.into_inner().command;
         let command =
             command.ok_or_else(|| Status::invalid_argument("the request has no command"))?;
-        if command
-            .origin
-            .as_ref()
-            .is_some_and(|origin| origin.node != from)
-        {
-            return Err(refused(format!(
-                "node {from} proposed a command on behalf of another node"
-            )));
-        }
-        if command.action.is_none() || command.encoded_len() > COMMAND_BYTES_MAX {
-            let reason = "the command is too large or is not supported by this version";
-            return Err(refused(reason.to_owned()));
-        }
+        check_forwarded(&command, from)?;
         let response = span.end(metadata.propose_here(command).await);
         let response = Some(response.map_err(|error| failed(&error))?);
         Ok(Response::new(ProposeResponse { response }))
+    }
+
+    async fn propose_batch(
+        &self,
+        request: Request<ProposeBatchRequest>,
+    ) -> Result<Response<ProposeBatchResponse>, Status> {
+        let (metadata, from) = self.answering_member(request.metadata())?;
+        let commands = request.into_inner().commands;
+        for command in &commands {
+            check_forwarded(command, from)?;
+        }
+        let proposals = commands.into_iter().map(|it| metadata.propose_here(it));
+        let responses = future::try_join_all(proposals).await;
+        let responses = responses.map_err(|error| failed(&error))?;
+        Ok(Response::new(ProposeBatchResponse { responses }))
     }
 
     async fn release_upload(
