@@ -56,6 +56,7 @@ mod unused_limits {
     pub const LATE_FOR_HALF_RESTS: Duration = Duration::from_secs(15 * 60);
     pub const AWAITED_AS_LATE_AS: Duration = LATE_FOR_HALF_RESTS;
     pub const REST_MAX_MS: u64 = 1_000;
+    pub const REGISTRY_MAILBOX: usize = 4_096;
 }
 
 mod adaptive_pace {

@@ -24,9 +24,6 @@ pub const UPLOAD_YIELDS: Duration = Duration::from_secs(1);
 /// Requests for one upload that may wait while one is at work. A client sends one at a time.
 pub const UPLOAD_MAILBOX: usize = 8;
 
-/// Requests for the registry of uploads that may wait; each takes microseconds.
-pub const REGISTRY_MAILBOX: usize = 4_096;
-
 /// Manifest writes of one repository that may wait; each takes one write of the log.
 pub const REPOSITORY_MAILBOX: usize = 256;
 

@@ -36,6 +36,7 @@ mod claim;
 mod claim_slots;
 mod leaving;
 mod moving;
+mod open_sessions;
 mod session;
 mod sessions;
 

@@ -371,7 +371,7 @@ async fn upload_goes_on_from_every_checkpoint_under_its_key() {
     assert_eq!(again.unwrap_err().kind(), "already_exists");
 }
 
-/// However often it has to wait: a client waits for the whole of its request.
+/// The waits add up until the writer sends a part.
 #[tokio::test(start_paused = true)]
 async fn writer_waits_for_memory_so_long_in_all_and_can_be_gone_on_with() {
     let bench = bench_with(Strict::default(), 24 << 20);

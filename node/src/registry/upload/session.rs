@@ -9,12 +9,11 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use actix::fut::{self, ActorFutureExt, WrapFuture};
-use actix::{Actor, ActorContext, Addr, AsyncContext, AtomicResponse, Context, Handler, Message};
+use actix::{Actor, ActorContext, AsyncContext, AtomicResponse, Context, Handler, Message};
 use roadstead_cluster::{RequestContext, milliseconds};
 use roadstead_proto::{Digest, UploadId};
 use tokio::time::Instant;
 
-use super::sessions::{Closed, UploadRegistry};
 use super::{Chunk, Failure, Upload};
 use crate::error::RegistryError;
 use crate::registry::limits::{UPLOAD_IDLE, UPLOAD_MAILBOX};
@@ -22,11 +21,9 @@ use crate::registry::limits::{UPLOAD_IDLE, UPLOAD_MAILBOX};
 /// The actor.
 pub(super) struct UploadSession {
     id: UploadId,
-    // Tells it from other sessions of the same upload.
-    number: u64,
     // Taken out while a request is at work; gone for good when the upload has ended.
     upload: Option<Upload>,
-    registry: Addr<UploadRegistry>,
+    on_stop: Box<dyn Fn() + Send>,
     last_use: LastUse,
 }
 
@@ -104,17 +101,11 @@ pub(super) struct Release;
 type Worked<T> = (Option<Upload>, Result<T, RegistryError>);
 
 impl UploadSession {
-    pub(super) fn new(
-        upload: Upload,
-        number: u64,
-        registry: Addr<UploadRegistry>,
-        last_use: LastUse,
-    ) -> Self {
+    pub(super) fn new(upload: Upload, last_use: LastUse, on_stop: Box<dyn Fn() + Send>) -> Self {
         Self {
             id: upload.id(),
-            number,
             upload: Some(upload),
-            registry,
+            on_stop,
             last_use,
         }
     }
@@ -174,9 +165,7 @@ impl Actor for UploadSession {
     }
 
     fn stopped(&mut self, _context: &mut Context<Self>) {
-        // At most one for each session, and the registry always lives: it cannot pile up.
-        let (id, number) = (self.id, self.number);
-        self.registry.do_send(Closed { id, number });
+        (self.on_stop)();
     }
 }
 

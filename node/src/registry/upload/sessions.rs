@@ -1,155 +1,29 @@
-//! `UploadRegistry`: which uploads this node has a session for; and `Uploads`, the handle.
+//! `Uploads`: routes each request to its upload session, claiming the upload if necessary.
 
-use std::collections::HashMap;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use actix::{Actor, Addr, AsyncContext, Context, Handler, Message, MessageResponse, MessageResult};
 use roadstead_cluster::RequestContext;
 use roadstead_proto::rpc::state;
 use roadstead_proto::{Algorithm, Digest, RepositoryName, UploadId};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{sleep, timeout};
 
 use super::claim_slots::Claims;
-use super::session::{Append, Cancel, Commit, GetStatus, LastUse, Release, UploadSession};
+use super::open_sessions::{OpenSessions, Session};
+use super::session::{Append, Cancel, Commit, GetStatus, Release};
 use super::{Chunk, Tools, Upload};
 use crate::error::RegistryError;
-use crate::registry::limits::{
-    CANCEL_WAIT, CLAIM_TRIES, REGISTRY_MAILBOX, ROOM_TIME, UPLOAD_MAILBOX, UPLOAD_YIELDS,
-};
+use crate::registry::limits::{CANCEL_WAIT, CLAIM_TRIES, ROOM_TIME, UPLOAD_YIELDS};
 use crate::runtime::Arbiters;
-use crate::runtime::mailbox::{Mailbox, Undelivered};
-
-/// The actor.
-pub(super) struct UploadRegistry {
-    sessions: HashMap<UploadId, (Session, OwnedSemaphorePermit)>,
-    // Sessions that were ever opened.
-    opened: u64,
-    arbiters: Arbiters,
-}
-
-/// An open session and where it was begun.
-#[derive(Clone, MessageResponse)]
-struct Session {
-    number: u64,
-    repository: RepositoryName,
-    mailbox: Mailbox<UploadSession>,
-    last_use: LastUse,
-}
-
-/// Starts a session for an upload that this node owns, in the place that was found for it.
-#[derive(Message)]
-#[rtype(result = "Session")]
-struct Open {
-    upload: Box<Upload>,
-    place: OwnedSemaphorePermit,
-}
-
-/// Looks a session up.
-#[derive(Message)]
-#[rtype(result = "Option<Session>")]
-struct Find(UploadId);
-
-/// Looks up the session that nobody has used for longest, and how long that is.
-#[derive(Message)]
-#[rtype(result = "Option<(Duration, Session)>")]
-struct FindIdle;
-
-/// A session has ended.
-#[derive(Debug, Message)]
-#[rtype(result = "()")]
-pub(super) struct Closed {
-    pub(super) id: UploadId,
-    pub(super) number: u64,
-}
-
-/// All sessions that are open now.
-#[derive(Message)]
-#[rtype(result = "Vec<Session>")]
-struct List;
-
-impl Actor for UploadRegistry {
-    type Context = Context<Self>;
-
-    fn started(&mut self, context: &mut Context<Self>) {
-        context.set_mailbox_capacity(REGISTRY_MAILBOX);
-    }
-}
-
-impl Handler<Open> for UploadRegistry {
-    type Result = Session;
-
-    fn handle(&mut self, open: Open, context: &mut Context<Self>) -> Self::Result {
-        let Open { upload, place } = open;
-        let (id, repository, registry) =
-            (upload.id(), upload.repository().clone(), context.address());
-        self.opened += 1;
-        let number = self.opened;
-        let last_use = LastUse::new();
-        let used = last_use.clone();
-        let address = UploadSession::start_in_arbiter(self.arbiters.pick(), move |_context| {
-            UploadSession::new(*upload, number, registry, used)
-        });
-        let session = Session {
-            number,
-            repository,
-            mailbox: Mailbox::new(address, UPLOAD_MAILBOX),
-            last_use,
-        };
-        self.sessions.insert(id, (session.clone(), place));
-        session
-    }
-}
-
-impl Handler<Find> for UploadRegistry {
-    type Result = MessageResult<Find>;
-
-    fn handle(&mut self, Find(id): Find, _context: &mut Context<Self>) -> Self::Result {
-        let session = self.sessions.get(&id).map(|(session, _)| session);
-        MessageResult(session.filter(|session| session.mailbox.is_open()).cloned())
-    }
-}
-
-impl Handler<FindIdle> for UploadRegistry {
-    type Result = MessageResult<FindIdle>;
-
-    fn handle(&mut self, _find: FindIdle, _context: &mut Context<Self>) -> Self::Result {
-        let now = Instant::now();
-        let sessions = self.sessions.values();
-        let idle = sessions.map(|(session, _)| (session.last_use.idle(now), session));
-        let longest = idle.max_by_key(|(idle, _)| *idle);
-        MessageResult(longest.map(|(idle, session)| (idle, session.clone())))
-    }
-}
-
-impl Handler<Closed> for UploadRegistry {
-    type Result = ();
-
-    fn handle(&mut self, closed: Closed, _context: &mut Context<Self>) {
-        // A newer session of the same upload may stand here by now.
-        let open = self.sessions.get(&closed.id);
-        if open.is_some_and(|(session, _)| session.number == closed.number) {
-            self.sessions.remove(&closed.id);
-        }
-    }
-}
-
-impl Handler<List> for UploadRegistry {
-    type Result = MessageResult<List>;
-
-    fn handle(&mut self, _list: List, _context: &mut Context<Self>) -> Self::Result {
-        let sessions = self.sessions.values();
-        MessageResult(sessions.map(|(session, _)| session.clone()).collect())
-    }
-}
+use crate::runtime::mailbox::Undelivered;
 
 /// The uploads that clients work on, whichever actor has them.
 #[derive(Clone)]
 pub struct Uploads {
     tools: Tools,
-    registry: Mailbox<UploadRegistry>,
+    sessions: OpenSessions,
     claims: Claims,
     // For open sessions.
     places: Arc<Semaphore>,
@@ -158,13 +32,6 @@ pub struct Uploads {
 impl std::fmt::Debug for Uploads {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Uploads").finish_non_exhaustive()
-    }
-}
-
-fn registry_error(undelivered: Undelivered) -> RegistryError {
-    match undelivered {
-        Undelivered::Full => RegistryError::TooMany("uploads"),
-        Undelivered::Closed => RegistryError::UploadMoving,
     }
 }
 
@@ -180,18 +47,11 @@ fn session_error(undelivered: Undelivered) -> RegistryError {
 }
 
 impl Uploads {
-    /// Starts the registry, for at most `capacity` open sessions.
+    /// Allows at most `capacity` open sessions.
     pub fn start(tools: Tools, arbiters: Arbiters, capacity: usize) -> Self {
-        let own = arbiters.pick().clone();
-        let registry: Addr<UploadRegistry> =
-            UploadRegistry::start_in_arbiter(&own, move |_context| UploadRegistry {
-                sessions: HashMap::new(),
-                opened: 0,
-                arbiters,
-            });
         Self {
             tools,
-            registry: Mailbox::new(registry, REGISTRY_MAILBOX),
+            sessions: OpenSessions::new(arbiters),
             claims: Claims::new(),
             places: Arc::new(Semaphore::new(capacity)),
         }
@@ -207,10 +67,7 @@ impl Uploads {
         let place = self.find_place().await?;
         let upload = Upload::begin(&self.tools, repository, algorithm).await?;
         let id = upload.id();
-        if let Err(error) = self.open(upload, place).await {
-            self.forget(id).await;
-            return Err(error);
-        }
+        self.sessions.open(upload, place);
         Ok(id)
     }
 
@@ -224,7 +81,7 @@ impl Uploads {
                 tokio::select! {
                     biased;
                     place = &mut place => return place.map_err(|_closed| full()),
-                    made = self.make_room() => made?,
+                    () = self.make_room() => {}
                 }
             }
         };
@@ -233,12 +90,13 @@ impl Uploads {
     }
 
     /// Has the session end that nobody has used for longest, or waits until one may end.
-    async fn make_room(&self) -> Result<(), RegistryError> {
-        let longest = self.registry.ask(FindIdle).await.map_err(registry_error)?;
-        match longest {
+    async fn make_room(&self) {
+        match self.sessions.longest_idle() {
             // It may be used again by now, and answers when that is done.
             Some((idle, session)) if idle >= UPLOAD_YIELDS => {
                 drop(timeout(UPLOAD_YIELDS, session.mailbox.ask(Release)).await);
+                // A full or closed mailbox fails without waiting.
+                tokio::task::yield_now().await;
             }
             // No other is idle for long enough before this one is.
             longest => {
@@ -246,17 +104,6 @@ impl Uploads {
                 sleep(UPLOAD_YIELDS - idle).await;
             }
         }
-        Ok(())
-    }
-
-    async fn open(
-        &self,
-        upload: Upload,
-        place: OwnedSemaphorePermit,
-    ) -> Result<Session, RegistryError> {
-        let upload = Box::new(upload);
-        let opened = self.registry.ask(Open { upload, place }).await;
-        opened.map_err(registry_error)
     }
 
     /// end-5: takes in a chunk and returns the acknowledged offset.
@@ -362,7 +209,7 @@ impl Uploads {
         id: UploadId,
     ) -> Result<u64, RegistryError> {
         for _ in 0..CLAIM_TRIES {
-            let Some(session) = self.find(repository, id).await? else {
+            let Some(session) = self.find(repository, id)? else {
                 return Ok(self.row(repository, id).await?.offset);
             };
             match session.mailbox.ask(GetStatus).await {
@@ -390,7 +237,7 @@ impl Uploads {
     /// when it next has something to record.
     pub async fn cancel_any(&self, id: UploadId) -> Result<(), RegistryError> {
         for _ in 0..CLAIM_TRIES {
-            let asked = match self.registry.ask(Find(id)).await.map_err(registry_error)? {
+            let asked = match self.sessions.find(id) {
                 Some(session) => timeout(CANCEL_WAIT, session.mailbox.ask(Cancel)).await.ok(),
                 None => None,
             };
@@ -407,12 +254,12 @@ impl Uploads {
     }
 
     /// The open session of an upload, if this node has one.
-    async fn find(
+    fn find(
         &self,
         repository: &RepositoryName,
         id: UploadId,
     ) -> Result<Option<Session>, RegistryError> {
-        match self.registry.ask(Find(id)).await.map_err(registry_error)? {
+        match self.sessions.find(id) {
             Some(session) if session.repository != *repository => Err(unknown(id)),
             found => Ok(found),
         }
@@ -425,7 +272,7 @@ impl Uploads {
         id: UploadId,
     ) -> Result<Session, RegistryError> {
         for _ in 0..CLAIM_TRIES {
-            if let Some(session) = self.find(repository, id).await? {
+            if let Some(session) = self.find(repository, id)? {
                 return Ok(session);
             }
             let Some(claiming) = self.claims.begin(id).await else {
@@ -450,7 +297,7 @@ impl Uploads {
         id: UploadId,
     ) -> Result<Session, RegistryError> {
         for _ in 0..CLAIM_TRIES {
-            if let Some(session) = self.find(repository, id).await? {
+            if let Some(session) = self.find(repository, id)? {
                 return Ok(session);
             }
             // Before it is taken: a claim that ends without a session was a copy for nothing.
@@ -464,7 +311,7 @@ impl Uploads {
             let claiming = Box::pin(Upload::claim(&self.tools, id, repository, &row));
             match room.copy(claiming).await {
                 Err(RegistryError::UploadMoving) => {}
-                upload => return self.open(upload?, place).await,
+                upload => return Ok(self.sessions.open(upload?, place)),
             }
         }
         Err(RegistryError::UploadMoving)
@@ -501,7 +348,7 @@ impl Uploads {
 
     /// Lets go of an upload that another node has a request for.
     pub async fn release(&self, id: UploadId) {
-        let Ok(Some(session)) = self.registry.ask(Find(id)).await else {
+        let Some(session) = self.sessions.find(id) else {
             return;
         };
         match session.mailbox.ask(Release).await {
@@ -513,9 +360,7 @@ impl Uploads {
 
     /// Lets go of every upload, so that the next life of the node goes on without copying.
     pub async fn release_all(&self) {
-        let Ok(sessions) = self.registry.ask(List).await else {
-            return;
-        };
+        let sessions = self.sessions.all();
         let releases = sessions.iter().map(|session| session.mailbox.ask(Release));
         for released in futures::future::join_all(releases).await {
             if let Ok(Err(error)) = released {

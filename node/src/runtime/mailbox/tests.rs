@@ -6,7 +6,7 @@ use futures::FutureExt;
 
 use super::*;
 use crate::gc::limits::COLLECTOR_MAILBOX;
-use crate::registry::limits::{REGISTRY_MAILBOX, REPOSITORY_MAILBOX, UPLOAD_MAILBOX};
+use crate::registry::limits::{REPOSITORY_MAILBOX, UPLOAD_MAILBOX};
 
 struct Silent;
 
@@ -29,12 +29,7 @@ impl Handler<Question> for Silent {
 #[test]
 fn who_finds_no_place_hears_so_at_once() {
     System::new().block_on(async {
-        for capacity in [
-            UPLOAD_MAILBOX,
-            REPOSITORY_MAILBOX,
-            REGISTRY_MAILBOX,
-            COLLECTOR_MAILBOX,
-        ] {
+        for capacity in [UPLOAD_MAILBOX, REPOSITORY_MAILBOX, COLLECTOR_MAILBOX] {
             let mailbox = Mailbox::new(Silent.start(), capacity);
             assert!(mailbox.is_idle() && mailbox.is_open());
             let mut asking: Vec<_> = (0..capacity)
