@@ -11,6 +11,7 @@ pub(crate) mod repositories;
 mod repository_actor;
 pub mod upload;
 mod visibility;
+mod write_order;
 
 use std::sync::Arc;
 

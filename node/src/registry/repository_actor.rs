@@ -1,14 +1,13 @@
 //! `RepositoryActor`: the order of manifest writes in one repository on this node; and
 //! `Repositories`, the handle.
 //!
-//! It exists while a repository is active. Writes of different repositories go on side by side,
-//! and share the log's group commit.
+//! It exists while a repository is active. Writes that do not overlap run concurrently and share
+//! the log's group commit.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError};
 
-use actix::fut::{ActorFutureExt, WrapFuture};
-use actix::{Actor, ActorContext, AsyncContext, AtomicResponse, Context, Handler, Message};
+use actix::{Actor, ActorContext, AsyncContext, Context, Handler, Message, ResponseFuture};
 use roadstead_cluster::{Metadata, RequestContext};
 use roadstead_proto::RepositoryName;
 use roadstead_proto::rpc::metadata::command::Action;
@@ -19,6 +18,7 @@ use tokio::time::Instant;
 use super::limits::{
     REPOSITORIES_ACTIVE_MAX, REPOSITORY_IDLE, REPOSITORY_MAILBOX, REPOSITORY_TRIES,
 };
+use super::write_order::{Scope, WriteOrder};
 use crate::error::RegistryError;
 use crate::runtime::Arbiters;
 use crate::runtime::mailbox::{Mailbox, Undelivered};
@@ -30,6 +30,7 @@ mod tests;
 struct RepositoryActor {
     metadata: Metadata,
     used: Instant,
+    order: WriteOrder,
 }
 
 /// Store a manifest and set tags.
@@ -52,19 +53,30 @@ struct DeleteTag(command::DeleteTag, RequestContext);
 #[rtype(result = "()")]
 struct Retire;
 
-type Answer = AtomicResponse<RepositoryActor, Result<Response, RegistryError>>;
+type Answer = ResponseFuture<Result<Response, RegistryError>>;
 
 impl RepositoryActor {
-    /// Proposes while later messages wait: what came first happens first.
-    fn write(&self, action: Action, request: RequestContext) -> Answer {
+    /// Runs `write` after the earlier writes that overlap `scope`, even if the client disconnects.
+    fn in_order(
+        &mut self,
+        scope: Scope,
+        write: impl Future<Output = Result<Response, RegistryError>> + 'static,
+    ) -> Answer {
+        self.used = Instant::now();
+        if self.order.unfinished() >= REPOSITORY_MAILBOX {
+            return Box::pin(async { Err(RegistryError::TooMany("writes to this repository")) });
+        }
+        let (turn, write) = (self.order.enqueue(scope), Box::pin(write));
+        Box::pin(async move {
+            let _turn = turn.await;
+            write.await
+        })
+    }
+
+    fn write(&mut self, tags: Vec<String>, action: Action, request: RequestContext) -> Answer {
         let metadata = self.metadata.clone();
         let proposed = request.scope(async move { propose(&metadata, action).await });
-        AtomicResponse::new(Box::pin(proposed.into_actor(self).map(
-            |answer, actor, _context| {
-                actor.used = Instant::now();
-                answer
-            },
-        )))
+        self.in_order(Scope::Tags(tags), proposed)
     }
 }
 
@@ -98,7 +110,7 @@ impl Actor for RepositoryActor {
     fn started(&mut self, context: &mut Context<Self>) {
         context.set_mailbox_capacity(REPOSITORY_MAILBOX);
         context.run_interval(REPOSITORY_IDLE / 4, |actor, context| {
-            if actor.used.elapsed() >= REPOSITORY_IDLE {
+            if actor.used.elapsed() >= REPOSITORY_IDLE && actor.order.unfinished() == 0 {
                 context.stop();
             }
         });
@@ -113,7 +125,7 @@ impl Handler<PutManifest> for RepositoryActor {
         PutManifest(put, request): PutManifest,
         _context: &mut Context<Self>,
     ) -> Answer {
-        self.write(Action::PutManifest(put), request)
+        self.write(put.tags.clone(), Action::PutManifest(put), request)
     }
 }
 
@@ -125,7 +137,7 @@ impl Handler<DeleteTag> for RepositoryActor {
         DeleteTag(delete, request): DeleteTag,
         _context: &mut Context<Self>,
     ) -> Answer {
-        self.write(Action::DeleteTag(delete), request)
+        self.write(vec![delete.tag.clone()], Action::DeleteTag(delete), request)
     }
 }
 
@@ -152,12 +164,7 @@ impl Handler<DeleteManifest> for RepositoryActor {
                 _ => Ok(response),
             }
         };
-        AtomicResponse::new(Box::pin(request.scope(deleted).into_actor(self).map(
-            |answer, actor, _context| {
-                actor.used = Instant::now();
-                answer
-            },
-        )))
+        self.in_order(Scope::Repository, request.scope(deleted))
     }
 }
 
@@ -267,6 +274,7 @@ impl Repositories {
             RepositoryActor::start_in_arbiter(self.arbiters.pick(), |_context| RepositoryActor {
                 metadata,
                 used: Instant::now(),
+                order: WriteOrder::default(),
             });
         let mailbox = Mailbox::new(address, REPOSITORY_MAILBOX);
         active.insert(name.clone(), mailbox.clone());
