@@ -147,3 +147,6 @@ pub(crate) const STORE_DELETES_AT_ONCE: usize = 8;
 
 /// Time that an upload waits for memory before it is refused: less than clients wait.
 pub(crate) const BUFFER_WAIT_TIME: Duration = Duration::from_secs(30);
+
+/// Bytes that a filesystem upload writes before it starts flushing them in the background.
+pub(crate) const WRITEBACK_BYTES: u64 = 4 << 20;

@@ -24,7 +24,9 @@ use super::opening::{Opened, Opening};
 use crate::checkpoint::Checkpoint;
 use crate::error::{Error, Result};
 use crate::key_locks::KeyLock;
-use crate::limits::{BATCH_BYTES, BATCH_CHUNKS, SMALL_BATCH_BYTES, SMALL_CHUNK_BYTES};
+use crate::limits::{
+    BATCH_BYTES, BATCH_CHUNKS, SMALL_BATCH_BYTES, SMALL_CHUNK_BYTES, WRITEBACK_BYTES,
+};
 use crate::store::BlobWriter;
 
 /// Names driver and format in every checkpoint. Never changed; a new format gets a new tag.
@@ -66,11 +68,15 @@ impl Target {
         Ok(())
     }
 
-    fn checkpoint(&self, batch: Batch) -> Result<()> {
-        self.write(batch)?;
+    fn sync_data(&self) -> Result<()> {
         self.file
             .sync_data()
-            .map_err(|error| Error::from_io("fsync", self.partial(), error))?;
+            .map_err(|error| Error::from_io("fsync", self.partial(), error))
+    }
+
+    fn checkpoint(&self, batch: Batch) -> Result<()> {
+        self.write(batch)?;
+        self.sync_data()?;
         point(Point::ObjectSynced);
         if !self.is_named.load(Ordering::Relaxed) {
             self.sync_folder()?;
@@ -137,6 +143,9 @@ pub(super) struct Writer {
     // Up to where a checkpoint has made the bytes durable, once there was one.
     durable: Option<u64>,
     under_way: Option<JoinHandle<Result<()>>>,
+    // A background fsync, and the offset at which the latest one started.
+    writeback: Option<JoinHandle<Result<()>>>,
+    writeback_offset: u64,
     is_stopped: bool,
     // Dropped last: the key is free when all work on the file has ended.
     _lock: KeyLock,
@@ -154,6 +163,8 @@ impl Writer {
             handed_over: offset,
             durable: None,
             under_way: None,
+            writeback: None,
+            writeback_offset: offset,
             is_stopped: false,
             _lock: lock,
         }
@@ -182,7 +193,31 @@ impl Writer {
         let aligned = self.offset - self.offset % BATCH_BYTES as u64;
         let is_past = aligned > self.handed_over;
         let end = if is_past { aligned } else { self.offset };
-        self.start_until(end, Target::write).await
+        self.start_until(end, Target::write).await?;
+        self.start_writeback().await
+    }
+
+    /// Flushes to disk while more data arrives, so that the final fsync has little left to do.
+    async fn start_writeback(&mut self) -> Result<()> {
+        let is_due = self.handed_over - self.writeback_offset >= WRITEBACK_BYTES;
+        if is_due && self.writeback.as_ref().is_none_or(JoinHandle::is_finished) {
+            self.join_writeback().await?;
+            self.writeback_offset = self.handed_over;
+            let target = Arc::clone(&self.target);
+            self.writeback = Some(tokio::task::spawn_blocking(move || target.sync_data()));
+        }
+        Ok(())
+    }
+
+    /// Must precede any acknowledgement: the kernel reports a write error to only one fsync.
+    async fn join_writeback(&mut self) -> Result<()> {
+        let Some(writeback) = &mut self.writeback else {
+            return Ok(());
+        };
+        let result = blocking::joined("fsync", writeback.await);
+        self.writeback = None;
+        self.is_stopped |= result.is_err();
+        result
     }
 
     /// Starts work on everything gathered, after the work before it has ended.
@@ -190,6 +225,7 @@ impl Writer {
     where
         W: FnOnce(&Target, Batch) -> Result<()> + Send + 'static,
     {
+        self.join_writeback().await?;
         self.start_until(self.offset, work).await
     }
 
