@@ -584,3 +584,28 @@ async fn many_uploads_share_little_memory() {
         );
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn uploads_to_a_slow_store_succeed_while_they_make_progress() {
+    let store = Strict {
+        gate: Some(Semaphore::new(0)),
+        ..Strict::default()
+    };
+    let bench = &bench_with(store, 24 << 20);
+    let piece = &Bytes::from(vec![7; MIB]);
+    let uploads = ["a", "b", "c"].map(|name| async move {
+        let mut writer = bench.opener.create(&key(name)).await.unwrap();
+        for _ in 0..60 {
+            writer.write(piece.clone()).await.unwrap();
+        }
+        writer.finish().await.unwrap()
+    });
+    let slow_store = async {
+        for _ in 0..1000 {
+            tokio::time::sleep(BUFFER_WAIT_TIME / 10).await;
+            bench.store.gate.as_ref().unwrap().add_permits(1);
+        }
+    };
+    let (sizes, ()) = tokio::join!(futures::future::join_all(uploads), slow_store);
+    assert_eq!(sizes, [60 * MIB as u64; 3]);
+}

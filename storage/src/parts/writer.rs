@@ -64,7 +64,7 @@ pub(super) struct Writer {
     // Whether a former writer may have begun an upload in parts that no checkpoint names.
     has_others: bool,
     is_stopped: bool,
-    // How long this writer has waited for memory since its last checkpoint.
+    // How long this writer has waited for memory since it last sent a part or made a checkpoint.
     waited: Duration,
     // Dropped last: the key is free when all requests have ended.
     lock: KeyLock,
@@ -289,6 +289,7 @@ impl Writer {
             fresh.push(&bytes.split_off(bytes.len().min(equal as usize)))?;
         }
         let buffer = std::mem::replace(&mut self.gathered, fresh);
+        self.waited = Duration::ZERO;
         self.next_number += 1;
         self.sent += bytes.len() as u64;
         let request = async move {
