@@ -19,6 +19,7 @@ use roadstead_cluster::metadata::{Fault, View};
 use roadstead_cluster::{Metadata, Seen};
 use roadstead_storage::BlobStore;
 
+use crate::config::limits::LOCAL_AFTER;
 use crate::error::RegistryError;
 pub use blobs::OpenBlob;
 pub use manifests::{Pushed, StoredManifest};
@@ -81,6 +82,21 @@ impl Registry {
     ) -> Result<Seen<T>, RegistryError> {
         let local_after = self.policy.reads().local_after;
         let seen = self.metadata.read_settled(local_after, look).await;
+        seen.map_err(RegistryError::metadata)
+    }
+
+    /// Like [`Self::read_settled`], but waits out an election if the local result is not usable.
+    /// A short `local_after` then speeds up pulls without failing other requests.
+    async fn read_usable<T>(
+        &self,
+        look: impl Fn(&dyn View) -> Result<T, Fault>,
+        is_usable: impl FnOnce(&T) -> bool,
+    ) -> Result<Seen<T>, RegistryError> {
+        let seen = self.read_settled(&look).await?;
+        if !seen.is_local || is_usable(&seen.found) {
+            return Ok(seen);
+        }
+        let seen = Box::pin(self.metadata.read_settled(LOCAL_AFTER, look)).await;
         seen.map_err(RegistryError::metadata)
     }
 

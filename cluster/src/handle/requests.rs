@@ -4,6 +4,7 @@
 //! happen once. A read waits for a barrier: the leader says, confirmed by a quorum, how far the
 //! state has to be. One barrier serves all readers that arrived before it began.
 
+use std::pin::pin;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, PoisonError};
 use std::time::Duration;
@@ -35,6 +36,8 @@ pub(super) struct Rounds {
     is_running: bool,
     // Since when nobody could say how far the state has to be; `None` when somebody could last.
     outage_since: Option<Instant>,
+    // When the pending request for a read index was sent.
+    asked_at: Option<Instant>,
 }
 
 /// What was looked at, and where that was taken from.
@@ -121,6 +124,7 @@ impl Metadata {
     /// Waits for a barrier; answers whether an outage that lasts for so long is why there is none.
     async fn barrier_or_outage(&self, local_after: Duration) -> Result<bool, Error> {
         let began = Instant::now();
+        let mut barrier = pin!(self.barrier());
         loop {
             let since = match self.outage_of(local_after)? {
                 // Somebody looks for a quorum all the time, and says when there is one.
@@ -128,9 +132,12 @@ impl Metadata {
                 Some((since, false)) => since,
                 None if began.elapsed() < local_after => began,
                 // The first question may not have been given up yet.
-                None => began + (ASK_TIME + RETRY_AFTER).saturating_sub(local_after),
+                None => {
+                    let latest = began + (ASK_TIME + RETRY_AFTER).saturating_sub(local_after);
+                    latest.min(self.rounds().asked_at.unwrap_or_else(Instant::now))
+                }
             };
-            match timeout_at(since + local_after, self.barrier()).await {
+            match timeout_at(since + local_after, &mut barrier).await {
                 Ok(Ok(_)) => return Ok(false),
                 Ok(Err(error @ (Error::Stopped(_) | Error::Removed(_)))) => return Err(error),
                 Ok(Err(error)) if self.outage_of(local_after)?.is_none() => return Err(error),
@@ -141,7 +148,8 @@ impl Metadata {
                         "this node is lagging behind the leader".into(),
                     ));
                 }
-                Ok(Err(_)) | Err(_) => {}
+                Ok(Err(_)) => barrier.set(self.barrier()),
+                Err(_elapsed) => {}
             }
         }
     }
@@ -155,7 +163,10 @@ impl Metadata {
         if let Err(fatal) = self.raft.metrics().borrow_watched().running_state.clone() {
             return Err(stopped(fatal));
         }
-        let since = self.rounds().outage_since;
+        let rounds = self.rounds();
+        // A leader that lost power does not refuse the request; it never responds.
+        let unanswered = rounds.asked_at.filter(|at| at.elapsed() >= local_after);
+        let since = rounds.outage_since.or(unanswered);
         Ok(since.map(|since| (since, since.elapsed() >= local_after)))
     }
 
@@ -387,6 +398,7 @@ impl Metadata {
                 return Err(NoBarrier::Removed(self.shared.identity.node));
             }
             let began = Instant::now();
+            self.rounds().asked_at = Some(began);
             let attempt = match self.leader() {
                 Leader::Here => self.read_index_here().await,
                 Leader::There(leader) => {
@@ -402,6 +414,7 @@ impl Metadata {
             };
             {
                 let mut rounds = self.rounds();
+                rounds.asked_at = None;
                 match &attempt {
                     Err(error) if is_outage(error) => {
                         rounds.outage_since.get_or_insert(began);

@@ -160,7 +160,7 @@ fn tls(section: &mut Section<'_>) -> Option<Tls> {
 
 fn reads(section: &mut Section<'_>) -> Reads {
     const WHEN: Expected = expected("never or during-outage", "never");
-    let least = Duration::from_millis(100);
+    let least = Duration::from_millis(10);
     Reads {
         local_after: section.duration("local_after", least, LOCAL_AFTER),
         are_stale_tags_served: section

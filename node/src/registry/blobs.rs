@@ -36,6 +36,11 @@ pub enum OpenBlob {
     },
 }
 
+/// Whether a blob can be confirmed without renewing its hold or having it pushed again.
+fn needs_no_write(linked: &LinkedBlob) -> bool {
+    linked.hold_until_ms.is_none() && !linked.blob.damaged
+}
+
 impl Registry {
     /// The blob of a repository, as the metadata have it.
     async fn linked_blob(
@@ -45,7 +50,9 @@ impl Registry {
     ) -> Result<Seen<LinkedBlob>, RegistryError> {
         let (name, text) = (repository.as_str(), digest.as_str());
         let look = |view: &dyn View| read::blob(view, name, text);
-        let seen = self.read_settled(look).await?;
+        let seen = self
+            .read_usable(look, |found| found.as_ref().is_some_and(needs_no_write))
+            .await?;
         found_or(seen, || RegistryError::BlobUnknown(digest.clone()))
     }
 
@@ -212,7 +219,7 @@ impl Registry {
         let Seen {
             found: (found, settings),
             is_local,
-        } = self.read_settled(look).await?;
+        } = self.read_usable(look, |(found, _)| found.is_some()).await?;
         let seen = Seen { found, is_local };
         let seen = found_or(seen, || RegistryError::BlobUnknown(digest.clone()))?;
         // While the URL is valid, collection must leave the object there.

@@ -83,7 +83,11 @@ impl Registry {
         let is_settled =
             matches!(reference, Reference::Digest(_)) || self.policy.reads().are_stale_tags_served;
         let seen = if is_settled {
-            self.read_settled(look).await?
+            // `HEAD` may have to renew an unreferenced manifest, which requires a leader.
+            let is_usable =
+                |found: &StoredManifest| body_max > 0 || found.unheld_since_ms.is_none();
+            self.read_usable(look, |found| found.as_ref().is_some_and(is_usable))
+                .await?
         } else {
             let found = self.metadata.read(look).await;
             let found = found.map_err(RegistryError::metadata)?;

@@ -70,3 +70,22 @@ fn tags_are_served_with_a_warning_where_that_is_allowed() {
     let by_digest = alone.get_manifest(image.manifest.digest().as_str());
     assert!(!by_digest.expect(200).has("warning"));
 }
+
+#[test]
+fn a_short_local_after_does_not_fail_other_reads_during_an_election() {
+    let mut group = Group::prepare_with(3, |_| "reads: {local_after: 20ms}".to_owned());
+    for node in &mut group.nodes {
+        node.spawn();
+    }
+    group.are_ready();
+    let leader = group.leader();
+    let follower = group.client((leader + 1) % 3).repository("a/b");
+    let image = follower.push_image("t", 1);
+    follower.get_manifest("t").expect(200);
+    group.nodes[leader].kill();
+
+    let manifest = follower.get_manifest(image.manifest.digest().as_str());
+    assert_eq!(manifest.expect(200).body, image.manifest.bytes());
+    let unknown = fixture::digest(b"never pushed");
+    follower.get_blob(&unknown).refused(404, "BLOB_UNKNOWN");
+}
