@@ -230,10 +230,10 @@ nightly: ## Run every slow suite in full on an optimized build; takes hours
 
 bench_arguments = $(if $(WRITE),--write $(WRITE)) $(PARTS)
 
-bench: ## Compare a single node with other registries
+bench: ## Compare one node and a full deployment with other registries
 	@deploy/setup bench
 	$(build_product)
-	tests/bench/run $(bench_arguments)
+	tests/stores/run minio -- tests/bench/run $(bench_arguments)
 
 bench-gc: ## Compare garbage collection with Distribution
 	@deploy/setup bench-gc

@@ -120,7 +120,8 @@ def puts(report, folder):
     rounds.tell(report, "one", "puts through all three nodes into one repository")
     rounds.tell(report, "shared", "puts through all three nodes over one connection to each")
     rate = rounds.middle("spread")
-    report.at_least("tag PUTs through three nodes, relative to etcd puts", rate[OURS] / rate[ETCD], 0.5)
+    report.at_least("tag PUTs through three nodes, relative to etcd puts", rate[OURS] / rate[ETCD], 1)
+    report.at_least("tag PUTs into one repository, relative to many", rounds.middle("one")[OURS] / rate[OURS], 0.9)
 
 
 def leader_of(nodes):
@@ -226,8 +227,8 @@ Versions: {versions}.
 - **Reads**: three `wrk` processes with {READERS} connections each. Every GET waits for a quorum-confirmed read index.
 - **Puts**: {WRITERS} connections with one request in flight each. Roadstead adds new tags to an existing manifest across {REPOSITORIES} repositories (`wrk`). etcd writes {ROW}-byte values, the size of a tag row, to one key per node (`h2load`). Both fsync on a quorum. Server CPU time is the sum of all three nodes.
 - **One connection to each**: the same concurrency multiplexed over three gRPC connections, which independent registry clients cannot do.
-- **One repository**: all connections write to the same repository, where a node orders manifest writes.
-- **Failover**: the leader gets SIGKILL {KILLS} times. The time ends when a retrying client has written through each survivor. Meanwhile, clients pull by digest every 20 ms; anything but the correct content within 30 s is a failure.
+- **One repository**: all connections write to the same repository.
+- **Failover**: the leader gets SIGKILL {KILLS} times. The time ends when a retrying client has written through each survivor. Meanwhile, clients pull by digest every 20 ms, with `cluster.reads.local_after: 50ms`; anything but the correct content within 30 s is a failure.
 - **Idle**: one image, measured after {SETTLED_AFTER:.0f} s.
 
 ### Caveats

@@ -29,6 +29,10 @@ CAUGHT_UP_WITHIN = 30
 SETTLED_AFTER = 2
 
 
+class LocalReads(Roadsteads):
+    settings = "  reads:\n    local_after: 50ms\n"
+
+
 @dataclass
 class Pull:
     """What is pulled, and what has to come."""
@@ -158,7 +162,7 @@ def failover(report, folder):
         Pull(f"/v2/{REPOSITORY}/blobs/{image.layer_digest}", image.layer),
     ]
     losses = []
-    with cluster(Roadsteads, folder) as nodes:
+    with cluster(LocalReads, folder) as nodes:
         with Connection(nodes.clients_at()[0]) as connection:
             connection.push_image(REPOSITORY, "v", image)
         for number in range(KILLS):
@@ -190,3 +194,4 @@ def tell(report, losses):
     report.at_most(what.format("median"), statistics.median(both), 3)
     report.at_most(what.format("worst"), max(both), 5)
     report.at_most("pulls by digest that failed meanwhile", pulls["failed"], 0)
+    report.at_most("slowest pull by digest during a failover, milliseconds", max(slowest) * 1e3, 100)

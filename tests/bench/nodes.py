@@ -113,6 +113,8 @@ class Cluster(abc.ABC):
 class Roadsteads(Cluster):
     name = "roadstead"
     ports_each = 3
+    # More lines of the `cluster` section.
+    settings = ""
 
     def spawn(self, number):
         port, debug, _ = self.ports[number]
@@ -121,6 +123,7 @@ class Roadsteads(Cluster):
         settings = SETTINGS.format(
             debug=debug, datadir=own / "metadata", address=addresses[number], members=", ".join(addresses)
         )
+        settings += self.settings
         driver = f"  filesystem:\n    rootdirectory: {self.folder / 'blobs'}"
         return Node(self.name, own, port, command_of(self.name, own, port, settings, driver), "/readyz")
 

@@ -18,7 +18,7 @@ import time
 from encrypted import blob_get_tls
 from growth import growth
 from gotools import Problem
-from servers import all_running, apart, program, running, say
+from servers import SLOW_DISK, all_running, apart, program, running, say
 from wire import MANIFEST, Connection, Image, digest_of, request, upload_at_once
 
 PEER = "distribution"
@@ -147,6 +147,15 @@ def hashing(content):
     return (time.process_time() - before) * GIB / len(content)
 
 
+def synced_write(path, content):
+    began = time.monotonic()
+    with path.open("wb") as file:
+        file.write(content)
+        file.flush()
+        os.fsync(file.fileno())
+    return time.monotonic() - began
+
+
 def renew_memory(folder, size):
     """Has the kernel drop what it holds of the files in a folder, and has memory ready for new ones.
 
@@ -187,12 +196,20 @@ def blob_push(report, folder):
                     volume = PUSHES * PUSH_SIZE / GIB
                     rounds.add("cpu", server.name, cpu / volume)
                     rounds.add("wall", server.name, wall / PUSHES)
-            rounds.add("cpu", "SHA-256 alone", hashing(content))
+            per_gib = hashing(content)
+            rounds.add("cpu", "SHA-256 alone", per_gib)
+            rounds.add("wall", "SHA-256 alone", per_gib * PUSH_SIZE / GIB)
+            renew_memory(folder, 4 * PUSHES * PUSH_SIZE)
+            writes = [synced_write(servers[0].folder / f"write-{number}-{it}", content) for it in range(PUSHES)]
+            rounds.add("wall", "synced write", statistics.mean(writes))
     cpu, wall = rounds.middle("cpu"), rounds.middle("wall")
     report.row("blob push 64 MiB, CPU seconds per GiB", cpu, "{:.2f}")
-    report.row("the same, seconds per blob until it is acknowledged", wall, "{:.3f}")
+    report.row("blob push 64 MiB, seconds", wall, "{:.3f}")
     report.at_least("blob push, GiB per CPU second relative to Distribution", cpu[PEER] / cpu["roadstead"], 2)
     report.at_most("blob push, time relative to Distribution", wall["roadstead"] / wall[PEER], 1)
+    floor = max(wall["SHA-256 alone"], wall["synced write"])
+    report.at_most("blob push, time relative to the slower of hashing and a synced write", wall["roadstead"] / floor, 1.25)
+    report.at_most("blob push, CPU time relative to hashing", cpu["roadstead"] / cpu["SHA-256 alone"], 1.5)
 
 
 # --- Small images --------------------------------------------------------------------------------
@@ -270,6 +287,19 @@ def images(report, folder):
     report.row("fsyncs per image, one at a time", counts["one"], "{:.1f}")
     report.row("memory after the small images, MB", resident, "{:.0f}")
     report.at_least("small image throughput relative to Distribution", rate["roadstead"] / rate[PEER], 4)
+    report.at_least("small image throughput relative to olareg", rate["roadstead"] / rate["olareg"], 0.8)
+    report.at_most("fsyncs per small image, eight at a time", counts["eight"]["roadstead"], 6)
+
+
+def slow_disk(report, folder):
+    """Small images with 5 ms added to every fsync, as on a network disk."""
+    rounds = Rounds()
+    with all_running(REGISTRIES, folder, traced=SLOW_DISK) as servers:
+        for _ in range(ROUNDS):
+            for server in servers:
+                done, took, _ = image_round(server, IMAGE_CLIENTS, IMAGES, True, IMAGE_SECONDS)
+                rounds.add("rate", server.name, done / took)
+    report.row("small images with 5 ms added to each fsync, images per second", rounds.middle("rate"), "{:,.0f}")
 
 
 def settled(look):
@@ -327,6 +357,7 @@ PARTS = {
     "blob-get-tls": blob_get_tls,
     "blob-push": blob_push,
     "images": images,
+    "slow-disk": slow_disk,
     "idle": idle,
     "growth": growth,
     "uploads": uploads,

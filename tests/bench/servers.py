@@ -27,6 +27,8 @@ TICKS = os.sysconf("SC_CLK_TCK")
 # Variables of the caller's shell that would change what is measured.
 NOT_INHERITED = ("REGISTRY_", "OTEL_", "AWS_", "ETCD_")
 SYNCS = "fsync,fdatasync,sync_file_range,syncfs,msync"
+# A value for `traced` that also delays every fsync.
+SLOW_DISK = "slow disk"
 
 
 def say(text):
@@ -198,6 +200,8 @@ class Server:
         self.traced = traced
         if traced:
             tracer = [program("strace"), "-f", "--seccomp-bpf", "-qq", "-e", f"trace={SYNCS}"]
+            if traced == SLOW_DISK:
+                tracer += ["-e", "inject=fsync,fdatasync:delay_exit=5ms"]
             command = [*tracer, "-e", "signal=none", "-o", str(self.trace), *command]
         kept = {key: value for key, value in os.environ.items() if not key.startswith(NOT_INHERITED)}
         with open(self.log, "ab") as out:

@@ -1,0 +1,230 @@
+"""Three nodes behind HAProxy on an object store, with TLS, passwords and crane as the client."""
+
+import contextlib
+import gzip
+import json
+import os
+import socket
+import statistics
+import subprocess
+import threading
+import time
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+import condatools
+import credentials
+import storeconfig
+from gotools import Problem
+from nodes import COUNT, Cluster, Node
+from scale import SCALE
+from servers import Server, command_of, free_port, program, ran, roadstead, say
+from wire import LAYER, MANIFEST, Connection, Image, digest_of, manifest, request
+
+PULLERS = max(int(100 * SCALE), 2)
+PUSHERS = 4
+SECONDS = max(20 * SCALE, 2)
+LAYERS = 10
+LAYER_BYTES = 256 << 10
+PULLED = 4
+REPOSITORIES = max(int(100 * SCALE), PULLED + PUSHERS + 1)
+# credentials.PASSWORD at cost 5, the default of `htpasswd -B`. Distribution checks it on every request.
+HASH = "$2b$05$XZ.mJE9DfTfm43guYZxLn.tj/LRIz.RbYar6WFD0sepjSRveQBULu"
+HAPROXY = Path(__file__).resolve().parents[2] / "deploy/compose/haproxy.cfg"
+
+
+class Registries(Cluster):
+    """Three nodes of Roadstead or Distribution that share a prefix of the bucket."""
+
+    ports_each = 2
+
+    def __init__(self, name, directory):
+        super().__init__(directory)
+        self.name = name
+        (directory / "htpasswd").write_text(f"{credentials.USER}:{HASH}\n")
+        subprocess.run([roadstead(), "cluster", "certs", "127.0.0.1"], cwd=directory, check=True, capture_output=True)
+
+    def spawn(self, number):
+        own, port, certs = self.folder / str(number), self.ports[number][0], self.folder / "certs"
+        driver = "\n".join([*storeconfig.lines(root=f"deployed/{self.name}"), "  redirect: {disable: true}"])
+        command = command_of(self.name, own, port, "", driver)
+        sections = {"auth": {"htpasswd": {"realm": "bench", "path": str(self.folder / "htpasswd")}}}
+        if self.name == "roadstead":
+            members = [f"127.0.0.1:{ports[1]}" for ports in self.ports]
+            tls = {"ca": f"{certs}/ca.pem", "certificate": f"{certs}/127.0.0.1.pem", "key": f"{certs}/127.0.0.1.key"}
+            sections["cluster"] = {
+                "datadir": str(own / "metadata"),
+                "listen": members[number],
+                "members": members,
+                "admin": {"addr": "127.0.0.1:0"},
+                "tls": tls,
+            }
+        config = (own / "config").read_text().replace("\nhttp:\n", "\nhttp:\n  secret: shared\n")
+        (own / "config").write_text(config + "".join(f"{key}: {json.dumps(it)}\n" for key, it in sections.items()))
+        return Node(self.name, own, port, command, "/readyz" if self.name == "roadstead" else "/")
+
+    def leads(self, _number):
+        return False
+
+
+class Proxy(Server):
+    """HAProxy with the Compose configuration, logging the status and duration of every request."""
+
+    def __init__(self, nodes):
+        directory, port = nodes.folder, free_port()
+        credentials.tls_settings(directory)
+        (directory / "tls.key").rename(directory / "tls.crt.key")
+        bind = f"127.0.0.1:{port} ssl crt {credentials.certificate(directory)}"
+        log = 'log stdout format raw local0\n    log-format "request %ST %Ta"'
+        config = HAPROXY.read_text().replace('"${BIND[*]}"', f"{bind}\n    {log}")
+        for number, node in enumerate(nodes.clients_at(), 1):
+            config = config.replace(f"${{NODE{number}}}", f"127.0.0.1:{node}")
+        # Several threads drop log lines that they write at the same time.
+        config = config.replace("\nglobal\n", "\nglobal\n    nbthread 1\n")
+        # The clients saturate the machine, which must not count as a node failure.
+        config = config.replace("fall 1", "fall 30")
+        if nodes.name != "roadstead":
+            config = config.replace("/readyz", "/").replace("/livez", "/")
+        (directory / "haproxy.cfg").write_text(config)
+        self.spawn("haproxy", directory, port, [program("haproxy"), "-db", "-f", "haproxy.cfg"])
+        self.become_ready()
+
+    def wait_until_ready(self, began):
+        while time.monotonic() - began < 30:
+            with contextlib.suppress(OSError), socket.create_connection(("127.0.0.1", self.port)):
+                return
+            time.sleep(0.02)
+        raise Problem(f"HAProxy did not start: {self.log.read_text()}")
+
+    def requests(self):
+        """The status and milliseconds of each request so far."""
+        lines = (line.split() for line in self.log.read_text().splitlines() if line.startswith("request "))
+        return [(int(status), int(milliseconds)) for _, status, milliseconds in lines]
+
+
+class Crane:
+    """crane, logged in to the proxy."""
+
+    def __init__(self, proxy):
+        self.directory, self.host = proxy.folder, f"127.0.0.1:{proxy.port}"
+        login = {"auths": {self.host: {"auth": credentials.BASIC.split()[1]}}}
+        (self.directory / "config.json").write_text(json.dumps(login))
+        (self.directory / "no-roots").mkdir()
+        self.command = [
+            "env",
+            f"DOCKER_CONFIG={self.directory}",
+            f"SSL_CERT_FILE={credentials.certificate(self.directory)}",
+            f"SSL_CERT_DIR={self.directory / 'no-roots'}",
+            condatools.installed("crane=0.21.6"),
+        ]
+
+    def push(self, repository):
+        """Pushes an image with new layers."""
+        layout = self.directory / "layouts" / os.urandom(8).hex()
+        (layout / "blobs/sha256").mkdir(parents=True)
+
+        def blob(content):
+            digest = digest_of(content)
+            (layout / "blobs" / digest.replace(":", "/")).write_bytes(content)
+            return digest, len(content)
+
+        layers = [os.urandom(LAYER_BYTES) for _ in range(LAYERS)]
+        rootfs = {"type": "layers", "diff_ids": [digest_of(layer) for layer in layers]}
+        config = blob(json.dumps({"architecture": "amd64", "os": "linux", "rootfs": rootfs}).encode())
+        body = manifest(*config, [blob(gzip.compress(layer, 0)) for layer in layers])
+        digest, size = blob(body.replace(LAYER.encode(), LAYER.encode() + b"+gzip"))
+        index = {"schemaVersion": 2, "manifests": [{"mediaType": MANIFEST, "digest": digest, "size": size}]}
+        (layout / "index.json").write_text(json.dumps(index))
+        ran([*self.command, "push", layout, f"{self.host}/{repository}:latest"])
+
+    def pull(self, repository):
+        ran([*self.command, "pull", f"{self.host}/{repository}:latest", os.devnull])
+
+
+class Authenticated(Connection):
+    def ask(self, head, body=b"", expect=None):
+        return super().ask(head[:-2] + f"Authorization: {credentials.BASIC}\r\n\r\n".encode(), body, expect)
+
+
+def add_repositories(port, numbers):
+    """Creates repositories that each hold one tagged manifest."""
+    image = Image("filler")
+    body = manifest(image.config_digest, len(image.config), [])
+    with Authenticated(port) as connection:
+        connection.push_blob("pushed/0", image.config, image.config_digest)
+
+    def add(number):
+        with Authenticated(port) as connection:
+            mount = f"/v2/filler/{number}/blobs/uploads/?mount={image.config_digest}&from=pushed/0"
+            connection.ask(request("POST", mount), expect=201)
+            connection.ask(request("PUT", f"/v2/filler/{number}/manifests/v1", body, MANIFEST), body, expect=201)
+
+    with ThreadPoolExecutor(4) as pool:
+        list(pool.map(add, numbers))
+
+
+def measure(nodes, proxy, crane):
+    """Runs the clients for SECONDS and until each has finished its last image."""
+    stop, failures = threading.Event(), []
+
+    def repeat(work, repository):
+        durations = []
+        while not stop.is_set():
+            started = time.monotonic()
+            try:
+                work(repository)
+                durations.append(time.monotonic() - started)
+            except Problem as problem:
+                failures.append(problem)
+        return durations
+
+    earlier, cpu, started = len(proxy.requests()), nodes.cpu(), time.monotonic()
+    with ThreadPoolExecutor(PULLERS + PUSHERS) as pool:
+        try:
+            pulls = [pool.submit(repeat, crane.pull, f"pulled/{number % PULLED}") for number in range(PULLERS)]
+            pushes = [pool.submit(repeat, crane.push, f"pushed/{number}") for number in range(PUSHERS)]
+            time.sleep(SECONDS)
+        finally:
+            stop.set()
+    elapsed, cpu = time.monotonic() - started, nodes.cpu() - cpu
+    pulls, pushes = ([it for client in clients for it in client.result()] for clients in (pulls, pushes))
+    if failures:
+        say(f"{nodes.name}: {failures[0]}")
+    if not pulls or not pushes:
+        raise Problem(f"{nodes.name} completed {len(pulls)} pulls and {len(pushes)} pushes")
+    requests = proxy.requests()[earlier:]
+    percentiles = statistics.quantiles([milliseconds for _, milliseconds in requests], n=100)
+    return {
+        ("image pulls per second", "{:.1f}"): len(pulls) / elapsed,
+        ("image pushes per second", "{:.2f}"): len(pushes) / elapsed,
+        ("p50 of all requests, milliseconds", "{:,.0f}"): percentiles[49],
+        ("p99 of all requests, milliseconds", "{:,.0f}"): percentiles[98],
+        ("5xx responses", "{}"): sum(status >= 500 for status, _ in requests),
+        ("failed pulls and pushes", "{}"): len(failures),
+        ("CPU milliseconds per request, all nodes", "{:.2f}"): cpu * 1e3 / len(requests),
+        ("peak memory, all nodes, MB", "{:.0f}"): sum(node.memory("VmHWM") for node in nodes.nodes.values()),
+    }
+
+
+def deployed(report, directory):
+    rows = {}
+    for name in ("roadstead", "distribution"):
+        own = directory / "deployed" / name
+        own.mkdir(parents=True)
+        with contextlib.ExitStack() as stack:
+            nodes = Registries(name, own)
+            stack.callback(nodes.cut_off)
+            nodes.start(*range(COUNT))
+            proxy = Proxy(nodes)
+            stack.callback(proxy.stop)
+            crane = Crane(proxy)
+            for number in range(PULLED):
+                crane.push(f"pulled/{number}")
+            existing = PULLED + PUSHERS
+            for total in (REPOSITORIES, 10 * REPOSITORIES):
+                add_repositories(nodes.clients_at()[0], range(existing, total))
+                existing = total
+                for (what, form), value in measure(nodes, proxy, crane).items():
+                    rows.setdefault((f"deployment, {total:,} repositories: {what}", form), {})[name] = value
+    for (what, form), values in rows.items():
+        report.row(what, values, form)
