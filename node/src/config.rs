@@ -16,6 +16,7 @@ mod address;
 mod audit;
 mod auth;
 mod azure;
+mod classes;
 mod clients;
 mod cluster;
 mod collection;
@@ -27,6 +28,7 @@ mod group;
 mod headers;
 mod health;
 mod http;
+mod leniency;
 pub(crate) mod limits;
 mod log;
 mod middleware;
@@ -112,8 +114,9 @@ const KEYS: &[Key] = &[
         &[Key::integer("maxtags", "Maximum tags per page, up to 1000000.").default("1000")],
     ),
     Key::ignored("redis", "every node has a local copy of the metadata"),
-    Key::unsupported("policy", "content that it forbids would be accepted")
-        .shape(Shape::Section(&[Key::new("repository", Shape::Any, "")])),
+    Key::ignored("compatibility", "schema 1 manifests are not supported"),
+    Key::ignored("reporting", "use metrics and OpenTelemetry traces instead"),
+    Key::section("policy", &[classes::KEY]),
 ];
 
 /// The whole configuration.
@@ -148,6 +151,8 @@ pub struct Config {
     pub notifications: Notifications,
     /// `audit`: retention of the event log.
     pub audit: Audit,
+    /// `policy.repository.classes`: the kinds of manifest that clients may push. Empty allows all.
+    pub classes: Vec<String>,
 }
 
 /// The list of repositories.
@@ -215,6 +220,7 @@ impl Config {
         environment::expand_names(&mut root);
         let environment: Vec<_> = environment.collect();
         let variables = environment::overlay(&mut root, environment.iter().cloned(), &report);
+        leniency::normalize(&mut root, &report);
         let defaults = if path.is_some() {
             Defaults::OfDistribution
         } else {
@@ -275,6 +281,7 @@ impl Config {
             collection: Collection::read(&mut root, &storage),
             notifications: Notifications::read(&mut root),
             audit: Audit::read(&mut root),
+            classes: classes::read(&mut root.section("policy")),
             storage,
         }
     }

@@ -81,6 +81,8 @@ pub enum RegistryError {
     ManifestInvalid(#[from] ManifestError),
     #[error("{0}")]
     ManifestForbidden(String),
+    #[error("{0}")]
+    Denied(String),
     #[error("request body interrupted; push the manifest again")]
     ManifestBroken,
     #[error("request body timed out; push the manifest again")]

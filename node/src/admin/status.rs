@@ -55,6 +55,7 @@ fn code(error: &RegistryError) -> Code {
         E::MethodUnknown { .. }
         | E::StillReferenced { .. }
         | E::DeleteDisabled
+        | E::Denied(_)
         | E::ReadOnly
         | E::CollectionStopped(_)
         | E::StoreChanged

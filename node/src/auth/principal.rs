@@ -78,6 +78,17 @@ impl Principal {
         self.is_granted(action, repository) && self.is_in_scope(action, repository)
     }
 
+    /// Whether an external token grants pushes of this repository class. Access rules have no classes.
+    pub(crate) fn may_push_class(&self, repository: &str, class: &str) -> bool {
+        self.rules.is_some()
+            || self.token.as_ref().is_none_or(|token| {
+                let mut scopes = token.access.iter();
+                scopes.any(|scope| {
+                    scope.covers("repository", repository, "push") && scope.has_class(class)
+                })
+            })
+    }
+
     /// Whether a listing may show the repository's name.
     pub(crate) fn may_list(&self, repository: &str) -> bool {
         self.is_granted(Action::Pull, repository) && self.has_scope("registry", "catalog", "*")

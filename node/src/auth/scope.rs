@@ -10,6 +10,9 @@ use super::token::null_as_default;
 pub(crate) struct Scope {
     #[serde(rename = "type")]
     kind: String,
+    /// Set by external token servers only.
+    #[serde(default, deserialize_with = "null_as_default", skip_serializing)]
+    class: String,
     name: String,
     #[serde(default, deserialize_with = "null_as_default")]
     actions: Vec<String>,
@@ -33,9 +36,15 @@ impl Scope {
             .filter(|action| requested.split(',').any(|it| it == *action));
         is_known.then(|| Self {
             kind: kind.to_owned(),
+            class: String::new(),
             name: name.to_owned(),
             actions: actions.map(str::to_owned).collect(),
         })
+    }
+
+    /// Whether the scope is for this repository class. The default class is `image`.
+    pub(super) fn has_class(&self, class: &str) -> bool {
+        self.class == class || self.class.is_empty() && class == "image"
     }
 
     pub(super) fn covers(&self, kind: &str, name: &str, action: &str) -> bool {

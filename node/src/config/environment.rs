@@ -14,7 +14,7 @@ use super::limits::CONFIG_DEPTH_MAX;
 use super::nearest::nearest;
 use super::schema::{Step, Unknown};
 use super::tree::{Entry, Map, Node, Origin, Value};
-use super::yaml;
+use super::{leniency, yaml};
 
 const PREFIX: &str = "REGISTRY_";
 
@@ -103,9 +103,46 @@ fn apply(root: &mut Node, name: &str, text: &str, report: &Report) -> bool {
         );
         return false;
     }
+    // Usually an unset shell or Compose variable rather than a decision.
+    if matches!(text.trim(), "" | "''" | "\"\"")
+        && let Some((path, current)) = current(root, &steps)
+    {
+        if leniency::protects(&path, current) {
+            let message = format!(
+                "is empty, and is ignored because {path} sets a protection; `null` unsets it"
+            );
+            report.warn(&origin, message);
+            return false;
+        }
+        report.warn(&origin, format!("is empty, which unsets {path}"));
+    }
     let applied = put(root, &steps, value, &origin, report);
     expand_names(root);
     applied
+}
+
+/// The path and value of the key that the steps lead to, if it is set.
+fn current<'n>(root: &'n Node, steps: &[Step]) -> Option<(String, &'n Node)> {
+    let (mut path, mut node) = (Vec::new(), root);
+    for step in steps {
+        let key = match (step, &node.value) {
+            (Step::Index(index), Value::List(items)) => {
+                node = items.get(*index)?;
+                continue;
+            }
+            (Step::Index(_), _) => return None,
+            (Step::Key(key), _) => *key,
+            (Step::Name(name), _) => name.as_str(),
+        };
+        let Value::Map(map) = &node.value else {
+            return None;
+        };
+        node = &map.get(&map.spelling(key))?.node;
+        path.push(key);
+    }
+    // An empty list item is reported when the list is read.
+    let is_key = !matches!(steps.last(), Some(Step::Index(_)));
+    (is_key && !node.is_null()).then(|| (path.join("."), node))
 }
 
 fn ignored(segments: &[&str], unknown: &Unknown) -> String {

@@ -126,16 +126,12 @@ impl Http {
         let is_http2_disabled = section.section("http2").boolean("disabled", false);
         let h2c_default = defaults == Defaults::WithoutFile && !is_http2_disabled;
         let prefix_wanted = expected("a path of letters, digits and -._~", "/registry/");
-        let host_wanted = expected(
-            "an http or https URL without credentials or a query",
-            "https://registry.example.com",
-        );
         Self {
             addr: addr.unwrap_or_else(|| Address::every(PORT)),
             prefix: section
                 .parsed("prefix", prefix_wanted, prefix)
                 .unwrap_or_else(|| "/".to_owned()),
-            host: section.parsed("host", host_wanted, public_address),
+            host: host(&mut section),
             uses_relative_urls: section.boolean("relativeurls", false),
             drain_timeout: section.duration("draintimeout", Duration::ZERO, DRAIN_TIMEOUT),
             headers: headers::read(&mut section, "headers"),
@@ -147,6 +143,19 @@ impl Http {
             unix_socket,
         }
     }
+}
+
+fn host(section: &mut Section<'_>) -> Option<Url> {
+    let wanted = expected(
+        "an http or https URL without credentials or a query",
+        "https://registry.example.com",
+    );
+    if !section.string("host", wanted)?.contains("://") {
+        let message = "http.host is ignored, as in Distribution, because it has no scheme";
+        super::parameters::warn(section, "host", message.to_owned());
+        return None;
+    }
+    section.parsed("host", wanted, public_address)
 }
 
 fn unix_socket(section: &mut Section<'_>) -> Option<PathBuf> {

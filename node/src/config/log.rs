@@ -20,7 +20,8 @@ pub(super) const KEYS: &[Key] = &[
         &[Key::boolean("disabled", "Disable the access log.").default("false")],
     ),
     Key::boolean("reportcaller", "Log the source file and line.").default("false"),
-    Key::unsupported("hooks", "log alerts would not be sent").shape(Shape::List(&Shape::Any)),
+    Key::ignored("hooks", "no mail is sent; alert on metrics instead")
+        .shape(Shape::List(&Shape::Any)),
 ];
 
 /// What is logged, and how.

@@ -207,11 +207,7 @@ impl<'t> Section<'t> {
         let Some(node) = self.node(key) else {
             return default;
         };
-        if let Value::Scalar(Scalar {
-            kind: Kind::Boolean(value),
-            ..
-        }) = node.value
-        {
+        if let Some(Kind::Boolean(value)) = node.unquoted() {
             return value;
         }
         self.refuse(node, key, expected("true or false", "true"));
@@ -230,10 +226,7 @@ impl<'t> Section<'t> {
         let Some(node) = self.node(key) else {
             return default;
         };
-        if let Value::Scalar(Scalar {
-            kind: Kind::Integer(value),
-            ..
-        }) = node.value
+        if let Some(Kind::Integer(value)) = node.unquoted()
             && let Ok(value) = u32::try_from(value)
             && bounds.contains(&value)
         {

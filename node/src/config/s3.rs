@@ -55,7 +55,7 @@ pub(super) const KEYS: &[Key] = &[
     Key::boolean("accelerate", "Use S3 Transfer Acceleration.").default("false"),
     Key::boolean("usedualstack", "Use AWS dual-stack endpoints.").default("false"),
     Key::boolean("usefipsendpoint", "Only `false` is supported.").default("false"),
-    Key::boolean("v4auth", "Only `true` is supported.").default("true"),
+    Key::boolean("v4auth", "`false` is ignored with a warning.").default("true"),
     Key::string("useragent", "User agent for S3 requests."),
     Key::string("loglevel", "`debug` logs S3 requests.").default("off"),
     Key::ignored("multipartcopychunksize", NO_COPY),
@@ -160,10 +160,8 @@ pub(super) fn read(section: &mut Section<'_>) -> Options {
 fn refuse_variants(section: &mut Section<'_>) {
     if !flag(section, "v4auth", true) {
         let path = section.name("v4auth");
-        let message = format!(
-            "{path} is false, but only AWS signature version 4 is supported; remove the key"
-        );
-        complain(section, "v4auth", message);
+        let message = format!("{path} is ignored: requests always use AWS signature version 4");
+        warn(section, "v4auth", message);
     }
     if flag(section, "usefipsendpoint", false) {
         let reason = "requests would use non-FIPS endpoints";

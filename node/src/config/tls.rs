@@ -124,7 +124,16 @@ impl HttpTls {
         let certificate = match (certificate, key, acme) {
             (Some(certificate), Some(key), None) => CertificateSource::Files { certificate, key },
             (None, None, Some(acme)) => CertificateSource::Acme(acme),
-            (None, None, None) if client_cas.is_empty() => return None,
+            (None, None, None) if client_cas.is_empty() => {
+                if let Some(entry) = section
+                    .entry("certificate")
+                    .or(section.entry("letsencrypt"))
+                {
+                    let message = "http.tls has no certificate, so the registry serves plain HTTP";
+                    section.report().warn(&entry.origin, message);
+                }
+                return None;
+            }
             (None, _, None) => {
                 section.missing("certificate", CERTIFICATE);
                 return None;

@@ -115,6 +115,11 @@ impl Map {
             .map_or_else(|| name.to_owned(), Clone::clone)
     }
 
+    /// Keeps the entries for which `keep` returns true.
+    pub(super) fn retain(&mut self, mut keep: impl FnMut(&str, &mut Entry) -> bool) {
+        self.entries.retain(|key, entry| keep(key, entry));
+    }
+
     /// All entries, by key.
     pub(super) fn iter(&self) -> impl Iterator<Item = (&str, &Entry)> {
         self.entries
@@ -180,6 +185,14 @@ impl Node {
                     .is_some_and(|entry| entry.node.is_true());
                 !disabled && map.iter().any(|(_, entry)| entry.node.takes_effect())
             }
+        }
+    }
+
+    /// What a scalar would mean without quotes, which templates add to booleans and numbers.
+    pub(super) fn unquoted(&self) -> Option<Kind> {
+        match &self.value {
+            Value::Scalar(scalar) => Some(Scalar::plain(&scalar.text)?.kind),
+            Value::Null | Value::List(_) | Value::Map(_) => None,
         }
     }
 

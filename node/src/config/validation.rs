@@ -39,8 +39,8 @@ const INDEXES: &[Key] = &[
 
 /// The keys of an item of `platformlist`.
 const PLATFORM: &[Key] = &[
-    Key::string("architecture", "Architecture, such as `amd64`. Required."),
-    Key::string("os", "Operating system, such as `linux`. Required."),
+    Key::string("architecture", "Architecture, such as `amd64`.").default("any architecture"),
+    Key::string("os", "Operating system, such as `linux`.").default("any system"),
 ];
 
 /// What a manifest must be like to be accepted.
@@ -83,7 +83,7 @@ pub enum Platforms {
     List(Vec<Platform>),
 }
 
-/// A platform, in the words of the OCI image index.
+/// A platform, in the words of the OCI image index. An empty field matches any value.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Platform {
     /// `architecture`, such as `amd64`.
@@ -160,7 +160,7 @@ fn platforms(section: &mut Section<'_>) -> Platforms {
     let list: Vec<Platform> = section
         .sections("platformlist")
         .into_iter()
-        .filter_map(platform)
+        .map(platform)
         .collect();
     if let Some(node) = section.node("platformlist")
         && !matches!(which, Some(Which::List))
@@ -172,21 +172,15 @@ fn platforms(section: &mut Section<'_>) -> Platforms {
     match which {
         None | Some(Which::All) => Platforms::All,
         Some(Which::None) => Platforms::None,
+        Some(Which::List) if list.is_empty() => Platforms::All,
         Some(Which::List) => Platforms::List(list),
     }
 }
 
-fn platform(mut section: Section<'_>) -> Option<Platform> {
-    let mut part = |key, wanted| {
-        if section.node(key).is_none() {
-            section.missing(key, wanted);
-        }
-        section.string(key, wanted)
-    };
-    let architecture = part("architecture", expected("an architecture", "amd64"));
-    let os = part("os", expected("an operating system", "linux"));
-    Some(Platform {
-        architecture: architecture?,
-        os: os?,
-    })
+fn platform(mut section: Section<'_>) -> Platform {
+    let mut part = |key, wanted| section.string(key, wanted).unwrap_or_default();
+    Platform {
+        architecture: part("architecture", expected("an architecture", "amd64")),
+        os: part("os", expected("an operating system", "linux")),
+    }
 }

@@ -2,14 +2,15 @@
 //!
 //! It works on the parser's events rather than on a ready document, because the text may be
 //! hostile: the depth and the number of nodes are bounded before anything is built from them,
-//! and no function here calls itself. Repeated keys are problems; anchors, aliases and merge
-//! keys (`<<`) are resolved.
+//! and no function here calls itself. Repeated keys are problems, except under `storage`; anchors,
+//! aliases and merge keys (`<<`) are resolved.
 
 use std::collections::HashMap;
 
 use saphyr_parser::{Event, Parser, ScalarStyle, ScanError, StrInput, Tag};
 
 use super::error::Report;
+use super::leniency;
 use super::limits::{CONFIG_DEPTH_MAX, CONFIG_VALUES_MAX};
 use super::tree::{Entry, Map, Node, Origin, Scalar, Value};
 
@@ -303,6 +304,10 @@ impl<'a> Builder<'a> {
         depth: usize,
         is_merge: bool,
     ) -> Result<(), Unreadable> {
+        let is_in_storage = matches!(
+            self.open.as_slice(),
+            [Open { content: Content::Map { key: Some(key), .. }, .. }, _, ..] if key.name == "storage"
+        );
         let Some(parent) = self.open.last_mut() else {
             self.document = Some(node);
             return Ok(());
@@ -333,7 +338,7 @@ impl<'a> Builder<'a> {
                         Unreadable::new(line, "the merge key << requires a map or a list of maps")
                     })?);
                 } else {
-                    insert(map, key, node, self.report);
+                    insert(map, key, node, is_in_storage, self.report);
                 }
             }
         }
@@ -341,14 +346,24 @@ impl<'a> Builder<'a> {
     }
 }
 
-fn insert(map: &mut Map, key: Key, node: Node, report: &Report) {
+fn insert(map: &mut Map, key: Key, node: Node, may_repeat: bool, report: &Report) {
     if let Some(first) = map.get(&key.name) {
         let place = match first.origin {
             Origin::Line(line) => format!(", first on line {line}"),
             Origin::Whole | Origin::Variable(_) => String::new(),
         };
-        report.error(&key.origin, format!("duplicate key {}{place}", key.name));
-        return;
+        let message = format!("duplicate key {}{place}", key.name);
+        let drops_protection = first.node.value != node.value
+            && first.node.takes_effect()
+            && leniency::protects(&key.name, &first.node);
+        if !may_repeat || drops_protection {
+            report.error(&key.origin, message);
+            return;
+        }
+        report.warn(
+            &key.origin,
+            message + "; the last value applies, as in Distribution",
+        );
     }
     map.put(
         key.name,

@@ -42,6 +42,7 @@ fn code(error: &RegistryError) -> ErrorCode {
         | E::DeleteDisabled
         | E::ReadOnly
         | E::TooManyTags(_) => ErrorCode::Unsupported,
+        E::Denied(_) => ErrorCode::Denied,
         E::TooMany(_) => ErrorCode::TooManyRequests,
         E::Deleting
         | E::UploadMoving
@@ -91,6 +92,7 @@ fn status(error: &RegistryError) -> StatusCode {
         E::MethodUnknown { .. } | E::StillReferenced { .. } | E::DeleteDisabled | E::ReadOnly => {
             StatusCode::METHOD_NOT_ALLOWED
         }
+        E::Denied(_) => StatusCode::FORBIDDEN,
         E::TooMany(_) => StatusCode::TOO_MANY_REQUESTS,
         E::Deleting
         | E::UploadMoving

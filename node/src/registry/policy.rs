@@ -1,8 +1,8 @@
 //! `Policy`: what the configuration allows clients to do.
 
 use regex::Regex;
-use roadstead_proto::Manifest;
-use roadstead_proto::manifest::Requirement;
+use roadstead_proto::manifest::{Content, Requirement};
+use roadstead_proto::{Manifest, MediaType};
 
 use super::limits::QUOTED_PATH_MAX;
 use crate::config::{Config, Platforms, Reads, Validation};
@@ -18,6 +18,7 @@ pub struct Policy {
     allowed_urls: Vec<Regex>,
     denied_urls: Vec<Regex>,
     platforms: Platforms,
+    classes: Vec<String>,
     reads: Reads,
     /// Names on a page of `_catalog` at most.
     pub catalog_entries_max: usize,
@@ -44,6 +45,7 @@ impl Policy {
             allowed_urls: compile("validation.manifests.urls.allow", &urls.allow)?,
             denied_urls: compile("validation.manifests.urls.deny", &urls.deny)?,
             platforms: platforms.clone(),
+            classes: config.classes.clone(),
             reads: config
                 .cluster
                 .group
@@ -98,10 +100,42 @@ impl Policy {
             // A child that names no platform cannot be told from those that are wanted.
             Platforms::List(wanted) => requirement.platform.is_none_or(|platform| {
                 wanted.iter().any(|wanted| {
-                    wanted.architecture == platform.architecture && wanted.os == platform.os
+                    (wanted.architecture.is_empty() || wanted.architecture == platform.architecture)
+                        && (wanted.os.is_empty() || wanted.os == platform.os)
                 })
             }),
         }
+    }
+
+    /// Applies `policy.repository.classes`. `is_granted` reports whether the client's token covers
+    /// a class. An index has no class.
+    pub(crate) fn check_class(
+        &self,
+        body: &[u8],
+        declared: Option<&MediaType>,
+        is_granted: impl Fn(&str) -> bool,
+    ) -> Result<(), RegistryError> {
+        if self.classes.is_empty() {
+            return Ok(());
+        }
+        let Content::Image { config, .. } = Manifest::parse(body, declared)?.content else {
+            return Ok(());
+        };
+        let class = match config.media_type.as_str() {
+            "application/vnd.docker.container.image.v1+json"
+            | "application/vnd.oci.image.config.v1+json" => Some("image"),
+            "application/vnd.docker.plugin.v1+json" => Some("plugin"),
+            _ => None,
+        };
+        let reason = match class.filter(|class| self.classes.iter().any(|it| it == class)) {
+            Some(class) if is_granted(class) => return Ok(()),
+            Some(class) => format!("the token does not grant the repository class `{class}`"),
+            None => format!(
+                "`policy.repository.classes` does not allow the config type `{}`",
+                config.media_type
+            ),
+        };
+        Err(RegistryError::Denied(reason))
     }
 
     /// The `urls` of layers that lie elsewhere, where the configuration has rules for them.

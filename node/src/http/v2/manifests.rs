@@ -114,6 +114,14 @@ pub(crate) async fn put(
     let (body, coming) = read_manifest(payload, content_length(request), room).await?;
     let _room = room.at_work(&body).await?;
     drop(coming);
+    let is_granted = |class: &str| {
+        crate::http::guard::principal(request)
+            .is_ok_and(|it| it.may_push_class(name.as_str(), class))
+    };
+    shared
+        .registry
+        .policy()
+        .check_class(&body, declared.as_ref(), is_granted)?;
     let registry = &shared.registry;
     let pushed = registry
         .put_manifest(name, expected, &tags, declared.as_ref(), body)

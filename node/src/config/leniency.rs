@@ -1,0 +1,180 @@
+//! Which of the mistakes that Distribution tolerates are tolerated here, and which are not.
+//!
+//! The lists cover Distribution's keys only. Roadstead's own keys have no legacy and stay strict.
+
+use super::duration;
+use super::error::Report;
+use super::tree::{Kind, Node, Scalar, Value};
+
+/// Sections in which an empty string means unset and a misplaced key has no effect.
+const SECTIONS: [&str; 10] = [
+    "log",
+    "loglevel",
+    "storage",
+    "http",
+    "auth.htpasswd",
+    "auth.token",
+    "health",
+    "validation",
+    "catalog",
+    "tags",
+];
+
+/// Exceptions to [`SECTIONS`]. Distribution reads an empty root directory as `/`, not as the
+/// default, and the names of headers and log fields are not keys.
+const VERBATIM: [&str; 5] = [
+    "storage.filesystem.rootdirectory",
+    "http.ratelimit",
+    "http.headers",
+    "health.http.headers",
+    "log.fields",
+];
+
+/// Keys for which zero or a negative number means unset.
+const ZERO_IS_UNSET: [&str; 6] = [
+    "threshold",
+    "statuscode",
+    "maxentries",
+    "maxtags",
+    "age",
+    "interval",
+];
+
+/// Keys that are safe to ignore in the wrong place, by their right place.
+const HARMLESS: [&str; 26] = [
+    "catalog",
+    "compatibility",
+    "health",
+    "health.storagedriver",
+    "http.debug",
+    "http.debug.prometheus",
+    "http.draintimeout",
+    "http.h2c",
+    "http.headers",
+    "http.http2",
+    "http.relativeurls",
+    "log",
+    "log.accesslog",
+    "log.fields",
+    "log.formatter",
+    "log.level",
+    "notifications",
+    "redis",
+    "storage.cache",
+    "storage.cache.blobdescriptor",
+    "storage.delete",
+    "storage.filesystem.maxthreads",
+    "storage.maintenance",
+    "storage.maintenance.uploadpurging",
+    "storage.redirect",
+    "validation",
+];
+
+/// Names of the keys that restrict access or protect data, wherever they are written.
+const PROTECTIONS: [&str; 15] = [
+    "access",
+    "archive",
+    "audit",
+    "auth",
+    "encrypt",
+    "gc",
+    "htpasswd",
+    "keyid",
+    "manifests",
+    "policy",
+    "ratelimit",
+    "readonly",
+    "tls",
+    "token",
+    "ui",
+];
+
+/// Whether the key at `path`, or any key below it, sets a protection.
+pub(super) fn protects(path: &str, node: &Node) -> bool {
+    match &node.value {
+        Value::Null => false,
+        Value::Map(map) => map
+            .iter()
+            .any(|(key, entry)| protects(&format!("{path}.{key}"), &entry.node)),
+        // The default address accepts connections from any host.
+        _ => {
+            matches!(path, "http.addr" | "http.net")
+                || path.split('.').any(|key| PROTECTIONS.contains(&key))
+        }
+    }
+}
+
+/// Removes the values that only say "use the default", and misplaced keys, from the tree.
+pub(super) fn normalize(root: &mut Node, report: &Report) {
+    visit(root, "", report);
+}
+
+fn visit(node: &mut Node, path: &str, report: &Report) {
+    if VERBATIM.contains(&path) {
+        return;
+    }
+    match &mut node.value {
+        Value::Scalar(scalar) if is_lenient(path) && is_unset(path, scalar) => {
+            node.value = Value::Null
+        }
+        Value::List(items) => {
+            for item in items
+                .iter_mut()
+                .filter(|item| matches!(item.value, Value::Map(_)))
+            {
+                visit(item, path, report);
+            }
+        }
+        Value::Map(map) => map.retain(|key, entry| {
+            let below = if path.is_empty() {
+                key.to_owned()
+            } else {
+                format!("{path}.{key}")
+            };
+            let drops_protection = || entry.node.takes_effect() && protects(key, &entry.node);
+            if let Some(home) = misplaced(path, key).filter(|_| !drops_protection()) {
+                let message =
+                    format!("{below} is ignored, as in Distribution; did you mean {home}?");
+                report.warn(&entry.origin, message);
+                return false;
+            }
+            visit(&mut entry.node, &below, report);
+            true
+        }),
+        Value::Null | Value::Scalar(_) => {}
+    }
+}
+
+fn is_lenient(path: &str) -> bool {
+    let mut below = SECTIONS
+        .iter()
+        .filter_map(|section| path.strip_prefix(section));
+    below.any(|rest| rest.is_empty() || rest.starts_with('.'))
+}
+
+fn is_unset(path: &str, scalar: &Scalar) -> bool {
+    let is_zero = match scalar.kind {
+        Kind::Integer(number) => number <= 0,
+        _ => duration::parse(&scalar.text).is_some_and(|duration| duration.is_zero()),
+    };
+    scalar.text.is_empty() || is_zero && ZERO_IS_UNSET.contains(&last_key(path))
+}
+
+/// The right place for `key`, if it is a harmless key that the section does not declare.
+fn misplaced(section: &str, key: &str) -> Option<&'static str> {
+    let mut keys = super::KEYS;
+    for name in section.split_terminator('.') {
+        keys = keys
+            .iter()
+            .find(|declared| declared.name == name)?
+            .shape
+            .keys();
+    }
+    let is_unknown = !keys.is_empty() && keys.iter().all(|declared| declared.name != key);
+    let home = HARMLESS.into_iter().find(|home| last_key(home) == key);
+    home.filter(|_| is_unknown && (section.is_empty() || is_lenient(section)))
+}
+
+fn last_key(path: &str) -> &str {
+    path.rsplit('.').next().unwrap_or(path)
+}
