@@ -12,13 +12,18 @@ use crate::{Digest, MediaType};
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Descriptor {
-    /// The type of the content.
+    /// The type of the content. It may be empty or lack the form `type/subtype`.
+    #[serde(
+        alias = "MediaType",
+        default = "MediaType::unspecified",
+        deserialize_with = "any_media_type"
+    )]
     pub media_type: MediaType,
     /// Its digest.
+    #[serde(alias = "Digest")]
     pub digest: Digest,
-    /// Its size in bytes. Negative sizes do not parse, and neither do those beyond 63 bits, which
-    /// clients hold in a signed number.
-    #[serde(deserialize_with = "signed_size")]
+    /// Its size in bytes, or 0 if that is absent or -1, which some tools write for "unknown".
+    #[serde(alias = "Size", default, deserialize_with = "signed_size")]
     pub size: u64,
     /// Where else the content may be fetched.
     #[serde(
@@ -30,7 +35,7 @@ pub struct Descriptor {
     /// Free annotations.
     #[serde(
         default,
-        deserialize_with = "null_as_default",
+        deserialize_with = "annotations",
         skip_serializing_if = "BTreeMap::is_empty"
     )]
     pub annotations: BTreeMap<String, String>,
@@ -46,10 +51,10 @@ pub struct Descriptor {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Platform {
     /// `amd64`, `arm64` and so on.
-    #[serde(default)]
+    #[serde(default, deserialize_with = "null_as_default")]
     pub architecture: String,
     /// `linux`, `windows` and so on.
-    #[serde(default)]
+    #[serde(default, deserialize_with = "null_as_default")]
     pub os: String,
 }
 
@@ -62,13 +67,25 @@ where
     Ok(Option::deserialize(deserializer)?.unwrap_or_default())
 }
 
+/// Go reads a `null` value as an empty string.
+pub(crate) fn annotations<'de, D: Deserializer<'de>>(
+    deserializer: D,
+) -> Result<BTreeMap<String, String>, D::Error> {
+    let map: BTreeMap<String, Option<String>> = null_as_default(deserializer)?;
+    Ok(map
+        .into_iter()
+        .map(|(key, value)| (key, value.unwrap_or_default()))
+        .collect())
+}
+
+fn any_media_type<'de, D: Deserializer<'de>>(deserializer: D) -> Result<MediaType, D::Error> {
+    let text: String = null_as_default(deserializer)?;
+    MediaType::lenient(&text).map_err(serde::de::Error::custom)
+}
+
 fn signed_size<'de, D: Deserializer<'de>>(deserializer: D) -> Result<u64, D::Error> {
-    let size = u64::deserialize(deserializer)?;
-    if i64::try_from(size).is_ok() {
-        Ok(size)
-    } else {
-        Err(serde::de::Error::custom(
-            "size must fit in a signed 64-bit integer",
-        ))
+    match null_as_default::<_, i64>(deserializer)? {
+        -1 => Ok(0),
+        size => u64::try_from(size).map_err(|_| serde::de::Error::custom("size is negative")),
     }
 }

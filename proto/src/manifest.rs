@@ -6,9 +6,10 @@
 
 use std::collections::BTreeMap;
 
+use serde::de::{Error as _, IgnoredAny};
 use serde::{Deserialize, Deserializer};
 
-use crate::descriptor::{Platform, null_as_default};
+use crate::descriptor::{Platform, annotations, null_as_default};
 use crate::digest::shorten;
 use crate::limits::{DESCRIPTORS_MAX, NESTING_MAX};
 use crate::media_type::{
@@ -111,35 +112,51 @@ impl<'a> Requirement<'a> {
     }
 }
 
-/// A list that may be absent, or `null`: Go writes that for an empty one.
-type List = Option<Option<Vec<Descriptor>>>;
-
-/// The fields of all types, as they stand in the JSON.
+/// The fields of all types. Go reads field names in any letter case, so some tools capitalize them.
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct Document {
+    #[serde(alias = "SchemaVersion")]
     schema_version: Option<u64>,
+    #[serde(alias = "MediaType", default, deserialize_with = "own_media_type")]
     media_type: Option<MediaType>,
+    #[serde(alias = "Config")]
     config: Option<Descriptor>,
-    #[serde(default, deserialize_with = "present")]
-    layers: List,
-    #[serde(default, deserialize_with = "present")]
-    manifests: List,
+    #[serde(alias = "Layers")]
+    layers: Option<Vec<Descriptor>>,
+    #[serde(alias = "Manifests")]
+    manifests: Option<Vec<Descriptor>>,
     // Only in schema 1; such a document must not pass for another type.
-    fs_layers: Option<serde::de::IgnoredAny>,
+    fs_layers: Option<IgnoredAny>,
     subject: Option<Descriptor>,
     artifact_type: Option<String>,
-    #[serde(default, deserialize_with = "null_as_default")]
+    #[serde(default, deserialize_with = "annotations")]
     annotations: BTreeMap<String, String>,
 }
 
-/// Tells `null` from a field that is absent.
-fn present<'de, D, T>(deserializer: D) -> Result<Option<T>, D::Error>
-where
-    D: Deserializer<'de>,
-    T: Deserialize<'de>,
-{
-    T::deserialize(deserializer).map(Some)
+/// An empty string counts as absent.
+fn own_media_type<'de, D: Deserializer<'de>>(
+    deserializer: D,
+) -> Result<Option<MediaType>, D::Error> {
+    let text: String = null_as_default(deserializer)?;
+    (!text.is_empty())
+        .then(|| text.parse().map_err(D::Error::custom))
+        .transpose()
+}
+
+/// Refuses a list that Go clients would read but [`Document`] did not: its content would look
+/// unreferenced and be collected.
+fn refuse_hidden_list(body: &[u8]) -> Result<(), ManifestError> {
+    let fields: BTreeMap<String, Option<IgnoredAny>> = serde_json::from_slice(body)
+        .map_err(|error| ManifestError::Malformed(shorten(&error.to_string())))?;
+    for (name, value) in fields {
+        if value.is_some() && matches!(name.to_uppercase().as_str(), "LAYERS" | "MANIFESTS") {
+            return Err(ManifestError::Malformed(format!(
+                "`{name}` must be in lower case"
+            )));
+        }
+    }
+    Ok(())
 }
 
 impl Manifest {
@@ -166,6 +183,9 @@ impl Manifest {
                 "`schemaVersion` must be 2".to_owned(),
             ));
         }
+        if document.layers.is_none() && document.manifests.is_none() {
+            refuse_hidden_list(body)?;
+        }
         document.into_manifest(media_type)
     }
 
@@ -180,7 +200,8 @@ impl Manifest {
                 .iter()
                 .map(|child| Requirement {
                     digest: &child.digest,
-                    is_manifest: MANIFESTS.contains(&child.media_type.as_str()),
+                    is_manifest: child.media_type.as_str().is_empty()
+                        || MANIFESTS.contains(&child.media_type.as_str()),
                     is_child: true,
                     is_optional: false,
                     platform: child.platform.as_ref(),
@@ -198,14 +219,10 @@ impl Manifest {
     }
 }
 
-fn is_given(list: &List) -> bool {
-    matches!(list, Some(Some(_)))
-}
-
 impl Document {
     /// The one type that header and body agree on.
     fn media_type(&self, declared: Option<&MediaType>) -> Result<MediaType, ManifestError> {
-        let sniffed = if is_given(&self.manifests) {
+        let sniffed = if self.manifests.is_some() {
             OCI_IMAGE_INDEX
         } else {
             OCI_IMAGE_MANIFEST
@@ -243,14 +260,14 @@ impl Document {
             return Err(ManifestError::Ambiguous("fsLayers"));
         }
         let lists = [&self.layers, &self.manifests].into_iter().flatten();
-        let descriptors = lists.flatten().map(Vec::len).sum();
+        let descriptors = lists.map(Vec::len).sum();
         if descriptors > DESCRIPTORS_MAX {
             return Err(ManifestError::TooManyDescriptors(descriptors));
         }
         let mut artifact_type = self.artifact_type;
         let content = match media_type.as_str() {
             OCI_IMAGE_MANIFEST | DOCKER_MANIFEST => {
-                if is_given(&self.manifests) {
+                if self.manifests.is_some() {
                     return Err(ManifestError::Ambiguous("manifests"));
                 }
                 let config = self.config.ok_or(ManifestError::Missing("config"))?;
@@ -259,19 +276,17 @@ impl Document {
                 if artifact_type.as_deref().unwrap_or_default().is_empty() {
                     artifact_type = Some(config.media_type.to_string());
                 }
-                let layers = self.layers.ok_or(ManifestError::Missing("layers"))?;
-                let layers = layers.unwrap_or_default();
+                let layers = self.layers.unwrap_or_default();
                 Content::Image { config, layers }
             }
             OCI_IMAGE_INDEX | DOCKER_MANIFEST_LIST => {
-                if is_given(&self.layers) {
+                if self.layers.is_some() {
                     return Err(ManifestError::Ambiguous("layers"));
                 }
                 if self.config.is_some() {
                     return Err(ManifestError::Ambiguous("config"));
                 }
-                let manifests = self.manifests.ok_or(ManifestError::Missing("manifests"))?;
-                let manifests = manifests.unwrap_or_default();
+                let manifests = self.manifests.unwrap_or_default();
                 Content::Index { manifests }
             }
             other => return Err(ManifestError::UnsupportedMediaType(other.to_owned())),
@@ -401,7 +416,7 @@ mod tests {
     fn refuses_what_is_no_manifest() {
         let config = descriptor("a/b");
         let huge = config.replace(r#""size":0"#, r#""size":9223372036854775808"#);
-        let negative = config.replace(r#""size":0"#, r#""size":-1"#);
+        let negative = config.replace(r#""size":0"#, r#""size":-2"#);
         let deep = format!("{}{}", "[".repeat(10_000), "]".repeat(10_000));
         let many = vec![config.clone(); DESCRIPTORS_MAX + 1].join(",");
         let oci = Some(OCI_IMAGE_MANIFEST);
@@ -439,8 +454,8 @@ mod tests {
                 oci,
             ),
             (
-                "no layers",
-                format!(r#"{{"schemaVersion":2,"config":{config}}}"#),
+                "hidden layers",
+                format!(r#"{{"schemaVersion":2,"config":{config},"LAYERS":[{config}]}}"#),
                 oci,
             ),
             (

@@ -32,6 +32,20 @@ pub struct MediaType(Box<str>);
 pub struct MediaTypeError(String);
 
 impl MediaType {
+    /// The type of a descriptor, where tools write anything or nothing.
+    pub(crate) fn lenient(text: &str) -> Result<Self, MediaTypeError> {
+        match text.parse() {
+            Err(_) if text.len() <= MEDIA_TYPE_BYTES_MAX && !text.contains(char::is_control) => {
+                Ok(Self(text.into()))
+            }
+            parsed => parsed,
+        }
+    }
+
+    pub(crate) fn unspecified() -> Self {
+        Self(Box::default())
+    }
+
     /// The type as text.
     pub fn as_str(&self) -> &str {
         &self.0

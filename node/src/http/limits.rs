@@ -18,6 +18,12 @@ pub const REFERRERS_LOOKED_AT_MAX: usize = 10_000;
 /// Bytes of one page of referrers, since annotations can be large.
 pub const REFERRERS_BYTES_MAX: usize = 4 * 1024 * 1024;
 
+/// The part of [`REFERRERS_BYTES_MAX`] that is reserved for the index around the descriptors.
+pub(crate) const REFERRERS_ENVELOPE_BYTES: usize = 128;
+
+/// Ranges in one blob request, each of which is a read from the store. More get the whole blob.
+pub(crate) const RANGES_MAX: usize = 128;
+
 /// Names that `_catalog` lists when no `n` is given, as in Distribution.
 pub const CATALOG_PAGE: usize = 100;
 

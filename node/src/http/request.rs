@@ -7,11 +7,12 @@ use std::time::SystemTime;
 
 use actix_web::body::BoxBody;
 use actix_web::dev::Payload;
-use actix_web::http::ConnectionType;
 use actix_web::http::header::{self, HeaderMap, HeaderValue};
+use actix_web::http::{ConnectionType, Version};
 use actix_web::web::{self, Data};
 use actix_web::{HttpRequest, HttpResponse, ResponseError};
 use roadstead_crash::{Point, point};
+use roadstead_proto::Reference;
 use tracing::Instrument;
 use url::form_urlencoded;
 use uuid::Uuid;
@@ -19,12 +20,12 @@ use uuid::Uuid;
 use super::body::drain;
 use super::limits::{QUOTED_METHOD_MAX, REQUEST_ID_BYTES_MAX};
 use super::observed::{Finished, Observed};
-use super::response::{API_VERSION, REQUEST_ID, in_pieces};
+use super::response::{API_VERSION, NO_CACHE, REQUEST_ID, in_pieces};
 use super::routes::Endpoint;
 use super::transport::idle::Requests;
 use super::transport::lane::{Lane, Sent};
 use super::transport::streams::Streams;
-use super::v2::{base, blobs, lists, manifests, uploads};
+use super::v2::{base, blobs, lists, manifests, negotiation, uploads};
 use super::{Shared, events, guard, token, trace};
 use crate::error::RegistryError;
 use crate::telemetry::metrics::Handler;
@@ -35,7 +36,13 @@ pub(super) struct Query(Vec<(String, String)>);
 
 impl Query {
     pub(super) fn of(request: &HttpRequest) -> Self {
-        Self::parse(request.query_string().as_bytes())
+        let (_, appended) = split_path(request.path());
+        let forms = [appended, request.query_string()].into_iter();
+        Self(
+            forms
+                .flat_map(|form| Self::parse(form.as_bytes()).0)
+                .collect(),
+        )
     }
 
     pub(super) fn parse(form: &[u8]) -> Self {
@@ -46,6 +53,11 @@ impl Query {
         self.all(name).next()
     }
 
+    /// As [`Self::get`], but an empty value counts as absent.
+    pub(super) fn given(&self, name: &str) -> Option<&str> {
+        self.get(name).filter(|value| !value.is_empty())
+    }
+
     pub(super) fn all(&self, name: &str) -> impl Iterator<Item = &str> {
         let name = name.to_owned();
         self.0
@@ -53,6 +65,34 @@ impl Query {
             .filter(move |(key, _)| *key == name)
             .map(|(_, value)| value.as_str())
     }
+}
+
+/// Separates a path from parameters that were appended to it with `&`. Scripts do that to an
+/// upload's `Location`, which always has a query in Distribution.
+fn split_path(path: &str) -> (&str, &str) {
+    let parts = path.split_once('&');
+    parts
+        .filter(|(path, _)| path.contains("/blobs/uploads/"))
+        .unwrap_or((path, ""))
+}
+
+/// Redirects a read whose path is unknown only because of extra slashes, as Distribution does.
+/// Serving it directly could bypass the path rules of a proxy.
+fn without_extra_slashes(shared: &Shared, request: &HttpRequest) -> Option<HttpResponse> {
+    let segments = request
+        .path()
+        .split('/')
+        .filter(|segment| !segment.is_empty());
+    let mut target: String = segments.flat_map(|segment| ["/", segment]).collect();
+    Endpoint::parse(&percent_decoded(&target)?, shared.locations.prefix()).ok()?;
+    if let Some(query) = request.uri().query() {
+        target.extend(["?", query]);
+    }
+    Some(
+        HttpResponse::MovedPermanently()
+            .insert_header((header::LOCATION, target))
+            .finish(),
+    )
 }
 
 /// Every request comes here: it is named, routed, answered, counted and logged.
@@ -73,7 +113,7 @@ pub(super) async fn serve(
         http.request.method = %request.method(),
         http.request.uri = %request.uri(),
     );
-    let path = percent_decoded(request.path());
+    let path = percent_decoded(split_path(request.path()).0);
     let endpoint = match &path {
         Some(path) => Endpoint::parse(path, shared.locations.prefix()),
         None => Err(RegistryError::PathUnknown("(not UTF-8)".to_owned())),
@@ -104,6 +144,12 @@ pub(super) async fn serve(
                 }
                 Err(error) => (Some(endpoint), error),
             },
+            Err(RegistryError::PathUnknown(_))
+                if request.method().is_safe()
+                    && let Some(redirect) = without_extra_slashes(&shared, &request) =>
+            {
+                return redirect;
+            }
             Err(error) => (None, error),
         };
         if error.leaves_a_body() {
@@ -114,8 +160,9 @@ pub(super) async fn serve(
     let answered = answered.instrument(span).await;
     let mut response = in_pieces(answered, &shared.answer_room)
         .unwrap_or_else(|error| refuse(&shared, None, &error));
-    if shared.is_draining() {
+    if shared.is_draining() || request.version() == Version::HTTP_10 {
         // Behind a TCP load balancer, a client moves to another node only by reconnecting.
+        // `transport::http10` needs each HTTP/1.0 request to be the first of its connection.
         response
             .head_mut()
             .set_connection_type(ConnectionType::Close);
@@ -188,12 +235,42 @@ async fn route(
         drain(payload).await;
         return Ok(refusal);
     }
-    let handled = pin!(dispatch(shared, request, payload, endpoint));
+    let handled = pin!(negotiate(shared, request, payload, endpoint));
     let response = match events::context(shared, request, id, trace) {
         Some(context) => context.scope(handled).await?,
         None => handled.await?,
     };
     events::pulled(shared, request, id, endpoint, &response);
+    Ok(response)
+}
+
+/// Dispatches a request, and again for one platform if it names a list that the client cannot read.
+async fn negotiate(
+    shared: &Shared,
+    request: &HttpRequest,
+    payload: &mut Payload,
+    endpoint: &Endpoint,
+) -> Result<HttpResponse, RegistryError> {
+    let response = dispatch(shared, request, payload, endpoint).await?;
+    let Endpoint::Manifest(name, Reference::Tag(_)) = endpoint else {
+        return Ok(response);
+    };
+    let Some(list) = negotiation::unacceptable_list(request, &response) else {
+        return Ok(response);
+    };
+    let warning = response.headers().get(header::WARNING).cloned();
+    drop(response);
+    let child = Endpoint::Manifest(
+        name.clone(),
+        negotiation::default_platform(shared, name, list).await?,
+    );
+    let mut response = Box::pin(dispatch(shared, request, payload, &child)).await?;
+    // It is still the response for a tag.
+    let headers = response.headers_mut();
+    headers.insert(header::CACHE_CONTROL, HeaderValue::from_static(NO_CACHE));
+    if let Some(warning) = warning {
+        headers.insert(header::WARNING, warning);
+    }
     Ok(response)
 }
 

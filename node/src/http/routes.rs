@@ -43,6 +43,7 @@ impl Endpoint {
     /// [`RegistryError::PathUnknown`], or what is wrong with a name, tag, digest or id.
     pub(super) fn parse(path: &str, prefix: &str) -> Result<Self, RegistryError> {
         match path {
+            "/" => return Ok(Self::Alive),
             "/livez" => return Ok(Self::Live),
             "/readyz" => return Ok(Self::Ready),
             _ => {}

@@ -5,4 +5,6 @@ pub(super) mod blobs;
 pub(super) mod lists;
 pub(super) mod location;
 pub(super) mod manifests;
+pub(super) mod negotiation;
+mod ranges;
 pub(super) mod uploads;

@@ -2,9 +2,12 @@
 
 use std::net::IpAddr;
 use std::ops::Range;
+use std::sync::Arc;
 use std::time::Duration;
 
-use futures::StreamExt;
+use bytes::Bytes;
+use futures::stream::BoxStream;
+use futures::{StreamExt, TryFutureExt};
 use roadstead_cluster::Seen;
 use roadstead_cluster::metadata::view::ViewExt;
 use roadstead_cluster::metadata::{View, keys};
@@ -202,6 +205,28 @@ impl Registry {
                 Err(error) => return Err(RegistryError::store(error)),
             }
         }
+    }
+
+    /// More ranges of a blob that was just opened. Each is opened when it is first polled.
+    pub(crate) async fn read_ranges(
+        &self,
+        repository: &RepositoryName,
+        digest: &Digest,
+        ranges: &[Range<u64>],
+    ) -> Result<Vec<BoxStream<'static, Result<Bytes, StorageError>>>, RegistryError> {
+        let blob = self.linked_blob(repository, digest).await?.found.blob;
+        let key: ObjectKey = blob.object_key.parse().map_err(RegistryError::store)?;
+        let read = |range| {
+            let (store, key) = (Arc::clone(&self.store), key.clone());
+            let opened = async move {
+                store
+                    .read(&key, Some(range))
+                    .await
+                    .map(BlobReader::into_chunks)
+            };
+            opened.try_flatten_stream().boxed()
+        };
+        Ok(ranges.iter().cloned().map(read).collect())
     }
 
     /// A blob, and how long a URL may be valid that a client is sent to for it; `None` where it

@@ -1,7 +1,8 @@
 //! Adds `Content-Length: 0` to an HTTP/1.0 POST that has no length, which actix-http refuses.
 //!
 //! nginx sends such requests upstream by default, one per connection. Only the first request is
-//! inspected: finding later ones would take a second parser of message framing.
+//! inspected: finding later ones would take a second parser of message framing. Instead, every
+//! response to HTTP/1.0 closes the connection.
 
 use std::io;
 use std::pin::Pin;

@@ -1,7 +1,5 @@
 //! end-2 and end-10: blobs.
 
-use std::ops::Range;
-
 use actix_web::http::header::{
     ACCEPT_RANGES, CACHE_CONTROL, CONTENT_RANGE, CONTENT_TYPE, ETAG, IF_NONE_MATCH, IF_RANGE,
     LOCATION, RANGE,
@@ -10,9 +8,9 @@ use actix_web::{HttpRequest, HttpResponse, HttpResponseBuilder};
 use roadstead_proto::{Digest, RepositoryName};
 use tokio::sync::OwnedSemaphorePermit;
 
+use super::ranges;
 use crate::error::RegistryError;
 use crate::http::Shared;
-use crate::http::limits::QUOTED_MAX;
 use crate::http::response::{
     CONTENT_DIGEST, IMMUTABLE, LengthOnly, StreamedBlob, etag_matches, etag_of,
 };
@@ -64,11 +62,10 @@ pub(crate) async fn get(
         .get(IF_RANGE)
         .is_none_or(|value| value.as_bytes() == etag_of(digest.as_str()).as_bytes());
     let wanted = wanted.filter(|_| is_current);
-    let pick = |size| match wanted {
-        Some(text) => parse_range(text, size),
-        None => Ok(None),
-    };
-    let lane = request.conn_data::<Lane>();
+    let ranges_of = |size| ranges::parse(wanted.unwrap_or_default(), size);
+    let pick = |size| ranges_of(size).map(|ranges| ranges.into_iter().next());
+    let has_several = wanted.is_some_and(|header| header.contains(','));
+    let lane = request.conn_data::<Lane>().filter(|_| !has_several);
     let place = place(shared, lane).await?;
     // As in Distribution, forwarding headers count: they only select between CDN and store.
     let forwarded = request
@@ -88,8 +85,20 @@ pub(crate) async fn get(
                 .finish());
         }
     };
+    let ranges = ranges_of(size)?;
+    if ranges.len() > 1 {
+        let mut parts = vec![reader.into_chunks()];
+        parts.extend(Box::pin(shared.registry.read_ranges(name, digest, &ranges[1..])).await?);
+        let response = with_headers(HttpResponse::PartialContent(), digest);
+        return Ok(ranges::multipart(
+            response,
+            size,
+            ranges.into_iter().zip(parts),
+            place,
+        ));
+    }
     let range = reader.range();
-    let mut response = if pick(size)?.is_some() {
+    let mut response = if ranges.len() == 1 {
         let mut response = HttpResponse::PartialContent();
         let last = range.end - 1;
         response.insert_header((
@@ -137,86 +146,4 @@ pub(crate) async fn delete(
     Ok(HttpResponse::Accepted()
         .insert_header((CONTENT_DIGEST, digest.as_str()))
         .finish())
-}
-
-/// The part of `size` bytes that a `Range` names; `None` for the whole.
-///
-/// Other units and several ranges are ignored, as RFC 9110 section 14.2 allows. What is out of
-/// order or past the end is refused.
-fn parse_range(text: &str, size: u64) -> Result<Option<Range<u64>>, RegistryError> {
-    let refused = || RegistryError::RangeUnsatisfiable {
-        range: text.chars().take(QUOTED_MAX).collect(),
-        size,
-    };
-    // Units are case-insensitive (RFC 9110, 14.1).
-    let set = match text.trim().split_once('=') {
-        Some((unit, set)) if unit.eq_ignore_ascii_case("bytes") => set,
-        _ => return Ok(None),
-    };
-    if set.contains(',') {
-        return Ok(None);
-    }
-    let (first, last) = set.split_once('-').ok_or_else(refused)?;
-    let (first, last) = (first.trim(), last.trim());
-    let is_number = |text: &str| text.bytes().all(|b| b.is_ascii_digit());
-    if !is_number(first) || !is_number(last) {
-        return Err(refused());
-    }
-    // A number too large for 64 bits lies past every end.
-    let number = |text: &str| text.parse().unwrap_or(u64::MAX);
-    let range = match (first, last) {
-        ("", "") => return Err(refused()),
-        ("", suffix) => size.saturating_sub(number(suffix))..size,
-        (first, "") => number(first)..size,
-        (first, last) => number(first)..number(last).saturating_add(1).min(size),
-    };
-    let is_reversed = !first.is_empty() && !last.is_empty() && number(first) > number(last);
-    if range.start >= range.end || is_reversed {
-        Err(refused())
-    } else {
-        Ok(Some(range))
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn ranges_follow_the_rfc_and_refuse_what_cannot_be() {
-        for (text, size, expected) in [
-            ("bytes=0-9", 100, Some(Some(0..10))),
-            ("bytes=90-200", 100, Some(Some(90..100))),
-            ("bytes=90-", 100, Some(Some(90..100))),
-            ("bytes=-10", 100, Some(Some(90..100))),
-            ("bytes=-200", 100, Some(Some(0..100))),
-            ("bytes=0-99999999999999999999999", 100, Some(Some(0..100))),
-            ("bytes=99-99", 100, Some(Some(99..100))),
-            ("items=0-1", 100, Some(None)),
-            ("Bytes=0-1", 100, Some(Some(0..2))),
-            ("bytes=0-1,5-6", 100, Some(None)),
-            ("bytes=500-0", 100, None),
-            ("bytes=100-", 100, None),
-            ("bytes=100-200", 100, None),
-            ("bytes=-0", 100, None),
-            ("bytes=0-0", 0, None),
-            ("bytes=-", 100, None),
-            ("bytes=a-b", 100, None),
-            ("bytes=5", 100, None),
-        ] {
-            assert_eq!(parse_range(text, size).ok(), expected, "{text} of {size}");
-        }
-    }
-
-    #[test]
-    fn fuzz_blob_ranges() {
-        crate::testing::fuzz::run_text(&["bytes=0-9", "bytes=-10", "bytes=90-"], |text| {
-            for size in [0, 1, 100, u64::MAX] {
-                for range in parse_range(text, size).into_iter().flatten() {
-                    assert!(range.start < range.end && range.end <= size);
-                }
-            }
-            parse_range(text, 100).is_ok()
-        });
-    }
 }

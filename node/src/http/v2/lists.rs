@@ -12,8 +12,8 @@ use url::form_urlencoded;
 
 use crate::error::RegistryError;
 use crate::http::limits::{
-    CATALOG_PAGE, QUOTED_MAX, REFERRERS_BYTES_MAX, REFERRERS_LOOKED_AT_MAX, REFERRERS_PER_PAGE,
-    REFERRERS_PER_READ, TAGS_PER_READ,
+    CATALOG_PAGE, QUOTED_MAX, REFERRERS_BYTES_MAX, REFERRERS_ENVELOPE_BYTES,
+    REFERRERS_LOOKED_AT_MAX, REFERRERS_PER_PAGE, REFERRERS_PER_READ, TAGS_PER_READ,
 };
 use crate::http::request::Query;
 use crate::http::response::OCI_FILTERS;
@@ -22,11 +22,11 @@ use crate::registry::Registry;
 
 /// The page size that is asked for.
 fn page_size(query: &Query, max: usize) -> Result<Option<usize>, RegistryError> {
-    let Some(text) = query.get("n") else {
+    let Some(text) = query.given("n") else {
         return Ok(None);
     };
     // Digits only: a sign would parse too. More digits than a number holds are just a large one.
-    if text.is_empty() || !text.bytes().all(|b| b.is_ascii_digit()) {
+    if !text.bytes().all(|b| b.is_ascii_digit()) {
         let found = text.chars().take(QUOTED_MAX).collect();
         return Err(RegistryError::PageInvalid { found, max });
     }
@@ -147,11 +147,11 @@ pub(crate) async fn referrers(
     subject: &Digest,
 ) -> Result<HttpResponse, RegistryError> {
     let query = Query::of(request);
-    let wanted = query.get("artifactType").filter(|text| !text.is_empty());
+    let wanted = query.given("artifactType");
     let mut last = query.get("last").map(str::to_owned);
-    let (mut manifests, mut bytes, mut looked_at) = (Vec::new(), 0, 0);
+    let (mut manifests, mut bytes, mut looked_at) = (Vec::new(), REFERRERS_ENVELOPE_BYTES, 0);
     // Pages may come out empty where a filter is set, so it looks on until one is full.
-    let has_more = loop {
+    let has_more = 'pages: loop {
         let page = shared
             .registry
             .referrers(name, subject, last.as_deref(), REFERRERS_PER_READ);
@@ -159,25 +159,27 @@ pub(crate) async fn referrers(
         let is_wanted = |found: &NamedManifest| {
             wanted.is_none_or(|wanted| found.manifest.artifact_type == wanted)
         };
-        let mut items = page.items.into_iter();
-        for found in items.by_ref() {
-            last = Some(found.digest.clone());
-            looked_at += 1;
+        for found in page.items {
+            let digest = found.digest.clone();
             if is_wanted(&found) {
-                let descriptor = descriptor_of(found);
-                bytes += descriptor.to_string().len();
+                let mut descriptor = descriptor_of(found);
+                bytes += descriptor.to_string().len() + 1;
+                let is_full = bytes > REFERRERS_BYTES_MAX || manifests.len() >= REFERRERS_PER_PAGE;
+                if is_full && !manifests.is_empty() {
+                    break 'pages true;
+                }
+                if is_full && let Some(fields) = descriptor.as_object_mut() {
+                    // It fits on no page, and clients could not read past it.
+                    fields
+                        .retain(|name, _| !matches!(name.as_str(), "annotations" | "artifactType"));
+                }
                 manifests.push(descriptor);
             }
-            if bytes > REFERRERS_BYTES_MAX || manifests.len() >= REFERRERS_PER_PAGE {
-                break;
-            }
+            last = Some(digest);
+            looked_at += 1;
         }
-        let is_full = bytes > REFERRERS_BYTES_MAX
-            || manifests.len() >= REFERRERS_PER_PAGE
-            || looked_at >= REFERRERS_LOOKED_AT_MAX;
-        let more_follow = page.has_more || items.len() > 0;
-        if is_full || !more_follow {
-            break more_follow;
+        if !page.has_more || looked_at >= REFERRERS_LOOKED_AT_MAX {
+            break page.has_more;
         }
         // The state is read in place: others get their turn between two looks.
         tokio::task::yield_now().await;

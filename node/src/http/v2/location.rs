@@ -21,6 +21,7 @@ pub(crate) struct Locations {
 }
 
 const FORWARDED_HOST: HeaderName = HeaderName::from_static("x-forwarded-host");
+const FORWARDED_PORT: HeaderName = HeaderName::from_static("x-forwarded-port");
 const FORWARDED_PROTO: HeaderName = HeaderName::from_static("x-forwarded-proto");
 
 impl Locations {
@@ -121,7 +122,17 @@ fn origin(request: &HttpRequest) -> Option<String> {
         None if request.conn_data::<Encrypted>().is_some() => "https",
         _ => "http",
     };
-    Some(format!("{scheme}://{host}"))
+    let is_complete =
+        parameter(forwarded, "host").is_some() || (host.contains(':') && !host.ends_with(']'));
+    // A proxy behind a TLS-terminating load balancer reports port 80 along with `https`.
+    Some(
+        match first(headers, &FORWARDED_PORT).map(str::parse::<u16>) {
+            Some(Ok(port)) if !is_complete && !matches!(port, 0 | 80 | 443) => {
+                format!("{scheme}://{host}:{port}")
+            }
+            _ => format!("{scheme}://{host}"),
+        },
+    )
 }
 
 /// The first element of a header that may list several proxies, the outermost first.

@@ -48,9 +48,10 @@ pub(crate) async fn begin(
 ) -> Result<HttpResponse, RegistryError> {
     shared.registry.check_push()?;
     let query = Query::of(request);
-    if let Some(digest) = query.get("mount") {
-        let digest: Digest = digest.parse()?;
-        let from = query.get("from").map(|from| from.parse()).transpose()?;
+    // A mount that cannot succeed starts an upload instead.
+    if let Some(Ok(digest)) = query.get("mount").map(str::parse::<Digest>)
+        && let Ok(from) = query.get("from").map(str::parse).transpose()
+    {
         let principal = guard::principal(request)?;
         let sources = shared.registry.mount_sources(&principal, &digest, from);
         for from in sources.await? {
@@ -68,7 +69,7 @@ pub(crate) async fn begin(
         None => Algorithm::default(),
     };
     let uploads = shared.registry.uploads();
-    if let Some(digest) = query.get("digest") {
+    if let Some(digest) = query.given("digest") {
         // end-4b: the whole blob in one request.
         let digest: Digest = digest.parse()?;
         shared.registry.look_before_push(&digest).await?;
