@@ -6,11 +6,12 @@ use std::error::Error;
 use std::fs;
 use std::path::PathBuf;
 
-const FILES: [&str; 7] = [
+const FILES: [&str; 8] = [
     "proto/admin.proto",
     "proto/events.proto",
     "proto/metadata.proto",
     "proto/peer.proto",
+    "proto/policy.proto",
     "proto/state.proto",
     "proto/raft.proto",
     "proto/robots.proto",
@@ -32,6 +33,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     compiler.include_source_info(true).include_imports(true);
     compiler.open_file("proto/admin.proto")?;
     compiler.open_file("proto/events.proto")?;
+    compiler.open_file("proto/policy.proto")?;
     compiler.open_file("proto/robots.proto")?;
     let described = PathBuf::from(env::var("OUT_DIR")?).join("admin.bin");
     fs::write(described, compiler.encode_file_descriptor_set())?;

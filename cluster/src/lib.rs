@@ -10,6 +10,7 @@
 //! `network` and `handle` name openraft; only `store` names RocksDB.
 
 pub mod metadata;
+pub mod retention;
 
 mod batcher;
 mod clock;
@@ -31,7 +32,7 @@ pub use error::{Error, OpenError};
 pub use handle::{BACKUP_FORMAT, Restore, restore, salvage};
 pub use handle::{Cluster, MemberStatus, Members, Metadata, Options, Seen, Status, Timing};
 pub use identity::Identity;
-pub use metadata::{FEATURE_LEVEL, events, garbage, read};
+pub use metadata::{FEATURE_LEVEL, activity, events, garbage, policy, read, usage};
 pub use network::{Connection, Connector, Tls, TlsError, TlsFiles};
 pub use statistics::{LatencyObserver, Statistics};
 pub use store::folder::create as create_folder;

@@ -19,21 +19,26 @@ mod blob;
 mod collection;
 mod deletion;
 mod hold;
+mod immutability;
 pub(crate) mod level;
 mod manifest;
 mod membership;
 mod refusal;
 mod repository;
 mod request;
+pub(crate) mod retention;
 mod robot;
 mod signing_key;
 mod upload;
 
+pub mod activity;
 pub mod events;
 pub mod garbage;
 pub mod invariant;
 pub mod limits;
+pub mod policy;
 pub mod read;
+pub mod usage;
 
 pub use apply::apply;
 pub use collection::untagged_age_ms;

@@ -240,6 +240,7 @@ fn outcome(
         Outcome::Done(_) => "done",
         Outcome::Started(_) => "started",
         Outcome::Admitted(_) => "admitted",
+        Outcome::Removed(_) => "removed",
         Outcome::Claimed(claimed) => claim(action, claimed.upload.as_ref().expect("a row")),
         Outcome::Deletion(deletion) if deletion.is_finished => "finished",
         Outcome::Deletion(_) => "to be continued",

@@ -7,6 +7,7 @@ pub(crate) mod limits;
 
 mod collection;
 mod free_space;
+mod policy;
 
 use std::error::Error;
 
@@ -253,6 +254,8 @@ impl Refused {
     pub fn other(self) -> RegistryError {
         match self.reason {
             Reason::Deleting => RegistryError::Deleting,
+            Reason::Immutable => policy::immutable(&self.digests),
+            Reason::QuotaExceeded => policy::quota_exceeded(&self.digests),
             Reason::EpochStale | Reason::OffsetBehind => RegistryError::UploadMoving,
             Reason::BootStale | Reason::SerialForgotten => RegistryError::Unavailable {
                 what: "the metadata",

@@ -12,6 +12,7 @@ pub mod limits;
 pub mod media_type;
 pub mod name;
 pub mod reference;
+pub mod wildcard;
 
 pub mod descriptor;
 pub mod manifest;

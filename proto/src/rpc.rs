@@ -62,3 +62,11 @@ pub mod events {
         include!(concat!(env!("OUT_DIR"), "/roadstead.events.v1.rs"));
     }
 }
+
+/// The policy document and its service.
+pub mod policy {
+    pub use v1::*;
+    pub mod v1 {
+        include!(concat!(env!("OUT_DIR"), "/roadstead.policy.v1.rs"));
+    }
+}

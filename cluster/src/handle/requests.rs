@@ -552,6 +552,8 @@ fn needs_origin(action: &Action) -> bool {
         | Action::ExpireManifests(_)
         | Action::OpenCursor(_)
         | Action::AdvanceCursor(_)
+        | Action::RecordPulls(_)
+        | Action::BackfillUsage(_)
         | Action::TrimEvents(_) => false,
         Action::ChangeSettings(_)
         | Action::RaiseFeatureLevel(_)
@@ -561,6 +563,8 @@ fn needs_origin(action: &Action) -> bool {
         | Action::DeleteManifest(_)
         | Action::DeleteTag(_)
         | Action::DeleteRepository(_)
+        | Action::SetPolicy(_)
+        | Action::ApplyRetention(_)
         | Action::CreateRobot(_)
         | Action::RotateRobot(_)
         | Action::RevokeRobot(_)

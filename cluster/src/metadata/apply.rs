@@ -9,8 +9,8 @@ use super::refusal::refuse;
 use super::transaction::Transaction;
 use super::view::{Fault, View, ViewExt};
 use super::{
-    blob, collection, deletion, events, keys, level, manifest, membership, read, repository,
-    request, robot, signing_key, upload,
+    activity, blob, collection, deletion, events, keys, level, manifest, membership, policy, read,
+    repository, request, retention, robot, signing_key, upload, usage,
 };
 
 /// When a command happens: the same on every replica.
@@ -88,7 +88,9 @@ fn dispatch<V: View + ?Sized>(
         }
         Action::ConfirmMarker(confirm) => membership::confirm_marker(transaction, confirm),
         Action::ChangeSettings(change) => membership::change_settings(transaction, change),
-        Action::RaiseFeatureLevel(raise) => membership::raise_feature_level(transaction, raise),
+        Action::RaiseFeatureLevel(raise) => {
+            membership::raise_feature_level(transaction, moment, raise)
+        }
 
         Action::BeginUpload(begin) => upload::begin(transaction, moment, begin),
         Action::CheckpointUpload(at) => upload::checkpoint(transaction, moment, at),
@@ -126,6 +128,11 @@ fn dispatch<V: View + ?Sized>(
         Action::TrimEvents(trim) => events::trim(transaction, trim),
         Action::RecordAdminCall(call) => Ok(events::record_admin_call(transaction, call)),
         Action::SetTag(set) => manifest::tag_existing(transaction, moment, set),
+
+        Action::SetPolicy(document) => policy::set(transaction, moment, document),
+        Action::RecordPulls(pulls) => activity::record_pulls(transaction, moment, pulls),
+        Action::ApplyRetention(plan) => retention::apply(transaction, moment, plan),
+        Action::BackfillUsage(_) => usage::backfill::step(transaction),
     }
 }
 

@@ -13,7 +13,7 @@ use super::read::is_deleting;
 use super::refusal::{done, refuse, refuse_naming};
 use super::transaction::Transaction;
 use super::view::{Fault, View, ViewExt};
-use super::{keys, manifest};
+use super::{keys, manifest, usage};
 
 /// end-11: links a blob of another repository, whose bytes stay where they are.
 pub(super) fn mount<V: View + ?Sized>(
@@ -36,6 +36,10 @@ pub(super) fn mount<V: View + ?Sized>(
             vec![mount.digest.clone()],
         ));
     };
+    let added = [(mount.digest.as_str(), blob.size)];
+    if let Some(refusal) = usage::check_quotas(transaction, &mount.repository, &added)? {
+        return Ok(refusal);
+    }
     link(transaction, moment, &mount.repository, &mount.digest)?;
     transaction.emit(Event {
         size: blob.size,

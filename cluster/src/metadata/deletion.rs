@@ -16,7 +16,7 @@ use super::read::is_deleting;
 use super::refusal::{deletion, refuse};
 use super::transaction::Transaction;
 use super::view::{Fault, View, ViewExt};
-use super::{keys, repository};
+use super::{immutability, keys, repository};
 
 /// end-9 by digest: the manifest and the tags of the repository that point at it.
 pub(super) fn delete_manifest<V: View + ?Sized>(
@@ -31,6 +31,9 @@ pub(super) fn delete_manifest<V: View + ?Sized>(
     };
     if is_deleting(transaction, repository)? {
         return Ok(refuse(Reason::ManifestUnknown));
+    }
+    if let Some(refusal) = immutability::check_manifest_deletion(transaction, repository, digest)? {
+        return Ok(refusal);
     }
     begin(transaction, moment, repository, digest, row)
 }

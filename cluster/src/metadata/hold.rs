@@ -7,10 +7,10 @@ use bytes::Bytes;
 use roadstead_proto::rpc::state::{Link, Object, Presence, Reclaimed, Repository, object};
 
 use super::apply::Moment;
-use super::keys;
 use super::read::linked_blob;
 use super::transaction::Transaction;
 use super::view::{Fault, View, ViewExt};
+use super::{keys, usage};
 
 /// Twice the grace: a hold that is renewed when less than one grace remains lasts one grace at
 /// least.
@@ -47,7 +47,7 @@ pub(super) fn link<V: View + ?Sized>(
     digest: &str,
 ) -> Result<(), Fault> {
     if renew(transaction, moment, repository, digest)? {
-        return Ok(());
+        return usage::count(transaction, repository, digest);
     }
     let hold_until_ms = hold_until(transaction, moment)?;
     let link = Link {
@@ -69,7 +69,7 @@ pub(super) fn link<V: View + ?Sized>(
     let mut row = repository_or_new(transaction, moment, repository)?;
     row.links += 1;
     transaction.put(&keys::repository(repository), &row);
-    Ok(())
+    usage::count(transaction, repository, digest)
 }
 
 /// Renews the hold of a link without references. Returns whether there is a link at all.
@@ -118,6 +118,7 @@ pub(super) fn unlink<V: View + ?Sized>(
     digest: &str,
     link: &Link,
 ) -> Result<bool, Fault> {
+    usage::release(transaction, repository, digest)?;
     transaction.delete(&keys::link(repository, digest));
     transaction.delete(&keys::linked_in(digest, repository));
     transaction.delete(&keys::candidate(link.hold_until_ms, repository, digest));

@@ -23,6 +23,7 @@ pub fn check<V: View + ?Sized>(view: &V) -> Result<Vec<String>, Fault> {
     check_counters(view, &mut broken)?;
     check_credentials(view, &mut broken)?;
     super::events::check(view, &mut broken)?;
+    super::usage::invariant::check(view, &mut broken)?;
     Ok(broken)
 }
 
@@ -242,6 +243,7 @@ fn will_be_told<V: View + ?Sized>(
 /// What belongs to a manifest goes with it.
 fn check_left_over<V: View + ?Sized>(view: &V, broken: &mut Vec<String>) -> Result<(), Fault> {
     for table in [
+        keys::Table::Activity,
         keys::Table::Contents,
         keys::Table::Deletions,
         keys::Table::ManifestBodies,

@@ -5,6 +5,8 @@
 //! manifests have a one there: a repository's come right after its tags in the column family that
 //! both are in. Numbers are big endian, so that they sort as numbers.
 
+pub mod policy;
+
 use std::borrow::Cow;
 use std::marker::PhantomData;
 
@@ -44,11 +46,15 @@ pub enum Table {
     Robots,
     SigningKeys,
     TagHistory,
+    Policy,
+    Usage,
+    Counted,
+    Activity,
 }
 
 impl Table {
     /// Every table.
-    pub const ALL: [Self; 29] = [
+    pub const ALL: [Self; 33] = [
         Self::Repositories,
         Self::Tags,
         Self::TaggedBy,
@@ -78,6 +84,10 @@ impl Table {
         Self::Robots,
         Self::SigningKeys,
         Self::TagHistory,
+        Self::Policy,
+        Self::Usage,
+        Self::Counted,
+        Self::Activity,
     ];
 
     /// The home of every table added since the first release, which left this column family empty
@@ -115,6 +125,10 @@ impl Table {
             | Self::Counters
             | Self::Robots
             | Self::SigningKeys
+            | Self::Policy
+            | Self::Usage
+            | Self::Counted
+            | Self::Activity
             | Self::TagHistory => 2,
         }
     }
@@ -187,6 +201,10 @@ impl Table {
             Self::Robots => "robots",
             Self::SigningKeys => "signing_keys",
             Self::TagHistory => "tag_history",
+            Self::Policy => "policy",
+            Self::Usage => "usage",
+            Self::Counted => "counted",
+            Self::Activity => "activity",
         }
     }
 

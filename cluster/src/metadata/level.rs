@@ -54,6 +54,10 @@ pub(crate) fn required_by(action: &Action) -> u64 {
         | Action::DeleteCursor(_)
         | Action::TrimEvents(_)
         | Action::RecordAdminCall(_)
+        | Action::SetPolicy(_)
+        | Action::RecordPulls(_)
+        | Action::ApplyRetention(_)
+        | Action::BackfillUsage(_)
         | Action::SetTag(_) => 2,
     }
 }

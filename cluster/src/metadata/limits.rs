@@ -55,3 +55,21 @@ pub const EVENTS_PER_TRIM: usize = 1_024;
 
 /// Consumers of the event log.
 pub const CURSORS_MAX: usize = 1_024;
+
+/// Encoded bytes of the policy document.
+pub const POLICY_BYTES_MAX: usize = 1 << 20;
+
+/// Path components in the longest prefix whose usage is tracked.
+pub const PREFIX_DEPTH_MAX: usize = 8;
+
+/// Rows that one step of the usage backfill visits.
+pub const ROWS_PER_BACKFILL_STEP: usize = 256;
+
+/// Rows that a scan of a whole repository reads at a time.
+pub const ROWS_PER_SCAN: usize = 256;
+
+/// Tags that a deletion examines for immutable ones. If it affects more, it is refused.
+pub const IMMUTABILITY_TAGS_MAX: usize = 100_000;
+
+/// The same for the indexes that contain a manifest.
+pub const IMMUTABILITY_INDEXES_MAX: usize = 10_000;

@@ -12,11 +12,11 @@ use roadstead_proto::rpc::state::{Contents, Event, Manifest, ManifestBody, Prese
 use super::apply::Moment;
 use super::events::event;
 use super::hold::{renew, repository_or_new, retain};
-use super::keys;
 use super::read::{self, is_deleting};
 use super::refusal::{done, refuse, refuse_naming};
 use super::transaction::Transaction;
 use super::view::{Fault, View, ViewExt};
+use super::{activity, immutability, keys, policy, usage};
 
 /// end-7: the manifest is stored and the tags point at it, or nothing changes.
 pub(super) fn put<V: View + ?Sized>(
@@ -30,9 +30,25 @@ pub(super) fn put<V: View + ?Sized>(
     if counters.deleting || stored.as_ref().is_some_and(|row| row.deleting) {
         return Ok(refuse(Reason::Deleting));
     }
+    if let Some(refusal) = immutability::check_push(transaction, put)? {
+        return Ok(refusal);
+    }
     let missing = missing_contents(transaction, put)?;
     if !missing.is_empty() {
         return Ok(refuse_naming(Reason::BlobUnknown, missing));
+    }
+    let is_tracked = policy::is_enabled(transaction)?;
+    let mut uncounted = Vec::new();
+    if is_tracked {
+        counters.pushed_at_unix_ms = counters.pushed_at_unix_ms.max(moment.unix_ms);
+        if stored.is_none() {
+            uncounted = usage::uncounted(transaction, put)?;
+        } else if put.tags.is_empty() {
+            activity::record_repush(transaction, moment, repository, digest)?;
+        }
+    }
+    if let Some(refusal) = usage::check_quotas(transaction, repository, &uncounted)? {
+        return Ok(refusal);
     }
     let row = match stored {
         Some(row) => row,
@@ -46,6 +62,7 @@ pub(super) fn put<V: View + ?Sized>(
         updated_at_unix_ms: moment.unix_ms,
         media_type: row.media_type.clone(),
         size: row.size,
+        pushed_at_ms: is_tracked.then_some(moment.now_ms),
     };
     if put.tags.is_empty() {
         transaction.emit(pushed(repository, &pointer));
@@ -55,6 +72,9 @@ pub(super) fn put<V: View + ?Sized>(
         counters.tags += u64::from(is_new);
     }
     transaction.put(&keys::repository(repository), &counters);
+    for (blob, _) in uncounted {
+        usage::count(transaction, repository, blob)?;
+    }
     // A tag of this push holds it, so that nobody has to look for another; what nothing holds
     // counts as unheld from now.
     let is_held = !put.tags.is_empty() || is_held(transaction, repository, digest)?;
@@ -308,6 +328,9 @@ pub(super) fn delete_tag<V: View + ?Sized>(
     let Some(row) = transaction.row(&keys::tag(repository, tag))? else {
         return Ok(refuse(Reason::TagUnknown));
     };
+    if let Some(refusal) = immutability::check_tag_deletion(transaction, repository, tag)? {
+        return Ok(refusal);
+    }
     remove_tag(transaction, moment, repository, tag, &row.digest)?;
     Ok(done())
 }
@@ -329,6 +352,7 @@ pub(super) fn remove<V: View + ?Sized>(
     }
     transaction.delete(&keys::manifest_in(digest, repository));
     transaction.delete(&keys::manifest_body(repository, digest));
+    activity::remove(transaction, repository, digest)?;
     if !row.subject.is_empty() {
         transaction.delete(&keys::referrer(repository, &row.subject, digest));
     }
@@ -340,6 +364,7 @@ pub(super) fn remove<V: View + ?Sized>(
         if transaction.any_left(&keys::references(repository, content), &reference)? {
             continue;
         }
+        usage::release(transaction, repository, content)?;
         // A new hold begins when the last manifest goes.
         renew(transaction, moment, repository, content)?;
         settle(transaction, moment, repository, content)?;

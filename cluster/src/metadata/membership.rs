@@ -12,7 +12,7 @@ use super::apply::Moment;
 use super::refusal::{answer, done, refuse};
 use super::transaction::Transaction;
 use super::view::{Fault, View, ViewExt};
-use super::{keys, read, signing_key};
+use super::{keys, policy, read, signing_key, usage};
 
 /// The id of the node that founds a cluster.
 const FOUNDER: u64 = 1;
@@ -239,6 +239,7 @@ pub(super) fn change_settings<V: View + ?Sized>(
 /// Raises the level, if every member that is still there can apply it.
 pub(super) fn raise_feature_level<V: View + ?Sized>(
     transaction: &mut Transaction<'_, V>,
+    moment: Moment,
     raise: &RaiseFeatureLevel,
 ) -> Result<Response, Fault> {
     let mut settings = transaction.row(&keys::settings())?.unwrap_or_default();
@@ -249,6 +250,9 @@ pub(super) fn raise_feature_level<V: View + ?Sized>(
     let can_apply = |member: &Member| member.removed || member.feature_level_max >= raise.level;
     if !members.iter().all(|(_, member)| can_apply(member)) {
         return Ok(refuse(Reason::FeatureLevel));
+    }
+    if settings.feature_level < policy::LEVEL && raise.level >= policy::LEVEL {
+        usage::backfill::begin(transaction, moment)?;
     }
     settings.feature_level = raise.level;
     transaction.put(&keys::settings(), &settings);

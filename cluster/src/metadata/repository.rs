@@ -8,7 +8,6 @@ use roadstead_proto::rpc::state::event::Kind;
 use super::apply::Moment;
 use super::events::event;
 use super::hold::unlink;
-use super::keys;
 use super::limits::{
     CONTENTS_PER_DELETION_STEP, LINKS_PER_DELETION_STEP, MANIFESTS_PER_DELETION_STEP,
     TAGS_PER_DELETION_STEP,
@@ -17,6 +16,7 @@ use super::manifest::{remove, remove_tag};
 use super::refusal::{deletion, refuse};
 use super::transaction::Transaction;
 use super::view::{Fault, View, ViewExt};
+use super::{immutability, keys};
 
 /// From now on the repository reads as absent and refuses writes.
 pub(super) fn delete<V: View + ?Sized>(
@@ -28,6 +28,10 @@ pub(super) fn delete<V: View + ?Sized>(
     let Some(mut row) = transaction.row(&key)?.filter(|row| !row.deleting) else {
         return Ok(refuse(Reason::RepositoryUnknown));
     };
+    if let Some(refusal) = immutability::check_repository_deletion(transaction, &delete.repository)?
+    {
+        return Ok(refusal);
+    }
     transaction.emit(event(Kind::RepositoryDelete, &delete.repository, ""));
     row.deleting = true;
     transaction.put(&key, &row);

@@ -21,7 +21,7 @@ use super::read::is_deleting;
 use super::refusal::{answer, done, refuse, refuse_naming};
 use super::transaction::Transaction;
 use super::view::{Fault, View, ViewExt};
-use super::{Table, keys};
+use super::{Table, keys, usage};
 
 /// The upload's row, if it has this epoch; otherwise the answer.
 fn current<V: View + ?Sized>(
@@ -202,6 +202,12 @@ pub(super) fn commit<V: View + ?Sized>(
     if is_deleting(transaction, &row.repository)? {
         return Ok(refuse(Reason::Deleting));
     }
+    let added = [(commit.digest.as_str(), commit.size)];
+    if let Some(refusal) = usage::check_quotas(transaction, &row.repository, &added)? {
+        row.offset = commit.size;
+        end(transaction, moment, &commit.upload, row);
+        return Ok(refusal);
+    }
     let_go_of_former(transaction, moment, &mut row);
     let stored = transaction.row(&keys::blob(&commit.digest))?;
     if stored.as_ref().is_some_and(|blob| !blob.damaged) {
@@ -213,6 +219,7 @@ pub(super) fn commit<V: View + ?Sized>(
             commit.size,
         );
     } else {
+        let is_resized = stored.as_ref().is_some_and(|blob| blob.size != commit.size);
         let mut links = 0;
         if let Some(damaged) = stored {
             let (key, size) = (&damaged.object_key, damaged.size);
@@ -231,6 +238,9 @@ pub(super) fn commit<V: View + ?Sized>(
             links,
         };
         transaction.put(&keys::blob(&commit.digest), &blob);
+        if is_resized {
+            usage::recount(transaction, &commit.digest)?;
+        }
     }
     link(transaction, moment, &row.repository, &commit.digest)?;
     transaction.emit(Event {

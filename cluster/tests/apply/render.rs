@@ -65,6 +65,7 @@ pub(crate) fn response(response: &Response) -> String {
             )
         }
         Outcome::Admitted(admitted) => format!("admitted {}", admitted.node),
+        Outcome::Removed(removed) => format!("{removed:?}"),
         Outcome::Expired(expired) => format!("expired {}", expired.count),
     }
 }
@@ -199,6 +200,10 @@ fn row_text(table: Table, bytes: &[u8]) -> String {
                 bytes_text(&row.public_key)
             )
         }
+        Table::Policy => format!("{} bytes", bytes.len()),
+        Table::Usage => format!("{:?}", decode::<state::PrefixUsage>(bytes)),
+        Table::Counted => decode::<state::Counter>(bytes).value.to_string(),
+        Table::Activity => format!("{:?}", decode::<state::Activity>(bytes)),
         Table::Events => event(&decode(bytes)),
         Table::Cursors => format!("{:?}", decode::<state::Cursor>(bytes)),
         Table::TagHistory => String::new(),

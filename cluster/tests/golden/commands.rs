@@ -7,6 +7,9 @@ use roadstead_proto::rpc::metadata::response::Outcome;
 use roadstead_proto::rpc::metadata::{
     self as rpc, Command, Content, LinkName, ManifestName, Origin, Response, UploadName,
 };
+use roadstead_proto::rpc::policy::{
+    ImmutabilityRule, Policy, Quota, RetentionRule, RetentionTotals,
+};
 use roadstead_proto::rpc::state::{AdminCall, Grant, Owner, Untagged, Upload};
 
 use crate::encoded;
@@ -52,11 +55,15 @@ fn place(action: &Action) -> usize {
         Action::DeleteCursor(_) => 34,
         Action::TrimEvents(_) => 35,
         Action::RecordAdminCall(_) => 36,
-        Action::SetTag(_) => ACTIONS - 1,
+        Action::SetTag(_) => 37,
+        Action::SetPolicy(_) => 38,
+        Action::RecordPulls(_) => 39,
+        Action::ApplyRetention(_) => 40,
+        Action::BackfillUsage(_) => ACTIONS - 1,
     }
 }
 
-const ACTIONS: usize = 38;
+const ACTIONS: usize = 42;
 
 fn owner() -> Option<Owner> {
     Some(Owner { node: 3, boot: 5 })
@@ -312,6 +319,47 @@ fn the_caller_keeps_its_field_number() {
     expect!["2200"].assert_eq(&encoded(&command));
 }
 
+fn policy_actions() -> Vec<Action> {
+    let mut policy = Policy::default();
+    policy.immutability.push(ImmutabilityRule {
+        repositories: vec![text("a/*")],
+        tags: vec![text("v*")],
+        except: vec![text("v0")],
+    });
+    policy.retention.push(RetentionRule {
+        repositories: vec![text("b")],
+        keep_last: 1,
+        keep_pushed_within_ms: 2,
+        keep_pulled_within_ms: 3,
+        keep_tags: vec![text("t")],
+        keep_nothing: true,
+    });
+    policy.quotas.push(Quota {
+        prefix: text("a"),
+        size: 300,
+    });
+    vec![
+        Action::SetPolicy(policy),
+        Action::RecordPulls(rpc::RecordPulls {
+            manifests: vec![rpc::ManifestName {
+                repository: text("a/b"),
+                digest: text("sha256:m"),
+            }],
+            is_incomplete: true,
+        }),
+        Action::ApplyRetention(rpc::ApplyRetention {
+            revision: 1,
+            repository: text("a/b"),
+            removals: vec![rpc::Removal {
+                tag: text("t"),
+                digest: text("sha256:m"),
+                used_at_ms: 300,
+            }],
+        }),
+        Action::BackfillUsage(rpc::BackfillUsage {}),
+    ]
+}
+
 fn samples() -> Vec<Action> {
     [
         cluster_actions(),
@@ -323,6 +371,7 @@ fn samples() -> Vec<Action> {
         leaving_actions(),
         credential_actions(),
         event_actions(),
+        policy_actions(),
     ]
     .concat()
 }
@@ -497,6 +546,7 @@ fn outcome_name(outcome: &Outcome) -> &'static str {
         Outcome::Condemned(_) => "Condemned",
         Outcome::Expired(_) => "Expired",
         Outcome::Admitted(_) => "Admitted",
+        Outcome::Removed(_) => "Removed",
     }
 }
 
@@ -518,6 +568,10 @@ fn answers_are_encoded_as_ever() {
             objects: 1,
         }),
         Outcome::Expired(rpc::Expired { count: 3 }),
+        Outcome::Removed(RetentionTotals {
+            tags: 1,
+            manifests: 2,
+        }),
         Outcome::Admitted(rpc::Admitted { node: 4 }),
     ];
     let mut lines = String::new();
@@ -545,7 +599,7 @@ fn answers_are_encoded_as_ever() {
 #[test]
 fn reasons_have_the_numbers_that_they_ever_had() {
     let mut lines = String::new();
-    for number in 0..100 {
+    for number in 0..1_000 {
         if let Ok(reason) = Reason::try_from(number) {
             lines += &format!("{number} {}\n", reason.as_str_name());
         }

@@ -7,6 +7,7 @@ use prost::Message;
 use roadstead_cluster::metadata::{Key, Table, keys};
 use roadstead_proto::rpc::metadata::response::Outcome;
 use roadstead_proto::rpc::metadata::{Deletion, Response};
+use roadstead_proto::rpc::policy::{Policy, StoredPolicy};
 use roadstead_proto::rpc::state::{self, object};
 
 use crate::{encoded, hex};
@@ -101,6 +102,26 @@ fn samples(table: Table) -> String {
         Table::Clock => line(&keys::clock(), &state::Clock { now_ms: 300 }),
         Table::Unheld => presence(&keys::unheld(258, repository, "sha256:m")),
         Table::Counters => line(&keys::robot_count(), &state::Counter { value: 300 }),
+        Table::Policy => policies(),
+        Table::Usage => line(
+            &keys::policy::usage("a"),
+            &state::PrefixUsage {
+                size: 300,
+                limit: Some(0),
+            },
+        ),
+        Table::Counted => line(
+            &keys::policy::counted(digest, repository),
+            &state::Counter { value: 300 },
+        ),
+        Table::Activity => {
+            let row = state::Activity {
+                pulled_at_ms: 1,
+                pulled_at_unix_ms: 2,
+                repushed_at_ms: 3,
+            };
+            line(&keys::policy::activity(repository, "sha256:m"), &row)
+        }
         Table::Robots => robots(),
         Table::SigningKeys => {
             let row = state::SigningKey {
@@ -111,6 +132,38 @@ fn samples(table: Table) -> String {
             line(&keys::signing_key("k"), &row)
         }
     }
+}
+
+/// Includes the fields that policies added to older rows.
+fn policies() -> String {
+    let stored = StoredPolicy {
+        revision: 1,
+        applied_at_unix_ms: 2,
+        policy: Some(Policy::default()),
+    };
+    let backfill = state::UsageBackfill {
+        tables_done: 1,
+        from: vec![2].into(),
+    };
+    let repository = state::Repository {
+        size: 1,
+        pushed_at_unix_ms: 2,
+        ..state::Repository::default()
+    };
+    let tag = state::Tag {
+        pushed_at_ms: Some(0),
+        ..state::Tag::default()
+    };
+    [
+        line(&keys::policy::document(), &stored),
+        line(&keys::policy::immutability(), &Policy::default()),
+        line(&keys::policy::backfill(), &backfill),
+        line(&keys::policy::revision(), &state::Counter { value: 1 }),
+        line(&keys::policy::pulls_since(), &state::Counter { value: 1 }),
+        line(&keys::repository("a"), &repository),
+        line(&keys::tag("a", "t"), &tag),
+    ]
+    .concat()
 }
 
 fn events() -> String {
@@ -171,6 +224,7 @@ fn repositories(repository: &str) -> String {
         manifests: 2,
         tags: 3,
         links: 4,
+        ..state::Repository::default()
     };
     line(&keys::repository(repository), &row)
 }
@@ -181,6 +235,7 @@ fn tags(repository: &str) -> String {
         updated_at_unix_ms: 1,
         media_type: text("image"),
         size: 2,
+        pushed_at_ms: None,
     };
     line(&keys::tag(repository, "latest"), &row)
 }

@@ -108,6 +108,10 @@ fn moved(shift: &Shift, state: &Memory, table: Table, key: Vec<u8>, row: Vec<u8>
         | Table::Events
         | Table::Cursors
         | Table::TagHistory
+        | Table::Policy
+        | Table::Usage
+        | Table::Counted
+        | Table::Activity
         | Table::Counters
         | Table::Robots
         | Table::SigningKeys

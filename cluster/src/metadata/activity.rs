@@ -1,0 +1,80 @@
+//! When each manifest was last pulled, or pushed again by digest.
+
+use roadstead_proto::rpc::metadata::{RecordPulls, Response};
+use roadstead_proto::rpc::state::{Activity, Counter};
+
+use super::apply::Moment;
+use super::keys;
+use super::refusal::done;
+use super::transaction::Transaction;
+use super::view::{Fault, View, ViewExt};
+
+/// The recorded activity of a manifest.
+pub fn of<V: View + ?Sized>(view: &V, repository: &str, digest: &str) -> Result<Activity, Fault> {
+    Ok(view
+        .row(&keys::policy::activity(repository, digest))?
+        .unwrap_or_default())
+}
+
+/// The cluster time before which pulls are unknown. Any manifest may have been pulled then.
+pub fn recorded_since_ms<V: View + ?Sized>(view: &V) -> Result<u64, Fault> {
+    Ok(view
+        .row(&keys::policy::pulls_since())?
+        .unwrap_or_default()
+        .value)
+}
+
+/// Declares that pulls before now may be missing from the record.
+pub(super) fn restart<V: View + ?Sized>(transaction: &mut Transaction<'_, V>, moment: Moment) {
+    let value = moment.now_ms;
+    transaction.put(&keys::policy::pulls_since(), &Counter { value });
+}
+
+pub(super) fn record_pulls<V: View + ?Sized>(
+    transaction: &mut Transaction<'_, V>,
+    moment: Moment,
+    pulls: &RecordPulls,
+) -> Result<Response, Fault> {
+    if pulls.is_incomplete {
+        restart(transaction, moment);
+    }
+    for name in &pulls.manifests {
+        let (repository, digest) = (&name.repository, &name.digest);
+        if transaction.has(&keys::manifest(repository, digest))? {
+            let row = Activity {
+                pulled_at_ms: moment.now_ms,
+                pulled_at_unix_ms: moment.unix_ms,
+                ..of(transaction, repository, digest)?
+            };
+            transaction.put(&keys::policy::activity(repository, digest), &row);
+        }
+    }
+    Ok(done())
+}
+
+pub(super) fn record_repush<V: View + ?Sized>(
+    transaction: &mut Transaction<'_, V>,
+    moment: Moment,
+    repository: &str,
+    digest: &str,
+) -> Result<(), Fault> {
+    let row = Activity {
+        repushed_at_ms: moment.now_ms,
+        ..of(transaction, repository, digest)?
+    };
+    transaction.put(&keys::policy::activity(repository, digest), &row);
+    Ok(())
+}
+
+pub(super) fn remove<V: View + ?Sized>(
+    transaction: &mut Transaction<'_, V>,
+    repository: &str,
+    digest: &str,
+) -> Result<(), Fault> {
+    let key = keys::policy::activity(repository, digest);
+    // At feature level 1, the table must not be written at all.
+    if transaction.has(&key)? {
+        transaction.delete(&key);
+    }
+    Ok(())
+}

@@ -1,0 +1,69 @@
+//! The replicated policy document.
+
+use prost::Message;
+use roadstead_proto::rpc::metadata::Response;
+use roadstead_proto::rpc::metadata::refusal::Reason;
+use roadstead_proto::rpc::policy::{Policy, StoredPolicy};
+use roadstead_proto::rpc::state::Counter;
+
+use super::apply::Moment;
+pub use super::immutability::{Immutability, immutability, is_immutable};
+use super::keys::policy as keys;
+use super::limits::POLICY_BYTES_MAX;
+use super::refusal::{done, refuse};
+use super::transaction::Transaction;
+use super::view::{Fault, View, ViewExt};
+use super::{read, usage};
+
+/// The feature level of policies, usage accounting and pull recording.
+pub const LEVEL: u64 = 2;
+
+pub(super) fn is_enabled<V: View + ?Sized>(view: &V) -> Result<bool, Fault> {
+    Ok(read::feature_level(view)? >= LEVEL)
+}
+
+/// The revision of the document; 0 if none was ever applied.
+pub fn revision<V: View + ?Sized>(view: &V) -> Result<u64, Fault> {
+    Ok(view.row(&keys::revision())?.unwrap_or_default().value)
+}
+
+/// The document in effect.
+pub fn current<V: View + ?Sized>(view: &V) -> Result<StoredPolicy, Fault> {
+    Ok(view.row(&keys::document())?.unwrap_or_default())
+}
+
+/// Replaces the document, which the proposer has validated.
+pub(super) fn set<V: View + ?Sized>(
+    transaction: &mut Transaction<'_, V>,
+    moment: Moment,
+    policy: &Policy,
+) -> Result<Response, Fault> {
+    if policy.encoded_len() > POLICY_BYTES_MAX {
+        return Ok(refuse(Reason::Invalid));
+    }
+    let stored = current(transaction)?;
+    let previous = stored.policy.unwrap_or_default();
+    if previous == *policy {
+        return Ok(done());
+    }
+    for quota in &previous.quotas {
+        usage::set_limit(transaction, &quota.prefix, None)?;
+    }
+    for quota in &policy.quotas {
+        usage::set_limit(transaction, &quota.prefix, Some(quota.size))?;
+    }
+    let rules = Policy {
+        immutability: policy.immutability.clone(),
+        ..Policy::default()
+    };
+    transaction.put(&keys::immutability(), &rules);
+    let revision = stored.revision + 1;
+    transaction.put(&keys::revision(), &Counter { value: revision });
+    let stored = StoredPolicy {
+        revision,
+        applied_at_unix_ms: moment.unix_ms,
+        policy: Some(policy.clone()),
+    };
+    transaction.put(&keys::document(), &stored);
+    Ok(done())
+}

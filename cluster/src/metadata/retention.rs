@@ -1,0 +1,72 @@
+//! Applies the removals that [`crate::retention`] planned, checking each against the current state.
+
+use roadstead_proto::rpc::metadata::response::Outcome;
+use roadstead_proto::rpc::metadata::{ApplyRetention, Removal, Response};
+use roadstead_proto::rpc::policy::RetentionTotals;
+
+use super::apply::Moment;
+use super::collection::has_living_subject;
+use super::refusal::answer;
+use super::transaction::Transaction;
+use super::view::{Fault, View};
+use super::{activity, deletion, manifest, policy, read};
+
+/// The digest that a tag such as `sha256-<hex>.sig` is attached to. Cosign and the OCI referrers
+/// tag schema use such tags.
+pub(crate) fn attached_to(tag: &str) -> Option<String> {
+    let (algorithm, hex) = tag.split('.').next()?.split_once('-')?;
+    let is_digest = matches!(algorithm, "sha256" | "sha512")
+        && hex.len() == 64
+        && hex.bytes().all(|byte| byte.is_ascii_hexdigit());
+    is_digest.then(|| format!("{algorithm}:{hex}"))
+}
+
+pub(super) fn apply<V: View + ?Sized>(
+    transaction: &mut Transaction<'_, V>,
+    moment: Moment,
+    plan: &ApplyRetention,
+) -> Result<Response, Fault> {
+    let mut removed = RetentionTotals::default();
+    if plan.revision != policy::revision(transaction)? {
+        return Ok(answer(Outcome::Removed(removed)));
+    }
+    let repository = &plan.repository;
+    let immutability = policy::immutability(transaction, repository)?;
+    for removal in &plan.removals {
+        let (tag, digest) = (&removal.tag, &removal.digest);
+        let used = activity::of(transaction, repository, digest)?;
+        if used.pulled_at_ms.max(used.repushed_at_ms) > removal.used_at_ms {
+            continue;
+        }
+        if !tag.is_empty() {
+            if !immutability.covers(tag) && is_still_expired(transaction, repository, removal)? {
+                manifest::remove_tag(transaction, moment, repository, tag, digest)?;
+                removed.tags += 1;
+            }
+        } else if let Some(row) = read::manifest(transaction, repository, digest)?
+            // Only what this command made unheld: anything else has changed since the plan.
+            && row.unheld_since_ms == Some(moment.now_ms)
+            && !has_living_subject(transaction, repository, &row)?
+        {
+            deletion::begin(transaction, moment, repository, digest, row)?;
+            removed.manifests += 1;
+        }
+    }
+    Ok(answer(Outcome::Removed(removed)))
+}
+
+fn is_still_expired<V: View + ?Sized>(
+    view: &V,
+    repository: &str,
+    removal: &Removal,
+) -> Result<bool, Fault> {
+    if let Some(subject) = attached_to(&removal.tag)
+        && read::manifest(view, repository, &subject)?.is_some()
+    {
+        return Ok(false);
+    }
+    let row = read::tag(view, repository, &removal.tag)?;
+    Ok(row.is_some_and(|row| {
+        row.digest == removal.digest && row.pushed_at_ms <= Some(removal.used_at_ms)
+    }))
+}

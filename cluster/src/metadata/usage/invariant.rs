@@ -1,0 +1,60 @@
+//! Recomputes all sizes, for the invariant checker.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use roadstead_proto::rpc::state::{Counter, PrefixUsage};
+
+use crate::metadata::keys::{self, Prefix};
+use crate::metadata::view::ViewExt;
+use crate::metadata::{Fault, Table, View, policy};
+
+/// Only linked blobs count, all referenced ones do, and sizes and limits equal their sources.
+pub(in crate::metadata) fn check<V: View + ?Sized>(
+    view: &V,
+    broken: &mut Vec<String>,
+) -> Result<(), Fault> {
+    let mut repositories = BTreeMap::<String, u64>::new();
+    let mut prefixes = BTreeMap::<Vec<u8>, PrefixUsage>::new();
+    let mut distinct = BTreeSet::new();
+    for (key, row) in view.rows(&Prefix::<Counter>::whole(Table::Counted), &[], usize::MAX)? {
+        let digest = keys::parts(&key).swap_remove(0);
+        let repository = keys::policy::counted_repository(&key);
+        let size = view.row(&keys::blob(&digest))?.map(|blob| blob.size);
+        if size != Some(row.value) || !view.has(&keys::link(&repository, &digest))? {
+            broken.push(format!("{digest} is miscounted in {repository}"));
+        }
+        for prefix in super::prefixes_of(&repository) {
+            if row.value > 0 && distinct.insert((prefix.to_owned(), digest.clone())) {
+                prefixes.entry(prefix.into()).or_default().size += row.value;
+            }
+        }
+        *repositories.entry(repository).or_default() += row.value;
+    }
+    for quota in policy::current(view)?.policy.unwrap_or_default().quotas {
+        prefixes.entry(quota.prefix.into()).or_default().limit = Some(quota.size);
+    }
+    let stored = view.rows(&Prefix::<PrefixUsage>::whole(Table::Usage), &[], usize::MAX)?;
+    if stored != Vec::from_iter(prefixes) {
+        broken.push("prefix usage does not match the counted blobs and quotas".to_owned());
+    }
+    for (key, row) in view.rows(&keys::repositories(), &[], usize::MAX)? {
+        let name = keys::last_part(&key);
+        if row.size != repositories.remove(&name).unwrap_or_default() {
+            broken.push(format!("repository {name} has the wrong size"));
+        }
+    }
+    if super::is_complete(view)? {
+        for (key, _) in view.scan(Table::Links, &[], &[], usize::MAX)? {
+            let parts = keys::parts(&key);
+            let (repository, digest) = (&parts[0], &parts[1]);
+            if view.any(&keys::references(repository, digest))?
+                && !view.has(&keys::policy::counted(digest, repository))?
+            {
+                broken.push(format!(
+                    "referenced {digest} does not count in {repository}"
+                ));
+            }
+        }
+    }
+    Ok(())
+}
