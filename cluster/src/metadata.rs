@@ -31,6 +31,7 @@ mod robot;
 mod signing_key;
 mod upload;
 
+pub mod accounts;
 pub mod activity;
 pub mod events;
 pub mod garbage;

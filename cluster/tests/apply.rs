@@ -70,3 +70,6 @@ mod credentials;
 
 #[path = "apply/events.rs"]
 mod events;
+
+#[path = "apply/accounts.rs"]
+mod accounts;

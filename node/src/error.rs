@@ -274,6 +274,7 @@ impl Refused {
             | Reason::Outrun
             | Reason::RobotExists
             | Reason::RobotUnknown
+            | Reason::CredentialUnknown
             | Reason::LimitExceeded
             | Reason::Invalid => {
                 RegistryError::internal(format!("unexpected refusal: {:?}", self.reason))

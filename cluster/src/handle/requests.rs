@@ -569,6 +569,7 @@ fn needs_origin(action: &Action) -> bool {
         | Action::RotateRobot(_)
         | Action::RevokeRobot(_)
         | Action::PublishSigningKey(_)
+        | Action::ChangeAccount(_)
         | Action::DeleteCursor(_)
         | Action::RecordAdminCall(_)
         | Action::SetTag(_) => true,

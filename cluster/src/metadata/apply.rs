@@ -9,8 +9,8 @@ use super::refusal::refuse;
 use super::transaction::Transaction;
 use super::view::{Fault, View, ViewExt};
 use super::{
-    activity, blob, collection, deletion, events, keys, level, manifest, membership, policy, read,
-    repository, request, retention, robot, signing_key, upload, usage,
+    accounts, activity, blob, collection, deletion, events, keys, level, manifest, membership,
+    policy, read, repository, request, retention, robot, signing_key, upload, usage,
 };
 
 /// When a command happens: the same on every replica.
@@ -121,6 +121,7 @@ fn dispatch<V: View + ?Sized>(
         Action::RotateRobot(rotate) => robot::rotate(transaction, rotate),
         Action::RevokeRobot(revoke) => robot::revoke(transaction, revoke),
         Action::PublishSigningKey(publish) => signing_key::publish(transaction, publish),
+        Action::ChangeAccount(change) => accounts::change(transaction, change),
 
         Action::OpenCursor(open) => events::open_cursor(transaction, &open.name),
         Action::AdvanceCursor(advance) => events::advance_cursor(transaction, advance),

@@ -330,8 +330,18 @@ fn check_counters<V: View + ?Sized>(view: &V, broken: &mut Vec<String>) -> Resul
     Ok(())
 }
 
-/// The robot count is exact, and each signing key belongs to a different current member.
+/// The counts are exact, and each signing key belongs to a different current member.
 fn check_credentials<V: View + ?Sized>(view: &V, broken: &mut Vec<String>) -> Result<(), Fault> {
+    let accounts = all::<_, state::Account>(view, keys::Table::Accounts)?.len() as u64;
+    let count = view
+        .row(&keys::accounts::count())?
+        .unwrap_or_default()
+        .value;
+    if accounts != count {
+        broken.push(format!(
+            "{accounts} accounts exist, but the count is {count}"
+        ));
+    }
     let robots = all::<_, state::Robot>(view, keys::Table::Robots)?.len() as u64;
     let count = view.row(&keys::robot_count())?.unwrap_or_default().value;
     if robots != count {

@@ -5,6 +5,7 @@
 //! manifests have a one there: a repository's come right after its tags in the column family that
 //! both are in. Numbers are big endian, so that they sort as numbers.
 
+pub mod accounts;
 pub mod policy;
 
 use std::borrow::Cow;
@@ -45,6 +46,7 @@ pub enum Table {
     Counters,
     Robots,
     SigningKeys,
+    Accounts,
     TagHistory,
     Policy,
     Usage,
@@ -54,7 +56,7 @@ pub enum Table {
 
 impl Table {
     /// Every table.
-    pub const ALL: [Self; 33] = [
+    pub const ALL: [Self; 34] = [
         Self::Repositories,
         Self::Tags,
         Self::TaggedBy,
@@ -83,6 +85,7 @@ impl Table {
         Self::Counters,
         Self::Robots,
         Self::SigningKeys,
+        Self::Accounts,
         Self::TagHistory,
         Self::Policy,
         Self::Usage,
@@ -125,6 +128,7 @@ impl Table {
             | Self::Counters
             | Self::Robots
             | Self::SigningKeys
+            | Self::Accounts
             | Self::Policy
             | Self::Usage
             | Self::Counted
@@ -200,6 +204,7 @@ impl Table {
             Self::Counters => "counters",
             Self::Robots => "robots",
             Self::SigningKeys => "signing_keys",
+            Self::Accounts => "accounts",
             Self::TagHistory => "tag_history",
             Self::Policy => "policy",
             Self::Usage => "usage",

@@ -49,6 +49,7 @@ pub(crate) fn required_by(action: &Action) -> u64 {
         | Action::RotateRobot(_)
         | Action::RevokeRobot(_)
         | Action::PublishSigningKey(_)
+        | Action::ChangeAccount(_)
         | Action::OpenCursor(_)
         | Action::AdvanceCursor(_)
         | Action::DeleteCursor(_)

@@ -32,6 +32,18 @@ pub const COMMITTED_SWEPT_MAX: usize = 4;
 /// How long a commit is remembered, in milliseconds.
 pub const COMMITTED_FOR_MS: u64 = 60 * 60 * 1000;
 
+/// User accounts in a cluster.
+pub const ACCOUNTS_MAX: u64 = 100_000;
+
+/// Browser sessions of one user. Another sign-in ends the oldest.
+pub const ACCOUNT_SESSIONS_MAX: usize = 16;
+
+/// Personal tokens of one user, including expired ones.
+pub const ACCOUNT_TOKENS_MAX: usize = 32;
+
+/// Bytes in a command that changes an account, most of which are group names.
+pub const ACCOUNT_CHANGE_BYTES_MAX: usize = 64 << 10;
+
 /// Robot accounts in a cluster.
 pub const ROBOTS_MAX: u64 = 10_000;
 

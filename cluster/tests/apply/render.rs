@@ -190,6 +190,7 @@ fn row_text(table: Table, bytes: &[u8]) -> String {
             String::new()
         }
         Table::Counters => decode::<state::Counter>(bytes).value.to_string(),
+        Table::Accounts => format!("{:?}", decode::<state::Account>(bytes)),
         Table::Robots => robot(&decode(bytes)),
         Table::SigningKeys => {
             let row: state::SigningKey = decode(bytes);

@@ -59,11 +59,12 @@ fn place(action: &Action) -> usize {
         Action::SetPolicy(_) => 38,
         Action::RecordPulls(_) => 39,
         Action::ApplyRetention(_) => 40,
-        Action::BackfillUsage(_) => ACTIONS - 1,
+        Action::BackfillUsage(_) => 41,
+        Action::ChangeAccount(_) => ACTIONS - 1,
     }
 }
 
-const ACTIONS: usize = 42;
+const ACTIONS: usize = 43;
 
 fn owner() -> Option<Owner> {
     Some(Owner { node: 3, boot: 5 })
@@ -360,6 +361,34 @@ fn policy_actions() -> Vec<Action> {
     ]
 }
 
+#[test]
+fn account_changes_keep_their_encoding() {
+    use rpc::change_account::{Change, CreateToken, Delete, RevokeAll, SignIn};
+    let changes = [
+        Change::SignIn(SignIn {
+            subject: text("s"),
+            groups: vec![text("g")],
+            session: Some(Default::default()),
+        }),
+        Change::SignOut(text("s")),
+        Change::CreateToken(CreateToken {
+            session_id: text("s"),
+            token: Some(Default::default()),
+        }),
+        Change::RevokeToken(text("t")),
+        Change::RevokeAll(RevokeAll {}),
+        Change::Delete(Delete {}),
+    ];
+    let lines = changes.map(|change| {
+        encoded(&rpc::ChangeAccount {
+            user: String::new(),
+            change: Some(change),
+        })
+    });
+    expect!["12080a01731201671a00 1a0173 22050a01731200 2a0174 3200 3a00"]
+        .assert_eq(&lines.join(" "));
+}
+
 fn samples() -> Vec<Action> {
     [
         cluster_actions(),
@@ -372,6 +401,10 @@ fn samples() -> Vec<Action> {
         credential_actions(),
         event_actions(),
         policy_actions(),
+        vec![Action::ChangeAccount(rpc::ChangeAccount {
+            user: text("u"),
+            change: None,
+        })],
     ]
     .concat()
 }

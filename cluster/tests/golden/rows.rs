@@ -122,6 +122,7 @@ fn samples(table: Table) -> String {
             };
             line(&keys::policy::activity(repository, "sha256:m"), &row)
         }
+        Table::Accounts => accounts(),
         Table::Robots => robots(),
         Table::SigningKeys => {
             let row = state::SigningKey {
@@ -200,6 +201,24 @@ fn events() -> String {
     line(&keys::event(258), &row)
         + &line(&keys::last_event(), &state::Counter { value: 258 })
         + &line(&keys::trimmed_events(), &state::Counter { value: 257 })
+}
+
+fn accounts() -> String {
+    let token = state::Credential {
+        id: text("i"),
+        description: text("d"),
+        secret_hash: vec![1, 2].into(),
+        created_at_unix_ms: 1,
+        expires_at_unix_ms: 2,
+    };
+    let row = state::Account {
+        subject: text("s"),
+        groups: vec![text("g")],
+        signed_in_at_unix_ms: 3,
+        sessions: vec![state::Credential::default()],
+        tokens: vec![token],
+    };
+    line(&keys::accounts::account("u"), &row)
 }
 
 fn robots() -> String {

@@ -114,6 +114,7 @@ fn moved(shift: &Shift, state: &Memory, table: Table, key: Vec<u8>, row: Vec<u8>
         | Table::Activity
         | Table::Counters
         | Table::Robots
+        | Table::Accounts
         | Table::SigningKeys
         | Table::Requests
         | Table::Members

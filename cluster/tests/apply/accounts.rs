@@ -1,0 +1,103 @@
+//! Browser sessions and personal tokens.
+
+use roadstead_cluster::metadata::{accounts, invariant, keys, limits};
+use roadstead_proto::rpc::metadata::change_account::{
+    Change, CreateToken, Delete, RevokeAll, SignIn,
+};
+use roadstead_proto::rpc::metadata::command::Action;
+use roadstead_proto::rpc::metadata::{ChangeAccount, Command};
+use roadstead_proto::rpc::state::{Counter, Credential};
+
+use crate::machine::Machine;
+use crate::render;
+
+const LEVEL_2: &str = "start 1 instance1 2\nstart 2 instance2 2\nlevel 2";
+
+fn change(machine: &mut Machine, user: &str, change: Change) -> String {
+    let action = Action::ChangeAccount(ChangeAccount {
+        user: user.to_owned(),
+        change: Some(change),
+    });
+    render::response(&machine.execute(&Command {
+        action: Some(action),
+        ..Command::default()
+    }))
+}
+
+fn credential(id: &str) -> Option<Credential> {
+    Some(Credential {
+        id: id.to_owned(),
+        ..Credential::default()
+    })
+}
+
+fn sign_in(subject: &str, session: &str) -> Change {
+    Change::SignIn(SignIn {
+        subject: subject.to_owned(),
+        groups: Vec::new(),
+        session: credential(session),
+    })
+}
+
+fn create(session: &str, token: &str) -> Change {
+    Change::CreateToken(CreateToken {
+        session_id: session.to_owned(),
+        token: credential(token),
+    })
+}
+
+#[test]
+fn tokens_need_a_live_session_and_a_name_keeps_its_subject() {
+    let mut machine = Machine::after("");
+    assert_eq!(
+        change(&mut machine, "a", sign_in("one", "s1")),
+        "refused FEATURE_LEVEL"
+    );
+    machine.given(LEVEL_2);
+    for (step, expected) in [
+        (create("s1", "t1"), "refused CREDENTIAL_UNKNOWN"),
+        (sign_in("one", "s1"), "done"),
+        (create("s1", "t1"), "done"),
+        (Change::RevokeAll(RevokeAll {}), "done"),
+        (create("s1", "t2"), "refused CREDENTIAL_UNKNOWN"),
+        (
+            Change::RevokeToken("t1".to_owned()),
+            "refused CREDENTIAL_UNKNOWN",
+        ),
+        (sign_in("two", "s2"), "refused IDENTITY_MISMATCH"),
+        (Change::Delete(Delete {}), "done"),
+        (sign_in("two", "s2"), "done"),
+    ] {
+        assert_eq!(
+            change(&mut machine, "a", step.clone()),
+            expected,
+            "{step:?}"
+        );
+        assert_eq!(invariant::check(&machine.state).unwrap(), [""; 0]);
+    }
+}
+
+#[test]
+fn sessions_tokens_and_accounts_are_bounded() {
+    let mut machine = Machine::after(LEVEL_2);
+    for id in (0..limits::ACCOUNT_TOKENS_MAX).map(|id| id.to_string()) {
+        assert_eq!(change(&mut machine, "a", sign_in("", &id)), "done");
+        assert_eq!(change(&mut machine, "a", create(&id, &id)), "done");
+    }
+    let account = accounts::get(&machine.state, "a").unwrap().unwrap();
+    assert_eq!(account.sessions.len(), limits::ACCOUNT_SESSIONS_MAX);
+    machine.put(
+        &keys::accounts::count(),
+        &Counter {
+            value: limits::ACCOUNTS_MAX,
+        },
+    );
+    for (user, step, expected) in [
+        ("a", sign_in("", "s"), "done"),
+        ("a", create("s", "t"), "refused LIMIT_EXCEEDED"),
+        ("b", sign_in("", "s"), "refused LIMIT_EXCEEDED"),
+        ("a\0", sign_in("", "s"), "refused INVALID"),
+    ] {
+        assert_eq!(change(&mut machine, user, step), expected);
+    }
+}
