@@ -6,7 +6,7 @@ use std::error::Error;
 use std::fs;
 use std::path::PathBuf;
 
-const FILES: [&str; 8] = [
+const FILES: [&str; 9] = [
     "proto/admin.proto",
     "proto/events.proto",
     "proto/metadata.proto",
@@ -15,6 +15,7 @@ const FILES: [&str; 8] = [
     "proto/state.proto",
     "proto/raft.proto",
     "proto/robots.proto",
+    "proto/users.proto",
 ];
 
 fn main() -> Result<(), Box<dyn Error>> {
@@ -35,6 +36,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     compiler.open_file("proto/events.proto")?;
     compiler.open_file("proto/policy.proto")?;
     compiler.open_file("proto/robots.proto")?;
+    compiler.open_file("proto/users.proto")?;
     let described = PathBuf::from(env::var("OUT_DIR")?).join("admin.bin");
     fs::write(described, compiler.encode_file_descriptor_set())?;
 

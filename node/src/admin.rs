@@ -17,6 +17,7 @@ mod repositories;
 mod robots;
 mod status;
 mod uploads;
+mod users;
 mod verify;
 
 use std::io;
@@ -27,6 +28,7 @@ use roadstead_proto::rpc::admin::administration_server::{
     Administration as Rpc, AdministrationServer,
 };
 use roadstead_proto::rpc::admin::robots_server::{self, RobotsServer};
+use roadstead_proto::rpc::admin::users_server::{self, UsersServer};
 use roadstead_proto::rpc::admin::{
     AddNodeRequest, AddNodeResponse, BackupRequest, CancelUploadRequest, CancelUploadResponse,
     ClusterStatus, CollectionProgress, CollectionStatus, DESCRIPTOR, DeleteRepositoryRequest,
@@ -156,9 +158,11 @@ impl Administration {
             stopped: stopped.clone(),
         });
         let robots = RobotsServer::new(robots::Service(metadata.clone()));
+        let users = UsersServer::new(users::Service(metadata.clone()));
         let routes = Routes::new(Audited::new(service, &metadata))
             .add_service(Audited::new(event_log, &metadata))
-            .add_service(Audited::new(robots, &metadata));
+            .add_service(Audited::new(robots, &metadata))
+            .add_service(Audited::new(users, &metadata));
         metadata.administer(routes.clone());
         let Some(bound) = bound else {
             let ended = runtime.spawn(std::future::ready(()));
@@ -229,6 +233,7 @@ fn reflection() -> tonic_reflection::server::Builder<'static> {
         .with_service_name(SERVICE)
         .with_service_name(events_server::SERVICE_NAME)
         .with_service_name(robots_server::SERVICE_NAME)
+        .with_service_name(users_server::SERVICE_NAME)
         .with_service_name(tonic_health::pb::health_server::SERVICE_NAME)
         .with_service_name(reflection_v1::server_reflection_server::SERVICE_NAME)
         .with_service_name(reflection_v1alpha::server_reflection_server::SERVICE_NAME)

@@ -3,6 +3,7 @@
 //! A [`Backend`] loads the configured files before the node starts. The [`Authenticator`] turns
 //! [`Credentials`] into a [`Principal`], which answers every later question about access.
 
+pub(crate) mod accounts;
 mod authenticator;
 mod backend;
 mod backoff;
@@ -13,18 +14,22 @@ mod error;
 mod external;
 mod htpasswd;
 mod issuer;
+mod ldap;
 pub(crate) mod limits;
 pub(crate) mod metrics;
+pub(crate) mod oidc;
 mod passwords;
 mod principal;
 pub(crate) mod robots;
 pub(crate) mod rules;
 mod scope;
+pub(crate) mod secret;
 #[cfg(test)]
 mod tests;
 mod text;
 mod token;
 mod trust;
+mod users;
 
 pub(crate) use authenticator::{Authenticator, Challenge};
 pub(crate) use backend::Backend;

@@ -23,6 +23,7 @@ mod robots;
 mod table;
 mod tags;
 mod uploads;
+mod users;
 mod verify;
 
 use std::ffi::OsString;
@@ -80,6 +81,8 @@ enum Command {
     Upload(uploads::Arguments),
     /// Manage robot accounts.
     Robot(robots::Arguments),
+    /// List and revoke users' sessions and personal tokens.
+    User(users::Arguments),
     /// Test access rules.
     Access(access::Arguments),
     /// Check the object store against the metadata while the registry runs.
@@ -133,6 +136,7 @@ pub fn run(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
         Command::Gc(arguments) => remote::run(collection::run(arguments)),
         Command::Repository(arguments) => remote::run(repositories::run(arguments)),
         Command::Robot(arguments) => remote::run(robots::run(arguments)),
+        Command::User(arguments) => remote::run(users::run(arguments)),
         Command::Access(arguments) => remote::run(access::run(arguments)),
         Command::Tag(arguments) => remote::run(tags::run(arguments)),
         Command::Audit(arguments) => remote::run(audit::run(arguments)),

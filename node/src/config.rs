@@ -39,6 +39,7 @@ mod reader;
 mod reference;
 mod s3;
 mod schema;
+pub(crate) mod sign_in;
 mod size;
 mod storage;
 mod swift;
@@ -69,6 +70,7 @@ pub use log::{Formatter, Level, Log};
 pub use notifications::Notifications;
 pub(crate) use notifications::Webhook;
 pub use reference::reference;
+pub use sign_in::SignIn;
 pub use size::Reserve;
 pub use storage::{Driver, Storage, UploadPurging};
 pub use tls::HttpTls;
@@ -133,6 +135,8 @@ pub struct Config {
     pub http: Http,
     /// `auth`: how clients authenticate.
     pub auth: Auth,
+    /// The rest of `auth`: LDAP, OpenID Connect and sessions.
+    pub sign_in: SignIn,
     /// `access`: the access rules.
     pub access: Option<Access>,
     /// `health`: what must work for the node to call itself healthy.
@@ -254,7 +258,7 @@ impl Config {
     ) -> Self {
         let mut root = Section::root(root, KEYS, report);
         check_version(&mut root, defaults);
-        let auth = Auth::read(&mut root);
+        let (auth, sign_in) = Auth::read(&mut root);
         let page_wanted = expected("an integer from 1 to 1000000", "1000");
         let mut page = |section, key| {
             root.section(section)
@@ -270,7 +274,8 @@ impl Config {
         let http = Http::read(&mut root, defaults);
         Self {
             log: Log::read(&mut root),
-            access: Access::read(&mut root, &auth, &http),
+            access: Access::read(&mut root, &auth, &sign_in, &http),
+            sign_in,
             auth,
             http,
             health: Health::read(&mut root, &storage.driver, defaults),

@@ -9,11 +9,13 @@ mod events;
 mod guard;
 pub(crate) mod limits;
 mod observed;
+mod redact;
 mod request;
 mod response;
 mod room;
 mod routes;
 mod server;
+mod session;
 mod startup;
 mod state;
 #[cfg(test)]

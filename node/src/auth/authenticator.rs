@@ -6,14 +6,18 @@ use std::time::Duration;
 
 use roadstead_cluster::Metadata;
 
-use super::credentials::is_user_name;
+use super::accounts::{Accounts, Holder, Kind};
 use super::issuer::Issuer;
 use super::principal::Identity;
 use super::robots::Robots;
 use super::token::{Claims, UNTRUSTED};
 use super::{AuthError, Backend, ClientAddress, Credentials, Principal, User};
+use crate::config::sign_in::Namespace;
 use crate::config::{Access, ROBOT_PREFIX};
 use crate::net::tls::PeerIdentity;
+
+const REVOKED: AuthError =
+    AuthError::InvalidToken("the personal token is unknown, revoked or expired");
 
 /// How a client is told to authenticate.
 #[derive(Debug)]
@@ -33,6 +37,7 @@ pub(crate) enum Challenge<'a> {
 pub(crate) struct Authenticator {
     backend: Backend,
     robots: Robots,
+    accounts: Option<Accounts>,
     issuer: Option<Issuer>,
     uses_certificates: bool,
 }
@@ -59,6 +64,9 @@ impl Authenticator {
             None => None,
         };
         Ok(Self {
+            accounts: backend
+                .users()
+                .map(|users| Accounts::new(Arc::clone(users), metadata.clone(), local_after)),
             backend,
             robots: Robots::new(metadata.clone(), local_after),
             issuer,
@@ -69,6 +77,20 @@ impl Authenticator {
     /// The built-in token service, if it is enabled.
     pub(crate) fn issuer(&self) -> Option<&Issuer> {
         self.issuer.as_ref()
+    }
+
+    /// Sessions and personal tokens. `None` with `auth.token` and `auth.silly`.
+    pub(crate) fn accounts(&self) -> Option<&Accounts> {
+        self.accounts.as_ref()
+    }
+
+    /// The account that an unverified name refers to. Any other name may be a mistyped password,
+    /// and must not be logged.
+    pub(crate) fn recognize(&self, name: &str) -> Option<String> {
+        match name.strip_prefix(ROBOT_PREFIX) {
+            Some(robot) => self.robots.is_known(robot).then(|| name.to_owned()),
+            None => Some(self.backend.users()?.recognize(name)?.name.clone()),
+        }
     }
 
     pub(crate) fn challenge(&self) -> Challenge<'_> {
@@ -102,7 +124,7 @@ impl Authenticator {
             (
                 Backend::Basic { .. } | Backend::Rules { .. },
                 Credentials::Basic { user, password },
-            ) => (self.by_password(user, password, client).await?, None),
+            ) => return self.by_password(user, password, client).await,
             (Backend::Rules { .. }, Credentials::Bearer(token)) => {
                 let claims = self.issuer().ok_or(UNTRUSTED)?.verify(token).await?;
                 (self.by_token(&claims, certificate).await?, Some(claims))
@@ -123,41 +145,58 @@ impl Authenticator {
                 return Err(AuthError::InvalidCredentials);
             }
         };
+        Ok(Principal {
+            token,
+            ..self.principal(identity)
+        })
+    }
+
+    pub(crate) fn by_session(&self, session: &Holder) -> Principal {
+        self.principal(Identity::User(Arc::clone(&session.user)))
+    }
+
+    fn principal(&self, identity: Identity) -> Principal {
         let rules = match &self.backend {
             Backend::Rules { rules, .. } => Some(rules.get()),
             Backend::Silly { .. } | Backend::External(_) | Backend::Basic { .. } => None,
         };
-        Ok(Principal {
+        Principal {
             identity,
             rules,
-            token,
-        })
+            token: None,
+            personal_token_id: None,
+        }
     }
 
+    /// Personal and workload tokens name their own user, so `name` is ignored for them.
     async fn by_password(
         &self,
-        user: &str,
+        name: &str,
         password: &[u8],
         client: ClientAddress,
-    ) -> Result<Identity, AuthError> {
-        if let Some(name) = user.strip_prefix(ROBOT_PREFIX) {
-            return self
-                .robots
-                .by_secret(name, password)
-                .await
-                .map(Identity::Robot);
+    ) -> Result<Principal, AuthError> {
+        if let Some(name) = name.strip_prefix(ROBOT_PREFIX) {
+            let robot = self.robots.by_secret(name, password).await?;
+            return Ok(self.principal(Identity::Robot(robot)));
         }
-        let passwords = self
-            .backend
-            .passwords()
-            .ok_or(AuthError::InvalidCredentials)?;
-        passwords
-            .verify(user, password, client)
-            .await
-            .map(Identity::User)
+        let accounts = self.accounts().ok_or(AuthError::InvalidCredentials)?;
+        if Kind::PersonalToken.owner(password).is_some() {
+            let holder = Box::pin(accounts.by_secret(Kind::PersonalToken, password))
+                .await?
+                .ok_or(REVOKED)?;
+            return Ok(Principal {
+                personal_token_id: Some(holder.credential_id),
+                ..self.principal(Identity::User(holder.user))
+            });
+        }
+        let user = match accounts.users.workloads.verify(password).await {
+            Some(workload) => workload?,
+            None => accounts.users.by_password(name, password, client).await?,
+        };
+        Ok(self.principal(Identity::User(user)))
     }
 
-    /// Looks up the subject again, so that a token does not outlive its account.
+    /// Looks up the subject and its groups again, so that a token does not outlive its account.
     async fn by_token(
         &self,
         claims: &Claims,
@@ -173,26 +212,28 @@ impl Authenticator {
                 .await
                 .map(Identity::Robot);
         }
-        let user = self
-            .backend
-            .passwords()
-            .and_then(|passwords| passwords.user(&claims.sub));
-        user.map(Identity::User)
-            .ok_or(AuthError::InvalidToken("the user no longer exists"))
+        let accounts = self.accounts().ok_or(UNTRUSTED)?;
+        let user = if let Some(id) = &claims.credential {
+            let holder = Box::pin(accounts.by_token_id(&claims.sub, id)).await?;
+            holder.ok_or(REVOKED)?.user
+        } else if accounts.users.workloads.includes(&claims.sub) {
+            Arc::new(User {
+                name: claims.sub.clone(),
+                groups: claims.groups.clone(),
+            })
+        } else {
+            let user = accounts.users.by_name(&claims.sub).await?;
+            user.ok_or(AuthError::InvalidToken("the user no longer exists"))?
+        };
+        Ok(Identity::User(user))
     }
 
     fn by_certificate(&self, certificate: Option<&PeerIdentity>) -> Identity {
-        match certificate.filter(|_| self.uses_certificates) {
-            Some(peer)
-                if is_user_name(&peer.common_name)
-                    && !peer.common_name.starts_with(ROBOT_PREFIX) =>
-            {
-                Identity::User(Arc::new(User {
-                    name: peer.common_name.clone(),
-                    groups: peer.organizations.clone(),
-                }))
-            }
-            _ => Identity::Anonymous,
-        }
+        let peer = certificate.filter(|_| self.uses_certificates);
+        let user = peer.and_then(|peer| {
+            let prefix = Namespace::Certificate.qualify("");
+            User::qualified(&prefix, &peer.common_name, &peer.organizations)
+        });
+        user.map_or(Identity::Anonymous, Identity::User)
     }
 }

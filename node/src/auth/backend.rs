@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::external::External;
-use super::passwords::Passwords;
+use super::users::Users;
 use crate::config::{Access, Auth, Loaded, Rules, Source};
 use crate::net::reload::Reloading;
 
@@ -17,12 +17,12 @@ pub(crate) enum Backend {
     /// `auth.htpasswd` alone: every user has access to every repository.
     Basic {
         realm: String,
-        passwords: Passwords,
+        users: Arc<Users>,
     },
     /// `access`, with the built-in token service.
     Rules {
         rules: CurrentRules,
-        passwords: Option<Passwords>,
+        users: Arc<Users>,
     },
 }
 
@@ -39,17 +39,13 @@ impl Backend {
                 (Auth::None, None) => return Ok(None),
                 (Auth::Silly { realm, service }, None) => Self::Silly { realm, service },
                 (Auth::Token(server), None) => Self::External(External::load(&server)?),
-                (Auth::Htpasswd { realm, path }, None) => Self::Basic {
+                (Auth::Htpasswd { realm, .. }, None) => Self::Basic {
                     realm,
-                    passwords: Passwords::load(&path)?,
+                    users: Users::load(&loaded.config)?,
                 },
-                (Auth::Htpasswd { path, .. }, Some(rules)) => Self::Rules {
+                (Auth::Htpasswd { .. } | Auth::None, Some(rules)) => Self::Rules {
                     rules,
-                    passwords: Some(Passwords::load(&path)?),
-                },
-                (Auth::None, Some(rules)) => Self::Rules {
-                    rules,
-                    passwords: None,
+                    users: Users::load(&loaded.config)?,
                 },
                 (Auth::Silly { .. } | Auth::Token(_), Some(_)) => {
                     return Err(
@@ -60,10 +56,9 @@ impl Backend {
         ))
     }
 
-    pub(super) fn passwords(&self) -> Option<&Passwords> {
+    pub(super) fn users(&self) -> Option<&Arc<Users>> {
         match self {
-            Self::Basic { passwords, .. } => Some(passwords),
-            Self::Rules { passwords, .. } => passwords.as_ref(),
+            Self::Basic { users, .. } | Self::Rules { users, .. } => Some(users),
             Self::Silly { .. } | Self::External(_) => None,
         }
     }

@@ -1,14 +1,28 @@
 //! A bounded map shared by request threads.
 
 use std::hash::Hash;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{LazyLock, Mutex, MutexGuard, PoisonError};
 
 use lru::LruCache;
+use sha2::{Digest, Sha256};
+use uuid::Uuid;
 
 use super::limits::CACHE_ENTRIES;
 
 /// A SHA-256 hash that stands in for a secret.
 pub(super) type Fingerprint = [u8; 32];
+
+/// The fingerprint of a login, salted per process.
+pub(super) fn fingerprint(name: &str, password: &[u8]) -> Fingerprint {
+    static SALT: LazyLock<Uuid> = LazyLock::new(Uuid::new_v4);
+    Sha256::new()
+        .chain_update(*SALT)
+        .chain_update(name.len().to_le_bytes())
+        .chain_update(name)
+        .chain_update(password)
+        .finalize()
+        .into()
+}
 
 /// Evicts the least recently used entry when full.
 pub(super) struct Cache<K, V>(Mutex<LruCache<K, V>>);

@@ -39,7 +39,7 @@ impl From<roadstead_cluster::Error> for AuthError {
 /// A refused request, for logs. The challenge that starts every login is not one.
 #[derive(Debug, Clone)]
 pub(crate) struct Denied {
-    /// The user that the client claimed to be.
+    /// The user that the client claimed to be, if that user exists.
     pub(crate) user: Option<String>,
     pub(crate) action: &'static str,
     pub(crate) repository: Option<String>,

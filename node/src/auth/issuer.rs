@@ -18,6 +18,7 @@ use serde_json::json;
 use super::principal::Identity;
 use super::token::{Claims, UNTRUSTED, Verifier};
 use super::{AuthError, Principal, Scope};
+use crate::config::sign_in::Namespace;
 use crate::error::{RegistryError, outcome, with_causes};
 
 /// The issuer and audience of built-in tokens.
@@ -116,8 +117,17 @@ impl Issuer {
             "exp": now + self.lifetime.as_secs(),
             "access": scopes,
         });
-        if let Identity::Robot(robot) = &principal.identity {
-            claims["roadstead_credential"] = json!(robot.credential_id);
+        match &principal.identity {
+            Identity::Robot(robot) => claims["roadstead_credential"] = json!(robot.credential_id),
+            Identity::User(user) => {
+                if let Some(id) = &principal.personal_token_id {
+                    claims["roadstead_credential"] = json!(id);
+                }
+                if let Some((Namespace::Workload, _)) = Namespace::split(&user.name) {
+                    claims["roadstead_groups"] = json!(user.groups);
+                }
+            }
+            Identity::Anonymous => {}
         }
         let mut header = Header::new(Algorithm::EdDSA);
         header.kid = Some(self.key_id.clone());

@@ -45,3 +45,39 @@ pub(super) const FAILURE_WINDOW: Duration = Duration::from_mins(15);
 
 /// The default lifetime of a robot account.
 pub(crate) const ROBOT_LIFETIME: Duration = Duration::from_hours(90 * 24);
+
+/// Characters in the description of a personal token.
+pub(crate) const TOKEN_DESCRIPTION_CHARS_MAX: usize = 100;
+
+/// Time for one LDAP lookup or one request to an OpenID Connect provider.
+pub(super) const SOURCE_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Concurrent connections to the LDAP server.
+pub(super) const LDAP_CONNECTIONS_MAX: usize = 16;
+
+/// Entries in an LDAP search result, and therefore groups of one user.
+pub(super) const LDAP_ENTRIES_MAX: i32 = 1_000;
+
+/// Authorization codes that are redeemed concurrently.
+pub(super) const OIDC_EXCHANGES_MAX: usize = 64;
+
+/// Time to sign in at an OpenID Connect provider.
+pub(crate) const OIDC_FLOW_LIFETIME: Duration = Duration::from_mins(15);
+
+/// Bytes in the address of the page to return to after signing in. It must fit in a cookie.
+pub(crate) const RETURN_PATH_BYTES_MAX: usize = 2_048;
+
+/// Bytes in a response of an OpenID Connect provider.
+pub(super) const PROVIDER_RESPONSE_BYTES_MAX: usize = 1 << 20;
+
+/// Age at which an issuer's keys are fetched again.
+pub(super) const DISCOVERY_REFRESH: Duration = Duration::from_mins(10);
+
+/// Age up to which an issuer's keys are used while it is unreachable.
+pub(super) const DISCOVERY_AGE_MAX: Duration = Duration::from_hours(1);
+
+/// Time between fetches, which any client can trigger with an unknown key ID.
+pub(super) const DISCOVERY_RETRY: Duration = Duration::from_secs(3);
+
+/// Bytes in a workload's group names, which its issued tokens carry.
+pub(super) const WORKLOAD_GROUP_BYTES_MAX: usize = 2_048;

@@ -5,13 +5,11 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Instant;
 
-use sha2::{Digest, Sha256};
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
-use uuid::Uuid;
 
 use super::backoff::Backoff;
-use super::cache::{Cache, Fingerprint};
+use super::cache::{Cache, Fingerprint, fingerprint};
 use super::htpasswd::Htpasswd;
 use super::limits::{FAILURES_PER_ADDRESS, FAILURES_PER_USER, HASH_QUEUE_TIMEOUT};
 use super::{AuthError, ClientAddress, User};
@@ -20,7 +18,6 @@ use crate::net::reload::Reloading;
 
 pub(crate) struct Passwords {
     source: Reloading<Source>,
-    salt: Uuid,
     hashing: Arc<Semaphore>,
     by_user: Backoff<(IpAddr, String)>,
     // Separate, so that made-up names cannot evict the failures of real users.
@@ -61,7 +58,6 @@ impl Passwords {
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
         Ok(Self {
             source: source.map_err(|error| format!("auth.htpasswd: {error}"))?,
-            salt: Uuid::new_v4(),
             hashing: Arc::new(Semaphore::new(cores.div_ceil(2))),
             by_user: Backoff::new(FAILURES_PER_USER),
             by_unknown_user: Backoff::new(FAILURES_PER_USER),
@@ -80,7 +76,7 @@ impl Passwords {
         password: &[u8],
         client: ClientAddress,
     ) -> Result<Arc<User>, AuthError> {
-        let guess = self.fingerprint(name, password);
+        let guess = fingerprint(name, password);
         let key = (client.network(), name.to_owned());
         let now = Instant::now();
         let backoff = match self.user(name) {
@@ -137,16 +133,6 @@ impl Passwords {
         hashed
             .await
             .map_err(|error| RegistryError::Internal(error.into()))?
-    }
-
-    fn fingerprint(&self, name: &str, password: &[u8]) -> Fingerprint {
-        Sha256::new()
-            .chain_update(self.salt)
-            .chain_update(name.len().to_le_bytes())
-            .chain_update(name)
-            .chain_update(password)
-            .finalize()
-            .into()
     }
 }
 

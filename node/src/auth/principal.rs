@@ -5,6 +5,7 @@ use std::sync::Arc;
 use roadstead_proto::RepositoryName;
 
 use super::AuthError;
+use super::credentials::is_user_name;
 use super::robots::Robot;
 use super::token::Claims;
 use crate::config::{Action, Rules};
@@ -18,6 +19,25 @@ pub(crate) struct User {
 }
 
 impl User {
+    /// A user of an external source, whose `prefix` starts the name and each group. `None` if the
+    /// name is unusable; unusable groups are dropped.
+    pub(super) fn qualified<'a>(
+        prefix: &str,
+        name: &str,
+        groups: impl IntoIterator<Item = &'a String>,
+    ) -> Option<Arc<Self>> {
+        let qualify = |name: &str| {
+            Some([prefix, name].concat()).filter(|it| !name.is_empty() && is_user_name(it))
+        };
+        Some(Arc::new(Self {
+            name: qualify(name)?,
+            groups: groups
+                .into_iter()
+                .filter_map(|group| qualify(group))
+                .collect(),
+        }))
+    }
+
     pub(super) fn named(name: &str) -> Arc<Self> {
         Arc::new(Self {
             name: name.to_owned(),
@@ -55,6 +75,8 @@ pub(crate) struct Principal {
     pub(super) rules: Option<Arc<Rules>>,
     /// The presented token, whose scopes narrow what the identity may do.
     pub(super) token: Option<Arc<Claims>>,
+    /// Set if the password was a personal token, so that issued tokens are revoked with it.
+    pub(super) personal_token_id: Option<String>,
 }
 
 impl Principal {
@@ -63,6 +85,7 @@ impl Principal {
         identity: Identity::Anonymous,
         rules: None,
         token: None,
+        personal_token_id: None,
     };
 
     /// The user name, or `None` for an anonymous client.

@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use aws_lc_rs::constant_time::verify_slices_are_equal;
 use bytes::Bytes;
-use data_encoding::HEXLOWER;
 use roadstead_cluster::{Metadata, read, unix_ms};
 use roadstead_proto::RepositoryGlob;
 use roadstead_proto::rpc::state;
@@ -14,11 +13,12 @@ use uuid::Uuid;
 
 use super::AuthError;
 use super::cache::Cache;
+use super::secret::random;
 use crate::config::{Grant, ROBOT_PREFIX};
 use crate::error::RegistryError;
 
 /// Lets secret scanners recognize a robot secret.
-pub(crate) const SECRET_PREFIX: &str = "rsr_";
+const SECRET_PREFIX: &str = "rsr_";
 
 /// A new secret. It has 256 random bits, so a fast hash protects it.
 pub(crate) struct Secret {
@@ -29,10 +29,7 @@ pub(crate) struct Secret {
 
 impl Secret {
     pub(crate) fn generate() -> Result<Self, RegistryError> {
-        let mut random = [0; 32];
-        aws_lc_rs::rand::fill(&mut random)
-            .map_err(|error| RegistryError::Internal(error.into()))?;
-        let text = format!("{SECRET_PREFIX}{}", HEXLOWER.encode(&random));
+        let text = format!("{SECRET_PREFIX}{}", random::<32>()?);
         Ok(Self {
             hash: Bytes::copy_from_slice(&Sha256::digest(&text)),
             id: Uuid::new_v4().to_string(),
@@ -116,6 +113,13 @@ impl Robots {
                 "the robot account was revoked or rotated, or has expired",
             )),
         }
+    }
+
+    /// Whether this node knows the account. Not for access decisions.
+    pub(super) fn is_known(&self, name: &str) -> bool {
+        self.metadata
+            .read_local(|view| read::robot(view, name))
+            .is_ok_and(|row| row.is_some())
     }
 
     /// Linearizable while there is a quorum, so a revocation applies to the next request.

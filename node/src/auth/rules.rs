@@ -1,6 +1,7 @@
 //! Evaluates access rules. Rules only grant, so their order does not matter.
 
 use super::User;
+use crate::config::sign_in::Namespace;
 use crate::config::{Action, Grant, Rule, Rules};
 
 impl Grant {
@@ -41,10 +42,12 @@ impl Rules {
             return Some(Subject::Everyone);
         }
         let user = user?;
+        // A public issuer, such as a CI service, signs tokens for all of its customers.
+        let is_workload = matches!(Namespace::split(&user.name), Some((Namespace::Workload, _)));
         if let Some(name) = rule
             .users
             .iter()
-            .find(|name| *name == "*" || **name == user.name)
+            .find(|name| *name == "*" && !is_workload || **name == user.name)
         {
             return Some(Subject::User(name));
         }

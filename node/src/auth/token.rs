@@ -22,9 +22,12 @@ pub(super) struct Claims {
     exp: f64,
     #[serde(default, deserialize_with = "null_as_default")]
     pub(super) access: Vec<Scope>,
-    /// The ID of the robot secret that obtained the token.
+    /// The ID of the robot secret or personal token that obtained the token.
     #[serde(rename = "roadstead_credential")]
     pub(super) credential: Option<String>,
+    /// The groups of a workload, which cannot be looked up again.
+    #[serde(default, rename = "roadstead_groups")]
+    pub(super) groups: Vec<String>,
     /// The `kid` header.
     #[serde(skip)]
     pub(super) key_id: String,
@@ -37,6 +40,16 @@ pub(super) fn null_as_default<'de, D: Deserializer<'de>, T: Default + Deserializ
     Ok(Option::deserialize(deserializer)?.unwrap_or_default())
 }
 
+pub(super) fn validation(issuer: &str, audience: &str) -> Validation {
+    let mut validation = Validation::default();
+    validation.set_required_spec_claims(&["exp", "iss", "aud"]);
+    validation.set_issuer(&[issuer]);
+    validation.set_audience(&[audience]);
+    validation.validate_nbf = true;
+    validation.leeway = CLOCK_SKEW_SECONDS;
+    validation
+}
+
 /// Verifies the tokens of one issuer, and caches the results until they expire.
 pub(super) struct Verifier {
     validation: Validation,
@@ -45,14 +58,8 @@ pub(super) struct Verifier {
 
 impl Verifier {
     pub(super) fn new(issuer: &str, audience: &str) -> Self {
-        let mut validation = Validation::default();
-        validation.set_required_spec_claims(&["exp", "iss", "aud"]);
-        validation.set_issuer(&[issuer]);
-        validation.set_audience(&[audience]);
-        validation.validate_nbf = true;
-        validation.leeway = CLOCK_SKEW_SECONDS;
         Self {
-            validation,
+            validation: validation(issuer, audience),
             verified: Cache::default(),
         }
     }

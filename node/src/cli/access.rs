@@ -30,13 +30,13 @@ enum Command {
 
 #[derive(Debug, Args)]
 struct Test {
-    /// User name, robot+NAME, or `anonymous`.
+    /// User name as in the rules, robot+NAME, or `anonymous`.
     user: String,
     /// One of pull, push, delete and admin.
     action: Action,
     /// Repository name.
     repository: RepositoryName,
-    /// Add a group, such as an organization in a client certificate. Repeatable.
+    /// Add a group, such as ldap:developers. Repeatable.
     #[arg(long = "group", value_name = "GROUP")]
     groups: Vec<String>,
     /// Configuration file [default: $REGISTRY_CONFIGURATION_PATH].

@@ -10,6 +10,7 @@ use roadstead_proto::RepositoryGlob;
 use super::error::Report;
 use super::reader::{Section, expected};
 use super::schema::{Key, Shape};
+use super::sign_in::{Namespace, SignIn};
 use super::tree::{Node, Origin, Value};
 use super::{Auth, Http};
 
@@ -23,7 +24,7 @@ pub(super) const KEYS: &[Key] = &[
     ),
     Key::boolean(
         "clientcertificates",
-        "Use a client certificate's common name as the user and its organizations as groups.",
+        "Use a client certificate as the user `cert:COMMON_NAME` in the groups `cert:ORGANIZATION`.",
     )
     .default("false"),
     Key::duration("tokenlifetime", "Lifetime of issued tokens, at least `1m`.").default("5m"),
@@ -40,9 +41,12 @@ const RULE: &[Key] = &[
     ),
     Key::strings(
         "users",
-        "User names. `*` is every authenticated user, excluding robots.",
+        "User names, such as `alice` or `ldap:bob`. `*` is every user except robots and workloads.",
     ),
-    Key::strings("groups", "Group names."),
+    Key::strings(
+        "groups",
+        "Groups of `access.groups`, or of a source, such as `ldap:developers`.",
+    ),
     Key::boolean(
         "anonymous",
         "Apply the rule to everyone, even without credentials.",
@@ -118,7 +122,12 @@ impl FromStr for Action {
 }
 
 impl Access {
-    pub(super) fn read(root: &mut Section<'_>, auth: &Auth, http: &Http) -> Option<Self> {
+    pub(super) fn read(
+        root: &mut Section<'_>,
+        auth: &Auth,
+        sign_in: &SignIn,
+        http: &Http,
+    ) -> Option<Self> {
         let origin = &root.entry("access")?.origin;
         let access = Self::of(&mut root.section("access"));
         if matches!(auth, Auth::Token(_) | Auth::Silly { .. }) {
@@ -137,7 +146,41 @@ impl Access {
                 "access.clientcertificates requires http.tls.clientcas",
             );
         }
+        for name in access.names_without_source(auth, sign_in) {
+            let message = format!(
+                "access: no configured source provides {name:?}; names from outside htpasswd start \
+                 with `ldap:`, `oidc:`, `cert:` or `workload:NAME:`"
+            );
+            root.report().warn(origin, message);
+        }
         Some(access)
+    }
+
+    /// Names that can never match, usually because their prefix is missing.
+    fn names_without_source(&self, auth: &Auth, sign_in: &SignIn) -> BTreeSet<&String> {
+        let Rules { groups, list } = &self.rules;
+        let users = list
+            .iter()
+            .flat_map(|rule| &rule.users)
+            .chain(groups.values().flatten());
+        let external_groups = list
+            .iter()
+            .flat_map(|rule| &rule.groups)
+            .filter(|group| !groups.contains_key(*group));
+        let has_source = |name: &str| match Namespace::split(name) {
+            None => name == "*" || matches!(auth, Auth::Htpasswd { .. }) && !name.contains(':'),
+            Some((Namespace::Certificate, _)) => self.uses_certificates,
+            Some((Namespace::Ldap, _)) => sign_in.ldap.is_some(),
+            Some((Namespace::Oidc, _)) => sign_in.oidc.is_some(),
+            Some((Namespace::Workload, _)) => sign_in
+                .workloads
+                .iter()
+                .any(|it| name.starts_with(&it.prefix)),
+        };
+        users
+            .chain(external_groups)
+            .filter(|name| !has_source(name))
+            .collect()
     }
 
     /// Keeps those of the `applied` variables that belong to this section.
@@ -163,13 +206,15 @@ impl Access {
         let groups = groups(section);
         let read = |mut section: Section<'_>| {
             let rule = rule(&mut section);
-            // Certificates bring groups of their own.
-            let is_unknown = |group: &&String| !uses_certificates && !groups.contains_key(*group);
+            let is_unknown =
+                |group: &&String| Namespace::split(group).is_none() && !groups.contains_key(*group);
             for group in rule.groups.iter().filter(is_unknown) {
                 invalid(
                     &mut section,
                     "groups",
-                    &format!("{group:?} is not defined in access.groups"),
+                    &format!(
+                        "{group:?} is not defined in access.groups and has no prefix such as `ldap:`"
+                    ),
                 );
             }
             rule

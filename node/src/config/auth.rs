@@ -6,6 +6,7 @@ use jsonwebtoken::Algorithm;
 
 use super::reader::{Section, expected};
 use super::schema::{Key, Shape};
+use super::sign_in::{SignIn, ldap, oidc};
 
 /// The keys of `auth`.
 pub(super) const KEYS: &[Key] = &[
@@ -13,6 +14,15 @@ pub(super) const KEYS: &[Key] = &[
     Key::section("token", TOKEN),
     Key::section("silly", SILLY),
     Key::new("none", Shape::Any, "Use no authentication backend."),
+    Key::section("ldap", ldap::KEYS),
+    Key::section("oidc", oidc::KEYS),
+    Key::list("workloads", &Shape::Section(oidc::WORKLOAD_KEYS)),
+    Key::duration("sessionlifetime", "Lifetime of a browser session.").default("12h"),
+    Key::duration(
+        "personaltokenlifetime",
+        "Longest lifetime of a new personal token.",
+    )
+    .default("2160h"),
 ];
 
 const HTPASSWD: &[Key] = &[
@@ -85,19 +95,19 @@ pub struct TokenServer {
 }
 
 impl Auth {
-    pub(super) fn read(root: &mut Section<'_>) -> Self {
+    pub(super) fn read(root: &mut Section<'_>) -> (Self, SignIn) {
         let is_empty = root
             .entry("auth")
             .is_some_and(|entry| is_empty(&entry.node));
         let has_rules = root.entry("access").is_some();
         let mut auth = root.section("auth");
-        let names = KEYS.iter().map(|key| key.name);
+        let names = ["htpasswd", "token", "silly", "none"].into_iter();
         let chosen: Vec<_> = names.filter(|name| auth.entry(name).is_some()).collect();
         let (report, origin) = (auth.report(), auth.origin().clone());
         if is_empty && !has_rules {
             report.warn(&origin, "auth is empty, so anyone can pull and push; configure a backend or set `auth: none`");
         }
-        match chosen[..] {
+        let backend = match chosen[..] {
             [] | ["none"] => Self::None,
             ["htpasswd"] => {
                 let mut section = auth.section("htpasswd");
@@ -128,7 +138,8 @@ impl Auth {
                 );
                 Self::None
             }
-        }
+        };
+        (backend, SignIn::read(&mut auth, has_rules))
     }
 }
 

@@ -8,7 +8,7 @@ use std::net::Ipv4Addr;
 use actix_web::http::header::{AUTHORIZATION, HeaderValue, X_FORWARDED_FOR};
 use actix_web::{HttpMessage, HttpRequest, HttpResponse};
 
-pub(super) use self::refusal::refuse;
+pub(super) use self::refusal::{record, refuse, status};
 use super::Shared;
 use super::limits::QUOTED_METHOD_MAX;
 use super::request::Query;
@@ -75,7 +75,6 @@ impl Guard {
         certificate: Option<&PeerIdentity>,
     ) -> Result<Principal, AuthError> {
         let client = self.client(request);
-        request.extensions_mut().insert(client);
         let principal = match &self.authenticator {
             Some(authenticator) => {
                 authenticator
@@ -84,6 +83,17 @@ impl Guard {
             }
             None => Ok(Principal::UNRESTRICTED),
         };
+        self.admit(request, client, principal)
+    }
+
+    /// Rate-limits an authenticated request, and records its client in the extensions.
+    pub(super) fn admit(
+        &self,
+        request: &HttpRequest,
+        client: ClientAddress,
+        principal: Result<Principal, AuthError>,
+    ) -> Result<Principal, AuthError> {
+        request.extensions_mut().insert(client);
         if let Ok(principal) = &principal {
             request.extensions_mut().insert(principal.clone());
         }

@@ -12,12 +12,12 @@ use actix_web::web::Data;
 use actix_web::{HttpMessage, HttpRequest};
 use bytes::Bytes;
 
-use super::Shared;
 use super::request::{content_length, percent_decoded};
 use super::routes::Endpoint;
 use super::transport::idle::OpenRequest;
 use super::transport::lane::Sent;
 use super::transport::streams::Stream;
+use super::{Shared, redact};
 use crate::auth::Principal;
 use crate::telemetry::access_log::Entry;
 use crate::telemetry::metrics::{Completed, Method as CountedMethod, RequestInFlight};
@@ -128,19 +128,20 @@ impl Drop for Observed {
             return;
         }
         let headers = request.headers();
+        let referer = headers
+            .get(header::REFERER)
+            .map(|value| String::from_utf8_lossy(value.as_bytes()));
+        let referer = referer.as_deref().map(redact::url);
         shared.access_log.record(&Entry {
             remote: Some(shared.guard.client(request).0),
             user: request.extensions().get().and_then(Principal::name),
             received_at: *received_at,
             method: request.method().as_str(),
-            target: request
-                .uri()
-                .path_and_query()
-                .map_or("-", |target| target.as_str()),
+            target: &redact::target(request),
             protocol: protocol(request.version()),
             status: self.status,
             bytes: response_bytes,
-            referer: headers.get(header::REFERER).map(HeaderValue::as_bytes),
+            referer: referer.as_deref().map(str::as_bytes),
             user_agent: headers.get(header::USER_AGENT).map(HeaderValue::as_bytes),
         });
     }

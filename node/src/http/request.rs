@@ -111,7 +111,7 @@ pub(super) async fn serve(
         "request",
         http.request.id = %id,
         http.request.method = %request.method(),
-        http.request.uri = %request.uri(),
+        http.request.uri = %super::redact::target(&request),
     );
     let path = percent_decoded(split_path(request.path()).0);
     let endpoint = match &path {

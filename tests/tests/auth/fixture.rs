@@ -16,8 +16,8 @@ groups:
   developers: [writer]
 rules:
   - {repositories: [public/**], actions: [pull], anonymous: true}
-  - {repositories: [team/**], actions: [pull], users: [reader]}
-  - {repositories: [team/**], actions: [push], groups: [developers]}
+  - {repositories: [team/**], actions: [pull], users: [reader, 'cert:node']}
+  - {repositories: [team/**], actions: [push], groups: [developers, 'cert:builders']}
   - {repositories: [team/**], actions: [delete], users: [cleaner]}
   - {repositories: [shared/*], actions: [push], users: ['*']}
   - {repositories: ['**'], actions: [admin], users: [root]}";

@@ -4,7 +4,7 @@ use roadstead_tests::asked::Asked;
 use roadstead_tests::{Registry, Setup, process};
 
 use super::fixture::{
-    HTPASSWD, PASSWORD, basic, bearer, client, entry, start, user, with_rules, write,
+    HTPASSWD, PASSWORD, RULES, basic, bearer, client, entry, start, user, with_rules, write,
 };
 
 #[test]
@@ -49,7 +49,7 @@ fn logs_and_metrics_name_users_but_no_secrets() {
     assert_eq!(wrong.header("www-authenticate"), "Basic realm=\"test\"");
     assert_eq!(wrong.body, user(&registry, "nobody").get("/v2/").body);
     user(&registry, "root").get("/v2/").expect(200);
-    registry.says(&["access denied", "nobody", "127.0.0.1"]);
+    registry.says(&["access denied", "reader", "127.0.0.1"]);
     registry.says(&["127.0.0.1 - root [", " 200 "]);
     let metrics = registry.debug_client().get("/metrics").body;
     let output = registry.logs() + str::from_utf8(&metrics).unwrap();
@@ -57,4 +57,29 @@ fn logs_and_metrics_name_users_but_no_secrets() {
     for secret in ["hunter2", PASSWORD, &basic("root", PASSWORD)[6..], "$2b$"] {
         assert!(!output.contains(secret), "{secret}");
     }
+}
+
+#[test]
+fn password_typed_as_the_user_name_or_put_in_a_url_is_not_logged() {
+    let registry = start(
+        Setup::default()
+            .with("access", RULES)
+            .with("log", "level: debug"),
+    );
+    for name in ["hunter2", "robot+hunter2"] {
+        client(&registry, &basic(name, "root"))
+            .get("/v2/token?account=hunter2&service=roadstead")
+            .expect(401);
+    }
+    user(&registry, "root")
+        .request(
+            "GET",
+            "/v2/a/tags/list?hunter2&hunter2=&last=a;password=hunter2&code=hunter2&n=7",
+        )
+        .header("referer", "https://example.com/?code=hunter2")
+        .send()
+        .expect(404);
+    registry.says(&["access denied", "/v2/token?REDACTED&service=roadstead"]);
+    registry.says(&["&REDACTED&n=7 HTTP", "https://example.com/?REDACTED"]);
+    assert!(!registry.logs().contains("hunter2"));
 }

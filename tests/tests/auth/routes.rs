@@ -179,10 +179,11 @@ fn access_rules() {
         ("expired robot", expired, "", 401),
         ("revoked robot", revoked, "", 401),
         ("revoked robot's token", revoked_token, "", 401),
-        ("certificate", certificate("reader", &[]), "token login catalog pull", 403),
-        ("group", certificate("host", &["developers"]), "token login catalog pull push", 403),
-        ("robot certificate", certificate("robot+ci", &[]), "token", 401),
-        ("token without its certificate", token(&certificate("root", &[])), "login catalog", 401),
+        ("certificate", certificate("node", &[]), "token login catalog pull", 403),
+        ("group", certificate("host", &["builders"]), "token login catalog pull push", 403),
+        ("robot certificate", certificate("robot+ci", &[]), "token login catalog", 403),
+        ("local names", certificate("root", &["developers"]), "token login catalog", 403),
+        ("token without its certificate", token(&certificate("node", &[])), "login catalog", 401),
     ];
     check(&root, true, &rows);
 }

@@ -2,11 +2,10 @@
 
 use actix_web::http::StatusCode;
 use actix_web::http::header::{HOST, RETRY_AFTER, WWW_AUTHENTICATE, X_FORWARDED_PROTO};
-use actix_web::{HttpMessage, HttpRequest, HttpResponse};
+use actix_web::{HttpMessage, HttpRequest, HttpResponse, ResponseError};
 use roadstead_proto::ErrorCode;
 use serde_json::{Value, json};
 
-use crate::auth::robots::SECRET_PREFIX;
 use crate::auth::{AuthError, Challenge, Credentials, Denied, Principal, Requirement, SERVICE};
 use crate::config::Action;
 use crate::error::RegistryError;
@@ -23,25 +22,11 @@ pub(crate) fn refuse(
     error: AuthError,
 ) -> Result<HttpResponse, RegistryError> {
     use AuthError as E;
-    let (status, code) = match error {
-        E::Registry(error) => return Err(error),
-        E::Required
-        | E::InvalidCredentials
-        | E::RobotExpired
-        | E::InvalidToken(_)
-        | E::InsufficientScope => (StatusCode::UNAUTHORIZED, ErrorCode::Unauthorized),
-        E::Forbidden { .. } => (StatusCode::FORBIDDEN, ErrorCode::Denied),
-        E::Backoff(_) | E::RateLimited(_) => {
-            (StatusCode::TOO_MANY_REQUESTS, ErrorCode::TooManyRequests)
-        }
-        E::BadRequest(_) => (StatusCode::BAD_REQUEST, ErrorCode::Unsupported),
-    };
-    shared.guard.refusals.count(&error);
-    if code == ErrorCode::Denied
-        || code == ErrorCode::Unauthorized && *credentials != Credentials::None
-    {
-        log(shared, request, credentials, requirement, &error);
+    if let E::Registry(error) = error {
+        return Err(error);
     }
+    let (status, code) = classify(&error);
+    record(shared, request, credentials, requirement, &error);
     let needed = needed(requirement);
     let mut response = HttpResponse::build(status);
     if let E::Backoff(delay) | E::RateLimited(delay) = error {
@@ -55,6 +40,44 @@ pub(crate) fn refuse(
     let error =
         json!({ "code": code.as_str(), "message": error.to_string(), "detail": detail(&needed) });
     Ok(response.json(json!({ "errors": [error] })))
+}
+
+pub(crate) fn status(error: &AuthError) -> StatusCode {
+    classify(error).0
+}
+
+fn classify(error: &AuthError) -> (StatusCode, ErrorCode) {
+    use AuthError as E;
+    match error {
+        E::Registry(error) => (error.status_code(), ErrorCode::Unavailable),
+        E::Required
+        | E::InvalidCredentials
+        | E::RobotExpired
+        | E::InvalidToken(_)
+        | E::InsufficientScope => (StatusCode::UNAUTHORIZED, ErrorCode::Unauthorized),
+        E::Forbidden { .. } => (StatusCode::FORBIDDEN, ErrorCode::Denied),
+        E::Backoff(_) | E::RateLimited(_) => {
+            (StatusCode::TOO_MANY_REQUESTS, ErrorCode::TooManyRequests)
+        }
+        E::BadRequest(_) => (StatusCode::BAD_REQUEST, ErrorCode::Unsupported),
+    }
+}
+
+/// Counts a refusal, and logs it unless it is the challenge that starts every login.
+pub(crate) fn record(
+    shared: &Shared,
+    request: &HttpRequest,
+    credentials: &Credentials<'_>,
+    requirement: &Requirement<'_>,
+    error: &AuthError,
+) {
+    let (_, code) = classify(error);
+    shared.guard.refusals.count(error);
+    if code == ErrorCode::Denied
+        || code == ErrorCode::Unauthorized && *credentials != Credentials::None
+    {
+        log(shared, request, credentials, requirement, error);
+    }
 }
 
 fn needed<'a>(requirement: &'a Requirement<'_>) -> Vec<Needed<'a>> {
@@ -149,13 +172,20 @@ fn log(
     };
     let client = shared.guard.client(request).0;
     let mut extensions = request.extensions_mut();
-    // A misconfigured job may swap its user name and secret.
+    let authenticator = shared.guard.authenticator.as_ref();
     let claimed = credentials
         .user()
-        .filter(|name| !name.contains(SECRET_PREFIX));
-    let user = extensions.get().and_then(Principal::name).or(claimed);
+        .and_then(|name| authenticator?.recognize(name));
+    let user = extensions.get().and_then(Principal::name);
     let denied = Denied {
-        user: user.map(str::to_owned),
+        user: claimed
+            .filter(|_| {
+                matches!(
+                    error,
+                    AuthError::InvalidCredentials | AuthError::RobotExpired
+                )
+            })
+            .or(user.map(str::to_owned)),
         action,
         repository,
         reason: error.to_string(),

@@ -78,11 +78,16 @@ impl Locations {
 
     /// The URL of the token endpoint. Clients require an absolute one, even with `relativeurls`.
     pub(crate) fn token(&self, request: &HttpRequest) -> String {
+        self.external(request, "v2/token")
+    }
+
+    /// The absolute URL of a path below the prefix, even with `relativeurls`.
+    pub(crate) fn external(&self, request: &HttpRequest, below: &str) -> String {
         let locations = Self {
             is_relative: false,
             ..self.clone()
         };
-        locations.absolute(request, "v2/token")
+        locations.absolute(request, below)
     }
 
     /// The URL of a path below the prefix.

@@ -1,0 +1,269 @@
+//! Browser sessions and personal tokens. Both are random secrets whose hashes are replicated in
+//! their user's account, so every node can check and revoke them.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use aws_lc_rs::constant_time::verify_slices_are_equal;
+use bytes::Bytes;
+use data_encoding::BASE64URL_NOPAD;
+use roadstead_cluster::metadata::accounts;
+use roadstead_cluster::metadata::limits::{ACCOUNT_TOKENS_MAX, ACCOUNTS_MAX};
+use roadstead_cluster::{Error, Metadata, milliseconds, unix_ms};
+use roadstead_proto::rpc::metadata::ChangeAccount;
+use roadstead_proto::rpc::metadata::change_account::{Change, CreateToken, SignIn};
+use roadstead_proto::rpc::metadata::command::Action;
+use roadstead_proto::rpc::metadata::refusal::Reason;
+use roadstead_proto::rpc::state::{Account, Credential};
+use sha2::{Digest, Sha256};
+
+use super::User;
+use super::limits::TOKEN_DESCRIPTION_CHARS_MAX;
+use super::secret::random;
+use super::users::Users;
+use crate::error::{RegistryError, outcome};
+
+const SECRET_BYTES: usize = 32;
+
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Kind {
+    Session,
+    PersonalToken,
+}
+
+impl Kind {
+    /// Lets secret scanners recognize a secret.
+    fn prefix(self) -> &'static str {
+        match self {
+            Self::Session => "rss_",
+            Self::PersonalToken => "rsp_",
+        }
+    }
+
+    /// A new secret and its record. The secret ends with the user name, which locates the record.
+    fn generate(
+        self,
+        user: &str,
+        description: &str,
+        lifetime: Duration,
+    ) -> Result<(String, Credential), RegistryError> {
+        let owner = BASE64URL_NOPAD.encode(user.as_bytes());
+        let secret = format!("{}{}{owner}", self.prefix(), random::<SECRET_BYTES>()?);
+        let now = unix_ms();
+        let credential = Credential {
+            id: random::<8>()?,
+            description: description.to_owned(),
+            secret_hash: Bytes::copy_from_slice(&Sha256::digest(&secret)),
+            created_at_unix_ms: now,
+            expires_at_unix_ms: now.saturating_add(milliseconds(lifetime)),
+        };
+        Ok((secret, credential))
+    }
+
+    /// The unverified user name in a secret, or `None` if it is not a secret of this kind.
+    pub(crate) fn owner(self, secret: &[u8]) -> Option<String> {
+        let encoded = secret
+            .strip_prefix(self.prefix().as_bytes())?
+            .get(2 * SECRET_BYTES..)?;
+        String::from_utf8(BASE64URL_NOPAD.decode(encoded).ok()?).ok()
+    }
+}
+
+pub(crate) fn is_expired(credential: &Credential) -> bool {
+    credential.expires_at_unix_ms <= unix_ms()
+}
+
+/// A user who presented a valid session or personal token.
+#[derive(Debug, Clone)]
+pub(crate) struct Holder {
+    pub(crate) user: Arc<User>,
+    pub(super) credential_id: String,
+}
+
+/// Why an account was not changed. The messages are shown to the user.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum AccountError {
+    #[error(
+        "another account at the identity provider already uses this name; an administrator can free it with `roadstead user forget`"
+    )]
+    NameTaken,
+    #[error(
+        "the limit of {ACCOUNTS_MAX} users is reached; an administrator can remove some with `roadstead user forget`"
+    )]
+    TooManyUsers,
+    #[error("you belong to too many groups; an administrator must filter them")]
+    TooManyGroups,
+    #[error("you already have {ACCOUNT_TOKENS_MAX} tokens; revoke one first")]
+    TooManyTokens,
+    #[error("the description must be one line of 1 to {TOKEN_DESCRIPTION_CHARS_MAX} characters")]
+    Description,
+    #[error("the lifetime is missing or longer than this registry allows")]
+    Lifetime,
+    #[error("the token or session no longer exists")]
+    Unknown,
+    #[error(transparent)]
+    FeatureLevel(Error),
+    #[error(transparent)]
+    Registry(#[from] RegistryError),
+}
+
+pub(crate) struct Accounts {
+    pub(crate) users: Arc<Users>,
+    metadata: Metadata,
+    local_after: Duration,
+}
+
+impl Accounts {
+    pub(super) fn new(users: Arc<Users>, metadata: Metadata, local_after: Duration) -> Self {
+        Self {
+            users,
+            metadata,
+            local_after,
+        }
+    }
+
+    /// `None` if the secret is wrong, expired or revoked, or if its user no longer exists.
+    pub(crate) async fn by_secret(
+        &self,
+        kind: Kind,
+        secret: &[u8],
+    ) -> Result<Option<Holder>, RegistryError> {
+        let Some(name) = kind.owner(secret) else {
+            return Ok(None);
+        };
+        let hash = Sha256::digest(secret);
+        self.find(kind, &name, |it| {
+            verify_slices_are_equal(&it.secret_hash, &hash).is_ok()
+        })
+        .await
+    }
+
+    pub(super) async fn by_token_id(
+        &self,
+        name: &str,
+        id: &str,
+    ) -> Result<Option<Holder>, RegistryError> {
+        self.find(Kind::PersonalToken, name, |it| it.id == id).await
+    }
+
+    async fn find(
+        &self,
+        kind: Kind,
+        name: &str,
+        matches: impl Fn(&Credential) -> bool,
+    ) -> Result<Option<Holder>, RegistryError> {
+        let account = self.account(name).await?;
+        let credentials = match kind {
+            Kind::Session => &account.sessions,
+            Kind::PersonalToken => &account.tokens,
+        };
+        let Some(credential) = credentials.iter().find(|it| matches(it) && !is_expired(it)) else {
+            return Ok(None);
+        };
+        let credential_id = credential.id.clone();
+        let user = self.users.by_account(name, account).await?;
+        Ok(user.map(|user| Holder {
+            user,
+            credential_id,
+        }))
+    }
+
+    /// Linearizable while there is a quorum, so a revocation applies to the next request.
+    async fn account(&self, name: &str) -> Result<Account, RegistryError> {
+        let seen = self
+            .metadata
+            .read_settled(self.local_after, |view| accounts::get(view, name));
+        let seen = Box::pin(seen).await.map_err(RegistryError::metadata)?;
+        Ok(seen.found.unwrap_or_default())
+    }
+
+    /// Starts a session and returns its secret. `subject` is empty except for OpenID Connect.
+    pub(crate) async fn sign_in(
+        &self,
+        user: &User,
+        subject: String,
+    ) -> Result<String, AccountError> {
+        let (secret, session) =
+            Kind::Session.generate(&user.name, "", self.users.session_lifetime)?;
+        let sign_in = SignIn {
+            subject,
+            groups: user.groups.clone(),
+            session: Some(session),
+        };
+        self.change(user, Change::SignIn(sign_in)).await?;
+        Ok(secret)
+    }
+
+    pub(crate) async fn sign_out(&self, session: &Holder) -> Result<(), AccountError> {
+        self.change(
+            &session.user,
+            Change::SignOut(session.credential_id.clone()),
+        )
+        .await
+    }
+
+    /// The user's personal tokens, newest first.
+    pub(crate) async fn tokens(&self, session: &Holder) -> Result<Vec<Credential>, RegistryError> {
+        Ok(self.account(&session.user.name).await?.tokens)
+    }
+
+    /// Creates a personal token and returns its secret.
+    pub(crate) async fn create_token(
+        &self,
+        session: &Holder,
+        description: &str,
+        lifetime: Duration,
+    ) -> Result<String, AccountError> {
+        if !(1..=TOKEN_DESCRIPTION_CHARS_MAX).contains(&description.chars().count())
+            || description.contains(char::is_control)
+        {
+            return Err(AccountError::Description);
+        }
+        if lifetime.is_zero() || lifetime > self.users.personal_token_lifetime {
+            return Err(AccountError::Lifetime);
+        }
+        let (secret, token) =
+            Kind::PersonalToken.generate(&session.user.name, description, lifetime)?;
+        let create = CreateToken {
+            session_id: session.credential_id.clone(),
+            token: Some(token),
+        };
+        self.change(&session.user, Change::CreateToken(create))
+            .await?;
+        Ok(secret)
+    }
+
+    pub(crate) async fn revoke_token(
+        &self,
+        session: &Holder,
+        id: &str,
+    ) -> Result<(), AccountError> {
+        self.change(&session.user, Change::RevokeToken(id.to_owned()))
+            .await
+    }
+
+    async fn change(&self, user: &User, change: Change) -> Result<(), AccountError> {
+        let is_sign_in = matches!(change, Change::SignIn(_));
+        let action = Action::ChangeAccount(ChangeAccount {
+            user: user.name.clone(),
+            change: Some(change),
+        });
+        let response =
+            Box::pin(self.metadata.propose(action))
+                .await
+                .map_err(|error| match error {
+                    Error::FeatureLevel { .. } => AccountError::FeatureLevel(error),
+                    _ => RegistryError::metadata(error).into(),
+                })?;
+        outcome(response)
+            .map(drop)
+            .map_err(|refused| match refused.reason {
+                Reason::IdentityMismatch => AccountError::NameTaken,
+                Reason::Invalid if is_sign_in => AccountError::TooManyGroups,
+                Reason::LimitExceeded if is_sign_in => AccountError::TooManyUsers,
+                Reason::LimitExceeded => AccountError::TooManyTokens,
+                Reason::CredentialUnknown | Reason::Invalid => AccountError::Unknown,
+                _ => refused.other().into(),
+            })
+    }
+}

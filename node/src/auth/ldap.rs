@@ -1,0 +1,147 @@
+//! `auth.ldap`: users and groups of a directory, with cached results and back-off.
+
+mod server;
+
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use self::server::Server;
+use super::backoff::Backoff;
+use super::cache::{Cache, Fingerprint, fingerprint};
+use super::limits::{FAILURES_PER_ADDRESS, FAILURES_PER_USER};
+use super::{AuthError, ClientAddress, User};
+use crate::config::sign_in::Ldap;
+use crate::error::RegistryError;
+
+/// Names are looked up and cached in lower case, because directories ignore case.
+pub(super) struct Directory {
+    server: Server,
+    ttl: Duration,
+    /// Users who exist, or existed and are now `None`. Made-up names are not stored.
+    users: Cache<String, (Instant, Option<Arc<User>>)>,
+    accepted: Cache<Fingerprint, Instant>,
+    /// Keeps a client that retries an outdated password from locking the directory account.
+    rejected: Cache<Fingerprint, Instant>,
+    by_user: Backoff<(IpAddr, String)>,
+    by_unknown_user: Backoff<(IpAddr, String)>,
+    by_address: Backoff<IpAddr>,
+}
+
+impl Directory {
+    pub(super) fn load(config: &Ldap) -> Result<Self, String> {
+        Ok(Self {
+            server: Server::load(config).map_err(|error| format!("auth.ldap: {error}"))?,
+            ttl: config.cache_ttl,
+            users: Cache::default(),
+            accepted: Cache::default(),
+            rejected: Cache::default(),
+            by_user: Backoff::new(FAILURES_PER_USER),
+            by_unknown_user: Backoff::new(FAILURES_PER_USER),
+            by_address: Backoff::new(FAILURES_PER_ADDRESS),
+        })
+    }
+
+    /// The user as last seen, however long ago. Not for access decisions.
+    pub(super) fn last_seen(&self, name: &str) -> Option<Arc<User>> {
+        self.users.lock().get(&name.to_lowercase())?.1.clone()
+    }
+
+    /// A user who has authenticated earlier, if the entry still exists and matches the filter.
+    pub(super) async fn user(&self, name: &str) -> Result<Option<Arc<User>>, RegistryError> {
+        if let Some(user) = self.cached_user(name) {
+            return Ok(user);
+        }
+        let _slot = self.server.slot().await?;
+        if let Some(user) = self.cached_user(name) {
+            return Ok(user);
+        }
+        let started = Instant::now();
+        let user = self
+            .server
+            .look_up(name, None)
+            .await?
+            .map(|found| found.user);
+        self.users
+            .lock()
+            .put(name.to_owned(), (started, user.clone()));
+        Ok(user)
+    }
+
+    pub(super) async fn verify(
+        &self,
+        name: &str,
+        password: &[u8],
+        client: ClientAddress,
+    ) -> Result<Arc<User>, AuthError> {
+        // A bind with an empty password is anonymous, and succeeds on many servers (RFC 4513).
+        let password = str::from_utf8(password)
+            .ok()
+            .filter(|text| !text.is_empty() && !text.contains('\0'));
+        let password = password.ok_or(AuthError::InvalidCredentials)?;
+        let name = name.to_lowercase();
+        let guess = fingerprint(&name, password.as_bytes());
+        let key = (client.network(), name.clone());
+        let backoff = match self.last_seen(&name) {
+            Some(_) => &self.by_user,
+            None => &self.by_unknown_user,
+        };
+        backoff.check(&key, guess, Instant::now())?;
+        if let Some(user) = self.cached_login(&name, &guess) {
+            return user.ok_or(AuthError::InvalidCredentials);
+        }
+        // Before the bind, so that concurrent and abandoned guesses count.
+        backoff.record(key.clone(), guess, Instant::now());
+        let user = self.bind(&name, password, guess, key.0).await?;
+        backoff.clear(&key);
+        Ok(user)
+    }
+
+    async fn bind(
+        &self,
+        name: &str,
+        password: &str,
+        guess: Fingerprint,
+        network: IpAddr,
+    ) -> Result<Arc<User>, AuthError> {
+        let _slot = self.server.slot().await?;
+        if let Some(user) = self.cached_login(name, &guess) {
+            return user.ok_or(AuthError::InvalidCredentials);
+        }
+        let started = Instant::now();
+        if !self.accepted.lock().contains(&guess) {
+            self.by_address.check(&network, guess, started)?;
+        }
+        if let Some(found) = self.server.look_up(name, Some(password)).await? {
+            let entry = (started, Some(Arc::clone(&found.user)));
+            self.users.lock().put(name.to_owned(), entry);
+            if found.is_authenticated {
+                self.accepted.lock().put(guess, started);
+                return Ok(found.user);
+            }
+        }
+        self.accepted.lock().pop(&guess);
+        self.rejected.lock().put(guess, started);
+        self.by_address.record(network, guess, Instant::now());
+        Err(AuthError::InvalidCredentials)
+    }
+
+    fn cached_user(&self, name: &str) -> Option<Option<Arc<User>>> {
+        let (at, user) = self.users.lock().get(name).cloned()?;
+        (at.elapsed() < self.ttl).then_some(user)
+    }
+
+    fn cached_login(&self, name: &str, guess: &Fingerprint) -> Option<Option<Arc<User>>> {
+        let is_in = |cache: &Cache<Fingerprint, Instant>| {
+            cache
+                .lock()
+                .get(guess)
+                .is_some_and(|at| at.elapsed() < self.ttl)
+        };
+        if is_in(&self.accepted) {
+            self.cached_user(name)
+        } else {
+            is_in(&self.rejected).then_some(None)
+        }
+    }
+}

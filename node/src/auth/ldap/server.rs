@@ -1,0 +1,206 @@
+//! The LDAP protocol: one connection per lookup, which searches and then binds as the user.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use ldap3::{
+    Ldap, LdapConnAsync, LdapConnSettings, LdapError, LdapResult, Scope, SearchEntry, SearchOptions,
+};
+use rustls::crypto::aws_lc_rs::default_provider;
+use rustls::pki_types::CertificateDer;
+use rustls::pki_types::pem::PemObject;
+use rustls::{ClientConfig, RootCertStore};
+use tokio::sync::{Semaphore, SemaphorePermit};
+use tokio::time::timeout;
+
+use crate::auth::limits::{LDAP_CONNECTIONS_MAX, LDAP_ENTRIES_MAX, SOURCE_TIMEOUT};
+use crate::auth::text::decode;
+use crate::auth::{User, secret};
+use crate::config::sign_in::{self, Namespace};
+use crate::error::{RegistryError, Source};
+use crate::net::reload::Reloading;
+
+/// Result codes for a wrong password, or a locked or disabled account: constraintViolation,
+/// inappropriateAuthentication, invalidCredentials, insufficientAccessRights, unwillingToPerform.
+const BIND_REFUSED: [u32; 5] = [19, 48, 49, 50, 53];
+
+pub(super) struct Server {
+    config: sign_in::Ldap,
+    tls: Arc<ClientConfig>,
+    bind: Option<(String, Reloading<String>)>,
+    slots: Semaphore,
+}
+
+pub(super) struct Found {
+    pub(super) user: Arc<User>,
+    pub(super) is_authenticated: bool,
+}
+
+impl Server {
+    pub(super) fn load(config: &sign_in::Ldap) -> Result<Self, Source> {
+        let mut roots = RootCertStore::empty();
+        roots.add_parsable_certificates(match &config.ca {
+            Some(path) => {
+                authorities(path).map_err(|error| format!("{}: {error}", path.display()))?
+            }
+            None => rustls_native_certs::load_native_certs().certs,
+        });
+        let tls = ClientConfig::builder_with_provider(default_provider().into())
+            .with_safe_default_protocol_versions()?
+            .with_root_certificates(roots)
+            .with_no_client_auth();
+        let bind = match &config.bind {
+            Some((dn, password)) => Some((
+                dn.clone(),
+                secret::load("auth.ldap.bindpassword", password)?,
+            )),
+            None => None,
+        };
+        Ok(Self {
+            config: config.clone(),
+            tls: Arc::new(tls),
+            bind,
+            slots: Semaphore::new(LDAP_CONNECTIONS_MAX),
+        })
+    }
+
+    /// Waits for a turn to call [`look_up`](Self::look_up).
+    pub(super) async fn slot(&self) -> Result<SemaphorePermit<'_>, RegistryError> {
+        match timeout(SOURCE_TIMEOUT, self.slots.acquire()).await {
+            Ok(Ok(slot)) => Ok(slot),
+            _ => Err(unavailable("all connections are busy".into())),
+        }
+    }
+
+    /// Finds the user with this lower-case name, and checks the password if there is one.
+    pub(super) async fn look_up(
+        &self,
+        name: &str,
+        password: Option<&str>,
+    ) -> Result<Option<Found>, RegistryError> {
+        let work = async {
+            let mut connection = self.connect().await?;
+            let found = self.find(&mut connection, name, password).await;
+            // The result stands even if the server has already closed the connection.
+            let _ = connection.unbind().await;
+            found
+        };
+        let result = timeout(SOURCE_TIMEOUT, Box::pin(work)).await;
+        result
+            .unwrap_or_else(|_| Err("the request timed out".into()))
+            .map_err(unavailable)
+    }
+
+    async fn connect(&self) -> Result<Ldap, Source> {
+        let url = &self.config.url;
+        let settings = LdapConnSettings::new()
+            .set_config(Arc::clone(&self.tls))
+            .set_starttls(self.config.starttls);
+        let connected = LdapConnAsync::with_settings(settings, url).await;
+        let (driver, mut connection) =
+            connected.map_err(|error| format!("cannot connect to {url}: {error}"))?;
+        // Ends when the connection is dropped.
+        tokio::spawn(driver.drive());
+        if let Some((dn, password)) = &self.bind {
+            let bound = connection.simple_bind(dn, &password.get()).await;
+            bound
+                .and_then(LdapResult::success)
+                .map_err(|error| format!("cannot bind as {dn}: {error}"))?;
+        }
+        Ok(connection)
+    }
+
+    async fn find(
+        &self,
+        connection: &mut Ldap,
+        name: &str,
+        password: Option<&str>,
+    ) -> Result<Option<Found>, Source> {
+        let config = &self.config;
+        let filter = config.filter_for_user(name);
+        let entries = search(
+            connection,
+            &config.user_base,
+            &filter,
+            &config.username_attribute,
+        )
+        .await?;
+        let entry = match &entries[..] {
+            [] => return Ok(None),
+            [entry] => entry,
+            [first, second, ..] => {
+                tracing::warn!(
+                    first = first.dn,
+                    second = second.dn,
+                    "LDAP entries share a user name; refusing both"
+                );
+                return Ok(None);
+            }
+        };
+        // Servers also ignore spaces and Unicode forms. Each such spelling would be another
+        // identity with its own allowance of guesses.
+        let Some(spelling) = values(entry).find(|value| value.to_lowercase() == name) else {
+            return Ok(None);
+        };
+        let mut groups = Vec::new();
+        if let Some(base) = &config.group_base {
+            let filter = config.filter_for_groups(&entry.dn, spelling);
+            groups = search(connection, base, &filter, &config.group_name_attribute).await?;
+        }
+        let is_authenticated = match password {
+            Some(password) => match connection.simple_bind(&entry.dn, password).await? {
+                result if result.rc == 0 => true,
+                result if BIND_REFUSED.contains(&result.rc) => false,
+                result => return Err(format!("cannot bind as {}: {result}", entry.dn).into()),
+            },
+            None => false,
+        };
+        let user = User::qualified(
+            &Namespace::Ldap.qualify(""),
+            name,
+            groups.iter().flat_map(values),
+        );
+        Ok(user.map(|user| Found {
+            user,
+            is_authenticated,
+        }))
+    }
+}
+
+async fn search(
+    connection: &mut Ldap,
+    base: &str,
+    filter: &str,
+    attribute: &str,
+) -> Result<Vec<SearchEntry>, String> {
+    let failed = |error: LdapError| format!("cannot search {base}: {error}");
+    let result = connection
+        .with_search_options(SearchOptions::new().sizelimit(LDAP_ENTRIES_MAX))
+        .search(base, Scope::Subtree, filter, vec![attribute])
+        .await;
+    let (entries, _) = result.map_err(failed)?.success().map_err(failed)?;
+    Ok(entries.into_iter().map(SearchEntry::construct).collect())
+}
+
+/// The values of the one requested attribute, however the server spells its name.
+fn values(entry: &SearchEntry) -> impl Iterator<Item = &String> {
+    entry.attrs.values().flatten()
+}
+
+fn authorities(path: &Path) -> Result<Vec<CertificateDer<'static>>, Source> {
+    let pem = decode(&std::fs::read(path)?);
+    let pem = pem.lines().map(str::trim).collect::<Vec<_>>().join("\n");
+    let certificates: Vec<_> =
+        CertificateDer::pem_slice_iter(pem.as_bytes()).collect::<Result<_, _>>()?;
+    if certificates.is_empty() {
+        return Err("contains no PEM certificate".into());
+    }
+    Ok(certificates)
+}
+
+fn unavailable(source: Source) -> RegistryError {
+    RegistryError::Unavailable {
+        what: "the LDAP server",
+        source,
+    }
+}

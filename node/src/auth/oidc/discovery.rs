@@ -1,0 +1,176 @@
+//! Fetches and caches an issuer's endpoints and keys. Nothing is fetched at startup, so the
+//! registry starts while an issuer is down.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use arc_swap::ArcSwapOption;
+use reqwest::{Client, RequestBuilder};
+use serde::Deserialize;
+use serde_json::Value;
+use tokio::sync::Mutex;
+use url::Url;
+
+use super::keys::Keys;
+use crate::auth::AuthError;
+use crate::auth::limits::{
+    DISCOVERY_AGE_MAX, DISCOVERY_REFRESH, DISCOVERY_RETRY, PROVIDER_RESPONSE_BYTES_MAX,
+    SOURCE_TIMEOUT,
+};
+use crate::auth::token::UNTRUSTED;
+use crate::config::sign_in::{Provider, is_protected};
+use crate::error::{RegistryError, Source, with_causes};
+use crate::net::outbound;
+
+/// The discovery document. Issuers of workload tokens publish only the first two fields.
+#[derive(Deserialize)]
+pub(super) struct Document {
+    issuer: String,
+    jwks_uri: String,
+    pub(super) authorization_endpoint: Option<String>,
+    pub(super) token_endpoint: Option<String>,
+    pub(super) userinfo_endpoint: Option<String>,
+    pub(super) token_endpoint_auth_methods_supported: Option<Vec<String>>,
+}
+
+pub(super) struct Discovered {
+    pub(super) document: Document,
+    keys: Keys,
+    at: Instant,
+}
+
+pub(super) struct Discovery {
+    pub(super) provider: Provider,
+    pub(super) client: Client,
+    latest: ArcSwapOption<Discovered>,
+    /// When the last fetch ended. Locked during a fetch.
+    attempted_at: Mutex<Option<Instant>>,
+}
+
+impl Discovery {
+    pub(super) fn new(provider: &Provider) -> Result<Self, String> {
+        let url = Url::parse(&provider.issuer).map_err(|error| error.to_string())?;
+        let client = outbound::client(&url, provider.ca.as_deref(), |builder| {
+            // A code can be redeemed only once, so a request must not fail on a stale connection.
+            builder.timeout(SOURCE_TIMEOUT).pool_max_idle_per_host(0)
+        });
+        Ok(Self {
+            provider: provider.clone(),
+            client: client.map_err(|error| with_causes(&error))?,
+            latest: ArcSwapOption::empty(),
+            attempted_at: Mutex::default(),
+        })
+    }
+
+    pub(super) async fn verify(&self, token: &str) -> Result<Value, AuthError> {
+        if let Some(claims) = self.current().await?.keys.verify(&self.provider, token)? {
+            return Ok(claims);
+        }
+        // The issuer may have rotated its keys.
+        self.refresh()
+            .await?
+            .keys
+            .verify(&self.provider, token)?
+            .ok_or(UNTRUSTED)
+    }
+
+    pub(super) async fn current(&self) -> Result<Arc<Discovered>, RegistryError> {
+        let is_refreshing = self.attempted_at.try_lock().is_err();
+        let age = if is_refreshing {
+            DISCOVERY_AGE_MAX
+        } else {
+            DISCOVERY_REFRESH
+        };
+        match self.younger_than(age) {
+            Some(discovered) => Ok(discovered),
+            None => self.refresh().await,
+        }
+    }
+
+    fn younger_than(&self, age: Duration) -> Option<Arc<Discovered>> {
+        self.latest
+            .load_full()
+            .filter(|latest| latest.at.elapsed() < age)
+    }
+
+    async fn refresh(&self) -> Result<Arc<Discovered>, RegistryError> {
+        let issuer = &self.provider.issuer;
+        let mut attempted_at = self.attempted_at.lock().await;
+        if attempted_at.is_none_or(|at| at.elapsed() >= DISCOVERY_RETRY) {
+            match self.discover().await {
+                Ok(discovered) => self.latest.store(Some(Arc::new(discovered))),
+                Err(error) => tracing::warn!(%issuer, %error, "OpenID Connect discovery failed"),
+            }
+            *attempted_at = Some(Instant::now());
+        }
+        self.younger_than(DISCOVERY_AGE_MAX)
+            .ok_or_else(|| unavailable(format!("discovery of {issuer} failed").into()))
+    }
+
+    async fn discover(&self) -> Result<Discovered, Source> {
+        let base = self.provider.issuer.trim_end_matches('/');
+        let request = self
+            .client
+            .get(format!("{base}/.well-known/openid-configuration"));
+        let document: Document = serde_json::from_value(fetch(request).await?)?;
+        if document.issuer != self.provider.issuer {
+            return Err(format!(
+                "the provider's issuer is {:?}; configure exactly that",
+                document.issuer
+            )
+            .into());
+        }
+        let set = fetch(self.client.get(endpoint(Some(&document.jwks_uri))?)).await?;
+        Ok(Discovered {
+            document,
+            keys: Keys::parse(&set)?,
+            at: Instant::now(),
+        })
+    }
+}
+
+/// Checks a URL of the discovery document.
+pub(super) fn endpoint(url: Option<&String>) -> Result<Url, Source> {
+    match url {
+        Some(url) if is_protected(url) => Ok(Url::parse(url)?),
+        Some(url) => Err(format!("the endpoint {url:?} is not an https URL").into()),
+        None => Err("the provider does not support the authorization code flow".into()),
+    }
+}
+
+/// A response with an error status. Its description is dropped, because it can quote a secret.
+#[derive(Debug, thiserror::Error)]
+#[error("the provider responded with {status} {code:.64}")]
+pub(super) struct Rejected {
+    status: reqwest::StatusCode,
+    /// The OAuth error code, if any.
+    pub(super) code: String,
+}
+
+/// Sends a request and reads a JSON response of bounded size.
+pub(super) async fn fetch(request: RequestBuilder) -> Result<Value, Source> {
+    let mut response = request.send().await.map_err(outbound::describe)?;
+    let mut body = Vec::new();
+    while let Some(chunk) = response.chunk().await.map_err(outbound::describe)? {
+        body.extend_from_slice(&chunk);
+        if body.len() > PROVIDER_RESPONSE_BYTES_MAX {
+            return Err(format!("the response exceeds {PROVIDER_RESPONSE_BYTES_MAX} bytes").into());
+        }
+    }
+    let (status, json) = (response.status(), serde_json::from_slice::<Value>(&body));
+    if !status.is_success() {
+        let code = json.unwrap_or_default()["error"]
+            .as_str()
+            .unwrap_or_default()
+            .to_owned();
+        return Err(Rejected { status, code }.into());
+    }
+    json.map_err(|_| "the response is not JSON".into())
+}
+
+pub(super) fn unavailable(source: Source) -> RegistryError {
+    RegistryError::Unavailable {
+        what: "the OpenID Connect provider",
+        source,
+    }
+}

@@ -1,0 +1,187 @@
+//! `auth.oidc`: the authorization code flow with PKCE.
+//!
+//! The state, nonce and code verifier are all derived from one random seed that the browser keeps
+//! in a cookie. Any node can therefore finish the flow, and starting one stores nothing.
+
+use std::sync::Arc;
+
+use aws_lc_rs::constant_time::verify_slices_are_equal;
+use data_encoding::BASE64URL_NOPAD;
+use serde_json::Value;
+use sha2::{Digest, Sha256};
+use tokio::sync::Semaphore;
+use url::Url;
+use url::form_urlencoded::byte_serialize;
+
+use super::claims;
+use super::discovery::{Discovery, Document, Rejected, endpoint, fetch, unavailable};
+use crate::auth::limits::OIDC_EXCHANGES_MAX;
+use crate::auth::secret::{self, derive};
+use crate::auth::{AuthError, User};
+use crate::config::sign_in;
+use crate::error::{RegistryError, Source};
+use crate::net::reload::Reloading;
+
+pub(crate) struct Oidc {
+    pub(crate) display_name: String,
+    scope: String,
+    client_secret: Option<Reloading<String>>,
+    discovery: Discovery,
+    exchanges: Semaphore,
+}
+
+impl Oidc {
+    pub(crate) fn load(config: &sign_in::Oidc) -> Result<Self, String> {
+        let named = |error: String| format!("auth.oidc: {error}");
+        let client_secret = config
+            .client_secret
+            .as_ref()
+            .map(|source| secret::load("auth.oidc.clientsecret", source));
+        Ok(Self {
+            display_name: config.display_name.clone(),
+            scope: config.scope.clone(),
+            client_secret: client_secret.transpose().map_err(named)?,
+            discovery: Discovery::new(&config.provider).map_err(named)?,
+            exchanges: Semaphore::new(OIDC_EXCHANGES_MAX),
+        })
+    }
+
+    /// Where to send the browser.
+    pub(crate) async fn start(&self, seed: &str, redirect_uri: &str) -> Result<Url, RegistryError> {
+        let discovered = self.discovery.current().await?;
+        let mut url =
+            endpoint(discovered.document.authorization_endpoint.as_ref()).map_err(unavailable)?;
+        let challenge = BASE64URL_NOPAD.encode(&Sha256::digest(derive(seed, "verifier")));
+        url.query_pairs_mut()
+            .append_pair("response_type", "code")
+            .append_pair("client_id", &self.discovery.provider.audience)
+            .append_pair("redirect_uri", redirect_uri)
+            .append_pair("scope", &self.scope)
+            .append_pair("state", &derive(seed, "state"))
+            .append_pair("nonce", &derive(seed, "nonce"))
+            .append_pair("code_challenge", &challenge)
+            .append_pair("code_challenge_method", "S256");
+        Ok(url)
+    }
+
+    /// Whether a callback belongs to the flow that started with `seed`.
+    pub(crate) fn is_state_of(seed: &str, state: &str) -> bool {
+        verify_slices_are_equal(derive(seed, "state").as_bytes(), state.as_bytes()).is_ok()
+    }
+
+    /// Redeems a code. Returns the user and their permanent identifier, `ISSUER#SUB`.
+    pub(crate) async fn finish(
+        &self,
+        seed: &str,
+        redirect_uri: &str,
+        code: &str,
+    ) -> Result<(Arc<User>, String), AuthError> {
+        let _slot = self
+            .exchanges
+            .try_acquire()
+            .map_err(|_| RegistryError::TooMany("sign-ins"))?;
+        let discovered = self.discovery.current().await?;
+        let (provider, document) = (&self.discovery.provider, &discovered.document);
+        let tokens = self.redeem(document, seed, redirect_uri, code).await;
+        let tokens = tokens.map_err(|error| match error.downcast_ref::<Rejected>() {
+            Some(rejected) if rejected.code == "invalid_grant" => {
+                AuthError::InvalidToken("the provider refused the authorization code")
+            }
+            _ => unavailable(error).into(),
+        })?;
+        let id_token = tokens["id_token"].as_str().unwrap_or_default();
+        let mut claims = self.discovery.verify(id_token).await?;
+        if claims["nonce"] != derive(seed, "nonce") {
+            return Err(AuthError::InvalidToken("wrong nonce"));
+        }
+        if claims
+            .get("azp")
+            .is_some_and(|party| *party != provider.audience)
+        {
+            return Err(AuthError::InvalidToken("issued to another client"));
+        }
+        let subject = match claims["sub"].as_str() {
+            None | Some("") => return Err(AuthError::InvalidToken("no subject")),
+            Some(subject) => format!("{}#{subject}", provider.issuer),
+        };
+        let is_complete = claims::user(provider, &claims).is_ok_and(|user| !user.groups.is_empty());
+        if !is_complete
+            && document.userinfo_endpoint.is_some()
+            && let Err(error) = self.add_user_info(document, &tokens, &mut claims).await
+        {
+            tracing::warn!(%error, "UserInfo request failed; using only the ID token");
+        }
+        Ok((claims::user(provider, &claims)?, subject))
+    }
+
+    /// Whether an identifier from [`finish`](Self::finish) belongs to the configured issuer.
+    pub(crate) fn has_issued(&self, subject: &str) -> bool {
+        subject
+            .split_once('#')
+            .is_some_and(|(issuer, _)| issuer == self.discovery.provider.issuer)
+    }
+
+    async fn redeem(
+        &self,
+        document: &Document,
+        seed: &str,
+        redirect_uri: &str,
+        code: &str,
+    ) -> Result<Value, Source> {
+        let client_id = self.discovery.provider.audience.as_str();
+        let secret = self.client_secret.as_ref().map(Reloading::get);
+        let verifier = derive(seed, "verifier");
+        let mut form = vec![
+            ("grant_type", "authorization_code"),
+            ("code", code),
+            ("redirect_uri", redirect_uri),
+            ("code_verifier", verifier.as_str()),
+        ];
+        let methods = document.token_endpoint_auth_methods_supported.as_ref();
+        let takes_basic =
+            methods.is_none_or(|all| all.iter().any(|it| it == "client_secret_basic"));
+        let mut request = self
+            .discovery
+            .client
+            .post(endpoint(document.token_endpoint.as_ref())?);
+        // RFC 6749 requires form encoding inside the Basic header.
+        let encoded = |text: &str| byte_serialize(text.as_bytes()).collect::<String>();
+        match secret.as_deref() {
+            Some(secret) if takes_basic => {
+                request = request.basic_auth(encoded(client_id), Some(encoded(secret)))
+            }
+            Some(secret) => {
+                form.extend([("client_id", client_id), ("client_secret", secret.as_str())])
+            }
+            None => form.push(("client_id", client_id)),
+        }
+        fetch(request.form(&form)).await
+    }
+
+    /// Providers may leave the claims of requested scopes out of the ID token.
+    async fn add_user_info(
+        &self,
+        document: &Document,
+        tokens: &Value,
+        claims: &mut Value,
+    ) -> Result<(), Source> {
+        let request = self
+            .discovery
+            .client
+            .get(endpoint(document.userinfo_endpoint.as_ref())?);
+        let access_token = tokens["access_token"].as_str().unwrap_or_default();
+        match (fetch(request.bearer_auth(access_token)).await?, claims) {
+            (Value::Object(info), Value::Object(claims))
+                if info.get("sub") == claims.get("sub") =>
+            {
+                // `email_verified` applies only to the address that it came with.
+                if info.contains_key("email") && info.get("email") != claims.get("email") {
+                    claims.remove("email_verified");
+                }
+                claims.extend(info);
+                Ok(())
+            }
+            _ => Err("the response describes another subject".into()),
+        }
+    }
+}

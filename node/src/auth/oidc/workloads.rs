@@ -1,0 +1,86 @@
+//! `auth.workloads`: ID tokens of CI jobs and Kubernetes service accounts, used as a password.
+
+use std::sync::Arc;
+
+use jsonwebtoken::dangerous::insecure_decode_claims;
+use serde_json::Value;
+
+use super::claims;
+use super::discovery::Discovery;
+use super::keys::Keys;
+use crate::auth::limits::WORKLOAD_GROUP_BYTES_MAX;
+use crate::auth::text::decode;
+use crate::auth::token::UNTRUSTED;
+use crate::auth::{AuthError, User};
+use crate::config::sign_in::Provider;
+use crate::net::reload::Reloading;
+
+pub(crate) struct Workloads(Vec<(Provider, KeySource)>);
+
+enum KeySource {
+    File(Reloading<Keys>),
+    Discovery(Box<Discovery>),
+}
+
+impl Workloads {
+    pub(crate) fn load(providers: &[Provider]) -> Result<Self, String> {
+        let mut issuers = Vec::new();
+        for provider in providers {
+            let keys =
+                KeySource::load(provider).map_err(|error| format!("auth.workloads: {error}"))?;
+            issuers.push((provider.clone(), keys));
+        }
+        Ok(Self(issuers))
+    }
+
+    /// Whether the issuer that named this user is still configured.
+    pub(crate) fn includes(&self, user: &str) -> bool {
+        self.0
+            .iter()
+            .any(|(provider, _)| user.starts_with(&provider.prefix))
+    }
+
+    /// `None` if the password is not a workload token.
+    pub(crate) async fn verify(&self, password: &[u8]) -> Option<Result<Arc<User>, AuthError>> {
+        if self.0.is_empty() {
+            return None;
+        }
+        let token = str::from_utf8(password).ok()?.trim_ascii();
+        // The unverified claim only selects among the configured issuers.
+        let unverified: Value = insecure_decode_claims(token).ok()?;
+        let issuer = unverified["iss"].as_str()?;
+        let mut result = Err(AuthError::InvalidToken("wrong issuer"));
+        // Kubernetes clusters share a default issuer, and then differ only in their keys.
+        for (provider, keys) in &self.0 {
+            if provider.issuer == issuer && result.is_err() {
+                result = Box::pin(keys.authenticate(provider, token)).await;
+            }
+        }
+        Some(result)
+    }
+}
+
+impl KeySource {
+    fn load(provider: &Provider) -> Result<Self, String> {
+        let Some(path) = provider.jwks.clone() else {
+            return Ok(Self::Discovery(Box::new(Discovery::new(provider)?)));
+        };
+        let keys = Reloading::watch("auth.workloads", vec![path.clone()], move |files| {
+            let set: Value = serde_json::from_str(&decode(&files[0])).unwrap_or_default();
+            Keys::parse(&set).map_err(|error| format!("{}: {error}", path.display()))
+        });
+        keys.map(Self::File)
+    }
+
+    async fn authenticate(&self, provider: &Provider, token: &str) -> Result<Arc<User>, AuthError> {
+        let claims = match self {
+            Self::File(keys) => keys.get().verify(provider, token)?.ok_or(UNTRUSTED)?,
+            Self::Discovery(discovery) => discovery.verify(token).await?,
+        };
+        let user = claims::user(provider, &claims)?;
+        if user.groups.iter().map(String::len).sum::<usize>() > WORKLOAD_GROUP_BYTES_MAX {
+            return Err(AuthError::InvalidToken("the groups claim is too large"));
+        }
+        Ok(user)
+    }
+}

@@ -1,0 +1,42 @@
+//! Random secrets, and the configured secrets with which the node authenticates itself.
+
+use data_encoding::HEXLOWER;
+
+use super::text::decode;
+use crate::config::sign_in::SecretSource;
+use crate::error::RegistryError;
+use crate::net::reload::Reloading;
+
+/// `BYTES` random bytes in hexadecimal.
+pub(crate) fn random<const BYTES: usize>() -> Result<String, RegistryError> {
+    let mut bytes = [0; BYTES];
+    aws_lc_rs::rand::fill(&mut bytes).map_err(|error| RegistryError::Internal(error.into()))?;
+    Ok(HEXLOWER.encode(&bytes))
+}
+
+/// A value that is bound to a random secret and reveals neither it nor other derived values.
+pub(crate) fn derive(secret: &str, purpose: &str) -> String {
+    use aws_lc_rs::hmac::{HMAC_SHA256, Key, sign};
+    let key = Key::new(HMAC_SHA256, secret.as_bytes());
+    HEXLOWER.encode(sign(&key, purpose.as_bytes()).as_ref())
+}
+
+/// Loads a configured secret without its final line break.
+pub(super) fn load(
+    setting: &'static str,
+    source: &SecretSource,
+) -> Result<Reloading<String>, String> {
+    let (paths, inline) = match source {
+        SecretSource::Text(text) => (Vec::new(), text.clone()),
+        SecretSource::File(path) => (vec![path.clone()], String::new()),
+    };
+    Reloading::watch(setting, paths, move |files| {
+        let text = files
+            .first()
+            .map_or_else(|| inline.clone(), |file| decode(file));
+        match text.trim_matches('\n') {
+            "" => Err(format!("{setting} is empty")),
+            secret => Ok(secret.to_owned()),
+        }
+    })
+}

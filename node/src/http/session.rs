@@ -1,0 +1,204 @@
+//! Cookies, browser sessions and CSRF protection. The registry API never reads a cookie.
+
+use std::time::Duration;
+
+use actix_web::body::{BodyStream, to_bytes_limited};
+use actix_web::dev::Payload;
+use actix_web::http::StatusCode;
+use actix_web::http::header::{COOKIE, HeaderValue, SET_COOKIE};
+use actix_web::{HttpMessage, HttpRequest, HttpResponse};
+use aws_lc_rs::constant_time::verify_slices_are_equal;
+use cookie::{Cookie, SameSite};
+use tokio::time::timeout;
+use url::form_urlencoded::byte_serialize;
+use uuid::Uuid;
+
+use super::request::Query;
+use super::{Shared, guard};
+use crate::auth::accounts::{Accounts, Holder, Kind};
+use crate::auth::limits::{CREDENTIAL_BYTES_MAX, TOKEN_REQUEST_TIMEOUT};
+use crate::auth::secret::derive;
+use crate::auth::{AuthError, Credentials, Principal, Requirement};
+
+pub(super) const SESSION_COOKIE: &str = "roadstead_session";
+
+/// Protects the forms of a visitor who has no session, such as the sign-in form.
+const CSRF_COOKIE: &str = "roadstead_csrf";
+
+/// The cookies that the response will set.
+#[derive(Default)]
+struct Pending(Vec<Cookie<'static>>);
+
+/// Authenticates and rate-limits a request to the UI or its API. An `Authorization` header takes
+/// precedence over the session cookie, and an invalid cookie counts as none.
+pub(super) async fn identify(
+    shared: &Shared,
+    request: &HttpRequest,
+) -> Result<Principal, AuthError> {
+    let credentials = guard::credentials(request);
+    let principal = if credentials == Credentials::None
+        && let Some(authenticator) = &shared.guard.authenticator
+        && let Some(accounts) = authenticator.accounts()
+        && let Some(secret) = cookie(shared, request, SESSION_COOKIE)
+        && let Some(session) = accounts.by_secret(Kind::Session, secret.as_bytes()).await?
+    {
+        let principal = authenticator.by_session(&session);
+        request.extensions_mut().insert(session);
+        shared
+            .guard
+            .admit(request, shared.guard.client(request), Ok(principal))
+    } else {
+        shared
+            .guard
+            .identify(request, &credentials, request.conn_data())
+            .await
+    };
+    principal.inspect_err(|error| {
+        guard::record(shared, request, &credentials, &Requirement::Login, error)
+    })
+}
+
+/// Whether [`identify`] found a session.
+pub(super) fn is_signed_in(request: &HttpRequest) -> bool {
+    request.extensions().contains::<Holder>()
+}
+
+pub(super) fn can_sign_in(shared: &Shared) -> bool {
+    accounts(shared).is_some()
+}
+
+/// The user accounts, if there is a way to sign in.
+pub(super) fn accounts(shared: &Shared) -> Option<&Accounts> {
+    let accounts = shared.guard.authenticator.as_ref()?.accounts()?;
+    (accounts.users.has_passwords() || accounts.users.oidc.is_some()).then_some(accounts)
+}
+
+/// The sign-in page, which afterwards returns to the requested page.
+pub(super) fn login_url(shared: &Shared, request: &HttpRequest) -> String {
+    let target = request.uri().path_and_query().map_or("", |it| it.as_str());
+    let page = target.strip_prefix(&format!("{}ui/", shared.locations.prefix()));
+    let login = shared.locations.path("ui/login");
+    match page {
+        Some(page)
+            if request.method().is_safe() && !page.is_empty() && !page.starts_with("login") =>
+        {
+            format!(
+                "{login}?next={}",
+                byte_serialize(page.as_bytes()).collect::<String>()
+            )
+        }
+        _ => login,
+    }
+}
+
+/// The value of every form's `csrf` field. It is derived from a cookie that no other site can read.
+pub(super) fn csrf_token(shared: &Shared, request: &HttpRequest) -> String {
+    let existing =
+        cookie(shared, request, SESSION_COOKIE).or_else(|| cookie(shared, request, CSRF_COOKIE));
+    let secret = existing.unwrap_or_else(|| {
+        let secret = Uuid::new_v4().to_string();
+        set_cookie(shared, request, CSRF_COOKIE, &secret, None);
+        secret
+    });
+    derive(&secret, "csrf")
+}
+
+#[derive(Debug, thiserror::Error)]
+pub(super) enum FormError {
+    #[error("The form is incomplete or too large.")]
+    Unreadable,
+    #[error("The form has expired or came from another site. Reload the page and try again.")]
+    Forged,
+}
+
+impl FormError {
+    pub(super) fn status(&self) -> StatusCode {
+        match self {
+            Self::Unreadable => StatusCode::BAD_REQUEST,
+            Self::Forged => StatusCode::FORBIDDEN,
+        }
+    }
+}
+
+/// Reads a posted form, provided that it came from one of this registry's pages.
+pub(super) async fn read_form(
+    shared: &Shared,
+    request: &HttpRequest,
+    payload: &mut Payload,
+) -> Result<Query, FormError> {
+    let body = to_bytes_limited(BodyStream::new(payload), CREDENTIAL_BYTES_MAX);
+    let Ok(Ok(Ok(body))) = timeout(TOKEN_REQUEST_TIMEOUT, body).await else {
+        return Err(FormError::Unreadable);
+    };
+    let form = Query::parse(&body);
+    let site = request.headers().get("sec-fetch-site");
+    let token = form.get("csrf").unwrap_or_default();
+    if site.is_some_and(|site| site != "same-origin")
+        || verify_slices_are_equal(token.as_bytes(), csrf_token(shared, request).as_bytes())
+            .is_err()
+    {
+        return Err(FormError::Forged);
+    }
+    Ok(form)
+}
+
+/// The value of a cookie, including one that the response will set.
+pub(super) fn cookie(shared: &Shared, request: &HttpRequest, name: &str) -> Option<String> {
+    let (name, _) = scoped(shared, request, name);
+    let value = |cookie: &Cookie<'_>| (cookie.name() == name).then(|| cookie.value().to_owned());
+    let pending = request
+        .extensions()
+        .get::<Pending>()
+        .and_then(|it| it.0.iter().find_map(value));
+    let mut received = request
+        .headers()
+        .get_all(COOKIE)
+        // Other applications' cookies need not be ASCII.
+        .flat_map(|header| Cookie::split_parse(String::from_utf8_lossy(header.as_bytes())))
+        .flatten();
+    pending
+        .or_else(|| received.find_map(|it| value(&it)))
+        .filter(|value| !value.is_empty())
+}
+
+/// Sets a cookie in the response. A lifetime of zero deletes it.
+pub(super) fn set_cookie(
+    shared: &Shared,
+    request: &HttpRequest,
+    name: &str,
+    value: &str,
+    lifetime: Option<Duration>,
+) {
+    let (name, is_secure) = scoped(shared, request, name);
+    // `Strict` would withhold the cookie on the way back from an identity provider.
+    let mut cookie = Cookie::build((name, value.to_owned()))
+        .path("/")
+        .http_only(true)
+        .secure(is_secure)
+        .same_site(SameSite::Lax)
+        .build();
+    cookie.set_max_age(lifetime.and_then(|it| cookie::time::Duration::try_from(it).ok()));
+    let mut extensions = request.extensions_mut();
+    extensions
+        .get_or_insert_with(Pending::default)
+        .0
+        .push(cookie);
+}
+
+/// Adds the cookies that were set while the request was handled.
+pub(super) fn set_cookies(request: &HttpRequest, response: &mut HttpResponse) {
+    let pending = request.extensions_mut().remove::<Pending>();
+    for cookie in pending.unwrap_or_default().0 {
+        if let Ok(value) = HeaderValue::try_from(cookie.to_string()) {
+            response.headers_mut().append(SET_COOKIE, value);
+        }
+    }
+}
+
+/// A cookie's full name, and whether the browser uses HTTPS. With `__Host-`, a sibling domain
+/// cannot plant the cookie.
+fn scoped(shared: &Shared, request: &HttpRequest, name: &str) -> (String, bool) {
+    let is_secure = shared.locations.external(request, "").starts_with("https:");
+    let prefix = if is_secure { "__Host-" } else { "" };
+    ([prefix, name].concat(), is_secure)
+}
