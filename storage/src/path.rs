@@ -25,6 +25,8 @@ use uuid::Uuid;
 use crate::error::{Error, Result};
 use crate::limits::KEY_BYTES_MAX;
 
+pub mod distribution;
+
 /// Everything that uploads write lies under this prefix.
 pub const OBJECTS_PREFIX: &str = "roadstead/v1/objects/";
 

@@ -53,6 +53,7 @@ pub(crate) trait Backend: PartStore {
 pub(crate) struct Download {
     /// The size of the whole object.
     pub(crate) size: u64,
+    pub(crate) modified_unix_ms: Option<i64>,
     pub(crate) body: BoxStream<'static, Result<Bytes, Cause>>,
 }
 

@@ -374,6 +374,7 @@ pub struct BlobReader {
     range: Range<u64>,
     chunks: BoxStream<'static, Result<Bytes>>,
     file: Option<Arc<File>>,
+    modified_unix_ms: Option<u64>,
 }
 
 impl BlobReader {
@@ -385,6 +386,7 @@ impl BlobReader {
             range,
             chunks,
             file: None,
+            modified_unix_ms: None,
         }
     }
 
@@ -393,6 +395,16 @@ impl BlobReader {
     pub fn with_file(mut self, file: Arc<File>) -> Self {
         self.file = Some(file);
         self
+    }
+
+    pub(crate) fn modified_at(mut self, unix_ms: Option<i64>) -> Self {
+        self.modified_unix_ms = unix_ms.and_then(|ms| ms.try_into().ok());
+        self
+    }
+
+    /// When the object was last written, if the store reports it.
+    pub fn modified_unix_ms(&self) -> Option<u64> {
+        self.modified_unix_ms
     }
 
     /// The size of the whole object.

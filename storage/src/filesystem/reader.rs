@@ -3,6 +3,7 @@
 use std::fs::{self, File};
 use std::io;
 use std::ops::Range;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -27,6 +28,7 @@ pub(super) struct Object {
     // Of the store.
     root: Arc<Path>,
     size: u64,
+    modified_unix_ms: i64,
 }
 
 /// Opens an object. Runs on the blocking pool.
@@ -44,6 +46,10 @@ pub(super) fn open(path: PathBuf, root: Arc<Path>) -> Result<Object> {
         path: path.into(),
         root,
         size,
+        modified_unix_ms: found
+            .mtime()
+            .saturating_mul(1000)
+            .saturating_add(found.mtime_nsec() / 1_000_000),
     })
 }
 
@@ -82,13 +88,16 @@ impl Object {
     pub(super) fn read(self, range: Option<Range<u64>>) -> Result<BlobReader> {
         let range = range_within(range, self.size)?;
         let (size, file) = (self.size, Arc::clone(&self.file));
+        let modified = Some(self.modified_unix_ms);
         let reading = Reading {
             object: Arc::new(self),
             rest: range.clone(),
             ahead: None,
         };
         let chunks = stream::unfold(reading, Reading::next).boxed();
-        Ok(BlobReader::new(size, range, chunks).with_file(file))
+        Ok(BlobReader::new(size, range, chunks)
+            .with_file(file)
+            .modified_at(modified))
     }
 
     /// Reads one chunk. Runs on the blocking pool.

@@ -64,6 +64,11 @@ pub(super) fn directories(
 
 fn is_directory(entry: &DirEntry) -> Result<bool> {
     match entry.file_type() {
+        // Following it might never end, and omitting it silently would hide its content.
+        Ok(kind) if kind.is_symlink() => Err(Error::invalid_key(
+            &entry.file_name().to_string_lossy(),
+            "symbolic links are not followed",
+        )),
         Ok(kind) => Ok(kind.is_dir()),
         Err(error) if is_absent(&error) => Ok(false),
         Err(error) => Err(Error::from_io("list", &entry.path(), error)),

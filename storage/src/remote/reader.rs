@@ -30,7 +30,12 @@ pub(super) async fn open(
         Some(range) if range.is_empty() => None,
         range => backend.download(key.as_str(), range.as_ref()).await?,
     };
-    let Some(Download { size, body }) = opened else {
+    let Some(Download {
+        size,
+        modified_unix_ms,
+        body,
+    }) = opened
+    else {
         let size = backend.size(key.as_str()).await?;
         let range = range_within(range, size)?;
         if !range.is_empty() {
@@ -53,7 +58,7 @@ pub(super) async fn open(
         ready: VecDeque::new(),
         rereads: 0,
     };
-    Ok(BlobReader::new(size, range, reading.chunks()))
+    Ok(BlobReader::new(size, range, reading.chunks()).modified_at(modified_unix_ms))
 }
 
 struct Reading {
@@ -135,7 +140,7 @@ impl Reading {
                 backend.download(key.as_str(), Some(&range)).await
             });
             match AbortOnDrop(asking).await {
-                Ok(Ok(Some(Download { size, body }))) if size == self.size => {
+                Ok(Ok(Some(Download { size, body, .. }))) if size == self.size => {
                     self.body = body;
                     return Ok(());
                 }

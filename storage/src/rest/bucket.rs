@@ -14,6 +14,7 @@ use super::{ListQuery, Service, found, paths_under};
 use crate::error::{Error, Result};
 use crate::limits::STORE_DELETES_AT_ONCE;
 use crate::parts::{PartStore, parse, segment_owner};
+use crate::path::distribution::AZURE_V2_ROOT;
 use crate::path::{MARKER_KEY, ObjectKey};
 use crate::remote::{Backend, Cursor, Download, Page, Wanted, http_range};
 use crate::store::ObjectInfo;
@@ -54,7 +55,23 @@ impl<S: Service> Bucket<S> {
     }
 
     pub(super) fn path(&self, name: &str) -> String {
-        format!("{}{name}", self.root)
+        match name.strip_prefix(AZURE_V2_ROOT) {
+            Some(rest) if self.may_hold_azure_v2() => format!("/{rest}"),
+            _ => format!("{}{name}", self.root),
+        }
+    }
+
+    /// The reverse of [`Self::path`].
+    fn name_of(&self, path: &str) -> Option<String> {
+        match path.strip_prefix('/') {
+            Some(rest) if self.may_hold_azure_v2() => Some(format!("{AZURE_V2_ROOT}{rest}")),
+            _ => path.strip_prefix(&self.root).map(str::to_owned),
+        }
+    }
+
+    /// Distribution 2.x has no root directory on Azure.
+    fn may_hold_azure_v2(&self) -> bool {
+        S::PROFILE.driver == "azure" && self.root.is_empty()
     }
 
     pub(super) async fn ping(&self) -> Result<()> {
@@ -129,9 +146,17 @@ impl<S: Service> Backend for Bucket<S> {
         }
         let response = self.confirmed(response.success()).await?;
         let size = response.object_size()?;
+        let modified_unix_ms = response
+            .header("last-modified")
+            .and_then(|text| chrono::DateTime::parse_from_rfc2822(text).ok())
+            .map(|time| time.timestamp_millis());
         let body = stream::iter(response.stream).flat_map(reqwest::Response::bytes_stream);
         let body = body.map_err(|error| error.without_url().into()).boxed();
-        Ok(Some(Download { size, body }))
+        Ok(Some(Download {
+            size,
+            modified_unix_ms,
+            body,
+        }))
     }
 
     async fn entries(&self, prefix: &str, cursor: Cursor) -> Result<Page<ObjectInfo>> {
@@ -140,11 +165,11 @@ impl<S: Service> Backend for Bucket<S> {
         let listing = in_bucket(self.service.list(query).await)?;
         let (mut items, mut seen) = (Vec::new(), HashSet::new());
         for (path, size) in &listing.objects {
-            let Some(name) = path.strip_prefix(&self.root) else {
+            let Some(name) = &self.name_of(path) else {
                 continue;
             };
             let owner = segment_owner(name);
-            let is_new = seen.insert(owner.unwrap_or(name));
+            let is_new = seen.insert(owner.unwrap_or(name).to_owned());
             // The parts of a finished object are not leftovers. The object sorts before them.
             if let Some(owner) = owner
                 && S::PROFILE.keeps_parts

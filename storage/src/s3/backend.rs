@@ -55,6 +55,9 @@ impl Backend for Bucket {
         });
         Ok(Some(Download {
             size,
+            modified_unix_ms: response
+                .last_modified
+                .and_then(|time| time.to_millis().ok()),
             body: body.boxed(),
         }))
     }
