@@ -6,10 +6,11 @@ use std::error::Error;
 use std::fs;
 use std::path::PathBuf;
 
-const FILES: [&str; 9] = [
+const FILES: [&str; 10] = [
     "proto/admin.proto",
     "proto/events.proto",
     "proto/metadata.proto",
+    "proto/migration.proto",
     "proto/peer.proto",
     "proto/policy.proto",
     "proto/state.proto",
@@ -34,6 +35,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     compiler.include_source_info(true).include_imports(true);
     compiler.open_file("proto/admin.proto")?;
     compiler.open_file("proto/events.proto")?;
+    compiler.open_file("proto/migration.proto")?;
     compiler.open_file("proto/policy.proto")?;
     compiler.open_file("proto/robots.proto")?;
     compiler.open_file("proto/users.proto")?;

@@ -35,6 +35,7 @@ pub mod accounts;
 pub mod activity;
 pub mod events;
 pub mod garbage;
+pub mod import;
 pub mod invariant;
 pub mod limits;
 pub mod policy;

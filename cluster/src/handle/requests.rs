@@ -554,6 +554,9 @@ fn needs_origin(action: &Action) -> bool {
         | Action::AdvanceCursor(_)
         | Action::RecordPulls(_)
         | Action::BackfillUsage(_)
+        | Action::AdvanceImport(_)
+        | Action::ImportEntries(_)
+        | Action::ReleaseImported(_)
         | Action::TrimEvents(_) => false,
         Action::ChangeSettings(_)
         | Action::RaiseFeatureLevel(_)

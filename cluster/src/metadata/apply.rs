@@ -9,8 +9,8 @@ use super::refusal::refuse;
 use super::transaction::Transaction;
 use super::view::{Fault, View, ViewExt};
 use super::{
-    accounts, activity, blob, collection, deletion, events, keys, level, manifest, membership,
-    policy, read, repository, request, retention, robot, signing_key, upload, usage,
+    accounts, activity, blob, collection, deletion, events, import, keys, level, manifest,
+    membership, policy, read, repository, request, retention, robot, signing_key, upload, usage,
 };
 
 /// When a command happens: the same on every replica.
@@ -129,6 +129,10 @@ fn dispatch<V: View + ?Sized>(
         Action::TrimEvents(trim) => events::trim(transaction, trim),
         Action::RecordAdminCall(call) => Ok(events::record_admin_call(transaction, call)),
         Action::SetTag(set) => manifest::tag_existing(transaction, moment, set),
+
+        Action::AdvanceImport(advance) => import::advance(transaction, advance),
+        Action::ImportEntries(batch) => import::entries(transaction, moment, batch),
+        Action::ReleaseImported(release) => import::release(transaction, moment, release),
 
         Action::SetPolicy(document) => policy::set(transaction, moment, document),
         Action::RecordPulls(pulls) => activity::record_pulls(transaction, moment, pulls),

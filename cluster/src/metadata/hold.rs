@@ -10,7 +10,7 @@ use super::apply::Moment;
 use super::read::linked_blob;
 use super::transaction::Transaction;
 use super::view::{Fault, View, ViewExt};
-use super::{keys, usage};
+use super::{import, keys, usage};
 
 /// Twice the grace: a hold that is renewed when less than one grace remains lasts one grace at
 /// least.
@@ -137,14 +137,7 @@ pub(super) fn unlink<V: View + ?Sized>(
         return Ok(false);
     }
     transaction.delete(&keys::blob(digest));
-    reclaim(
-        transaction,
-        moment,
-        &blob.object_key,
-        Bytes::new(),
-        blob.size,
-    );
-    Ok(true)
+    import::reclaim_unless_protected(transaction, moment, &blob)
 }
 
 /// Nothing names the object any more: it waits for its deletion. `size` is what the store is rid

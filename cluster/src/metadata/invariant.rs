@@ -22,6 +22,7 @@ pub fn check<V: View + ?Sized>(view: &V) -> Result<Vec<String>, Fault> {
     check_tags(view, &mut broken)?;
     check_counters(view, &mut broken)?;
     check_credentials(view, &mut broken)?;
+    super::import::check(view, &mut broken)?;
     super::events::check(view, &mut broken)?;
     super::usage::invariant::check(view, &mut broken)?;
     Ok(broken)

@@ -6,6 +6,7 @@
 //! both are in. Numbers are big endian, so that they sort as numbers.
 
 pub mod accounts;
+pub mod import;
 pub mod policy;
 
 use std::borrow::Cow;
@@ -48,6 +49,8 @@ pub enum Table {
     SigningKeys,
     Accounts,
     TagHistory,
+    Import,
+    ImportMarks,
     Policy,
     Usage,
     Counted,
@@ -56,7 +59,7 @@ pub enum Table {
 
 impl Table {
     /// Every table.
-    pub const ALL: [Self; 34] = [
+    pub const ALL: [Self; 36] = [
         Self::Repositories,
         Self::Tags,
         Self::TaggedBy,
@@ -87,6 +90,8 @@ impl Table {
         Self::SigningKeys,
         Self::Accounts,
         Self::TagHistory,
+        Self::Import,
+        Self::ImportMarks,
         Self::Policy,
         Self::Usage,
         Self::Counted,
@@ -133,6 +138,8 @@ impl Table {
             | Self::Usage
             | Self::Counted
             | Self::Activity
+            | Self::Import
+            | Self::ImportMarks
             | Self::TagHistory => 2,
         }
     }
@@ -206,6 +213,8 @@ impl Table {
             Self::SigningKeys => "signing_keys",
             Self::Accounts => "accounts",
             Self::TagHistory => "tag_history",
+            Self::Import => "import",
+            Self::ImportMarks => "import_marks",
             Self::Policy => "policy",
             Self::Usage => "usage",
             Self::Counted => "counted",

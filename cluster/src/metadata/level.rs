@@ -59,6 +59,9 @@ pub(crate) fn required_by(action: &Action) -> u64 {
         | Action::RecordPulls(_)
         | Action::ApplyRetention(_)
         | Action::BackfillUsage(_)
+        | Action::AdvanceImport(_)
+        | Action::ImportEntries(_)
+        | Action::ReleaseImported(_)
         | Action::SetTag(_) => 2,
     }
 }

@@ -21,7 +21,7 @@ use super::read::is_deleting;
 use super::refusal::{answer, done, refuse, refuse_naming};
 use super::transaction::Transaction;
 use super::view::{Fault, View, ViewExt};
-use super::{Table, keys, usage};
+use super::{Table, import, keys, usage};
 
 /// The upload's row, if it has this epoch; otherwise the answer.
 fn current<V: View + ?Sized>(
@@ -222,8 +222,7 @@ pub(super) fn commit<V: View + ?Sized>(
         let is_resized = stored.as_ref().is_some_and(|blob| blob.size != commit.size);
         let mut links = 0;
         if let Some(damaged) = stored {
-            let (key, size) = (&damaged.object_key, damaged.size);
-            reclaim(transaction, moment, key, Bytes::new(), size);
+            import::reclaim_unless_protected(transaction, moment, &damaged)?;
             links = damaged.links;
         }
         let object = Object {

@@ -207,6 +207,8 @@ fn row_text(table: Table, bytes: &[u8]) -> String {
         Table::Activity => format!("{:?}", decode::<state::Activity>(bytes)),
         Table::Events => event(&decode(bytes)),
         Table::Cursors => format!("{:?}", decode::<state::Cursor>(bytes)),
+        Table::Import => format!("{:?}", decode::<state::Import>(bytes)),
+        Table::ImportMarks => format!("{:?}", decode::<state::ImportMark>(bytes)),
         Table::TagHistory => String::new(),
     }
 }

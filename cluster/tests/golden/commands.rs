@@ -60,11 +60,14 @@ fn place(action: &Action) -> usize {
         Action::RecordPulls(_) => 39,
         Action::ApplyRetention(_) => 40,
         Action::BackfillUsage(_) => 41,
-        Action::ChangeAccount(_) => ACTIONS - 1,
+        Action::ChangeAccount(_) => 42,
+        Action::AdvanceImport(_) => 43,
+        Action::ImportEntries(_) => 44,
+        Action::ReleaseImported(_) => ACTIONS - 1,
     }
 }
 
-const ACTIONS: usize = 43;
+const ACTIONS: usize = 46;
 
 fn owner() -> Option<Owner> {
     Some(Owner { node: 3, boot: 5 })
@@ -389,6 +392,35 @@ fn account_changes_keep_their_encoding() {
         .assert_eq(&lines.join(" "));
 }
 
+fn import_actions() -> Vec<Action> {
+    let blob = rpc::AdoptedBlob {
+        digest: text("b"),
+        object_key: text("k"),
+        size: 1,
+    };
+    let entry = rpc::ImportEntry {
+        kind: rpc::import_entry::Kind::Tag.into(),
+        name: text("t"),
+        digest: text("m"),
+        previous: text("n"),
+        modified_unix_ms: 3,
+        blobs: vec![blob],
+        manifests: vec![Default::default()],
+    };
+    vec![
+        Action::AdvanceImport(rpc::AdvanceImport {
+            import: Some(Default::default()),
+        }),
+        Action::ImportEntries(rpc::ImportEntries {
+            repository: text("r"),
+            entries: vec![entry],
+        }),
+        Action::ReleaseImported(rpc::ReleaseImported {
+            objects: [(text("k"), 1)].into(),
+        }),
+    ]
+}
+
 fn samples() -> Vec<Action> {
     [
         cluster_actions(),
@@ -405,6 +437,7 @@ fn samples() -> Vec<Action> {
             user: text("u"),
             change: None,
         })],
+        import_actions(),
     ]
     .concat()
 }

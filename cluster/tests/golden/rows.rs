@@ -5,6 +5,7 @@ use std::fmt::Debug;
 use expect_test::expect;
 use prost::Message;
 use roadstead_cluster::metadata::{Key, Table, keys};
+use roadstead_proto::rpc::metadata::import_entry::Kind as EntryKind;
 use roadstead_proto::rpc::metadata::response::Outcome;
 use roadstead_proto::rpc::metadata::{Deletion, Response};
 use roadstead_proto::rpc::policy::{Policy, StoredPolicy};
@@ -89,6 +90,23 @@ fn samples(table: Table) -> String {
             };
             line(&keys::cursor("c"), &row)
         }
+        Table::Import => vec![line(
+            &keys::import::state(),
+            &state::Import {
+                phase: state::import::Phase::Imported.into(),
+                prefix: text("p/"),
+                is_automatic: true,
+            },
+        )],
+        Table::ImportMarks => [EntryKind::Blob, EntryKind::Manifest, EntryKind::Tag]
+            .map(|kind| {
+                let mark = state::ImportMark {
+                    digest: text("m"),
+                    tagged_at_unix_ms: Some(1),
+                };
+                line(&keys::import::mark(repository, kind, "n"), &mark)
+            })
+            .into(),
         Table::TagHistory => presence(&keys::tag_change(repository, "t", 258)),
         Table::Requests => {
             let deletion = Deletion { is_finished: true };

@@ -107,6 +107,8 @@ fn moved(shift: &Shift, state: &Memory, table: Table, key: Vec<u8>, row: Vec<u8>
         | Table::Referrers
         | Table::Events
         | Table::Cursors
+        | Table::Import
+        | Table::ImportMarks
         | Table::TagHistory
         | Table::Policy
         | Table::Usage
