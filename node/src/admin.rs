@@ -13,6 +13,7 @@ mod connections;
 mod event_log;
 mod events;
 pub(crate) mod limits;
+mod migration;
 mod repositories;
 mod robots;
 mod status;
@@ -27,6 +28,7 @@ use roadstead_cluster::Metadata;
 use roadstead_proto::rpc::admin::administration_server::{
     Administration as Rpc, AdministrationServer,
 };
+use roadstead_proto::rpc::admin::migration_server::{self, MigrationServer};
 use roadstead_proto::rpc::admin::robots_server::{self, RobotsServer};
 use roadstead_proto::rpc::admin::users_server::{self, UsersServer};
 use roadstead_proto::rpc::admin::{
@@ -61,6 +63,7 @@ use self::limits::{
 };
 use crate::error::RegistryError;
 use crate::gc::Collector;
+use crate::import::Importer;
 use crate::net::Bound;
 use crate::notifications::Notifier;
 use crate::registry::upload::Uploads;
@@ -136,7 +139,7 @@ impl Administration {
     /// When the listener cannot be used.
     pub fn start(bound: Option<Bound>, tools: Tools, runtime: &Handle) -> io::Result<Self> {
         let notifier = Notifier::idle(tools.metadata.clone());
-        Self::start_with(bound, tools, notifier, runtime)
+        Self::start_with(bound, tools, notifier, None, runtime)
     }
 
     /// As [`Self::start`], for a node that delivers webhooks.
@@ -144,6 +147,7 @@ impl Administration {
         bound: Option<Bound>,
         tools: Tools,
         notifier: Notifier,
+        importer: Option<Importer>,
         runtime: &Handle,
     ) -> io::Result<Self> {
         let (stopping, stopped) = watch::channel(false);
@@ -153,16 +157,24 @@ impl Administration {
             tools: tools.clone(),
             notifier,
         });
+        let migration = importer.map(|importer| migration::Service {
+            tools: tools.clone(),
+            importer,
+            stopped: stopped.clone(),
+        });
         let service = AdministrationServer::new(Service {
             tools,
             stopped: stopped.clone(),
         });
         let robots = RobotsServer::new(robots::Service(metadata.clone()));
         let users = UsersServer::new(users::Service(metadata.clone()));
-        let routes = Routes::new(Audited::new(service, &metadata))
+        let mut routes = Routes::new(Audited::new(service, &metadata))
             .add_service(Audited::new(event_log, &metadata))
             .add_service(Audited::new(robots, &metadata))
             .add_service(Audited::new(users, &metadata));
+        if let Some(service) = migration {
+            routes = routes.add_service(Audited::new(MigrationServer::new(service), &metadata));
+        }
         metadata.administer(routes.clone());
         let Some(bound) = bound else {
             let ended = runtime.spawn(std::future::ready(()));
@@ -232,6 +244,7 @@ fn reflection() -> tonic_reflection::server::Builder<'static> {
     tonic_reflection::server::Builder::configure()
         .with_service_name(SERVICE)
         .with_service_name(events_server::SERVICE_NAME)
+        .with_service_name(migration_server::SERVICE_NAME)
         .with_service_name(robots_server::SERVICE_NAME)
         .with_service_name(users_server::SERVICE_NAME)
         .with_service_name(tonic_health::pb::health_server::SERVICE_NAME)

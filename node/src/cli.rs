@@ -9,9 +9,11 @@ mod access;
 mod audit;
 mod cluster;
 mod collection;
+mod export;
 mod format;
 mod health;
 mod htpasswd;
+mod import;
 pub(crate) mod limits;
 mod notifications;
 mod progress;
@@ -87,6 +89,10 @@ enum Command {
     Access(access::Arguments),
     /// Check the object store against the metadata while the registry runs.
     Verify(verify::Arguments),
+    /// Index the CNCF Distribution data in this registry's store, without copying layers.
+    Import(import::Arguments),
+    /// Write all images in the storage layout of CNCF Distribution.
+    Export(export::Arguments),
     /// Check that the local node is ready. Exits with status 1 if it is not.
     Health {
         /// Configuration file that the node was started with.
@@ -142,6 +148,8 @@ pub fn run(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
         Command::Audit(arguments) => remote::run(audit::run(arguments)),
         Command::Notifications(arguments) => remote::run(notifications::run(arguments)),
         Command::Upload(arguments) => remote::run(uploads::run(arguments)),
+        Command::Import(arguments) => remote::run(import::run(arguments)),
+        Command::Export(arguments) => remote::run(export::run(arguments)),
         Command::Verify(arguments) => remote::run(verify::run(arguments)),
         Command::Health { config } => remote::run(health::run(config)),
         Command::Htpasswd { user } => remote::ended(htpasswd::run(&user)),

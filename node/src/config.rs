@@ -28,6 +28,7 @@ mod group;
 mod headers;
 mod health;
 mod http;
+mod import;
 mod leniency;
 pub(crate) mod limits;
 mod log;
@@ -66,6 +67,7 @@ pub use group::{Drain, Group, Reads, Tls};
 pub use headers::Header;
 pub use health::{FileCheck, Health, HttpCheck, Pace, StorageDriver, TcpCheck};
 pub use http::{Debug, Http, Prometheus};
+pub use import::ImportMode;
 pub use log::{Formatter, Level, Log};
 pub use notifications::Notifications;
 pub(crate) use notifications::Webhook;
@@ -100,6 +102,7 @@ const KEYS: &[Key] = &[
     Key::section("gc", collection::KEYS),
     Key::section("notifications", notifications::KEYS),
     Key::section("audit", audit::KEYS),
+    Key::section("import", import::KEYS),
     Key::section("health", health::KEYS),
     unsupported::PROXY,
     Key::section("validation", validation::KEYS),
@@ -155,6 +158,8 @@ pub struct Config {
     pub notifications: Notifications,
     /// `audit`: retention of the event log.
     pub audit: Audit,
+    /// `import.mode`: when to adopt Distribution's data.
+    pub import: ImportMode,
     /// `policy.repository.classes`: the kinds of manifest that clients may push. Empty allows all.
     pub classes: Vec<String>,
 }
@@ -232,6 +237,7 @@ impl Config {
         };
         let default_datadir = cluster::default_datadir(&environment);
         let mut config = Self::read(&root, defaults, default_datadir, &report);
+        config.import = config.import.or_default(&environment);
         if let Some(access) = &mut config.access {
             access.keep_variables(environment, &variables);
         }
@@ -286,6 +292,7 @@ impl Config {
             collection: Collection::read(&mut root, &storage),
             notifications: Notifications::read(&mut root),
             audit: Audit::read(&mut root),
+            import: ImportMode::read(&mut root),
             classes: classes::read(&mut root.section("policy")),
             storage,
         }

@@ -125,6 +125,8 @@ pub enum RegistryError {
     Draining,
     #[error("the node is waiting for its cluster; see its log for details")]
     Waiting,
+    #[error("the registry is importing Distribution's data; try again later")]
+    Importing,
     #[error("{0}; pulls and deletes still work")]
     Short(Room),
     #[error("cannot confirm that the object store belongs to this registry; see the registry log")]

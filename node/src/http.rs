@@ -7,6 +7,7 @@ mod debug;
 mod error;
 mod events;
 mod guard;
+mod importing;
 pub(crate) mod limits;
 mod observed;
 mod redact;

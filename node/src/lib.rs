@@ -15,6 +15,8 @@ pub mod http;
 
 // Features
 mod audit;
+mod export;
+mod import;
 mod notifications;
 pub mod verify;
 

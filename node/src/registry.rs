@@ -22,6 +22,7 @@ use roadstead_storage::BlobStore;
 use crate::config::limits::LOCAL_AFTER;
 use crate::error::RegistryError;
 pub use blobs::OpenBlob;
+pub(crate) use manifests::manifest_command;
 pub use manifests::{Pushed, StoredManifest};
 pub use policy::Policy;
 pub use repository_actor::{Repositories, finish_deletion};

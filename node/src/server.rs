@@ -36,6 +36,7 @@ use crate::config::{Config, Driver, Group, Loaded};
 use crate::error::with_causes;
 use crate::gc;
 use crate::http::{Anteroom, Guard};
+use crate::import;
 use crate::net::{Bound, ListenSocket, Listener};
 use crate::notifications::Endpoints;
 use crate::registry::Policy;
@@ -245,6 +246,7 @@ async fn find_cluster(
         settle_ages(&metadata, config)
             .await
             .map_err(|error| start_error(&error))?;
+        schedule_import(config, &metadata, store.as_ref()).await?;
         events::register(&environment.webhooks, &metadata).await
     };
     tokio::select! {
@@ -378,6 +380,26 @@ async fn settle_ages(metadata: &Metadata, config: &Config) -> Result<(), gc::Col
         match ages.await {
             Err(gc::CollectionError::Metadata(reason)) if waits_for_quorum(&reason) => {}
             settled => return settled,
+        }
+    }
+}
+
+/// Applies `import.mode`, waiting for a quorum if necessary.
+async fn schedule_import(
+    config: &Config,
+    metadata: &Metadata,
+    store: &dyn BlobStore,
+) -> Result<(), Stopped> {
+    loop {
+        match import::schedule(config.import, metadata, store).await {
+            Ok(()) => return Ok(()),
+            Err(import::Error::Metadata(reason)) if waits_for_quorum(&reason) => {}
+            Err(error) => {
+                return Err(Stopped::Start(format!(
+                    "set import.mode to `manual` until this is resolved: {}",
+                    with_causes(&error)
+                )));
+            }
         }
     }
 }

@@ -66,6 +66,7 @@ fn code(error: &RegistryError) -> Code {
         | E::Unhealthy
         | E::Draining
         | E::Waiting
+        | E::Importing
         | E::Unavailable { .. } => Code::Unavailable,
         E::BlobDamaged { .. } => Code::DataLoss,
         E::Internal(_) => Code::Internal,

@@ -43,3 +43,9 @@ pub const ANSWER_TIME: Duration = Duration::from_secs(90);
 /// How often a command looks whether the node that it waits for is still there, and how long it
 /// waits for a sign of that.
 pub const SIGN_OF_LIFE: Duration = Duration::from_secs(10);
+
+/// Size of one item of an export: the largest manifest with its name.
+pub(super) const EXPORT_ITEM_BYTES_MAX: usize = 5 << 20;
+
+/// Items that an export writes concurrently.
+pub(super) const EXPORT_WRITES_CONCURRENT: usize = 8;

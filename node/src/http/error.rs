@@ -49,6 +49,7 @@ fn code(error: &RegistryError) -> ErrorCode {
         | E::Unhealthy
         | E::Draining
         | E::Waiting
+        | E::Importing
         | E::Short(_)
         | E::StoreChanged
         | E::CollectionStopped(_)
@@ -99,6 +100,7 @@ fn status(error: &RegistryError) -> StatusCode {
         | E::Unhealthy
         | E::Draining
         | E::Waiting
+        | E::Importing
         | E::Short(_)
         | E::StoreChanged
         | E::CollectionStopped(_)
@@ -207,7 +209,10 @@ fn log(error: &RegistryError) {
     // These conditions are logged once when they begin, not as an error for every request.
     let is_known = matches!(
         error,
-        RegistryError::Short(_) | RegistryError::StoreChanged | RegistryError::Draining
+        RegistryError::Short(_)
+            | RegistryError::StoreChanged
+            | RegistryError::Draining
+            | RegistryError::Importing
     );
     if status(error).is_server_error() && !is_known {
         tracing::error!(code = %code(error), "{error}{causes}");

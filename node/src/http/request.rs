@@ -18,6 +18,7 @@ use url::form_urlencoded;
 use uuid::Uuid;
 
 use super::body::drain;
+use super::importing::Importing;
 use super::limits::{QUOTED_METHOD_MAX, REQUEST_ID_BYTES_MAX};
 use super::observed::{Finished, Observed};
 use super::response::{API_VERSION, NO_CACHE, REQUEST_ID, in_pieces};
@@ -235,11 +236,19 @@ async fn route(
         drain(payload).await;
         return Ok(refusal);
     }
+    let importing = Importing::current(shared)?;
+    if let Some(importing) = &importing {
+        Box::pin(importing.admit(endpoint, request.method().as_str())).await?;
+    }
     let handled = pin!(negotiate(shared, request, payload, endpoint));
     let response = match events::context(shared, request, id, trace) {
-        Some(context) => context.scope(handled).await?,
-        None => handled.await?,
+        Some(context) => context.scope(handled).await,
+        None => handled.await,
     };
+    if let (Some(importing), Err(error)) = (&importing, &response) {
+        Box::pin(importing.confirm(endpoint, error)).await?;
+    }
+    let response = response?;
     events::pulled(shared, request, id, endpoint, &response);
     Ok(response)
 }

@@ -13,6 +13,7 @@ use super::limits::{ANSWER_BYTES_AT_WORK, STREAMS_MAX};
 use super::v2::location::Locations;
 use crate::config::Http;
 use crate::health::Health;
+use crate::import::Importer;
 use crate::registry::Registry;
 use crate::runtime::limits::Capacity;
 use crate::telemetry::{AccessLog, Metrics};
@@ -40,6 +41,7 @@ pub struct Shared {
     pub(super) headers: Vec<(HeaderName, HeaderValue)>,
     pub(super) capacity: Capacity,
     pub(super) events: Option<EventSource>,
+    pub(super) importer: Option<Importer>,
     is_draining: AtomicBool,
 }
 
@@ -76,6 +78,7 @@ impl Shared {
             headers: pairs.collect(),
             capacity,
             events: None,
+            importer: None,
             is_draining: AtomicBool::new(false),
         }
     }
@@ -84,6 +87,14 @@ impl Shared {
     pub(crate) fn with_events(self, source: EventSource) -> Self {
         Self {
             events: Some(source),
+            ..self
+        }
+    }
+
+    /// Asks clients to retry for content that an import has not reached.
+    pub(crate) fn with_importer(self, importer: Importer) -> Self {
+        Self {
+            importer: Some(importer),
             ..self
         }
     }

@@ -7,7 +7,7 @@ use roadstead_proto::rpc::metadata::refusal::Reason;
 use roadstead_proto::rpc::metadata::{Content, DeleteManifest, DeleteTag, PutManifest};
 use roadstead_proto::{Algorithm, Digest, Manifest, MediaType, Reference, RepositoryName, Tag};
 
-use super::{Registry, found_or, outage};
+use super::{Policy, Registry, found_or, outage};
 use crate::error::{RegistryError, outcome};
 
 /// A manifest as it was pushed.
@@ -140,15 +140,8 @@ impl Registry {
             .as_ref()
             .map(|subject| subject.digest.clone());
         let put = PutManifest {
-            repository: repository.to_string(),
-            digest: digest.to_string(),
-            media_type: manifest.media_type.to_string(),
-            body,
-            subject: subject.as_ref().map(Digest::to_string).unwrap_or_default(),
-            artifact_type: manifest.artifact_type.clone().unwrap_or_default(),
-            annotations: manifest.annotations.clone(),
-            contents: self.contents(&manifest),
             tags: tags.iter().map(Tag::to_string).collect(),
+            ..manifest_command(&self.policy, repository.as_str(), &digest, &manifest, body)
         };
         let response = self.repositories.put_manifest(repository, put).await?;
         match outcome(response) {
@@ -158,28 +151,6 @@ impl Registry {
             }
             Err(refused) => Err(refused.other()),
         }
-    }
-
-    /// What the manifest points at, each once, and whether it must exist.
-    fn contents(&self, manifest: &Manifest) -> Vec<Content> {
-        let mut contents: Vec<Content> = Vec::new();
-        let mut known = std::collections::HashMap::new();
-        for requirement in manifest.requirements() {
-            let is_required = self.policy.demands(&requirement);
-            let digest = requirement.digest.to_string();
-            if let Some(index) = known.get(&digest) {
-                let content: &mut Content = &mut contents[*index];
-                content.is_required |= is_required;
-            } else {
-                known.insert(digest.clone(), contents.len());
-                contents.push(Content {
-                    digest,
-                    is_manifest: requirement.is_manifest,
-                    is_required,
-                });
-            }
-        }
-        contents
     }
 
     /// end-9: deletes a tag, or a manifest with its tags.
@@ -216,4 +187,51 @@ impl Registry {
             }),
         }
     }
+}
+
+/// The command that stores a manifest without tags.
+pub(crate) fn manifest_command(
+    policy: &Policy,
+    repository: &str,
+    digest: &Digest,
+    manifest: &Manifest,
+    body: Bytes,
+) -> PutManifest {
+    PutManifest {
+        repository: repository.to_string(),
+        digest: digest.to_string(),
+        media_type: manifest.media_type.to_string(),
+        body,
+        subject: manifest
+            .subject
+            .as_ref()
+            .map(|subject| subject.digest.to_string())
+            .unwrap_or_default(),
+        artifact_type: manifest.artifact_type.clone().unwrap_or_default(),
+        annotations: manifest.annotations.clone(),
+        contents: contents(policy, manifest),
+        tags: Vec::new(),
+    }
+}
+
+/// What the manifest points at, each once, and whether it must exist.
+fn contents(policy: &Policy, manifest: &Manifest) -> Vec<Content> {
+    let mut contents: Vec<Content> = Vec::new();
+    let mut known = std::collections::HashMap::new();
+    for requirement in manifest.requirements() {
+        let is_required = policy.demands(&requirement);
+        let digest = requirement.digest.to_string();
+        if let Some(index) = known.get(&digest) {
+            let content: &mut Content = &mut contents[*index];
+            content.is_required |= is_required;
+        } else {
+            known.insert(digest.clone(), contents.len());
+            contents.push(Content {
+                digest,
+                is_manifest: requirement.is_manifest,
+                is_required,
+            });
+        }
+    }
+    contents
 }

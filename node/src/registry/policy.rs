@@ -9,7 +9,7 @@ use crate::config::{Config, Platforms, Reads, Validation};
 use crate::error::RegistryError;
 
 /// The switches and rules that requests are held against.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub struct Policy {
     is_delete_enabled: bool,
     is_read_only: bool,

@@ -105,20 +105,6 @@ pub async fn check_fresh(store: &dyn BlobStore) -> Result<(), FoundingError> {
     Err(FoundingError::StoreUnmarked)
 }
 
-/// Whoever puts this registry in the place of Distribution's expects its images.
-async fn warn_of_distribution(store: &dyn BlobStore) {
-    let first = store.list(path::DISTRIBUTION_PREFIX).next().await;
-    if matches!(
-        first,
-        Some(Ok(_) | Err(roadstead_storage::Error::InvalidKey { .. }))
-    ) {
-        tracing::warn!(
-            "found CNCF Distribution data in the object store; it is left untouched and this \
-             registry starts empty. See docs/from-distribution.md to migrate"
-        );
-    }
-}
-
 async fn check_unmarked(store: &dyn BlobStore) -> Result<(), FoundingError> {
     match store.read_marker().await? {
         Some(marker) => Err(FoundingError::StoreInUse {
@@ -141,7 +127,6 @@ pub async fn take_part(
         Some(settings) => settings,
         None => {
             check_fresh(store).await?;
-            warn_of_distribution(store).await;
             found(metadata).await?
         }
     };

@@ -21,6 +21,7 @@ use crate::gc::limits::UNTAGGED_LOOK;
 use crate::gc::{Collector, CollectorOptions};
 use crate::health::Health;
 use crate::http::{Guard, Server, Shared};
+use crate::import::{Importer, Resumer};
 use crate::integrity::disk_space::Space;
 use crate::integrity::divergence::Heartbeats;
 use crate::integrity::marker::StoreGuard;
@@ -100,6 +101,11 @@ impl Serving {
             runtime.spawn(leader::run(metadata.clone(), resumer));
             runtime.spawn(leader::run(metadata.clone(), Heartbeats(guard.clone())));
         }
+        let importer = Importer::new(guard.clone(), policy.clone());
+        runtime.spawn(leader::run(
+            metadata.clone(),
+            Resumer::new(importer.clone()),
+        ));
         runtime.spawn(watch_store(guard.clone()));
         runtime.spawn(shorten_log(
             metadata.clone(),
@@ -121,6 +127,7 @@ impl Serving {
             listeners.administration,
             tools,
             events.notifier.clone(),
+            Some(importer.clone()),
             runtime.handle(),
         )
         .map_err(system_error("serve the admin API"))?;
@@ -147,7 +154,12 @@ impl Serving {
             &config.http,
             *capacity,
         );
-        let shared = Arc::new(shared.with_guard(http_guard).with_events(events));
+        let shared = Arc::new(
+            shared
+                .with_guard(http_guard)
+                .with_events(events)
+                .with_importer(importer),
+        );
         let server = Server::start_on(listeners.http, &config.http, &shared);
         let server = server.map_err(system_error("serve clients"))?;
         let debug_server = match (listeners.debug, &config.http.debug) {

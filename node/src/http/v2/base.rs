@@ -6,6 +6,7 @@ use tokio::time::timeout;
 
 use crate::error::RegistryError;
 use crate::http::Shared;
+use crate::http::importing::Importing;
 use crate::http::limits::READY_TIME;
 
 /// end-1: this is a registry.
@@ -27,6 +28,9 @@ pub(crate) async fn ready(shared: &Shared) -> Result<HttpResponse, RegistryError
     }
     if !shared.health.is_healthy() {
         return Err(RegistryError::Unhealthy);
+    }
+    if Importing::current(shared)?.is_some_and(|import| import.blocks_readiness()) {
+        return Err(RegistryError::Importing);
     }
     let checked = timeout(READY_TIME, shared.registry.check_metadata()).await;
     checked.map_err(|_elapsed| RegistryError::Unavailable {

@@ -1,0 +1,180 @@
+//! The gRPC service for import and export.
+
+use futures::TryStreamExt;
+use roadstead_cluster::garbage;
+use roadstead_proto::rpc::admin::import_event::Event;
+use roadstead_proto::rpc::admin::migration_server::Migration;
+use roadstead_proto::rpc::admin::{
+    BlobChunk, ExportItem, ExportRequest, FinalizeImportRequest, GetBlobRequest,
+    GetImportStatusRequest, ImportEvent, ImportStatus, RunImportRequest,
+};
+use roadstead_proto::rpc::state::import::Phase;
+use roadstead_storage::Error as StoreError;
+use tokio::sync::{mpsc, watch};
+use tonic::{Request, Response, Status};
+
+use super::events::{Events, Teller, events};
+use super::limits::{EVENTS_WAITING, PROGRESS_TOLD};
+use super::{Answer, Tools, audit, status};
+use crate::error::with_causes;
+use crate::export;
+use crate::import::{Error, Importer, Reporter};
+
+#[derive(Debug)]
+pub(super) struct Service {
+    pub(super) tools: Tools,
+    pub(super) importer: Importer,
+    pub(super) stopped: watch::Receiver<bool>,
+}
+
+#[derive(Clone, Copy)]
+enum Job {
+    Import { dry_run: bool },
+    Finalize { discard_skipped: bool },
+}
+
+#[tonic::async_trait]
+impl Migration for Service {
+    type RunImportStream = Events<ImportEvent>;
+    type FinalizeImportStream = Events<ImportEvent>;
+    type ExportStream = Events<ExportItem>;
+    type GetBlobStream = Events<BlobChunk>;
+
+    async fn get_import_status(&self, _: Request<GetImportStatusRequest>) -> Answer<ImportStatus> {
+        let import = self.importer.state().await.map_err(import_status)?;
+        let settings = self
+            .tools
+            .metadata
+            .settings()
+            .await
+            .map_err(status::of_metadata)?;
+        Ok(Response::new(ImportStatus {
+            phase: import.phase().as_str_name().to_lowercase(),
+            is_finalized: import.phase() >= Phase::Finalizing,
+            prefix: import.prefix,
+            cluster_id: settings.cluster_id,
+        }))
+    }
+
+    async fn run_import(
+        &self,
+        request: Request<RunImportRequest>,
+    ) -> Answer<Self::RunImportStream> {
+        let RunImportRequest { dry_run } = request.into_inner();
+        audit::arguments(format!("dry_run={dry_run}"));
+        Ok(self.start(Job::Import { dry_run }))
+    }
+
+    async fn finalize_import(
+        &self,
+        request: Request<FinalizeImportRequest>,
+    ) -> Answer<Self::FinalizeImportStream> {
+        let FinalizeImportRequest { discard_skipped } = request.into_inner();
+        audit::arguments(format!("discard_skipped={discard_skipped}"));
+        self.tools.check_write()?;
+        Ok(self.start(Job::Finalize { discard_skipped }))
+    }
+
+    async fn export(&self, _: Request<ExportRequest>) -> Answer<Self::ExportStream> {
+        let import = self.importer.state().await.map_err(import_status)?;
+        if matches!(import.phase(), Phase::Images | Phase::Links) {
+            return Err(Status::failed_precondition(
+                "an import is unfinished; complete it with `roadstead import`",
+            ));
+        }
+        let items = export::list(self.tools.metadata.clone());
+        Ok(Response::new(Box::pin(items.map_err(status::of_metadata))))
+    }
+
+    async fn get_blob(&self, request: Request<GetBlobRequest>) -> Answer<Self::GetBlobStream> {
+        let digest = request.into_inner().digest;
+        let blob = self
+            .tools
+            .metadata
+            .read(|view| garbage::blob(view, &digest))
+            .await;
+        let blob = blob
+            .map_err(status::of_metadata)?
+            .ok_or_else(|| Status::not_found("blob not found"))?;
+        let key = blob.object_key.parse().map_err(read_status)?;
+        let reader = self
+            .importer
+            .store()
+            .read(&key, None)
+            .await
+            .map_err(read_status)?;
+        if reader.size() != blob.size {
+            return Err(Status::data_loss("the stored object has the wrong size"));
+        }
+        let chunks = reader.into_chunks().map_ok(|data| BlobChunk { data });
+        Ok(Response::new(Box::pin(chunks.map_err(read_status))))
+    }
+}
+
+impl Service {
+    fn start(&self, job: Job) -> Response<Events<ImportEvent>> {
+        let importer = self.importer.clone();
+        Response::new(events(&self.stopped, move |client| {
+            run(importer, job, client)
+        }))
+    }
+}
+
+async fn run(importer: Importer, job: Job, client: Teller<ImportEvent>) {
+    let (sender, mut findings) = mpsc::channel(EVENTS_WAITING);
+    let reporter = Reporter::sending_to(sender);
+    let mut work = Box::pin(async {
+        match job {
+            Job::Import { dry_run } => importer.run(dry_run, &reporter).await,
+            Job::Finalize { discard_skipped } => {
+                importer.finalize(discard_skipped, &reporter).await
+            }
+        }
+    });
+    let send = |event| client.send(Ok(ImportEvent { event: Some(event) }));
+    let mut ticks = tokio::time::interval(PROGRESS_TOLD);
+    let result = loop {
+        let event = tokio::select! {
+            result = &mut work => break result,
+            Some(finding) = findings.recv() => Event::Finding(finding),
+            _ = ticks.tick() => Event::Progress(reporter.snapshot()),
+        };
+        if send(event).await.is_err() {
+            if matches!(job, Job::Import { dry_run: true }) {
+                return;
+            }
+            findings.close();
+        }
+    };
+    while let Ok(finding) = findings.try_recv() {
+        let _ = send(Event::Finding(finding)).await;
+    }
+    let _ = match result {
+        Ok(()) => send(Event::Report(reporter.snapshot())).await,
+        Err(error) => {
+            tracing::warn!(error = with_causes(&error), "import stopped");
+            client.send(Err(import_status(error))).await
+        }
+    };
+}
+
+fn import_status(error: Error) -> Status {
+    match error {
+        Error::NoTree => Status::not_found(error.to_string()),
+        Error::Damaged(reason) | Error::Refused(reason) => Status::failed_precondition(reason),
+        Error::Metadata(error) => status::of_metadata(error),
+        Error::Guard(_) | Error::Store(_) => Status::unavailable(format!(
+            "{}; run the command again to resume",
+            with_causes(&error)
+        )),
+    }
+}
+
+fn read_status(error: StoreError) -> Status {
+    match error {
+        StoreError::NotFound { .. } | StoreError::Corrupt { .. } => {
+            Status::data_loss(with_causes(&error))
+        }
+        _ => Status::unavailable(with_causes(&error)),
+    }
+}

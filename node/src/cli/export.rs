@@ -1,0 +1,251 @@
+//! `roadstead export`: writes all content in the layout of CNCF Distribution.
+
+use std::path::PathBuf;
+
+use clap::Args;
+use futures::{StreamExt, TryStreamExt};
+use indicatif::ProgressFinish;
+use roadstead_proto::Digest;
+use roadstead_proto::rpc::admin::export_item::Item;
+use roadstead_proto::rpc::admin::migration_client::MigrationClient;
+use roadstead_proto::rpc::admin::{
+    ExportItem, ExportRequest, GetBlobRequest, GetImportStatusRequest, ImportFinding, ImportStatus,
+};
+use roadstead_storage::path::distribution::Layout;
+use serde_json::json;
+use tonic::{Code, Status};
+
+use super::format::{count, size};
+use super::import::print_finding;
+use super::limits::{EXPORT_ITEM_BYTES_MAX, EXPORT_WRITES_CONCURRENT};
+use super::progress;
+use super::remote::{Failure, Node, Options, Output, print, print_event};
+use crate::config::{Config, Driver};
+use crate::error::with_causes;
+use crate::export::{Destination, Error};
+use crate::server::open_store;
+
+const EXIT_CODES: &str = "\
+Exit codes: 0 success; 1 failure; 2 invalid usage; 3 invalid configuration; 6 node unreachable;
+7 refused; 8 complete, but damaged blobs were skipped.";
+
+#[derive(Debug, Args)]
+#[command(after_help = EXIT_CODES)]
+pub(super) struct Arguments {
+    #[command(flatten)]
+    options: Options,
+    /// Directory to write to; use it as Distribution's `rootdirectory`.
+    #[arg(required_unless_present = "to", conflicts_with = "to")]
+    directory: Option<PathBuf>,
+    /// Write to the storage of this Distribution configuration file instead.
+    #[arg(long, value_name = "CONFIG")]
+    to: Option<PathBuf>,
+    /// Start Azure blob names with a slash, as Distribution 2.x expects.
+    #[arg(long)]
+    azure_v2: bool,
+}
+
+enum Written {
+    Tag,
+    Manifest,
+    Blob {
+        copied: u64,
+    },
+    Damaged(ImportFinding),
+    /// The blob was collected after it was listed.
+    Nothing,
+}
+
+#[derive(Default, serde::Serialize)]
+struct Report {
+    manifests: u64,
+    tags: u64,
+    links: u64,
+    copied_bytes: u64,
+    skipped: u64,
+}
+
+impl Report {
+    fn summary(&self) -> String {
+        format!(
+            "{}, {}, {}; {} copied, {} skipped",
+            count(self.manifests, "manifest"),
+            count(self.tags, "tag"),
+            count(self.links, "blob link"),
+            size(self.copied_bytes),
+            self.skipped
+        )
+    }
+}
+
+pub(super) async fn run(arguments: Arguments) -> Result<(), Failure> {
+    let (output, driver) = (arguments.options.output, driver(&arguments)?);
+    let node = Node::connect(&arguments.options).await?;
+    // On one connection, the unread listing could use up the flow control window that blobs need.
+    let source = Node::connect(&arguments.options).await?;
+    let failed = |error: Status| node.failed(&error);
+    let mut client =
+        MigrationClient::new(node.channel.clone()).max_decoding_message_size(EXPORT_ITEM_BYTES_MAX);
+    let status = client
+        .get_import_status(GetImportStatusRequest {})
+        .await
+        .map_err(failed)?;
+    let destination = Box::pin(open(driver, arguments.azure_v2, status.get_ref())).await?;
+    let items = client
+        .export(ExportRequest {})
+        .await
+        .map_err(failed)?
+        .into_inner();
+    let writes = items
+        .map_err(failed)
+        .map_ok(|item| write(&source, &destination, item));
+    let mut writes = writes.try_buffer_unordered(EXPORT_WRITES_CONCURRENT);
+
+    let spinner = progress::spinner(output).with_finish(ProgressFinish::AndClear);
+    let mut report = Report::default();
+    while let Some(written) = writes.next().await {
+        match written? {
+            Written::Tag => report.tags += 1,
+            Written::Manifest => report.manifests += 1,
+            Written::Blob { copied } => {
+                report.links += 1;
+                report.copied_bytes += copied;
+            }
+            Written::Damaged(finding) => {
+                report.skipped += 1;
+                spinner.suspend(|| print_finding(output, &finding))?;
+            }
+            Written::Nothing => {}
+        }
+        spinner.set_message(report.summary());
+    }
+    spinner.finish_and_clear();
+    match output {
+        Output::Json => print_event(&json!({ "report": report }))?,
+        Output::Table => print(&format!("exported {}", report.summary()))?,
+    }
+    if report.skipped > 0 {
+        Err(Failure::found())
+    } else {
+        Ok(())
+    }
+}
+
+fn driver(arguments: &Arguments) -> Result<Driver, Failure> {
+    let driver = match &arguments.directory {
+        Some(root) => Driver::Filesystem { root: root.clone() },
+        None => {
+            // The real environment describes the source. The destination needs no data directory.
+            let variables = [("REGISTRY_CLUSTER_DATADIR".to_owned(), "unused".to_owned())];
+            let loaded = Config::load(arguments.to.as_deref(), variables.into_iter());
+            loaded
+                .map_err(|error| Failure::config(error.to_string()))?
+                .config
+                .storage
+                .driver
+        }
+    };
+    if matches!(driver, Driver::InMemory) {
+        return Err(Failure::config("cannot export to the `inmemory` driver"));
+    }
+    if arguments.azure_v2 && !matches!(&driver, Driver::Azure(azure) if azure.root.is_empty()) {
+        return Err(Failure::usage(
+            "--azure-v2 requires the `azure` driver without a `rootdirectory`",
+        ));
+    }
+    Ok(driver)
+}
+
+async fn open(
+    driver: Driver,
+    azure_v2: bool,
+    source: &ImportStatus,
+) -> Result<Destination, Failure> {
+    let store = open_store(driver).await.map_err(cannot_write)?;
+    let mut layout = if azure_v2 {
+        Layout::azure_v2()
+    } else {
+        Layout::default()
+    };
+    if let Some(marker) = store.read_marker().await.map_err(cannot_write)? {
+        if source.is_finalized || marker.cluster_id.to_string() != source.cluster_id {
+            return Err(Failure::usage(
+                "the destination belongs to another Roadstead cluster or to a finalized import, \
+                 so garbage collection could delete the export; choose another destination",
+            ));
+        }
+        if !azure_v2 && !source.prefix.is_empty() {
+            layout = Layout::at(&source.prefix);
+        }
+    }
+    Ok(Destination::new(store, layout))
+}
+
+async fn write(
+    source: &Node,
+    destination: &Destination,
+    item: ExportItem,
+) -> Result<Written, Failure> {
+    let ExportItem {
+        repository,
+        digest,
+        item,
+    } = item;
+    let (Ok(digest), Some(item)) = (digest.parse::<Digest>(), item) else {
+        return Err(Failure::here(
+            "the node sent an unknown item; use the node's version of roadstead",
+        ));
+    };
+    let written = match item {
+        Item::Tag(tag) => destination
+            .tag(&repository, &tag, &digest)
+            .await
+            .map(|()| Written::Tag),
+        Item::Manifest(body) => destination
+            .manifest(&repository, &digest, body)
+            .await
+            .map(|()| Written::Manifest),
+        Item::BlobSize(size) => {
+            return write_blob(source, destination, repository, &digest, size).await;
+        }
+    };
+    written.map_err(cannot_write)
+}
+
+async fn write_blob(
+    source: &Node,
+    destination: &Destination,
+    repository: String,
+    digest: &Digest,
+    size: u64,
+) -> Result<Written, Failure> {
+    let open = async {
+        let mut client = MigrationClient::new(source.channel.clone());
+        let chunks = client
+            .get_blob(GetBlobRequest {
+                digest: digest.to_string(),
+            })
+            .await?;
+        Ok::<_, Status>(chunks.into_inner().map_ok(|chunk| chunk.data))
+    };
+    let reason = match destination.blob(&repository, digest, size, open).await {
+        Ok(copied) => return Ok(Written::Blob { copied }),
+        Err(Error::Store(error)) => return Err(cannot_write(error)),
+        Err(Error::DigestMismatch) => "the stored object does not match its digest".to_owned(),
+        Err(Error::Source(status)) => match status.code() {
+            Code::NotFound => return Ok(Written::Nothing),
+            Code::DataLoss => status.message().to_owned(),
+            _ => return Err(source.failed(&status)),
+        },
+    };
+    Ok(Written::Damaged(ImportFinding {
+        repository,
+        entry: format!("blob {digest}"),
+        reason,
+        is_conflict: false,
+    }))
+}
+
+fn cannot_write(error: roadstead_storage::Error) -> Failure {
+    Failure::here(format!("cannot write the export: {}", with_causes(&error)))
+}

@@ -1,0 +1,10 @@
+//! Writes the registry's content in the layout of CNCF Distribution.
+//!
+//! A node lists the content and the command line writes it, so the admin API cannot be used to
+//! create files as the node's user.
+
+mod destination;
+mod listing;
+
+pub(crate) use self::destination::{Destination, Error};
+pub(crate) use self::listing::list;

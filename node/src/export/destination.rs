@@ -1,0 +1,147 @@
+//! Writes items into a Distribution tree, skipping what it already has.
+
+use std::cell::RefCell;
+use std::collections::HashSet;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use futures::{Stream, StreamExt};
+use roadstead_proto::{Digest, Hasher};
+use roadstead_storage::path::distribution::Layout;
+use roadstead_storage::{BlobStore, Error as StoreError, ObjectKey};
+
+/// Why an item was not written. `E` is the error of the source.
+#[derive(Debug)]
+pub(crate) enum Error<E> {
+    Source(E),
+    DigestMismatch,
+    Store(StoreError),
+}
+
+impl<E> From<StoreError> for Error<E> {
+    fn from(error: StoreError) -> Self {
+        Self::Store(error)
+    }
+}
+
+pub(crate) struct Destination {
+    store: Arc<dyn BlobStore>,
+    layout: Layout,
+    /// Blobs being copied. A key may have only one writer, but repositories share blobs.
+    copying: RefCell<HashSet<Digest>>,
+}
+
+impl Destination {
+    pub(crate) fn new(store: Arc<dyn BlobStore>, layout: Layout) -> Self {
+        Self {
+            store,
+            layout,
+            copying: RefCell::default(),
+        }
+    }
+
+    pub(crate) async fn tag(
+        &self,
+        repository: &str,
+        tag: &str,
+        digest: &Digest,
+    ) -> Result<(), StoreError> {
+        self.link(
+            self.layout
+                .tag_index_link(repository, tag, digest.as_str())?,
+            digest,
+        )
+        .await?;
+        self.link(self.layout.tag_link(repository, tag)?, digest)
+            .await
+    }
+
+    pub(crate) async fn manifest(
+        &self,
+        repository: &str,
+        digest: &Digest,
+        body: Bytes,
+    ) -> Result<(), StoreError> {
+        self.put(&self.layout.data(digest.as_str())?, body).await?;
+        self.link(
+            self.layout.revision_link(repository, digest.as_str())?,
+            digest,
+        )
+        .await
+    }
+
+    /// Awaits `open` only if the blob must be copied. Returns the number of bytes copied.
+    pub(crate) async fn blob<E, S: Stream<Item = Result<Bytes, E>> + Unpin>(
+        &self,
+        repository: &str,
+        digest: &Digest,
+        size: u64,
+        open: impl Future<Output = Result<S, E>>,
+    ) -> Result<u64, Error<E>> {
+        let mut copied = 0;
+        if self.copying.borrow_mut().insert(digest.clone()) {
+            let result = self.copy(digest, size, open).await;
+            self.copying.borrow_mut().remove(digest);
+            copied = result?;
+        }
+        self.link(self.layout.layer_link(repository, digest.as_str())?, digest)
+            .await?;
+        Ok(copied)
+    }
+
+    async fn copy<E, S: Stream<Item = Result<Bytes, E>> + Unpin>(
+        &self,
+        digest: &Digest,
+        size: u64,
+        open: impl Future<Output = Result<S, E>>,
+    ) -> Result<u64, Error<E>> {
+        let key = self.layout.data(digest.as_str())?;
+        match self.store.size(&key).await {
+            Ok(stored) if stored == size => return Ok(0),
+            Ok(_) | Err(StoreError::NotFound { .. }) => {}
+            Err(error) => return Err(error.into()),
+        }
+        let mut chunks = open.await.map_err(Error::Source)?;
+        // A truncated file, or what an interrupted export left.
+        self.delete(&key).await?;
+        let mut writer = self.store.create(&key).await?;
+        let mut hasher = Hasher::new(digest.algorithm());
+        while let Some(chunk) = chunks.next().await {
+            let chunk = chunk.map_err(Error::Source)?;
+            hasher.update(&chunk);
+            writer.write(chunk).await?;
+        }
+        if hasher.finish() != *digest {
+            drop(writer);
+            self.delete(&key).await?;
+            return Err(Error::DigestMismatch);
+        }
+        Ok(writer.finish().await?)
+    }
+
+    async fn delete(&self, key: &ObjectKey) -> Result<(), StoreError> {
+        self.store
+            .delete(std::slice::from_ref(key))
+            .await
+            .into_iter()
+            .collect()
+    }
+
+    async fn link(&self, key: ObjectKey, digest: &Digest) -> Result<(), StoreError> {
+        self.put(&key, digest.to_string().into()).await
+    }
+
+    async fn put(&self, key: &ObjectKey, content: Bytes) -> Result<(), StoreError> {
+        let size = content.len() as u64;
+        let is_current = match self.store.read(key, None).await {
+            Ok(reader) => reader.size() == size && reader.collect(size).await? == content,
+            Err(StoreError::NotFound { .. }) => false,
+            Err(error) => return Err(error),
+        };
+        if is_current {
+            Ok(())
+        } else {
+            self.store.put(key, content).await
+        }
+    }
+}

@@ -1,0 +1,96 @@
+//! Keeps the first import from reporting content as absent that it has not indexed yet.
+
+use roadstead_cluster::metadata::import::state;
+use roadstead_proto::Reference;
+use roadstead_proto::rpc::metadata::import_entry::Kind;
+use roadstead_proto::rpc::state::Import;
+use roadstead_proto::rpc::state::import::Phase;
+
+use super::Shared;
+use super::routes::Endpoint;
+use crate::error::RegistryError;
+use crate::import::{Importer, Tree};
+
+/// An import that was unfinished when a request arrived.
+pub(super) struct Importing<'a> {
+    importer: &'a Importer,
+    import: Import,
+}
+
+impl<'a> Importing<'a> {
+    pub(super) fn current(shared: &'a Shared) -> Result<Option<Self>, RegistryError> {
+        let Some(importer) = &shared.importer else {
+            return Ok(None);
+        };
+        let import = importer
+            .metadata()
+            .read_local(|view| state(view))
+            .map_err(RegistryError::metadata)?;
+        let is_running = matches!(import.phase(), Phase::Images | Phase::Links);
+        Ok(is_running.then_some(Self { importer, import }))
+    }
+
+    /// A node that replaces Distribution should get no traffic until it can serve every image.
+    pub(super) fn blocks_readiness(&self) -> bool {
+        self.import.is_automatic && self.lacks_images()
+    }
+
+    fn lacks_images(&self) -> bool {
+        self.import.phase() == Phase::Images
+    }
+
+    fn tree(&self) -> Tree<'a> {
+        self.importer.tree(&self.import)
+    }
+
+    /// Refuses listings, which would be incomplete, and deletes, which the import could undo.
+    pub(super) async fn admit(
+        &self,
+        endpoint: &Endpoint,
+        method: &str,
+    ) -> Result<(), RegistryError> {
+        let repository = match (endpoint, method) {
+            _ if !self.lacks_images() => return Ok(()),
+            (Endpoint::Catalog, "GET" | "HEAD") => return Err(RegistryError::Importing),
+            (Endpoint::Tags(name) | Endpoint::Referrers(name, _), "GET" | "HEAD")
+            | (Endpoint::Blob(name, _) | Endpoint::Manifest(name, _), "DELETE") => name,
+            _ => return Ok(()),
+        };
+        retry_if(self.tree().has_directory(repository.as_str()).await)
+    }
+
+    /// Fails if `error` reports content as missing that the tree has.
+    pub(super) async fn confirm(
+        &self,
+        endpoint: &Endpoint,
+        error: &RegistryError,
+    ) -> Result<(), RegistryError> {
+        use RegistryError as E;
+        let tree = self.tree();
+        retry_if(match (endpoint, error) {
+            (Endpoint::Blob(name, digest), E::BlobUnknown(_)) => {
+                tree.has_link(name.as_str(), Kind::Blob, digest.as_str())
+                    .await
+            }
+            (Endpoint::Manifest(name, reference), E::ManifestUnknown(_)) if self.lacks_images() => {
+                let kind = match reference {
+                    Reference::Tag(_) => Kind::Tag,
+                    Reference::Digest(_) => Kind::Manifest,
+                };
+                tree.has_link(name.as_str(), kind, &reference.to_string())
+                    .await
+            }
+            (Endpoint::Manifest(name, _), E::ManifestBlobsUnknown(_)) => {
+                tree.has_directory(name.as_str()).await
+            }
+            _ => Ok(false),
+        })
+    }
+}
+
+fn retry_if(is_in_tree: roadstead_storage::Result<bool>) -> Result<(), RegistryError> {
+    if is_in_tree.map_err(RegistryError::store)? {
+        return Err(RegistryError::Importing);
+    }
+    Ok(())
+}
