@@ -6,7 +6,7 @@ use std::error::Error;
 use std::fs;
 use std::path::PathBuf;
 
-const FILES: [&str; 10] = [
+const FILES: [&str; 11] = [
     "proto/admin.proto",
     "proto/events.proto",
     "proto/metadata.proto",
@@ -16,6 +16,7 @@ const FILES: [&str; 10] = [
     "proto/state.proto",
     "proto/raft.proto",
     "proto/robots.proto",
+    "proto/signatures.proto",
     "proto/users.proto",
 ];
 

@@ -26,7 +26,6 @@ mod scope;
 pub(crate) mod secret;
 #[cfg(test)]
 mod tests;
-mod text;
 mod token;
 mod trust;
 mod users;

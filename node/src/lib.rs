@@ -18,6 +18,7 @@ mod audit;
 mod export;
 mod import;
 mod notifications;
+mod signatures;
 pub mod verify;
 
 // Core

@@ -101,6 +101,15 @@ impl Registry {
         seen.map_err(RegistryError::metadata)
     }
 
+    /// Reads this node's state, for a request that has already passed a read barrier.
+    pub(crate) fn read_local<T>(
+        &self,
+        look: impl FnOnce(&dyn View) -> Result<T, Fault>,
+    ) -> Result<T, RegistryError> {
+        let found = self.metadata.read_local(look);
+        found.map_err(RegistryError::metadata)
+    }
+
     /// Cluster time now, and the grace, both in milliseconds: what holds and ages are judged by.
     async fn now_and_grace(&self) -> Result<(u64, u64), RegistryError> {
         let now_ms = self

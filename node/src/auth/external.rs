@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use super::AuthError;
-use super::text::decode;
 use super::token::{Claims, UNTRUSTED, Verifier};
 use super::trust::TrustedKeys;
 use crate::config::TokenServer;
+use crate::config::text::decode;
 use crate::net::reload::Reloading;
 
 pub(crate) struct External {

@@ -8,8 +8,8 @@ use bcrypt::HashParts;
 use super::User;
 use super::credentials::is_user_name;
 use super::limits::BCRYPT_COSTS;
-use super::text::decode;
 use crate::config::ROBOT_PREFIX;
+use crate::config::text::decode;
 
 pub(super) struct Htpasswd {
     entries: HashMap<String, Entry>,

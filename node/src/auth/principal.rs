@@ -112,6 +112,13 @@ impl Principal {
             })
     }
 
+    /// Whether the account may push, even if this request presents a token for pulls only. With an
+    /// external token server, the token is all that is known.
+    pub(crate) fn is_pusher(&self, repository: &str) -> bool {
+        self.is_granted(Action::Push, repository)
+            && (self.rules.is_some() || self.is_in_scope(Action::Push, repository))
+    }
+
     /// Whether a listing may show the repository's name.
     pub(crate) fn may_list(&self, repository: &str) -> bool {
         self.is_granted(Action::Pull, repository) && self.has_scope("registry", "catalog", "*")

@@ -2,8 +2,8 @@
 
 use data_encoding::HEXLOWER;
 
-use super::text::decode;
 use crate::config::sign_in::SecretSource;
+use crate::config::text::decode;
 use crate::error::RegistryError;
 use crate::net::reload::Reloading;
 

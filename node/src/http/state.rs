@@ -16,6 +16,7 @@ use crate::health::Health;
 use crate::import::Importer;
 use crate::registry::Registry;
 use crate::runtime::limits::Capacity;
+use crate::signatures::Gate;
 use crate::telemetry::{AccessLog, Metrics};
 
 /// What every request handler may look at.
@@ -24,6 +25,7 @@ pub struct Shared {
     pub(super) registry: Registry,
     pub(super) health: Health,
     pub(super) guard: Guard,
+    pub(super) signatures: Gate,
     pub(super) metrics: Arc<Metrics>,
     pub(super) locations: Locations,
     pub(super) manifest_room: ManifestRoom,
@@ -64,6 +66,7 @@ impl Shared {
         });
         Self {
             pump: Pump::new(registry.space().clone()),
+            signatures: Gate::new(registry.clone(), &metrics),
             registry,
             health,
             guard: Guard::default(),

@@ -229,6 +229,43 @@ impl Registry {
         Ok(ranges.iter().cloned().map(read).collect())
     }
 
+    /// Returns at most the first `bytes_max` bytes of a blob, and its full size.
+    pub(crate) async fn read_blob(
+        &self,
+        repository: &RepositoryName,
+        digest: &Digest,
+        bytes_max: u64,
+    ) -> Result<(Bytes, u64), RegistryError> {
+        let Seen { found, is_local } = self.linked_blob(repository, digest).await?;
+        if found.blob.damaged {
+            let (digest, source) = (digest.clone(), "already marked damaged".into());
+            return Err(RegistryError::BlobDamaged { digest, source });
+        }
+        let size = found.blob.size;
+        let key: ObjectKey = found
+            .blob
+            .object_key
+            .parse()
+            .map_err(RegistryError::store)?;
+        let source: crate::error::Source = match self
+            .store
+            .read(&key, (size > bytes_max).then_some(0..bytes_max))
+            .await
+        {
+            Ok(reader) if reader.size() == size => {
+                let content = reader.collect(bytes_max).await;
+                return Ok((content.map_err(RegistryError::store)?, size));
+            }
+            Ok(reader) => {
+                format!("the object {key} has {} bytes, not {size}", reader.size()).into()
+            }
+            Err(StorageError::NotFound { .. }) if is_local => return Err(outage()),
+            Err(error @ StorageError::NotFound { .. }) => error.into(),
+            Err(error) => return Err(RegistryError::store(error)),
+        };
+        Err(Box::pin(self.wrong(digest, &found, &key, source)).await)
+    }
+
     /// A blob, and how long a URL may be valid that a client is sent to for it; `None` where it
     /// passes through the node.
     async fn blob_to_open(

@@ -14,9 +14,9 @@ use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::timeout;
 
 use crate::auth::limits::{LDAP_CONNECTIONS_MAX, LDAP_ENTRIES_MAX, SOURCE_TIMEOUT};
-use crate::auth::text::decode;
 use crate::auth::{User, secret};
 use crate::config::sign_in::{self, Namespace};
+use crate::config::text::decode;
 use crate::error::{RegistryError, Source};
 use crate::net::reload::Reloading;
 

@@ -9,10 +9,10 @@ use super::claims;
 use super::discovery::Discovery;
 use super::keys::Keys;
 use crate::auth::limits::WORKLOAD_GROUP_BYTES_MAX;
-use crate::auth::text::decode;
 use crate::auth::token::UNTRUSTED;
 use crate::auth::{AuthError, User};
 use crate::config::sign_in::Provider;
+use crate::config::text::decode;
 use crate::net::reload::Reloading;
 
 pub(crate) struct Workloads(Vec<(Provider, KeySource)>);

@@ -27,6 +27,7 @@ fn sample() -> Arc<Metrics> {
     crate::notifications::metrics::sample_metrics(&metrics);
     crate::telemetry::cluster::sample_metrics(&metrics);
     crate::auth::metrics::sample_metrics(&metrics);
+    crate::signatures::metrics::sample_metrics(&metrics);
     metrics.show_certificate_expiry(|| 0);
     metrics
 }

@@ -1,7 +1,10 @@
 //! end-3, end-7 and end-9: manifests and tags.
 
 use actix_web::dev::Payload;
-use actix_web::http::header::{CACHE_CONTROL, CONTENT_TYPE, ETAG, IF_NONE_MATCH, LOCATION};
+use actix_web::http::Method;
+use actix_web::http::header::{
+    CACHE_CONTROL, CONTENT_TYPE, ETAG, IF_NONE_MATCH, LOCATION, USER_AGENT,
+};
 use actix_web::{HttpRequest, HttpResponse, HttpResponseBuilder};
 use roadstead_proto::{MediaType, Reference, RepositoryName, Tag};
 
@@ -9,6 +12,7 @@ use crate::error::RegistryError;
 use crate::error::limits::TAGS_PER_PUT_MAX;
 use crate::http::Shared;
 use crate::http::body::read_manifest;
+use crate::http::guard;
 use crate::http::limits::ANSWER_PIECE_BYTES;
 use crate::http::request::{Query, content_length};
 use crate::http::response::{
@@ -17,16 +21,41 @@ use crate::http::response::{
 };
 use crate::http::room;
 use crate::registry::StoredManifest;
+use crate::signatures::Pull;
+
+/// Applies the signature rules, and returns the `Cache-Control` value of the response.
+async fn admit(
+    shared: &Shared,
+    request: &HttpRequest,
+    repository: &RepositoryName,
+    reference: &Reference,
+    found: &StoredManifest,
+) -> Result<&'static str, RegistryError> {
+    let user_agent = request.headers().get(USER_AGENT);
+    let pull = Pull {
+        repository,
+        reference,
+        digest: &found.digest,
+        principal: &guard::principal(request)?,
+        user_agent: user_agent
+            .and_then(|value| value.to_str().ok())
+            .unwrap_or_default(),
+        is_head: request.method() == Method::HEAD,
+    };
+    let has_rules = shared.signatures.check(&pull).await?;
+    // A shared cache must not reuse a decision for another client or a later policy.
+    Ok(match reference {
+        Reference::Digest(_) if !has_rules => IMMUTABLE,
+        _ => NO_CACHE,
+    })
+}
 
 fn with_headers(
     mut response: HttpResponseBuilder,
     reference: &Reference,
     found: &StoredManifest,
+    caching: &'static str,
 ) -> HttpResponseBuilder {
-    let caching = match reference {
-        Reference::Tag(_) => NO_CACHE,
-        Reference::Digest(_) => IMMUTABLE,
-    };
     response
         .insert_header((CONTENT_DIGEST, found.digest.as_str()))
         .insert_header((ETAG, etag_of(&found.digest)))
@@ -47,10 +76,11 @@ pub(crate) async fn head(
     reference: &Reference,
 ) -> Result<HttpResponse, RegistryError> {
     let found = shared.registry.stat_manifest(name, reference).await?;
+    let caching = admit(shared, request, name, reference, &found).await?;
     if etag_matches(request.headers().get(IF_NONE_MATCH), &found.digest) {
-        return Ok(with_headers(HttpResponse::NotModified(), reference, &found).finish());
+        return Ok(with_headers(HttpResponse::NotModified(), reference, &found, caching).finish());
     }
-    let mut response = with_headers(HttpResponse::Ok(), reference, &found);
+    let mut response = with_headers(HttpResponse::Ok(), reference, &found, caching);
     Ok(response.body(LengthOnly(found.size)))
 }
 
@@ -64,18 +94,23 @@ pub(crate) async fn get(
     const SMALL: u64 = ANSWER_PIECE_BYTES as u64;
     let registry = &shared.registry;
     let found = registry.manifest(name, reference, SMALL).await?;
+    let caching = admit(shared, request, name, reference, &found).await?;
     if etag_matches(request.headers().get(IF_NONE_MATCH), &found.digest) {
-        return Ok(with_headers(HttpResponse::NotModified(), reference, &found).finish());
+        return Ok(with_headers(HttpResponse::NotModified(), reference, &found, caching).finish());
     }
     if found.size <= SMALL {
-        let mut response = with_headers(HttpResponse::Ok(), reference, &found);
+        let mut response = with_headers(HttpResponse::Ok(), reference, &found, caching);
         return Ok(response.body(found.body));
     }
     // Room comes before the bytes, or those who wait for it would hold them.
     let room = room::take(&shared.answer_room, found.size, "manifests").await?;
     // The tag may have moved meanwhile.
+    let admitted = found.digest;
     let found = registry.manifest(name, reference, u64::MAX).await?;
-    let mut response = with_headers(HttpResponse::Ok(), reference, &found);
+    if found.digest != admitted {
+        admit(shared, request, name, reference, &found).await?;
+    }
+    let mut response = with_headers(HttpResponse::Ok(), reference, &found, caching);
     Ok(response.body(LargeBody::new(found.body, room)))
 }
 
@@ -115,8 +150,7 @@ pub(crate) async fn put(
     let _room = room.at_work(&body).await?;
     drop(coming);
     let is_granted = |class: &str| {
-        crate::http::guard::principal(request)
-            .is_ok_and(|it| it.may_push_class(name.as_str(), class))
+        guard::principal(request).is_ok_and(|it| it.may_push_class(name.as_str(), class))
     };
     shared
         .registry

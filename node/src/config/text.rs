@@ -1,7 +1,7 @@
-//! Decodes credential files as editors and shells save them.
+//! Decodes text files as editors and shells save them.
 
 /// Decodes UTF-8, or the UTF-16 that Windows PowerShell writes. Invalid sequences become U+FFFD.
-pub(super) fn decode(bytes: &[u8]) -> String {
+pub(crate) fn decode(bytes: &[u8]) -> String {
     let utf16 = |unit: fn([u8; 2]) -> u16| {
         let units: Vec<_> = bytes.as_chunks().0.iter().copied().map(unit).collect();
         String::from_utf16_lossy(&units)

@@ -1,0 +1,18 @@
+//! Requires a valid cosign or notation signature on pulled manifests.
+//!
+//! `gate` decides each pull. `discovery` finds signatures in the metadata, `verifier` checks and
+//! caches them, and `attachment` recognizes the manifests that need no signature of their own.
+
+mod attachment;
+mod certificates;
+mod cosign;
+mod discovery;
+mod gate;
+mod limits;
+pub(crate) mod metrics;
+mod notation;
+mod rejection;
+mod verifier;
+
+pub(crate) use self::discovery::is_signed;
+pub(crate) use self::gate::{Gate, Pull, Status};

@@ -1,0 +1,9 @@
+//! Signature policies. `tests/clients/supply-chain` repeats the main cases with the real tools.
+
+mod signatures {
+    mod attachments;
+    mod document;
+    mod enforcement;
+    mod fixture;
+    mod notation;
+}
