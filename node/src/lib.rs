@@ -20,6 +20,7 @@ mod import;
 mod notifications;
 mod signatures;
 pub mod verify;
+mod vulnerabilities;
 
 // Core
 pub mod gc;

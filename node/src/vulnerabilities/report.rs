@@ -1,0 +1,134 @@
+//! A report, independent of the scanner that wrote it.
+
+use serde::Serialize;
+use utoipa::ToSchema;
+
+use super::limits::FINDINGS_MAX;
+
+/// The result of one vulnerability scan.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, ToSchema)]
+pub(crate) struct Report {
+    /// The scanner's name and version.
+    pub(crate) scanner: String,
+    /// The time of the scan in RFC 3339 format, or empty.
+    pub(crate) scanned_at: String,
+    pub(crate) counts: Counts,
+    /// The most severe findings, in descending order.
+    pub(crate) findings: Vec<Finding>,
+    /// Findings that are counted but not listed.
+    pub(crate) omitted: u64,
+}
+
+/// The number of findings of each severity.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, ToSchema)]
+pub(crate) struct Counts {
+    pub(crate) critical: u64,
+    pub(crate) high: u64,
+    pub(crate) medium: u64,
+    pub(crate) low: u64,
+    pub(crate) unknown: u64,
+}
+
+/// The scanner's rating. Grype's "negligible" counts as low.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, ToSchema)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum Severity {
+    Critical,
+    High,
+    Medium,
+    Low,
+    Unknown,
+}
+
+/// One vulnerability in one package.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, ToSchema)]
+pub(crate) struct Finding {
+    pub(crate) severity: Severity,
+    pub(crate) id: String,
+    pub(crate) package: String,
+    /// The installed version.
+    pub(crate) installed: String,
+    /// The versions with a fix, or empty.
+    pub(crate) fixed: String,
+    pub(crate) title: String,
+    /// Where the scanner found the package.
+    pub(crate) target: String,
+    /// An HTTP or HTTPS link to the advisory.
+    pub(crate) url: Option<String>,
+}
+
+impl Report {
+    /// Adds the findings of `other`, keeping memory bounded.
+    pub(super) fn merge(&mut self, other: Self) {
+        for (severity, count) in other.counts.by_severity() {
+            self.counts.add(severity, count);
+        }
+        self.findings.extend(other.findings);
+        if self.findings.len() >= 2 * FINDINGS_MAX {
+            self.keep_most_severe();
+        }
+    }
+
+    pub(super) fn keep_most_severe(&mut self) {
+        self.findings.sort();
+        self.findings.truncate(FINDINGS_MAX);
+        self.omitted = self.counts.total() - self.findings.len() as u64;
+    }
+}
+
+impl From<Finding> for Report {
+    fn from(finding: Finding) -> Self {
+        let mut report = Self::default();
+        report.counts.add(finding.severity, 1);
+        report.findings.push(finding);
+        report
+    }
+}
+
+impl Counts {
+    pub(crate) fn total(&self) -> u64 {
+        self.by_severity().iter().map(|(_, count)| count).sum()
+    }
+
+    pub(crate) fn by_severity(&self) -> [(Severity, u64); 5] {
+        [
+            (Severity::Critical, self.critical),
+            (Severity::High, self.high),
+            (Severity::Medium, self.medium),
+            (Severity::Low, self.low),
+            (Severity::Unknown, self.unknown),
+        ]
+    }
+
+    fn add(&mut self, severity: Severity, count: u64) {
+        match severity {
+            Severity::Critical => self.critical += count,
+            Severity::High => self.high += count,
+            Severity::Medium => self.medium += count,
+            Severity::Low => self.low += count,
+            Severity::Unknown => self.unknown += count,
+        }
+    }
+}
+
+impl Severity {
+    pub(crate) fn as_str(self) -> &'static str {
+        match self {
+            Self::Critical => "critical",
+            Self::High => "high",
+            Self::Medium => "medium",
+            Self::Low => "low",
+            Self::Unknown => "unknown",
+        }
+    }
+
+    pub(super) fn parse(text: &str) -> Self {
+        match text.to_ascii_lowercase().as_str() {
+            "critical" => Self::Critical,
+            "high" => Self::High,
+            "medium" => Self::Medium,
+            "low" | "negligible" => Self::Low,
+            _ => Self::Unknown,
+        }
+    }
+}

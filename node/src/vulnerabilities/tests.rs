@@ -1,0 +1,113 @@
+use serde_json::{Value, json};
+
+use super::limits::{FIELD_CHARS_MAX, FINDINGS_MAX};
+use super::*;
+
+// Output of the real scanners, with the test databases of `tests/clients/scanners.py`.
+const TRIVY: &str = include_str!("samples/trivy.json");
+const GRYPE: &str = include_str!("samples/grype.json");
+
+fn trivy(results: &Value) -> Result<Report, Notice> {
+    let document = json!({"SchemaVersion": 2, "ArtifactName": "app", "Results": results});
+    parse(document.to_string().as_bytes())
+}
+
+#[test]
+fn reads_both_scanners() {
+    for (sample, scanner) in [(TRIVY, "Trivy dev"), (GRYPE, "Grype 0.110.0")] {
+        let report = parse(sample.as_bytes()).unwrap();
+        assert_eq!(report.scanner, scanner);
+        assert!(report.scanned_at.ends_with('Z'), "{report:?}");
+        assert_eq!(
+            (report.counts.high, report.counts.total(), report.omitted),
+            (1, 1, 0)
+        );
+        let found = &report.findings[0];
+        assert_eq!(
+            [&found.id, &found.package, &found.installed, &found.fixed],
+            ["CVE-2099-0001", "demo", "1.0-1", "1.1-1"]
+        );
+        assert!(!found.target.is_empty());
+    }
+}
+
+#[test]
+fn reads_files_saved_on_windows() {
+    let text = format!("\u{feff}{}", TRIVY.replace('\n', "\r\n"));
+    let utf16: Vec<u8> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
+    let expected = parse(TRIVY.as_bytes()).unwrap();
+    assert_eq!(parse(text.as_bytes()).unwrap(), expected);
+    assert_eq!(parse(&utf16).unwrap(), expected);
+}
+
+#[test]
+fn clean_scans_have_no_findings() {
+    for results in [
+        json!(null),
+        json!([{"Target": "a", "Vulnerabilities": null}, {}]),
+    ] {
+        assert_eq!(trivy(&results).unwrap().counts.total(), 0);
+    }
+    assert_eq!(
+        parse(br#"{"matches":[],"descriptor":{}}"#)
+            .unwrap()
+            .counts
+            .total(),
+        0
+    );
+}
+
+#[test]
+fn other_documents_never_look_like_a_clean_scan() {
+    for text in [
+        "{}",
+        r#"{"runs":[]}"#,
+        r#"{"SchemaVersion":3,"ArtifactName":"a"}"#,
+    ] {
+        assert_eq!(parse(text.as_bytes()), Err(Notice::UnknownFormat), "{text}");
+    }
+    let deep = format!(r#"{{"a":{}"#, "[".repeat(100_000));
+    for text in [
+        "",
+        "<html>",
+        &TRIVY[..TRIVY.len() / 2],
+        &deep,
+        r#"{"matches":[{}]}"#,
+    ] {
+        assert!(matches!(
+            parse(text.as_bytes()),
+            Err(Notice::Malformed { .. })
+        ));
+    }
+}
+
+#[test]
+fn long_reports_are_counted_in_full_and_list_the_most_severe() {
+    let finding = |severity| json!({"VulnerabilityID": "CVE-1", "Severity": severity});
+    let mut findings = vec![finding("LOW"); 3 * FINDINGS_MAX];
+    findings.extend([finding("new"), finding("CRITICAL")]);
+    let result = json!({"Vulnerabilities": findings});
+    let report = trivy(&json!([result, result])).unwrap();
+    assert_eq!(
+        report.counts.by_severity().map(|(_, count)| count),
+        [2, 0, 0, 6000, 2]
+    );
+    assert_eq!(
+        (report.findings.len(), report.omitted),
+        (FINDINGS_MAX, 5004)
+    );
+    assert_eq!(report.findings[1].severity, Severity::Critical);
+}
+
+#[test]
+fn fields_are_bounded_and_links_are_http() {
+    let report = trivy(&json!([{"Vulnerabilities": [
+        {"VulnerabilityID": "a\nb", "Title": "é".repeat(9999), "PrimaryURL": " javascript:alert(1)"},
+        {"VulnerabilityID": "c", "PrimaryURL": "https://example.com/c"},
+    ]}]));
+    let findings = report.unwrap().findings;
+    assert_eq!(findings[0].id, "a b");
+    assert_eq!(findings[0].title.chars().count(), FIELD_CHARS_MAX + 1);
+    assert_eq!(findings[0].url, None);
+    assert_eq!(findings[1].url.as_deref(), Some("https://example.com/c"));
+}
