@@ -37,6 +37,14 @@ pub enum Error {
         /// The limit.
         bytes_max: usize,
     },
+    /// Changes are applied, but not yet in the metadata archive.
+    #[error("cannot write the metadata archive: {reason}")]
+    Unarchived {
+        /// Why the archive is behind.
+        reason: String,
+        /// Whether the cause is a lack of space.
+        is_full: bool,
+    },
     /// The operation requires a higher feature level. Nothing was proposed.
     #[error(
         "this feature requires feature level {required}, but the cluster is at level {current}; \

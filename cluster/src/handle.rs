@@ -2,11 +2,13 @@
 //!
 //! Cheap to clone, and usable from any runtime: Raft itself lives where `open` was called.
 
+mod archive;
 mod backup;
 mod group;
 mod leader;
 mod level;
 mod members;
+mod replay;
 mod requests;
 mod snapshot;
 mod start;
@@ -31,9 +33,11 @@ use tokio::sync::Notify;
 use tokio::time::{Instant, sleep};
 use tonic::service::Routes;
 
+pub use self::archive::ArchiveProgress;
 pub use self::backup::{BACKUP_FORMAT, Restore, restore, salvage};
 use self::group::until;
 pub use self::members::{MemberStatus, Members};
+pub use self::replay::Replay;
 use self::requests::Rounds;
 pub use self::requests::Seen;
 use crate::batcher::Batcher;
@@ -168,6 +172,7 @@ struct Shared {
     calls: Calls,
     appends: Batcher<Command, Result<Response, Error>>,
     rounds: Mutex<Rounds>,
+    archive: ArchiveProgress,
     served: Option<Served>,
     release: Mutex<Option<Release>>,
     is_draining: AtomicBool,
@@ -279,6 +284,7 @@ impl Metadata {
             appends: Batcher::new(Handle::current()),
             place,
             rounds: Mutex::default(),
+            archive: ArchiveProgress::default(),
             served,
             release: Mutex::default(),
             is_draining: AtomicBool::new(false),
@@ -307,6 +313,18 @@ impl Metadata {
     /// Whether nothing was ever kept in `datadir`, which need not exist.
     pub fn is_fresh(datadir: &Path) -> bool {
         Identity::is_fresh(datadir)
+    }
+
+    /// Removes what a node left in `datadir` if it never joined a cluster, and so has no metadata.
+    ///
+    /// # Errors
+    /// [`OpenError`] if the directory is in use, damaged or not writable.
+    pub fn discard_unused(datadir: &Path) -> Result<(), OpenError> {
+        if Self::is_fresh(datadir) {
+            return Ok(());
+        }
+        let discarded = Identity::open(datadir)?.discard_unused();
+        discarded.map_err(|error| open_error(datadir.to_owned(), error))
     }
 
     /// The identity of this node's data folder.

@@ -79,6 +79,18 @@ impl Identity {
         })
     }
 
+    /// See `Metadata::discard_unused`. In this order, an interruption leaves a valid directory.
+    pub(crate) fn discard_unused(self) -> io::Result<()> {
+        if self.node != 0 || self.has_begun() {
+            return Ok(());
+        }
+        for name in ["snapshots", "state", "log"] {
+            folder::remove(&self.datadir.join(name))?;
+        }
+        fs::remove_file(self.datadir.join(FILE))?;
+        fs::remove_file(self.datadir.join(LOCK))
+    }
+
     /// Binds the folder to the id that the cluster gave.
     pub(crate) fn settle(&mut self, node: u64) -> Result<(), OpenError> {
         write(&self.datadir, self.instance, node, self.has_begun())?;

@@ -19,6 +19,7 @@ pub mod limits {
 
     pub use super::unused_limits::*;
     pub use crate::admin::limits::*;
+    pub use crate::archive::limits::BACKUP_PIECE_BYTES_MAX;
     pub use crate::cli::limits::*;
     pub use crate::config::limits::*;
     pub use crate::error::limits::*;

@@ -13,6 +13,7 @@ use std::path::{Path, PathBuf};
 
 mod access;
 mod address;
+mod archive;
 mod audit;
 mod auth;
 mod azure;
@@ -58,6 +59,7 @@ mod tests;
 pub use access::Access;
 pub(crate) use access::{Action, Grant, ROBOT_PREFIX, Rule, Rules};
 pub use address::Address;
+pub use archive::Archive;
 pub use audit::Audit;
 pub use auth::{Auth, TokenServer};
 pub use clients::Clients;
@@ -100,6 +102,7 @@ const KEYS: &[Key] = &[
     Key::section("auth", auth::KEYS),
     Key::section("access", access::KEYS),
     Key::section("cluster", cluster::KEYS),
+    Key::section("archive", archive::KEYS),
     Key::section("middleware", middleware::KEYS),
     Key::section("gc", collection::KEYS),
     Key::section("notifications", notifications::KEYS),
@@ -154,6 +157,8 @@ pub struct Config {
     pub tags: Tags,
     /// `cluster`: this node's part in the cluster.
     pub cluster: Cluster,
+    /// `archive`: the copy of the metadata in the object store.
+    pub archive: Archive,
     /// `gc`: garbage collection.
     pub collection: Collection,
     /// `notifications`: webhooks.
@@ -237,8 +242,7 @@ impl Config {
         } else {
             Defaults::WithoutFile
         };
-        let default_datadir = cluster::default_datadir(&environment);
-        let mut config = Self::read(&root, defaults, default_datadir, &report);
+        let mut config = Self::read(&root, defaults, &report);
         config.import = config.import.or_default(&environment);
         if let Some(access) = &mut config.access {
             access.keep_variables(environment, &variables);
@@ -258,12 +262,7 @@ impl Config {
         })
     }
 
-    fn read(
-        root: &Node,
-        defaults: Defaults,
-        default_datadir: Option<PathBuf>,
-        report: &Report,
-    ) -> Self {
+    fn read(root: &Node, defaults: Defaults, report: &Report) -> Self {
         let mut root = Section::root(root, KEYS, report);
         check_version(&mut root, defaults);
         let (auth, sign_in) = Auth::read(&mut root);
@@ -280,6 +279,7 @@ impl Config {
         };
         let storage = Storage::read(&mut root, defaults);
         let http = Http::read(&mut root, defaults);
+        let cluster = Cluster::read(&mut root, &storage.driver);
         Self {
             log: Log::read(&mut root),
             access: Access::read(&mut root, &auth, &sign_in, &http),
@@ -290,7 +290,8 @@ impl Config {
             validation: Validation::read(&mut root),
             catalog,
             tags,
-            cluster: Cluster::read(&mut root, &storage.driver, defaults, default_datadir),
+            archive: Archive::read(&mut root, &storage, &cluster),
+            cluster,
             collection: Collection::read(&mut root, &storage),
             notifications: Notifications::read(&mut root),
             audit: Audit::read(&mut root),

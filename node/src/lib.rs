@@ -14,6 +14,7 @@ pub mod admin;
 pub mod http;
 
 // Features
+mod archive;
 mod audit;
 mod export;
 mod import;

@@ -10,8 +10,11 @@ pub(crate) mod limits;
 mod listeners;
 mod maintenance;
 mod nfs;
+pub(crate) mod recovery;
 pub mod restore;
+mod scratch;
 mod serving;
+mod stateless;
 
 use std::io;
 use std::path::PathBuf;
@@ -30,10 +33,11 @@ use self::directories::{Folders, absolute};
 use self::limits::{LOG_ENTRIES_KEPT, RELEASE_TIME, SNAPSHOT_AFTER_ENTRIES};
 use self::listeners::Listeners;
 use self::serving::Serving;
+use crate::archive;
 use crate::auth::{Authenticator, Backend};
 use crate::config::limits::PROPOSAL_TIMEOUT;
 use crate::config::{Config, Driver, Group, Loaded};
-use crate::error::with_causes;
+use crate::error::{Source, with_causes};
 use crate::gc;
 use crate::http::{Anteroom, Guard};
 use crate::import;
@@ -166,7 +170,10 @@ async fn serve(
     )?;
     announce(&url, address, &environment.folders);
 
-    let result = wait(&mut signals, &metadata).await;
+    let result = tokio::select! {
+        result = wait(&mut signals, &metadata) => result,
+        () = serving.fenced() => Err(Stopped::Failed(archive::Error::Fenced.to_string())),
+    };
     serving.drain();
     if let (Ok(()), Some(drain)) = (&result, drain) {
         // Load balancers are to see it before a request is refused.
@@ -216,18 +223,17 @@ async fn find_cluster(
         config, capacity, ..
     } = environment;
     let group = config.cluster.group.clone().zip(listeners.group.take());
-    // A node alone has nothing to wait for.
-    let anteroom = match &group {
-        Some(_) => {
-            let debug = listeners.debug.as_ref().map(Listener::plain);
-            let http = [listeners.http.try_clone()].into_iter().chain(debug);
-            let started = Anteroom::start_on(http, listeners.administration.as_ref(), *capacity);
-            Some(started.map_err(system_error("start the startup listener"))?)
-        }
-        None => None,
+    // A single node with a data directory has nothing to wait for.
+    let anteroom = if group.is_some() || config.archive.is_only_copy {
+        let debug = listeners.debug.as_ref().map(Listener::plain);
+        let http = [listeners.http.try_clone()].into_iter().chain(debug);
+        let started = Anteroom::start_on(http, listeners.administration.as_ref(), *capacity);
+        Some(started.map_err(system_error("start the startup listener"))?)
+    } else {
+        None
     };
-    let mut opening = environment.runtime.spawn(open(
-        config.storage.clone(),
+    let mut opening = environment.runtime.spawn(open_or_restore(
+        config.clone(),
         environment.folders.metadata.clone(),
         group,
         Arc::clone(&environment.metrics),
@@ -241,7 +247,7 @@ async fn find_cluster(
             return Ok(None);
         }
     };
-    let (store, metadata) = opened.map_err(|error| start_error(&error))?;
+    let (store, metadata) = opened.map_err(|error| start_error(&*error))?;
     let configured = async {
         settle_ages(&metadata, config)
             .await
@@ -260,6 +266,32 @@ async fn find_cluster(
         anteroom.stop().await;
     }
     Ok(Some((store, metadata)))
+}
+
+/// As [`open`]. A node without a data directory first restores its metadata from the archive.
+async fn open_or_restore(
+    config: Config,
+    datadir: PathBuf,
+    group: Option<(Group, Bound)>,
+    metrics: Arc<Metrics>,
+) -> Result<(Arc<dyn BlobStore>, Metadata), Source> {
+    if config.archive.is_only_copy {
+        Box::pin(stateless::restore(&config, &datadir)).await?;
+    }
+    let existed = datadir.exists();
+    let opened = Box::pin(open(config.storage, datadir.clone(), group, metrics)).await;
+    if let Err(bootstrap::FoundingError::Open(roadstead_cluster::OpenError::Refused(_))) = &opened
+        && Metadata::discard_unused(&datadir).is_ok()
+        && !existed
+    {
+        // Fails if the node has metadata.
+        let _ = std::fs::remove_dir(&datadir);
+    }
+    let (store, metadata) = opened?;
+    if config.archive.is_only_copy {
+        stateless::claim(metadata.clone(), Arc::clone(&store)).await?;
+    }
+    Ok((store, metadata))
 }
 
 /// Opens the object store and the metadata, and makes sure that they belong together.

@@ -198,6 +198,15 @@ impl Verifier {
         wanted: Wanted,
         events: &mpsc::Sender<Event>,
     ) -> Result<(), VerifyError> {
+        self.report(wanted, events).await.map(drop)
+    }
+
+    /// As [`Self::run`], and also returns the final report.
+    pub(crate) async fn report(
+        &self,
+        wanted: Wanted,
+        events: &mpsc::Sender<Event>,
+    ) -> Result<Report, VerifyError> {
         let before = self.wait_for_others(events).await?;
         let mut report = Report::default();
         self.blobs(wanted, &mut report, events).await?;
@@ -205,7 +214,8 @@ impl Verifier {
             self.objects(&mut report, events).await?;
         }
         self.confirm(&report, &before).await?;
-        tell(events, Event::Report(report)).await
+        tell(events, Event::Report(report)).await?;
+        Ok(report)
     }
 
     /// Gives others who use the store with a copy of the metadata time to show themselves: to them,

@@ -4,6 +4,7 @@
 //! <root>/
 //!   roadstead/v1/
 //!     cluster                      the marker: whose store this is
+//!     archive/index/, archive/log/ the metadata archive
 //!     heartbeats/…-1-7             empty: cluster id, incarnation, and a number that rises
 //!     probe-…                      written and deleted by the first-start check of a driver
 //!     objects/
@@ -38,6 +39,12 @@ pub(crate) const PROBE_PREFIX: &str = "roadstead/v1/probe-";
 
 /// Where CNCF Distribution keeps everything, below the same root.
 pub const DISTRIBUTION_PREFIX: &str = "docker/registry/v2/";
+
+/// The prefix of the metadata archive's snapshots and heads.
+pub const ARCHIVE_INDEX_PREFIX: &str = "roadstead/v1/archive/index/";
+
+/// The prefix of the metadata archive's log segments.
+pub const ARCHIVE_LOG_PREFIX: &str = "roadstead/v1/archive/log/";
 
 /// What the keys of all heartbeats begin with.
 pub const HEARTBEATS_PREFIX: &str = "roadstead/v1/heartbeats/";

@@ -65,7 +65,7 @@ impl Metadata {
     }
 }
 
-fn pieces(
+pub(super) fn pieces(
     name: &str,
     settings: Settings,
     applied: &Applied,

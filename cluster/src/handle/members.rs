@@ -202,6 +202,7 @@ impl Metadata {
             disk_bytes,
             uptime_ms: u64::try_from(uptime).unwrap_or(u64::MAX),
             is_draining: self.shared.is_draining.load(Ordering::Acquire),
+            archive: self.archive_status(),
         }
     }
 

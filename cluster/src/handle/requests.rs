@@ -177,6 +177,7 @@ impl Metadata {
     /// # Errors
     /// [`Error::TimedOut`]: it may or may not happen. [`Error::TooLarge`] and
     /// [`Error::FeatureLevel`]: it does not. [`Error::Stopped`]: this node is ending.
+    /// [`Error::Unarchived`]: it happened, but a restore may not include it.
     ///
     /// # Cancel safety
     /// When the future is dropped the command may or may not happen.
@@ -184,9 +185,13 @@ impl Metadata {
         self.require_feature_level(level::required_by(&action))
             .await?;
         let started = Instant::now();
+        let awaits_archive = self.archive().delays(&action);
         let response = self.propose_with_retries(action).await;
         if let Some(observer) = self.shared.place.recorder.observer.get() {
             observer.proposal(started.elapsed());
+        }
+        if awaits_archive && response.is_ok() {
+            self.archived().await?;
         }
         response
     }

@@ -59,6 +59,8 @@ impl Metadata {
             return Ok(());
         }
         let taken = self.take_snapshot(limit).await?;
+        // If this fails, the archive catches up with a new base.
+        let _ = self.archived().await;
         let trigger = self.raft.trigger();
         trigger.purge_log(taken).await.map_err(stopped)?;
         let purged = until(self.raft.data_metrics(), |metrics| {

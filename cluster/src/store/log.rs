@@ -6,12 +6,13 @@
 
 use std::fmt::Debug;
 use std::io;
-use std::ops::{Bound, RangeBounds};
+use std::ops::{Bound, Range, RangeBounds};
 use std::path::Path;
 use std::sync::{Arc, Weak};
 use std::thread;
 use std::time::Instant;
 
+use bytes::Bytes;
 use openraft::storage::{IOFlushed, RaftLogStorage};
 use openraft::{LogState, OptionalSend, RaftLogReader};
 use prost::Message;
@@ -55,6 +56,25 @@ impl LogFiles {
     pub(crate) fn bytes(&self) -> u64 {
         let database = self.0.upgrade();
         database.map_or(0, |database| database.file_bytes(ENTRIES))
+    }
+
+    /// Consecutive entries from the start of `range` as stored, until they reach `bytes_max`.
+    pub(crate) fn encoded(&self, range: Range<u64>, bytes_max: usize) -> io::Result<Vec<Bytes>> {
+        let closed = || io::Error::other("the Raft log is closed");
+        let database = self.0.upgrade().ok_or_else(closed)?;
+        let table = database.cf_handle(ENTRIES).ok_or_else(closed)?;
+        let from = range.start.to_be_bytes();
+        let rows = database.iterator_cf(table, IteratorMode::From(&from, Direction::Forward));
+        let (mut entries, mut bytes) = (Vec::new(), 0);
+        for (index, row) in range.zip(rows) {
+            let (key, entry) = row.map_err(database_error)?;
+            if *key != index.to_be_bytes() || bytes >= bytes_max {
+                break;
+            }
+            bytes += entry.len();
+            entries.push(Bytes::from(entry));
+        }
+        Ok(entries)
     }
 
     /// Writes the files anew, without what was purged. Blocks.

@@ -72,7 +72,7 @@ impl Paging {
     }
 }
 
-fn parse_time(text: &str) -> Result<u64, &'static str> {
+pub(super) fn parse_time(text: &str) -> Result<u64, &'static str> {
     if let Ok(age) = humantime::parse_duration(text) {
         return Ok(unix_ms().saturating_sub(milliseconds(age)));
     }

@@ -2,6 +2,7 @@
 
 mod backup;
 mod certs;
+mod restore;
 mod status;
 
 use std::path::PathBuf;
@@ -36,18 +37,8 @@ pub(super) struct Arguments {
 enum Command {
     #[command(flatten)]
     Asking(Asking),
-    /// Restore a backup into a new data directory (offline).
-    Restore {
-        /// Backup file.
-        file: PathBuf,
-        /// Configuration file of the node to restore.
-        #[arg(long)]
-        config: Option<PathBuf>,
-        /// Restore even if nodes are still running. Pushes they accept in the next five seconds are
-        /// lost; after that they refuse pushes.
-        #[arg(long)]
-        take_over: bool,
-    },
+    /// Restore the metadata from a backup file or the object store (offline).
+    Restore(restore::Arguments),
     /// Generate a CA and certificates for nodes and operators (offline).
     Certs(certs::Arguments),
 }
@@ -157,11 +148,7 @@ pub(super) fn run(arguments: Arguments) -> ExitCode {
     let Arguments { options, command } = arguments;
     match command {
         Command::Certs(arguments) => remote::ended(certs::run(&arguments)),
-        Command::Restore {
-            file,
-            config,
-            take_over,
-        } => remote::ended(backup::restore(options.output, &file, config, take_over)),
+        Command::Restore(arguments) => remote::ended(restore::run(options.output, &arguments)),
         Command::Asking(Asking::Backup {
             file,
             config: Some(config),

@@ -10,9 +10,6 @@ pub const LARGE_BUFFER_BYTES: i32 = 1 << 20;
 /// uploads to be used again.
 pub const FREED_BYTES_KEPT: i32 = 16 << 20;
 
-/// Longest message of a backup: a piece of a snapshot, with what surrounds it.
-pub const BACKUP_PIECE_BYTES_MAX: usize = 2 << 20;
-
 /// Blobs that a restore names that the store lacks; the rest are counted.
 pub const MISSING_SHOWN: usize = 20;
 

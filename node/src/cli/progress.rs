@@ -32,6 +32,18 @@ pub(super) fn bar(output: Output, total: u64) -> ProgressBar {
     bar
 }
 
+/// Turns a spinner into a bar, once the amount of work is known.
+pub(super) fn show_share(bar: &ProgressBar, done: u64, total: u64) {
+    if bar.length().is_none()
+        && let Ok(style) =
+            ProgressStyle::with_template("{spinner} {elapsed} {bar:30} {percent}% {msg}")
+    {
+        bar.set_style(style);
+    }
+    bar.set_length(total);
+    bar.set_position(done);
+}
+
 fn target(output: Output) -> ProgressDrawTarget {
     match output {
         // It hides itself where there is no terminal.

@@ -2,7 +2,6 @@
 
 use std::path::PathBuf;
 
-use super::Defaults;
 use super::address::Address;
 use super::group::Group;
 use super::reader::{Expected, Section, expected};
@@ -13,9 +12,9 @@ use super::storage::Driver;
 pub(super) const KEYS: &[Key] = &[
     Key::string(
         "datadir",
-        "Metadata directory, on a local disk. Required in a cluster and with object storage.",
+        "Metadata directory, on a local disk. Required in a cluster.",
     )
-    .default("`roadstead/metadata` under the filesystem root"),
+    .default("`roadstead/metadata` under the filesystem root; otherwise temporary"),
     Key::section(
         "admin",
         &[Key::string(
@@ -113,7 +112,7 @@ pub const ADMINISTRATION_PORT: u16 = 5055;
 pub struct Cluster {
     /// `cluster.datadir`: the folder of the node's metadata. It must be on a disk of this node.
     /// Default `roadstead/metadata` below the root of the filesystem driver; other drivers
-    /// require the key.
+    /// use a temporary directory. A cluster requires the key.
     pub data: DataFolder,
     /// The nodes that it shares its metadata with; `None` for a node alone.
     pub group: Option<Group>,
@@ -136,40 +135,27 @@ pub struct Administration {
 pub enum DataFolder {
     /// In this folder.
     At(PathBuf),
-    /// In a new temporary folder, to be removed in the end: with blobs in memory and no file
-    /// and no folder given, metadata that outlived the blobs would name blobs that are gone.
+    /// In a temporary directory. On an object store, it is restored from the archive at each start.
     Temporary,
 }
 
 impl Cluster {
     /// Reads `cluster` from the whole configuration.
-    pub(super) fn read(
-        root: &mut Section<'_>,
-        driver: &Driver,
-        defaults: Defaults,
-        default_datadir: Option<PathBuf>,
-    ) -> Self {
+    pub(super) fn read(root: &mut Section<'_>, driver: &Driver) -> Self {
         let mut section = root.section("cluster");
         let wanted = expected("a local directory", "/var/lib/roadstead/metadata");
         let given = section.string("datadir", wanted).map(PathBuf::from);
         let is_given = section.node("datadir").is_some();
         let group = Group::read(&mut section);
-        let data = match (given, driver, defaults) {
-            (Some(folder), _, _) => DataFolder::At(folder),
-            // Where there are several nodes, they share the folder of the blobs.
-            (None, Driver::Filesystem { root }, _) if group.is_none() => {
+        if group.is_some() && !is_given {
+            section.missing("datadir", wanted);
+        }
+        let data = match (given, driver) {
+            (Some(folder), _) => DataFolder::At(folder),
+            (None, Driver::Filesystem { root }) => {
                 DataFolder::At(root.join("roadstead").join("metadata"))
             }
-            (None, Driver::InMemory, Defaults::WithoutFile) => DataFolder::Temporary,
-            (None, _, _) if let (Some(directory), None) = (&default_datadir, &group) => {
-                fall_back(&section, driver, directory.clone())
-            }
-            (None, _, _) => {
-                if !is_given {
-                    section.missing("datadir", wanted);
-                }
-                DataFolder::Temporary
-            }
+            (None, _) => DataFolder::Temporary,
         };
         Self {
             data,
@@ -177,28 +163,6 @@ impl Cluster {
             administration: administration(&mut section.section("admin")),
         }
     }
-}
-
-/// The data directory of a single node whose storage driver implies none. The container image sets
-/// it, because configurations written for Distribution have no `cluster.datadir`.
-pub(super) fn default_datadir(environment: &[(String, String)]) -> Option<PathBuf> {
-    environment
-        .iter()
-        .find(|(name, value)| name == "ROADSTEAD_DEFAULT_DATADIR" && !value.is_empty())
-        .map(|(_, value)| value.into())
-}
-
-fn fall_back(section: &Section<'_>, driver: &Driver, directory: PathBuf) -> DataFolder {
-    if matches!(driver, Driver::InMemory) {
-        return DataFolder::Temporary;
-    }
-    let message = format!(
-        "cluster.datadir is not set; tags and manifests are stored in {}, which must be on a \
-         persistent volume",
-        directory.display()
-    );
-    section.report().warn(section.origin(), message);
-    DataFolder::At(directory)
 }
 
 fn administration(section: &mut Section<'_>) -> Administration {

@@ -350,6 +350,12 @@ impl Pass {
     ) -> Result<Vec<Fate>, CollectionError> {
         let keys: Vec<Option<ObjectKey>> = keys.map(|key| key.parse().ok()).collect();
         let valid: Vec<ObjectKey> = keys.iter().flatten().cloned().collect();
+        // The archived state must not refer to deleted objects. On a full store, however, deleting
+        // is the only way to make space for the archive.
+        match self.tools.metadata.archived().await {
+            Ok(()) | Err(roadstead_cluster::Error::Unarchived { is_full: true, .. }) => {}
+            Err(error) => return Err(error.into()),
+        }
         divergence::allow_delete(&self.tools.guard).await?;
         let results = match removal {
             Removal::Everything => {

@@ -15,9 +15,10 @@ use roadstead_proto::rpc::metadata::ChangeSettings;
 use roadstead_proto::rpc::metadata::command::Action;
 use roadstead_proto::rpc::state::Settings;
 use roadstead_storage::{BlobStore, Error as StoreError, Marker, ObjectKey, path};
+use tokio::time::timeout;
 use uuid::Uuid;
 
-use super::limits::{HEARTBEAT, HEARTBEATS_DELETED_MAX, STORE_LOOK};
+use super::limits::{HEARTBEAT, HEARTBEAT_ARCHIVE_TIMEOUT, HEARTBEATS_DELETED_MAX, STORE_LOOK};
 use super::marker::{GuardError, StoreGuard};
 use crate::error::{CollectionError, Source, outcome};
 use crate::runtime::leader::LeaderWorker;
@@ -86,6 +87,18 @@ pub async fn of_life(store: &dyn BlobStore, marker: &Marker) -> Result<Vec<Objec
     Ok(found)
 }
 
+/// The highest heartbeat written under `marker`, or 0.
+pub(crate) async fn last_heartbeat(
+    store: &dyn BlobStore,
+    marker: &Marker,
+) -> Result<u64, StoreError> {
+    let keys = of_life(store, marker).await?;
+    let numbers = keys
+        .iter()
+        .filter_map(|key| key.as_str().rsplit('-').next()?.parse::<u32>().ok());
+    Ok(numbers.max().map_or(0, u64::from))
+}
+
 /// Whether something may be deleted from the store now: it is the cluster's, and nobody else uses
 /// it with a copy of the metadata, as far as heartbeats tell.
 ///
@@ -120,6 +133,11 @@ pub async fn leave(guard: &StoreGuard) -> Result<(), CollectionError> {
     };
     // First here: the store may not be ahead.
     change_settings(guard.metadata(), change).await?;
+    // A heartbeat that the archive lacks tells a restore that the archive is out of date.
+    let archived = timeout(HEARTBEAT_ARCHIVE_TIMEOUT, guard.metadata().archived()).await;
+    if !matches!(archived, Ok(Ok(()))) && !guard.metadata().status().is_leader {
+        return Ok(());
+    }
     let store = guard.store();
     let key = ObjectKey::parse(&format!("{}{number}", prefix(&settings)))?;
     store.create(&key).await?.finish().await?;

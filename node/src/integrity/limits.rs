@@ -17,3 +17,6 @@ pub const SPACE_LOOK: Duration = Duration::from_millis(200);
 
 /// Old heartbeats deleted in one call to the store.
 pub(crate) const HEARTBEATS_DELETED_MAX: usize = 64;
+
+/// How long a heartbeat waits for the archive. Well below the margin that a restore allows for it.
+pub(crate) const HEARTBEAT_ARCHIVE_TIMEOUT: Duration = Duration::from_secs(5);

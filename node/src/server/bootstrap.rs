@@ -30,8 +30,8 @@ pub enum FoundingError {
     /// Metadata that are empty, beside a store that is not.
     #[error(
         "the object store belongs to cluster {found}, but this node has no metadata; point \
-         `cluster.datadir` at that cluster's metadata, restore a backup, join that cluster, or \
-         use an empty store"
+         `cluster.datadir` at that cluster's metadata, join that cluster, or use an empty \
+         store. If the metadata is lost, run `roadstead cluster restore --from-store --config FILE`"
     )]
     StoreInUse {
         /// The cluster that the store belongs to.

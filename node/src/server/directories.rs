@@ -7,7 +7,8 @@ use std::path::{Path, PathBuf};
 use roadstead_cluster::Metadata;
 use roadstead_storage::s3;
 
-use super::{Stopped, system_error};
+use super::Stopped;
+use super::scratch::Scratch;
 use crate::config::{Config, DataFolder, Driver};
 use crate::integrity::disk_space::Disk;
 
@@ -17,7 +18,7 @@ pub(super) struct Folders {
     /// Where blobs lie, for people.
     pub(super) data: String,
     // Removed with the value.
-    _temporary: Option<tempfile::TempDir>,
+    _temporary: Option<Scratch>,
 }
 
 impl Folders {
@@ -36,9 +37,15 @@ impl Folders {
         let (metadata, temporary) = match &config.cluster.data {
             DataFolder::At(path) => (path.clone(), None),
             DataFolder::Temporary => {
-                let folder =
-                    tempfile::tempdir().map_err(system_error("create a temporary directory"))?;
-                (folder.path().to_owned(), Some(folder))
+                let parent = std::env::temp_dir();
+                let scratch = Scratch::new(&parent).map_err(|error| {
+                    Stopped::Start(format!(
+                        "cannot create a temporary directory in {}: {error}; set TMPDIR to a \
+                         writable directory, or set `cluster.datadir`",
+                        parent.display()
+                    ))
+                })?;
+                (scratch.path().join("metadata"), Some(scratch))
             }
         };
         Ok(Self {

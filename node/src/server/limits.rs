@@ -16,10 +16,18 @@ pub const SNAPSHOT_AFTER_ENTRIES: u64 = 10_000;
 /// How often the size of the log is looked at. No test reaches it; what is done then is tested.
 pub const LOG_LOOK: Duration = Duration::from_secs(10);
 
-/// Log entries that stay after a snapshot. No test reaches it: it is no bound from outside; the
-/// purge is tested with fewer.
-pub const LOG_ENTRIES_KEPT: u64 = 1_000;
+/// Log entries kept after a snapshot, for followers and the archive to catch up from.
+pub const LOG_ENTRIES_KEPT: u64 = 10_000;
 
 /// How long what a client has seen can be used at least, in a new cluster. The tests see it, and
 /// try what it does with another.
 pub const GRACE: Duration = Duration::from_secs(24 * 60 * 60);
+
+/// How often a restore checks the archive for signs of a running node.
+pub(super) const OWNER_POLL_INTERVAL: Duration = Duration::from_millis(500);
+
+/// How often a restore starts over because the archive grew before its writer was fenced.
+pub(super) const TAKEOVER_ATTEMPTS: usize = 3;
+
+/// Delay before a failed automatic verification is repeated.
+pub(super) const VERIFY_RETRY_INTERVAL: Duration = Duration::from_secs(300);

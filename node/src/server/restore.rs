@@ -22,7 +22,8 @@ use uuid::Uuid;
 
 use super::bootstrap;
 use super::limits::{LOG_ENTRIES_KEPT, SNAPSHOT_AFTER_ENTRIES};
-use super::open_store;
+use super::scratch::Scratch;
+use super::{open_store, stateless};
 use crate::config::limits::PROPOSAL_TIMEOUT;
 use crate::config::{Config, DataFolder};
 use crate::error::{Refused, outcome, with_causes};
@@ -124,13 +125,7 @@ pub async fn restore(
     events: &mpsc::Sender<Event>,
     takes_over: bool,
 ) -> Result<u64, RestoreError> {
-    let DataFolder::At(datadir) = &config.cluster.data else {
-        return Err(RestoreError::NoFolder);
-    };
-    let (datadir, partial) = &named(datadir)?;
-    if !Metadata::is_fresh(datadir) {
-        return Err(RestoreError::NotEmpty(datadir.clone()));
-    }
+    let destination = Destination::of(config)?;
     let store = open_store(config.storage.driver.clone()).await?;
     let marker = store.read_marker().await?.ok_or(RestoreError::NoMarker)?;
     if marker.cluster_id.to_string() != head.cluster_id {
@@ -139,6 +134,116 @@ pub async fn restore(
             own: head.cluster_id.clone(),
         });
     }
+    let plan = Plan {
+        config,
+        datadir: &destination.datadir,
+        store: &store,
+        marker,
+        takes_over,
+        blobs: BlobCheck::Report,
+        events,
+    };
+    let installed = Box::pin(install(&plan, head, pieces)).await?;
+    let incarnation = installed.expect("missing blobs are only reported");
+    destination.finish(config, store).await?;
+    Ok(incarnation)
+}
+
+/// Where the restored metadata is written.
+#[derive(Debug)]
+pub(super) struct Destination {
+    pub(super) datadir: PathBuf,
+    /// Set for a node without a data directory.
+    scratch: Option<Scratch>,
+}
+
+impl Destination {
+    pub(super) fn of(config: &Config) -> Result<Self, RestoreError> {
+        let (datadir, scratch) = match &config.cluster.data {
+            DataFolder::At(datadir) => (named(datadir)?.0, None),
+            DataFolder::Temporary if config.archive.is_only_copy => {
+                let path = std::env::temp_dir();
+                let scratch =
+                    Scratch::new(&path).map_err(|source| RestoreError::System { path, source })?;
+                (scratch.path().join("metadata"), Some(scratch))
+            }
+            DataFolder::Temporary => return Err(RestoreError::NoFolder),
+        };
+        if Metadata::discard_unused(&datadir).is_err() || !Metadata::is_fresh(&datadir) {
+            return Err(RestoreError::NotEmpty(datadir));
+        }
+        Ok(Self { datadir, scratch })
+    }
+
+    /// Archives the result if the directory is temporary, so that the next start finds it.
+    pub(super) async fn finish(
+        self,
+        config: &Config,
+        store: Arc<dyn BlobStore>,
+    ) -> Result<(), RestoreError> {
+        if self.scratch.is_none() {
+            return Ok(());
+        }
+        let metadata = open_offline(config, &self.datadir).await?;
+        let archived = async {
+            stateless::claim(metadata.clone(), store)
+                .await?
+                .close(true)
+                .await
+        };
+        let archived = archived
+            .await
+            .map_err(|error| roadstead_cluster::Error::Unarchived {
+                reason: format!("{error}; run the restore again"),
+                is_full: false,
+            });
+        metadata.close().await?;
+        Ok(archived?)
+    }
+}
+
+/// How a restore treats blobs that the store lacks.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum BlobCheck {
+    /// Leaves them to a later verification.
+    Skip,
+    Report,
+    /// Reports them and restores nothing.
+    Require,
+}
+
+/// The number of blobs that failed [`BlobCheck::Require`].
+#[derive(Debug)]
+pub(super) struct MissingBlobs(pub(super) u64);
+
+/// The parameters of [`install`].
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Plan<'a> {
+    pub(super) config: &'a Config,
+    pub(super) datadir: &'a Path,
+    pub(super) store: &'a Arc<dyn BlobStore>,
+    /// The marker to replace.
+    pub(super) marker: Marker,
+    pub(super) takes_over: bool,
+    pub(super) blobs: BlobCheck,
+    pub(super) events: &'a mpsc::Sender<Event>,
+}
+
+/// Creates the data directory and writes the marker. Returns the new incarnation.
+pub(super) async fn install(
+    plan: &Plan<'_>,
+    head: &BackupHead,
+    pieces: impl Stream<Item = io::Result<BackupPiece>> + Send + Unpin,
+) -> Result<Result<u64, MissingBlobs>, RestoreError> {
+    let Plan {
+        config,
+        store,
+        marker,
+        takes_over,
+        events,
+        ..
+    } = *plan;
+    let (datadir, partial) = &named(plan.datadir)?;
     let heard = divergence::of_life(store.as_ref(), &marker).await?;
     let told = Instant::now() + divergence::interval().mul_f64(1.2);
     let group = config.cluster.group.as_ref();
@@ -176,27 +281,23 @@ pub async fn restore(
         address: address.unwrap_or_default(),
     };
     roadstead_cluster::restore(&restored, pieces).await?;
-    let allowed = group.and_then(|group| group.feature_level);
-    let options = Options {
-        datadir: partial.clone(),
-        proposal_timeout: PROPOSAL_TIMEOUT,
-        snapshot_after_entries: SNAPSHOT_AFTER_ENTRIES,
-        keep_entries: LOG_ENTRIES_KEPT,
-        feature_level_max: bootstrap::feature_level(allowed),
-        cluster: None,
-    };
-    let metadata = Metadata::open(&options).await?;
+    let metadata = open_offline(config, partial).await?;
     // Two that restore at the same moment would not tell each other's marker from their own if both
     // went on by one.
-    let step = 1 + u64::from(Uuid::new_v4().as_bytes()[0]);
+    let step = 1 + u64::from(Uuid::new_v4().as_fields().0 >> 8);
     let incarnation = marker.incarnation.max(head.incarnation) + step;
     let fresh = Marker {
         cluster_id: marker.cluster_id,
         incarnation,
     };
-    let begun = begin(&metadata, &store, &fresh, restored.address, events).await;
+    let begun = begin(&metadata, plan, &fresh, restored.address).await;
     metadata.close().await?;
-    begun?;
+    let report = begun?;
+    let missing = report.marked_now + report.unreadable;
+    if plan.blobs == BlobCheck::Require && missing > 0 {
+        fs::remove_dir_all(partial).map_err(system(partial))?;
+        return Ok(Err(MissingBlobs(missing)));
+    }
     if !takes_over {
         let waits = Event::Progress("for running nodes", Report::default());
         // Who has gone does not see it.
@@ -216,7 +317,21 @@ pub async fn restore(
     store.write_marker(&fresh).await?;
     fs::rename(partial, datadir).map_err(system(datadir))?;
     locked.sync_all().map_err(system(parent))?;
-    Ok(incarnation)
+    Ok(Ok(incarnation))
+}
+
+async fn open_offline(config: &Config, datadir: &Path) -> Result<Metadata, OpenError> {
+    let group = config.cluster.group.as_ref();
+    let allowed = group.and_then(|group| group.feature_level);
+    let options = Options {
+        datadir: datadir.to_owned(),
+        proposal_timeout: PROPOSAL_TIMEOUT,
+        snapshot_after_entries: SNAPSHOT_AFTER_ENTRIES,
+        keep_entries: LOG_ENTRIES_KEPT,
+        feature_level_max: bootstrap::feature_level(allowed),
+        cluster: None,
+    };
+    Box::pin(Metadata::open(&options)).await
 }
 
 /// The data folder by its whole name, and the one beside it that is written first.
@@ -242,11 +357,11 @@ fn named(datadir: &Path) -> Result<(PathBuf, PathBuf), RestoreError> {
 /// The cluster's new life, in the metadata alone, and what of them the store lacks.
 async fn begin(
     metadata: &Metadata,
-    store: &Arc<dyn BlobStore>,
+    plan: &Plan<'_>,
     marker: &Marker,
     address: String,
-    events: &mpsc::Sender<Event>,
-) -> Result<(), RestoreError> {
+) -> Result<Report, RestoreError> {
+    let store = plan.store;
     let (cluster_id, incarnation) = (marker.cluster_id.to_string(), marker.incarnation);
     let restore = RestoreCluster {
         cluster_id: cluster_id.clone(),
@@ -265,12 +380,20 @@ async fn begin(
         hash: false,
         bytes_per_second: 0,
     };
-    Verifier::for_restore(tools).run(wanted, events).await?;
+    let report = match plan.blobs {
+        BlobCheck::Skip => Report::default(),
+        _ => {
+            Verifier::for_restore(tools)
+                .report(wanted, plan.events)
+                .await?
+        }
+    };
     let confirm = ConfirmMarker {
         cluster_id,
         incarnation,
     };
-    propose(metadata, Action::ConfirmMarker(confirm)).await
+    propose(metadata, Action::ConfirmMarker(confirm)).await?;
+    Ok(report)
 }
 
 async fn propose(metadata: &Metadata, action: Action) -> Result<(), RestoreError> {

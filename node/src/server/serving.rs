@@ -14,6 +14,7 @@ use super::listeners::Listeners;
 use super::maintenance::{shorten_log, watch_store};
 use super::{Environment, Stopped, system_error};
 use crate::admin::{self, Administration};
+use crate::archive::{self, Archiver};
 use crate::config::{Config, Untagged};
 use crate::gc;
 use crate::gc::CollectionState;
@@ -42,6 +43,7 @@ pub(super) struct Serving {
     metadata: Metadata,
     uploads: Uploads,
     collector: Collector,
+    archiver: Option<Archiver>,
     administration: Administration,
     shared: Arc<Shared>,
     access_log: AccessLog,
@@ -74,6 +76,8 @@ impl Serving {
         let arbiters = Arbiters::new((0..workers).map(|_| Arbiter::new().handle()).collect());
         let guard = StoreGuard::new(metadata.clone(), Arc::clone(&store));
         let space = watch_space(config, folders, &metadata)?;
+        // Before the workers that wait for it.
+        let archiver = start_archiver(environment, &metadata, &store, &space);
         let tools = Tools {
             metadata: metadata.clone(),
             store: Arc::clone(&store),
@@ -106,6 +110,14 @@ impl Serving {
             metadata.clone(),
             Resumer::new(importer.clone()),
         ));
+        if config.archive.is_only_copy {
+            let verifier = Verifier::new(collection_tools.clone());
+            runtime.spawn(super::stateless::verify(
+                metadata.clone(),
+                verifier,
+                Arc::clone(metrics),
+            ));
+        }
         runtime.spawn(watch_store(guard.clone()));
         runtime.spawn(shorten_log(
             metadata.clone(),
@@ -173,6 +185,7 @@ impl Serving {
         Ok(Self {
             metadata,
             uploads,
+            archiver,
             collector,
             administration,
             shared,
@@ -180,6 +193,14 @@ impl Serving {
             server,
             debug_server,
         })
+    }
+
+    /// Completes when another node has taken over this node's synchronous archive.
+    pub(super) async fn fenced(&self) {
+        match &self.archiver {
+            Some(archiver) => archiver.fenced().await,
+            None => std::future::pending().await,
+        }
     }
 
     /// From now on load balancers and other nodes are told to look elsewhere.
@@ -199,7 +220,15 @@ impl Serving {
             if released.await.is_err() {
                 tracing::warn!("timed out releasing uploads");
             }
+            // A member must flush while it still leads; a single node flushes last.
+            let mut archiver = self.archiver;
+            if let Some(archiver) = archiver.take_if(|_| !self.metadata.address().is_empty()) {
+                archiver.stop().await;
+            }
             self.metadata.leave().await;
+            if let Some(archiver) = archiver {
+                archiver.stop().await;
+            }
             // Last: its end is what tells operators that the node has stopped.
             self.administration.stop().await;
         };
@@ -215,6 +244,25 @@ impl Serving {
         }
         self.access_log.flush(LOG_LAST_LINES_TIME);
     }
+}
+
+fn start_archiver(
+    environment: &Environment<'_>,
+    metadata: &Metadata,
+    store: &Arc<dyn BlobStore>,
+    space: &Space,
+) -> Option<Archiver> {
+    let config = environment.config.archive;
+    config.is_enabled.then(|| {
+        archive::metrics::register(&environment.metrics, metadata.clone());
+        let context = archive::Context {
+            metadata: metadata.clone(),
+            store: Arc::clone(store),
+            space: space.clone(),
+            is_synchronous: config.is_synchronous,
+        };
+        Archiver::start(context, environment.runtime.handle())
+    })
 }
 
 /// Lets go of uploads that other nodes have a request for.

@@ -109,6 +109,10 @@ points! {
     FileRename = "file-rename",
     /// It has its name, which nothing keeps yet.
     FileRenamed = "file-renamed",
+    /// The archive has a base, and its head is about to be written.
+    ArchiveConfirm = "archive-confirm",
+    /// An archive segment is stored, and not yet acknowledged.
+    ArchiveAppended = "archive-appended",
     /// A request that changes something is done, and its answer is about to be sent.
     Answer = "answer",
 }

@@ -31,6 +31,8 @@ fn is_rare(point: Point) -> bool {
             | Point::LogPurged
             | Point::FileRename
             | Point::FileRenamed
+            | Point::ArchiveConfirm
+            | Point::ArchiveAppended
     )
 }
 

@@ -3,6 +3,7 @@
 use std::io::{self, IsTerminal};
 
 use roadstead_proto::rpc::admin::{ClusterStatus, Member};
+use roadstead_proto::rpc::peer::ArchiveStatus;
 use serde_json::{Value, json};
 
 use crate::cli::format::{age, size};
@@ -37,7 +38,41 @@ fn document(status: &ClusterStatus) -> Value {
         "leader": (status.leader > 0).then_some(status.leader),
         "answered_by": status.answered_by,
         "members": members,
+        "archive": archive(status).map(|archive| json!({
+            "is_synchronous": archive.is_synchronous,
+            "index": archive.index,
+            "lag_ms": archive.lag_ms,
+            "error": (!archive.error.is_empty()).then_some(&archive.error),
+        })),
     })
+}
+
+fn archive(status: &ClusterStatus) -> Option<&ArchiveStatus> {
+    let leader = status
+        .members
+        .iter()
+        .find(|member| member.node == status.leader)?;
+    leader.status.as_ref()?.archive.as_ref()
+}
+
+fn archive_summary(status: &ClusterStatus) -> String {
+    let Some(archive) = archive(status) else {
+        return "not being written".to_owned();
+    };
+    let mode = if archive.is_synchronous {
+        "synchronous"
+    } else {
+        "asynchronous"
+    };
+    let summary = format!(
+        "{mode}, at entry {}, lag {}",
+        archive.index,
+        age(archive.lag_ms)
+    );
+    match archive.error.as_str() {
+        "" => summary,
+        error => format!("{summary}; {error}"),
+    }
 }
 
 fn member(member: &Member) -> Value {
@@ -82,6 +117,7 @@ fn words(status: &ClusterStatus) -> String {
         String::new()
     };
     facts.fact("feature level", format!("{}{raise}", status.feature_level));
+    facts.fact("archive", archive_summary(status));
     let mut table = Table::new(&[
         right("NODE"),
         left("ADDRESS"),

@@ -24,6 +24,7 @@ A metric may be absent until its feature is configured or its event first occurs
 fn sample() -> Arc<Metrics> {
     let metrics = Arc::new(Metrics::new());
     sample_core(&metrics);
+    crate::archive::metrics::sample_metrics(&metrics);
     crate::notifications::metrics::sample_metrics(&metrics);
     crate::telemetry::cluster::sample_metrics(&metrics);
     crate::auth::metrics::sample_metrics(&metrics);

@@ -268,29 +268,34 @@ fn variable_below_a_value_of_the_wrong_type_changes_nothing() {
 }
 
 #[test]
-fn default_datadir_applies_only_to_a_single_node_on_an_object_store() {
-    let data = |variables: &[(&str, &str)]| {
-        let variables = [variables, &[("ROADSTEAD_DEFAULT_DATADIR", "/image")]].concat();
-        let (_directory, outcome) = with_file(SMALLEST, &variables);
-        outcome.ok().map(|loaded| loaded.config.cluster.data)
-    };
-    let at = |path: &str| Some(DataFolder::At(path.into()));
+fn archive_mode_follows_from_the_driver_and_the_data_directory() {
     let s3 = (
         "REGISTRY_STORAGE",
         "s3: {bucket: images, region: us-east-1}",
     );
-    assert_eq!(data(&[s3]), at("/image"));
-    assert_eq!(
-        data(&[s3, ("REGISTRY_CLUSTER_DATADIR", "/own")]),
-        at("/own")
-    );
-    assert_eq!(
-        data(&[s3, ("REGISTRY_CLUSTER_LISTEN", "127.0.0.1:7400")]),
-        None
-    );
-    assert_eq!(data(&[]), at("/var/lib/registry/roadstead/metadata"));
-    assert_eq!(
-        data(&[("REGISTRY_STORAGE", "inmemory")]),
-        Some(DataFolder::Temporary)
-    );
+    let datadir = ("REGISTRY_CLUSTER_DATADIR", "/own");
+    let clustered = ("REGISTRY_CLUSTER_LISTEN", "127.0.0.1:7400");
+    let disabled = ("REGISTRY_ARCHIVE_ENABLED", "false");
+    let synchronous = ("REGISTRY_ARCHIVE_SYNCHRONOUS", "true");
+    for (variables, expected) in [
+        (vec![], Some((true, false, false))),
+        (vec![disabled], Some((false, false, false))),
+        (vec![synchronous], Some((true, true, false))),
+        (
+            vec![("REGISTRY_STORAGE", "inmemory")],
+            Some((false, false, false)),
+        ),
+        (vec![s3], Some((true, true, true))),
+        (vec![s3, datadir, clustered], Some((true, false, false))),
+        (vec![s3, clustered], None),
+        (vec![s3, disabled], None),
+        (vec![s3, ("REGISTRY_ARCHIVE_SYNCHRONOUS", "false")], None),
+        (vec![datadir, clustered, synchronous], None),
+        (vec![disabled, synchronous], None),
+    ] {
+        let (_directory, outcome) = with_file(SMALLEST, &variables);
+        let archive = outcome.ok().map(|loaded| loaded.config.archive);
+        let mode = archive.map(|it| (it.is_enabled, it.is_synchronous, it.is_only_copy));
+        assert_eq!(mode, expected, "{variables:?}");
+    }
 }

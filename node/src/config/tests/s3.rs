@@ -247,9 +247,7 @@ fn what_does_not_fit_is_refused_and_named() {
     assert!(show_file(&file(&root)).contains("at most 512 bytes"));
     let without = "version: 0.1\nstorage: s3\n";
     let shown = show_file(without);
-    for words in ["storage.s3.bucket is missing", "cluster.datadir is missing"] {
-        assert!(shown.contains(words), "{shown}");
-    }
+    assert!(shown.contains("storage.s3.bucket is missing"), "{shown}");
     for bucket in ["a/b", "'a b'", "''", "[a]", "s3://b"] {
         let text = file("").replace("bucket: b", &format!("bucket: {bucket}"));
         let shown = show_file(&text);

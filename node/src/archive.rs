@@ -1,0 +1,26 @@
+//! The metadata archive: a copy of the metadata in the object store, kept current by the leader.
+//!
+//! A *timeline* is an unbroken stretch of the Raft log. It consists of *bases* (backups), *segments*
+//! (applied entries) and a *head* (how far it reaches, and whether its writer is running). A leader
+//! continues the newest timeline if its own log does, and starts another otherwise.
+//! `docs/decisions/0034-metadata-archive.md` explains why this needs no conditional writes.
+
+mod archiver;
+pub(crate) mod backup_file;
+mod base;
+mod catalog;
+mod error;
+mod layout;
+pub(crate) mod limits;
+mod maintenance;
+pub(crate) mod metrics;
+mod recovery;
+mod segment;
+mod writer;
+
+pub(crate) use archiver::Archiver;
+pub(crate) use catalog::Catalog;
+pub(crate) use error::Error;
+pub(crate) use layout::Head;
+pub(crate) use recovery::Recovery;
+pub(crate) use writer::{Context, Writer};

@@ -1,0 +1,64 @@
+//! Limits of the metadata archive.
+
+use std::time::Duration;
+
+use roadstead_crash::bound;
+
+/// Longest message of a backup: a snapshot chunk and its framing.
+pub const BACKUP_PIECE_BYTES_MAX: usize = 2 << 20;
+
+/// How often the archiver checks for new entries.
+pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(250);
+
+/// Time between segments, unless an operation is waiting.
+pub(super) const FLUSH_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Backlog that is flushed early, so that the Raft log is not purged before it is archived.
+pub(super) const FLUSH_ENTRIES: u64 = 2_000;
+
+/// Delay after a failure, unless an operation is waiting.
+pub(super) const RETRY_INTERVAL: Duration = Duration::from_secs(2);
+
+/// Time allowed for the flush at shutdown.
+pub(super) const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Entries per segment. Less than the span of a shard, so that no shard is empty.
+pub(super) const SEGMENT_ENTRIES_MAX: u64 = 10_000;
+
+/// Size at which a segment is closed.
+pub(super) const SEGMENT_BYTES: usize = 2 << 20;
+
+/// Largest segment that is read: [`SEGMENT_BYTES`] and one command of the maximum size.
+pub(super) const SEGMENT_BYTES_MAX: u64 = 16 << 20;
+
+/// Size that a small segment counts as, because each costs a request to restore.
+pub(super) const SEGMENT_WEIGHT_MIN: u64 = 16 << 10;
+
+/// Segments that a restore downloads concurrently.
+pub(super) const SEGMENTS_PREFETCHED: usize = 16;
+
+/// Largest head that is read.
+pub(super) const HEAD_BYTES_MAX: u64 = 4 << 10;
+
+/// Objects pruned in one call to the store.
+pub(super) const PRUNED_PER_CALL: usize = 256;
+
+/// Weight of segments below which no new base is written, however small the last one is.
+pub(super) fn base_after_bytes() -> u64 {
+    bound("ROADSTEAD_ARCHIVE_BASE_BYTES", 16 << 20)
+}
+
+/// Longest time between runs of pruning and the check for gaps.
+pub(super) fn maintenance_interval() -> Duration {
+    Duration::from_millis(bound("ROADSTEAD_ARCHIVE_MAINTENANCE_MS", 300_000))
+}
+
+/// Time between updates of the head. A synchronous writer updates it even when idle.
+pub(super) fn head_interval() -> Duration {
+    Duration::from_millis(bound("ROADSTEAD_ARCHIVE_HEAD_MS", 5_000))
+}
+
+/// How long a head must stay unchanged before its synchronous writer is presumed dead.
+pub(crate) fn owner_timeout() -> Duration {
+    head_interval() * 12 / 5
+}

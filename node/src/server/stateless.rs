@@ -1,0 +1,119 @@
+//! Startup of a single node without a data directory, whose metadata lives in the archive.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use futures::StreamExt;
+use roadstead_cluster::Metadata;
+use roadstead_storage::{BlobStore, ObjectKey, path};
+use tokio::sync::mpsc;
+use tokio::time::sleep;
+use uuid::Uuid;
+
+use super::limits::VERIFY_RETRY_INTERVAL;
+use super::open_store;
+use super::recovery::{self, Owner, RecoveryError, Request};
+use super::restore::{BlobCheck, RestoreError};
+use crate::archive::{self, Catalog, Context, Writer};
+use crate::config::Config;
+use crate::error::with_causes;
+use crate::integrity::disk_space::Space;
+use crate::telemetry::Metrics;
+use crate::verify::{Event, Kind, Verifier, Wanted};
+
+/// Restores the archive into `datadir`, if that loses no acknowledged write. Does nothing on an
+/// unused store.
+pub(super) async fn restore(config: &Config, datadir: &Path) -> Result<(), RecoveryError> {
+    let store = open_store(config.storage.driver.clone()).await?;
+    let Some(marker) = store.read_marker().await? else {
+        return Ok(());
+    };
+    match recovery::find_owner(store.as_ref(), marker).await? {
+        Owner::Gone => {}
+        Owner::Running => return Err(RecoveryError::SecondReplica),
+        Owner::Unknown => return Err(RecoveryError::NeedsOperator),
+        Owner::NeverServed => return reset(store.as_ref()).await,
+    }
+    tracing::info!("restoring metadata from the object store");
+    let events = mpsc::channel(1).0;
+    let request = Request {
+        config,
+        at_unix_ms: None,
+        takes_over: true,
+        blobs: BlobCheck::Skip,
+        events: &events,
+        progress: &|_, _| {},
+    };
+    let restored = match recovery::recover(&request, &store, marker, datadir).await {
+        Err(RecoveryError::Restore(RestoreError::Overtaken)) => Err(RecoveryError::SecondReplica),
+        result => result,
+    }?;
+    for damage in restored.warnings {
+        tracing::warn!(damage, "archive object is damaged; no data was lost");
+    }
+    tracing::info!(index = restored.head.index, "metadata restored");
+    Ok(())
+}
+
+/// Removes the marker of a first start that was interrupted before it archived anything.
+async fn reset(store: &dyn BlobStore) -> Result<(), RecoveryError> {
+    for prefix in [path::OBJECTS_PREFIX, path::ARCHIVE_LOG_PREFIX] {
+        if store.list(prefix).next().await.transpose()?.is_some() {
+            return Err(archive::Error::Empty.into());
+        }
+    }
+    for result in store.delete(&[ObjectKey::marker()]).await {
+        result?;
+    }
+    Ok(())
+}
+
+/// Starts this node's timeline, so that the first push does not wait for a base.
+pub(super) async fn claim(
+    metadata: Metadata,
+    store: Arc<dyn BlobStore>,
+) -> Result<Writer, archive::Error> {
+    let settings = metadata.settings().await?;
+    let cluster_id = Uuid::try_parse(&settings.cluster_id).map_err(std::io::Error::other)?;
+    let catalog = Catalog::load(store.as_ref(), cluster_id).await?;
+    if let (1, Some(first)) = (settings.incarnation, catalog.foreign) {
+        // Two nodes found the store empty, and this one overwrote the marker of the faster one.
+        store.write_marker(&first.marker()).await?;
+        return Err(archive::Error::Fenced);
+    }
+    let context = Context {
+        metadata,
+        store,
+        space: Space::default(),
+        is_synchronous: true,
+    };
+    Box::pin(Writer::open(context)).await
+}
+
+/// Runs the verification that garbage collection waits for after a restore.
+pub(super) async fn verify(metadata: Metadata, verifier: Verifier, metrics: Arc<Metrics>) {
+    while metadata
+        .settings()
+        .await
+        .is_ok_and(|settings| settings.verify_due)
+    {
+        let (sender, mut events) = mpsc::channel(1);
+        let verifier = &verifier;
+        let running = async move { verifier.run(Wanted::default(), &sender).await };
+        let reporting = async {
+            while let Some(event) = events.recv().await {
+                match event {
+                    Event::Report(report) => metrics.verified(report),
+                    Event::Finding(finding) if finding.kind == Kind::Missing => {
+                        tracing::warn!(digest = finding.digest, "blob is missing; push it again");
+                    }
+                    Event::Finding(_) | Event::Progress(..) => {}
+                }
+            }
+        };
+        if let (Err(error), ()) = tokio::join!(running, reporting) {
+            tracing::warn!(error = with_causes(&error), "verification failed; retrying");
+        }
+        sleep(VERIFY_RETRY_INTERVAL).await;
+    }
+}
