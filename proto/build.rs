@@ -6,7 +6,7 @@ use std::error::Error;
 use std::fs;
 use std::path::PathBuf;
 
-const FILES: [&str; 11] = [
+const FILES: [&str; 12] = [
     "proto/admin.proto",
     "proto/events.proto",
     "proto/metadata.proto",
@@ -16,6 +16,7 @@ const FILES: [&str; 11] = [
     "proto/state.proto",
     "proto/raft.proto",
     "proto/robots.proto",
+    "proto/space.proto",
     "proto/signatures.proto",
     "proto/users.proto",
 ];
@@ -39,6 +40,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     compiler.open_file("proto/migration.proto")?;
     compiler.open_file("proto/policy.proto")?;
     compiler.open_file("proto/robots.proto")?;
+    compiler.open_file("proto/space.proto")?;
     compiler.open_file("proto/users.proto")?;
     let described = PathBuf::from(env::var("OUT_DIR")?).join("admin.bin");
     fs::write(described, compiler.encode_file_descriptor_set())?;

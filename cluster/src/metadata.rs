@@ -34,6 +34,7 @@ mod upload;
 pub mod accounts;
 pub mod activity;
 pub mod events;
+pub mod forced;
 pub mod garbage;
 pub mod import;
 pub mod invariant;

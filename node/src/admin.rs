@@ -16,6 +16,7 @@ pub(crate) mod limits;
 mod migration;
 mod repositories;
 mod robots;
+mod space;
 mod status;
 mod uploads;
 mod users;
@@ -30,6 +31,7 @@ use roadstead_proto::rpc::admin::administration_server::{
 };
 use roadstead_proto::rpc::admin::migration_server::{self, MigrationServer};
 use roadstead_proto::rpc::admin::robots_server::{self, RobotsServer};
+use roadstead_proto::rpc::admin::space_server::{self, SpaceServer};
 use roadstead_proto::rpc::admin::users_server::{self, UsersServer};
 use roadstead_proto::rpc::admin::{
     AddNodeRequest, AddNodeResponse, BackupRequest, CancelUploadRequest, CancelUploadResponse,
@@ -162,6 +164,10 @@ impl Administration {
             importer,
             stopped: stopped.clone(),
         });
+        let space = SpaceServer::new(space::Service {
+            tools: tools.clone(),
+            stopped: stopped.clone(),
+        });
         let service = AdministrationServer::new(Service {
             tools,
             stopped: stopped.clone(),
@@ -170,6 +176,7 @@ impl Administration {
         let users = UsersServer::new(users::Service(metadata.clone()));
         let mut routes = Routes::new(Audited::new(service, &metadata))
             .add_service(Audited::new(event_log, &metadata))
+            .add_service(Audited::new(space, &metadata))
             .add_service(Audited::new(robots, &metadata))
             .add_service(Audited::new(users, &metadata));
         if let Some(service) = migration {
@@ -246,6 +253,7 @@ fn reflection() -> tonic_reflection::server::Builder<'static> {
         .with_service_name(events_server::SERVICE_NAME)
         .with_service_name(migration_server::SERVICE_NAME)
         .with_service_name(robots_server::SERVICE_NAME)
+        .with_service_name(space_server::SERVICE_NAME)
         .with_service_name(users_server::SERVICE_NAME)
         .with_service_name(tonic_health::pb::health_server::SERVICE_NAME)
         .with_service_name(reflection_v1::server_reflection_server::SERVICE_NAME)

@@ -11,6 +11,7 @@ mod cluster;
 mod collection;
 mod export;
 mod format;
+mod garbage_collect;
 mod health;
 mod htpasswd;
 mod import;
@@ -71,6 +72,8 @@ enum Command {
     Cluster(cluster::Arguments),
     /// Inspect and control garbage collection.
     Gc(collection::Arguments),
+    /// Delete unreferenced content now, on a running or stopped node, like Distribution's command.
+    GarbageCollect(garbage_collect::Arguments),
     /// List and delete repositories.
     Repository(repositories::Arguments),
     /// Show the history of a tag, or restore an earlier value.
@@ -140,6 +143,7 @@ pub fn run(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
         } => check(config),
         Command::Cluster(arguments) => cluster::run(arguments),
         Command::Gc(arguments) => remote::run(collection::run(arguments)),
+        Command::GarbageCollect(arguments) => remote::run(garbage_collect::run(arguments)),
         Command::Repository(arguments) => remote::run(repositories::run(arguments)),
         Command::Robot(arguments) => remote::run(robots::run(arguments)),
         Command::User(arguments) => remote::run(users::run(arguments)),

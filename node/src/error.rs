@@ -26,6 +26,10 @@ pub use self::collection::CollectionError;
 pub use self::free_space::Room;
 use self::limits::{MANIFEST_BYTES_MAX, TAGS_PER_PUT_MAX};
 
+/// What an operator can do about a full disk.
+pub(crate) const FREE_SPACE_HINT: &str =
+    "to free space, delete unused images and run `roadstead gc run --older-than 0s --yes`";
+
 /// An error with its cause, which only the log sees.
 pub type Source = Box<dyn Error + Send + Sync>;
 
@@ -127,11 +131,11 @@ pub enum RegistryError {
     Waiting,
     #[error("the registry is importing Distribution's data; try again later")]
     Importing,
-    #[error("{0}; pulls and deletes still work")]
+    #[error("{0}; pulls and deletes still work; {FREE_SPACE_HINT}")]
     Short(Room),
     #[error("cannot confirm that the object store belongs to this registry; see the registry log")]
     StoreChanged,
-    #[error("the object store is out of space")]
+    #[error("the object store is out of space; {FREE_SPACE_HINT}")]
     NoSpace(#[source] Source),
     #[error("the object store denied access; search the registry log for this request ID")]
     StoreRefuses(#[source] Source),

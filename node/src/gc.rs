@@ -13,8 +13,10 @@
 
 mod actor;
 mod deleter;
+mod forced;
 pub(crate) mod limits;
 mod metrics;
+mod pending;
 mod policy;
 mod progress;
 mod scanner;
@@ -26,6 +28,7 @@ mod throttle;
 
 pub use actor::{Collector, Options as CollectorOptions, Running, Status};
 pub use metrics::CollectionState;
+pub(crate) use pending::pending;
 pub(crate) use policy::Policy;
 pub use progress::{Counts, Phase, Progress, Swept, Waits};
 pub use scanner::{Pass, Run, Tools};

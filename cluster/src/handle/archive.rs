@@ -87,6 +87,8 @@ fn is_acknowledged(action: &Action) -> bool {
             | Action::BackfillUsage(_)
             | Action::MarkDamaged(_)
             | Action::Condemn(_)
+            | Action::ForceCondemn(_)
+            | Action::ForceExpireManifests(_)
             | Action::Forget(_)
             | Action::ExpireUploads(_)
             | Action::ExpireManifests(_)

@@ -552,6 +552,8 @@ fn needs_origin(action: &Action) -> bool {
         | Action::MarkDamaged(_)
         | Action::ContinueDeletion(_)
         | Action::Condemn(_)
+        | Action::ForceCondemn(_)
+        | Action::ForceExpireManifests(_)
         | Action::Forget(_)
         | Action::ExpireUploads(_)
         | Action::ExpireManifests(_)

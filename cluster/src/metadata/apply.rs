@@ -9,7 +9,7 @@ use super::refusal::refuse;
 use super::transaction::Transaction;
 use super::view::{Fault, View, ViewExt};
 use super::{
-    accounts, activity, blob, collection, deletion, events, import, keys, level, manifest,
+    accounts, activity, blob, collection, deletion, events, forced, import, keys, level, manifest,
     membership, policy, read, repository, request, retention, robot, signing_key, upload, usage,
 };
 
@@ -111,6 +111,8 @@ fn dispatch<V: View + ?Sized>(
         Action::DeleteRepository(delete) => repository::delete(transaction, moment, delete),
 
         Action::Condemn(condemn) => collection::condemn(transaction, moment, condemn),
+        Action::ForceCondemn(force) => forced::condemn(transaction, moment, force),
+        Action::ForceExpireManifests(force) => forced::expire_manifests(transaction, moment, force),
         Action::Forget(forget) => collection::forget(transaction, forget),
         Action::ExpireUploads(expire) => collection::expire_uploads(transaction, moment, expire),
         Action::ExpireManifests(expire) => {

@@ -2,9 +2,10 @@
 
 use roadstead_proto::rpc::metadata::response::Outcome;
 use roadstead_proto::rpc::metadata::{
-    Condemn, Condemned, ExpireManifests, ExpireUploads, Expired, Forget, Response,
+    Condemn, Condemned, ExpireManifests, ExpireUploads, Expired, Forget, LinkName, ManifestName,
+    Response,
 };
-use roadstead_proto::rpc::state::{Manifest, Settings, object};
+use roadstead_proto::rpc::state::{Link, Manifest, Settings, object};
 
 use super::apply::Moment;
 use super::hold::unlink;
@@ -20,14 +21,25 @@ pub(super) fn condemn<V: View + ?Sized>(
     moment: Moment,
     condemn: &Condemn,
 ) -> Result<Response, Fault> {
+    condemn_if(transaction, moment, &condemn.links, |link| {
+        link.hold_until_ms <= moment.now_ms
+    })
+}
+
+/// Removes the links that are due and that no manifest references.
+pub(super) fn condemn_if<V: View + ?Sized>(
+    transaction: &mut Transaction<'_, V>,
+    moment: Moment,
+    links: &[LinkName],
+    is_due: impl Fn(&Link) -> bool,
+) -> Result<Response, Fault> {
     let mut condemned = Condemned::default();
-    for name in &condemn.links {
+    for name in links {
         let (repository, digest) = (&name.repository, &name.digest);
         let Some(link) = transaction.row(&keys::link(repository, digest))? else {
             continue;
         };
-        let is_held = link.hold_until_ms > moment.now_ms;
-        if is_held || transaction.any(&keys::references(repository, digest))? {
+        if !is_due(&link) || transaction.any(&keys::references(repository, digest))? {
             continue;
         }
         condemned.links += 1;
@@ -84,8 +96,19 @@ pub(super) fn expire_manifests<V: View + ?Sized>(
     expire: &ExpireManifests,
 ) -> Result<Response, Fault> {
     let settings = transaction.row(&keys::settings())?.unwrap_or_default();
+    let before_ms = untagged_age_ms(&settings).and_then(|age_ms| moment.now_ms.checked_sub(age_ms));
+    expire_unheld(transaction, moment, &expire.manifests, before_ms)
+}
+
+/// Deletes the manifests that nothing has held since `before_ms`; none without that time.
+pub(super) fn expire_unheld<V: View + ?Sized>(
+    transaction: &mut Transaction<'_, V>,
+    moment: Moment,
+    manifests: &[ManifestName],
+    before_ms: Option<u64>,
+) -> Result<Response, Fault> {
     let mut expired = Expired::default();
-    for name in &expire.manifests {
+    for name in manifests {
         let (repository, digest) = (&name.repository, &name.digest);
         let row = transaction.row(&keys::manifest(repository, digest))?;
         let Some(row) = row.filter(|row| !row.deleting) else {
@@ -94,8 +117,7 @@ pub(super) fn expire_manifests<V: View + ?Sized>(
         let Some(since_ms) = row.unheld_since_ms else {
             continue;
         };
-        let due_ms = untagged_age_ms(&settings).map(|age_ms| since_ms.saturating_add(age_ms));
-        if due_ms.is_none_or(|due_ms| due_ms > moment.now_ms)
+        if before_ms.is_none_or(|before_ms| since_ms > before_ms)
             || is_deleting(transaction, repository)?
         {
             continue;

@@ -13,15 +13,19 @@ use super::view::{Fault, View, ViewExt};
 use super::{import, keys, usage};
 
 /// Twice the grace: a hold that is renewed when less than one grace remains lasts one grace at
-/// least.
-fn hold_until<V: View + ?Sized>(
+/// least. Returns the start of the hold, which feature level 1 does not record, and its end.
+fn new_hold<V: View + ?Sized>(
     transaction: &Transaction<'_, V>,
     moment: Moment,
-) -> Result<u64, Fault> {
+) -> Result<(Option<u64>, u64), Fault> {
     let settings = transaction.row(&keys::settings())?.unwrap_or_default();
-    Ok(moment
-        .now_ms
-        .saturating_add(settings.grace_ms.saturating_mul(2)))
+    let since_ms = (settings.feature_level >= super::forced::LEVEL).then_some(moment.now_ms);
+    Ok((
+        since_ms,
+        moment
+            .now_ms
+            .saturating_add(settings.grace_ms.saturating_mul(2)),
+    ))
 }
 
 /// The repository's row, or what it is to be if there is none. Writes nothing.
@@ -49,10 +53,11 @@ pub(super) fn link<V: View + ?Sized>(
     if renew(transaction, moment, repository, digest)? {
         return usage::count(transaction, repository, digest);
     }
-    let hold_until_ms = hold_until(transaction, moment)?;
+    let (held_since_ms, hold_until_ms) = new_hold(transaction, moment)?;
     let link = Link {
         linked_at_unix_ms: moment.unix_ms,
         hold_until_ms,
+        held_since_ms,
     };
     transaction.put(&keys::link(repository, digest), &link);
     transaction.put(&keys::linked_in(digest, repository), &Presence {});
@@ -85,8 +90,10 @@ pub(super) fn renew<V: View + ?Sized>(
     };
     if !transaction.any(&keys::references(repository, digest))? {
         transaction.delete(&keys::candidate(link.hold_until_ms, repository, digest));
+        let (since_ms, until_ms) = new_hold(transaction, moment)?;
+        link.held_since_ms = since_ms;
         // A grace that was lowered since does not take back what a client was told before.
-        link.hold_until_ms = hold_until(transaction, moment)?.max(link.hold_until_ms);
+        link.hold_until_ms = until_ms.max(link.hold_until_ms);
         transaction.put(&key, &link);
         transaction.put(
             &keys::candidate(link.hold_until_ms, repository, digest),

@@ -53,6 +53,8 @@ pub(crate) fn required_by(action: &Action) -> u64 {
         | Action::OpenCursor(_)
         | Action::AdvanceCursor(_)
         | Action::DeleteCursor(_)
+        | Action::ForceCondemn(_)
+        | Action::ForceExpireManifests(_)
         | Action::TrimEvents(_)
         | Action::RecordAdminCall(_)
         | Action::SetPolicy(_)

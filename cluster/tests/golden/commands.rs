@@ -63,11 +63,13 @@ fn place(action: &Action) -> usize {
         Action::ChangeAccount(_) => 42,
         Action::AdvanceImport(_) => 43,
         Action::ImportEntries(_) => 44,
-        Action::ReleaseImported(_) => ACTIONS - 1,
+        Action::ReleaseImported(_) => 45,
+        Action::ForceCondemn(_) => 46,
+        Action::ForceExpireManifests(_) => ACTIONS - 1,
     }
 }
 
-const ACTIONS: usize = 46;
+const ACTIONS: usize = 48;
 
 fn owner() -> Option<Owner> {
     Some(Owner { node: 3, boot: 5 })
@@ -314,6 +316,19 @@ fn event_actions() -> Vec<Action> {
     ]
 }
 
+fn forced_actions() -> Vec<Action> {
+    vec![
+        Action::ForceCondemn(rpc::ForceCondemn {
+            links: vec![Default::default()],
+            before_ms: 7,
+        }),
+        Action::ForceExpireManifests(rpc::ForceExpireManifests {
+            manifests: vec![Default::default()],
+            before_ms: 7,
+        }),
+    ]
+}
+
 #[test]
 fn the_caller_keeps_its_field_number() {
     let command = Command {
@@ -438,6 +453,7 @@ fn samples() -> Vec<Action> {
             change: None,
         })],
         import_actions(),
+        forced_actions(),
     ]
     .concat()
 }

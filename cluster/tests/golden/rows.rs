@@ -71,6 +71,7 @@ fn samples(table: Table) -> String {
             let row = state::Link {
                 linked_at_unix_ms: 1,
                 hold_until_ms: 2,
+                held_since_ms: None,
             };
             line(&keys::link(repository, digest), &row)
         }

@@ -5,7 +5,7 @@ use super::client::Client;
 use super::collector::{Collector, Sweep};
 use super::facts::Hold;
 use super::universe::Set;
-use super::world::{Protocol, World};
+use super::world::{Harm, Protocol, World};
 
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Case {
@@ -88,11 +88,20 @@ pub(super) const EMPTIED: Case = Case {
     },
 };
 
+pub(super) const PUSH_RETRIED: Case = Case {
+    name: "a manifest that a forced run made fail is acknowledged on retry",
+    is_met: |_, world| {
+        world.is_harmed(Harm::PromiseBroken)
+            && world.acknowledged.contains(0)
+            && world.metadata.facts.blob == Some(1)
+    },
+};
+
 fn is_condemning(world: &World, is_sought: impl Fn(Hold) -> bool) -> bool {
     let links = world.metadata.facts.links;
     let is_hit = |repository| links[usize::from(repository)].is_some_and(&is_sought);
     world.collectors.iter().any(|collector| match collector {
-        Collector::Condemning { links } => links.iter().any(is_hit),
+        Collector::Condemning { links } | Collector::Forcing { links } => links.iter().any(is_hit),
         Collector::Idle | Collector::Deleting { .. } => false,
     })
 }
@@ -102,6 +111,6 @@ fn deleting(world: &World) -> impl Iterator<Item = Set> {
     let collectors = world.collectors.into_iter();
     collectors.filter_map(|collector| match collector {
         Collector::Deleting { left, .. } => Some(left),
-        Collector::Idle | Collector::Condemning { .. } => None,
+        Collector::Idle | Collector::Condemning { .. } | Collector::Forcing { .. } => None,
     })
 }

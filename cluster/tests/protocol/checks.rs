@@ -16,7 +16,7 @@ use super::properties::{
 };
 use super::relative;
 use super::scenario::{
-    CLAIM_AND_PUSH, CLAIM_BESIDE_COLLECTORS, CLAIMS, CLAIMS_AGAIN, GRACE, PUSHES, Scenario,
+    CLAIM_AND_PUSH, CLAIM_BESIDE_COLLECTORS, CLAIMS, CLAIMS_AGAIN, FORCED, GRACE, PUSHES, Scenario,
 };
 use super::universe::{NOW_MS, Set, TICK_MS};
 use super::world::{Action, Protocol};
@@ -83,6 +83,20 @@ fn claim_and_push() {
 #[test]
 fn claim_beside_collectors() {
     holds(CLAIM_BESIDE_COLLECTORS);
+}
+
+#[test]
+fn forced_collection() {
+    holds(FORCED);
+}
+
+#[test]
+fn a_forced_run_that_ignores_references_is_seen() {
+    fails(
+        FORCED,
+        Mistake::ForceIgnoresReferences,
+        MANIFESTS_HAVE_BYTES,
+    );
 }
 
 /// With the mistake, the property fails: the shortest way to that is printed.

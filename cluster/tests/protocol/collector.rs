@@ -13,6 +13,8 @@ pub(super) enum Collector {
     Idle,
     /// It has read which links are due.
     Condemning { links: Set },
+    /// A forced run has read which links are unreferenced.
+    Forcing { links: Set },
     /// It has read which keys are reclaimed for long enough, and has still to delete some.
     Deleting { keys: Set, left: Set },
 }
@@ -46,9 +48,17 @@ impl Protocol {
                 if !facts.reclaimable.is_empty() {
                     actions.push(Action::ReadReclaimable(number));
                 }
+                if self.scenario.forces && !facts.unreferenced().is_empty() {
+                    actions.push(Action::ReadUnreferenced(number));
+                }
+                if self.scenario.forces && !facts.reclaimed().is_empty() {
+                    actions.push(Action::ReadReclaimed(number));
+                }
                 return;
             }
-            Collector::Condemning { .. } => actions.push(Action::Condemn(number)),
+            Collector::Condemning { .. } | Collector::Forcing { .. } => {
+                actions.push(Action::Condemn(number))
+            }
             Collector::Deleting { left, .. } if left.is_empty() => {
                 actions.push(Action::Forget(number));
             }
@@ -65,6 +75,14 @@ impl Protocol {
             }
             Action::ReadReclaimable(number) => {
                 let keys = world.metadata.facts.reclaimable;
+                (number, Collector::Deleting { keys, left: keys })
+            }
+            Action::ReadUnreferenced(number) => {
+                let links = world.metadata.facts.unreferenced();
+                (number, Collector::Forcing { links })
+            }
+            Action::ReadReclaimed(number) => {
+                let keys = world.metadata.facts.reclaimed();
                 (number, Collector::Deleting { keys, left: keys })
             }
             Action::Condemn(number) | Action::DeleteObject(number) | Action::Forget(number) => {
@@ -85,6 +103,14 @@ impl Protocol {
                     Command::CondemnUnchecked { links }
                 } else {
                     Command::Condemn { links }
+                };
+                self.propose(world, command);
+                Collector::Idle
+            }
+            Collector::Forcing { links } => {
+                let command = match self.scenario.mistake {
+                    Some(Mistake::ForceIgnoresReferences) => Command::CondemnUnchecked { links },
+                    _ => Command::ForceCondemn { links },
                 };
                 self.propose(world, command);
                 Collector::Idle

@@ -4,11 +4,12 @@
 use roadstead_proto::rpc::metadata::command::Action;
 use roadstead_proto::rpc::metadata::{
     BeginUpload, CancelUpload, CheckpointUpload, ClaimUpload, CommitUpload, Condemn, Content,
-    DeleteManifest, Forget, LinkName, MountBlob, PutManifest, ReleaseUpload, RenewHold,
+    DeleteManifest, ForceCondemn, Forget, LinkName, MountBlob, PutManifest, ReleaseUpload,
+    RenewHold,
 };
 use roadstead_proto::rpc::state::Owner;
 
-use super::universe::{DIGEST, KEYS, MANIFESTS, REPOSITORIES, Set, UPLOADS};
+use super::universe::{DIGEST, KEYS, MANIFESTS, NOW_MS, REPOSITORIES, Set, UPLOADS};
 
 /// Numbers are places in the lists of `universe.rs`; an owner is the number of its session.
 #[rustfmt::skip]
@@ -25,6 +26,8 @@ pub(super) enum Command {
     PutManifest { manifest: u8 },
     DeleteManifest { manifest: u8 },
     Condemn { links: Set },
+    /// With `--older-than 0s`, which removes the most.
+    ForceCondemn { links: Set },
     Forget { keys: Set },
     /// Any command that is stamped a tick later; this one changes nothing else.
     Advance,
@@ -125,7 +128,15 @@ impl Command {
                     digest: digest.to_owned(),
                 })
             }
-            Self::Condemn { links } | Self::CondemnUnchecked { links } => condemn(links),
+            Self::Condemn { links } | Self::CondemnUnchecked { links } => {
+                Action::Condemn(Condemn {
+                    links: link_names(links),
+                })
+            }
+            Self::ForceCondemn { links } => Action::ForceCondemn(ForceCondemn {
+                links: link_names(links),
+                before_ms: NOW_MS,
+            }),
             Self::Forget { keys } => forget(keys),
             Self::Advance => forget(Set::default()),
         }
@@ -158,14 +169,12 @@ fn put(manifest: u8) -> Action {
     })
 }
 
-fn condemn(links: Set) -> Action {
+fn link_names(links: Set) -> Vec<LinkName> {
     let link = |repository| LinkName {
         repository: name(&REPOSITORIES, repository),
         digest: DIGEST.to_owned(),
     };
-    Action::Condemn(Condemn {
-        links: links.iter().map(link).collect(),
-    })
+    links.iter().map(link).collect()
 }
 
 fn forget(keys: Set) -> Action {

@@ -111,6 +111,22 @@ impl Facts {
         facts
     }
 
+    /// Repositories whose link is a candidate, held or not.
+    pub(super) fn unreferenced(&self) -> Set {
+        let links = (0..).zip(self.links);
+        links
+            .filter_map(|(number, link)| matches!(link, Some(Hold::Remaining(_))).then_some(number))
+            .collect()
+    }
+
+    /// Keys that are reclaimed, for however long.
+    pub(super) fn reclaimed(&self) -> Set {
+        let objects = (0..).zip(self.objects);
+        objects
+            .filter_map(|(key, object)| (object == Some(Object::Reclaimed)).then_some(key))
+            .collect()
+    }
+
     pub(super) fn is_referenced(&self, repository: u8) -> bool {
         self.links[usize::from(repository)] == Some(Hold::Referenced)
     }

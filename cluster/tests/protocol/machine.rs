@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, Mutex, RwLock};
 
 use roadstead_cluster::metadata::view::{Memory, ViewExt};
-use roadstead_cluster::metadata::{Transaction, apply, keys};
+use roadstead_cluster::metadata::{Transaction, apply, forced, keys};
 use roadstead_proto::rpc::metadata::command::Action;
 use roadstead_proto::rpc::metadata::response::Outcome;
 use roadstead_proto::rpc::metadata::{self as rpc, FoundCluster};
@@ -156,9 +156,28 @@ fn execute_or_mistake(state: &mut Memory, command: Command) -> bool {
             remembered.expect("a row that decodes").is_some()
                 || execute(state, NOW_MS, Action::CommitUpload(commit))
         }
+        // The model otherwise stays at level 1, because the event log has infinitely many states.
+        (Command::ForceCondemn { .. }, action) => {
+            set_level(state, forced::LEVEL);
+            let is_done = execute(state, NOW_MS, action);
+            set_level(state, 1);
+            is_done
+        }
         (Command::Advance, action) => execute(state, NOW_MS + TICK_MS, action),
         (_, action) => execute(state, NOW_MS, action),
     }
+}
+
+fn set_level(state: &mut Memory, level: u64) {
+    let mut settings = state
+        .row(&keys::settings())
+        .expect("a row")
+        .expect("settings");
+    settings.feature_level = level;
+    let mut transaction = Transaction::new(state);
+    transaction.put(&keys::settings(), &settings);
+    let changes = transaction.into_changes();
+    state.write(changes);
 }
 
 /// As production does it, without Raft. Whether it was done rather than refused.

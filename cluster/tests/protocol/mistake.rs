@@ -14,6 +14,8 @@ pub(super) enum Mistake {
     ReusedKey,
     /// `Condemn` believes what the collector saw.
     NoSecondCheck,
+    /// `ForceCondemn` overrides references as well as holds.
+    ForceIgnoresReferences,
     /// The sweep looks keys up first and lists then.
     LookUpBeforeList,
     /// A claim keeps the key of an upload that was not released.

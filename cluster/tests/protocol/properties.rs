@@ -37,8 +37,9 @@ pub(super) fn all(scenario: &Scenario) -> Vec<Property<Protocol>> {
         Property::always(BYTES_KEPT, |_, world: &World| {
             !world.is_harmed(Harm::BytesLost)
         }),
-        Property::always(GRACE_KEPT, |_, world: &World| {
-            !world.is_harmed(Harm::PromiseBroken)
+        Property::always(GRACE_KEPT, |protocol: &Protocol, world: &World| {
+            // The only guarantee that a forced run gives up.
+            protocol.scenario.forces || !world.is_harmed(Harm::PromiseBroken)
         }),
         Property::always(SOUND, |_, world: &World| {
             world.metadata.facts.broken.is_empty()

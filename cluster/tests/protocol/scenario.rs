@@ -2,8 +2,8 @@
 //! many actors as can be afforded, and no more.
 
 use super::cases::{
-    Case, DELETES_FORGOTTEN, EMPTIED, FORMER_KEY, MOVED_MEANWHILE, ORPHAN, REFERENCED_MEANWHILE,
-    RENEWAL, RENEWED_MEANWHILE, RESUMED, TWO_COLLECTORS,
+    Case, DELETES_FORGOTTEN, EMPTIED, FORMER_KEY, MOVED_MEANWHILE, ORPHAN, PUSH_RETRIED,
+    REFERENCED_MEANWHILE, RENEWAL, RENEWED_MEANWHILE, RESUMED, TWO_COLLECTORS,
 };
 use super::mistake::Mistake;
 
@@ -49,6 +49,8 @@ pub(super) struct Scenario {
     pub(super) loses_answers: bool,
     /// Collectors at work at once: one that sleeps is replaced, and wakes up.
     pub(super) collectors: usize,
+    /// Whether collectors may also run `gc run --older-than 0s`.
+    pub(super) forces: bool,
     pub(super) mistake: Option<Mistake>,
     /// The hard cases that are in it.
     pub(super) meets: &'static [Case],
@@ -102,6 +104,7 @@ pub(super) const PUSHES: Scenario = Scenario {
     cancels: true,
     loses_answers: true,
     collectors: 2,
+    forces: false,
     mistake: None,
     meets: &[
         DELETES_FORGOTTEN,
@@ -203,4 +206,24 @@ pub(super) const CLAIM_BESIDE_COLLECTORS: Scenario = Scenario {
     ],
     states_min: 590_000,
     ..CLAIMS
+};
+
+/// A push and its retry, a mount and manifest deletes, racing forced and regular collectors.
+pub(super) const FORCED: Scenario = Scenario {
+    name: "forced",
+    sessions: &[push(0, 0, 0, 0), push(1, 0, 1, 0)],
+    head: None,
+    cancels: false,
+    loses_answers: false,
+    forces: true,
+    meets: &[
+        DELETES_FORGOTTEN,
+        EMPTIED,
+        MOVED_MEANWHILE,
+        PUSH_RETRIED,
+        REFERENCED_MEANWHILE,
+        TWO_COLLECTORS,
+    ],
+    states_min: 1,
+    ..PUSHES
 };

@@ -93,6 +93,10 @@ pub(super) enum Action {
     ReadCandidates(u8),
     Condemn(u8),
     ReadReclaimable(u8),
+    /// A forced run ignores holds.
+    ReadUnreferenced(u8),
+    /// A forced run ignores the deletion delay.
+    ReadReclaimed(u8),
     DeleteObject(u8),
     Forget(u8),
     CollectorCrashes(u8),
@@ -221,6 +225,8 @@ impl Protocol {
             Action::ReadCandidates(_)
             | Action::Condemn(_)
             | Action::ReadReclaimable(_)
+            | Action::ReadUnreferenced(_)
+            | Action::ReadReclaimed(_)
             | Action::DeleteObject(_)
             | Action::Forget(_)
             | Action::CollectorCrashes(_) => self.collector_step(&mut world, action),

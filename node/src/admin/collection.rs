@@ -97,7 +97,7 @@ pub(super) fn run(
 }
 
 /// Tells how far a look is until it ends or nobody listens.
-async fn tell(mut running: Running, teller: Teller<CollectionProgress>) {
+pub(super) async fn tell(mut running: Running, teller: Teller<CollectionProgress>) {
     let mut ticks = interval(PROGRESS_TOLD);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let ended = loop {

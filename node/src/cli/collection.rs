@@ -1,16 +1,16 @@
 //! `roadstead gc`: how collection goes, and what an operator wants of it.
 
+pub(super) mod run;
+
 use clap::{Args, Subcommand};
 use roadstead_proto::rpc::admin::{
     Backlog, Collected, CollectionProgress, CollectionStatus, ExplainDigestRequest, Explanation,
-    GetCollectionStatusRequest, Kept, PauseCollectionRequest, ResumeCollectionRequest,
-    RunCollectionRequest, Sweep,
+    GetCollectionStatusRequest, Kept, PauseCollectionRequest, ResumeCollectionRequest, Sweep,
 };
 use serde_json::{Value, json};
 
 use super::format::{age, count, size, time};
-use super::progress;
-use super::remote::{EXIT_CODES, Failure, Node, Options, Output, print, print_either, print_event};
+use super::remote::{EXIT_CODES, Failure, Node, Options, Output, print_either};
 use super::table::Table;
 
 #[derive(Debug, Args)]
@@ -29,14 +29,7 @@ enum Command {
     Status,
     /// Run a collection cycle and wait for it to finish.
     #[command(after_help = EXIT_CODES)]
-    Run {
-        /// Report what would be collected without changing anything.
-        #[arg(long)]
-        dry_run: bool,
-        /// Also sweep the store for orphaned objects.
-        #[arg(long)]
-        sweep: bool,
-    },
+    Run(run::Arguments),
     /// Pause garbage collection cluster-wide. The pause survives restarts.
     #[command(after_help = EXIT_CODES)]
     Pause,
@@ -56,10 +49,7 @@ pub(super) async fn run(arguments: Arguments) -> Result<(), Failure> {
     let node = Node::connect(&options).await?;
     match command {
         Command::Status => show_status(node, options.output).await,
-        Command::Run { dry_run, sweep } => {
-            let request = RunCollectionRequest { dry_run, sweep };
-            collect(node, options.output, request).await
-        }
+        Command::Run(arguments) => run::run(node, options.output, arguments).await,
         Command::Pause => set_paused(node, options.output, true).await,
         Command::Resume => set_paused(node, options.output, false).await,
         Command::Explain { digest } => explain(node, options.output, digest).await,
@@ -255,43 +245,6 @@ fn sweep_facts(table: &mut Table, sweep: &Sweep) {
     table.fact("swept", swept);
     if !sweep.error.is_empty() {
         table.fact("sweep error", sweep.error.as_str());
-    }
-}
-
-async fn collect(
-    mut node: Node,
-    output: Output,
-    request: RunCollectionRequest,
-) -> Result<(), Failure> {
-    let answer = node.client.run_collection(request).await;
-    let mut events = answer.map_err(|error| node.failed(&error))?.into_inner();
-    let spinner = progress::spinner(output);
-    let mut last = CollectionProgress::default();
-    let ended = loop {
-        match events.message().await {
-            Ok(Some(event)) => {
-                let collected = collected_words(&event.collected.unwrap_or_default());
-                spinner.set_message(format!("{}: {collected}", event.phase));
-                if output == Output::Json {
-                    print_event(&progress_json(&event))?;
-                }
-                last = event;
-            }
-            Ok(None) if last.is_finished => break Ok(()),
-            Ok(None) => break Err(Failure::here("the run ended early; try again")),
-            Err(error) => break Err(node.failed(&error)),
-        }
-    };
-    spinner.finish_and_clear();
-    ended?;
-    if output == Output::Table {
-        print(&run_table(&last, request.dry_run))?;
-    }
-    match last.collected.unwrap_or_default().failures {
-        0 => Ok(()),
-        _ => Err(Failure::here(
-            "the store refused deletes; they will be retried. See the node's log for the cause",
-        )),
     }
 }
 

@@ -46,3 +46,6 @@ pub(super) const EXPORT_ITEM_BYTES_MAX: usize = 5 << 20;
 
 /// Items that an export writes concurrently.
 pub(super) const EXPORT_WRITES_CONCURRENT: usize = 8;
+
+/// How often `garbage-collect` checks whether the node that it started is ready.
+pub(crate) const STARTUP_POLL: Duration = Duration::from_millis(50);

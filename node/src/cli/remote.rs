@@ -58,6 +58,17 @@ pub(super) enum Output {
 }
 
 impl Options {
+    /// Options for an address and certificates from a node's configuration.
+    pub(super) fn of(address: Address, tls: Option<&crate::config::Tls>) -> Self {
+        Self {
+            address,
+            ca: tls.map(|tls| tls.ca.clone()),
+            certificate: tls.map(|tls| tls.certificate.clone()),
+            key: tls.map(|tls| tls.key.clone()),
+            output: Output::Table,
+        }
+    }
+
     fn tls(&self) -> Result<Option<Arc<Tls>>, Failure> {
         let (Some(ca), Some(certificate), Some(key)) = (&self.ca, &self.certificate, &self.key)
         else {

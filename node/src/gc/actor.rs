@@ -11,6 +11,7 @@ use actix::fut::{ActorFutureExt, WrapFuture};
 use actix::{Actor, AsyncContext, Context, Handler, Message, ResponseFuture};
 use roadstead_cluster::metadata::View;
 use roadstead_cluster::{Metadata, garbage, milliseconds, read};
+use roadstead_proto::rpc::admin::FreeSpaceRequest;
 use roadstead_proto::rpc::metadata::ChangeSettings;
 use roadstead_proto::rpc::state::Settings;
 use tokio::runtime;
@@ -174,11 +175,7 @@ impl Collector {
 
     /// Looks for garbage now, after a look that is under way, and sweeps likewise.
     pub fn collect(&self, run: Run) -> Running {
-        let progress = Arc::new(if run.is_dry {
-            Progress::default()
-        } else {
-            Progress::of_run(Arc::clone(&self.shared.progress))
-        });
+        let progress = self.shared.progress_of_run(run.is_dry);
         let mailbox = self.mailbox.clone();
         let collect = Collect {
             run,
@@ -188,6 +185,22 @@ impl Collector {
         Running {
             progress,
             ended: self.shared.runtime.spawn(asked),
+        }
+    }
+
+    /// Starts a forced collection. It takes the deleter's turn, so runs do not overlap.
+    pub(crate) fn force(&self, request: FreeSpaceRequest) -> Running {
+        let progress = self.shared.progress_of_run(request.dry_run);
+        let (shared, counted) = (Arc::clone(&self.shared), Arc::clone(&progress));
+        let work = async move {
+            let mut deleter = turn(&shared.deleter, &counted, Phase::AwaitDeletes).await;
+            let ended = deleter.force(request, &counted).await;
+            counted.enter(Phase::Idle);
+            answered(Ok(ended))
+        };
+        Running {
+            progress,
+            ended: self.shared.runtime.spawn(work),
         }
     }
 
@@ -259,6 +272,15 @@ fn answered<T>(
 }
 
 impl Shared {
+    /// A dry run does not count towards the node's totals.
+    fn progress_of_run(&self, is_dry: bool) -> Arc<Progress> {
+        Arc::new(if is_dry {
+            Progress::default()
+        } else {
+            Progress::of_run(Arc::clone(&self.progress))
+        })
+    }
+
     /// What nobody asked for: only where and while it may be. `None` where it may not.
     async fn look(&self, run: Run) -> Result<Option<Counts>, CollectionError> {
         if self.may_not_collect() {

@@ -5,6 +5,7 @@
 //! come less often the longer the store refuses something. So refused deletes hold up nothing, and
 //! nobody has to remember them, however many there are.
 
+use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use roadstead_cluster::metadata::View;
@@ -197,6 +198,27 @@ impl Pass {
                 ..Deletes::default()
             };
             self.go_round(run, progress).await?;
+        }
+        Ok(())
+    }
+
+    /// Deletes the objects reclaimed during a period of cluster time, ignoring the deletion delay.
+    /// Stops at a batch that times out.
+    pub(super) async fn delete_reclaimed(
+        &mut self,
+        run: Run,
+        period: RangeInclusive<u64>,
+        progress: &Progress,
+    ) -> Result<(), CollectionError> {
+        let mut next = (!period.is_empty()).then(|| Place {
+            from: period.start().to_be_bytes().to_vec(),
+            until_ms: *period.end(),
+        });
+        while let Some(place) = next {
+            let tried = self
+                .delete_step(run, place, Attempt::Retry, progress)
+                .await?;
+            next = tried.next.filter(|_| tried.silence.is_none());
         }
         Ok(())
     }

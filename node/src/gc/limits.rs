@@ -55,3 +55,6 @@ pub const BACKLOG_COUNTED: usize = 10_000;
 
 /// Blobs that `verify` asks the store for at once, and orphans, as a sweep does too.
 pub const VERIFIED_AT_ONCE: usize = 4;
+
+/// Levels of nested indexes and referrers that one forced run deletes.
+pub(crate) const UNTAGGED_DEPTH_MAX: usize = 8;

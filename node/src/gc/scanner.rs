@@ -344,7 +344,7 @@ impl Pass {
     }
 
     /// Those with many referrers need further steps; for the others this is one short look.
-    async fn finish_deletions(
+    pub(super) async fn finish_deletions(
         &self,
         run: Run,
         manifests: Vec<ManifestName>,
@@ -403,7 +403,7 @@ impl Pass {
     }
 }
 
-fn expired(outcome: Outcome) -> u64 {
+pub(super) fn expired(outcome: Outcome) -> u64 {
     match outcome {
         Outcome::Expired(expired) => expired.count,
         _ => 0,

@@ -15,8 +15,8 @@ use tokio::sync::Notify;
 
 use super::limits::SPACE_LOOK;
 use crate::config::Reserve;
-use crate::error::RegistryError;
 pub use crate::error::Room;
+use crate::error::{FREE_SPACE_HINT, RegistryError};
 
 /// A folder on a disk that can be full.
 pub(crate) struct Disk {
@@ -177,7 +177,7 @@ impl Seen {
         match (short, was_short) {
             (Some(room), false) => tracing::error!(
                 folder = %room.folder.display(),
-                "{room}; refusing pushes. Delete unused images, grow the filesystem or lower \
+                "{room}; refusing pushes; {FREE_SPACE_HINT}, grow the filesystem or lower \
                  `storage.reserve`"
             ),
             (None, true) => tracing::info!("disk space recovered; accepting pushes"),

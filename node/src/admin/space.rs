@@ -1,0 +1,57 @@
+//! The `Space` service: pending garbage and forced collection.
+
+use roadstead_cluster::metadata::forced;
+use roadstead_proto::rpc::admin::space_server::Space;
+use roadstead_proto::rpc::admin::{
+    CollectionProgress, FreeSpaceRequest, GetPendingGarbageRequest, PendingGarbage,
+};
+use tokio::sync::watch;
+use tonic::{Request, Response};
+
+use super::events::{Events, events};
+use super::{Answer, Tools, audit, collection, status};
+use crate::gc;
+
+#[derive(Debug)]
+pub(super) struct Service {
+    pub(super) tools: Tools,
+    pub(super) stopped: watch::Receiver<bool>,
+}
+
+#[tonic::async_trait]
+impl Space for Service {
+    type FreeSpaceStream = Events<CollectionProgress>;
+
+    async fn get_pending_garbage(
+        &self,
+        _request: Request<GetPendingGarbageRequest>,
+    ) -> Answer<PendingGarbage> {
+        let pending = gc::pending(&self.tools.metadata).await;
+        pending.map(Response::new).map_err(status::of_metadata)
+    }
+
+    async fn free_space(
+        &self,
+        request: Request<FreeSpaceRequest>,
+    ) -> Answer<Self::FreeSpaceStream> {
+        let request = request.into_inner();
+        let FreeSpaceRequest {
+            older_than_ms,
+            dry_run,
+            delete_untagged,
+            ignore_read_only,
+        } = request;
+        audit::arguments(format!(
+            "older_than_ms={older_than_ms} dry_run={dry_run} delete_untagged={delete_untagged}"
+        ));
+        if !dry_run && !ignore_read_only {
+            self.tools.check_write()?;
+        }
+        let enabled = self.tools.metadata.require_feature_level(forced::LEVEL);
+        enabled.await.map_err(status::of_metadata)?;
+        let running = self.tools.collector.force(request);
+        Ok(Response::new(events(&self.stopped, move |teller| {
+            collection::tell(running, teller)
+        })))
+    }
+}

@@ -1,0 +1,225 @@
+//! `roadstead gc run`: one collection cycle, regular or forced, and what is left afterwards.
+
+use std::io;
+use std::time::Duration;
+
+use clap::Args;
+use roadstead_cluster::{milliseconds, unix_ms};
+use roadstead_proto::rpc::admin::space_client::SpaceClient;
+use roadstead_proto::rpc::admin::{
+    CollectionProgress, FreeSpaceRequest, GetPendingGarbageRequest, Pending, PendingGarbage,
+    RunCollectionRequest,
+};
+use serde_json::{Value, json};
+use tonic::{Response, Status, Streaming};
+
+use super::{collected_words, progress_json, run_table};
+use crate::cli::format::{age, count, size, time};
+use crate::cli::remote::{Failure, Node, Output, print, print_event};
+use crate::cli::{progress, say};
+
+#[derive(Debug, Args)]
+pub(super) struct Arguments {
+    /// Report what would be collected without changing anything.
+    #[arg(long)]
+    dry_run: bool,
+    /// Also sweep the store for orphaned objects.
+    #[arg(long, conflicts_with = "older_than")]
+    sweep: bool,
+    /// Delete what has been unreferenced for this long (such as `1h` or `0s`), overriding holds and
+    /// the deletion delay. Requires `--yes` or `--dry-run`.
+    #[arg(long, value_name = "DURATION", value_parser = humantime::parse_duration)]
+    older_than: Option<Duration>,
+    /// Also delete manifests that no tag, index or subject has held for that long.
+    #[arg(long, requires = "older_than")]
+    delete_untagged: bool,
+    /// Accept the effects of `--older-than` on pulls, pushes and restore points.
+    #[arg(long, requires = "older_than")]
+    yes: bool,
+}
+
+pub(super) async fn run(
+    mut node: Node,
+    output: Output,
+    arguments: Arguments,
+) -> Result<(), Failure> {
+    let Arguments {
+        dry_run,
+        sweep,
+        older_than,
+        delete_untagged,
+        yes,
+    } = arguments;
+    let Some(older_than) = older_than else {
+        let started = node
+            .client
+            .run_collection(RunCollectionRequest { dry_run, sweep })
+            .await;
+        return follow(&node, started, Some(output), dry_run).await;
+    };
+    let request = FreeSpaceRequest {
+        older_than_ms: milliseconds(older_than),
+        dry_run,
+        delete_untagged,
+        ignore_read_only: false,
+    };
+    say(io::stderr(), &consequences(request));
+    if !yes && !dry_run {
+        return Err(Failure::usage(
+            "nothing was deleted; pass `--yes` to continue or `--dry-run` for an estimate",
+        ));
+    }
+    force(&node, request, Some(output)).await
+}
+
+/// What a forced run may cost.
+pub(in crate::cli) fn consequences(request: FreeSpaceRequest) -> String {
+    let (limit, now) = (age(request.older_than_ms), time(unix_ms()));
+    let untagged = if request.delete_untagged {
+        "\n  - untagged images can no longer be pulled by digest; a dry run does not count their blobs"
+    } else {
+        ""
+    };
+    format!(
+        "Deleting content that has been unreferenced for {limit} or longer has these effects:\n  \
+         - pulls in progress of deleted images may fail\n  \
+         - pushes in progress that rely on such content fail, and succeed when retried\n  \
+         - backups and restore points from before {now} may lack it; the latest state stays \
+         restorable{untagged}\n"
+    )
+}
+
+/// Runs a forced collection. Prints nothing without an `output`.
+pub(in crate::cli) async fn force(
+    node: &Node,
+    request: FreeSpaceRequest,
+    output: Option<Output>,
+) -> Result<(), Failure> {
+    let started = SpaceClient::new(node.channel.clone())
+        .free_space(request)
+        .await;
+    follow(node, started, output, request.dry_run).await
+}
+
+async fn follow(
+    node: &Node,
+    started: Result<Response<Streaming<CollectionProgress>>, Status>,
+    output: Option<Output>,
+    is_dry: bool,
+) -> Result<(), Failure> {
+    let mut events = started.map_err(|error| node.failed(&error))?.into_inner();
+    let spinner = output.map_or_else(indicatif::ProgressBar::hidden, progress::spinner);
+    let ended = loop {
+        match events.message().await {
+            Ok(Some(event)) if event.is_finished => break Ok(event),
+            Ok(Some(event)) => {
+                let collected = collected_words(&event.collected.unwrap_or_default());
+                spinner.set_message(format!("{}: {collected}", event.phase));
+                if output == Some(Output::Json) {
+                    print_event(&progress_json(&event))?;
+                }
+            }
+            Ok(None) => break Err(Failure::here("the run ended early; try again")),
+            Err(error) => break Err(node.failed(&error)),
+        }
+    };
+    spinner.finish_and_clear();
+    let last = ended?;
+    if let Some(output) = output {
+        report(node, &last, output, is_dry).await?;
+    }
+    match last.collected.unwrap_or_default().failures {
+        0 => Ok(()),
+        _ => Err(Failure::here(
+            "the store refused deletes; they will be retried. See the node's log for the cause",
+        )),
+    }
+}
+
+async fn report(
+    node: &Node,
+    last: &CollectionProgress,
+    output: Output,
+    is_dry: bool,
+) -> Result<(), Failure> {
+    // The run has succeeded even if this fails, as it does on a node of an older release.
+    let pending = SpaceClient::new(node.channel.clone())
+        .get_pending_garbage(GetPendingGarbageRequest {})
+        .await;
+    let pending = pending.map(Response::into_inner);
+    if output == Output::Json {
+        let mut event = progress_json(last);
+        event["waiting"] = pending.as_ref().map_or(Value::Null, pending_json);
+        return print_event(&event);
+    }
+    let waiting = match pending {
+        Ok(pending) => pending_text(&pending),
+        Err(status) => format!("Cannot measure the remaining garbage: {}", status.code()),
+    };
+    print(&format!("{}\n{waiting}", run_table(last, is_dry)))
+}
+
+fn pending_json(pending: &PendingGarbage) -> Value {
+    let group = |group: Option<Pending>| {
+        let group = group.unwrap_or_default();
+        json!({ "objects": group.objects, "bytes": group.bytes, "due_in_ms": group.due_in_ms })
+    };
+    json!({
+        "held": group(pending.held),
+        "delayed": group(pending.delayed),
+        "uploads": group(pending.uploads),
+        "untagged_manifests": pending.untagged_manifests,
+    })
+}
+
+fn pending_text(pending: &PendingGarbage) -> String {
+    let [held, delayed, uploads] =
+        [pending.held, pending.delayed, pending.uploads].map(Option::unwrap_or_default);
+    let mut lines = vec![format!(
+        "Waiting to be freed: {}",
+        size(held.bytes + delayed.bytes + uploads.bytes)
+    )];
+    for (group, noun, reason) in [
+        (
+            held,
+            "unreferenced blob",
+            "held for pushes that may reuse them (gc.grace)",
+        ),
+        (
+            delayed,
+            "deleted object",
+            "kept for pulls and restores (gc.readingdelay, gc.backupretention)",
+        ),
+        (
+            uploads,
+            "unfinished upload",
+            "kept for resuming (see `roadstead upload list`)",
+        ),
+    ] {
+        let until = match group.due_in_ms {
+            _ if group.objects == 0 => continue,
+            Some(0) => "due now".to_owned(),
+            Some(left_ms) => format!(
+                "until {} ({})",
+                time(unix_ms().saturating_add(left_ms)),
+                age(left_ms)
+            ),
+            None => "with no expiry".to_owned(),
+        };
+        lines.push(format!(
+            "  {} in {}, {reason}, {until}",
+            size(group.bytes),
+            count(group.objects, noun)
+        ));
+    }
+    if pending.untagged_manifests > 0 {
+        let manifests = count(pending.untagged_manifests, "untagged manifest");
+        lines.push(format!(
+            "  not counted: the blobs of {manifests} (gc.untagged, `--delete-untagged`)"
+        ));
+    }
+    if held.objects + delayed.objects > 0 {
+        lines.push("To free space now, run `roadstead gc run --older-than 0s --yes`.".to_owned());
+    }
+    lines.join("\n")
+}

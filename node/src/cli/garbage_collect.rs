@@ -1,0 +1,224 @@
+//! `roadstead garbage-collect`: Distribution's command line for a forced collection.
+//!
+//! It finds the leader from the configuration. A single node that is stopped is started in this
+//! process for the duration of the run, without its public listeners.
+
+use std::net::{Ipv4Addr, TcpListener};
+use std::os::unix::fs::MetadataExt;
+use std::os::unix::process::CommandExt;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::time::Duration;
+use std::{env, io, thread};
+
+use clap::builder::BoolishValueParser;
+use clap::{Arg, ArgAction, Args};
+use roadstead_cluster::milliseconds;
+use roadstead_proto::rpc::admin::{ClusterStatus, FreeSpaceRequest, GetClusterStatusRequest};
+use rustix::process::{Signal, geteuid, getpid, kill_process};
+
+use super::collection::run::{consequences, force};
+use super::limits::STARTUP_POLL;
+use super::remote::{EXIT_CODES, Failure, Node, Options, Output, print};
+use crate::config::{Address, Auth, Config, DataFolder, Group, Level, Loaded};
+use crate::error::with_causes;
+use crate::server::{self, Stopped};
+
+#[derive(Debug, Args)]
+#[command(after_help = EXIT_CODES, mut_args(with_optional_value))]
+pub(super) struct Arguments {
+    /// Configuration file of the node.
+    config: Option<PathBuf>,
+    /// Report what would be deleted without deleting it.
+    #[arg(short, long)]
+    dry_run: bool,
+    /// Also delete manifests that no tag, index or subject holds.
+    #[arg(short = 'm', long)]
+    delete_untagged: bool,
+    /// Print errors only.
+    #[arg(short, long)]
+    quiet: bool,
+    /// Keep content that became unreferenced more recently. Defaults to `gc.backupretention` if the
+    /// configuration sets it, and to `0s` otherwise.
+    #[arg(long, value_name = "DURATION", value_parser = humantime::parse_duration)]
+    older_than: Option<Duration>,
+}
+
+/// Go's flag parser also accepts `--flag=true` and `--flag=false`.
+fn with_optional_value(argument: Arg) -> Arg {
+    if !matches!(argument.get_action(), ArgAction::SetTrue) {
+        return argument;
+    }
+    argument
+        .num_args(0..=1)
+        .require_equals(true)
+        .value_name("BOOL")
+        .value_parser(BoolishValueParser::new())
+        .hide_possible_values(true)
+}
+
+pub(super) async fn run(arguments: Arguments) -> Result<(), Failure> {
+    let loaded =
+        super::load(arguments.config).map_err(|error| Failure::config(error.to_string()))?;
+    let config = &loaded.config;
+    let older_than = arguments.older_than.or(config.collection.backup_retention);
+    let request = FreeSpaceRequest {
+        older_than_ms: milliseconds(older_than.unwrap_or_default()),
+        dry_run: arguments.dry_run,
+        delete_untagged: arguments.delete_untagged,
+        // Distribution's procedure is to make the registry read-only first.
+        ignore_read_only: true,
+    };
+    let output = (!arguments.quiet).then_some(Output::Table);
+    let inform = |text: &str| output.map_or(Ok(()), |_| print(text));
+    let Some(cluster_id) = cluster_id(config).await? else {
+        return inform("nothing to collect: no Roadstead node has used this store");
+    };
+    let collect = async |node: Node| {
+        inform(&consequences(request))?;
+        force(&node, request, output).await
+    };
+    let local = connect(
+        config.cluster.administration.addr.clone(),
+        None,
+        &cluster_id,
+    )
+    .await;
+    match (local, &config.cluster.group) {
+        (local, Some(group)) => collect(leader(local, group, &cluster_id).await?).await,
+        (Ok((node, _)), None) => collect(node).await,
+        (Err(_), None) => with_private_node(loaded, request.dry_run, &cluster_id, collect).await,
+    }
+}
+
+fn failure(error: impl std::error::Error) -> Failure {
+    Failure::here(with_causes(&error))
+}
+
+/// The cluster that the configured store belongs to.
+async fn cluster_id(config: &Config) -> Result<Option<String>, Failure> {
+    let store = server::open_store(config.storage.driver.clone())
+        .await
+        .map_err(failure)?;
+    let marker = store.read_marker().await.map_err(failure)?;
+    Ok(marker.map(|marker| marker.cluster_id.to_string()))
+}
+
+type Connected = Result<(Node, ClusterStatus), Failure>;
+
+/// Connects to a node of the cluster. The default admin address may belong to another registry.
+async fn connect(address: Address, group: Option<&Group>, cluster_id: &str) -> Connected {
+    let tls = group.and_then(|group| group.tls.as_ref());
+    let mut node = Node::connect(&Options::of(address.clone(), tls)).await?;
+    let status = node
+        .client
+        .get_cluster_status(GetClusterStatusRequest {})
+        .await;
+    let status = status.map_err(|error| node.failed(&error))?.into_inner();
+    if status.cluster_id != cluster_id {
+        return Err(Failure::here(format!(
+            "the node at {address} belongs to another registry"
+        )));
+    }
+    Ok((node, status))
+}
+
+/// Finds the leader through the local node, or through its peers if it is stopped.
+async fn leader(mut found: Connected, group: &Group, cluster_id: &str) -> Result<Node, Failure> {
+    for peer in [&group.advertise]
+        .into_iter()
+        .chain(&group.members)
+        .chain(&group.join)
+    {
+        if found.is_err() {
+            found = connect(peer.clone(), Some(group), cluster_id).await;
+        }
+    }
+    let (node, status) = found?;
+    if status.leader == status.answered_by {
+        return Ok(node);
+    }
+    let leader = status
+        .members
+        .iter()
+        .find(|member| member.node == status.leader);
+    let address = leader.and_then(|leader| Address::parse(&leader.address));
+    let address = address.ok_or_else(|| {
+        Failure::here("the cluster has no leader; check `roadstead cluster status`")
+    })?;
+    Ok(connect(address, Some(group), cluster_id).await?.0)
+}
+
+/// Starts the node where no registry client can reach it, calls `work`, and stops it.
+async fn with_private_node(
+    mut loaded: Loaded,
+    is_read_only: bool,
+    cluster_id: &str,
+    work: impl AsyncFnOnce(Node) -> Result<(), Failure>,
+) -> Result<(), Failure> {
+    if let DataFolder::At(datadir) = &loaded.config.cluster.data {
+        run_as_owner(datadir).map_err(|error| {
+            Failure::here(format!(
+                "cannot run as the owner of {}: {error}",
+                datadir.display()
+            ))
+        })?;
+    }
+    let private = std::os::unix::fs::PermissionsExt::from_mode(0o700);
+    let directory = tempfile::Builder::new()
+        .permissions(private)
+        .tempdir()
+        .map_err(failure)?;
+    let free = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).and_then(|socket| socket.local_addr());
+    let address = Address::loopback(free.map_err(failure)?.port());
+    loaded.warnings.clear();
+    let config = &mut loaded.config;
+    let configured = std::mem::replace(&mut config.cluster.administration.addr, address.clone());
+    config.cluster.administration.is_given = true;
+    config.storage.is_read_only |= is_read_only;
+    config.log.level = Level::Error;
+    config.http.unix_socket = Some(directory.path().join("http.sock"));
+    // A job's container often has the storage volume, but no certificates or password file.
+    (config.http.tls, config.http.debug) = (None, None);
+    (config.auth, config.access) = (Auth::None, None);
+
+    let server = thread::Builder::new()
+        .spawn(|| server::run(loaded))
+        .map_err(failure)?;
+    let mut result = Err(Failure::here("interrupted"));
+    while !server.is_finished() {
+        if let Ok((node, _)) = connect(address.clone(), None, cluster_id).await {
+            result = work(node).await;
+            // The node handles this signal, and shuts down in order.
+            kill_process(getpid(), Signal::TERM).map_err(failure)?;
+            break;
+        }
+        tokio::time::sleep(STARTUP_POLL).await;
+    }
+    // Not on this thread, which must close the connection that the node waits for.
+    match tokio::task::spawn_blocking(|| server.join()).await {
+        Ok(Ok(Err(Stopped::Config(reason) | Stopped::Failed(reason)))) => {
+            Err(Failure::here(reason))
+        }
+        Ok(Ok(Err(Stopped::Start(reason)))) => Err(Failure::here(format!(
+            "the node does not respond at {configured} (`cluster.admin.addr`); if it is running, \
+             run this command on its host or in its container. Starting it failed: {reason}"
+        ))),
+        _ => result,
+    }
+}
+
+/// Restarts this command as the owner of the data directory if it runs as root, as cron jobs do.
+/// The node could not open the files that root would leave there.
+fn run_as_owner(datadir: &Path) -> io::Result<()> {
+    match datadir.join("identity").metadata() {
+        Ok(owner) if geteuid().is_root() && owner.uid() != 0 => {
+            Err(Command::new(env::current_exe()?)
+                .args(env::args_os().skip(1))
+                .uid(owner.uid())
+                .gid(owner.gid())
+                .exec())
+        }
+        _ => Ok(()),
+    }
+}

@@ -1,0 +1,128 @@
+//! Forced collection: frees space now instead of after the holds and the deletion delay.
+
+use roadstead_cluster::garbage;
+use roadstead_cluster::metadata::{View, forced};
+use roadstead_proto::rpc::admin::FreeSpaceRequest;
+use roadstead_proto::rpc::metadata::command::Action;
+use roadstead_proto::rpc::metadata::response::Outcome;
+use roadstead_proto::rpc::metadata::{ForceCondemn, ForceExpireManifests};
+
+use super::limits::{CONDEMNED_PER_STEP, EXPIRED_PER_STEP, UNTAGGED_DEPTH_MAX};
+use super::scanner::expired;
+use super::{CollectionError, Pass, Phase, Progress, Run};
+
+impl Pass {
+    /// Removes and deletes everything that has been unreferenced for the requested time.
+    pub(super) async fn force(
+        &mut self,
+        request: FreeSpaceRequest,
+        progress: &Progress,
+    ) -> Result<(), CollectionError> {
+        let run = Run {
+            is_dry: request.dry_run,
+            is_awaited: true,
+            ..Run::default()
+        };
+        self.check(run).await?;
+        if request.delete_untagged {
+            progress.enter(Phase::ExpireManifests);
+            // Deleting an index or a subject releases its children and referrers.
+            for _ in 0..UNTAGGED_DEPTH_MAX {
+                let before = progress.counts().manifests;
+                if let Some(before_ms) = self.now_ms().await?.checked_sub(request.older_than_ms) {
+                    self.force_manifests(run, before_ms, progress).await?;
+                }
+                if run.is_dry || progress.counts().manifests == before {
+                    break;
+                }
+            }
+        }
+        let started_ms = self.now_ms().await?;
+        let Some(before_ms) = started_ms.checked_sub(request.older_than_ms) else {
+            return Ok(());
+        };
+        progress.enter(Phase::Condemn);
+        self.force_links(run, before_ms, progress).await?;
+        progress.enter(Phase::Delete);
+        // What was reclaimed long enough ago, then what this run has reclaimed.
+        let this_run = started_ms.max(before_ms + 1)..=self.now_ms().await?;
+        self.delete_reclaimed(run, 0..=before_ms, progress).await?;
+        self.delete_reclaimed(run, this_run, progress).await
+    }
+
+    async fn force_manifests(
+        &self,
+        run: Run,
+        before_ms: u64,
+        progress: &Progress,
+    ) -> Result<(), CollectionError> {
+        let limit = self.throttle.batch(EXPIRED_PER_STEP);
+        let mut next = Some(Vec::new());
+        while let Some(from) = next {
+            let read = |view: &dyn View| {
+                let page = garbage::unheld(view, &from, before_ms, limit, |_| true)?;
+                Ok((forced::count_without_subject(view, &page.items)?, page))
+            };
+            let (mut count, page) = self.tools.metadata.read(read).await?;
+            next = page.next;
+            if count > 0 && !run.is_dry {
+                let step = self.step(run, page.items.len()).await?;
+                let expire = ForceExpireManifests {
+                    manifests: page.items.clone(),
+                    before_ms,
+                };
+                count = expired(self.propose(Action::ForceExpireManifests(expire)).await?);
+                drop(step);
+                self.finish_deletions(run, page.items).await?;
+            }
+            progress.count(|counts| counts.manifests += count);
+            tokio::task::yield_now().await;
+        }
+        Ok(())
+    }
+
+    async fn force_links(
+        &self,
+        run: Run,
+        before_ms: u64,
+        progress: &Progress,
+    ) -> Result<(), CollectionError> {
+        let limit = self.throttle.batch(CONDEMNED_PER_STEP);
+        let mut next = Some(Vec::new());
+        while let Some(from) = next {
+            // Candidates are ordered by the end of their hold, which says nothing about its start.
+            let read = |view: &dyn View| {
+                let page = garbage::due_links(view, &from, u64::MAX, limit)?;
+                let (mut links, mut estimated) = (Vec::new(), Vec::new());
+                for name in page.items.into_iter().map(|link| link.name) {
+                    if run.is_dry {
+                        estimated.extend(forced::removable_blob(view, &name, before_ms)?);
+                    }
+                    if forced::removable_link(view, &name.repository, &name.digest, before_ms)?
+                        .is_some()
+                    {
+                        links.push(name);
+                    }
+                }
+                Ok((links, estimated, page.next))
+            };
+            let (links, estimated, rest) = self.tools.metadata.read(read).await?;
+            next = rest;
+            let mut count = links.len() as u64;
+            if count > 0 && !run.is_dry {
+                let _step = self.step(run, links.len()).await?;
+                let condemn = Action::ForceCondemn(ForceCondemn { links, before_ms });
+                if let Outcome::Condemned(condemned) = self.propose(condemn).await? {
+                    count = condemned.links;
+                }
+            }
+            progress.count(|counts| {
+                counts.links += count;
+                counts.objects += estimated.len() as u64;
+                counts.bytes += estimated.iter().map(|blob| blob.size).sum::<u64>();
+            });
+            tokio::task::yield_now().await;
+        }
+        Ok(())
+    }
+}

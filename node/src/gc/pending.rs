@@ -1,0 +1,87 @@
+//! Measures the garbage that has not been freed yet.
+
+use roadstead_cluster::garbage::{self, Page};
+use roadstead_cluster::metadata::{Fault, View, forced};
+use roadstead_cluster::{Error, Metadata, read};
+use roadstead_proto::rpc::admin::{Pending, PendingGarbage};
+
+use super::limits::COLLECTED_PER_STEP as PAGE;
+
+/// Sums the garbage by the reason why it is still stored.
+pub(crate) async fn pending(metadata: &Metadata) -> Result<PendingGarbage, Error> {
+    let settings = metadata.settings().await?;
+    let now_ms = metadata.cluster_time().await?;
+    let delay_ms = read::reading_delay_ms(&settings).unwrap_or_default();
+    let add = |sum: &mut Pending, bytes: u64, reclaimed_ms: Option<u64>| {
+        let due_in_ms =
+            reclaimed_ms.map(|at_ms| at_ms.saturating_add(delay_ms).saturating_sub(now_ms));
+        sum.objects += 1;
+        sum.bytes += bytes;
+        sum.due_in_ms = sum.due_in_ms.max(due_in_ms);
+    };
+    let [mut held, mut delayed, mut uploads] = [Pending::default(); 3];
+    let mut untagged_manifests = 0;
+
+    for_each(metadata, unreferenced_blobs, |blob| {
+        add(&mut held, blob.size, Some(blob.held_until_ms.max(now_ms)))
+    })
+    .await?;
+    let reclaimed = |view: &dyn View, from: &[u8]| garbage::reclaimed(view, from, u64::MAX, PAGE);
+    for_each(metadata, reclaimed, |object| {
+        add(&mut delayed, object.size, Some(object.since_ms))
+    })
+    .await?;
+    let age_ms = settings.upload_age_ms.filter(|age_ms| *age_ms > 0);
+    let unfinished = |view: &dyn View, from: &[u8]| garbage::uploads(view, from, PAGE);
+    for_each(metadata, unfinished, |(_, upload)| {
+        let expires_ms = age_ms.map(|age_ms| upload.updated_at_ms.saturating_add(age_ms));
+        add(&mut uploads, upload.offset, expires_ms);
+    })
+    .await?;
+    for_each(metadata, untagged_counts, |count| {
+        untagged_manifests += count
+    })
+    .await?;
+
+    Ok(PendingGarbage {
+        held: Some(held),
+        delayed: Some(delayed),
+        uploads: Some(uploads),
+        untagged_manifests,
+    })
+}
+
+fn unreferenced_blobs(
+    view: &dyn View,
+    from: &[u8],
+) -> Result<Page<forced::UnreferencedBlob>, Fault> {
+    let Page { items: links, next } = garbage::due_links(view, from, u64::MAX, PAGE)?;
+    let mut items = Vec::new();
+    for link in links {
+        items.extend(forced::removable_blob(view, &link.name, u64::MAX)?);
+    }
+    Ok(Page { items, next })
+}
+
+fn untagged_counts(view: &dyn View, from: &[u8]) -> Result<Page<u64>, Fault> {
+    let Page { items, next } = garbage::unheld(view, from, u64::MAX, PAGE, |_| true)?;
+    let items = vec![forced::count_without_subject(view, &items)?];
+    Ok(Page { items, next })
+}
+
+type ReadPage<T> = fn(&dyn View, &[u8]) -> Result<Page<T>, Fault>;
+
+async fn for_each<T>(
+    metadata: &Metadata,
+    read: ReadPage<T>,
+    mut visit: impl FnMut(T),
+) -> Result<(), Error> {
+    let mut next = Some(Vec::new());
+    while let Some(from) = next {
+        let page = metadata.read(|view: &dyn View| read(view, &from)).await?;
+        page.items.into_iter().for_each(&mut visit);
+        next = page.next;
+        tokio::task::yield_now().await;
+    }
+    Ok(())
+}
