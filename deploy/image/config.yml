@@ -11,8 +11,3 @@ http:
     addr: :5001
     prometheus:
       enabled: true
-health:
-  storagedriver:
-    enabled: true
-    interval: 10s
-    threshold: 3

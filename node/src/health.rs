@@ -34,7 +34,8 @@ pub struct Health {
 #[derive(Debug)]
 struct Found {
     is_healthy: AtomicBool,
-    // Invariant: empty exactly when `is_healthy`.
+    /// The name of a check whose failure does not make the node unhealthy.
+    advisory: Option<String>,
     failures: Mutex<BTreeMap<String, String>>,
 }
 
@@ -44,6 +45,10 @@ impl Health {
     pub fn start(config: &config::Health, store: Arc<dyn BlobStore>, runtime: &Handle) -> Self {
         let found = Arc::new(Found {
             is_healthy: AtomicBool::new(true),
+            advisory: config
+                .storage_driver
+                .is_advisory
+                .then(|| Check::Store(Arc::clone(&store)).name()),
             failures: Mutex::default(),
         });
         let start = |(name, (check, pace))| {
@@ -57,7 +62,7 @@ impl Health {
         }
     }
 
-    /// Whether no check fails. Cheap enough to ask for every request.
+    /// Whether no configured check fails. Cheap enough to ask for every request.
     pub fn is_healthy(&self) -> bool {
         self.found.is_healthy.load(Ordering::Acquire)
     }
@@ -110,8 +115,9 @@ impl Found {
             Some(reason) => failures.insert(name.to_owned(), reason),
             None => failures.remove(name),
         };
+        let is_advisory = |name| Some(name) == self.advisory.as_ref();
         self.is_healthy
-            .store(failures.is_empty(), Ordering::Release);
+            .store(failures.keys().all(is_advisory), Ordering::Release);
         before.is_some()
     }
 }

@@ -15,6 +15,7 @@ pub mod restore;
 mod scratch;
 mod serving;
 mod stateless;
+mod store_outage;
 
 use std::io;
 use std::path::PathBuf;
@@ -304,7 +305,12 @@ async fn open(
     if let (Some(_), Driver::Filesystem { root }) = (&group, &storage.driver) {
         nfs::warn_of_absent_names(root);
     }
-    let mut store = open_store(storage.driver).await?;
+    let is_member = group.is_some() && Metadata::has_joined(&datadir);
+    let (mut store, outage) = if is_member {
+        store_outage::open_or_defer(storage.driver).await?
+    } else {
+        (open_store(storage.driver).await?, None)
+    };
     for middleware in storage.middleware {
         store = middleware.wrap(store)?;
     }
@@ -313,7 +319,7 @@ async fn open(
     let allowed = group.as_ref().and_then(|(group, _)| group.feature_level);
     let feature_level = bootstrap::feature_level(allowed);
     let cluster = match group {
-        Some((group, bound)) => Some(cluster_of(group, bound, store.as_ref()).await?),
+        Some((group, bound)) => Some(cluster_of(group, bound, store.as_ref(), is_member).await?),
         None if Metadata::is_fresh(&datadir) => {
             bootstrap::check_fresh(store.as_ref()).await?;
             None
@@ -329,8 +335,16 @@ async fn open(
         cluster,
     };
     let metadata = Metadata::open(&options).await?;
-    while let Err(error) = bootstrap::take_part(&metadata, store.as_ref()).await {
+    loop {
+        let started = match &outage {
+            Some(outage) => outage.take_part(&metadata).await,
+            None => bootstrap::take_part(&metadata, store.as_ref()).await,
+        };
+        let Err(error) = started else { break };
         match error {
+            bootstrap::FoundingError::Store(error) if is_member && error.is_outage() => {
+                store_outage::wait(with_causes(&error)).await;
+            }
             bootstrap::FoundingError::Metadata(reason) if waits_for_quorum(&reason) => {}
             error => return Err(error),
         }
@@ -361,9 +375,11 @@ async fn cluster_of(
     group: Group,
     bound: Bound,
     store: &dyn BlobStore,
+    is_member: bool,
 ) -> Result<Cluster, bootstrap::FoundingError> {
     let found_refusal = match bootstrap::check_fresh(store).await {
         Ok(()) => None,
+        Err(bootstrap::FoundingError::Store(error)) if is_member => Some(error.to_string()),
         // A node that joins finds its cluster's marker there.
         Err(
             error @ (bootstrap::FoundingError::StoreInUse { .. }

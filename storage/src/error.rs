@@ -162,6 +162,17 @@ impl Error {
         )
     }
 
+    /// Whether the store did not respond, also if a startup probe has added advice to that error.
+    pub fn is_outage(&self) -> bool {
+        match self {
+            Self::Unsuitable {
+                source: Some(source),
+                ..
+            } => source.downcast_ref().is_some_and(Self::is_outage),
+            other => other.is_transient(),
+        }
+    }
+
     /// Maps an error of the operating system; the only place that does.
     ///
     /// What is not known to be certain is [`Error::Unavailable`]: a caller that tries again in vain

@@ -41,6 +41,7 @@ pub mod batch_delete;
 pub mod checkpoint;
 #[cfg(any(test, feature = "contract"))]
 pub mod contract;
+mod deferred;
 pub mod error;
 pub mod faulty;
 pub mod filesystem;
@@ -64,6 +65,7 @@ mod transport;
 
 pub use action::Action;
 pub use checkpoint::Checkpoint;
+pub use deferred::Deferred;
 pub use error::{Error, Result};
 pub use faulty::Faulty;
 pub use filesystem::Filesystem;

@@ -23,7 +23,7 @@ pub(super) const KEYS: &[Key] = &[
 
 /// The keys of `health.storagedriver`.
 const STORAGE_DRIVER: &[Key] = &[
-    Key::boolean("enabled", "Check that the blob store is reachable.")
+    Key::boolean("enabled", "Take the node out of service while the store is unreachable. Without this section, failures are only reported.")
         .default("`false`; `true` with object storage or without a file"),
     INTERVAL_KEY,
     THRESHOLD_KEY.default("`1`; `3` with object storage or without a file"),
@@ -98,9 +98,11 @@ pub struct Pace {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct StorageDriver {
     /// `health.storagedriver.enabled`: whether this is checked. Default false with a file, as in
-    /// Distribution; true without one, and where blobs lie in S3: a node cannot tell otherwise
-    /// that its store is down, and would go on being sent requests.
+    /// Distribution; true without one, and with object storage.
     pub is_enabled: bool,
+    /// Whether a failure is only reported, which is the case unless the section is written. The
+    /// node then keeps serving what needs no store.
+    pub is_advisory: bool,
     /// How often. Where the check is on by default the threshold's default is 3, as in
     /// Distribution's examples.
     pub pace: Pace,
@@ -148,10 +150,12 @@ impl Health {
         let mut section = root.section("health");
         let is_watched = defaults == Defaults::WithoutFile || driver.is_object_store();
         let threshold = if is_watched { STORAGE_THRESHOLD } else { 1 };
+        let is_advisory = section.node("storagedriver").is_none();
         let mut storage = section.section("storagedriver");
         Self {
             storage_driver: StorageDriver {
                 is_enabled: storage.boolean("enabled", is_watched),
+                is_advisory,
                 pace: pace(&mut storage, threshold),
             },
             files: section

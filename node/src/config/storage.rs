@@ -129,6 +129,18 @@ pub enum Driver {
 }
 
 impl Driver {
+    /// The driver's key under `storage`.
+    pub(crate) fn name(&self) -> &'static str {
+        match self {
+            Self::Filesystem { .. } => "filesystem",
+            Self::InMemory => "inmemory",
+            Self::S3(_) => "s3",
+            Self::Gcs(_) => "gcs",
+            Self::Azure(_) => "azure",
+            Self::Swift(_) => "swift",
+        }
+    }
+
     /// Whether blobs are stored in a service, which can fail independently of this machine and can
     /// serve clients directly.
     pub(crate) fn is_object_store(&self) -> bool {

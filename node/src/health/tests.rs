@@ -30,6 +30,7 @@ fn config(store: Option<Pace>) -> config::Health {
     config::Health {
         storage_driver: StorageDriver {
             is_enabled: store.is_some(),
+            is_advisory: false,
             pace: store.unwrap_or(pace(10, 1)),
         },
         files: Vec::new(),

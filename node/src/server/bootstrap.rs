@@ -131,6 +131,15 @@ pub async fn take_part(
         }
     };
     settle_marker(metadata, store, &settings).await?;
+    start_node(metadata, &settings).await?;
+    Ok(settings)
+}
+
+/// Registers this run of the node with the cluster.
+pub(super) async fn start_node(
+    metadata: &Metadata,
+    settings: &Settings,
+) -> Result<(), FoundingError> {
     metadata.founded(&settings.cluster_id, settings.incarnation);
     let start = StartNode {
         node: metadata.identity().node,
@@ -143,7 +152,7 @@ pub async fn take_part(
         Outcome::Started(started) => metadata.set_boot(started.boot),
         other => return Err(unexpected(&other)),
     }
-    Ok(settings)
+    Ok(())
 }
 
 async fn found(metadata: &Metadata) -> Result<Settings, FoundingError> {
@@ -157,7 +166,7 @@ async fn found(metadata: &Metadata) -> Result<Settings, FoundingError> {
 }
 
 /// Writes the marker once, and from then on demands it.
-async fn settle_marker(
+pub(super) async fn settle_marker(
     metadata: &Metadata,
     store: &dyn BlobStore,
     settings: &Settings,

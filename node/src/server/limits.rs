@@ -31,3 +31,9 @@ pub(super) const TAKEOVER_ATTEMPTS: usize = 3;
 
 /// Delay before a failed automatic verification is repeated.
 pub(super) const VERIFY_RETRY_INTERVAL: Duration = Duration::from_secs(300);
+
+/// How long a restarting member waits for the object store before it rejoins without it.
+pub(crate) const STORE_OPEN_TIMEOUT: Duration = Duration::from_secs(15);
+
+/// The delay between its attempts to open the store.
+pub(crate) const STORE_OPEN_RETRY: Duration = Duration::from_secs(3);

@@ -56,10 +56,6 @@ http:
     certificate: /etc/roadstead/tls/tls.crt
     key: /etc/roadstead/tls/tls.key
   {{- end }}
-health:
-  storagedriver:
-    enabled: true
-    threshold: 3
 cluster:
   datadir: /var/lib/registry/roadstead/metadata
   {{- if include "roadstead.clustered" . }}

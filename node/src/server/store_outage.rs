@@ -1,0 +1,80 @@
+//! Starts a cluster member while the object store is down.
+//!
+//! The member votes and serves what needs no store. It uses the store only after it has checked
+//! the marker there.
+
+use std::sync::Arc;
+
+use roadstead_cluster::{Metadata, read};
+use roadstead_proto::rpc::state::Settings;
+use roadstead_storage::{BlobStore, Deferred, Error};
+use tokio::time::{sleep, timeout};
+
+use super::bootstrap::{self, FoundingError};
+use super::limits::{STORE_OPEN_RETRY, STORE_OPEN_TIMEOUT};
+use super::open_store;
+use crate::config::Driver;
+use crate::error::with_causes;
+
+/// A store that was unavailable at startup.
+#[derive(Clone)]
+pub(super) struct Outage {
+    driver: Driver,
+    deferred: Arc<Deferred>,
+}
+
+/// Opens the store, or returns a stand-in if it is unavailable. A wrong setting is still an error.
+pub(super) async fn open_or_defer(
+    driver: Driver,
+) -> Result<(Arc<dyn BlobStore>, Option<Outage>), Error> {
+    let error = match timeout(STORE_OPEN_TIMEOUT, open_store(driver.clone())).await {
+        Ok(Err(error)) if error.is_outage() => with_causes(&error),
+        Ok(opened) => return Ok((opened?, None)),
+        Err(_) => format!("no response within {STORE_OPEN_TIMEOUT:?}"),
+    };
+    tracing::warn!(
+        error,
+        "object store unavailable; rejoining the cluster without it"
+    );
+    let deferred = Arc::new(Deferred::new(driver.name()));
+    let store: Arc<dyn BlobStore> = Arc::<Deferred>::clone(&deferred);
+    Ok((store, Some(Outage { driver, deferred })))
+}
+
+/// Logs why the store cannot be used, and waits before the next attempt.
+pub(super) async fn wait(error: String) {
+    tracing::warn!(error, "waiting for the object store");
+    sleep(STORE_OPEN_RETRY).await;
+}
+
+impl Outage {
+    /// As [`bootstrap::take_part`], but connects the store in the background.
+    pub(super) async fn take_part(&self, metadata: &Metadata) -> Result<Settings, FoundingError> {
+        let node = metadata.identity().node;
+        let member = metadata.read(|view| read::member(view, node)).await?;
+        if member.is_none_or(|member| member.boot == 0) {
+            // It has never passed the marker check, and must not become a voter before it has.
+            let store = open_store(self.driver.clone()).await?;
+            let settings = bootstrap::take_part(metadata, store.as_ref()).await?;
+            self.deferred.connect(store);
+            return Ok(settings);
+        }
+        let settings = metadata.settings().await?;
+        bootstrap::start_node(metadata, &settings).await?;
+        let (outage, metadata, expected) = (self.clone(), metadata.clone(), settings.clone());
+        tokio::spawn(async move {
+            while let Err(error) = outage.connect(&metadata, &expected).await {
+                wait(with_causes(&error)).await;
+            }
+            tracing::info!("object store connected");
+        });
+        Ok(settings)
+    }
+
+    async fn connect(&self, metadata: &Metadata, settings: &Settings) -> Result<(), FoundingError> {
+        let store = open_store(self.driver.clone()).await?;
+        bootstrap::settle_marker(metadata, store.as_ref(), settings).await?;
+        self.deferred.connect(store);
+        Ok(())
+    }
+}

@@ -1,0 +1,143 @@
+//! `Deferred`: stands in for a store that could not be opened yet.
+
+use std::net::IpAddr;
+use std::ops::Range;
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::stream::{self, BoxStream, StreamExt};
+use url::Url;
+
+use crate::{
+    BlobReader, BlobStore, BlobWriter, Checkpoint, Error, Marker, ObjectInfo, ObjectKey, Result,
+};
+
+/// Fails every call with [`Error::Unavailable`] until it is given the real store.
+#[derive(Debug)]
+pub struct Deferred {
+    name: &'static str,
+    store: OnceLock<Arc<dyn BlobStore>>,
+}
+
+impl Deferred {
+    /// A stand-in for a store of the named driver.
+    pub fn new(name: &'static str) -> Self {
+        Self {
+            name,
+            store: OnceLock::new(),
+        }
+    }
+
+    /// Forwards all later calls to `store`. Only the first store counts.
+    pub fn connect(&self, store: Arc<dyn BlobStore>) {
+        self.store.get_or_init(|| store);
+    }
+
+    fn store(&self) -> Result<&Arc<dyn BlobStore>> {
+        self.store.get().ok_or_else(|| self.unavailable())
+    }
+
+    fn unavailable(&self) -> Error {
+        Error::unavailable(self.name, "not opened since this node started")
+    }
+}
+
+#[async_trait::async_trait]
+impl BlobStore for Deferred {
+    fn name(&self) -> &'static str {
+        self.name
+    }
+
+    fn is_local(&self) -> bool {
+        self.store.get().is_some_and(|store| store.is_local())
+    }
+
+    fn serves_suffix_ranges(&self) -> bool {
+        self.store
+            .get()
+            .is_some_and(|store| store.serves_suffix_ranges())
+    }
+
+    async fn create(&self, key: &ObjectKey) -> Result<Box<dyn BlobWriter>> {
+        self.store()?.create(key).await
+    }
+
+    async fn resume(&self, key: &ObjectKey, at: &Checkpoint) -> Result<Box<dyn BlobWriter>> {
+        self.store()?.resume(key, at).await
+    }
+
+    async fn take_over(
+        &self,
+        from: &ObjectKey,
+        at: &Checkpoint,
+        to: &ObjectKey,
+    ) -> Result<Box<dyn BlobWriter>> {
+        self.store()?.take_over(from, at, to).await
+    }
+
+    async fn read(&self, key: &ObjectKey, range: Option<Range<u64>>) -> Result<BlobReader> {
+        self.store()?.read(key, range).await
+    }
+
+    async fn size(&self, key: &ObjectKey) -> Result<u64> {
+        self.store()?.size(key).await
+    }
+
+    async fn put(&self, key: &ObjectKey, bytes: Bytes) -> Result<()> {
+        self.store()?.put(key, bytes).await
+    }
+
+    async fn delete(&self, keys: &[ObjectKey]) -> Vec<Result<()>> {
+        match self.store.get() {
+            Some(store) => store.delete(keys).await,
+            None => keys.iter().map(|_| Err(self.unavailable())).collect(),
+        }
+    }
+
+    async fn discard_unfinished(&self, keys: &[ObjectKey]) -> Vec<Result<()>> {
+        match self.store.get() {
+            Some(store) => store.discard_unfinished(keys).await,
+            None => keys.iter().map(|_| Err(self.unavailable())).collect(),
+        }
+    }
+
+    fn list(&self, prefix: &str) -> BoxStream<'_, Result<ObjectInfo>> {
+        match self.store() {
+            Ok(store) => store.list(prefix),
+            Err(error) => stream::iter([Err(error)]).boxed(),
+        }
+    }
+
+    fn list_directories(&self, parent: &ObjectKey) -> BoxStream<'_, Result<String>> {
+        match self.store() {
+            Ok(store) => store.list_directories(parent),
+            Err(error) => stream::iter([Err(error)]).boxed(),
+        }
+    }
+
+    async fn redirect_url(&self, key: &ObjectKey, valid_for: Duration) -> Result<Option<Url>> {
+        self.store()?.redirect_url(key, valid_for).await
+    }
+
+    async fn redirect_url_for(
+        &self,
+        key: &ObjectKey,
+        valid_for: Duration,
+        client: Option<IpAddr>,
+    ) -> Result<Option<Url>> {
+        self.store()?.redirect_url_for(key, valid_for, client).await
+    }
+
+    async fn read_marker(&self) -> Result<Option<Marker>> {
+        self.store()?.read_marker().await
+    }
+
+    async fn write_marker(&self, marker: &Marker) -> Result<()> {
+        self.store()?.write_marker(marker).await
+    }
+
+    async fn check(&self) -> Result<()> {
+        self.store()?.check().await
+    }
+}
