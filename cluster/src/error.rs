@@ -103,8 +103,9 @@ pub enum OpenError {
     },
     /// What lies there is damaged.
     #[error(
-        "the metadata in {} is damaged: {reason}; nothing was changed; check the disk or restore \
-         from a backup",
+        "the metadata in {} is damaged: {reason}; nothing was changed; check the disk. \
+         Replace a cluster member: run `roadstead cluster remove`, delete the directory and \
+         rejoin. Recover a single node with `roadstead cluster restore`, from the store or a backup",
         .path.display()
     )]
     Corrupt {

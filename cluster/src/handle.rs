@@ -53,6 +53,7 @@ use crate::limits::{
 use crate::network::calls::Calls;
 use crate::network::{Network, Place, Served, Server, Tls};
 use crate::request::Serials;
+use crate::rollback;
 use crate::store::Watch;
 use crate::store::log::{LogFiles, LogStore};
 use crate::store::machine::StateMachine;
@@ -222,6 +223,10 @@ impl Metadata {
         }
         let mut place = place_of(&identity, &options.datadir, cluster);
         place.feature_level_max = options.feature_level_max;
+        place.record = rollback::Record::of(&datadir);
+        if place.record.is_rolled_back() {
+            return Err(OpenError::Refused(rollback::message(identity.node)));
+        }
         place.recorder = stores.log.recorder();
         let place = Arc::new(place);
         let mut served = None;
@@ -327,6 +332,11 @@ impl Metadata {
         discarded.map_err(|error| open_error(datadir.to_owned(), error))
     }
 
+    /// Whether `datadir` belongs to a member of a cluster.
+    pub fn has_joined(datadir: &Path) -> bool {
+        Identity::has_joined(datadir)
+    }
+
     /// The identity of this node's data folder.
     pub fn identity(&self) -> &Identity {
         &self.shared.identity
@@ -363,6 +373,10 @@ impl Metadata {
     /// Takes the number that `StartNode` gave: from now on requests carry it.
     pub fn set_boot(&self, boot: u64) {
         self.shared.boot.store(boot, Ordering::Release);
+        // At level 1, an older release may start this node without updating the record.
+        if !self.is_sole_voter() && self.feature_level().is_ok_and(|level| level > 1) {
+            self.shared.place.record.set_boot(boot);
+        }
     }
 
     /// Says how many bytes of disk the state may take for a while beside what it has: files are
@@ -401,7 +415,7 @@ impl Metadata {
                     let reason = metrics.borrow_watched().running_state.clone().err();
                     reason.map_or(ended, stopped)
                 }
-                node = place.removed() => Error::Removed(node),
+                _ = place.removed() => place.exclusion(),
             }
         }
     }
@@ -542,9 +556,8 @@ fn raft_config(options: &Options) -> Result<Config, OpenError> {
         // More than a node may lag before it gets a snapshot instead.
         replication_lag_threshold: options.snapshot_after_entries.saturating_mul(2),
         purge_batch_size: ENTRIES_PER_PURGE,
-        // A node whose log ends before what it had acknowledged (a damaged file was cut off, or its
-        // disk was set back) is sent the rest. Else it would be asked for the same without an end.
-        allow_log_reversion: Some(true),
+        // `rollback` excludes such a follower before Raft hears of it.
+        allow_log_reversion: Some(false),
         // A leader that goes on in its former term cannot tell its own entries from those of its
         // former life, which it may not have applied again yet: its reads would miss them.
         enable_leader_restore: Some(false),

@@ -47,6 +47,12 @@ impl Identity {
             .all(|name| !datadir.join(name).exists())
     }
 
+    /// Whether `datadir` belongs to a node that was given an ID.
+    pub(crate) fn has_joined(datadir: &Path) -> bool {
+        let text = fs::read_to_string(datadir.join(FILE)).unwrap_or_default();
+        parse(datadir, &text).is_ok_and(|(_, node, _)| node != 0)
+    }
+
     /// Locks `datadir` and reads the identity in it; makes both when they are absent.
     pub(crate) fn open(datadir: &Path) -> Result<Self, OpenError> {
         let failed = |path: &Path, hint| {

@@ -23,6 +23,7 @@ mod identity;
 mod limits;
 mod network;
 mod request;
+mod rollback;
 mod statistics;
 mod store;
 

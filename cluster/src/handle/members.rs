@@ -97,6 +97,8 @@ impl Metadata {
             let (node, peer) = there;
             let status = if *node == self.shared.identity.node {
                 Ok(self.describe())
+            } else if let Err(reason) = self.shared.place.followers.check(*node) {
+                Err(reason)
             } else {
                 let described = self.shared.calls.describe(there, DESCRIBE_TIME).await;
                 described.map_err(|status| status.message().to_owned())

@@ -158,7 +158,7 @@ impl Metadata {
     /// as long as this.
     fn outage_of(&self, local_after: Duration) -> Result<Option<(Instant, bool)>, Error> {
         if self.shared.place.is_removed() {
-            return Err(Error::Removed(self.shared.identity.node));
+            return Err(self.shared.place.exclusion());
         }
         if let Err(fatal) = self.raft.metrics().borrow_watched().running_state.clone() {
             return Err(stopped(fatal));
@@ -400,7 +400,10 @@ impl Metadata {
                 return Err(NoBarrier::Stopped(fatal.to_string()));
             }
             if self.shared.place.is_removed() {
-                return Err(NoBarrier::Removed(self.shared.identity.node));
+                return Err(match self.shared.place.exclusion() {
+                    Error::Stopped(reason) => NoBarrier::Stopped(reason.to_string()),
+                    _ => NoBarrier::Removed(self.shared.identity.node),
+                });
             }
             let began = Instant::now();
             self.rounds().asked_at = Some(began);

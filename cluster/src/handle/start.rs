@@ -35,14 +35,35 @@ impl Metadata {
         }
         if self.shared.served.is_none() || node == FIRST_NODE && is_fresh {
             self.barrier().await?;
+            self.check_rollback()?;
             return self.learn_cluster();
         }
         // At once: where it was before, the others would look for it without an end.
         self.expect_known_address()?;
         // What takes no longer than usual is not worth a line.
         self.catch_up(&mut Some(Instant::now())).await?;
+        self.check_rollback()?;
         self.settle_address().await?;
         self.learn_cluster()
+    }
+
+    /// Refuses a data directory that is older than the last start that the cluster has counted.
+    fn check_rollback(&self) -> Result<(), OpenError> {
+        let (node, record) = (self.shared.identity.node, &self.shared.place.record);
+        let Some(boot) = record.boot() else {
+            return Ok(());
+        };
+        let member = self.state.view(|view| read::member(view, node));
+        if member
+            .map_err(Error::Fault)?
+            .is_some_and(|member| member.boot > boot)
+        {
+            record.set_rolled_back();
+            return Err(OpenError::Refused(crate::rollback::message(node)));
+        }
+        record
+            .clear()
+            .map_err(|error| super::open_error(self.shared.datadir.clone(), error))
     }
 
     /// Waits until everything is applied here that was acknowledged before.

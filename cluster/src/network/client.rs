@@ -11,8 +11,8 @@ use openraft::network::{
     Backoff, NetBackoff, NetSnapshot, NetStreamAppend, NetTransferLeader, NetVote, RPCOption,
 };
 use openraft::raft::{
-    AppendEntriesRequest, SnapshotResponse, StreamAppendResult, TransferLeaderRequest,
-    TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, SnapshotResponse, StreamAppendError, StreamAppendResult,
+    TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use openraft::{AnyError, OptionalSend, RaftNetworkFactory};
 use roadstead_proto::rpc::peer;
@@ -95,7 +95,14 @@ fn unreachable(error: &(impl std::error::Error + 'static)) -> Unreachable<TypeCo
 
 impl Client {
     fn raft(&self) -> Result<RaftClient<Channel>, Unreachable<TypeConfig>> {
+        self.check_excluded()?;
         self.raft.clone()
+    }
+
+    /// A follower that was rolled back counts as unreachable, so it is never part of a quorum.
+    fn check_excluded(&self) -> Result<(), Unreachable<TypeConfig>> {
+        let checked = self.place.followers.check(self.to.node);
+        checked.map_err(|reason| unreachable(&AnyError::error(reason)))
     }
 
     /// One question and its answer, in time.
@@ -148,13 +155,25 @@ impl NetStreamAppend<TypeConfig> for Client {
             let Some(first) = input.next().await else {
                 return Ok(Box::pin(stream::empty()) as BoxStream<'s, _>);
             };
+            let (node, term) = (self.to.node, first.vote.leader_id.term);
+            // Read before anything is sent: responses on other connections can overtake these.
+            let acknowledged = self.place.followers.acknowledged(node, term);
             let requests = stream::iter([first]).chain(input);
             let requests = requests.map(|request| wire::append(&request));
             let ask = async |mut raft: RaftClient<Channel>, request| raft.append(request).await;
             let answers = self.ask(&option, requests, ask).await?;
-            let answers = answers.map(|answer| {
+            let answers = answers.map(move |answer| {
                 let answer = answer.map_err(|status| unreachable(&status))?;
-                Ok(understood(wire::appended_of(answer))?)
+                let result = understood(wire::appended_of(answer))?;
+                match &result {
+                    Ok(Some(last)) => self.place.followers.record(node, term, last.index),
+                    Err(StreamAppendError::Conflict(at)) if Some(at.index) <= acknowledged => {
+                        self.place.followers.exclude(node);
+                        self.check_excluded()?;
+                    }
+                    _ => {}
+                }
+                Ok(result)
             });
             Ok(Box::pin(answers) as BoxStream<'s, _>)
         })
@@ -214,8 +233,13 @@ impl NetSnapshot<TypeConfig> for Client {
             answer = self.ask(&option, pieces, ask) => answer?,
             closed = cancel => return Err(closed.into()),
         };
-        let vote = understood(wire::installed_of(answer))?;
-        Ok(SnapshotResponse::new(vote))
+        let theirs = understood(wire::installed_of(answer))?;
+        if let Some(last) = snapshot.meta.last_log_id.filter(|_| theirs == vote) {
+            self.place
+                .followers
+                .record(self.to.node, vote.leader_id.term, last.index);
+        }
+        Ok(SnapshotResponse::new(theirs))
     }
 }
 

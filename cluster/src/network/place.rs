@@ -14,7 +14,9 @@ use uuid::Uuid;
 
 use super::tls::Tls;
 use crate::consensus::Peer;
+use crate::error::Error;
 use crate::metadata::FEATURE_LEVEL;
+use crate::rollback;
 use crate::statistics::Recorder;
 use crate::store::transfers::Transfers;
 
@@ -43,6 +45,12 @@ pub(crate) struct Place {
     pub(crate) feature_level_max: u64,
     /// Measurements for monitoring.
     pub(crate) recorder: Arc<Recorder>,
+    /// Detects followers that were rolled back.
+    pub(crate) followers: rollback::Followers,
+    /// Detects and remembers that this node was rolled back.
+    pub(crate) record: rollback::Record,
+    // Set when the leader reports that this node was rolled back.
+    rolled_back: OnceLock<()>,
     node: OnceLock<u64>,
     cluster_id: OnceLock<String>,
     // Whom an operator has this node join.
@@ -92,6 +100,9 @@ impl Place {
             tls: None,
             recorder: Arc::default(),
             feature_level_max: FEATURE_LEVEL,
+            followers: rollback::Followers::default(),
+            record: rollback::Record::default(),
+            rolled_back: OnceLock::new(),
             node: OnceLock::new(),
             cluster_id: OnceLock::new(),
             invitation: watch::Sender::new(None),
@@ -152,6 +163,13 @@ impl Place {
         let is_removed = |node| refusal.message() == removed(node).message();
         if self.node().is_some_and(is_removed) {
             self.is_removed.send_replace(true);
+        } else if self
+            .node()
+            .is_some_and(|node| refusal.message() == rollback::message(node))
+        {
+            self.rolled_back
+                .get_or_init(|| self.record.set_rolled_back());
+            self.is_removed.send_replace(true);
         }
     }
 
@@ -161,6 +179,15 @@ impl Place {
         // The sender lives as long as this value.
         let _ = is_removed.wait_for(|is_removed| *is_removed).await;
         self.node().unwrap_or_default()
+    }
+
+    /// Why this node is no longer a member, once [`Self::is_removed`] is true.
+    pub(crate) fn exclusion(&self) -> Error {
+        let node = self.node().unwrap_or_default();
+        match self.rolled_back.get() {
+            Some(()) => Error::Stopped(rollback::message(node).into()),
+            None => Error::Removed(node),
+        }
     }
 
     pub(crate) fn is_removed(&self) -> bool {

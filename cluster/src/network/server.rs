@@ -184,6 +184,10 @@ impl Server {
     /// this node having heard of it, and must be answered all the same: its vote may be needed.
     fn answering(&self, headers: &MetadataMap) -> Result<Metadata, Status> {
         let from = self.place.check(headers)?;
+        self.place
+            .followers
+            .check(from.node)
+            .map_err(Status::permission_denied)?;
         let metadata = self.metadata()?;
         match metadata.instance_of(from.node) {
             Some(instance) if instance == from.instance => Ok(metadata),
