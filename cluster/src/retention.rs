@@ -117,8 +117,15 @@ pub fn plan(
 /// Sorts tags by push time and drops the `count` newest, and any that tie with one of those.
 fn drop_newest(tags: &mut Vec<Tagged>, count: usize) {
     let time = |tag: &Tagged| (tag.pushed_at_ms, tag.pushed_at_unix_ms);
+    let position = tags.len().saturating_sub(count);
+    // A repeated import can add tags that are newer than those pushed here.
+    tags.sort_by_key(|tag| tag.pushed_at_unix_ms);
+    let kept_unix_ms = tags
+        .get(position)
+        .map_or(u64::MAX, |tag| tag.pushed_at_unix_ms);
     tags.sort_by_key(time);
-    if let Some(oldest_kept) = tags.get(tags.len().saturating_sub(count)).map(time) {
+    if let Some(oldest_kept) = tags.get(position).map(time) {
         tags.retain(|tag| time(tag) < oldest_kept);
     }
+    tags.retain(|tag| tag.pushed_at_ms.is_some() || tag.pushed_at_unix_ms < kept_unix_ms);
 }

@@ -14,6 +14,7 @@ mod event_log;
 mod events;
 pub(crate) mod limits;
 mod migration;
+mod policies;
 mod repositories;
 mod robots;
 mod space;
@@ -47,6 +48,7 @@ use roadstead_proto::rpc::admin::{
 };
 use roadstead_proto::rpc::events::events_server::{self, EventsServer};
 use roadstead_proto::rpc::peer::change_request::Change;
+use roadstead_proto::rpc::policy::policies_server::{self, PoliciesServer};
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
@@ -68,6 +70,7 @@ use crate::gc::Collector;
 use crate::import::Importer;
 use crate::net::Bound;
 use crate::notifications::Notifier;
+use crate::policies::Policies;
 use crate::registry::upload::Uploads;
 use crate::telemetry::{Metrics, logs};
 use crate::verify::Verifier;
@@ -141,7 +144,8 @@ impl Administration {
     /// When the listener cannot be used.
     pub fn start(bound: Option<Bound>, tools: Tools, runtime: &Handle) -> io::Result<Self> {
         let notifier = Notifier::idle(tools.metadata.clone());
-        Self::start_with(bound, tools, notifier, None, runtime)
+        let policies = Policies::new(tools.metadata.clone(), None);
+        Self::start_with(bound, tools, notifier, policies, None, runtime)
     }
 
     /// As [`Self::start`], for a node that delivers webhooks.
@@ -149,6 +153,7 @@ impl Administration {
         bound: Option<Bound>,
         tools: Tools,
         notifier: Notifier,
+        policies: Policies,
         importer: Option<Importer>,
         runtime: &Handle,
     ) -> io::Result<Self> {
@@ -168,6 +173,11 @@ impl Administration {
             tools: tools.clone(),
             stopped: stopped.clone(),
         });
+        let policies = PoliciesServer::new(policies::Service {
+            tools: tools.clone(),
+            policies,
+            stopped: stopped.clone(),
+        });
         let service = AdministrationServer::new(Service {
             tools,
             stopped: stopped.clone(),
@@ -176,6 +186,7 @@ impl Administration {
         let users = UsersServer::new(users::Service(metadata.clone()));
         let mut routes = Routes::new(Audited::new(service, &metadata))
             .add_service(Audited::new(event_log, &metadata))
+            .add_service(Audited::new(policies, &metadata))
             .add_service(Audited::new(space, &metadata))
             .add_service(Audited::new(robots, &metadata))
             .add_service(Audited::new(users, &metadata));
@@ -251,6 +262,7 @@ fn reflection() -> tonic_reflection::server::Builder<'static> {
     tonic_reflection::server::Builder::configure()
         .with_service_name(SERVICE)
         .with_service_name(events_server::SERVICE_NAME)
+        .with_service_name(policies_server::SERVICE_NAME)
         .with_service_name(migration_server::SERVICE_NAME)
         .with_service_name(robots_server::SERVICE_NAME)
         .with_service_name(space_server::SERVICE_NAME)

@@ -17,15 +17,18 @@ mod htpasswd;
 mod import;
 pub(crate) mod limits;
 mod notifications;
+mod policy;
 mod progress;
 #[cfg(test)]
 mod reference;
 mod remote;
 mod repositories;
+mod retention;
 mod robots;
 mod table;
 mod tags;
 mod uploads;
+mod usage;
 mod users;
 mod verify;
 
@@ -39,7 +42,7 @@ use clap_complete::Shell;
 
 use self::limits::{FREED_BYTES_KEPT, LARGE_BUFFER_BYTES};
 use crate::auth::Backend;
-use crate::config::{Config, ConfigError, Loaded};
+use crate::config::{Config, ConfigError, Loaded, policy_document};
 use crate::error::with_causes;
 use crate::notifications::Endpoints;
 use crate::registry::Policy;
@@ -78,6 +81,12 @@ enum Command {
     Repository(repositories::Arguments),
     /// Show the history of a tag, or restore an earlier value.
     Tag(tags::Arguments),
+    /// Apply or show the repository policy: immutability, retention, quotas and signatures.
+    Policy(policy::Arguments),
+    /// Preview or run the retention rules.
+    Retention(retention::Arguments),
+    /// Show sizes by repository and prefix, with quotas.
+    Usage(usage::Arguments),
     /// Search the audit log.
     Audit(audit::Arguments),
     /// Inspect and control webhook delivery.
@@ -149,6 +158,9 @@ pub fn run(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
         Command::User(arguments) => remote::run(users::run(arguments)),
         Command::Access(arguments) => remote::run(access::run(arguments)),
         Command::Tag(arguments) => remote::run(tags::run(arguments)),
+        Command::Policy(arguments) => remote::run(policy::run(arguments)),
+        Command::Retention(arguments) => remote::run(retention::run(arguments)),
+        Command::Usage(arguments) => remote::run(usage::run(arguments)),
         Command::Audit(arguments) => remote::run(audit::run(arguments)),
         Command::Notifications(arguments) => remote::run(notifications::run(arguments)),
         Command::Upload(arguments) => remote::run(uploads::run(arguments)),
@@ -213,6 +225,15 @@ fn check(path: Option<PathBuf>) -> ExitCode {
     if let Err(message) = Policy::new(&loaded.config).and_then(|_| Backend::load(&loaded)) {
         complain(&message);
         return ExitCode::from(3);
+    }
+    if let Some(Err(error)) = loaded
+        .config
+        .policies
+        .file
+        .as_deref()
+        .map(policy_document::load)
+    {
+        return config_error(&error);
     }
     if let Err(error) = Endpoints::new(&loaded.config.notifications) {
         complain(&with_causes(&error));

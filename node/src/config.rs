@@ -37,6 +37,8 @@ mod middleware;
 mod nearest;
 mod notifications;
 mod parameters;
+mod policy;
+pub(crate) mod policy_document;
 mod reader;
 mod reference;
 mod s3;
@@ -75,6 +77,7 @@ pub use import::ImportMode;
 pub use log::{Formatter, Level, Log};
 pub use notifications::Notifications;
 pub(crate) use notifications::Webhook;
+pub use policy::Policies;
 pub use reference::reference;
 pub use sign_in::SignIn;
 pub use size::Reserve;
@@ -126,7 +129,7 @@ const KEYS: &[Key] = &[
     Key::ignored("redis", "every node has a local copy of the metadata"),
     Key::ignored("compatibility", "schema 1 manifests are not supported"),
     Key::ignored("reporting", "use metrics and OpenTelemetry traces instead"),
-    Key::section("policy", &[classes::KEY]),
+    Key::section("policy", policy::KEYS),
 ];
 
 /// The whole configuration.
@@ -169,6 +172,8 @@ pub struct Config {
     pub import: ImportMode,
     /// `policy.repository.classes`: the kinds of manifest that clients may push. Empty allows all.
     pub classes: Vec<String>,
+    /// `policy.file` and `policy.retentioninterval`.
+    pub policies: Policies,
 }
 
 /// The list of repositories.
@@ -278,6 +283,7 @@ impl Config {
             tags_per_page_max: page("tags", "maxtags"),
         };
         let storage = Storage::read(&mut root, defaults);
+        let mut policy = root.section("policy");
         let http = Http::read(&mut root, defaults);
         let cluster = Cluster::read(&mut root, &storage.driver);
         Self {
@@ -296,7 +302,8 @@ impl Config {
             notifications: Notifications::read(&mut root),
             audit: Audit::read(&mut root),
             import: ImportMode::read(&mut root),
-            classes: classes::read(&mut root.section("policy")),
+            classes: classes::read(&mut policy),
+            policies: Policies::read(&mut policy),
             storage,
         }
     }

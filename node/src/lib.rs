@@ -19,6 +19,7 @@ mod audit;
 mod export;
 mod import;
 mod notifications;
+mod policies;
 mod signatures;
 pub mod verify;
 mod vulnerabilities;

@@ -7,6 +7,7 @@ pub(crate) mod limits;
 mod lists;
 mod manifests;
 mod policy;
+mod pulls;
 pub(crate) mod repositories;
 mod repository_actor;
 pub mod upload;
@@ -25,6 +26,7 @@ pub use blobs::OpenBlob;
 pub(crate) use manifests::manifest_command;
 pub use manifests::{Pushed, StoredManifest};
 pub use policy::Policy;
+pub(crate) use pulls::Pulls;
 pub use repository_actor::{Repositories, finish_deletion};
 
 use self::upload::Uploads;
@@ -39,6 +41,7 @@ pub struct Registry {
     uploads: Uploads,
     repositories: Repositories,
     policy: Arc<Policy>,
+    pulls: Arc<Pulls>,
     space: Space,
     guard: StoreGuard,
 }
@@ -60,6 +63,7 @@ impl Registry {
             uploads,
             repositories,
             policy: Arc::new(policy),
+            pulls: Arc::new(Pulls::new()),
             space,
             guard,
         }
@@ -120,6 +124,11 @@ impl Registry {
         let settings = self.metadata.settings().await;
         let settings = settings.map_err(RegistryError::metadata)?;
         Ok((now_ms, settings.grace_ms))
+    }
+
+    /// The recorder of last-pull times.
+    pub(crate) fn pulls(&self) -> &Arc<Pulls> {
+        &self.pulls
     }
 
     /// Uploads in progress.

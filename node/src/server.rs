@@ -10,6 +10,7 @@ pub(crate) mod limits;
 mod listeners;
 mod maintenance;
 mod nfs;
+mod policies;
 pub(crate) mod recovery;
 pub mod restore;
 mod scratch;
@@ -254,6 +255,7 @@ async fn find_cluster(
             .await
             .map_err(|error| start_error(&error))?;
         schedule_import(config, &metadata, store.as_ref()).await?;
+        policies::apply_first(config, &metadata).await?;
         events::register(&environment.webhooks, &metadata).await
     };
     tokio::select! {

@@ -21,7 +21,7 @@ use super::apply::Moment;
 use super::refusal::{done, refuse};
 use super::transaction::Transaction;
 use super::view::{Fault, View, ViewExt};
-use super::{hold, keys, manifest, read};
+use super::{hold, keys, manifest, read, retention};
 
 /// The feature level that importing requires.
 pub const LEVEL: u64 = 2;
@@ -132,6 +132,7 @@ fn import_entry<V: View + ?Sized>(
             digest: entry.digest.clone(),
         };
         if is_done(&manifest::tag_existing(transaction, moment, &set)?) {
+            retention::note_imported(transaction, moment, &set.repository, &set.tag)?;
             transaction.put(&key, &mark_of(&entry.digest, Some(moment.unix_ms)));
         }
     }

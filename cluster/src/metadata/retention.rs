@@ -8,8 +8,8 @@ use super::apply::Moment;
 use super::collection::has_living_subject;
 use super::refusal::answer;
 use super::transaction::Transaction;
-use super::view::{Fault, View};
-use super::{activity, deletion, manifest, policy, read};
+use super::view::{Fault, View, ViewExt};
+use super::{activity, deletion, keys, manifest, policy, read};
 
 /// The digest that a tag such as `sha256-<hex>.sig` is attached to. Cosign and the OCI referrers
 /// tag schema use such tags.
@@ -19,6 +19,22 @@ pub(crate) fn attached_to(tag: &str) -> Option<String> {
         && hex.len() == 64
         && hex.bytes().all(|byte| byte.is_ascii_hexdigit());
     is_digest.then(|| format!("{algorithm}:{hex}"))
+}
+
+/// An imported tag was pushed at its wall-clock time rather than now, and its pulls are unknown.
+pub(super) fn note_imported<V: View + ?Sized>(
+    transaction: &mut Transaction<'_, V>,
+    moment: Moment,
+    repository: &str,
+    tag: &str,
+) -> Result<(), Fault> {
+    let key = keys::tag(repository, tag);
+    if let Some(mut row) = transaction.row(&key)? {
+        row.pushed_at_ms = None;
+        transaction.put(&key, &row);
+    }
+    activity::restart(transaction, moment);
+    Ok(())
 }
 
 pub(super) fn apply<V: View + ?Sized>(

@@ -31,3 +31,6 @@ pub const ADMINISTRATION_SILENCE: Duration = Duration::from_secs(90);
 
 /// How long a stopping node waits for what the administration service is at.
 pub const ADMINISTRATION_STOP: Duration = Duration::from_secs(2);
+
+/// Size at which a message of a retention preview is sent.
+pub(crate) const EXPIRED_TAGS_BYTES: usize = 256 << 10;

@@ -57,6 +57,11 @@ impl Report {
             .push((origin.clone(), message.into()));
     }
 
+    /// Whether any problem was noted so far.
+    pub(super) fn has_problems(&self) -> bool {
+        !self.problems.borrow().is_empty()
+    }
+
     /// Notes something that the operator should know, though the configuration can be used.
     pub(super) fn warn(&self, origin: &Origin, message: impl Into<String>) {
         self.warnings

@@ -55,3 +55,9 @@ pub const UPLOAD_PURGING_TIME_MIN: Duration = Duration::from_secs(1);
 
 /// Longest key that gets a spelling suggestion; the comparison is quadratic.
 pub const COMPARED_CHARACTERS_MAX: usize = 64;
+
+/// Rules in each section of the policy document.
+pub(crate) const POLICY_RULES_MAX: usize = 1_000;
+
+/// Patterns in all immutability and retention rules together. Pushes are matched against them.
+pub(crate) const POLICY_PATTERNS_MAX: usize = 2_000;

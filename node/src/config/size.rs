@@ -63,6 +63,15 @@ pub(super) fn bytes(text: &str) -> Option<u64> {
     number.checked_mul(*factor)
 }
 
+/// Writes a size exactly, in the largest unit that divides it.
+pub(super) fn show(bytes: u64) -> String {
+    let exact = UNITS
+        .into_iter()
+        .filter(|(_, factor)| bytes > 0 && bytes.is_multiple_of(*factor));
+    let (unit, factor) = exact.max_by_key(|(_, factor)| *factor).unwrap_or(("B", 1));
+    format!("{}{unit}", bytes / factor)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

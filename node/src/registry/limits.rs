@@ -69,3 +69,12 @@ pub const CANCEL_WAIT: Duration = Duration::from_secs(2);
 
 /// Characters of an unknown path or a forbidden address that an answer quotes.
 pub const QUOTED_PATH_MAX: usize = 200;
+
+/// How often a node writes its pulls to the metadata.
+pub(crate) const PULLS_FLUSH_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Distinct pulled manifests that wait for that. Beyond it, every manifest counts as pulled.
+pub(crate) const PULLS_PENDING_MAX: usize = 100_000;
+
+/// Pulls that one command records.
+pub(crate) const PULLS_PER_COMMAND: usize = 512;

@@ -27,10 +27,11 @@ use crate::integrity::disk_space::Space;
 use crate::integrity::divergence::Heartbeats;
 use crate::integrity::marker::StoreGuard;
 use crate::registry::Repositories;
+use crate::registry::limits::PULLS_FLUSH_INTERVAL;
 use crate::registry::repositories::DeletionResumer;
 use crate::registry::upload::Tools;
 use crate::registry::upload::Uploads;
-use crate::registry::{Policy, Registry};
+use crate::registry::{Policy, Pulls, Registry};
 use crate::runtime::Arbiters;
 use crate::runtime::leader;
 use crate::telemetry::limits::LOG_LAST_LINES_TIME;
@@ -42,6 +43,7 @@ use crate::verify::Verifier;
 pub(super) struct Serving {
     metadata: Metadata,
     uploads: Uploads,
+    pulls: Arc<Pulls>,
     collector: Collector,
     archiver: Option<Archiver>,
     administration: Administration,
@@ -139,6 +141,7 @@ impl Serving {
             listeners.administration,
             tools,
             events.notifier.clone(),
+            super::policies::start(environment, &metadata),
             Some(importer.clone()),
             runtime.handle(),
         )
@@ -154,6 +157,8 @@ impl Serving {
             space,
             guard,
         );
+        let pulls = Arc::clone(registry.pulls());
+        runtime.spawn(Arc::clone(&pulls).run(metadata.clone()));
         let access_log =
             AccessLog::start(&config.log).map_err(system_error("write the access log"))?;
         metrics.show_dropped("access", access_log.dropped());
@@ -185,6 +190,7 @@ impl Serving {
         Ok(Self {
             metadata,
             uploads,
+            pulls,
             archiver,
             collector,
             administration,
@@ -214,6 +220,9 @@ impl Serving {
         let stopped = async {
             self.server.stop(is_graceful).await;
             self.collector.stop();
+            // Must not delay a shutdown without a quorum.
+            let _ =
+                tokio::time::timeout(PULLS_FLUSH_INTERVAL, self.pulls.flush(&self.metadata)).await;
             // What is left of uploads can be gone on with by the next life of the node.
             // Repositories hold nothing: a manifest write is in the log or it is not.
             let released = tokio::time::timeout(RELEASE_TIME, self.uploads.release_all());

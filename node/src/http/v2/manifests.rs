@@ -23,7 +23,7 @@ use crate::http::room;
 use crate::registry::StoredManifest;
 use crate::signatures::Pull;
 
-/// Applies the signature rules, and returns the `Cache-Control` value of the response.
+/// Applies the signature rules, records the pull, and returns the response's `Cache-Control` value.
 async fn admit(
     shared: &Shared,
     request: &HttpRequest,
@@ -43,6 +43,10 @@ async fn admit(
         is_head: request.method() == Method::HEAD,
     };
     let has_rules = shared.signatures.check(&pull).await?;
+    shared
+        .registry
+        .pulls()
+        .record(repository.as_str(), &found.digest);
     // A shared cache must not reuse a decision for another client or a later policy.
     Ok(match reference {
         Reference::Digest(_) if !has_rules => IMMUTABLE,

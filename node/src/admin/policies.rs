@@ -1,0 +1,169 @@
+//! The gRPC service for the policy document, usage and retention.
+
+use prost::Message;
+use roadstead_cluster::{policy, retention};
+use roadstead_proto::RepositoryGlob;
+use roadstead_proto::rpc::policy::{
+    ApplyPolicyRequest, ApplyPolicyResponse, ExpiredTags, GetPolicyRequest, ListExpiredTagsRequest,
+    ListUsageRequest, Policy, RetentionTotals, RunRetentionRequest, StoredPolicy, UsagePage,
+    policies_server,
+};
+use tokio::sync::watch;
+use tonic::{Request, Response, Status};
+
+use super::events::{Events, Teller, events};
+use super::limits::EXPIRED_TAGS_BYTES;
+use super::{Answer, Tools, audit, status};
+use crate::config::policy_document;
+use crate::error::RegistryError;
+use crate::policies::retention::Pass;
+use crate::policies::{Policies, usage};
+
+#[derive(Debug)]
+pub(super) struct Service {
+    pub(super) tools: Tools,
+    pub(super) policies: Policies,
+    pub(super) stopped: watch::Receiver<bool>,
+}
+
+impl Service {
+    async fn require_level(&self) -> Result<(), Status> {
+        let level = self.tools.metadata.require_feature_level(policy::LEVEL);
+        level.await.map_err(status::of_metadata)
+    }
+
+    async fn current(&self) -> Result<StoredPolicy, Status> {
+        self.require_level().await?;
+        self.policies
+            .current()
+            .await
+            .map_err(|error| status::of(&error))
+    }
+}
+
+#[tonic::async_trait]
+impl policies_server::Policies for Service {
+    type ListExpiredTagsStream = Events<ExpiredTags>;
+    type RunRetentionStream = Events<RetentionTotals>;
+
+    async fn apply_policy(
+        &self,
+        request: Request<ApplyPolicyRequest>,
+    ) -> Answer<ApplyPolicyResponse> {
+        let ApplyPolicyRequest { policy, dry_run } = request.into_inner();
+        let document = policy.ok_or_else(|| Status::invalid_argument("policy is missing"))?;
+        policy_document::validate(&document).map_err(Status::invalid_argument)?;
+        if let (Some(file), false) = (&self.policies.file, dry_run) {
+            return Err(Status::failed_precondition(format!(
+                "the policy is managed by policy.file; change {} or the Helm value `policy` instead",
+                file.display()
+            )));
+        }
+        let stored = self.current().await?;
+        let exceeded = self
+            .tools
+            .metadata
+            .read_local(|view| usage::exceeded(view, &document));
+        let mut response = ApplyPolicyResponse {
+            revision: stored.revision,
+            is_changed: stored.policy.unwrap_or_default() != document,
+            exceeded: exceeded.map_err(status::of_metadata)?,
+        };
+        if response.is_changed && !dry_run {
+            let replaced = self.policies.replace(document).await;
+            response.revision = replaced.map_err(|error| status::of(&error))?;
+        }
+        audit::arguments(format!("revision={} dry_run={dry_run}", response.revision));
+        Ok(Response::new(response))
+    }
+
+    async fn get_policy(&self, _: Request<GetPolicyRequest>) -> Answer<StoredPolicy> {
+        self.current().await.map(Response::new)
+    }
+
+    async fn list_usage(&self, request: Request<ListUsageRequest>) -> Answer<UsagePage> {
+        let request = request.into_inner();
+        let prefix = request.prefix.trim_end_matches('/');
+        if !prefix.is_empty() {
+            policy_document::validate_prefix(prefix).map_err(Status::invalid_argument)?;
+        }
+        self.require_level().await?;
+        let page = self
+            .tools
+            .metadata
+            .read(|view| usage::page(view, prefix, &request.last));
+        page.await.map(Response::new).map_err(status::of_metadata)
+    }
+
+    async fn list_expired_tags(
+        &self,
+        request: Request<ListExpiredTagsRequest>,
+    ) -> Answer<Events<ExpiredTags>> {
+        let ListExpiredTagsRequest { repository, policy } = request.into_inner();
+        let filter = (!repository.is_empty()).then(|| repository.parse::<RepositoryGlob>());
+        let filter = filter
+            .transpose()
+            .map_err(|error| Status::invalid_argument(error.to_string()))?;
+        if let Some(document) = &policy {
+            policy_document::validate(document).map_err(Status::invalid_argument)?;
+        }
+        let document = policy.or(self.current().await?.policy).unwrap_or_default();
+        let pass = Pass::new(self.policies.clone(), document.clone(), filter);
+        Ok(Response::new(events(&self.stopped, |client| async move {
+            if let Err(error) = preview(pass, &document, &client).await {
+                let _ = client.send(Err(status::of(&error))).await;
+            }
+        })))
+    }
+
+    async fn run_retention(
+        &self,
+        _: Request<RunRetentionRequest>,
+    ) -> Answer<Events<RetentionTotals>> {
+        self.tools.check_write()?;
+        self.require_level().await?;
+        let policies = self.policies.clone();
+        Ok(Response::new(events(
+            &self.stopped,
+            |client: Teller<RetentionTotals>| async move {
+                let totals = tokio::select! {
+                    totals = policies.run_retention(|totals| drop(client.try_send(Ok(totals)))) => totals,
+                    () = client.closed() => return,
+                };
+                let _ = client
+                    .send(totals.map_err(|error| status::of(&error)))
+                    .await;
+            },
+        )))
+    }
+}
+
+/// Streams the expired tags until the pass ends or the client disconnects.
+async fn preview(
+    mut pass: Pass,
+    document: &Policy,
+    client: &Teller<ExpiredTags>,
+) -> Result<(), RegistryError> {
+    while let Some((repository, expired)) = pass.next().await? {
+        let rule = retention::rule_for(document, &repository).unwrap_or_default();
+        let mut expired = expired.into_iter();
+        while expired.len() > 0 {
+            let (mut tags, mut bytes) = (Vec::new(), 0);
+            while bytes < EXPIRED_TAGS_BYTES
+                && let Some(expiry) = expired.next()
+            {
+                bytes += expiry.tag.encoded_len();
+                tags.push(expiry.tag);
+            }
+            let message = ExpiredTags {
+                repository: repository.clone(),
+                reason: policy_document::retention_reason(&rule),
+                tags,
+            };
+            if client.send(Ok(message)).await.is_err() {
+                return Ok(());
+            }
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,121 @@
+//! `roadstead policy`: applies and shows the policy document.
+
+use std::path::{Path, PathBuf};
+
+use clap::{Args, Subcommand};
+use roadstead_proto::rpc::policy::policies_client::PoliciesClient;
+use roadstead_proto::rpc::policy::{
+    ApplyPolicyRequest, GetPolicyRequest, ListExpiredTagsRequest, Policy,
+};
+use serde_json::json;
+
+use super::format::{size, time};
+use super::remote::{EXIT_CODES, Failure, Node, Options, print_either};
+use super::{retention, usage};
+use crate::config::policy_document;
+
+#[derive(Debug, Args)]
+#[command(after_help = EXIT_CODES)]
+pub(super) struct Arguments {
+    #[command(flatten)]
+    options: Options,
+    #[command(subcommand)]
+    command: Command,
+}
+
+#[derive(Debug, Subcommand)]
+enum Command {
+    /// Replace the cluster's policy. Exits with status 3 if the document is invalid.
+    Apply {
+        /// Policy document in YAML or JSON, or - for standard input.
+        file: PathBuf,
+        /// Validate the document and report its effect without applying it.
+        #[arg(long)]
+        dry_run: bool,
+    },
+    /// Print the policy in the format that `apply` reads.
+    Show,
+}
+
+pub(super) async fn run(Arguments { options, command }: Arguments) -> Result<(), Failure> {
+    match command {
+        Command::Apply { file, dry_run } => apply(&options, load(&file)?, dry_run).await,
+        Command::Show => show(&options).await,
+    }
+}
+
+pub(super) fn load(file: &Path) -> Result<Policy, Failure> {
+    let file = if file == Path::new("-") {
+        Path::new(policy_document::STANDARD_INPUT)
+    } else {
+        file
+    };
+    policy_document::load(file).map_err(|error| Failure::config(error.to_string()))
+}
+
+async fn apply(options: &Options, policy: Policy, dry_run: bool) -> Result<(), Failure> {
+    let node = Node::connect(options).await?;
+    let request = ApplyPolicyRequest {
+        policy: Some(policy.clone()),
+        dry_run,
+    };
+    let response = PoliciesClient::new(node.channel.clone())
+        .apply_policy(request)
+        .await;
+    let response = response
+        .map_err(|status| node.failed(&status))?
+        .into_inner();
+    let revision = response.revision;
+    let mut lines = vec![match (response.is_changed, dry_run) {
+        (false, _) => format!("policy unchanged (revision {revision})"),
+        (true, false) => format!("policy applied (revision {revision})"),
+        (true, true) => "policy is valid; not applied (dry run)".to_owned(),
+    }];
+    for quota in &response.exceeded {
+        let (prefix, used, limit) = (&quota.prefix, size(quota.size), size(quota.limit()));
+        lines.push(format!(
+            "{prefix} already exceeds its quota: {used} of {limit}"
+        ));
+    }
+    let mut document = json!({
+        "revision": revision,
+        "is_changed": response.is_changed,
+        "is_dry_run": dry_run,
+        "exceeded_quotas": Vec::from_iter(response.exceeded.iter().map(usage::prefix_json)),
+    });
+    if dry_run && !policy.retention.is_empty() {
+        let request = ListExpiredTagsRequest {
+            repository: String::new(),
+            policy: Some(policy),
+        };
+        let totals = retention::visit_expired(&node, request, |_| Ok(())).await?;
+        lines.push(format!(
+            "{totals}; see `roadstead retention preview --policy FILE`"
+        ));
+        document["retention"] = json!(totals);
+    }
+    print_either(options.output, &document, &lines.join("\n"))
+}
+
+async fn show(options: &Options) -> Result<(), Failure> {
+    let node = Node::connect(options).await?;
+    let stored = PoliciesClient::new(node.channel.clone())
+        .get_policy(GetPolicyRequest {})
+        .await;
+    let stored = stored.map_err(|status| node.failed(&status))?.into_inner();
+    let policy = stored.policy.unwrap_or_default();
+    let document = json!({
+        "revision": stored.revision,
+        "applied_at_unix_ms": stored.applied_at_unix_ms,
+        "policy": policy_document::to_json(&policy),
+    });
+    let heading = match stored.revision {
+        0 => "no policy has been applied".to_owned(),
+        revision => format!(
+            "revision {revision}, applied {}",
+            time(stored.applied_at_unix_ms)
+        ),
+    };
+    let text = format!("# {heading}\n{}", policy_document::to_yaml(&policy));
+    print_either(options.output, &document, &text)
+}

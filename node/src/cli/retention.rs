@@ -1,0 +1,179 @@
+//! `roadstead retention`: previews and runs the retention rules.
+
+use std::fmt;
+use std::path::PathBuf;
+
+use clap::{Args, Subcommand};
+use roadstead_proto::rpc::policy::policies_client::PoliciesClient;
+use roadstead_proto::rpc::policy::{
+    ExpiredTags, ListExpiredTagsRequest, RetentionTotals, RunRetentionRequest,
+};
+use serde::Serialize;
+use serde_json::json;
+
+use super::format::{count, size, time};
+use super::remote::{EXIT_CODES, Failure, Node, Options, Output, print, print_either, print_json};
+use super::table::{Table, left, right};
+
+#[derive(Debug, Args)]
+#[command(after_help = EXIT_CODES)]
+pub(super) struct Arguments {
+    #[command(flatten)]
+    options: Options,
+    #[command(subcommand)]
+    command: Command,
+}
+
+#[derive(Debug, Subcommand)]
+enum Command {
+    /// List the tags that retention would remove now, with the reason and size.
+    Preview {
+        /// Only repositories that match this name or pattern.
+        #[arg(long, value_name = "PATTERN")]
+        repository: Option<String>,
+        /// Evaluate this document instead of the cluster's policy.
+        #[arg(long, value_name = "FILE")]
+        policy: Option<PathBuf>,
+    },
+    /// Remove expired tags now instead of at the next scheduled run.
+    Run,
+}
+
+/// The sums of a preview.
+#[derive(Debug, Default, Serialize)]
+pub(super) struct Totals {
+    tags: u64,
+    manifests: u64,
+    bytes: u64,
+}
+
+impl fmt::Display for Totals {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (tags, manifests) = (count(self.tags, "tag"), count(self.manifests, "manifest"));
+        let size = size(self.bytes);
+        write!(
+            formatter,
+            "retention would remove {tags} and {manifests} ({size})"
+        )
+    }
+}
+
+pub(super) async fn run(Arguments { options, command }: Arguments) -> Result<(), Failure> {
+    let Command::Preview { repository, policy } = command else {
+        return remove(&options).await;
+    };
+    let request = ListExpiredTagsRequest {
+        repository: repository.unwrap_or_default(),
+        policy: policy.as_deref().map(super::policy::load).transpose()?,
+    };
+    let node = Node::connect(&options).await?;
+    if options.output == Output::Table {
+        return print(
+            &visit_expired(&node, request, print_table)
+                .await?
+                .to_string(),
+        );
+    }
+    let mut tags = Vec::new();
+    let collect = |expired: ExpiredTags| {
+        for tag in expired.tags {
+            tags.push(json!({
+                "repository": expired.repository,
+                "tag": tag.tag,
+                "digest": tag.digest,
+                "reason": expired.reason,
+                "pushed_at_unix_ms": tag.pushed_at_unix_ms,
+                "pulled_at_unix_ms": tag.pulled_at_unix_ms,
+                "attached_tags": tag.attached_tags,
+                "manifests": tag.manifests,
+                "bytes": tag.size,
+            }));
+        }
+        Ok(())
+    };
+    let totals = visit_expired(&node, request, collect).await?;
+    let mut document = json!({ "total": totals });
+    document["tags"] = tags.into();
+    print_json(&document)
+}
+
+/// Requests a preview and passes each part of it to `visit`.
+pub(super) async fn visit_expired(
+    node: &Node,
+    request: ListExpiredTagsRequest,
+    mut visit: impl FnMut(ExpiredTags) -> Result<(), Failure>,
+) -> Result<Totals, Failure> {
+    let failed = |status| node.failed(&status);
+    let mut client = PoliciesClient::new(node.channel.clone());
+    let mut stream = client
+        .list_expired_tags(request)
+        .await
+        .map_err(failed)?
+        .into_inner();
+    let mut totals = Totals::default();
+    while let Some(expired) = stream.message().await.map_err(failed)? {
+        for tag in &expired.tags {
+            totals.tags += 1 + tag.attached_tags.len() as u64;
+            totals.manifests += tag.manifests;
+            totals.bytes += tag.size;
+        }
+        visit(expired)?;
+    }
+    Ok(totals)
+}
+
+fn print_table(expired: ExpiredTags) -> Result<(), Failure> {
+    let mut table = Table::new(&[
+        left("TAG"),
+        left("DIGEST"),
+        left("PUSHED"),
+        left("PULLED"),
+        right("MANIFESTS"),
+        right("SIZE"),
+    ]);
+    for tag in expired.tags {
+        let name = match tag.attached_tags.len() {
+            0 => tag.tag,
+            attached => format!("{} (+{attached} attached)", tag.tag),
+        };
+        table.row([
+            name,
+            format!("{:.19}", tag.digest),
+            time(tag.pushed_at_unix_ms),
+            time(tag.pulled_at_unix_ms),
+            tag.manifests.to_string(),
+            size(tag.size),
+        ]);
+    }
+    let rows = table.to_string().replace('\n', "\n  ");
+    print(&format!(
+        "{}: {}\n  {rows}",
+        expired.repository, expired.reason
+    ))
+}
+
+async fn remove(options: &Options) -> Result<(), Failure> {
+    let node = Node::connect(options).await?;
+    let failed = |status| node.failed(&status);
+    let mut client = PoliciesClient::new(node.channel.clone());
+    let mut stream = client
+        .run_retention(RunRetentionRequest {})
+        .await
+        .map_err(failed)?
+        .into_inner();
+    let mut totals = RetentionTotals::default();
+    while let Some(so_far) = stream.message().await.map_err(failed)? {
+        totals = so_far;
+    }
+    let RetentionTotals { tags, manifests } = totals;
+    let text = format!(
+        "removed {} and {}",
+        count(tags, "tag"),
+        count(manifests, "manifest")
+    );
+    print_either(
+        options.output,
+        &json!({ "tags": tags, "manifests": manifests }),
+        &text,
+    )
+}

@@ -1,0 +1,106 @@
+//! `roadstead usage`: shows sizes by prefix and repository.
+
+use clap::Args;
+use roadstead_proto::rpc::policy::policies_client::PoliciesClient;
+use roadstead_proto::rpc::policy::{ListUsageRequest, PrefixSize, UsagePage};
+use serde_json::{Value, json};
+
+use super::format::{size, time};
+use super::remote::{EXIT_CODES, Failure, Node, Options, Output, print, print_json};
+use super::table::{Table, left, right};
+
+#[derive(Debug, Args)]
+#[command(after_help = EXIT_CODES)]
+pub(super) struct Arguments {
+    #[command(flatten)]
+    options: Options,
+    /// Show only this repository and those below it, such as team-a.
+    prefix: Option<String>,
+}
+
+pub(super) async fn run(Arguments { options, prefix }: Arguments) -> Result<(), Failure> {
+    let node = Node::connect(&options).await?;
+    let mut client = PoliciesClient::new(node.channel.clone());
+    let mut all = UsagePage {
+        is_complete: true,
+        ..UsagePage::default()
+    };
+    loop {
+        let request = ListUsageRequest {
+            prefix: prefix.clone().unwrap_or_default(),
+            last: all.next,
+        };
+        let page = client.list_usage(request).await;
+        let page = page.map_err(|status| node.failed(&status))?.into_inner();
+        all.prefixes.extend(page.prefixes);
+        all.repositories.extend(page.repositories);
+        all.is_complete &= page.is_complete;
+        all.size = page.size;
+        all.next = page.next;
+        if all.next.is_empty() {
+            break;
+        }
+    }
+    all.prefixes.sort_by(|a, b| a.prefix.cmp(&b.prefix));
+    all.prefixes.dedup_by(|a, b| a.prefix == b.prefix);
+    match options.output {
+        Output::Json => print_json(&document(&all)),
+        Output::Table => print(&tables(&all)),
+    }
+}
+
+pub(super) fn prefix_json(row: &PrefixSize) -> Value {
+    json!({ "prefix": row.prefix, "bytes": row.size, "limit_bytes": row.limit })
+}
+
+fn document(usage: &UsagePage) -> Value {
+    let repositories = usage.repositories.iter().map(|row| {
+        json!({
+            "name": row.name,
+            "bytes": row.size,
+            "tags": row.tags,
+            "pushed_at_unix_ms": row.pushed_at_unix_ms,
+        })
+    });
+    json!({
+        "bytes": usage.size,
+        "is_complete": usage.is_complete,
+        "prefixes": Vec::from_iter(usage.prefixes.iter().map(prefix_json)),
+        "repositories": Vec::from_iter(repositories),
+    })
+}
+
+fn tables(usage: &UsagePage) -> String {
+    let mut repositories = Table::new(&[
+        left("REPOSITORY"),
+        right("SIZE"),
+        right("TAGS"),
+        left("LAST PUSH"),
+    ]);
+    for row in &usage.repositories {
+        repositories.row([
+            row.name.clone(),
+            size(row.size),
+            row.tags.to_string(),
+            time(row.pushed_at_unix_ms),
+        ]);
+    }
+    let mut prefixes = Table::new(&[left("PREFIX"), right("SIZE"), right("QUOTA"), right("USED")]);
+    let dash = || "-".to_owned();
+    for row in &usage.prefixes {
+        let percent = row.size.saturating_mul(100).checked_div(row.limit());
+        prefixes.row([
+            row.prefix.clone(),
+            size(row.size),
+            row.limit.map_or_else(dash, size),
+            percent.map_or_else(dash, |it| format!("{it}%")),
+        ]);
+    }
+    prefixes.row(["(total)".to_owned(), size(usage.size), dash(), dash()]);
+    let note = if usage.is_complete {
+        ""
+    } else {
+        "Sizes are incomplete: older content is still being counted."
+    };
+    format!("{repositories}\n{prefixes}\n{note}")
+}

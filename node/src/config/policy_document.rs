@@ -1,0 +1,208 @@
+//! Reads the policy document from YAML. The cluster stores it as a protobuf message.
+
+mod render;
+mod validate;
+
+use std::collections::BTreeSet;
+use std::path::Path;
+use std::time::Duration;
+
+use roadstead_cluster::milliseconds;
+use roadstead_proto::rpc::policy::{ImmutabilityRule, Policy, Quota, RetentionRule};
+
+pub(crate) use self::render::{retention_reason, to_json, to_yaml};
+pub(crate) use self::validate::{prefix as validate_prefix, validate};
+use super::error::{ConfigError, Report};
+use super::limits::{CONFIG_BYTES_MAX, POLICY_RULES_MAX};
+use super::reader::{Section, expected};
+use super::schema::{Key, Shape};
+use super::tree::{Node, Origin, Value};
+use super::{duration, signatures, size, text};
+
+/// Key files of a document that is read from here are relative to the working directory.
+pub(crate) const STANDARD_INPUT: &str = "/dev/stdin";
+
+const KEYS: &[Key] = &[
+    Key::list("immutability", &Shape::Section(IMMUTABILITY)),
+    Key::list("retention", &Shape::Section(RETENTION)),
+    Key::list("quotas", &Shape::Section(QUOTA)),
+    Key::list("signatures", &Shape::Section(signatures::KEYS)),
+];
+
+const REPOSITORIES: Key = Key::strings("repositories", "Repository patterns.");
+
+const IMMUTABILITY: &[Key] = &[
+    REPOSITORIES,
+    Key::strings("tags", "Patterns of immutable tags."),
+    Key::strings("except", "Patterns of tags that the rule does not cover."),
+];
+
+const RETENTION: &[Key] = &[REPOSITORIES, Key::section("keep", KEEP)];
+
+const KEEP: &[Key] = &[
+    Key::integer("last", "Keep this many of the most recently pushed tags."),
+    Key::duration("pushedwithin", "Keep tags pushed within this time."),
+    Key::duration("pulledwithin", "Keep tags pulled within this time."),
+    Key::strings("tags", "Keep tags that match these patterns."),
+    Key::boolean("nothing", "Confirm that the rule keeps no tag."),
+];
+
+const QUOTA: &[Key] = &[
+    Key::string("prefix", "A repository name or its leading components."),
+    Key::size("size", "The limit."),
+];
+
+/// Reads and validates a document. The error lists every problem with its line.
+pub(crate) fn load(path: &Path) -> Result<Policy, ConfigError> {
+    let report = Report::new(Some(path.display().to_string()));
+    let Some(tree) = parse(path, &report) else {
+        return Err(report.into_error());
+    };
+    // A truncated file must not remove every protection.
+    if tree.is_null() {
+        report.error(
+            &Origin::Whole,
+            "is empty; write `{}` to remove all policies",
+        );
+    }
+    let mut root = Section::root(&tree, KEYS, &report);
+    let mut prefixes = BTreeSet::new();
+    let directory = path.parent().filter(|_| path != Path::new(STANDARD_INPUT));
+    let directory = directory.unwrap_or(Path::new(""));
+    let policy = Policy {
+        immutability: rules(&mut root, "immutability", immutability),
+        retention: rules(&mut root, "retention", retention),
+        quotas: rules(&mut root, "quotas", |rule| quota(rule, &mut prefixes)),
+        signatures: rules(&mut root, "signatures", |rule| {
+            signatures::read(rule, directory)
+        }),
+    };
+    drop(root);
+    if let Err(reason) = validate::size(&policy) {
+        report.error(&Origin::Whole, reason);
+    }
+    report.close().map(|_| policy)
+}
+
+/// Accepts UTF-16, which `policy show > FILE` produces in Windows PowerShell.
+fn parse(path: &Path, report: &Report) -> Option<Node> {
+    let unreadable = |error| report.error(&Origin::Whole, format!("cannot be read: {error}"));
+    let mut bytes = super::read_file(path).map_err(unreadable).ok()?;
+    if bytes.len() as u64 <= CONFIG_BYTES_MAX {
+        bytes = text::decode(&bytes).into_bytes();
+    }
+    super::parse_bytes(bytes, report)
+}
+
+fn rules<T>(
+    root: &mut Section<'_>,
+    key: &'static str,
+    mut read: impl FnMut(&mut Section<'_>) -> T,
+) -> Vec<T> {
+    let mut sections = root.sections(key);
+    if let Some(excess) = sections.get(POLICY_RULES_MAX) {
+        let message = format!("{key} has more than {POLICY_RULES_MAX} rules");
+        root.report().error(excess.origin(), message);
+    }
+    sections.iter_mut().map(&mut read).collect()
+}
+
+fn immutability(rule: &mut Section<'_>) -> ImmutabilityRule {
+    require(rule, "tags", "[\"v*\"]");
+    ImmutabilityRule {
+        repositories: repositories(rule),
+        tags: patterns(rule, "tags", validate::tag_pattern),
+        except: patterns(rule, "except", validate::tag_pattern),
+    }
+}
+
+fn retention(section: &mut Section<'_>) -> RetentionRule {
+    let mut keep = section.section("keep");
+    let rule = RetentionRule {
+        repositories: repositories(section),
+        keep_last: keep.integer("last", 0..=u32::MAX, 0, expected("a number of tags", "20")),
+        keep_pushed_within_ms: window_ms(&mut keep, "pushedwithin"),
+        keep_pulled_within_ms: window_ms(&mut keep, "pulledwithin"),
+        keep_tags: patterns(&mut keep, "tags", validate::tag_pattern),
+        keep_nothing: keep.boolean("nothing", false),
+    };
+    drop(keep);
+    // After a typo, suggesting `nothing: true` would be dangerous advice.
+    if !section.report().has_problems()
+        && let Err(reason) = validate::keep(&rule)
+    {
+        invalid(section, "keep", &reason);
+    }
+    rule
+}
+
+fn quota(rule: &mut Section<'_>, seen: &mut BTreeSet<String>) -> Quota {
+    require(rule, "prefix", "team-a");
+    require(rule, "size", "500GiB");
+    let prefix = rule.string("prefix", expected("a name", "team-a"));
+    let prefix = prefix.map(|text| text.trim_end_matches('/').to_owned());
+    if let Some(prefix) = &prefix
+        && let Err(reason) = validate::quota_prefix(prefix, seen)
+    {
+        invalid(rule, "prefix", &reason);
+    }
+    let wanted = expected("a whole number with a unit from B to TiB or TB", "500GiB");
+    Quota {
+        prefix: prefix.unwrap_or_default(),
+        size: rule.parsed("size", wanted, size::bytes).unwrap_or_default(),
+    }
+}
+
+/// A duration in Go's syntax, or in days. A bare number is refused: as nanoseconds, it would expire
+/// everything.
+fn window_ms(keep: &mut Section<'_>, key: &'static str) -> u64 {
+    let parse = |text: &str| match text.strip_suffix('d') {
+        Some(days) => Some(Duration::from_hours(
+            24 * u64::from(days.parse::<u16>().ok()?),
+        )),
+        None => duration::parse(text),
+    };
+    let window = keep.parsed(key, expected("a duration", "168h or 7d"), parse);
+    window.map_or(0, milliseconds)
+}
+
+fn repositories(rule: &mut Section<'_>) -> Vec<String> {
+    require(rule, "repositories", "[\"team/**\"]");
+    patterns(rule, "repositories", validate::repository_pattern)
+}
+
+fn patterns(
+    section: &mut Section<'_>,
+    key: &'static str,
+    check: fn(&str) -> Result<(), String>,
+) -> Vec<String> {
+    if let Some(Value::List(items)) = section.node(key).map(|node| &node.value) {
+        for item in items {
+            if let Value::Scalar(pattern) = &item.value
+                && let Err(reason) = check(&pattern.text)
+            {
+                let message = format!("{}: {reason}", section.name(key));
+                section.report().error(&item.origin, message);
+            }
+        }
+    }
+    section.strings(key, expected("a list of quoted patterns", "[\"a*\"]"))
+}
+
+fn require(section: &mut Section<'_>, key: &'static str, example: &'static str) {
+    if section
+        .node(key)
+        .is_none_or(|node| node.value == Value::List(Vec::new()))
+    {
+        section.missing(key, expected("a value", example));
+    }
+}
+
+fn invalid(section: &mut Section<'_>, key: &'static str, reason: &str) {
+    let origin = section
+        .entry(key)
+        .map_or(section.origin(), |entry| &entry.origin);
+    section
+        .report()
+        .error(origin, format!("{}: {reason}", section.name(key)));
+}

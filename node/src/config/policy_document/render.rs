@@ -1,0 +1,101 @@
+//! Writes a policy document in the form that it is read from.
+
+use std::time::Duration;
+
+use roadstead_proto::rpc::policy::{Policy, RetentionRule};
+use serde_json::{Value, json};
+
+use crate::config::{duration, signatures, size};
+
+/// The document without its unset values.
+pub(crate) fn to_json(policy: &Policy) -> Value {
+    let immutability = policy.immutability.iter().map(|rule| {
+        json!({ "repositories": rule.repositories, "tags": rule.tags, "except": rule.except })
+    });
+    let retention = policy.retention.iter().map(|rule| {
+        let keep = json!({
+            "last": (rule.keep_last > 0).then_some(rule.keep_last),
+            "pushedwithin": window(rule.keep_pushed_within_ms),
+            "pulledwithin": window(rule.keep_pulled_within_ms),
+            "tags": rule.keep_tags,
+            "nothing": rule.keep_nothing.then_some(true),
+        });
+        json!({ "repositories": rule.repositories, "keep": keep })
+    });
+    let quotas = policy
+        .quotas
+        .iter()
+        .map(|quota| json!({ "prefix": quota.prefix, "size": size::show(quota.size) }));
+    let mut document = json!({
+        "immutability": Vec::from_iter(immutability),
+        "retention": Vec::from_iter(retention),
+        "quotas": Vec::from_iter(quotas),
+        "signatures": Vec::from_iter(policy.signatures.iter().map(signatures::show)),
+    });
+    prune(&mut document);
+    document
+}
+
+fn window(milliseconds: u64) -> Option<String> {
+    (milliseconds > 0).then(|| duration::show(Duration::from_millis(milliseconds)))
+}
+
+/// Removes empty values at any depth. Returns whether anything is left.
+fn prune(value: &mut Value) -> bool {
+    match value {
+        Value::Array(items) => {
+            items.retain_mut(prune);
+            !items.is_empty()
+        }
+        Value::Object(fields) => {
+            fields.retain(|_, value| prune(value));
+            !fields.is_empty()
+        }
+        other => !other.is_null(),
+    }
+}
+
+/// The document as YAML. Values keep their JSON syntax, which is valid YAML.
+pub(crate) fn to_yaml(policy: &Policy) -> String {
+    let text = block(&to_json(policy), 0);
+    if text.is_empty() {
+        "{}\n".to_owned()
+    } else {
+        text
+    }
+}
+
+fn block(map: &Value, indent: usize) -> String {
+    let mut fields = Vec::from_iter(map.as_object().into_iter().flatten());
+    fields.sort_by_key(|(key, _)| (*key != "repositories", *key == "except"));
+    let (margin, mut text) = (" ".repeat(indent), String::new());
+    for (key, value) in fields {
+        text += &format!("{margin}{key}:");
+        text += &match value {
+            Value::Object(_) => format!("\n{}", block(value, indent + 2)),
+            Value::Array(items) if items.iter().all(Value::is_object) => {
+                let item = |item| format!("{margin}  - {}", block(item, indent + 4).trim_start());
+                format!("\n{}", String::from_iter(items.iter().map(item)))
+            }
+            _ => format!(" {value}\n"),
+        };
+    }
+    text
+}
+
+/// Why a tag expires under a rule: it meets none of the conditions.
+pub(crate) fn retention_reason(rule: &RetentionRule) -> String {
+    let (last, tags) = (rule.keep_last, rule.keep_tags.join(" or "));
+    let reasons = [
+        (last > 0).then(|| format!("not among the last {last}")),
+        window(rule.keep_pushed_within_ms).map(|it| format!("not pushed within {it}")),
+        window(rule.keep_pulled_within_ms).map(|it| format!("not pulled within {it}")),
+        (!tags.is_empty()).then(|| format!("not named {tags}")),
+    ];
+    let reasons = Vec::from_iter(reasons.into_iter().flatten());
+    if reasons.is_empty() {
+        "the rule keeps nothing".to_owned()
+    } else {
+        reasons.join(", ")
+    }
+}

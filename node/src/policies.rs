@@ -1,0 +1,65 @@
+//! Repository policies: applying the document, retention runs and usage reports.
+//!
+//! The state machine enforces immutability and quotas.
+
+pub(crate) mod file;
+mod limits;
+pub(crate) mod metrics;
+pub(crate) mod retention;
+pub(crate) mod usage;
+
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use roadstead_cluster::{Metadata, RequestContext, policy};
+use roadstead_proto::rpc::metadata::command::Action;
+use roadstead_proto::rpc::policy::{Policy, StoredPolicy};
+use roadstead_proto::rpc::state::Caller;
+
+use crate::error::{Refused, RegistryError, outcome};
+
+/// Manages the policies of a cluster. Clones share their metrics.
+#[derive(Debug, Clone)]
+pub(crate) struct Policies {
+    metadata: Metadata,
+    /// `policy.file`
+    pub(crate) file: Option<PathBuf>,
+    counts: metrics::Counts,
+}
+
+impl Policies {
+    pub(crate) fn new(metadata: Metadata, file: Option<PathBuf>) -> Self {
+        Self {
+            metadata,
+            file,
+            counts: metrics::Counts::default(),
+        }
+    }
+
+    /// The document in effect.
+    pub(crate) async fn current(&self) -> Result<StoredPolicy, RegistryError> {
+        let stored = self.metadata.read(|view| policy::current(view)).await;
+        stored.map_err(RegistryError::metadata)
+    }
+
+    /// Replaces the document with a validated one, and returns the revision in effect.
+    pub(crate) async fn replace(&self, document: Policy) -> Result<u64, RegistryError> {
+        let response = self.metadata.propose(Action::SetPolicy(document)).await;
+        outcome(response.map_err(RegistryError::metadata)?).map_err(Refused::other)?;
+        let revision = self.current().await?.revision;
+        tracing::info!(revision, "policy applied");
+        Ok(revision)
+    }
+}
+
+/// Attributes events to a part of the registry. No account name starts with `system:`.
+fn acting_as(part: &str) -> RequestContext {
+    let caller = Caller {
+        user: format!("system:{part}"),
+        ..Caller::default()
+    };
+    RequestContext {
+        caller: Some(Arc::new(caller)),
+        ..RequestContext::default()
+    }
+}

@@ -1,0 +1,138 @@
+//! Records when manifests were last pulled. A pull only adds to an in-memory set, which a background
+//! task writes in batches.
+
+use std::collections::HashSet;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use roadstead_cluster::metadata::{Fault, View};
+use roadstead_cluster::{Error, Metadata, activity, milliseconds, policy, retention};
+use roadstead_proto::rpc::metadata::command::Action;
+use roadstead_proto::rpc::metadata::{ManifestName, RecordPulls};
+
+use super::limits::{PULLS_FLUSH_INTERVAL, PULLS_PENDING_MAX, PULLS_PER_COMMAND};
+
+/// The pulls of this node that are not yet in the metadata.
+#[derive(Debug)]
+pub(crate) struct Pulls {
+    pending: Mutex<Pending>,
+    resolution_ms: AtomicU64,
+    /// Makes the flush at shutdown wait for one in progress.
+    flushing: tokio::sync::Mutex<()>,
+}
+
+#[derive(Debug, Default)]
+struct Pending {
+    /// Each is `repository@digest`.
+    manifests: HashSet<String>,
+    has_overflowed: bool,
+}
+
+impl Pending {
+    fn insert(&mut self, manifest: String) {
+        if self.manifests.len() < PULLS_PENDING_MAX {
+            self.manifests.insert(manifest);
+        } else {
+            self.has_overflowed |= !self.manifests.contains(&manifest);
+        }
+    }
+}
+
+impl Pulls {
+    pub(super) fn new() -> Self {
+        Self {
+            pending: Mutex::default(),
+            resolution_ms: AtomicU64::new(u64::MAX),
+            flushing: tokio::sync::Mutex::default(),
+        }
+    }
+
+    fn pending(&self) -> MutexGuard<'_, Pending> {
+        self.pending.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Notes that a client pulled a manifest.
+    pub(crate) fn record(&self, repository: &str, digest: &str) {
+        let manifest = [repository, digest].join("@");
+        self.pending().insert(manifest);
+    }
+
+    /// Refreshes recorded times at least this often, even if retention does not need it.
+    pub(crate) fn limit_resolution(&self, resolution: Duration) {
+        self.resolution_ms
+            .fetch_min(milliseconds(resolution), Ordering::Relaxed);
+    }
+
+    /// Flushes periodically until Raft stops.
+    pub(crate) async fn run(self: Arc<Self>, metadata: Metadata) {
+        loop {
+            tokio::time::sleep(PULLS_FLUSH_INTERVAL).await;
+            match self.flush(&metadata).await {
+                Ok(()) => {}
+                Err(Error::Stopped(_) | Error::Removed(_)) => return,
+                Err(error) => tracing::debug!(%error, "failed to record pulls; retrying"),
+            }
+        }
+    }
+
+    /// Writes the pending pulls. They stay pending if that fails.
+    pub(crate) async fn flush(&self, metadata: &Metadata) -> Result<(), Error> {
+        let _flushing = self.flushing.lock().await;
+        let taken = std::mem::take(&mut *self.pending());
+        if taken.manifests.is_empty() || metadata.feature_level()? < policy::LEVEL {
+            return Ok(());
+        }
+        let manifests = Vec::from_iter(taken.manifests);
+        let written = self.write(metadata, &manifests, taken.has_overflowed).await;
+        if written.is_err() {
+            let mut pending = self.pending();
+            pending.has_overflowed |= taken.has_overflowed;
+            for manifest in manifests {
+                pending.insert(manifest);
+            }
+        } else if taken.has_overflowed {
+            tracing::warn!("too many pulls to record; every image now counts as just pulled");
+        }
+        written
+    }
+
+    async fn write(
+        &self,
+        metadata: &Metadata,
+        manifests: &[String],
+        is_incomplete: bool,
+    ) -> Result<(), Error> {
+        let now_ms = metadata.cluster_time().await?;
+        let stored = metadata.read_local(|view| policy::current(view))?;
+        let resolution_ms = retention::pull_resolution_ms(&stored.policy.unwrap_or_default())
+            .min(self.resolution_ms.load(Ordering::Relaxed));
+        let stale_ms = now_ms.saturating_sub(resolution_ms);
+        for batch in manifests.chunks(PULLS_PER_COMMAND) {
+            let manifests = metadata.read_local(|view| stale(view, batch, stale_ms))?;
+            if is_incomplete || !manifests.is_empty() {
+                let pulls = RecordPulls {
+                    manifests,
+                    is_incomplete,
+                };
+                metadata.propose(Action::RecordPulls(pulls)).await?;
+            }
+            tokio::task::yield_now().await;
+        }
+        Ok(())
+    }
+}
+
+/// The manifests that have no pull recorded after `stale_ms`.
+fn stale(view: &dyn View, batch: &[String], stale_ms: u64) -> Result<Vec<ManifestName>, Fault> {
+    let mut names = Vec::new();
+    for (repository, digest) in batch.iter().filter_map(|it| it.split_once('@')) {
+        if activity::of(view, repository, digest)?.pulled_at_ms <= stale_ms {
+            names.push(ManifestName {
+                repository: repository.to_owned(),
+                digest: digest.to_owned(),
+            });
+        }
+    }
+    Ok(names)
+}

@@ -1,0 +1,58 @@
+//! Starts the workers for repository policies.
+
+use roadstead_cluster::{Metadata, policy};
+
+use super::{Environment, Stopped, start_error, waits_for_quorum};
+use crate::config::{Config, policy_document};
+use crate::error::RegistryError;
+use crate::policies::Policies;
+use crate::policies::file::Watcher;
+use crate::policies::retention::Scheduler;
+use crate::policies::usage::Backfill;
+use crate::runtime::leader;
+
+/// Applies `policy.file` if the cluster has no policy yet, so that no request is served without it.
+/// Otherwise the stored policy holds, and an invalid file does not prevent a start.
+pub(super) async fn apply_first(config: &Config, metadata: &Metadata) -> Result<(), Stopped> {
+    let Some(path) = &config.policies.file else {
+        return Ok(());
+    };
+    while let Err(error) = metadata.require_feature_level(policy::LEVEL).await {
+        if !waits_for_quorum(&error) {
+            return Err(Stopped::Start(format!(
+                "remove policy.file until this is resolved: {error}"
+            )));
+        }
+    }
+    let policies = Policies::new(metadata.clone(), None);
+    loop {
+        match metadata.read(|view| policy::revision(view)).await {
+            Ok(0) => {}
+            Ok(_) => return Ok(()),
+            Err(error) if waits_for_quorum(&error) => continue,
+            Err(error) => return Err(start_error(&error)),
+        }
+        let document =
+            policy_document::load(path).map_err(|error| Stopped::Config(error.to_string()))?;
+        match policies.apply_file(path, document).await {
+            Err(RegistryError::Unavailable { .. }) => {}
+            applied => return applied.map_err(|error| start_error(&error)),
+        }
+    }
+}
+
+pub(super) fn start(environment: &Environment<'_>, metadata: &Metadata) -> Policies {
+    let (config, runtime) = (&environment.config, environment.runtime);
+    let policies = Policies::new(metadata.clone(), config.policies.file.clone());
+    policies.export_metrics(&environment.metrics);
+    runtime.spawn(leader::run(metadata.clone(), Backfill(metadata.clone())));
+    if let Some(path) = &config.policies.file {
+        let watcher = Watcher::new(policies.clone(), path.clone());
+        runtime.spawn(leader::run(metadata.clone(), watcher));
+    }
+    if !config.storage.is_read_only {
+        let scheduler = Scheduler::new(policies.clone(), config.policies.retention_interval);
+        runtime.spawn(leader::run(metadata.clone(), scheduler));
+    }
+    policies
+}
