@@ -10,6 +10,7 @@ mod cluster {
     mod outage;
     mod release;
     mod requests;
+    mod rollback;
     mod tls;
     mod upgrade;
 }

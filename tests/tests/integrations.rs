@@ -1,7 +1,10 @@
 //! Webhooks compared with Distribution's, and traces received by an OpenTelemetry collector.
 
 mod integrations {
+    mod differential;
     mod distribution;
+    #[path = "../compatibility/exchanges.rs"]
+    mod exchanges;
     mod service;
     mod tracing;
 }

@@ -104,6 +104,13 @@ pub(super) fn protects(path: &str, node: &Node) -> bool {
     }
 }
 
+/// Whether a second value for the key at `path` may replace the first.
+pub(super) fn may_repeat(path: &str, first: &Node, second: &Node) -> bool {
+    let drops_protection =
+        first.value != second.value && first.takes_effect() && protects(path, first);
+    path.starts_with("storage.") && !drops_protection
+}
+
 /// Removes the values that only say "use the default", and misplaced keys, from the tree.
 pub(super) fn normalize(root: &mut Node, report: &Report) {
     visit(root, "", report);
@@ -137,6 +144,13 @@ fn visit(node: &mut Node, path: &str, report: &Report) {
                     format!("{below} is ignored, as in Distribution; did you mean {home}?");
                 report.warn(&entry.origin, message);
                 return false;
+            }
+            // An ignored section must not swallow one that was indented by mistake.
+            if matches!(path, "compatibility" | "reporting") && drops_protection() {
+                report.error(
+                    &entry.origin,
+                    format!("{below} would be ignored; check its indentation"),
+                );
             }
             visit(&mut entry.node, &below, report);
             true

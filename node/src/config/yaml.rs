@@ -304,10 +304,22 @@ impl<'a> Builder<'a> {
         depth: usize,
         is_merge: bool,
     ) -> Result<(), Unreadable> {
-        let is_in_storage = matches!(
-            self.open.as_slice(),
-            [Open { content: Content::Map { key: Some(key), .. }, .. }, _, ..] if key.name == "storage"
-        );
+        // The keys that lead to this value.
+        let keys = self.open.iter().filter_map(|open| match &open.content {
+            Content::Map { key, .. } => Some(key.as_ref()?.name.as_str()),
+            Content::List(_) => None,
+        });
+        let repeated = match self.open.last().map(|parent| &parent.content) {
+            Some(Content::Map {
+                map,
+                key: Some(key),
+                ..
+            }) => map.get(&key.name),
+            _ => None,
+        };
+        let may_repeat = repeated.is_some_and(|first| {
+            leniency::may_repeat(&keys.collect::<Vec<_>>().join("."), &first.node, &node)
+        });
         let Some(parent) = self.open.last_mut() else {
             self.document = Some(node);
             return Ok(());
@@ -338,7 +350,7 @@ impl<'a> Builder<'a> {
                         Unreadable::new(line, "the merge key << requires a map or a list of maps")
                     })?);
                 } else {
-                    insert(map, key, node, is_in_storage, self.report);
+                    insert(map, key, node, may_repeat, self.report);
                 }
             }
         }
@@ -353,10 +365,7 @@ fn insert(map: &mut Map, key: Key, node: Node, may_repeat: bool, report: &Report
             Origin::Whole | Origin::Variable(_) => String::new(),
         };
         let message = format!("duplicate key {}{place}", key.name);
-        let drops_protection = first.node.value != node.value
-            && first.node.takes_effect()
-            && leniency::protects(&key.name, &first.node);
-        if !may_repeat || drops_protection {
+        if !may_repeat {
             report.error(&key.origin, message);
             return;
         }

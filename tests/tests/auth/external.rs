@@ -208,3 +208,24 @@ fn challenges_use_the_format_of_distribution() {
         r#"Bearer realm="https://r.test/auth/token",service="registry""#
     );
 }
+
+#[test]
+fn a_token_grants_one_repository_class() {
+    let signer = Signer::root();
+    let mut registry = trusting("rootcertbundle", &signer.0.pem(), "");
+    registry.variable("REGISTRY_POLICY_REPOSITORY_CLASSES", "[image, plugin]");
+    registry.restart();
+    for (class, expected) in [
+        (Value::Null, 201),
+        (json!("image"), 201),
+        (json!("plugin"), 403),
+    ] {
+        let mut claims = claims(&["pull", "push"]);
+        claims["access"][0]["class"] = class;
+        let repository = client(&registry, &signer.sign(&claims)).repository("team/app");
+        let image = repository.push_content(1);
+        repository
+            .put_manifest("latest", &image.manifest)
+            .expect(expected);
+    }
+}

@@ -1,10 +1,8 @@
 //! Nodes are lost and come back.
 
-use std::fs;
 use std::os::unix::process::ExitStatusExt;
 
 use roadstead_tests::asked::{ask, ask_json};
-use roadstead_tests::folder::copy;
 use roadstead_tests::wait::{LONG, until};
 use roadstead_tests::{Client, Group, fixture};
 
@@ -183,41 +181,4 @@ fn deletion_whose_node_is_lost_is_finished_by_another() {
         let begun = repository.request("POST", "blobs/uploads/").send();
         (begun.status == 202).then_some(())
     });
-}
-
-/// It has lost what it had acknowledged: the disk of its machine was set back, or a damaged end of
-/// its log was cut off.
-#[test]
-fn a_follower_that_has_lost_entries_gets_them_from_the_same_leader() {
-    const TAGS: usize = 20;
-    let mut group = Group::start(3);
-    let leader = group.leader();
-    let (follower, client) = ((leader + 1) % 3, group.client(leader));
-    push(std::slice::from_ref(&client), "t0", 0);
-    assert!(group.nodes[follower].stop().success());
-    let metadata = group.nodes[follower].folder().join("metadata");
-    let former = group.nodes[follower].folder().join("former");
-    copy(&metadata, &former);
-    group.nodes[follower].spawn();
-    group.are_ready();
-    for number in 1..TAGS {
-        push(
-            std::slice::from_ref(&client),
-            &format!("t{number}"),
-            number as u64,
-        );
-    }
-    group
-        .have_one_state(LONG)
-        .expect("the follower has all of it");
-    group.nodes[follower].kill();
-    fs::remove_dir_all(&metadata).expect("the folder can be removed");
-    fs::rename(&former, &metadata).expect("the former one takes its place");
-    group.nodes[follower].spawn();
-    group.have_one_state(LONG).expect("it has all of it again");
-    assert!(
-        group.leads(leader),
-        "another leader knows nothing of what it had"
-    );
-    has_all(&group.client(follower), TAGS);
 }

@@ -1,8 +1,5 @@
 //! The same requests produce the same events as in Distribution.
 
-use std::process::Command;
-
-use roadstead_tests::process::free_port;
 use roadstead_tests::receiver::Receiver;
 use roadstead_tests::{Registry, Setup, fixture};
 use serde_json::{Value, json};
@@ -118,21 +115,8 @@ fn normalize(event: &Value, address: &str) -> Value {
 #[test]
 fn events_equal_those_of_distribution() {
     let (theirs, ours) = (Receiver::start(200), Receiver::start(200));
-    let address = format!("127.0.0.1:{}", free_port());
-    let config = tempfile::NamedTempFile::new().unwrap();
-    let text = format!(
-        "version: 0.1\nstorage: {{inmemory: {{}}, delete: {{enabled: true}}}}\n\
-         http: {{addr: '{address}'}}\nnotifications:\n  {}",
-        notifications(&theirs).replace('\n', "\n  ")
-    );
-    std::fs::write(&config, text).unwrap();
-    let program = std::env::var_os("DISTRIBUTION").unwrap_or("docker-registry".into());
-    let mut command = Command::new(program);
-    command
-        .arg("serve")
-        .arg(config.path())
-        .envs([("TZ", "UTC"), ("OTEL_TRACES_EXPORTER", "none")]);
-    let _distribution = Service::start(&mut command, &address);
+    let section = format!("notifications:\n{}", notifications(&theirs)).replace('\n', "\n  ");
+    let (_distribution, address) = Service::distribution("", &section);
     let registry = Registry::start(Setup::default().with("notifications", &notifications(&ours)));
 
     let (expected, actual) = (

@@ -3,6 +3,7 @@
 use std::net::TcpStream;
 use std::process::{Child, Command};
 
+use roadstead_tests::process::free_port;
 use roadstead_tests::wait::{LONG, until};
 use tempfile::NamedTempFile;
 
@@ -23,6 +24,24 @@ impl Service {
             TcpStream::connect(address).ok()
         });
         service
+    }
+
+    /// Starts an empty Distribution with more configuration sections. Returns its address too.
+    pub(super) fn distribution(prefix: &str, sections: &str) -> (Self, String) {
+        let address = format!("127.0.0.1:{}", free_port());
+        let config = NamedTempFile::new().expect("a temporary file");
+        let text = format!(
+            "version: 0.1\nstorage: {{inmemory: {{}}, delete: {{enabled: true}}}}\n\
+             http: {{addr: '{address}', prefix: '{prefix}'}}\n{sections}"
+        );
+        std::fs::write(&config, text).expect("a writable file");
+        let program = std::env::var_os("DISTRIBUTION").unwrap_or("docker-registry".into());
+        let mut command = Command::new(program);
+        command
+            .arg("serve")
+            .arg(config.path())
+            .envs([("TZ", "UTC"), ("OTEL_TRACES_EXPORTER", "none")]);
+        (Self::start(&mut command, &address), address)
     }
 
     pub(super) fn output(&self) -> String {

@@ -3,6 +3,7 @@
 use std::fs;
 use std::time::Duration;
 
+use roadstead_tests::asked::ask;
 use roadstead_tests::fixture::{digest, index, random};
 use roadstead_tests::wait::{LONG, last, until};
 use roadstead_tests::{Mount, Registry, Repository, Setup};
@@ -70,6 +71,27 @@ fn below_the_reserve_pushes_wait_while_pulls_and_deletes_go_on() {
         (answer.status == 202).then_some(())
     });
     repository.push_image("later", 3);
+}
+
+#[test]
+fn a_forced_collection_frees_a_full_disk() {
+    let (blobs, metadata) = (Mount::memory(64 << 20), Mount::memory(256 << 20));
+    let registry = Registry::start(on(&blobs, &metadata, "2MiB"));
+    let repository = registry.repository("team/app");
+    let kept = repository.push_image("kept", 1);
+    repository.push_blob(&random(2, 8 << 20));
+    let _filler = blobs.fill();
+    let refused = until("a push is refused", LONG, || {
+        Some(repository.put_manifest("again", &kept.manifest)).filter(|answer| answer.status == 503)
+    });
+    refused
+        .refused(503, "UNAVAILABLE")
+        .names("roadstead gc run --older-than");
+    ask(&registry, &["gc", "run", "--older-than", "0s", "--yes"]).ended(0);
+    until("there is free space", LONG, || {
+        takes_a_blob(&repository).then_some(())
+    });
+    repository.get_blob(&digest(&kept.config)).expect(200);
 }
 
 #[test]

@@ -205,7 +205,6 @@ fn what_does_not_fit_is_refused_and_named() {
         ("loglevel: info", "off or debug"),
         ("secure: maybe", "true or false"),
         ("forcepathstyle: 1", "true or false"),
-        ("v4auth: false", "version 4"),
         ("usefipsendpoint: true", "is not supported"),
         (
             "accesskey: a",

@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use roadstead_tests::fixture::{digest, random};
+use roadstead_tests::process::free_port;
 use roadstead_tests::proxy::{Fault, Kind, Seen};
 use roadstead_tests::wait::{self, LONG};
 use roadstead_tests::{Place, Proxy, Registry, Repository};
@@ -45,20 +46,80 @@ fn store_under(fault: Fault) {
     let repository = registry.repository("down/app");
     let content = random(1, 100_000);
     let stored = repository.push_blob(&content);
+    repository.push_image("latest", 3);
     proxy.spoil(move |_| Some(fault));
     check_refused(&repository, &stored, 2);
-    let client = registry.client();
-    wait::until("the node is not ready", LONG, || {
-        (client.get("/readyz").status == 503).then_some(())
+    let report = || {
+        registry
+            .debug_client()
+            .get("/debug/health")
+            .expect(200)
+            .json()
+    };
+    wait::until("the outage is reported", LONG, || {
+        report().get("storagedriver_s3").map(drop)
     });
-    // It lives all the same: nobody should restart it for that.
-    client.get("/livez").expect(200);
+    registry.client().get("/readyz").expect(200);
+    repository.get_manifest("latest").expect(200);
     proxy.heal();
-    wait::until("the node is ready again", LONG, || {
-        client.is_ready().then_some(())
+    wait::until("the store has recovered", LONG, || {
+        report().get("storagedriver_s3").is_none().then_some(())
     });
     assert_eq!(repository.get_blob(&stored).expect(200).body, content);
     registry.serves();
+}
+
+#[test]
+fn explicit_health_check_takes_the_node_out() {
+    let place = Place::fresh();
+    let proxy = Proxy::before(place.bucket.address());
+    let check = "storagedriver: {enabled: true, interval: 1s, threshold: 1}";
+    let registry = Registry::start(place.setup_behind(&proxy).with("health", check));
+    let client = registry.client();
+    proxy.spoil(|_| Some(Fault::Error));
+    wait::until("the node is not ready", LONG, || {
+        (client.get("/readyz").status == 503).then_some(())
+    });
+    client.get("/v2/").expect(503);
+    client.get("/livez").expect(200);
+}
+
+#[test]
+fn members_restarted_during_an_outage_rejoin() {
+    let place = Place::fresh();
+    let proxy = Proxy::before(place.bucket.address());
+    let members = [(); 2].map(|()| format!("127.0.0.1:{}", free_port()));
+    let mut nodes = members.each_ref().map(|address| {
+        let cluster = format!("listen: {address}\nmembers: {members:?}");
+        Registry::prepare(place.setup_behind(&proxy).with("cluster", &cluster))
+    });
+    nodes[0].spawn();
+    nodes[1].run();
+    wait::until("both are ready", LONG, || {
+        nodes[0].client().is_ready().then_some(())
+    });
+    let image = nodes[1].repository("a").push_image("latest", 1);
+    let config = digest(&image.config);
+    for (node, fault) in nodes.iter_mut().zip([Fault::Reset, Fault::Error]) {
+        proxy.spoil(move |_| Some(fault));
+        node.kill();
+        node.run();
+        // With two members, this needs the restarted one's vote.
+        let repository = node.repository("a");
+        repository
+            .put_manifest("again", &image.manifest)
+            .expect(201);
+        repository.get_blob(&config).refused(503, "UNAVAILABLE");
+    }
+    proxy.heal();
+    for node in &nodes {
+        node.says(&["object store connected"]);
+        assert_eq!(
+            node.repository("a").get_blob(&config).expect(200).body,
+            image.config
+        );
+        node.serves();
+    }
 }
 
 #[test]
@@ -81,7 +142,6 @@ fn store_that_hangs() {
     store_under(Fault::Hang);
 }
 
-/// Looks at the store's health go on: a node that calls itself unhealthy refuses everything.
 fn is_of_blob(seen: &Seen) -> bool {
     seen.kind == Kind::Get && seen.path.contains("/objects/")
 }

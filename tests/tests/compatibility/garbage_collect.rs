@@ -1,0 +1,134 @@
+//! `garbage-collect CONFIG`, as cron jobs written for Distribution call it.
+
+use std::os::unix::fs::MetadataExt;
+
+use roadstead_tests::asked::Asked;
+use roadstead_tests::{Group, Registry, Setup, fixture, folder, process};
+
+/// Runs the command with the node's configuration. `admin` is its `cluster.admin.addr`.
+fn collect(registry: &Registry, admin: &str, flags: &[&str]) -> Asked {
+    let mut command = process::command();
+    command
+        .arg("garbage-collect")
+        .args(flags)
+        .arg(registry.config());
+    command.env("REGISTRY_CLUSTER_ADMIN_ADDR", admin);
+    command.output().expect("the binary runs").into()
+}
+
+/// Stores ten blobs: four of a tagged index and its referrer, four of an untagged index and its
+/// referrer, and two of a deleted image.
+fn populate(registry: &Registry) {
+    let repository = registry.repository("a");
+    for seed in [10, 20] {
+        let child = repository.push_content(seed).manifest;
+        let index = fixture::index(&[child.descriptor()]);
+        let referrer = repository
+            .push_content(seed + 1)
+            .manifest
+            .with("subject", child.descriptor());
+        for manifest in [child, referrer] {
+            repository
+                .put_manifest(manifest.digest(), &manifest)
+                .expect(201);
+        }
+        repository.put_manifest("latest", &index).expect(201);
+    }
+    let deleted = repository.push_image("deleted", 30).manifest;
+    repository.delete_manifest(deleted.digest()).expect(202);
+}
+
+fn check_flags(registry: &Registry, admin: &str) {
+    for (flags, left, output) in [
+        (&["--dry-run", "-m"][..], 10, "nothing was changed"),
+        (&["--older-than", "1h"], 10, "0 objects"),
+        (&["--delete-untagged=false"], 8, "2 objects"),
+        (&["-q", "--delete-untagged=true"], 4, ""),
+    ] {
+        let ran = collect(registry, admin, flags).ended(0);
+        assert!(
+            ran.out.contains(output) && ran.out.is_empty() == output.is_empty(),
+            "{ran:?}"
+        );
+        assert_eq!(ran.error, "");
+        assert_eq!(registry.objects().finished, left, "{flags:?}");
+    }
+}
+
+#[test]
+fn on_a_running_read_only_node() {
+    let mut registry = Registry::start(Setup::default());
+    populate(&registry);
+    registry.variable("REGISTRY_STORAGE_MAINTENANCE_READONLY_ENABLED", "true");
+    registry.restart();
+    check_flags(&registry, &registry.administration());
+}
+
+#[test]
+fn on_a_stopped_node_whose_admin_address_another_registry_has() {
+    let [mut registry, other] = [(); 2].map(|()| Registry::start(Setup::default()));
+    populate(&registry);
+    other
+        .repository("a")
+        .push_blob(b"garbage of another registry");
+    let unreachable = collect(&registry, &other.administration(), &[]);
+    unreachable.failed(1, &["does not respond", "in use by another process"]);
+    registry.kill();
+    check_flags(&registry, &other.administration());
+    other.holds_objects(1);
+    registry.run();
+    for seed in [20, 21] {
+        let layer = fixture::digest(&fixture::random(seed, 2000));
+        registry.repository("a").get_blob(&layer).expect(200);
+    }
+}
+
+#[test]
+fn a_stopped_node_keeps_the_owner_of_its_files() {
+    let mut registry = Registry::start_unprivileged(Setup::default());
+    registry.repository("a").push_blob(b"garbage");
+    assert!(registry.stop().success());
+    // As root, the node runs from a copy that its user can execute.
+    let copy = Some(registry.folder().join("roadstead")).filter(|copy| copy.exists());
+    let mut command = std::process::Command::new(copy.unwrap_or_else(process::binary));
+    command.arg("garbage-collect").arg(registry.config());
+    command
+        .env("LD_LIBRARY_PATH", registry.folder())
+        .env("REGISTRY_CLUSTER_ADMIN_ADDR", "127.0.0.1:0");
+    Asked::from(command.output().unwrap()).ended(0);
+    registry.holds_objects(0);
+    let owner = registry.metadata().metadata().unwrap().uid();
+    for file in folder::files(&registry.data()) {
+        assert_eq!(file.metadata().unwrap().uid(), owner, "{file:?}");
+    }
+}
+
+#[test]
+fn backup_retention_is_respected_and_an_unused_store_stays_unused() {
+    let mut registry = Registry::prepare(Setup::default().with("gc", "backupretention: 24h"));
+    let ran = collect(&registry, "127.0.0.1:0", &[]).ended(0);
+    assert!(
+        ran.out.contains("nothing to collect") && !registry.metadata().exists(),
+        "{ran:?}"
+    );
+    registry.run();
+    registry.repository("a").push_blob(b"garbage");
+    collect(&registry, &registry.administration(), &[]).ended(0);
+    registry.holds_objects(1);
+}
+
+#[test]
+fn on_a_running_or_stopped_follower() {
+    let mut group = Group::start(3);
+    let follower = (group.leader() + 1) % 3;
+    let repository = group.client((follower + 1) % 3).repository("a");
+    for admin in [
+        group.nodes[follower].administration(),
+        "127.0.0.1:0".to_owned(),
+    ] {
+        repository.push_blob(b"garbage");
+        collect(&group.nodes[follower], &admin, &[]).ended(0);
+        assert_eq!(group.objects().finished, 0);
+        group.nodes[follower].kill();
+    }
+}
