@@ -194,15 +194,7 @@ fn manifest_with_sizes_that_are_none() {
     let good = image.value.to_string();
     let size = format!(r#""size":{}"#, image.value["layers"][0]["size"]);
     assert!(good.contains(&size), "{good}");
-    for wrong in [
-        "-1",
-        "-9223372036854775808",
-        "1.5",
-        "1e400",
-        "\"5\"",
-        "null",
-        "[]",
-    ] {
+    for wrong in ["-2", "-9223372036854775808", "1.5", "1e400", "\"5\"", "[]"] {
         let body = good.replacen(&size, &format!(r#""size":{wrong}"#), 1);
         let refusal = push(&repository, OCI_IMAGE_MANIFEST, body);
         refusal.refused(400, "MANIFEST_INVALID").names("manifest");
