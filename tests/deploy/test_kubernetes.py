@@ -27,13 +27,14 @@ class Chart(unittest.TestCase):
         before = release.pod(0)["metadata"]["annotations"]
         files = certificates("registry")
         release.kubectl("create", "secret", "tls", "https", f"--cert={files}/registry.pem", f"--key={files}/registry.key")
-        release.upgrade("--set=tls.existingSecret=https")
+        release.upgrade("--set=tls.existingSecret=https,policy.quotas[0].prefix=team,policy.quotas[0].size=5GiB")
         wait_for("the controller", lambda: release.get("statefulset", "roadstead")["status"]["observedGeneration"] == 2)
         release.restart(0)
         self.assertNotEqual(release.pod(0)["metadata"]["annotations"], before)
         client = Client(release.address(0), (files / "ca.pem").read_text())
         client.tls.check_hostname = False
         self.assertEqual(client.pull(), layer)
+        self.assertIn("5GiB", docker("exec", release.containers[0], "roadstead", "policy", "show"))
 
     def test_one_replica_on_a_shared_volume_grows_to_three(self):
         release = Release(self, "shared")

@@ -54,6 +54,17 @@ class Chart(unittest.TestCase):
         for text in ("chunksize: 33554432", "'{{ a }}'", "enabled: false"):
             self.assertIn(text, config)
 
+    def test_policy_is_mounted_and_a_change_restarts_no_pod(self):
+        self.assertNotIn("policy.yml:", render())
+        checksums = set()
+        for value, document in {"{}": "{}", "{quotas: []}": "quotas: []", "'retention: []'": "retention: []"}.items():
+            rendered = helm("template", CHART, "--values=-", stdin=f"policy: {value}\nconfig: {{policy: }}")
+            files = {name: base64.b64decode(data).decode() for name, data in re.findall(r"(\w+)\.yml: (\S+)", rendered)}
+            self.assertEqual(files["policy"], document)
+            self.assertIn("file: /etc/roadstead/config/policy.yml", files["config"])
+            checksums.add(re.search(r"checksum/config: (\S+)", rendered)[1])
+        self.assertEqual(len(checksums), 1)
+
     def test_empty_tls_section_does_not_disable_https(self):
         rendered = helm("template", CHART, "--set=tls.existingSecret=s", "--values=-", stdin="config: {http: {tls: }}")
         self.assertIn(b"/etc/roadstead/tls/tls.crt", base64.b64decode(re.search(r"config.yml: (\S+)", rendered)[1]))

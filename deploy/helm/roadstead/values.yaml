@@ -24,6 +24,13 @@ config:
     delete:
       enabled: true
 
+# The repository policy document (docs/policies.md), as a map or as text. Changes restart no pod.
+# If null, use `roadstead policy apply`. For example:
+#   policy:
+#     immutability: [{repositories: ["prod/**"], tags: ["v*"]}]
+#     quotas: [{prefix: team-a, size: 500GiB}]
+policy: null
+
 # Each pod's own volume. Kubernetes does not allow changing these values after installation.
 persistence:
   size: 20Gi

@@ -8,6 +8,11 @@
 {{ include "roadstead.objectStore" . }}{{ .Values.sharedVolume.existingClaim }}
 {{- end }}
 
+{{/* The policy document as text, or nothing. An empty map is a document that removes all policies. */}}
+{{- define "roadstead.policy" -}}
+{{ if kindIs "map" .Values.policy }}{{ toYaml .Values.policy }}{{ else }}{{ .Values.policy | default "" }}{{ end }}
+{{- end }}
+
 {{- define "roadstead.validate" -}}
 {{- if and (gt (int .Values.replicas) 1) (not (include "roadstead.clustered" .)) -}}
   {{- fail "more than one replica requires shared storage, because pods replicate metadata but not blobs: configure an object store in config.storage (see examples/ha-s3.yaml) or set sharedVolume.existingClaim" -}}
@@ -17,6 +22,9 @@
 {{- end -}}
 {{- if and .Values.peerTLS.existingSecret .Values.peerTLS.certManager.enabled -}}
   {{- fail "set either peerTLS.existingSecret or peerTLS.certManager.enabled, not both" -}}
+{{- end -}}
+{{- if and (include "roadstead.policy" .) (hasKey (.Values.config.policy | default dict) "file") -}}
+  {{- fail "set either policy or config.policy.file, not both" -}}
 {{- end -}}
 {{- $managed := dict
   "storage" (list "filesystem" "inmemory")
@@ -56,6 +64,10 @@ http:
     certificate: /etc/roadstead/tls/tls.crt
     key: /etc/roadstead/tls/tls.key
   {{- end }}
+{{- if include "roadstead.policy" . }}
+policy:
+  file: /etc/roadstead/config/policy.yml
+{{- end }}
 cluster:
   datadir: /var/lib/registry/roadstead/metadata
   {{- if include "roadstead.clustered" . }}
@@ -73,6 +85,6 @@ cluster:
 {{- define "roadstead.config" -}}
 {{- include "roadstead.validate" . -}}
 {{- $base := include "roadstead.baseConfig" . | fromYaml -}}
-{{- /* The chart's http settings come last, so that an empty config.http.tls cannot disable HTTPS. */ -}}
-{{ mergeOverwrite (deepCopy $base) (deepCopy .Values.config) (pick $base "http") | toYaml }}
+{{- /* These settings come last, so that an empty section in config cannot disable HTTPS or the policy. */ -}}
+{{ mergeOverwrite (deepCopy $base) (deepCopy .Values.config) (pick $base "http" "policy") | toYaml }}
 {{- end }}

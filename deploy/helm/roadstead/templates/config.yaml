@@ -5,6 +5,9 @@ metadata:
   {{- include "roadstead.metadata" . | nindent 2 }}
 data:
   config.yml: {{ include "roadstead.config" . | b64enc }}
+  {{- with include "roadstead.policy" . }}
+  policy.yml: {{ b64enc . }}
+  {{- end }}
 {{- if include "roadstead.clustered" . }}
 ---
 # Only a pod's first start reads this list. It is separate so that scaling restarts no pod.
