@@ -23,6 +23,8 @@ mod facts;
 mod members;
 #[path = "model/naive.rs"]
 mod naive;
+#[path = "model/policies.rs"]
+mod policies;
 #[path = "model/scenario.rs"]
 mod scenario;
 #[path = "model/steps.rs"]

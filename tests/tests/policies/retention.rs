@@ -1,0 +1,148 @@
+//! Retention and its preview.
+
+use roadstead_tests::asked::{ask, ask_json};
+use roadstead_tests::fixture::{self, Document};
+use roadstead_tests::receiver::Receiver;
+use roadstead_tests::wait::{LONG, until};
+use roadstead_tests::{Group, Registry, Repository, Setup};
+use serde_json::{Value, json};
+
+use super::scenario::{apply, column, file, manifest, push, start, tags, upload, used};
+
+const KEEP_LAST: &str = "retention: [{repositories: [app], keep: {last: 1}}]";
+
+fn preview(registry: &Registry) -> Value {
+    ask_json(registry, &["retention", "preview"])
+}
+
+/// Pushes an index whose child has an SBOM and a cosign signature. They use three blobs.
+fn push_signed(repository: &Repository, tag: &str, seed: u64) -> [Document; 4] {
+    let child = push(repository, manifest(seed).digest().as_str(), seed);
+    let index = fixture::index(&[child.descriptor()]);
+    repository.put_manifest(tag, &index).expect(201);
+    let signature_tag = child.digest().as_str().replace(':', "-") + ".sig";
+    let signature = push(repository, &signature_tag, seed + 1);
+    upload(repository, seed + 2).expect(201);
+    let sbom = manifest(seed + 2).with("subject", child.descriptor());
+    repository.put_manifest(sbom.digest(), &sbom).expect(201);
+    [index, child, signature, sbom]
+}
+
+#[test]
+fn a_run_removes_what_the_preview_lists_and_keeps_other_images_whole() {
+    let registry = start(
+        "immutability: [{repositories: ['**'], tags: [v*]}]\n\
+         retention:\n\
+         - {repositories: [ci/**], keep: {last: 1}}\n\
+         - {repositories: [ci/app], keep: {tags: [release-*]}}",
+    );
+    let (app, unmatched) = (registry.repository("ci/app"), registry.repository("other"));
+    let [immutable, named, expired, newest] = [("v1", 10), ("release-1", 20), ("z", 30), ("a", 40)]
+        .map(|(tag, seed)| push_signed(&app, tag, seed));
+    let untagged = push(&app, manifest(1).digest().as_str(), 1);
+    push(&unmatched, "1", 1);
+    push(&unmatched, "2", 2);
+
+    let listed = preview(&registry);
+    assert_eq!(column(&listed["tags"], "tag"), json!(["z"]));
+    assert_eq!(
+        listed["tags"][0]["reason"],
+        "not among the last 1, not named release-*"
+    );
+    assert_eq!(
+        listed["total"],
+        json!({ "tags": 2, "manifests": 4, "bytes": 3000 })
+    );
+    let filtered = ask_json(
+        &registry,
+        &["retention", "preview", "--repository", "other"],
+    );
+    assert_eq!(filtered["tags"], json!([]));
+    ask(&registry, &["gc", "pause"]).ended(0);
+    ask(&registry, &["retention", "run"]).failed(7, &["paused"]);
+    ask(&registry, &["gc", "resume"]).ended(0);
+    assert_eq!(used(&registry, "ci"), 13_000);
+
+    assert_eq!(
+        ask_json(&registry, &["retention", "run"]),
+        json!({ "tags": 2, "manifests": 4 })
+    );
+    assert_eq!(used(&registry, "ci"), 10_000);
+    for manifest in expired {
+        app.get_manifest(manifest.digest()).expect(404);
+    }
+    for manifest in [immutable, named, newest]
+        .into_iter()
+        .flatten()
+        .chain([untagged])
+    {
+        app.get_manifest(manifest.digest()).expect(200);
+    }
+    let audit = ask_json(&registry, &["audit", "list", "--user", "system:retention"]);
+    assert_eq!(audit["entries"].as_array().unwrap().len(), 6);
+}
+
+#[test]
+fn scheduled_runs_notify_webhooks_and_free_the_space() {
+    let receiver = Receiver::start(200);
+    let endpoints = json!([{ "name": "ci", "url": receiver.url() }]).to_string();
+    let setup = Setup::default()
+        .with("gc", "grace: 2s\nreadingdelay: 0s")
+        .variable("REGISTRY_POLICY_RETENTIONINTERVAL", "1s")
+        .variable("REGISTRY_NOTIFICATIONS_ENDPOINTS", &endpoints);
+    let registry = Registry::start(setup);
+    let app = registry.repository("app");
+    push(&app, "old", 1);
+    push(&app, "new", 2);
+    apply(&registry, KEEP_LAST).ended(0);
+    let event = until("a deletion is delivered", LONG, || {
+        receiver
+            .events()
+            .into_iter()
+            .find(|it| it["action"] == "delete")
+    });
+    assert_eq!(event["target"]["tag"], "old");
+    assert_eq!(event["actor"]["name"], "system:retention");
+    registry.holds_objects(1);
+    assert_eq!(tags(&app), json!(["new"]));
+}
+
+#[test]
+fn pulls_on_a_follower_keep_an_image() {
+    let group = Group::start(3);
+    let leader = group.leader();
+    let (node, app) = (
+        &group.nodes[leader],
+        group.client((leader + 1) % 3).repository("app"),
+    );
+    apply(
+        node,
+        "retention: [{repositories: [app], keep: {pulledwithin: 5s}}]",
+    )
+    .ended(0);
+    let [_, child, ..] = push_signed(&app, "by-child", 10);
+    push(&app, "by-head", 1);
+    push(&app, "unused", 2);
+    until("only the unused tag expires", LONG, || {
+        app.get_manifest(child.digest()).expect(200);
+        app.head_manifest("by-head").expect(200);
+        (column(&preview(node)["tags"], "tag") == json!(["unused"])).then_some(())
+    });
+}
+
+#[test]
+fn pulls_are_recorded_without_a_policy_and_at_shutdown() {
+    let mut registry = start("{}");
+    let app = registry.repository("app");
+    push(&app, "old", 1);
+    push(&app, "new", 2);
+    app.get_manifest("old").expect(200);
+    registry.stop();
+    registry.run();
+    let path = file(&registry, KEEP_LAST);
+    let listed = ask_json(&registry, &["retention", "preview", "--policy", &path]);
+    assert!(
+        listed["tags"][0]["pulled_at_unix_ms"].as_u64() > Some(0),
+        "{listed}"
+    );
+}
