@@ -6,8 +6,9 @@ use std::error::Error;
 use std::fs;
 use std::path::PathBuf;
 
-const FILES: [&str; 12] = [
+const FILES: [&str; 13] = [
     "proto/admin.proto",
+    "proto/browse.proto",
     "proto/events.proto",
     "proto/metadata.proto",
     "proto/migration.proto",
@@ -36,6 +37,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     let mut compiler = protox::Compiler::new(["proto"])?;
     compiler.include_source_info(true).include_imports(true);
     compiler.open_file("proto/admin.proto")?;
+    compiler.open_file("proto/browse.proto")?;
     compiler.open_file("proto/events.proto")?;
     compiler.open_file("proto/migration.proto")?;
     compiler.open_file("proto/policy.proto")?;

@@ -7,6 +7,7 @@
 //! loopback addresses only; where other nodes reach this one it is served by the same TLS as they.
 
 mod audit;
+mod browse;
 mod cluster;
 mod collection;
 mod connections;
@@ -30,6 +31,7 @@ use roadstead_cluster::Metadata;
 use roadstead_proto::rpc::admin::administration_server::{
     Administration as Rpc, AdministrationServer,
 };
+use roadstead_proto::rpc::admin::browse_server::{self, BrowseServer};
 use roadstead_proto::rpc::admin::migration_server::{self, MigrationServer};
 use roadstead_proto::rpc::admin::robots_server::{self, RobotsServer};
 use roadstead_proto::rpc::admin::space_server::{self, SpaceServer};
@@ -65,6 +67,7 @@ use self::audit::Audited;
 use self::limits::{
     ADMINISTRATION_CALLS, ADMINISTRATION_PAGE, ADMINISTRATION_SILENCE, ADMINISTRATION_STOP,
 };
+use crate::browse::Browser;
 use crate::error::RegistryError;
 use crate::gc::Collector;
 use crate::import::Importer;
@@ -132,6 +135,8 @@ fn cut<T>(mut found: Vec<T>, length: usize) -> (Vec<T>, bool) {
 /// The service while it is served.
 #[derive(Debug)]
 pub struct Administration {
+    /// For calls within this process.
+    pub(crate) services: Routes,
     health: HealthReporter,
     stopping: watch::Sender<bool>,
     ended: JoinHandle<()>,
@@ -145,7 +150,7 @@ impl Administration {
     pub fn start(bound: Option<Bound>, tools: Tools, runtime: &Handle) -> io::Result<Self> {
         let notifier = Notifier::idle(tools.metadata.clone());
         let policies = Policies::new(tools.metadata.clone(), None);
-        Self::start_with(bound, tools, notifier, policies, None, runtime)
+        Self::start_with(bound, tools, notifier, policies, None, None, runtime)
     }
 
     /// As [`Self::start`], for a node that delivers webhooks.
@@ -155,6 +160,7 @@ impl Administration {
         notifier: Notifier,
         policies: Policies,
         importer: Option<Importer>,
+        browser: Option<Arc<Browser>>,
         runtime: &Handle,
     ) -> io::Result<Self> {
         let (stopping, stopped) = watch::channel(false);
@@ -193,10 +199,16 @@ impl Administration {
         if let Some(service) = migration {
             routes = routes.add_service(Audited::new(MigrationServer::new(service), &metadata));
         }
+        if let Some(browser) = browser {
+            let service = BrowseServer::new(browse::Service(browser));
+            routes = routes.add_service(Audited::new(service, &metadata));
+        }
+        let services = routes.clone();
         metadata.administer(routes.clone());
         let Some(bound) = bound else {
             let ended = runtime.spawn(std::future::ready(()));
             return Ok(Self {
+                services,
                 health,
                 stopping,
                 ended,
@@ -235,6 +247,7 @@ impl Administration {
         });
         tracing::info!("admin API available at {address}");
         Ok(Self {
+            services,
             health,
             stopping,
             ended,
@@ -261,6 +274,7 @@ impl Administration {
 fn reflection() -> tonic_reflection::server::Builder<'static> {
     tonic_reflection::server::Builder::configure()
         .with_service_name(SERVICE)
+        .with_service_name(browse_server::SERVICE_NAME)
         .with_service_name(events_server::SERVICE_NAME)
         .with_service_name(policies_server::SERVICE_NAME)
         .with_service_name(migration_server::SERVICE_NAME)

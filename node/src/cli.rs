@@ -7,6 +7,7 @@
 
 mod access;
 mod audit;
+mod browse;
 mod cluster;
 mod collection;
 mod export;
@@ -79,8 +80,10 @@ enum Command {
     GarbageCollect(garbage_collect::Arguments),
     /// List and delete repositories.
     Repository(repositories::Arguments),
-    /// Show the history of a tag, or restore an earlier value.
+    /// List tags, show the history of a tag, or restore an earlier value.
     Tag(tags::Arguments),
+    /// Search repositories by name, tag or digest.
+    Search(browse::Search),
     /// Apply or show the repository policy: immutability, retention, quotas and signatures.
     Policy(policy::Arguments),
     /// Preview or run the retention rules.
@@ -161,6 +164,7 @@ pub fn run(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
         Command::Policy(arguments) => remote::run(policy::run(arguments)),
         Command::Retention(arguments) => remote::run(retention::run(arguments)),
         Command::Usage(arguments) => remote::run(usage::run(arguments)),
+        Command::Search(arguments) => remote::run(browse::search(arguments)),
         Command::Audit(arguments) => remote::run(audit::run(arguments)),
         Command::Notifications(arguments) => remote::run(notifications::run(arguments)),
         Command::Upload(arguments) => remote::run(uploads::run(arguments)),

@@ -51,6 +51,7 @@ mod swift;
 pub(crate) mod text;
 mod tls;
 mod tree;
+mod ui;
 mod unsupported;
 mod validation;
 mod yaml;
@@ -84,6 +85,7 @@ pub use size::Reserve;
 pub use storage::{Driver, Storage, UploadPurging};
 pub use tls::HttpTls;
 pub(crate) use tls::{Acme, CertificateSource};
+pub use ui::Ui;
 pub use validation::{Platform, Platforms, Urls, Validation};
 
 use error::Report;
@@ -111,6 +113,7 @@ const KEYS: &[Key] = &[
     Key::section("notifications", notifications::KEYS),
     Key::section("audit", audit::KEYS),
     Key::section("import", import::KEYS),
+    Key::section("ui", ui::KEYS),
     Key::section("health", health::KEYS),
     unsupported::PROXY,
     Key::section("validation", validation::KEYS),
@@ -168,6 +171,8 @@ pub struct Config {
     pub notifications: Notifications,
     /// `audit`: retention of the event log.
     pub audit: Audit,
+    /// `ui`: the web UI.
+    pub ui: Ui,
     /// `import.mode`: when to adopt Distribution's data.
     pub import: ImportMode,
     /// `policy.repository.classes`: the kinds of manifest that clients may push. Empty allows all.
@@ -301,6 +306,7 @@ impl Config {
             collection: Collection::read(&mut root, &storage),
             notifications: Notifications::read(&mut root),
             audit: Audit::read(&mut root),
+            ui: Ui::read(&mut root),
             import: ImportMode::read(&mut root),
             classes: classes::read(&mut policy),
             policies: Policies::read(&mut policy),

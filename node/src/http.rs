@@ -2,6 +2,7 @@
 //!
 //! `routes` has the table of endpoints, `error` decides every status of a failure.
 
+mod api;
 mod body;
 mod debug;
 mod error;
@@ -24,12 +25,15 @@ mod tests;
 mod token;
 mod trace;
 mod transport;
+mod ui;
 mod v2;
+mod web;
 
 pub(crate) use events::EventSource;
 pub(crate) use guard::Guard;
 pub use server::Server;
 pub use startup::Anteroom;
 pub use state::Shared;
+pub(crate) use web::Web;
 
 pub use crate::compat::moved::Bound;

@@ -16,6 +16,7 @@ pub mod http;
 // Features
 mod archive;
 mod audit;
+mod browse;
 mod export;
 mod import;
 mod notifications;

@@ -374,6 +374,16 @@ pub fn parts(key: &[u8]) -> Vec<String> {
         .collect()
 }
 
+/// The text parts of a key that has exactly `PARTS` of them, without copying.
+pub fn split<const PARTS: usize>(key: &[u8]) -> Option<[&str; PARTS]> {
+    let mut found = str::from_utf8(key).ok()?.split(char::from(SEPARATOR));
+    let mut parts = [""; PARTS];
+    for part in &mut parts {
+        *part = found.next()?;
+    }
+    found.next().is_none().then_some(parts)
+}
+
 /// The last text part of a key.
 pub fn last_part(key: &[u8]) -> String {
     let part = key.rsplit(is_separator).next().unwrap_or_default();

@@ -119,6 +119,25 @@ impl Principal {
             && (self.rules.is_some() || self.is_in_scope(Action::Push, repository))
     }
 
+    /// Whether this is a user whom a rule grants `admin` on `**`. Robots and scoped tokens never
+    /// administer the registry.
+    pub(crate) fn is_admin(&self) -> bool {
+        let (Identity::User(user), Some(rules), None) = (&self.identity, &self.rules, &self.token)
+        else {
+            return false;
+        };
+        rules.list.iter().any(|rule| {
+            !rule.is_anonymous
+                && rules.subject(rule, Some(user)).is_some()
+                && rule.grant.includes(Action::Admin)
+                && rule
+                    .grant
+                    .repositories
+                    .iter()
+                    .any(|glob| glob.as_str() == "**")
+        })
+    }
+
     /// Whether a listing may show the repository's name.
     pub(crate) fn may_list(&self, repository: &str) -> bool {
         self.is_granted(Action::Pull, repository) && self.has_scope("registry", "catalog", "*")

@@ -1,4 +1,4 @@
-//! `roadstead tag`: show the history of a tag, and restore an earlier value.
+//! `roadstead tag`: list tags, show the history of one, and restore an earlier value.
 
 use clap::{Args, Subcommand};
 use roadstead_proto::Digest;
@@ -7,6 +7,7 @@ use roadstead_proto::rpc::events::{ListTagHistoryRequest, RestoreTagRequest};
 use serde_json::json;
 
 use super::audit::{Paging, or_dash, print_page};
+use super::browse::{TagList, list_tags};
 use super::format::time;
 use super::remote::{EXIT_CODES, Failure, Node, Options, Output, print_either};
 use super::table::{Table, left};
@@ -22,6 +23,8 @@ pub(super) struct Arguments {
 
 #[derive(Debug, Subcommand)]
 enum Command {
+    /// List the tags of a repository, newest first.
+    List(TagList),
     /// Show what a tag has pointed to, newest first.
     History {
         /// The tag, such as team/app:latest.
@@ -51,6 +54,7 @@ fn parse_name(text: &str) -> Result<Name, &'static str> {
 pub(super) async fn run(Arguments { options, command }: Arguments) -> Result<(), Failure> {
     let node = Node::connect(&options).await?;
     match command {
+        Command::List(list) => list_tags(node, options.output, list).await,
         Command::History { name, paging } => history(node, options.output, name, paging).await,
         Command::Restore { name, digest } => restore(node, options.output, name, digest).await,
     }

@@ -8,7 +8,7 @@ use std::net::Ipv4Addr;
 use actix_web::http::header::{AUTHORIZATION, HeaderValue, X_FORWARDED_FOR};
 use actix_web::{HttpMessage, HttpRequest, HttpResponse};
 
-pub(super) use self::refusal::{record, refuse, status};
+pub(super) use self::refusal::{record, refuse, respond, status};
 use super::Shared;
 use super::limits::QUOTED_METHOD_MAX;
 use super::request::Query;
@@ -116,6 +116,8 @@ fn requirement<'a>(
         (_, "OPTIONS")
         | (E::Alive | E::Live | E::Ready, "GET" | "HEAD")
         | (E::Token, "GET" | "POST") => return Ok(None),
+        // These also accept a session, and apply the rules to each row that they show.
+        (E::Ui(_) | E::Api(_), "GET" | "HEAD") | (E::Ui(_), "POST") => return Ok(None),
         (E::Base, "GET" | "HEAD") => Requirement::Login,
         (E::Catalog, "GET" | "HEAD") => Requirement::Catalog,
         (

@@ -162,3 +162,6 @@ pub const QUOTED_MAX: usize = 80;
 
 /// Characters of an unknown method that an answer quotes.
 pub const QUOTED_METHOD_MAX: usize = 20;
+
+/// Search windows of the audit log that one page of the UI examines.
+pub(super) const AUDIT_WINDOWS_MAX: usize = 10;

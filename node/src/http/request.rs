@@ -27,7 +27,7 @@ use super::transport::idle::Requests;
 use super::transport::lane::{Lane, Sent};
 use super::transport::streams::Streams;
 use super::v2::{base, blobs, lists, manifests, negotiation, uploads};
-use super::{Shared, events, guard, token, trace};
+use super::{Shared, api, events, guard, token, trace, ui};
 use crate::error::RegistryError;
 use crate::telemetry::metrics::Handler;
 
@@ -222,13 +222,14 @@ async fn route(
     trace: Option<&opentelemetry::Context>,
 ) -> Result<HttpResponse, RegistryError> {
     let is_probe = matches!(endpoint, Endpoint::Alive | Endpoint::Live | Endpoint::Ready);
-    if !is_probe && !shared.health.is_healthy() {
+    // The UI stays available, so that an administrator can investigate.
+    if !is_probe && !matches!(endpoint, Endpoint::Ui(_)) && !shared.health.is_healthy() {
         // As Distribution: while a check fails, every request is refused.
         return Err(RegistryError::Unhealthy);
     }
     let window = match (endpoint, request.method().as_str()) {
         // Anyone can stall this small body, so it must not hold a slot that pushes need.
-        (Endpoint::Token, "POST") => None,
+        (Endpoint::Token | Endpoint::Ui(_), "POST") => None,
         _ => shared.pump.admit(request, payload)?,
     };
     if let Some(refusal) = guard::check(shared, request, endpoint).await? {
@@ -299,6 +300,12 @@ async fn dispatch(
         (Endpoint::Base, "GET" | "HEAD") => base::base(),
         (Endpoint::Token, "GET" | "POST") => {
             Box::pin(token::issue(shared, request, payload)).await?
+        }
+        (Endpoint::Ui(path), "GET" | "HEAD" | "POST") => {
+            Box::pin(ui::serve(shared, request, payload, path)).await?
+        }
+        (Endpoint::Api(path), "GET" | "HEAD") => {
+            Box::pin(api::serve(shared, request, path)).await?
         }
         (Endpoint::Catalog, "GET" | "HEAD") => Box::pin(lists::catalog(shared, request)).await?,
         (Endpoint::Tags(name), "GET" | "HEAD") => {

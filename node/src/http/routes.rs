@@ -34,6 +34,10 @@ pub(super) enum Endpoint {
     Tags(RepositoryName),
     /// end-12.
     Referrers(RepositoryName, Digest),
+    /// The web UI, with the path after `ui`.
+    Ui(String),
+    /// The JSON API, with the path after `api/v1/`.
+    Api(String),
 }
 
 impl Endpoint {
@@ -56,6 +60,15 @@ impl Endpoint {
             "v2/token" => return Ok(Self::Token),
             "v2/_catalog" => return Ok(Self::Catalog),
             _ => {}
+        }
+        if let Some(page) = below
+            .strip_prefix("ui")
+            .filter(|it| it.is_empty() || it.starts_with('/'))
+        {
+            return Ok(Self::Ui(page.to_owned()));
+        }
+        if let Some(operation) = below.strip_prefix("api/v1/") {
+            return Ok(Self::Api(operation.to_owned()));
         }
         let rest = below.strip_prefix("v2/").ok_or_else(unknown)?;
         // Distribution answers the collection with and without the last slash.
@@ -103,6 +116,8 @@ impl Endpoint {
             Self::Manifest(..) => "GET, HEAD, PUT, DELETE",
             Self::Uploads(_) => "POST",
             Self::Token => "GET, POST",
+            Self::Ui(_) => "GET, HEAD, POST",
+            Self::Api(_) => "GET, HEAD",
             Self::Upload(..) => "GET, HEAD, PATCH, PUT, DELETE",
         }
     }
@@ -128,6 +143,7 @@ impl Endpoint {
     pub(super) fn handler(&self) -> Handler {
         match self {
             Self::Alive | Self::Live | Self::Ready | Self::Token => Handler::Other,
+            Self::Ui(_) | Self::Api(_) => Handler::Other,
             Self::Base => Handler::Base,
             Self::Catalog => Handler::Catalog,
             Self::Blob(..) => Handler::Blob,

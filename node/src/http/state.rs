@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use actix_web::http::header::{HeaderName, HeaderValue};
+use roadstead_cluster::Metadata;
 use tokio::sync::Semaphore;
 
 use super::body::{ManifestRoom, Pump};
@@ -11,6 +12,8 @@ use super::events::EventSource;
 use super::guard::Guard;
 use super::limits::{ANSWER_BYTES_AT_WORK, STREAMS_MAX};
 use super::v2::location::Locations;
+use super::web::Web;
+use crate::browse::Browser;
 use crate::config::Http;
 use crate::health::Health;
 use crate::import::Importer;
@@ -44,6 +47,7 @@ pub struct Shared {
     pub(super) capacity: Capacity,
     pub(super) events: Option<EventSource>,
     pub(super) importer: Option<Importer>,
+    pub(super) web: Option<Web>,
     is_draining: AtomicBool,
 }
 
@@ -81,6 +85,7 @@ impl Shared {
             headers: pairs.collect(),
             capacity,
             events: None,
+            web: None,
             importer: None,
             is_draining: AtomicBool::new(false),
         }
@@ -100,6 +105,16 @@ impl Shared {
             importer: Some(importer),
             ..self
         }
+    }
+
+    /// A browser that shares the signature results of pulls.
+    pub(crate) fn browser(&self, metadata: Metadata) -> Browser {
+        Browser::new(metadata, self.registry.clone(), self.signatures.clone())
+    }
+
+    /// Enables the web UI and the JSON API.
+    pub(crate) fn with_web(self, web: Option<Web>) -> Self {
+        Self { web, ..self }
     }
 
     /// From now on load balancers are told to send requests elsewhere.

@@ -21,7 +21,7 @@ use crate::gc::CollectionState;
 use crate::gc::limits::UNTAGGED_LOOK;
 use crate::gc::{Collector, CollectorOptions};
 use crate::health::Health;
-use crate::http::{Guard, Server, Shared};
+use crate::http::{Guard, Server, Shared, Web};
 use crate::import::{Importer, Resumer};
 use crate::integrity::disk_space::Space;
 use crate::integrity::divergence::Heartbeats;
@@ -137,15 +137,6 @@ impl Serving {
             is_read_only: config.storage.is_read_only,
             log_filter: logs.filter(),
         };
-        let administration = Administration::start_with(
-            listeners.administration,
-            tools,
-            events.notifier.clone(),
-            super::policies::start(environment, &metadata),
-            Some(importer.clone()),
-            runtime.handle(),
-        )
-        .map_err(system_error("serve the admin API"))?;
 
         let health = Health::start(&config.health, Arc::clone(&store), runtime.handle());
         let registry = Registry::new(
@@ -171,9 +162,26 @@ impl Serving {
             &config.http,
             *capacity,
         );
+        let browser = Arc::new(shared.browser(metadata.clone()));
+        let administration = Administration::start_with(
+            listeners.administration,
+            tools,
+            events.notifier.clone(),
+            super::policies::start(environment, &metadata),
+            Some(importer.clone()),
+            Some(Arc::clone(&browser)),
+            runtime.handle(),
+        )
+        .map_err(system_error("serve the admin API"))?;
+        let web = config.ui.is_enabled.then(|| Web {
+            metadata: metadata.clone(),
+            browser,
+            admin: administration.services.clone(),
+        });
         let shared = Arc::new(
             shared
                 .with_guard(http_guard)
+                .with_web(web)
                 .with_events(events)
                 .with_importer(importer),
         );

@@ -84,6 +84,7 @@ fn the_service_describes_itself() {
             "grpc.reflection.v1.ServerReflection",
             "grpc.reflection.v1alpha.ServerReflection",
             SERVICE,
+            "roadstead.admin.v1.Browse",
             "roadstead.admin.v1.Robots",
             "roadstead.admin.v1.Space",
             "roadstead.admin.v1.Users",

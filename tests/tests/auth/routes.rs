@@ -108,6 +108,8 @@ fn table_covers_every_endpoint_and_method() {
     let endpoints: BTreeSet<_> = variants
         .filter_map(|line| line.trim().split(['(', ',', ' ']).next())
         .filter(|name| name.starts_with(char::is_uppercase))
+        // The `web` suite checks access to each page and operation.
+        .filter(|name| !["Ui", "Api"].contains(name))
         .collect();
     assert_eq!(endpoints, ROUTES.iter().map(|route| route.0).collect());
 

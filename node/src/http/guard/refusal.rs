@@ -21,12 +21,24 @@ pub(crate) fn refuse(
     requirement: &Requirement<'_>,
     error: AuthError,
 ) -> Result<HttpResponse, RegistryError> {
+    if !matches!(error, AuthError::Registry(_)) {
+        record(shared, request, credentials, requirement, &error);
+    }
+    respond(shared, request, requirement, error)
+}
+
+/// The response to a refusal that is already recorded.
+pub(crate) fn respond(
+    shared: &Shared,
+    request: &HttpRequest,
+    requirement: &Requirement<'_>,
+    error: AuthError,
+) -> Result<HttpResponse, RegistryError> {
     use AuthError as E;
     if let E::Registry(error) = error {
         return Err(error);
     }
     let (status, code) = classify(&error);
-    record(shared, request, credentials, requirement, &error);
     let needed = needed(requirement);
     let mut response = HttpResponse::build(status);
     if let E::Backoff(delay) | E::RateLimited(delay) = error {

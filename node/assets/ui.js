@@ -1,0 +1,37 @@
+// Copy buttons and the search shortcut. Every page works without this script.
+
+async function copy(text) {
+  if (navigator.clipboard) {
+    return navigator.clipboard.writeText(text);
+  }
+  // The Clipboard API is unavailable over plain HTTP.
+  const field = Object.assign(document.createElement("textarea"), { value: text, className: "hidden" });
+  document.body.append(field);
+  field.select();
+  const copied = document.execCommand("copy");
+  field.remove();
+  if (!copied) throw new Error("copy refused");
+}
+
+document.addEventListener("click", async (event) => {
+  const button = event.target.closest("[data-copy]");
+  if (!button) return;
+  const status = document.getElementById("status");
+  status.textContent = await copy(button.dataset.copy).then(
+    () => "Copied to the clipboard",
+    () => "The browser blocked access to the clipboard",
+  );
+  button.focus();
+  clearTimeout(status.timer);
+  status.timer = setTimeout(() => (status.textContent = ""), 2500);
+});
+
+document.addEventListener("keydown", (event) => {
+  const search = document.getElementById("search");
+  const isTyping = event.target.closest("input, textarea, select");
+  if (search && event.key === "/" && !isTyping && !event.ctrlKey && !event.metaKey) {
+    event.preventDefault();
+    search.focus();
+    search.select();
+  }
+});

@@ -1,0 +1,128 @@
+//! Finds what is attached to a manifest: OCI referrers, cosign tags and BuildKit attestations.
+
+use std::cmp::Reverse;
+use std::collections::BTreeSet;
+
+use roadstead_cluster::metadata::view::ViewExt;
+use roadstead_cluster::metadata::{Fault, View, keys};
+use roadstead_cluster::read;
+use serde::Serialize;
+use utoipa::ToSchema;
+
+use super::Kind;
+use super::document::Document;
+use super::limits::{DEPTH_MAX, ENTRIES_MAX, REFERRER_BYTES_MAX, REFERRERS_MAX};
+use super::text::Notices;
+
+const COSIGN_SUFFIXES: [&str; 3] = [".sig", ".att", ".sbom"];
+
+#[derive(Debug, Serialize, ToSchema)]
+pub(crate) struct Attachment {
+    pub(crate) digest: String,
+    /// 0 if it is attached to the requested manifest, 1 if to one of those, and so on.
+    pub(crate) depth: u8,
+    pub(crate) kind: Kind,
+    pub(crate) artifact_type: String,
+    pub(crate) pushed_at_unix_ms: u64,
+}
+
+/// Whether a tag is one of cosign's, such as `sha256-<hex>.sig`.
+pub(super) fn is_attachment_tag(tag: &str) -> bool {
+    let suffix = tag.strip_prefix("sha256-").and_then(|rest| rest.get(64..));
+    suffix.is_some_and(|suffix| COSIGN_SUFFIXES.contains(&suffix))
+}
+
+/// Reads attachments within one budget.
+pub(super) struct Attachments<'a> {
+    view: &'a dyn View,
+    repository: &'a str,
+    count: usize,
+    bytes: u64,
+    pub(super) is_incomplete: bool,
+}
+
+impl<'a> Attachments<'a> {
+    pub(super) fn new(view: &'a dyn View, repository: &'a str) -> Self {
+        Self {
+            view,
+            repository,
+            count: 0,
+            bytes: 0,
+            is_incomplete: false,
+        }
+    }
+
+    /// `indexes` are those that list the manifest, and may list its attestations.
+    pub(super) fn tree(
+        mut self,
+        digest: &str,
+        indexes: &[String],
+        notices: &mut Notices,
+    ) -> Result<Vec<Attachment>, Fault> {
+        let mut attestations = BTreeSet::new();
+        for index in indexes.iter().map(String::as_str).chain([digest]) {
+            for entry in Document::brief(self.view, self.repository, index)?.manifests() {
+                if entry
+                    .attested()
+                    .is_some_and(|it| it == digest || index == digest)
+                {
+                    attestations.insert(entry.digest.to_string());
+                }
+            }
+        }
+        let mut pending = self.of(digest, 0, attestations)?;
+        pending.reverse();
+        let mut tree = Vec::new();
+        while let Some(next) = pending.pop().filter(|_| tree.len() <= ENTRIES_MAX) {
+            if next.depth + 1 < DEPTH_MAX {
+                let nested = self.of(&next.digest, next.depth + 1, BTreeSet::new())?;
+                pending.extend(nested.into_iter().rev());
+            }
+            tree.push(next);
+        }
+        if self.is_incomplete {
+            notices.add("There are too many attachments to examine all of them.");
+        }
+        Ok(notices.list("attachments", tree))
+    }
+
+    /// The direct attachments of `subject` together with `digests`, newest first.
+    pub(super) fn of(
+        &mut self,
+        subject: &str,
+        depth: u8,
+        mut digests: BTreeSet<String>,
+    ) -> Result<Vec<Attachment>, Fault> {
+        let (view, repository) = (self.view, self.repository);
+        let referrers = keys::referrers(repository, subject);
+        let referrers = view.keys(&referrers, &[], REFERRERS_MAX + 1 - self.count)?;
+        digests.extend(referrers.iter().map(|key| keys::last_part(key)));
+        for suffix in COSIGN_SUFFIXES {
+            let tag = subject.replace(':', "-") + suffix;
+            digests.extend(read::tag(view, repository, &tag)?.map(|row| row.digest));
+        }
+        let mut found = Vec::new();
+        for digest in digests {
+            if self.count == REFERRERS_MAX || self.bytes > REFERRER_BYTES_MAX {
+                self.is_incomplete = true;
+                break;
+            }
+            self.count += 1;
+            if let Some(row) = read::manifest(view, repository, &digest)? {
+                self.bytes += row.size;
+                let (kind, artifact_type) =
+                    Kind::of(&row, &Document::brief(view, repository, &digest)?);
+                let pushed_at_unix_ms = row.pushed_at_unix_ms;
+                found.push(Attachment {
+                    digest,
+                    depth,
+                    kind,
+                    artifact_type,
+                    pushed_at_unix_ms,
+                });
+            }
+        }
+        found.sort_by_key(|attachment| Reverse(attachment.pushed_at_unix_ms));
+        Ok(found)
+    }
+}

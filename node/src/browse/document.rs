@@ -1,0 +1,125 @@
+//! The parts of a stored manifest that are displayed.
+
+use std::collections::BTreeMap;
+
+use roadstead_cluster::metadata::{Fault, View};
+use roadstead_cluster::read;
+use roadstead_proto::Digest;
+use serde::Deserialize;
+
+use super::limits::{DEPTH_MAX, SUMMARY_BYTES_MAX};
+use super::text::short_name;
+
+#[derive(Debug, Default, Deserialize)]
+pub(super) struct Document {
+    pub(super) config: Option<Entry>,
+    layers: Option<Vec<Entry>>,
+    manifests: Option<Vec<Entry>>,
+}
+
+/// A descriptor.
+#[derive(Debug, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct Entry {
+    media_type: Option<String>,
+    pub(super) digest: Digest,
+    #[serde(default)]
+    pub(super) size: u64,
+    annotations: Option<BTreeMap<String, String>>,
+    platform: Option<Platform>,
+}
+
+/// These fields have the same names in an index entry and in an image config.
+#[derive(Debug, Deserialize)]
+pub(super) struct Platform {
+    os: Option<String>,
+    architecture: Option<String>,
+    variant: Option<String>,
+}
+
+impl Platform {
+    /// Such as `linux/arm/v7`.
+    pub(super) fn name(&self) -> Option<String> {
+        let parts = [&self.os, &self.architecture, &self.variant];
+        let parts = parts.into_iter().filter_map(|part| part.as_deref());
+        let known: Vec<_> = parts
+            .filter(|part| !matches!(*part, "" | "unknown"))
+            .collect();
+        super::present(short_name(&known.join("/")))
+    }
+}
+
+impl Entry {
+    pub(super) fn media_type(&self) -> &str {
+        self.media_type.as_deref().unwrap_or_default()
+    }
+
+    pub(super) fn annotation(&self, name: &str) -> Option<&str> {
+        self.annotations.as_ref()?.get(name).map(String::as_str)
+    }
+
+    pub(super) fn platform(&self) -> Option<String> {
+        self.platform.as_ref()?.name()
+    }
+
+    /// The image that this index entry describes, if it is a BuildKit attestation.
+    pub(super) fn attested(&self) -> Option<&str> {
+        self.annotation("vnd.docker.reference.digest")
+    }
+}
+
+impl Document {
+    /// Parses a manifest and deducts its size from `budget`. Returns `None` if it is missing,
+    /// malformed or over the budget.
+    pub(super) fn read(
+        view: &dyn View,
+        repository: &str,
+        digest: &str,
+        budget: &mut u64,
+    ) -> Result<Option<Self>, Fault> {
+        let row = read::manifest(view, repository, digest)?;
+        let Some(left) = row.and_then(|row| budget.checked_sub(row.size)) else {
+            return Ok(None);
+        };
+        *budget = left;
+        Ok(serde_json::from_slice(&read::manifest_body(view, repository, digest)?).ok())
+    }
+
+    /// A manifest that is small enough for a listing, or else an empty one.
+    pub(super) fn brief(view: &dyn View, repository: &str, digest: &str) -> Result<Self, Fault> {
+        let mut budget = SUMMARY_BYTES_MAX;
+        Ok(Self::read(view, repository, digest, &mut budget)?.unwrap_or_default())
+    }
+
+    pub(super) fn layers(&self) -> &[Entry] {
+        self.layers.as_deref().unwrap_or_default()
+    }
+
+    pub(super) fn manifests(&self) -> &[Entry] {
+        self.manifests.as_deref().unwrap_or_default()
+    }
+}
+
+/// The bytes of the distinct configs and layers of a manifest and its stored children.
+pub(super) fn size(view: &dyn View, repository: &str, digest: &str) -> Result<Option<u64>, Fault> {
+    let mut budget = SUMMARY_BYTES_MAX;
+    let mut blobs = BTreeMap::<String, u64>::new();
+    let mut pending = vec![(digest.to_owned(), 0)];
+    while let Some((digest, depth)) = pending.pop() {
+        let document = match Document::read(view, repository, &digest, &mut budget)? {
+            Some(document) if depth <= DEPTH_MAX => document,
+            None if read::manifest(view, repository, &digest)?.is_none() => {
+                // A BuildKit cache is an index of blobs.
+                let blob = read::blob(view, repository, &digest)?;
+                blobs.extend(blob.map(|row| (digest, row.blob.size)));
+                continue;
+            }
+            _ => return Ok(None),
+        };
+        let content = document.config.iter().chain(document.layers());
+        blobs.extend(content.map(|entry| (entry.digest.to_string(), entry.size)));
+        let children = document.manifests().iter();
+        pending.extend(children.map(|child| (child.digest.to_string(), depth + 1)));
+    }
+    Ok(blobs.into_values().try_fold(0, u64::checked_add))
+}

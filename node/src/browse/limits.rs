@@ -1,0 +1,54 @@
+//! Limits of listings and of the untrusted content that they show.
+
+use std::num::NonZeroUsize;
+use std::time::Duration;
+
+/// Items per page, by default and at most.
+pub(crate) const PAGE_DEFAULT: usize = 50;
+pub(crate) const PAGE_MAX: usize = 500;
+
+/// Bytes of a filter or search: enough for the longest name with a tag and a digest.
+pub(crate) const QUERY_BYTES_MAX: usize = 600;
+
+/// Hexadecimal digits from which a search also matches digests.
+pub(super) const DIGEST_DIGITS_MIN: usize = 6;
+
+/// Queries that run concurrently, and how long another waits for its turn.
+pub(super) const QUERIES_MAX: usize = 2;
+pub(super) const QUEUE_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Rows that a scan holds in memory.
+pub(super) const SCAN_ROWS: usize = 1_024;
+
+/// Tags that can be sorted by size or last pull, which takes several reads per tag.
+pub(crate) const COMPUTED_SORT_MAX: u64 = 1_000;
+
+/// Manifest bytes that are parsed for one row of a listing. Beyond them, its size is unknown.
+pub(super) const SUMMARY_BYTES_MAX: u64 = 256 * 1024;
+
+/// Largest config blob that is parsed, and largest manifest whose source is shown.
+pub(crate) const DOCUMENT_BYTES_MAX: u64 = 1024 * 1024;
+
+/// Concurrent reads from the object store for one page, and how long the page waits for them.
+pub(super) const STORE_READS: usize = 16;
+pub(super) const STORE_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Characters shown of a name, such as a media type, and of a value, such as a label's.
+pub(super) const NAME_CHARS_MAX: usize = 128;
+pub(super) const VALUE_CHARS_MAX: usize = 2_000;
+
+/// Entries shown of each list in an artifact's details.
+pub(super) const ENTRIES_MAX: usize = 200;
+
+/// Levels of attachments and of nested indexes that are followed.
+pub(super) const DEPTH_MAX: u8 = 3;
+
+/// Referrers that one query examines, and the total size of their manifests.
+pub(super) const REFERRERS_MAX: usize = 5_000;
+pub(super) const REFERRER_BYTES_MAX: u64 = 32 * 1024 * 1024;
+
+/// Vulnerability reports shown for one artifact.
+pub(super) const REPORTS_MAX: usize = 16;
+
+pub(super) const PLATFORMS_CACHED: NonZeroUsize = NonZeroUsize::new(10_000).unwrap();
+pub(super) const REPORTS_CACHED: NonZeroUsize = NonZeroUsize::new(REPORTS_MAX).unwrap();

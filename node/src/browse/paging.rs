@@ -1,0 +1,241 @@
+//! Selects one page from rows that arrive in any order.
+//!
+//! A cursor holds the sort key of a row, so changes to other rows do not shift later pages.
+
+use std::cmp::Ordering;
+
+use data_encoding::BASE64URL_NOPAD;
+use roadstead_cluster::metadata::Fault;
+use serde::Serialize;
+use utoipa::ToSchema;
+
+use super::Error;
+use super::limits::{PAGE_DEFAULT, PAGE_MAX, QUERY_BYTES_MAX};
+
+/// One page of a counted list.
+#[derive(Debug, Serialize, ToSchema)]
+pub(crate) struct Page<T> {
+    pub(crate) items: Vec<T>,
+    /// The number of matches that the caller may see.
+    pub(crate) total: u64,
+    /// The number of matches before this page.
+    pub(crate) offset: u64,
+    /// The cursor of the previous page.
+    pub(crate) previous: Option<String>,
+    /// The cursor of the next page; null on the last one.
+    pub(crate) next: Option<String>,
+}
+
+impl<T> Page<T> {
+    pub(crate) fn end(&self) -> u64 {
+        self.offset + self.items.len() as u64
+    }
+}
+
+/// One page of a list that is not counted. It can be empty without being the last.
+#[derive(Debug, Serialize, ToSchema)]
+pub(crate) struct Batch<T> {
+    pub(crate) items: Vec<T>,
+    /// The cursor of the next page; null on the last one.
+    pub(crate) next: Option<String>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Sort {
+    Name,
+    Pushed,
+    Pulled,
+    Size,
+    Tags,
+}
+
+impl Sort {
+    /// The orders of each listing. The first is its default.
+    pub(crate) const REPOSITORIES: &[Self] = &[Self::Name, Self::Pushed, Self::Size, Self::Tags];
+    pub(crate) const TAGS: &[Self] = &[Self::Pushed, Self::Name, Self::Size, Self::Pulled];
+    pub(crate) const SEARCH: &[Self] = &[Self::Name];
+
+    pub(crate) fn as_str(self) -> &'static str {
+        match self {
+            Self::Name => "name",
+            Self::Pushed => "pushed",
+            Self::Pulled => "pulled",
+            Self::Size => "size",
+            Self::Tags => "tags",
+        }
+    }
+}
+
+/// A listing as a client requests it. Empty values select the defaults.
+#[derive(Debug, Default)]
+pub(crate) struct Parameters<'a> {
+    pub(crate) text: &'a str,
+    pub(crate) sort: &'a str,
+    pub(crate) order: &'a str,
+    pub(crate) cursor: &'a str,
+    pub(crate) limit: Option<usize>,
+}
+
+impl Parameters<'_> {
+    pub(crate) fn limit(&self) -> Result<usize, Error> {
+        match self.limit.unwrap_or(PAGE_DEFAULT) {
+            limit @ 1..=PAGE_MAX => Ok(limit),
+            _ => Err(Error::Invalid(format!(
+                "limit must be an integer from 1 to {PAGE_MAX}"
+            ))),
+        }
+    }
+
+    /// The cursor of a listing of events.
+    pub(crate) fn sequence(&self) -> Result<Option<u64>, Error> {
+        let cursor = super::present(self.cursor);
+        cursor
+            .map(|text| text.parse().map_err(|_| invalid_cursor()))
+            .transpose()
+    }
+
+    pub(crate) fn listing(&self, sorts: &[Sort]) -> Result<Listing, Error> {
+        if self.text.len() > QUERY_BYTES_MAX {
+            return Err(Error::Invalid(format!(
+                "the search text is longer than {QUERY_BYTES_MAX} bytes"
+            )));
+        }
+        let sort = sorts
+            .iter()
+            .find(|sort| self.sort.is_empty() || sort.as_str() == self.sort);
+        let sort = *sort.ok_or_else(|| {
+            let names: Vec<_> = sorts.iter().map(|sort| sort.as_str()).collect();
+            Error::Invalid(format!("sort must be one of: {}", names.join(", ")))
+        })?;
+        let (is_backward, cursor) = match self.cursor {
+            "" => (false, None),
+            text => parse_cursor(text, sort).ok_or_else(invalid_cursor)?,
+        };
+        Ok(Listing {
+            text: self.text.trim().to_ascii_lowercase(),
+            sort,
+            is_descending: match self.order {
+                "" => sort != Sort::Name,
+                "asc" => false,
+                "desc" => true,
+                _ => return Err(Error::Invalid("order must be asc or desc".to_owned())),
+            },
+            is_backward,
+            cursor,
+            limit: self.limit()?,
+        })
+    }
+}
+
+/// The sorted value of a row, and the name that identifies it.
+type Key = (u64, String);
+
+fn parse_cursor(text: &str, sort: Sort) -> Option<(bool, Option<Key>)> {
+    let json = BASE64URL_NOPAD.decode(text.as_bytes()).ok()?;
+    let (sorted_by, is_backward, key): (&str, bool, Key) = serde_json::from_slice(&json).ok()?;
+    (sorted_by == sort.as_str()).then_some((is_backward, Some(key)))
+}
+
+fn invalid_cursor() -> Error {
+    Error::Invalid("the cursor does not belong to this list; start from the first page".to_owned())
+}
+
+/// A validated request for one page.
+#[derive(Debug, Clone)]
+pub(crate) struct Listing {
+    /// The filter, in lowercase.
+    pub(crate) text: String,
+    pub(crate) sort: Sort,
+    pub(crate) is_descending: bool,
+    /// Whether the page precedes the cursor.
+    is_backward: bool,
+    cursor: Option<Key>,
+    limit: usize,
+}
+
+impl Listing {
+    /// Compares keys in the direction of travel.
+    fn compare(&self, number: u64, name: &str, other: &Key) -> Ordering {
+        let ascending = (number, name).cmp(&(other.0, other.1.as_str()));
+        if self.is_descending == self.is_backward {
+            ascending
+        } else {
+            ascending.reverse()
+        }
+    }
+
+    fn cursor_at(&self, key: &Key, is_backward: bool) -> String {
+        let json = serde_json::json!([self.sort.as_str(), is_backward, key]);
+        BASE64URL_NOPAD.encode(json.to_string().as_bytes())
+    }
+}
+
+/// Counts all rows and keeps those nearest to the cursor, at most two pages of them.
+pub(super) struct Selection<'a> {
+    listing: &'a Listing,
+    kept: Vec<Key>,
+    /// The nearest row that is known not to fit on the page.
+    bound: Option<Key>,
+    /// Rows on the other side of the cursor.
+    passed: u64,
+    pub(super) total: u64,
+}
+
+impl<'a> Selection<'a> {
+    pub(super) fn new(listing: &'a Listing) -> Self {
+        Self {
+            listing,
+            kept: Vec::new(),
+            bound: None,
+            passed: 0,
+            total: 0,
+        }
+    }
+
+    pub(super) fn offer(&mut self, number: u64, name: &str) {
+        let listing = self.listing;
+        let precedes = |key: &Key| listing.compare(number, name, key).is_le();
+        self.total += 1;
+        if listing.cursor.as_ref().is_some_and(precedes) {
+            self.passed += 1;
+        } else if self.bound.as_ref().is_none_or(precedes) {
+            self.kept.push((number, name.to_owned()));
+            if self.kept.len() == 2 * listing.limit {
+                self.trim();
+            }
+        }
+    }
+
+    fn trim(&mut self) {
+        let listing = self.listing;
+        self.kept.sort_by(|a, b| listing.compare(a.0, &a.1, b));
+        self.bound = self.kept.drain(listing.limit.min(self.kept.len())..).next();
+    }
+
+    /// Loads the selected rows.
+    pub(super) fn finish<T>(
+        mut self,
+        mut load: impl FnMut(u64, &str) -> Result<Option<T>, Fault>,
+    ) -> Result<Page<T>, Fault> {
+        self.trim();
+        let (listing, total, count) = (self.listing, self.total, self.kept.len() as u64);
+        let mut offset = self.passed;
+        if listing.is_backward {
+            self.kept.reverse();
+            offset = total - self.passed - count;
+        }
+        let first = self.kept.first().filter(|_| offset > 0);
+        let last = self.kept.last().filter(|_| offset + count < total);
+        let items = self
+            .kept
+            .iter()
+            .filter_map(|(number, name)| load(*number, name).transpose());
+        Ok(Page {
+            items: items.collect::<Result<_, _>>()?,
+            total,
+            offset,
+            previous: first.map(|key| listing.cursor_at(key, true)),
+            next: last.map(|key| listing.cursor_at(key, false)),
+        })
+    }
+}

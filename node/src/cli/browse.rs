@@ -1,0 +1,192 @@
+//! `roadstead search` and `roadstead tag list`.
+
+use clap::Args;
+use roadstead_proto::RepositoryName;
+use roadstead_proto::rpc::admin::browse_client::BrowseClient;
+use roadstead_proto::rpc::admin::{ListSearchResultsRequest, ListTagsRequest};
+use serde_json::{Value, json};
+use tonic::Status;
+
+use super::audit::or_dash;
+use super::format::{size, time};
+use super::remote::{EXIT_CODES, Failure, Node, Options, Output, print_either};
+use super::table::{Table, left, right};
+use crate::browse::limits::PAGE_MAX;
+use crate::browse::short_digest;
+
+#[derive(Debug, Args)]
+#[command(after_help = EXIT_CODES)]
+pub(super) struct Search {
+    #[command(flatten)]
+    options: Options,
+    /// Part of a name or tag, NAME:TAG, or at least six leading digits of a digest.
+    query: String,
+    #[command(flatten)]
+    limit: Limit,
+}
+
+#[derive(Debug, Args)]
+pub(super) struct TagList {
+    /// The repository, such as team/app.
+    repository: RepositoryName,
+    /// List only the tags that contain this text.
+    #[arg(long, value_name = "TEXT")]
+    filter: Option<String>,
+    /// Column to sort by.
+    #[arg(long, default_value = "pushed", value_parser = ["pushed", "name", "size", "pulled"])]
+    sort: String,
+    /// Sort direction. By default, names ascend and other columns descend.
+    #[arg(long, value_parser = ["asc", "desc"])]
+    order: Option<String>,
+    #[command(flatten)]
+    limit: Limit,
+}
+
+#[derive(Debug, Args)]
+struct Limit {
+    /// Maximum number of rows; 0 lists all.
+    #[arg(long, default_value_t = 100)]
+    limit: usize,
+}
+
+impl Limit {
+    /// Follows cursors up to the limit. Returns the rows and the total number of matches.
+    async fn collect<T>(
+        &self,
+        mut fetch: impl AsyncFnMut(String, u32) -> Result<(Vec<T>, u64, Option<String>), Status>,
+    ) -> Result<(Vec<T>, u64), Status> {
+        let wanted = if self.limit == 0 {
+            usize::MAX
+        } else {
+            self.limit
+        };
+        let (mut rows, mut cursor) = (Vec::new(), String::new());
+        loop {
+            let (page, total, next) =
+                fetch(cursor, PAGE_MAX.min(wanted - rows.len()) as u32).await?;
+            rows.extend(page);
+            match next {
+                Some(next) if rows.len() < wanted => cursor = next,
+                _ => return Ok((rows, total)),
+            }
+        }
+    }
+}
+
+pub(super) async fn search(
+    Search {
+        options,
+        query,
+        limit,
+    }: Search,
+) -> Result<(), Failure> {
+    let node = Node::connect(&options).await?;
+    let mut client = BrowseClient::new(node.channel.clone());
+    let found = limit.collect(async |cursor, limit| {
+        let request = ListSearchResultsRequest {
+            query: query.clone(),
+            cursor,
+            limit,
+        };
+        let page = client.list_search_results(request).await?.into_inner();
+        Ok((page.results, page.total, page.next))
+    });
+    let (results, total) = found.await.map_err(|status| node.failed(&status))?;
+    let mut table = Table::new(&[
+        left("MATCH"),
+        left("REPOSITORY"),
+        left("TAG"),
+        left("DIGEST"),
+        right("SIZE"),
+        left("PUSHED"),
+    ]);
+    let mut items = Vec::new();
+    for hit in &results {
+        table.row([
+            hit.kind.clone(),
+            hit.repository.clone(),
+            or_dash(hit.tag()),
+            or_dash(short_digest(hit.digest())),
+            or_dash(&hit.size.map(size).unwrap_or_default()),
+            time(hit.pushed_at_unix_ms()),
+        ]);
+        items.push(json!({
+            "kind": hit.kind,
+            "repository": hit.repository,
+            "tag": hit.tag,
+            "digest": hit.digest,
+            "size": hit.size,
+            "pushed_at_unix_ms": hit.pushed_at_unix_ms,
+        }));
+    }
+    print(options.output, "results", &items, total, &table)
+}
+
+pub(super) async fn list_tags(node: Node, output: Output, list: TagList) -> Result<(), Failure> {
+    let mut client = BrowseClient::new(node.channel.clone()).max_decoding_message_size(usize::MAX);
+    let found = list.limit.collect(async |cursor, limit| {
+        let request = ListTagsRequest {
+            repository: list.repository.to_string(),
+            filter: list.filter.clone().unwrap_or_default(),
+            sort: list.sort.clone(),
+            order: list.order.clone().unwrap_or_default(),
+            cursor,
+            limit,
+        };
+        let page = client.list_tags(request).await?.into_inner();
+        Ok((page.tags, page.total, page.next))
+    });
+    let (tags, total) = found.await.map_err(|status| node.failed(&status))?;
+    let mut table = Table::new(&[
+        left("TAG"),
+        left("DIGEST"),
+        left("KIND"),
+        left("PLATFORMS"),
+        right("SIZE"),
+        left("PUSHED"),
+        left("LAST PULLED"),
+        left("STATUS"),
+    ]);
+    let mut items = Vec::new();
+    for tag in &tags {
+        table.row([
+            tag.tag.clone(),
+            short_digest(&tag.digest).to_owned(),
+            tag.kind.clone(),
+            or_dash(&tag.platforms.join(",")),
+            or_dash(&tag.size.map(size).unwrap_or_default()),
+            time(tag.pushed_at_unix_ms),
+            time(tag.pulled_at_unix_ms()),
+            tag.signature.clone() + if tag.is_immutable { ",immutable" } else { "" },
+        ]);
+        items.push(json!({
+            "tag": tag.tag,
+            "digest": tag.digest,
+            "kind": tag.kind,
+            "platforms": tag.platforms,
+            "size": tag.size,
+            "pushed_at_unix_ms": tag.pushed_at_unix_ms,
+            "pulled_at_unix_ms": tag.pulled_at_unix_ms,
+            "signature": tag.signature,
+            "is_immutable": tag.is_immutable,
+        }));
+    }
+    print(output, "tags", &items, total, &table)
+}
+
+fn print(
+    output: Output,
+    noun: &str,
+    items: &[Value],
+    total: u64,
+    table: &Table,
+) -> Result<(), Failure> {
+    let text = match items.len() as u64 {
+        0 => format!("no {noun} found"),
+        count if count < total => {
+            format!("{table}\nshowing {count} of {total} {noun}; use --limit 0 for all")
+        }
+        _ => table.to_string(),
+    };
+    print_either(output, &json!({ noun: items, "total": total }), &text)
+}

@@ -1,0 +1,55 @@
+//! The OpenAPI document: the annotated operations, and what they have in common.
+
+use serde::Serialize;
+use serde_json::{Value, json};
+use utoipa::{IntoParams, OpenApi, ToSchema};
+
+use super::operations::Operations;
+
+#[derive(IntoParams)]
+#[into_params(parameter_in = Query)]
+#[allow(dead_code, reason = "describes what `Query::paging` reads")]
+pub(super) struct Paging {
+    /// `next` or `previous` of another page of the same query.
+    cursor: Option<String>,
+    #[param(minimum = 1, maximum = 500, default = 50)]
+    limit: Option<u32>,
+}
+
+/// An error, in the format of the registry API.
+#[derive(Serialize, ToSchema)]
+pub(super) struct Problems {
+    pub(super) errors: Vec<Problem>,
+}
+
+#[derive(Serialize, ToSchema)]
+pub(super) struct Problem {
+    pub(super) code: &'static str,
+    pub(super) message: String,
+    pub(super) detail: Value,
+}
+
+pub(super) fn document(base_url: &str) -> Value {
+    let mut document = json!(Operations::openapi());
+    document["info"] = json!({ "title": "Roadstead API", "version": "1" });
+    document["servers"] = json!([{ "url": base_url }]);
+    document["security"] = json!([{}, { "basic": [] }, { "bearer": [] }]);
+    document["components"]["securitySchemes"] = json!({
+        "basic": { "type": "http", "scheme": "basic" },
+        "bearer": { "type": "http", "scheme": "bearer" },
+    });
+    let problems = json!({ "schema": { "$ref": "#/components/schemas/Problems" } });
+    for (path, item) in document["paths"].as_object_mut().into_iter().flatten() {
+        let tag = if path.starts_with("/admin/") {
+            "admin"
+        } else {
+            "content"
+        };
+        let operation = &mut item["get"];
+        operation["tags"] = json!([tag]);
+        operation["responses"]["200"]["description"] = json!("Success");
+        operation["responses"]["default"] =
+            json!({ "description": "Failure", "content": { "application/json": problems } });
+    }
+    document
+}

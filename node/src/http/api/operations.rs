@@ -1,0 +1,240 @@
+//! The operations of the JSON API, each with its OpenAPI annotation.
+
+use roadstead_proto::{Reference, RepositoryName};
+use serde::Serialize;
+use utoipa::OpenApi;
+
+use super::description::{Paging, Problems};
+use crate::auth::Principal;
+use crate::browse::{
+    Artifact, Batch, Hit, Page, Repository, Scan, Sort, Summary, TagChange, present,
+};
+use crate::error::RegistryError;
+use crate::http::Shared;
+use crate::http::request::Query;
+use crate::http::web::console::{AuditEntry, Cluster, Collection, Console, Queue, Quota, Robot};
+use crate::http::web::{Failure, Web};
+
+#[derive(OpenApi)]
+#[openapi(
+    paths(
+        repositories,
+        repository,
+        tags,
+        artifact,
+        vulnerabilities,
+        history,
+        search,
+        cluster,
+        gc,
+        quotas,
+        webhooks,
+        replication,
+        audit,
+        robots
+    ),
+    components(schemas(Problems))
+)]
+pub(super) struct Operations;
+
+pub(super) struct Call<'a> {
+    pub(super) shared: &'a Shared,
+    pub(super) web: &'a Web,
+    pub(super) principal: Principal,
+    pub(super) query: Query,
+}
+
+impl Call<'_> {
+    pub(super) async fn dispatch(&self, path: &str) -> Result<Vec<u8>, Failure> {
+        match path {
+            "repositories" => json(&repositories(self).await?),
+            "repository" => json(&repository(self).await?),
+            "tags" => json(&tags(self).await?),
+            "artifact" => json(&artifact(self).await?),
+            "vulnerabilities" => json(&vulnerabilities(self).await?),
+            "history" => json(&history(self).await?),
+            "search" => json(&search(self).await?),
+            "admin/cluster" => json(&cluster(self).await?),
+            "admin/gc" => json(&gc(self).await?),
+            "admin/quotas" => json(&quotas(self).await?),
+            "admin/webhooks" => json(&webhooks(self).await?),
+            "admin/replication" => json(&replication(self).await?),
+            "admin/audit" => json(&audit(self).await?),
+            "admin/robots" => json(&robots(self).await?),
+            _ => Err(Failure::NotFound),
+        }
+    }
+
+    fn required(&self, name: &str) -> Result<&str, Failure> {
+        present(self.query.text(name))
+            .ok_or_else(|| Failure::BadRequest(format!("the parameter `{name}` is required")))
+    }
+
+    fn repository(&self) -> Result<RepositoryName, Failure> {
+        Ok(self.required("repository")?.parse()?)
+    }
+
+    fn reference(&self) -> Result<Reference, Failure> {
+        Ok(self
+            .required("reference")?
+            .parse()
+            .map_err(RegistryError::reference)?)
+    }
+
+    fn console(&self) -> Result<Console<'_>, Failure> {
+        Console::open(self.shared, self.web, &self.principal)
+    }
+}
+
+pub(super) fn json(value: &impl Serialize) -> Result<Vec<u8>, Failure> {
+    Ok(serde_json::to_vec(value).map_err(|error| RegistryError::Internal(error.into()))?)
+}
+
+/// Lists repositories.
+#[utoipa::path(get, path = "/repositories", responses((status = OK, body = Page<Repository>)), params(
+    ("q" = Option<String>, Query, description = "Part of the name."),
+    ("sort" = Option<String>, Query, description = "`name`, `pushed`, `size` or `tags`."),
+    ("order" = Option<String>, Query, description = "`asc` or `desc`."),
+    Paging,
+))]
+async fn repositories(call: &Call<'_>) -> Result<Page<Repository>, Failure> {
+    let listing = call.query.paging().listing(Sort::REPOSITORIES)?;
+    Ok(call
+        .web
+        .browser
+        .repositories(&call.principal, listing)
+        .await?)
+}
+
+/// Returns one repository.
+#[utoipa::path(get, path = "/repository", responses((status = OK, body = Repository)), params(
+    ("repository" = String, Query, example = "team/app"),
+))]
+async fn repository(call: &Call<'_>) -> Result<Repository, Failure> {
+    let name = call.repository()?;
+    Ok(call.web.browser.repository(&call.principal, &name).await?)
+}
+
+/// Lists the tags of a repository.
+#[utoipa::path(get, path = "/tags", responses((status = OK, body = Page<Summary>)), params(
+    ("repository" = String, Query, example = "team/app"),
+    ("q" = Option<String>, Query, description = "Part of the tag."),
+    ("sort" = Option<String>, Query, description = "`pushed`, `name`, `size` or `pulled`."),
+    ("order" = Option<String>, Query, description = "`asc` or `desc`."),
+    ("attachments" = Option<bool>, Query, description = "`false` omits cosign's tags."),
+    Paging,
+))]
+async fn tags(call: &Call<'_>) -> Result<Page<Summary>, Failure> {
+    let (name, listing) = (call.repository()?, call.query.paging().listing(Sort::TAGS)?);
+    let with_attachments = call.query.text("attachments") != "false";
+    Ok(call
+        .web
+        .browser
+        .tags(&call.principal, &name, listing, with_attachments)
+        .await?)
+}
+
+/// Returns the details of an image, index, chart or other artifact.
+#[utoipa::path(get, path = "/artifact", responses((status = OK, body = Artifact)), params(
+    ("repository" = String, Query, example = "team/app"),
+    ("reference" = String, Query, description = "A tag or digest.", example = "1.0"),
+))]
+async fn artifact(call: &Call<'_>) -> Result<Artifact, Failure> {
+    let (name, reference) = (call.repository()?, call.reference()?);
+    Ok(call
+        .web
+        .browser
+        .artifact(&call.principal, &name, &reference)
+        .await?)
+}
+
+/// Returns the newest vulnerability report of each scanner.
+#[utoipa::path(get, path = "/vulnerabilities", responses((status = OK, body = Vec<Scan>)), params(
+    ("repository" = String, Query, example = "team/app"),
+    ("reference" = String, Query, description = "A tag or digest.", example = "1.0"),
+))]
+async fn vulnerabilities(call: &Call<'_>) -> Result<Vec<Scan>, Failure> {
+    let (name, reference) = (call.repository()?, call.reference()?);
+    Ok(call
+        .web
+        .browser
+        .scans(&call.principal, &name, &reference)
+        .await?)
+}
+
+/// Lists the changes of a tag, newest first.
+#[utoipa::path(get, path = "/history", responses((status = OK, body = Batch<TagChange>)), params(
+    ("repository" = String, Query, example = "team/app"),
+    ("tag" = String, Query, example = "1.0"),
+    Paging,
+))]
+async fn history(call: &Call<'_>) -> Result<Batch<TagChange>, Failure> {
+    let (name, paging) = (call.repository()?, call.query.paging());
+    let tag = call
+        .required("tag")?
+        .parse()
+        .map_err(RegistryError::TagInvalid)?;
+    Ok(call
+        .web
+        .browser
+        .history(&call.principal, &name, &tag, &paging)
+        .await?)
+}
+
+/// Searches by part of a name or tag, by `name:tag`, or by the start of a digest.
+#[utoipa::path(get, path = "/search", responses((status = OK, body = Page<Hit>)), params(
+    ("q" = String, Query, example = "app"),
+    Paging,
+))]
+async fn search(call: &Call<'_>) -> Result<Page<Hit>, Failure> {
+    let listing = call.query.paging().listing(Sort::SEARCH)?;
+    Ok(call.web.browser.search(&call.principal, listing).await?)
+}
+
+/// Returns the members, the leader and their lag.
+#[utoipa::path(get, path = "/admin/cluster", responses((status = OK, body = Cluster)))]
+async fn cluster(call: &Call<'_>) -> Result<Cluster, Failure> {
+    call.console()?.cluster().await
+}
+
+/// Returns the state of garbage collection.
+#[utoipa::path(get, path = "/admin/gc", responses((status = OK, body = Collection)))]
+async fn gc(call: &Call<'_>) -> Result<Collection, Failure> {
+    call.console()?.collection().await
+}
+
+/// Returns storage usage and quotas.
+#[utoipa::path(get, path = "/admin/quotas", responses((status = OK, body = Vec<Quota>)))]
+async fn quotas(call: &Call<'_>) -> Result<Vec<Quota>, Failure> {
+    call.console()?.quotas().await
+}
+
+/// Returns the backlog of each webhook endpoint.
+#[utoipa::path(get, path = "/admin/webhooks", responses((status = OK, body = Vec<Queue>)))]
+async fn webhooks(call: &Call<'_>) -> Result<Vec<Queue>, Failure> {
+    call.console()?.webhooks().await
+}
+
+/// Returns the backlog of each replication rule.
+#[utoipa::path(get, path = "/admin/replication", responses((status = OK, body = Vec<Queue>)))]
+async fn replication(call: &Call<'_>) -> Result<Vec<Queue>, Failure> {
+    call.console()?.replication().await
+}
+
+/// Searches the audit log, newest first.
+#[utoipa::path(get, path = "/admin/audit", responses((status = OK, body = Batch<AuditEntry>)), params(
+    ("repository" = Option<String>, Query, description = "A name or pattern."),
+    ("user" = Option<String>, Query),
+    Paging,
+))]
+async fn audit(call: &Call<'_>) -> Result<Batch<AuditEntry>, Failure> {
+    call.console()?.audit(&call.query).await
+}
+
+/// Lists robot accounts.
+#[utoipa::path(get, path = "/admin/robots", responses((status = OK, body = Batch<Robot>)), params(
+    Paging,
+))]
+async fn robots(call: &Call<'_>) -> Result<Batch<Robot>, Failure> {
+    call.console()?.robots(&call.query.paging()).await
+}

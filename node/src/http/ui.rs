@@ -1,0 +1,159 @@
+//! The web UI at `/ui/`. Templates are in `node/templates`, static files in `node/assets`.
+//!
+//! Every page passes through [`serve`], which identifies the client, checks the CSRF token of any
+//! POST before routing it, and adds the security headers.
+
+mod admin;
+mod artifact;
+mod assets;
+mod confirm;
+mod delete;
+mod format;
+mod layout;
+mod lists;
+mod visit;
+
+use actix_web::dev::Payload;
+use actix_web::http::StatusCode;
+use actix_web::http::header::{self, HeaderName, HeaderValue};
+use actix_web::{HttpRequest, HttpResponse, ResponseError};
+use askama::Template;
+use roadstead_proto::{Reference, RepositoryName};
+
+use self::layout::Layout;
+use self::visit::Visit;
+use super::web::{Failure, Web};
+use super::{Shared, guard, session};
+use crate::auth::Requirement;
+use crate::error::RegistryError;
+
+const SECURITY_HEADERS: [(HeaderName, &str); 5] = [
+    (
+        header::CONTENT_SECURITY_POLICY,
+        "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; \
+         form-action 'self'; base-uri 'none'; frame-ancestors 'none'",
+    ),
+    (header::X_CONTENT_TYPE_OPTIONS, "nosniff"),
+    (header::X_FRAME_OPTIONS, "DENY"),
+    (header::REFERRER_POLICY, "same-origin"),
+    (header::CACHE_CONTROL, "no-store"),
+];
+
+/// `path` is what follows `/ui`.
+pub(super) async fn serve(
+    shared: &Shared,
+    request: &HttpRequest,
+    payload: &mut Payload,
+    path: &str,
+) -> Result<HttpResponse, RegistryError> {
+    let web = Web::of(shared, request)?;
+    let mut visit = Visit::new(shared, web, request, path.strip_prefix('/').unwrap_or(path));
+    let mut response = if path.is_empty() {
+        visit.redirect("")
+    } else if let Some(asset) = assets::get(request, visit.path) {
+        asset
+    } else {
+        let result = match visit.admit(payload).await {
+            Ok(()) => visit.context().scope(Box::pin(dispatch(&visit))).await,
+            Err(failure) => Err(failure),
+        };
+        let mut response = result.unwrap_or_else(|failure| error_page(&visit, failure));
+        session::set_cookies(request, &mut response);
+        response
+    };
+    for (name, value) in SECURITY_HEADERS {
+        if !response.headers().contains_key(&name) {
+            response
+                .headers_mut()
+                .insert(name, HeaderValue::from_static(value));
+        }
+    }
+    Ok(response)
+}
+
+async fn dispatch(visit: &Visit<'_>) -> Result<HttpResponse, Failure> {
+    match visit.path.split_once('/').unwrap_or((visit.path, "")) {
+        ("admin", page) => admin::serve(visit, page).await,
+        ("delete", target) => match parse_target(target)? {
+            (name, None) => delete::repository(visit, name).await,
+            (name, Some(tag @ Reference::Tag(_))) => delete::tag(visit, &name, &tag).await,
+            (_, Some(Reference::Digest(_))) => Err(Failure::NotFound),
+        },
+        _ if visit.is_post() => Err(Failure::NotFound),
+        ("", "") => lists::repositories(visit).await,
+        ("search", "") => lists::search(visit).await,
+        ("r", target) => match parse_target(target)? {
+            (name, None) => lists::tags(visit, &name).await,
+            (name, Some(reference)) => artifact::show(visit, &name, &reference).await,
+        },
+        _ => Err(Failure::NotFound),
+    }
+}
+
+/// Parses `name`, `name:tag` or `name@digest`.
+fn parse_target(target: &str) -> Result<(RepositoryName, Option<Reference>), RegistryError> {
+    Ok(match target.split_once([':', '@']) {
+        Some((name, reference)) => (
+            name.parse()?,
+            Some(reference.parse().map_err(RegistryError::reference)?),
+        ),
+        None => (target.trim_end_matches('/').parse()?, None),
+    })
+}
+
+fn render(page: &impl Template) -> Result<HttpResponse, Failure> {
+    let html = page
+        .render()
+        .map_err(|error| RegistryError::internal(error.to_string()))?;
+    Ok(HttpResponse::Ok()
+        .insert_header(header::ContentType::html())
+        .body(html))
+}
+
+fn with_status(status: StatusCode, mut response: HttpResponse) -> HttpResponse {
+    *response.status_mut() = status;
+    response
+}
+
+#[derive(Template)]
+#[template(path = "error.html")]
+struct ErrorPage {
+    layout: Layout,
+    message: String,
+}
+
+fn error_page(visit: &Visit<'_>, failure: Failure) -> HttpResponse {
+    let Visit {
+        shared, request, ..
+    } = *visit;
+    let status = failure.status();
+    let mut message = format::sentence(&failure.to_string());
+    // The registry API's responses log the failure and set headers such as `Retry-After`.
+    let mut response = match failure {
+        Failure::SignIn if session::can_sign_in(shared) => {
+            let login = session::login_url(shared, request);
+            return HttpResponse::SeeOther()
+                .insert_header((header::LOCATION, login))
+                .finish();
+        }
+        Failure::SignIn => {
+            message += " This registry has no sign-in method for browsers.";
+            HttpResponse::new(status)
+        }
+        Failure::Registry(RegistryError::NameUnknown(name)) => {
+            message =
+                format!("The repository {name} does not exist, or you do not have access to it.");
+            HttpResponse::new(status)
+        }
+        Failure::Registry(error) => error.error_response(),
+        Failure::Auth(error) => guard::respond(shared, request, &Requirement::Login, error)
+            .unwrap_or_else(|error| error.error_response()),
+        _ => HttpResponse::new(status),
+    };
+    let layout = visit.layout(status.canonical_reason().unwrap_or("Error"));
+    let html = HeaderValue::from_static("text/html; charset=utf-8");
+    response.headers_mut().insert(header::CONTENT_TYPE, html);
+    response
+        .set_body(ErrorPage { layout, message }.render().unwrap_or_default())
+        .map_into_boxed_body()
+}

@@ -1,0 +1,93 @@
+//! The administration pages.
+
+mod robots;
+
+use actix_web::HttpResponse;
+use askama::Template;
+
+use super::format::{DigestText, Number};
+use super::{Failure, Layout, Visit, render};
+use crate::browse::Batch;
+use crate::http::web::console::{AuditEntry, Cluster, Collection, Console, Queue, Quota};
+
+#[derive(Template)]
+#[template(path = "admin/cluster.html")]
+struct ClusterPage {
+    layout: Layout,
+    cluster: Cluster,
+}
+
+#[derive(Template)]
+#[template(path = "admin/storage.html")]
+struct StoragePage {
+    layout: Layout,
+    gc: Collection,
+    quotas: Vec<Quota>,
+}
+
+#[derive(Template)]
+#[template(path = "admin/delivery.html")]
+struct DeliveryPage {
+    layout: Layout,
+    /// A title, the configuration key and the queues.
+    sections: [(&'static str, &'static str, Vec<Queue>); 2],
+}
+
+#[derive(Template)]
+#[template(path = "admin/audit.html")]
+struct AuditPage {
+    layout: Layout,
+    entries: Batch<AuditEntry>,
+}
+
+pub(super) async fn serve(visit: &Visit<'_>, path: &str) -> Result<HttpResponse, Failure> {
+    let console = Console::open(visit.shared, visit.web, visit.principal()?)?;
+    let segments: Vec<_> = path.splitn(3, '/').collect();
+    match (segments.as_slice(), visit.is_post()) {
+        ([""], false) => render(&ClusterPage {
+            layout: visit.layout("Cluster"),
+            cluster: console.cluster().await?,
+        }),
+        (["storage"], false) => render(&StoragePage {
+            layout: visit.layout("Storage"),
+            gc: console.collection().await?,
+            quotas: console.quotas().await?,
+        }),
+        (["storage"], true) => {
+            let action = visit.field("action");
+            console.control_collection(action).await?;
+            Ok(visit.redirect(if action == "run" {
+                "admin/storage?started=true"
+            } else {
+                "admin/storage"
+            }))
+        }
+        (["delivery"], false) => render(&DeliveryPage {
+            layout: visit.layout("Delivery"),
+            sections: [
+                ("Webhooks", "notifications", console.webhooks().await?),
+                ("Replication", "replication", console.replication().await?),
+            ],
+        }),
+        (["audit"], false) => render(&AuditPage {
+            layout: visit.layout("Audit log"),
+            entries: console.audit(&visit.query).await?,
+        }),
+        (["robots"], false) => robots::list(visit, &console, None).await,
+        (["robots"], true) => robots::create(visit, &console).await,
+        (["robots", name, "rotate"], _) => robots::rotate(visit, &console, name).await,
+        (["robots", name, "revoke"], _) => robots::revoke(visit, &console, name).await,
+        _ => Err(Failure::NotFound),
+    }
+}
+
+impl Quota {
+    /// The color of the usage bar.
+    fn tone(&self) -> &'static str {
+        match self.size.zip(self.limit) {
+            Some((size, limit)) if size >= limit => "bad",
+            Some((size, limit)) if size >= limit - limit / 5 => "warn",
+            _ => "info",
+        }
+    }
+}

@@ -1,0 +1,138 @@
+//! The page of an image, index, chart or other artifact.
+
+use actix_web::HttpResponse;
+use askama::Template;
+use roadstead_proto::{Reference, RepositoryName};
+
+use super::format::{DigestText, Number};
+use super::{Failure, Layout, Visit, render};
+use crate::browse::{Artifact, Batch, Child, Kind, Layer, Pair, Scan, TagChange};
+use crate::error::RegistryError;
+
+#[derive(Template)]
+#[template(path = "artifact.html")]
+struct ArtifactPage<'a> {
+    layout: Layout,
+    name: &'a str,
+    tab: &'a str,
+    artifact: Artifact,
+    scans: Vec<Scan>,
+    history: Batch<TagChange>,
+    manifest: Option<String>,
+}
+
+pub(super) async fn show(
+    visit: &Visit<'_>,
+    name: &RepositoryName,
+    reference: &Reference,
+) -> Result<HttpResponse, Failure> {
+    let (browser, principal) = (&visit.web.browser, visit.principal()?);
+    let mut page = ArtifactPage {
+        layout: visit.layout(visit.path.strip_prefix("r/").unwrap_or_default()),
+        name: name.as_str(),
+        tab: visit.query.get("tab").unwrap_or("overview"),
+        artifact: browser.artifact(principal, name, reference).await?,
+        scans: Vec::new(),
+        history: Batch {
+            items: Vec::new(),
+            next: None,
+        },
+        manifest: None,
+    };
+    // The tag may move while the page is assembled.
+    let digest = page
+        .artifact
+        .summary
+        .digest
+        .parse()
+        .map_err(RegistryError::reference)?;
+    match (page.tab, reference) {
+        ("overview" | "vulnerabilities", _) => {
+            page.scans = browser.scans(principal, name, &digest).await?
+        }
+        ("manifest", _) => page.manifest = browser.source(principal, name, &digest).await?,
+        ("history", Reference::Tag(tag)) => {
+            page.history = browser
+                .history(principal, name, tag, &visit.query.paging())
+                .await?
+        }
+        _ => return Err(Failure::NotFound),
+    }
+    render(&page)
+}
+
+impl ArtifactPage<'_> {
+    /// Each tab's ID, its label and whether it is the current one.
+    fn tabs(&self) -> Vec<(&'static str, &'static str, bool)> {
+        let summary = &self.artifact.summary;
+        let tabs = [
+            ("overview", "Overview", true),
+            (
+                "vulnerabilities",
+                "Vulnerabilities",
+                summary.kind.is_image() || !self.scans.is_empty(),
+            ),
+            ("history", "History", summary.tag.is_some()),
+            ("manifest", "Manifest", true),
+        ];
+        let shown = tabs.into_iter().filter(|(_, _, applies)| *applies);
+        shown
+            .map(|(id, label, _)| (id, label, id == self.tab))
+            .collect()
+    }
+
+    fn sections(&self) -> [(&'static str, &[Pair]); 4] {
+        let artifact = &self.artifact;
+        let title = if artifact.summary.kind == Kind::Chart {
+            "Chart"
+        } else {
+            "Configuration"
+        };
+        [
+            (title, artifact.config.as_slice()),
+            ("Environment", artifact.environment.as_slice()),
+            ("Labels", artifact.labels.as_slice()),
+            ("Annotations", artifact.annotations.as_slice()),
+        ]
+    }
+}
+
+impl Artifact {
+    fn description(&self) -> Option<&str> {
+        let mut pairs = self.annotations.iter().chain(&self.labels);
+        Some(
+            &pairs
+                .find(|it| it.name == "org.opencontainers.image.description")?
+                .value,
+        )
+    }
+
+    fn largest_layer(&self) -> u64 {
+        self.layers.iter().map(|layer| layer.size).fold(1, u64::max)
+    }
+}
+
+impl Child {
+    fn label(&self) -> &str {
+        self.platform.as_deref().unwrap_or(&self.media_type)
+    }
+}
+
+impl Layer {
+    /// The Dockerfile keyword, if there is one, and the rest of the layer's label.
+    fn instruction(&self) -> (&str, &str) {
+        let Some(text) = &self.created_by else {
+            return (
+                "",
+                self.title
+                    .as_deref()
+                    .or(self.media_type.as_deref())
+                    .unwrap_or("(no instruction)"),
+            );
+        };
+        let keyword = text
+            .find(' ')
+            .filter(|end| text[..*end].bytes().all(|b| b.is_ascii_uppercase()));
+        text.split_at(keyword.unwrap_or(0))
+    }
+}

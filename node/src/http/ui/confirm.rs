@@ -1,0 +1,45 @@
+//! The confirmation that precedes a destructive action.
+
+use actix_web::HttpResponse;
+use actix_web::http::StatusCode;
+use askama::Template;
+
+use super::{Failure, Layout, Visit, render, with_status};
+
+pub(super) struct Question<'a> {
+    pub(super) action: &'a str,
+    pub(super) subject: &'a str,
+    pub(super) consequence: &'a str,
+    /// Whether the user must type the subject.
+    pub(super) is_typed: bool,
+    /// Where Cancel leads, relative to the UI's root.
+    pub(super) back: &'a str,
+}
+
+#[derive(Template)]
+#[template(path = "confirm.html")]
+struct ConfirmPage<'a> {
+    layout: Layout,
+    question: &'a Question<'a>,
+    is_mismatch: bool,
+}
+
+impl Question<'_> {
+    pub(super) fn is_confirmed(&self, visit: &Visit<'_>) -> bool {
+        visit.form.get("confirm").map(str::trim) == Some(self.subject)
+    }
+
+    pub(super) fn ask(&self, visit: &Visit<'_>) -> Result<HttpResponse, Failure> {
+        let is_mismatch = visit.is_post();
+        let page = render(&ConfirmPage {
+            layout: visit.layout(self.action),
+            question: self,
+            is_mismatch,
+        })?;
+        Ok(if is_mismatch {
+            with_status(StatusCode::BAD_REQUEST, page)
+        } else {
+            page
+        })
+    }
+}

@@ -1,0 +1,132 @@
+//! The values and links that every page needs.
+
+use url::form_urlencoded::Serializer;
+use url::{Position, Url};
+
+use super::Visit;
+use crate::auth::Principal;
+use crate::browse::{Kind, Listing, Summary};
+use crate::http::request::Query;
+use crate::http::session;
+
+/// The parameters that links to the same page keep. A cursor is never kept.
+const KEPT: [&str; 8] = [
+    "q",
+    "sort",
+    "order",
+    "limit",
+    "attachments",
+    "tab",
+    "repository",
+    "user",
+];
+
+pub(super) struct Layout {
+    pub(super) title: String,
+    /// The absolute paths of the UI and the API, each with a trailing slash.
+    pub(super) root: String,
+    pub(super) api: String,
+    /// This page, relative to `root`.
+    pub(super) path: String,
+    /// The registry's host and port, as registry clients write it.
+    pub(super) host: String,
+    pub(super) csrf: String,
+    pub(super) user: Option<String>,
+    /// Where an anonymous client can sign in.
+    pub(super) login: Option<String>,
+    pub(super) is_signed_in: bool,
+    pub(super) is_admin: bool,
+    pub(super) may_browse: bool,
+    query: Query,
+}
+
+impl Visit<'_> {
+    pub(super) fn layout(&self, title: &str) -> Layout {
+        let Self {
+            shared, request, ..
+        } = *self;
+        let url = Url::parse(&shared.locations.external(request, ""));
+        let host = url.as_ref().map_or("localhost", |url| {
+            &url[Position::BeforeHost..Position::AfterPort]
+        });
+        let offers_login =
+            self.user().is_none() && self.path != "login" && session::can_sign_in(shared);
+        Layout {
+            title: title.to_owned(),
+            root: shared.locations.path("ui/"),
+            api: shared.locations.path("api/v1/"),
+            path: self.path.to_owned(),
+            host: host.to_owned(),
+            csrf: session::csrf_token(shared, request),
+            user: self.user().map(str::to_owned),
+            login: offers_login.then(|| session::login_url(shared, request)),
+            is_signed_in: session::is_signed_in(request),
+            is_admin: self.principal.as_ref().is_some_and(Principal::is_admin),
+            may_browse: self.principal.is_some(),
+            query: Query::of(request),
+        }
+    }
+}
+
+impl Layout {
+    pub(super) fn parameter(&self, name: &str) -> &str {
+        self.query.text(name)
+    }
+
+    /// This page with one parameter changed.
+    pub(super) fn link(&self, name: &str, value: &str) -> String {
+        self.link_with(&[(name, value)])
+    }
+
+    /// This page sorted by a column, or reversed if it already is.
+    pub(super) fn sort_link(&self, listing: &Listing, column: &str) -> String {
+        let order = match listing.direction(column) {
+            None => "",
+            Some(_) if listing.is_descending => "asc",
+            Some(_) => "desc",
+        };
+        self.link_with(&[("sort", column), ("order", order)])
+    }
+
+    fn link_with(&self, changes: &[(&str, &str)]) -> String {
+        let kept = KEPT
+            .into_iter()
+            .filter(|name| changes.iter().all(|it| it.0 != *name));
+        let pairs = kept
+            .map(|name| (name, self.parameter(name)))
+            .chain(changes.iter().copied());
+        Serializer::for_suffix("?".to_owned(), 1)
+            .extend_pairs(pairs.filter(|(_, value)| !value.is_empty()))
+            .finish()
+    }
+
+    /// Uses only validated names, tags and digests, so it is safe to paste into a shell.
+    pub(super) fn pull_command(&self, repository: &str, summary: &Summary) -> String {
+        let name = format!("{}/{repository}", self.host);
+        let reference = match &summary.tag {
+            // Helm stores the `+` of a version as `_`.
+            Some(tag) if summary.kind == Kind::Chart => {
+                format!(" --version {}", tag.replace('_', "+"))
+            }
+            Some(tag) => format!(":{tag}"),
+            None => format!("@{}", summary.digest),
+        };
+        match summary.kind {
+            Kind::Image | Kind::Index => format!("docker pull {name}{reference}"),
+            Kind::Chart => format!("helm pull oci://{name}{reference}"),
+            _ => format!("oras pull {name}{reference}"),
+        }
+    }
+}
+
+impl Listing {
+    /// The `aria-sort` value of a column.
+    pub(super) fn direction(&self, column: &str) -> Option<&'static str> {
+        let direction = if self.is_descending {
+            "descending"
+        } else {
+            "ascending"
+        };
+        (self.sort.as_str() == column).then_some(direction)
+    }
+}

@@ -1,0 +1,91 @@
+//! The repository list, the tag list and search results.
+
+use actix_web::HttpResponse;
+use askama::Template;
+use roadstead_proto::RepositoryName;
+
+use super::format::{DigestText, Number};
+use super::{Failure, Layout, Visit, delete, render};
+use crate::browse::limits::COMPUTED_SORT_MAX;
+use crate::browse::{Hit, Listing, Page, Repository, Sort, Summary};
+use crate::config::Action;
+
+#[derive(Template)]
+#[template(path = "repositories.html")]
+struct Repositories {
+    layout: Layout,
+    listing: Listing,
+    page: Page<Repository>,
+}
+
+pub(super) async fn repositories(visit: &Visit<'_>) -> Result<HttpResponse, Failure> {
+    let listing = visit.query.paging().listing(Sort::REPOSITORIES)?;
+    let page = visit
+        .web
+        .browser
+        .repositories(visit.principal()?, listing.clone())
+        .await?;
+    render(&Repositories {
+        layout: visit.layout("Repositories"),
+        listing,
+        page,
+    })
+}
+
+#[derive(Template)]
+#[template(path = "tags.html")]
+struct Tags {
+    layout: Layout,
+    listing: Listing,
+    repository: Repository,
+    page: Page<Summary>,
+    has_all_sorts: bool,
+    may_delete_tags: bool,
+    may_delete_repository: bool,
+}
+
+pub(super) async fn tags(
+    visit: &Visit<'_>,
+    name: &RepositoryName,
+) -> Result<HttpResponse, Failure> {
+    let (browser, principal) = (&visit.web.browser, visit.principal()?);
+    let listing = visit.query.paging().listing(Sort::TAGS)?;
+    let with_attachments = visit.query.text("attachments") == "true";
+    let page = browser
+        .tags(principal, name, listing.clone(), with_attachments)
+        .await?;
+    render(&Tags {
+        layout: visit.layout(name.as_str()),
+        repository: browser.repository(principal, name).await?,
+        has_all_sorts: page.total <= COMPUTED_SORT_MAX,
+        may_delete_tags: delete::authorize(visit, Action::Delete, name).is_ok(),
+        may_delete_repository: delete::authorize(visit, Action::Admin, name).is_ok(),
+        listing,
+        page,
+    })
+}
+
+#[derive(Template)]
+#[template(path = "search.html")]
+struct Search {
+    layout: Layout,
+    page: Page<Hit>,
+}
+
+pub(super) async fn search(visit: &Visit<'_>) -> Result<HttpResponse, Failure> {
+    let layout = visit.layout("Search");
+    let mut listing = visit.query.paging().listing(Sort::SEARCH)?;
+    // People paste whole image references.
+    if let Some((_, reference)) = listing.text.split_once(&format!("{}/", layout.host)) {
+        listing.text = reference.to_owned();
+    }
+    if listing.text.is_empty() {
+        return Ok(visit.redirect(""));
+    }
+    let page = visit
+        .web
+        .browser
+        .search(visit.principal()?, listing)
+        .await?;
+    render(&Search { layout, page })
+}

@@ -1,0 +1,100 @@
+//! One request for a page.
+
+use std::sync::Arc;
+
+use actix_web::dev::Payload;
+use actix_web::http::header::LOCATION;
+use actix_web::http::{Method, StatusCode};
+use actix_web::{HttpRequest, HttpResponse};
+use roadstead_cluster::RequestContext;
+use url::{Position, Url};
+
+use crate::audit::field;
+use crate::auth::{AuthError, Principal};
+use crate::http::request::Query;
+use crate::http::web::{Failure, Web};
+use crate::http::{Shared, session};
+
+pub(super) struct Visit<'a> {
+    pub(super) shared: &'a Shared,
+    pub(super) web: &'a Web,
+    pub(super) request: &'a HttpRequest,
+    /// Relative to the UI's root.
+    pub(super) path: &'a str,
+    /// `None` if the client must sign in to see anything.
+    pub(super) principal: Option<Principal>,
+    pub(super) query: Query,
+    /// The fields of a POST that passed the CSRF check.
+    pub(super) form: Query,
+}
+
+impl<'a> Visit<'a> {
+    pub(super) fn new(
+        shared: &'a Shared,
+        web: &'a Web,
+        request: &'a HttpRequest,
+        path: &'a str,
+    ) -> Self {
+        Self {
+            shared,
+            web,
+            request,
+            path,
+            principal: None,
+            query: Query::of(request),
+            form: Query::parse(&[]),
+        }
+    }
+
+    /// Identifies the client and reads its form.
+    pub(super) async fn admit(&mut self, payload: &mut Payload) -> Result<(), Failure> {
+        self.principal = match session::identify(self.shared, self.request).await {
+            Err(AuthError::Required) => None,
+            identified => Some(identified?),
+        };
+        if self.is_post() {
+            let form = session::read_form(self.shared, self.request, payload).await;
+            self.form = form.map_err(|error| match error.status() {
+                StatusCode::FORBIDDEN => Failure::Forbidden(error.to_string()),
+                _ => Failure::BadRequest(error.to_string()),
+            })?;
+        }
+        Ok(())
+    }
+
+    /// The request's context, completed with the user for the audit log.
+    pub(super) fn context(&self) -> RequestContext {
+        let mut context = RequestContext::current();
+        if let (Some(caller), Some(user)) = (&mut context.caller, self.user()) {
+            Arc::make_mut(caller).user = field(user);
+        }
+        context
+    }
+
+    pub(super) fn principal(&self) -> Result<&Principal, Failure> {
+        self.principal.as_ref().ok_or(Failure::SignIn)
+    }
+
+    pub(super) fn user(&self) -> Option<&str> {
+        self.principal.as_ref()?.name()
+    }
+
+    pub(super) fn is_post(&self) -> bool {
+        self.request.method() == Method::POST
+    }
+
+    pub(super) fn field(&self, name: &str) -> &str {
+        self.form.text(name)
+    }
+
+    /// Redirects to a path relative to the UI's root. Untrusted text cannot lead outside it.
+    pub(super) fn redirect(&self, path: &str) -> HttpResponse {
+        // Resolves dot segments and escapes as a browser would.
+        let url = Url::parse(&format!("http://localhost/{path}"));
+        let path = url.as_ref().map_or("/", |url| &url[Position::BeforePath..]);
+        let location = self.shared.locations.path(&format!("ui{path}"));
+        HttpResponse::SeeOther()
+            .insert_header((LOCATION, location))
+            .finish()
+    }
+}

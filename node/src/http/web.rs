@@ -1,0 +1,57 @@
+//! What the web UI and the JSON API share.
+
+pub(super) mod console;
+mod failure;
+
+use std::sync::Arc;
+
+use actix_web::HttpRequest;
+use roadstead_cluster::Metadata;
+use tonic::service::Routes;
+
+pub(super) use self::failure::Failure;
+use super::Shared;
+use super::request::Query;
+use crate::browse::{Browser, Parameters, present};
+use crate::error::RegistryError;
+use crate::registry::limits::QUOTED_PATH_MAX;
+
+#[derive(Debug)]
+pub(crate) struct Web {
+    pub(crate) metadata: Metadata,
+    pub(crate) browser: Arc<Browser>,
+    /// The gRPC admin services, which are called in process.
+    pub(crate) admin: Routes,
+}
+
+impl Web {
+    /// Fails if `ui.enabled` is false.
+    pub(super) fn of<'a>(
+        shared: &'a Shared,
+        request: &HttpRequest,
+    ) -> Result<&'a Self, RegistryError> {
+        let path = || request.path().chars().take(QUOTED_PATH_MAX).collect();
+        shared
+            .web
+            .as_ref()
+            .ok_or_else(|| RegistryError::PathUnknown(path()))
+    }
+}
+
+impl Query {
+    /// The value of a parameter; empty if it is absent.
+    pub(super) fn text(&self, name: &str) -> &str {
+        self.get(name).unwrap_or_default().trim()
+    }
+
+    pub(super) fn paging(&self) -> Parameters<'_> {
+        Parameters {
+            text: self.text("q"),
+            sort: self.text("sort"),
+            order: self.text("order"),
+            cursor: self.text("cursor"),
+            // Zero is out of range, so text that is not a number gets the same error.
+            limit: present(self.text("limit")).map(|text| text.parse().unwrap_or(0)),
+        }
+    }
+}

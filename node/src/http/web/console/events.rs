@@ -1,0 +1,102 @@
+//! The event log's consumers: webhooks, replication and the audit log.
+
+use roadstead_proto::rpc::events::events_client::EventsClient;
+use roadstead_proto::rpc::events::{ListAuditEntriesRequest, ListEndpointsRequest};
+use serde::Serialize;
+use utoipa::ToSchema;
+
+use super::{Console, Failure};
+use crate::browse::{Batch, present};
+use crate::http::limits::AUDIT_WINDOWS_MAX;
+use crate::http::request::Query;
+
+/// A webhook endpoint or a replication rule.
+#[derive(Debug, Serialize, ToSchema)]
+pub(crate) struct Queue {
+    pub(crate) name: String,
+    /// The direction and URL of a replication rule.
+    pub(crate) remote: Option<String>,
+    pub(crate) is_configured: bool,
+    /// Events that have not been processed.
+    pub(crate) backlog: u64,
+    pub(crate) lag_ms: u64,
+    /// Webhook events that were lost because the log was full.
+    pub(crate) dropped: u64,
+    pub(crate) error: Option<String>,
+}
+
+/// Fields that do not apply to the action are empty.
+#[derive(Debug, Serialize, ToSchema)]
+pub(crate) struct AuditEntry {
+    pub(crate) at_unix_ms: u64,
+    pub(crate) action: String,
+    pub(crate) repository: String,
+    pub(crate) tag: String,
+    pub(crate) digest: String,
+    pub(crate) detail: String,
+    pub(crate) error: String,
+    pub(crate) user: String,
+    pub(crate) address: String,
+    pub(crate) user_agent: String,
+}
+
+impl Console<'_> {
+    pub(crate) async fn webhooks(&self) -> Result<Vec<Queue>, Failure> {
+        let mut client = EventsClient::new(self.web.admin.clone());
+        let response = client
+            .list_endpoints(ListEndpointsRequest {})
+            .await?
+            .into_inner();
+        let queues = response.endpoints.into_iter().map(|endpoint| Queue {
+            name: endpoint.name,
+            remote: None,
+            is_configured: endpoint.is_configured,
+            backlog: endpoint.backlog,
+            lag_ms: endpoint.oldest_age_ms,
+            dropped: endpoint.dropped,
+            error: present(endpoint.last_error),
+        });
+        Ok(queues.collect())
+    }
+
+    pub(crate) async fn replication(&self) -> Result<Vec<Queue>, Failure> {
+        Ok(Vec::new())
+    }
+
+    pub(in crate::http) async fn audit(&self, query: &Query) -> Result<Batch<AuditEntry>, Failure> {
+        let mut client = EventsClient::new(self.web.admin.clone());
+        let (mut before, limit) = (query.paging().sequence()?, query.paging().limit()?);
+        let mut items = Vec::new();
+        for _ in 0..AUDIT_WINDOWS_MAX {
+            let request = ListAuditEntriesRequest {
+                repository: query.text("repository").to_owned(),
+                user: query.text("user").to_owned(),
+                before,
+                limit: (limit - items.len()) as u32,
+                ..ListAuditEntriesRequest::default()
+            };
+            let page = client.list_audit_entries(request).await?.into_inner();
+            items.extend(page.entries.into_iter().map(|entry| AuditEntry {
+                at_unix_ms: entry.at_unix_ms,
+                action: entry.action,
+                repository: entry.repository,
+                tag: entry.tag,
+                digest: entry.digest,
+                detail: entry.detail,
+                error: entry.error,
+                user: entry.user,
+                address: entry.address,
+                user_agent: entry.user_agent,
+            }));
+            before = page.next;
+            if before.is_none() || items.len() >= limit {
+                break;
+            }
+            tokio::task::yield_now().await;
+        }
+        Ok(Batch {
+            items,
+            next: before.map(|it| it.to_string()),
+        })
+    }
+}

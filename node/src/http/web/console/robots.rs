@@ -1,0 +1,88 @@
+//! Robot accounts.
+
+use roadstead_proto::rpc::admin::robots_client::RobotsClient;
+use roadstead_proto::rpc::admin::{
+    CreateRobotRequest, ListRobotsRequest, RevokeRobotRequest, RobotCredential, RobotGrant,
+    RotateRobotRequest,
+};
+use serde::Serialize;
+use tonic::service::Routes;
+use utoipa::ToSchema;
+
+use super::{Console, Failure, audited};
+use crate::browse::{Batch, Parameters, present};
+
+#[derive(Debug, Serialize, ToSchema)]
+pub(crate) struct Robot {
+    pub(crate) name: String,
+    pub(crate) description: String,
+    /// Such as `team/**:pull,push`.
+    pub(crate) grants: Vec<String>,
+    pub(crate) expires_at_unix_ms: Option<u64>,
+    pub(crate) is_expired: bool,
+}
+
+impl Console<'_> {
+    fn accounts(&self) -> RobotsClient<Routes> {
+        RobotsClient::new(self.web.admin.clone())
+    }
+
+    pub(crate) async fn robots(
+        &self,
+        parameters: &Parameters<'_>,
+    ) -> Result<Batch<Robot>, Failure> {
+        let request = ListRobotsRequest {
+            last: parameters.cursor.to_owned(),
+            limit: parameters.limit()? as u32,
+        };
+        let page = self.accounts().list_robots(request).await?.into_inner();
+        let next = page
+            .robots
+            .last()
+            .filter(|_| page.has_more)
+            .map(|it| it.name.clone());
+        let grant = |it: &RobotGrant| format!("{}:{}", it.repository, it.actions.join(","));
+        let items = page.robots.into_iter().map(|robot| Robot {
+            name: robot.name,
+            description: robot.description,
+            grants: robot.grants.iter().map(grant).collect(),
+            expires_at_unix_ms: present(robot.expires_at_unix_ms),
+            is_expired: robot.is_expired,
+        });
+        Ok(Batch {
+            items: items.collect(),
+            next,
+        })
+    }
+
+    pub(crate) async fn create_robot(
+        &self,
+        request: CreateRobotRequest,
+    ) -> Result<RobotCredential, Failure> {
+        Ok(self
+            .accounts()
+            .create_robot(audited(request))
+            .await?
+            .into_inner())
+    }
+
+    pub(crate) async fn rotate_robot(&self, name: &str) -> Result<RobotCredential, Failure> {
+        let request = RotateRobotRequest {
+            name: name.to_owned(),
+            lifetime_ms: None,
+        };
+        Ok(self
+            .accounts()
+            .rotate_robot(audited(request))
+            .await?
+            .into_inner())
+    }
+
+    pub(crate) async fn revoke_robot(&self, name: &str) -> Result<(), Failure> {
+        let request = RevokeRobotRequest {
+            name: name.to_owned(),
+        };
+        self.accounts().revoke_robot(audited(request)).await?;
+        Ok(())
+    }
+}

@@ -1,0 +1,109 @@
+//! Garbage collection and quotas.
+
+use roadstead_cluster::usage;
+use roadstead_proto::rpc::admin::administration_client::AdministrationClient;
+use roadstead_proto::rpc::admin::{
+    GetCollectionStatusRequest, PauseCollectionRequest, ResumeCollectionRequest,
+    RunCollectionRequest,
+};
+use serde::Serialize;
+use utoipa::ToSchema;
+
+use super::{Console, Failure, audited};
+use crate::browse::present;
+
+/// Garbage collection. `phase`, `freed_bytes` and the sweep are those of the responding node.
+#[derive(Debug, Serialize, ToSchema)]
+pub(crate) struct Collection {
+    /// Whether the responding node is the leader, which collects garbage.
+    pub(crate) is_leader: bool,
+    pub(crate) is_paused: bool,
+    pub(crate) is_read_only: bool,
+    /// Why a safety check has suspended collection.
+    pub(crate) alarm: Option<String>,
+    pub(crate) phase: String,
+    pub(crate) unreferenced_blobs: u64,
+    pub(crate) untagged_manifests: u64,
+    pub(crate) pending_objects: u64,
+    /// A count that equals this limit is a lower bound.
+    pub(crate) counted_up_to: u64,
+    pub(crate) freed_bytes: u64,
+    pub(crate) swept_at_unix_ms: Option<u64>,
+}
+
+#[derive(Debug, Serialize, ToSchema)]
+pub(crate) struct Quota {
+    /// Empty for the whole registry, which is listed even without a limit.
+    pub(crate) prefix: String,
+    /// Bytes in use. Null until usage has been counted at feature level 2.
+    pub(crate) size: Option<u64>,
+    pub(crate) limit: Option<u64>,
+}
+
+impl Console<'_> {
+    pub(crate) async fn collection(&self) -> Result<Collection, Failure> {
+        let mut client = AdministrationClient::new(self.web.admin.clone());
+        let status = client
+            .get_collection_status(GetCollectionStatusRequest {})
+            .await?
+            .into_inner();
+        let backlog = status.backlog.unwrap_or_default();
+        Ok(Collection {
+            is_leader: status.is_leader,
+            is_paused: status.is_paused,
+            is_read_only: status.is_read_only,
+            alarm: present(status.alarm),
+            phase: status.phase,
+            unreferenced_blobs: backlog.links,
+            untagged_manifests: backlog.manifests,
+            pending_objects: backlog.objects,
+            counted_up_to: backlog.counted_up_to,
+            freed_bytes: status.collected.unwrap_or_default().bytes,
+            swept_at_unix_ms: status.last_sweep.map(|sweep| sweep.started_at_unix_ms),
+        })
+    }
+
+    pub(crate) async fn control_collection(&self, action: &str) -> Result<(), Failure> {
+        let mut client = AdministrationClient::new(self.web.admin.clone());
+        match action {
+            "pause" => drop(
+                client
+                    .pause_collection(audited(PauseCollectionRequest {}))
+                    .await?,
+            ),
+            "resume" => drop(
+                client
+                    .resume_collection(audited(ResumeCollectionRequest {}))
+                    .await?,
+            ),
+            "run" => {
+                let progress = client
+                    .run_collection(audited(RunCollectionRequest::default()))
+                    .await?;
+                // A refusal arrives in the stream, possibly after the first progress message.
+                // The cycle continues without a listener.
+                let mut progress = progress.into_inner();
+                progress.message().await?;
+                progress.message().await?;
+            }
+            _ => return Err(Failure::BadRequest("unknown action".to_owned())),
+        }
+        Ok(())
+    }
+
+    pub(crate) async fn quotas(&self) -> Result<Vec<Quota>, Failure> {
+        let quotas = self.web.metadata.read(|view| {
+            let is_counted = usage::is_complete(view)?;
+            let mut rows = usage::quotas(view)?;
+            rows.retain(|(prefix, _)| !prefix.is_empty());
+            rows.insert(0, (String::new(), usage::prefix(view, "")?));
+            let quotas = rows.into_iter().map(|(prefix, row)| Quota {
+                prefix,
+                size: is_counted.then_some(row.size),
+                limit: row.limit,
+            });
+            Ok(quotas.collect::<Vec<_>>())
+        });
+        Ok(quotas.await?)
+    }
+}

@@ -1,0 +1,90 @@
+//! Why a page or an API request failed.
+
+use actix_web::ResponseError;
+use actix_web::http::StatusCode;
+use roadstead_proto::name::NameError;
+use tonic::{Code, Status};
+
+use crate::auth::AuthError;
+use crate::browse;
+use crate::error::RegistryError;
+use crate::http::guard;
+
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum Failure {
+    #[error("authentication required")]
+    SignIn,
+    #[error("there is nothing at this address")]
+    NotFound,
+    #[error("{0}")]
+    Forbidden(String),
+    #[error("{0}")]
+    BadRequest(String),
+    /// The cluster's state does not allow the request.
+    #[error("{0}")]
+    Conflict(String),
+    /// Its message may contain causes, so only administrators may get it.
+    #[error("{}", .0.message())]
+    Admin(#[from] Status),
+    #[error(transparent)]
+    Registry(#[from] RegistryError),
+    #[error(transparent)]
+    Auth(AuthError),
+}
+
+impl Failure {
+    pub(crate) fn status(&self) -> StatusCode {
+        match self {
+            Self::SignIn => StatusCode::UNAUTHORIZED,
+            Self::NotFound => StatusCode::NOT_FOUND,
+            Self::Forbidden(_) => StatusCode::FORBIDDEN,
+            Self::BadRequest(_) => StatusCode::BAD_REQUEST,
+            Self::Conflict(_) => StatusCode::CONFLICT,
+            Self::Admin(status) => match status.code() {
+                Code::InvalidArgument => StatusCode::BAD_REQUEST,
+                Code::NotFound => StatusCode::NOT_FOUND,
+                Code::PermissionDenied => StatusCode::FORBIDDEN,
+                Code::AlreadyExists | Code::FailedPrecondition => StatusCode::CONFLICT,
+                Code::Unavailable | Code::ResourceExhausted => StatusCode::SERVICE_UNAVAILABLE,
+                _ => StatusCode::INTERNAL_SERVER_ERROR,
+            },
+            Self::Registry(error) => error.status_code(),
+            Self::Auth(error) => guard::status(error),
+        }
+    }
+}
+
+impl From<AuthError> for Failure {
+    fn from(error: AuthError) -> Self {
+        match error {
+            AuthError::Required => Self::SignIn,
+            AuthError::Registry(error) => Self::Registry(error),
+            error => Self::Auth(error),
+        }
+    }
+}
+
+impl From<NameError> for Failure {
+    fn from(error: NameError) -> Self {
+        Self::Registry(error.into())
+    }
+}
+
+impl From<roadstead_cluster::Error> for Failure {
+    fn from(error: roadstead_cluster::Error) -> Self {
+        match error {
+            roadstead_cluster::Error::FeatureLevel { .. } => Self::Conflict(error.to_string()),
+            error => Self::Registry(RegistryError::metadata(error)),
+        }
+    }
+}
+
+impl From<browse::Error> for Failure {
+    fn from(error: browse::Error) -> Self {
+        match error {
+            browse::Error::Invalid(message) => Self::BadRequest(message),
+            browse::Error::Registry(error) => error.into(),
+            browse::Error::Metadata(error) => error.into(),
+        }
+    }
+}
