@@ -36,7 +36,6 @@ LABEL org.opencontainers.image.title="Roadstead" \
       org.opencontainers.image.licenses="Apache-2.0" \
       org.opencontainers.image.version="${VERSION}" \
       org.opencontainers.image.revision="${REVISION}"
-ENV ROADSTEAD_DEFAULT_DATADIR=/var/lib/registry/roadstead/metadata
 # There is no USER because root owns the volumes that Distribution wrote. New volumes also work
 # with --user 65532.
 VOLUME /var/lib/registry

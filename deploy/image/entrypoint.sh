@@ -7,6 +7,11 @@ binary=/usr/bin/roadstead
 v2=/etc/docker/registry/config.yml
 v3=/etc/distribution/config.yml
 
+# A node without cluster.datadir works in a temporary directory. On a read-only root, use the volume.
+if [ -z "${TMPDIR:-}" ] && ! (probe=$(mktemp) && rm "$probe") 2>/dev/null; then
+    export TMPDIR=/var/lib/registry
+fi
+
 is_default() { cmp -s "$1" /usr/share/roadstead/config.yml; }
 is_custom() { [ -e "$1" ] && ! is_default "$1"; }
 

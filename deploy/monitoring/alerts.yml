@@ -123,6 +123,14 @@ groups:
           summary: The object store lacks this cluster's marker; pushes are rejected.
           runbook_url: docs/runbook.md#roadsteadstoragemismatch
 
+      - alert: RoadsteadArchiveLag
+        expr: max by (job) (roadstead_archive_lag_seconds) > 30
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: Recent metadata changes are not archived in the object store.
+          runbook_url: docs/runbook.md#roadsteadarchivelag
+
       - alert: RoadsteadDamagedBlobs
         expr: |
           sum by (job) (increase(roadstead_damaged_reads_total[1h])) > 0

@@ -319,3 +319,17 @@ tests:
             exp_annotations:
               summary: Webhook events were discarded before delivery.
               runbook_url: docs/runbook.md#roadsteadwebhookeventsdropped
+
+  - interval: 1m
+    input_series:
+      - {series: 'roadstead_archive_lag_seconds{job="roadstead-ok",instance="a"}', values: '1x58 60 120 1x30'}
+      - {series: 'roadstead_archive_lag_seconds{job="roadstead-bad",instance="a"}', values: '0+60x90'}
+      - {series: 'roadstead_archive_lag_seconds{job="roadstead-bad",instance="b"}', values: '0x90'}
+    alert_rule_test:
+      - alertname: RoadsteadArchiveLag
+        eval_time: 1h
+        exp_alerts:
+          - exp_labels: {job: roadstead-bad, severity: warning}
+            exp_annotations:
+              summary: Recent metadata changes are not archived in the object store.
+              runbook_url: docs/runbook.md#roadsteadarchivelag

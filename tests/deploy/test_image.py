@@ -67,16 +67,20 @@ class Image(unittest.TestCase):
     def test_metadata_follows_a_custom_root_directory(self):
         self.assert_survives_replacement("--volume=custom:/data", "--env=REGISTRY_STORAGE_FILESYSTEM_ROOTDIRECTORY=/data")
 
-    def test_s3_selected_by_variables(self):
+    def test_s3_needs_no_volume(self):
         bucket = Bucket(self)
         settings = {**bucket.settings, "accesskey": bucket.key, "secretkey": bucket.secret}
-        volume = directory()
-        self.assert_survives_replacement(
-            f"--network={bucket.network}", f"--volume={volume}:/var/lib/registry",
-            "--env=REGISTRY_STORAGE=s3", "--env=REGISTRY_STORAGE_REDIRECT_DISABLE=true",
+        options = [
+            f"--network={bucket.network}", "--env=REGISTRY_STORAGE=s3", "--env=REGISTRY_STORAGE_REDIRECT_DISABLE=true",
             *(f"--env=REGISTRY_STORAGE_S3_{key.upper()}={value}" for key, value in settings.items()),
-        )
-        self.assertEqual(os.listdir(volume / "roadstead"), ["metadata"])
+        ]
+        container = self.start(*options)
+        layer = client.push()
+        docker("kill", container)
+        for restrictions in (["--read-only"], ["--read-only", "--user=65532", "--cap-drop=ALL"]):
+            container = self.start(*options, *restrictions)
+            self.assertEqual(client.pull(), layer)
+            self.stop(container)
 
     def test_in_memory_storage_restarts_empty(self):
         container = self.start("--env=REGISTRY_STORAGE=inmemory")
