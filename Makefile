@@ -158,8 +158,9 @@ several := ROADSTEAD_SUITE_NODES=3
 stores: ## Test the storage drivers against real object stores (STORES="minio azure")
 	@deploy/setup stores
 	$(cargo) build $(volatile)
-	$(build_test) --test stores --test collection --test crash --test endpoints
+	$(build_test) --test archive --test stores --test collection --test crash --test endpoints
 	tests/stores/run $(STORES) -- $(cargo_test) --test stores -- @applicable $(ONLY) --test-threads 1
+	tests/stores/run $(STORES) -- $(cargo_test) --test archive -- load:: --test-threads 1
 	tests/stores/run $(STORES) -- $(cargo_test) --test endpoints
 	tests/stores/run $(STORES) -- env $(several) $(cargo_test) --test endpoints
 	tests/stores/run $(STORES) -- env ROADSTEAD_COLLECT_OPERATIONS=20000 $(cargo_test) \
@@ -171,7 +172,7 @@ stores-short: ## Run the quick store tests against one object store (STORES)
 	$(build_test) --test stores --test endpoints
 	tests/stores/run $(or $(STORES),minio) -- $(cargo_test) --test stores -- \
 		@applicable conflicts contract requests chunks_of_1_mib damage leftovers serving minio \
-		middleware --test-threads 1
+		middleware stateless --test-threads 1
 	tests/stores/run $(or $(STORES),minio) -- env $(several) $(cargo_test) --test endpoints
 
 clients: ## Push and pull with docker, podman, containerd, crane, oras and other clients

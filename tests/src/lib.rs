@@ -9,6 +9,7 @@
 use std::any::Any;
 
 pub mod answer;
+pub mod archive;
 pub mod asked;
 pub mod balancer;
 pub mod bucket;

@@ -15,6 +15,7 @@ mod stores {
     mod seed;
     mod serving;
     mod stage;
+    mod stateless;
     mod swift;
 
     mod s3 {

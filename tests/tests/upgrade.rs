@@ -9,7 +9,7 @@ use roadstead_tests::asked::{ask, ask_json};
 use roadstead_tests::balancer::Balancer;
 use roadstead_tests::client::Image;
 use roadstead_tests::wait::{LONG, Over, until};
-use roadstead_tests::{Client, Group, Registry, Setup, fixture, release};
+use roadstead_tests::{Client, Group, Registry, Setup, archive, fixture, release};
 
 const RAISE: [&str; 3] = ["cluster", "raise-feature-level", "2"];
 
@@ -242,4 +242,35 @@ fn write_fixture() {
             .unwrap()
             .success()
     );
+}
+
+#[test]
+#[ignore = "needs the previous release; run `make upgrade`"]
+fn archive_catches_up_after_a_rollback() {
+    let mut registry = Registry::prepare(Setup::default());
+    registry.variable("REGISTRY_CLUSTER_DATADIR", "{folder}/lost");
+    let mut images = Vec::new();
+    for (seed, release) in (0..).zip([previous(), CURRENT, previous(), CURRENT]) {
+        if seed == 3 {
+            archive::restore(&registry, &[]).failed(1, &["without archiving"]);
+        }
+        registry.use_release(release);
+        registry.run();
+        images.push(
+            registry
+                .repository("app")
+                .push_image(&seed.to_string(), seed),
+        );
+        registry.stop();
+    }
+    archive::restore(&registry, &[]).ended(0);
+    registry.variable(
+        "REGISTRY_CLUSTER_DATADIR",
+        "{folder}/data/roadstead/metadata",
+    );
+    registry.use_release(previous());
+    registry.run();
+    for (tag, image) in images.iter().enumerate() {
+        archive::assert_pulls(&registry.repository("app"), &tag.to_string(), image);
+    }
 }

@@ -36,7 +36,7 @@ pub(super) trait Stage {
 
     /// Waits until exactly these blobs lie there, each once, and nothing of any upload.
     ///
-    /// Nor anything else: beside the blobs there are the marker and one heartbeat.
+    /// Nor anything else: beside the blobs there are the marker, one heartbeat and the archive.
     fn holds_exactly(&self, digests: &[Digest]);
 }
 
@@ -74,9 +74,11 @@ impl Stage for Place {
     fn holds_exactly(&self, digests: &[Digest]) {
         let below = format!("{}/", self.root);
         let settled = wait::poll(QUIET, || {
+            let mut stored = self.bucket.objects(&below);
+            stored.retain(|object| !object.key.contains("/roadstead/v1/archive/"));
             let is_right = self.objects().len() == digests.len()
                 && self.bucket.uploads(&below).is_empty()
-                && self.bucket.objects(&below).len() == digests.len() + 2;
+                && stored.len() == digests.len() + 2;
             is_right.then_some(())
         });
         let mut left: BTreeMap<Digest, Vec<String>> = BTreeMap::new();

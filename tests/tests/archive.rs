@@ -1,0 +1,10 @@
+//! The metadata archive and `cluster restore --from-store`. `make stores` also runs `load` on
+//! object stores, and tests nodes without a data directory.
+
+mod archive {
+    mod damage;
+    mod fixture;
+    mod load;
+    mod restore;
+    mod writing;
+}

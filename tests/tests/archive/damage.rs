@@ -1,0 +1,103 @@
+//! An incomplete archive is reported with its last restorable point.
+
+use std::fs;
+use std::path::Path;
+
+use roadstead_tests::archive::{assert_pulls, restore};
+use roadstead_tests::wait::{LONG, until};
+use roadstead_tests::{Registry, Setup, folder};
+
+use super::fixture::{bases, offered_time, segments, synchronous, wipe};
+
+fn corrupt(file: &Path) {
+    let mut content = fs::read(file).expect("it exists");
+    let middle = content.len() / 2;
+    content[middle] ^= 0xff;
+    fs::write(file, content).expect("it is writable");
+}
+
+#[test]
+fn corrupt_or_missing_segments_are_never_skipped() {
+    let mut registry = Registry::start(synchronous());
+    let app = registry.repository("app");
+    let image = app.push_image("before", 1);
+    let intact = segments(&registry).len();
+    app.push_image("after", 2);
+    registry.stop();
+    wipe(&mut registry);
+    let later = segments(&registry).split_off(intact);
+
+    corrupt(&later[0]);
+    let store = folder::snapshot(&registry.data());
+    let time = offered_time(restore(&registry, &[]), "checksum mismatch");
+    assert_eq!(
+        offered_time(restore(&registry, &["--at", "0s"]), "checksum mismatch"),
+        time
+    );
+    assert_eq!(folder::snapshot(&registry.data()), store);
+    // First a hole, and finally a missing tail.
+    for segment in later {
+        fs::remove_file(segment).unwrap();
+        assert_eq!(offered_time(restore(&registry, &[]), "are missing"), time);
+    }
+
+    restore(&registry, &["--at", &time]).ended(0);
+    registry.run();
+    assert_pulls(&app, "before", &image);
+    app.get_manifest("after").expect(404);
+}
+
+#[test]
+fn corrupt_base_is_replaced_by_an_older_one_and_its_segments() {
+    let mut registry = Registry::start(synchronous().variable("ROADSTEAD_ARCHIVE_BASE_BYTES", "1"));
+    let app = registry.repository("app");
+    let image = until("a second base is written", LONG, || {
+        let image = app.push_image("v1", 1);
+        (bases(&registry).len() > 1).then_some(image)
+    });
+    registry.stop();
+    wipe(&mut registry);
+    let bases = bases(&registry);
+    let first = fs::read(&bases[0]).unwrap();
+    bases.iter().for_each(|base| corrupt(base));
+    restore(&registry, &[]).failed(1, &["no restorable point", "is corrupt"]);
+    fs::write(&bases[0], first).unwrap();
+    assert!(restore(&registry, &[]).ended(0).out.contains("is corrupt"));
+    registry.run();
+    assert_pulls(&app, "v1", &image);
+}
+
+#[test]
+fn running_node_repairs_a_gap() {
+    let mut registry =
+        Registry::start(synchronous().variable("ROADSTEAD_ARCHIVE_MAINTENANCE_MS", "200"));
+    let image = registry.repository("app").push_image("v1", 1);
+    fs::remove_file(&segments(&registry)[1]).unwrap();
+    until("a new base is written", LONG, || {
+        (bases(&registry).len() > 1).then_some(())
+    });
+    wipe(&mut registry);
+    restore(&registry, &["--take-over"]).ended(0);
+    registry.run();
+    assert_pulls(&registry.repository("app"), "v1", &image);
+}
+
+#[test]
+fn outdated_archive_is_not_taken_for_the_latest_state() {
+    let mut registry = Registry::start(Setup::default());
+    let image = registry.repository("app").push_image("v1", 1);
+    registry.stop();
+    let heartbeats = registry.data().join("roadstead/v1/heartbeats");
+    let archived = folder::files(&heartbeats);
+    registry.variable("REGISTRY_ARCHIVE_ENABLED", "false");
+    registry.run();
+    until("the node writes a heartbeat", LONG, || {
+        let mut files = folder::files(&heartbeats).into_iter();
+        files.find(|file| !archived.contains(file))
+    });
+    wipe(&mut registry);
+    let time = offered_time(restore(&registry, &[]), "without archiving");
+    restore(&registry, &["--at", &time, "--take-over"]).ended(0);
+    registry.run();
+    assert_pulls(&registry.repository("app"), "v1", &image);
+}

@@ -1,0 +1,148 @@
+//! Restoring the latest state or an earlier one.
+
+use std::fs;
+use std::time::SystemTime;
+
+use roadstead_tests::archive::{assert_pulls, restore, wait_until_archived};
+use roadstead_tests::asked::ask;
+use roadstead_tests::wait::{LONG, until};
+use roadstead_tests::{Group, Registry, Setup, folder, release};
+
+use super::fixture::{bases, synchronous, wipe};
+
+/// A value for `--at` that separates earlier requests from later ones.
+fn now() -> String {
+    let read = || humantime::format_rfc3339_millis(SystemTime::now()).to_string();
+    let time = read();
+    until("the clock advances", LONG, || {
+        (read() != time).then_some(())
+    });
+    time
+}
+
+#[test]
+fn shutdown_flushes_and_the_store_alone_restores() {
+    let mut registry = Registry::start(Setup::default());
+    let app = registry.repository("app");
+    let first = app.push_image("v1", 1);
+    registry.restart();
+    let second = app.push_image("v2", 2);
+    registry.stop();
+    assert_eq!(
+        bases(&registry).len(),
+        1,
+        "a restart continues the timeline"
+    );
+    restore(&registry, &[]).failed(1, &["already contains metadata"]);
+    wipe(&mut registry);
+    registry
+        .run_to_end()
+        .failed_saying(&["cluster restore --from-store"]);
+    assert!(!registry.metadata().exists());
+    // The second restore follows one whose node never started.
+    restore(&registry, &[]).ended(0);
+    wipe(&mut registry);
+    restore(&registry, &["--take-over"]).ended(0);
+    registry.run();
+    assert_pulls(&app, "v1", &first);
+    assert_pulls(&app, "v2", &second);
+    ask(&registry, &["verify"]).ended(0);
+}
+
+#[test]
+fn data_of_the_last_release_is_archived_at_its_feature_level() {
+    let mut registry = release::unpack();
+    registry.run();
+    wait_until_archived(&registry);
+    wipe(&mut registry);
+    restore(&registry, &["--take-over"]).ended(0);
+    registry.run();
+    release::check(&registry);
+    assert_eq!(release::levels(&registry)[0], 1);
+}
+
+#[test]
+fn mistaken_delete_is_undone_and_so_is_the_restore() {
+    let mut registry = Registry::start(Setup::default());
+    wait_until_archived(&registry);
+    let (app, other) = (registry.repository("app"), registry.repository("other"));
+    let deleted = app.push_image("v1", 1);
+    let before = now();
+    app.delete_manifest(deleted.manifest.digest()).expect(202);
+    let later = other.push_image("v1", 2);
+    let after = now();
+    for (time, present, image, absent) in [
+        (before, &app, deleted, &other),
+        (after, &other, later, &app),
+    ] {
+        registry.stop();
+        wipe(&mut registry);
+        restore(&registry, &["--at", &time]).ended(0);
+        registry.run();
+        assert_pulls(present, "v1", &image);
+        absent.get_manifest("v1").expect(404);
+    }
+}
+
+#[test]
+fn point_whose_blobs_are_gone_needs_consent() {
+    let mut registry = Registry::start(synchronous().with("gc", "readingdelay: 0s"));
+    registry.repository("app").push_image("v1", 1);
+    let before = now();
+    ask(&registry, &["repository", "delete", "app", "--yes"]).ended(0);
+    registry.holds_objects(0);
+    registry.stop();
+    wipe(&mut registry);
+    let store = folder::snapshot(&registry.data());
+    for (arguments, code, message) in [
+        (vec!["--at", &before], 1, "2 blobs"),
+        (vec!["--at", "2001-01-01"], 1, "earliest restorable point"),
+        (vec!["--at", "2999-01-01"], 2, "in the future"),
+        (vec!["--at", "noon"], 2, "expected a time"),
+        (vec!["--allow-missing"], 2, "--at"),
+        (vec!["file.backup"], 2, "cannot be used with"),
+    ] {
+        restore(&registry, &arguments).failed(code, &[message]);
+    }
+    assert_eq!(folder::snapshot(&registry.data()), store);
+    let restored = restore(&registry, &["--at", &before, "--allow-missing"]).ended(8);
+    assert_eq!(restored.out.matches("missing: sha256:").count(), 2);
+}
+
+#[test]
+fn running_registry_is_not_taken_over() {
+    for setup in [Setup::default(), synchronous()] {
+        let setup = setup.variable("ROADSTEAD_HEARTBEAT_MS", "200");
+        let registry =
+            Registry::start(setup.variable("REGISTRY_CLUSTER_DATADIR", "{folder}/running"));
+        wait_until_archived(&registry);
+        restore(&registry, &[]).failed(1, &["still running"]);
+        assert!(!registry.metadata().exists());
+        registry.repository("app").push_image("v1", 1);
+    }
+}
+
+#[test]
+fn members_that_started_without_metadata_can_still_be_restored() {
+    let mut group = Group::start(2);
+    let image = group.client(0).repository("app").push_image("v1", 1);
+    wait_until_archived(&group.nodes[1 - group.leader()]);
+    for node in &mut group.nodes {
+        node.kill();
+        fs::remove_dir_all(node.folder().join("metadata")).unwrap();
+    }
+    // The member with the lower address tries to bootstrap, and the other waits for it.
+    let waiting = usize::from(group.address(0) < group.address(1));
+    group.nodes[waiting].spawn();
+    let refused = &mut group.nodes[1 - waiting];
+    refused
+        .run_to_end()
+        .failed_saying(&["cluster restore --from-store"]);
+    assert!(!refused.folder().join("metadata").exists());
+    group.nodes[waiting].kill();
+    restore(&group.nodes[waiting], &["--take-over"]).ended(0);
+    for node in [waiting, 1 - waiting] {
+        group.nodes[node].run();
+        assert_pulls(&group.client(node).repository("app"), "v1", &image);
+    }
+}
