@@ -207,8 +207,5 @@ pub(crate) const SNAPSHOT_SENT_TIME: u64 = 3_600_000;
 /// How long proposals wait for the previous batch before they are sent alongside it.
 pub(crate) const BATCH_WAIT: Duration = Duration::from_millis(2);
 
-/// Age at which a recorded pull time is refreshed, unless a retention rule needs a finer one.
-pub(crate) const PULL_RESOLUTION_MS: u64 = 10 * 60 * 1_000;
-
 /// Tags and manifests that retention removes for one expired tag. Further manifests stay untagged.
 pub(crate) const REMOVALS_PER_TAG_MAX: usize = 1_024;

@@ -7,7 +7,6 @@ use roadstead_proto::rpc::policy::{ExpiredTag, Policy, RetentionRule};
 use roadstead_proto::wildcard;
 
 use self::graph::{Graph, Tagged};
-use crate::limits::PULL_RESOLUTION_MS;
 use crate::metadata::policy::Immutability;
 use crate::metadata::{Fault, View, activity, read};
 
@@ -27,18 +26,6 @@ pub struct Expiry {
     pub tag: ExpiredTag,
     /// The tag and all that only it keeps. They must be applied in one command, in this order.
     pub removals: Vec<Removal>,
-}
-
-/// How far a recorded pull time may lag behind the last pull under this policy.
-pub fn pull_resolution_ms(policy: &Policy) -> u64 {
-    let windows = policy
-        .retention
-        .iter()
-        .map(|rule| rule.keep_pulled_within_ms);
-    let resolutions = windows
-        .filter(|window| *window > 0)
-        .map(|window| window / 10);
-    resolutions.fold(PULL_RESOLUTION_MS, u64::min)
 }
 
 /// The union of the rules that match a repository; `None` if there are none.
@@ -95,7 +82,7 @@ pub fn plan(
     let recorded_since = activity::recorded_since_ms(view)?;
     let pull_window = match rule.keep_pulled_within_ms {
         0 => 0,
-        window => window.saturating_add(pull_resolution_ms(policy)),
+        window => window.saturating_add(activity::pull_resolution_ms(policy)),
     };
     let mut expired = Vec::new();
     for tag in tags {

@@ -1,10 +1,12 @@
 //! When each manifest was last pulled, or pushed again by digest.
 
 use roadstead_proto::rpc::metadata::{RecordPulls, Response};
+use roadstead_proto::rpc::policy::Policy;
 use roadstead_proto::rpc::state::{Activity, Counter};
 
 use super::apply::Moment;
 use super::keys;
+use super::limits::PULL_RESOLUTION_MS;
 use super::refusal::done;
 use super::transaction::Transaction;
 use super::view::{Fault, View, ViewExt};
@@ -22,6 +24,18 @@ pub fn recorded_since_ms<V: View + ?Sized>(view: &V) -> Result<u64, Fault> {
         .row(&keys::policy::pulls_since())?
         .unwrap_or_default()
         .value)
+}
+
+/// How far a recorded pull time may lag behind the last pull under this policy.
+pub fn pull_resolution_ms(policy: &Policy) -> u64 {
+    let windows = policy
+        .retention
+        .iter()
+        .map(|rule| rule.keep_pulled_within_ms);
+    let resolutions = windows
+        .filter(|window| *window > 0)
+        .map(|window| window / 10);
+    resolutions.fold(PULL_RESOLUTION_MS, u64::min)
 }
 
 /// Declares that pulls before now may be missing from the record.

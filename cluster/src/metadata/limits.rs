@@ -85,3 +85,6 @@ pub const IMMUTABILITY_TAGS_MAX: usize = 100_000;
 
 /// The same for the indexes that contain a manifest.
 pub const IMMUTABILITY_INDEXES_MAX: usize = 10_000;
+
+/// Age at which a recorded pull time is refreshed, unless a retention rule needs a finer one.
+pub const PULL_RESOLUTION_MS: u64 = 10 * 60 * 1_000;

@@ -13,7 +13,7 @@ use super::limits::POLICY_BYTES_MAX;
 use super::refusal::{done, refuse};
 use super::transaction::Transaction;
 use super::view::{Fault, View, ViewExt};
-use super::{read, usage};
+use super::{activity, read, usage};
 
 /// The feature level of policies, usage accounting and pull recording.
 pub const LEVEL: u64 = 2;
@@ -45,6 +45,10 @@ pub(super) fn set<V: View + ?Sized>(
     let previous = stored.policy.unwrap_or_default();
     if previous == *policy {
         return Ok(done());
+    }
+    // The recorded times are too coarse for the new rules.
+    if activity::pull_resolution_ms(policy) < activity::pull_resolution_ms(&previous) {
+        activity::restart(transaction, moment);
     }
     for quota in &previous.quotas {
         usage::set_limit(transaction, &quota.prefix, None)?;

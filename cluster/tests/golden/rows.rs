@@ -91,14 +91,14 @@ fn samples(table: Table) -> String {
             };
             line(&keys::cursor("c"), &row)
         }
-        Table::Import => vec![line(
+        Table::Import => line(
             &keys::import::state(),
             &state::Import {
                 phase: state::import::Phase::Imported.into(),
                 prefix: text("p/"),
                 is_automatic: true,
             },
-        )],
+        ),
         Table::ImportMarks => [EntryKind::Blob, EntryKind::Manifest, EntryKind::Tag]
             .map(|kind| {
                 let mark = state::ImportMark {
@@ -107,7 +107,7 @@ fn samples(table: Table) -> String {
                 };
                 line(&keys::import::mark(repository, kind, "n"), &mark)
             })
-            .into(),
+            .concat(),
         Table::TagHistory => presence(&keys::tag_change(repository, "t", 258)),
         Table::Requests => {
             let deletion = Deletion { is_finished: true };

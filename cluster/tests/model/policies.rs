@@ -264,3 +264,35 @@ fn policies_hold_in_random_histories() {
         assert!(reached.borrow().contains(case), "never reached: {case}");
     }
 }
+
+#[test]
+fn repairing_a_truncated_blob_corrects_every_size() {
+    let mut history = History::default();
+    history.apply(Action::FoundCluster(rpc::FoundCluster {
+        feature_level: 2,
+        ..Default::default()
+    }));
+    for (repository, size) in [("a/x", 3), ("a/y", 3), ("b", 8)] {
+        let name = || repository.to_owned();
+        history.apply(Action::BeginUpload(rpc::BeginUpload {
+            upload: name(),
+            object_key: name(),
+            repository: name(),
+            ..Default::default()
+        }));
+        history.apply(Action::CommitUpload(rpc::CommitUpload {
+            upload: name(),
+            epoch: 1,
+            digest: digest('d'),
+            size,
+            repository: name(),
+        }));
+        history.apply(Action::MarkDamaged(rpc::MarkDamaged {
+            digest: digest('d'),
+            object_key: name(),
+            sound: false,
+        }));
+        assert_eq!(usage::prefix(&history.state, "a").unwrap().size, size);
+    }
+    assert_eq!(invariant::check(&history.state).unwrap(), [""; 0]);
+}

@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use roadstead_cluster::metadata::{Fault, View};
-use roadstead_cluster::{Error, Metadata, activity, milliseconds, policy, retention};
+use roadstead_cluster::{Error, Metadata, activity, milliseconds, policy};
 use roadstead_proto::rpc::metadata::command::Action;
 use roadstead_proto::rpc::metadata::{ManifestName, RecordPulls};
 
@@ -105,7 +105,7 @@ impl Pulls {
     ) -> Result<(), Error> {
         let now_ms = metadata.cluster_time().await?;
         let stored = metadata.read_local(|view| policy::current(view))?;
-        let resolution_ms = retention::pull_resolution_ms(&stored.policy.unwrap_or_default())
+        let resolution_ms = activity::pull_resolution_ms(&stored.policy.unwrap_or_default())
             .min(self.resolution_ms.load(Ordering::Relaxed));
         let stale_ms = now_ms.saturating_sub(resolution_ms);
         for batch in manifests.chunks(PULLS_PER_COMMAND) {

@@ -15,6 +15,7 @@ use super::scenario::{apply, blob, column, manifest, push, start, upload, used};
 fn sizes_are_backfilled_when_the_level_is_raised() {
     let mut registry = release::unpack();
     registry.run();
+    ask(&registry, &["gc", "resume"]).ended(0);
     let quota = "quotas: [{prefix: team, size: 4500B}]";
     apply(&registry, quota).failed(7, &["raise-feature-level 2"]);
     ask(&registry, &["usage"]).failed(7, &["raise-feature-level 2"]);

@@ -252,6 +252,11 @@ impl Oracle {
             }
             Action::SetPolicy(policy) if *policy == self.policy => {}
             Action::SetPolicy(policy) => {
+                let needs_pulls =
+                    |it: &Policy| it.retention.iter().any(|it| it.keep_pulled_within_ms > 0);
+                if needs_pulls(policy) && !needs_pulls(&self.policy) {
+                    self.pulls_since_ms = now;
+                }
                 (self.policy, self.policy_changed_ms) = (policy.clone(), now)
             }
             Action::RaiseFeatureLevel(_) => {
