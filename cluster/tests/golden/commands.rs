@@ -526,6 +526,19 @@ fn commands_are_encoded_as_ever() {
         TrimEvents ca040408011002
         RecordAdminCall d204090a016d1201611a0165
         SetTag da04120a03612f621201741a087368613235363a6d
+        SetPolicy c207270a0d0a03612f2a1202762a1a027630120e0a016210
+            01180220032a017430011a060a016110ac02
+        RecordPulls ca07130a0f0a03612f6212087368613235363a6d1001
+        ApplyRetention d2071908011203612f621a100a017412087368613235363a
+            6d18ac02
+        BackfillUsage da0700
+        ChangeAccount 820a030a0175
+        AdvanceImport a206020a00
+        ImportEntries aa061e0a0172121908021201741a016d22016e280332080a
+            016212016b18013a00
+        ReleaseImported b206070a050a016b1001
+        ForceCondemn d205040a001007
+        ForceExpireManifests da05040a001007
     "#]]
     .assert_eq(&lines);
 }
@@ -673,6 +686,7 @@ fn answers_are_encoded_as_ever() {
         Deletion 2a020801
         Condemned 320408021001
         Expired 3a020803
+        Removed c2070408011002
         Admitted 42020804
     "#]]
     .assert_eq(&lines);
@@ -707,6 +721,9 @@ fn reasons_have_the_numbers_that_they_ever_had() {
         17 ROBOT_UNKNOWN
         18 LIMIT_EXCEEDED
         19 INVALID
+        120 IMMUTABLE
+        121 QUOTA_EXCEEDED
+        160 CREDENTIAL_UNKNOWN
     "#]]
     .assert_eq(&lines);
 }

@@ -466,7 +466,23 @@ fn keys_and_rows_are_encoded_as_ever() {
         robots 6369 = 0a0164120201021a016322110a03612f2a120470756c6c12
             0470757368280130ac02
         signing_keys 6b = 0803120545533235361a020102
+        accounts 75 = 0a0173120167180322002a0e0a01691201641a0201022001
+            2802
         tag_history 612f62007400fffffffffffffefd = empty
+        import empty = 08031202702f1801
+        import_marks 612f6200424c4f42006e = 0a016d1001
+        import_marks 612f62004d414e4946455354006e = 0a016d1001
+        import_marks 612f6200544147006e = 0a016d1001
+        policy 646f63756d656e74 = 080110021a00
+        policy 696d6d75746162696c697479 = empty
+        policy 6261636b66696c6c = 0801120102
+        counters 706f6c6963795f7265766973696f6e = 0801
+        counters 70756c6c735f73696e6365 = 0801
+        repositories 61 = c00701c80702
+        tags 610074 = c00700
+        usage 61 = 08ac021000
+        counted 7368613235363a6400612f622f = 08ac02
+        activity 612f62007368613235363a6d = 080110021803
     "#]]
     .assert_eq(&lines);
 }
@@ -503,6 +519,13 @@ fn tables_have_the_names_that_they_ever_had() {
         counters
         robots
         signing_keys
-        tag_history"#]]
+        accounts
+        tag_history
+        import
+        import_marks
+        policy
+        usage
+        counted
+        activity"#]]
     .assert_eq(&names);
 }
