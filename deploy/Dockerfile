@@ -36,6 +36,8 @@ LABEL org.opencontainers.image.title="Roadstead" \
       org.opencontainers.image.licenses="Apache-2.0" \
       org.opencontainers.image.version="${VERSION}" \
       org.opencontainers.image.revision="${REVISION}"
+# Applies to any configuration that does not set import.mode.
+ENV ROADSTEAD_DEFAULT_IMPORT_MODE=in-place
 # There is no USER because root owns the volumes that Distribution wrote. New volumes also work
 # with --user 65532.
 VOLUME /var/lib/registry

@@ -57,11 +57,6 @@ run_with_config() { # path or "", subcommand...
 }
 
 serve() { # path or ""
-    old=${REGISTRY_STORAGE_FILESYSTEM_ROOTDIRECTORY:-/var/lib/registry}/docker/registry/v2
-    if [ -d "$old/repositories" ]; then
-        echo "warning: $old contains images stored by Distribution, which are not served" \
-            "until you migrate them; see docs/from-distribution.md" >&2
-    fi
     run_with_config "$1" serve
 }
 

@@ -6,7 +6,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 from client import Client, digest
 from engine import Bucket, docker, image, inspect, logs
-from harness import BINARY, certificates, directory, run, wait_for
+from harness import BINARY, Server, certificates, directory, run, wait_for
 
 V2 = "/etc/docker/registry/config.yml"
 V3 = "/etc/distribution/config.yml"
@@ -44,10 +44,22 @@ class Image(unittest.TestCase):
     def test_existing_root_owned_volume(self):
         self.assert_survives_replacement(f"--volume={directory()}:/var/lib/registry")
 
-    def test_unmigrated_distribution_images_are_reported(self):
-        volume = directory()
-        (volume / "docker/registry/v2/repositories/app").mkdir(parents=True)
-        self.assertIn("until you migrate them", logs(self.start(f"--volume={volume}:/var/lib/registry")))
+    def test_replaces_distribution_on_its_volume(self):
+        for options in ([], [f"--volume={config(5000)}:{V2}:ro"]):
+            with self.subTest(options=options):
+                volume = directory()
+                old = Server(self.addCleanup, "docker-registry", "serve", config(), env={
+                    "REGISTRY_STORAGE_FILESYSTEM_ROOTDIRECTORY": str(volume), "REGISTRY_HTTP_ADDR": client.address,
+                })
+                old.wait_for("Distribution", lambda: client.request("GET", "/v2/"))
+                layer = client.push()
+                old.stop()
+                container = self.start(f"--volume={volume}:/var/lib/registry", *options)
+                self.assertEqual(client.pull(), layer)
+                self.assertEqual(list(volume.glob("roadstead/v1/objects/*/*")), [])
+                self.assertEqual(client.push(), client.pull())
+                self.assertIn("finalized", docker("exec", container, "roadstead", "import", "finalize"))
+                self.stop(container)
 
     def test_restore_uses_the_configuration_of_the_image(self):
         files = directory()

@@ -44,6 +44,11 @@ class Chart(unittest.TestCase):
                 self.assertIn(f'secret: {{secretName: "{secret}"', rendered)
                 self.assertEqual(rendered.count("kind: Certificate"), certificates)
 
+    def test_shared_volume_directory_selects_the_root(self):
+        for settings, root in [((), "/mnt/shared/registry"), (("sharedVolume.directory=.",), "/mnt/shared")]:
+            encoded = re.search(r'config.yml: "?([\w+/=]+)', render("sharedVolume.existingClaim=c", *settings))[1]
+            self.assertIn(f"rootdirectory: {root}\n", base64.b64decode(encoded).decode())
+
     def test_grace_period_covers_the_drain(self):
         self.assertIn("terminationGracePeriodSeconds: 340", render("drain.timeoutSeconds=300"))
 

@@ -40,6 +40,8 @@ persistence:
 sharedVolume:
   # A ReadWriteMany claim for blobs, as an alternative to an object store.
   existingClaim: ""
+  # The root directory within the claim. Use "." for a claim that Distribution used; it is imported.
+  directory: registry
 
 auth:
   # A Secret whose key "htpasswd" holds bcrypt entries.

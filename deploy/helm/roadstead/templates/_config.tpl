@@ -44,7 +44,7 @@ version: 0.1
 {{- if not (include "roadstead.objectStore" .) }}
 storage:
   filesystem:
-    rootdirectory: {{ empty .Values.sharedVolume.existingClaim | ternary "/var/lib/registry" "/mnt/shared/registry" }}
+    rootdirectory: {{ empty .Values.sharedVolume.existingClaim | ternary "/var/lib/registry" (print "/mnt/shared/" (dig "directory" "registry" .Values.sharedVolume) | clean | quote) }}
 {{- end }}
 {{- if .Values.auth.htpasswdSecret }}
 auth:
