@@ -73,3 +73,6 @@ mod events;
 
 #[path = "apply/accounts.rs"]
 mod accounts;
+
+#[path = "apply/import.rs"]
+mod import;

@@ -5,6 +5,7 @@ mod integrations {
     mod distribution;
     #[path = "../compatibility/exchanges.rs"]
     mod exchanges;
+    mod migration;
     mod service;
     mod tracing;
 }

@@ -10,6 +10,7 @@ mod stores {
     mod damage;
     mod faults;
     mod gcs;
+    mod migration;
     mod minio;
     mod mock;
     mod seed;

@@ -1,0 +1,88 @@
+//! Exports to a directory.
+
+use std::fs;
+
+use roadstead_tests::asked::ask;
+use roadstead_tests::tree::{Tree, assert_serves, write};
+use roadstead_tests::{Registry, Setup, fixture};
+use serde_json::json;
+
+use super::fixture::{import, layer, run, start};
+
+#[test]
+fn an_export_resumes_and_can_be_imported() {
+    let (source, _) = start(Setup::default());
+    let app = source.repository("app");
+    let image = app.push_image("v1", 1);
+    source.repository("app/shared").push_image("v1", 1);
+    let large = image
+        .manifest
+        .clone()
+        .with("annotations", json!({ "a": "a".repeat((4 << 20) - 500) }));
+    app.put_manifest("large", &large).expect(201);
+    let sha512 = fixture::sha512(b"sha512");
+    app.start_upload()
+        .put(sha512.as_str(), b"sha512")
+        .expect(201);
+    let signature = image
+        .manifest
+        .clone()
+        .with("subject", image.manifest.descriptor());
+    app.put_manifest(signature.digest(), &signature).expect(201);
+    let referrers_tag = format!("sha256-{}", image.manifest.digest().hex());
+    app.put_manifest(&referrers_tag, &fixture::index(&[]))
+        .expect(201);
+
+    let mut target = Registry::prepare(Setup::default());
+    let (directory, tree) = (target.data(), Tree::under(&target.data()));
+    let export = ["export", directory.to_str().unwrap()];
+    run(&source, &export, 0, &[("tags", 4), ("links", 5)]);
+    let (complete, data) = (tree.files(), tree.data(&layer(&image)));
+    fs::rename(&data, data.with_extension("partial")).unwrap();
+    run(&source, &export, 0, &[("copied_bytes", 2000)]);
+    assert!(tree.files() == complete);
+
+    target.run();
+    import(&target, &[("tags", 4)]);
+    assert_serves(&target.repository("app/shared"), "v1", &image);
+    let app = target.repository("app");
+    app.get_blob(&sha512).expect(200);
+    assert!(app.get_manifest("large").body == large.bytes());
+    assert_eq!(
+        app.get_manifest(referrers_tag).json()["manifests"][0]["digest"],
+        signature.digest().as_str()
+    );
+    ask(&source, &export).failed(2, &["another Roadstead cluster"]);
+}
+
+#[test]
+fn damaged_blobs_are_reported_and_not_written() {
+    let (registry, tree) = start(Setup::default());
+    let [intact, corrupt, missing] = [1, 2, 3].map(|seed| layer(&tree.image("app", "", seed)));
+    import(&registry, &[]);
+    write(tree.data(&corrupt), [0; 2000]);
+    fs::remove_file(tree.data(&missing)).unwrap();
+    let directory = registry.folder().join("export");
+    run(
+        &registry,
+        &["export", directory.to_str().unwrap()],
+        8,
+        &[("skipped", 2), ("links", 4)],
+    );
+    let written =
+        [intact, corrupt, missing].map(|digest| Tree::under(&directory).data(&digest).exists());
+    assert_eq!(written, [true, false, false]);
+}
+
+#[test]
+fn unusable_destinations_are_refused() {
+    let (registry, tree) = start(Setup::default());
+    tree.image("app", "v1", 1);
+    import(&registry, &[]);
+    ask(&registry, &["import", "finalize"]).ended(0);
+    let config = registry.config().display().to_string();
+    ask(&registry, &["export", "--to", &config]).failed(2, &["finalized"]);
+    ask(&registry, &["export", &config]).failed(1, &["cannot write"]);
+    ask(&registry, &["export", "--to", "absent.yml"]).failed(3, &["absent.yml"]);
+    ask(&registry, &["export", "--to", &config, "--azure-v2"]).failed(2, &["azure"]);
+}

@@ -1,0 +1,115 @@
+//! Garbage collection, repair and restore leave the tree alone until the import is finalized.
+
+use std::fs;
+
+use roadstead_tests::asked::{Asked, ask};
+use roadstead_tests::tree::{assert_serves, write};
+use roadstead_tests::wait::{LONG, until};
+use roadstead_tests::{Setup, fixture, process};
+
+use super::fixture::{import, layer, reaches, run, start};
+
+#[test]
+fn files_are_freed_only_after_finalizing() {
+    let (registry, tree) = start(Setup::default().with("gc", "grace: 1s\nreadingdelay: 0s"));
+    let [kept, deleted, reused, corrupt] =
+        [1, 2, 3, 4].map(|seed| tree.image("app", &format!("v{seed}"), seed));
+    write(tree.data(&fixture::digest(b"garbage")), "garbage");
+    write(tree.data(&layer(&corrupt)), [0; 2000]);
+    let (before, app) = (tree.files(), registry.repository("app"));
+    import(&registry, &[("tags", 4)]);
+
+    ask(&registry, &["verify", "--hash"]).ended(8);
+    app.push_blob(&corrupt.layers[0]);
+    for image in [&deleted, &reused] {
+        app.delete_manifest(image.manifest.digest()).expect(202);
+    }
+    until("the layers are collected", LONG, || {
+        (app.get_blob(&layer(&reused)).status == 404).then_some(())
+    });
+    ask(&registry, &["gc", "run", "--sweep"]).ended(0);
+    assert!(tree.files() == before);
+
+    tree.image("other", "v3", 3);
+    import(&registry, &[("tags_updated", 1)]);
+    // Four manifests, two blobs of the deleted image, the corrupt layer and the garbage.
+    run(
+        &registry,
+        &["import", "finalize"],
+        0,
+        &[("released_files", 8)],
+    );
+    let holds = |count| {
+        until("unused files are deleted", LONG, || {
+            (tree
+                .files()
+                .keys()
+                .filter(|path| path.starts_with("blobs/"))
+                .count()
+                == count)
+                .then_some(())
+        });
+    };
+    holds(5);
+    assert_serves(&app, "v1", &kept);
+    assert_serves(&app, "v4", &corrupt);
+    assert_serves(&registry.repository("other"), "v3", &reused);
+
+    app.delete_manifest(kept.manifest.digest()).expect(202);
+    holds(3);
+    ask(&registry, &["import"]).failed(7, &["finalized"]);
+    run(
+        &registry,
+        &["import", "finalize"],
+        0,
+        &[("released_files", 0)],
+    );
+    ask(&registry, &["verify", "--hash"]).ended(0);
+}
+
+#[test]
+fn finalizing_refuses_to_lose_content() {
+    let (registry, tree) = start(Setup::default());
+    let refused = |reason: &str| {
+        let result = ask(&registry, &["import", "finalize"]).ended(7);
+        assert!(result.error.contains(reason), "{result:?}");
+    };
+    tree.image("app", "v1", 1);
+    refused("nothing was imported");
+    import(&registry, &[]);
+    ask(&registry, &["import", "--dry-run", "finalize"]).failed(2, &["--dry-run"]);
+    let late = tree.image("app", "late", 2);
+    refused("Distribution is stopped");
+    assert_serves(&registry.repository("app"), "late", &late);
+    write(tree.tag_link("app", "broken"), "");
+    refused("--discard-skipped");
+    reaches(&registry, "imported");
+    ask(&registry, &["import", "finalize", "--discard-skipped"]).ended(0);
+    reaches(&registry, "finalized");
+}
+
+#[test]
+fn a_restored_backup_continues_the_import() {
+    let (mut registry, tree) = start(Setup::default());
+    let first = tree.image("app", "v1", 1);
+    import(&registry, &[]);
+    let backup = registry.folder().join("backup");
+    ask(&registry, &["cluster", "backup", backup.to_str().unwrap()]).ended(0);
+    let second = tree.image("app", "v2", 2);
+    import(&registry, &[]);
+    let before = tree.files();
+    registry.stop();
+    fs::remove_dir_all(registry.metadata()).unwrap();
+    let mut restore = process::command();
+    restore
+        .args(["cluster", "restore", "--take-over", "--config"])
+        .args([registry.config(), backup]);
+    Asked::from(restore.output().unwrap()).ended(0);
+    registry.run();
+    ask(&registry, &["verify"]).ended(0);
+    ask(&registry, &["gc", "run", "--sweep"]).ended(0);
+    assert!(tree.files() == before);
+    import(&registry, &[("tags", 2), ("tags_updated", 1)]);
+    assert_serves(&registry.repository("app"), "v1", &first);
+    assert_serves(&registry.repository("app"), "v2", &second);
+}
