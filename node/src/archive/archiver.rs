@@ -32,7 +32,8 @@ impl Archiver {
             writer: None,
             flushed: Instant::now(),
             maintenance: None,
-            maintained: Instant::now(),
+            // Early, so that a node that restarts often prunes too.
+            maintenance_due: Instant::now() + maintenance_interval() / 10,
             weight: 0,
         };
         let task = AbortOnDropHandle::new(runtime.spawn(worker.run(stopped, fenced.clone())));
@@ -59,7 +60,7 @@ struct Worker {
     flushed: Instant,
     /// Runs concurrently, so that uploading a base does not delay segments.
     maintenance: Option<AbortOnDropHandle<Result<Outcome, Error>>>,
-    maintained: Instant,
+    maintenance_due: Instant,
     /// Of the segments written since maintenance last started.
     weight: u64,
 }
@@ -162,12 +163,11 @@ impl Worker {
             }
         }
         if let (Some(writer), None) = (&self.writer, &self.maintenance)
-            && (self.weight >= base_after_bytes()
-                || self.maintained.elapsed() >= maintenance_interval())
+            && (self.weight >= base_after_bytes() || Instant::now() >= self.maintenance_due)
         {
             let task = maintenance::run(self.context.clone(), writer.timeline, writer.index);
             self.maintenance = Some(AbortOnDropHandle::new(tokio::spawn(task)));
-            (self.weight, self.maintained) = (0, Instant::now());
+            (self.weight, self.maintenance_due) = (0, Instant::now() + maintenance_interval());
         }
     }
 

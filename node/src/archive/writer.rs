@@ -94,8 +94,9 @@ impl Writer {
         };
         let index = base::write(&context, timeline).await?;
         let mut writer = Self::confirm(context, term, timeline, index, settings.outruns).await?;
-        // Gives the next writer an entry to compare with its log.
-        writer.append_from(index).await?;
+        // Gives the next writer an entry to compare with its log. Failing here would upload
+        // another base with every retry.
+        let _ = writer.append_from(index).await;
         Ok(writer)
     }
 

@@ -101,6 +101,7 @@ fn purged_log_is_bridged_by_a_new_base() {
         });
     });
     wait_until_archived(&registry);
+    assert_eq!(bases(&registry).len(), 2);
     wipe(&mut registry);
     restore(&registry, &["--take-over"]).ended(0);
     registry.run();
