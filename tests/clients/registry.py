@@ -163,7 +163,8 @@ class Registry:
     def mark(self):
         """A place in the access log, behind every request that was answered until now."""
         self._fences += 1
-        fence = f"/v2/?fence={os.getpid()}-{self._fences}"
+        # The access log redacts unknown parameters.
+        fence = f"/v2/?last=fence-{os.getpid()}-{self._fences}"
         self.get(fence)
         deadline = time.monotonic() + LOGGED_WITHIN
         while True:
