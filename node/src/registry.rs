@@ -114,6 +114,15 @@ impl Registry {
         found.map_err(RegistryError::metadata)
     }
 
+    /// Like [`Self::read_local`], for rows that need not be consistent with each other.
+    pub(crate) fn read_rows<T>(
+        &self,
+        look: impl FnOnce(&dyn View) -> Result<T, Fault>,
+    ) -> Result<T, RegistryError> {
+        let found = self.metadata.read_rows(look);
+        found.map_err(RegistryError::metadata)
+    }
+
     /// Cluster time now, and the grace, both in milliseconds: what holds and ages are judged by.
     async fn now_and_grace(&self) -> Result<(u64, u64), RegistryError> {
         let now_ms = self

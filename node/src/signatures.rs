@@ -14,5 +14,4 @@ mod notation;
 mod rejection;
 mod verifier;
 
-pub(crate) use self::discovery::is_signed;
 pub(crate) use self::gate::{Gate, Pull, Status};

@@ -96,6 +96,18 @@ impl Metadata {
         Ok(self.state.view(look)?)
     }
 
+    /// Like [`Self::read_local`], without the cost of a snapshot. Each row may be from a later state
+    /// than the one before.
+    ///
+    /// # Errors
+    /// [`Error::Fault`] when `look` fails.
+    pub fn read_rows<T>(
+        &self,
+        look: impl FnOnce(&dyn View) -> Result<T, Fault>,
+    ) -> Result<T, Error> {
+        Ok(self.state.latest(look)?)
+    }
+
     /// What the whole cluster has settled; the default before it is founded.
     ///
     /// # Errors

@@ -55,7 +55,6 @@ struct Descriptor {
 /// Either `{}`, or the placeholder image configuration that cosign writes.
 #[derive(Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
-#[expect(dead_code, reason = "unread fields are allowed keys")]
 struct Config {
     config: BTreeMap<String, IgnoredAny>,
     rootfs: Option<RootFs>,

@@ -30,27 +30,32 @@ pub(super) struct Candidate {
 }
 
 impl Candidate {
-    /// Whether the signature still applies to the manifest `pulled`. Uses only point reads.
+    /// Whether the signature still applies to the manifest `pulled`. This runs on every pull, which
+    /// has already checked the repository.
     pub(super) fn exists(
         &self,
         view: &dyn View,
         repository: &str,
         pulled: &str,
     ) -> Result<bool, Fault> {
-        if self.subject != pulled && read::manifest(view, repository, &self.subject)?.is_none() {
+        let is_stored = |digest: &str| {
+            let row = view.row(&keys::manifest(repository, digest));
+            row.map(|row| row.is_some_and(|row| !row.deleting))
+        };
+        if self.subject != pulled && !is_stored(&self.subject)? {
             return Ok(false);
         }
-        Ok(if self.format == Format::CosignTag {
-            read::tag(view, repository, &signature_tag(&self.subject))?
-                .is_some_and(|tag| tag.digest == self.digest)
-        } else {
-            read::manifest(view, repository, &self.digest)?.is_some()
-        })
+        if self.format != Format::CosignTag {
+            return is_stored(&self.digest);
+        }
+        let tag = view.row(&keys::tag(repository, &signature_tag(&self.subject)))?;
+        Ok(tag.is_some_and(|tag| tag.digest == self.digest)
+            && !view.has(&keys::deletion(repository, &self.digest))?)
     }
 }
 
 /// Whether the manifest or an index that contains it has a signature, valid or not.
-pub(crate) fn is_signed(view: &dyn View, repository: &str, digest: &str) -> Result<bool, Fault> {
+pub(super) fn is_signed(view: &dyn View, repository: &str, digest: &str) -> Result<bool, Fault> {
     Ok(!candidates(view, repository, digest)?.is_empty())
 }
 

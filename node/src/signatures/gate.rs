@@ -193,7 +193,7 @@ impl Gate {
     /// The verifier of the current policy. A new revision starts with an empty cache.
     fn verifier(&self) -> Result<Arc<Verifier>, RegistryError> {
         let known = self.verifier.load_full();
-        if self.registry.read_local(|view| policy::revision(view))? == known.revision {
+        if self.registry.read_rows(|view| policy::revision(view))? == known.revision {
             return Ok(known);
         }
         let stored = self.registry.read_local(|view| policy::current(view))?;

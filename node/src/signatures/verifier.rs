@@ -74,7 +74,7 @@ impl Verifier {
         if let Some(Cached::Valid(signature)) = &cached
             && self
                 .registry
-                .read_local(|view| signature.exists(view, repository, digest))?
+                .read_rows(|view| signature.exists(view, repository, digest))?
         {
             return Ok(Ok(()));
         }

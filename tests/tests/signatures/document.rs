@@ -78,7 +78,7 @@ fn invalid_rules_are_rejected_with_their_line() {
             "in quotes",
         ),
     ] {
-        apply_text(&registry, &document(text)).failed(1, &[&format!("policy.yml:{line}"), message]);
+        apply_text(&registry, &document(text)).failed(3, &[&format!("policy.yml:{line}"), message]);
     }
     app.push_image("v1", 1);
     denied(&app, "v1", UNSIGNED);
