@@ -1,0 +1,108 @@
+//! Configuration, headers and invalid requests.
+
+use roadstead_tests::asked::ask_json;
+use roadstead_tests::{Group, Registry, Setup};
+
+use super::fixture::{api, page, text};
+
+#[test]
+fn every_link_and_asset_works_under_a_prefix() {
+    let registry = Registry::start(Setup::default().with("http", "prefix: /registry/"));
+    let (client, below) = (registry.client(), registry.client().below("/registry"));
+    below.repository("team/app").push_image("1.0", 1);
+    client.get("/ui/").expect(404);
+    let mut links = vec![below.get("/ui").expect(303).header("location").to_owned()];
+    let mut visited = 0;
+    while let Some(link) = links.get(visited).cloned() {
+        let html = page(&client, &link);
+        for rest in ["href=\"", "src=\""]
+            .into_iter()
+            .flat_map(|it| html.split(it).skip(1))
+        {
+            let target = rest.split('"').next().unwrap().to_owned();
+            if !target.starts_with(['#', '?']) && !links.contains(&target) {
+                assert!(target.starts_with("/registry/"), "{target}");
+                links.push(target);
+            }
+        }
+        visited += 1;
+    }
+    assert!(links.contains(&"/registry/ui/r/team/app:1.0".to_owned()));
+
+    let description = api(&below, "openapi.json");
+    assert_eq!(description["servers"][0]["url"], "/registry/api/v1");
+    for rest in description.to_string().split("\"$ref\":\"#").skip(1) {
+        let pointer = rest.split('"').next().unwrap();
+        assert!(description.pointer(pointer).is_some(), "{pointer}");
+    }
+}
+
+#[test]
+fn disabling_the_ui_keeps_the_commands() {
+    let registry = Registry::start(Setup::default().with("ui", "enabled: false"));
+    registry.repository("app").push_image("1.0", 1);
+    for path in [
+        "/ui",
+        "/ui/",
+        "/ui/login",
+        "/ui/assets/ui.css",
+        "/api/v1/repositories",
+    ] {
+        registry.client().get(path).expect(404);
+    }
+    assert_eq!(ask_json(&registry, &["search", "app"])["total"], 1);
+}
+
+#[test]
+fn browsing_works_at_feature_level_1() {
+    let mut group = Group::prepare(1);
+    let registry = &mut group.nodes[0];
+    registry.variable("REGISTRY_CLUSTER_FEATURELEVEL", "1");
+    registry.run();
+    let client = registry.client();
+    registry.repository("app").push_image("1.0", 1);
+    assert!(api(&client, "repository?repository=app")["size"].is_null());
+    for path in ["/ui/", "/ui/r/app", "/ui/r/app:1.0", "/ui/search?q=1.0"] {
+        assert!(page(&client, path).contains("/ui/r/app"), "{path}");
+    }
+    assert!(
+        text(&client.get("/ui/r/app:1.0?tab=history").expect(409)).contains("raise-feature-level")
+    );
+}
+
+#[test]
+fn invalid_requests_get_an_explanation_and_the_security_headers() {
+    let registry = Registry::start(Setup::default());
+    let client = registry.client();
+    for (query, message) in [
+        ("limit=0", "1 to 500"),
+        ("limit=501", "1 to 500"),
+        ("limit=many", "1 to 500"),
+        ("sort=pulled", "name, pushed"),
+        ("order=up", "asc or desc"),
+        ("cursor=x", "first page"),
+        (&format!("q={}", "x".repeat(601)), "600 bytes"),
+    ] {
+        for path in ["/ui/", "/api/v1/repositories"] {
+            assert!(
+                text(&client.get(&format!("{path}?{query}")).expect(400)).contains(message),
+                "{query}"
+            );
+        }
+    }
+    assert!(text(&client.get("/api/v1/tags").expect(400)).contains("`repository` is required"));
+    client.request("POST", "/api/v1/tags").send().expect(405);
+    for (path, status) in [
+        ("", 200),
+        ("missing", 404),
+        ("r/missing", 404),
+        ("r/UPPER", 400),
+        ("r/a@sha256:x", 400),
+    ] {
+        let response = client.get(&format!("/ui/{path}")).expect(status);
+        let policy = response.header("content-security-policy");
+        assert!(policy.starts_with("default-src 'none'") && !policy.contains("unsafe"));
+        assert_eq!(response.header("cache-control"), "no-store");
+        assert!(response.header("content-type").starts_with("text/html"));
+    }
+}
