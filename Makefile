@@ -175,6 +175,11 @@ stores-short: ## Run the quick store tests against one object store (STORES)
 		middleware stateless --test-threads 1
 	tests/stores/run $(or $(STORES),minio) -- env $(several) $(cargo_test) --test endpoints
 
+browser: ## Test the web UI in headless Chromium
+	@deploy/setup browser
+	$(build_test)
+	tests/browser/run $(addprefix -k ,$(ONLY))
+
 clients: ## Push and pull with docker, podman, containerd, crane, oras and other clients
 	@deploy/setup clients
 	$(build_test)
@@ -225,6 +230,8 @@ nightly: ## Run every slow suite in full on an optimized build; takes hours
 	$(MAKE) conformance AUTH=htpasswd
 	$(MAKE) stores
 	$(MAKE) clients
+	$(MAKE) browser
+	$(MAKE) supply-chain
 	$(MAKE) deploy-test deploy-test-install
 
 ##@ Benchmarks (PARTS="name ..." selects parts, WRITE=file saves the results)
