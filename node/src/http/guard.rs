@@ -162,6 +162,22 @@ pub(super) async fn check(
     }
 }
 
+/// Challenges a pull that a policy denied, if it had no credentials. notation and ORAS send theirs
+/// only after a challenge, so they could otherwise never sign or scan in a public repository.
+pub(super) fn challenge_or_deny(
+    shared: &Shared,
+    request: &HttpRequest,
+    endpoint: &Endpoint,
+    denial: RegistryError,
+) -> Result<HttpResponse, RegistryError> {
+    if let Some(pull @ Requirement::Repository(_, Action::Pull)) = requirement(endpoint, request)?
+        && let Err(error) = principal(request)?.check(&Requirement::Login)
+    {
+        return refuse(shared, request, &credentials(request), &pull, error);
+    }
+    Err(denial)
+}
+
 /// The principal of a request that passed [`check`] on a route that is not public.
 pub(super) fn principal(request: &HttpRequest) -> Result<Principal, RegistryError> {
     let principal = request.extensions().get::<Principal>().cloned();

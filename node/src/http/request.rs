@@ -249,7 +249,12 @@ async fn route(
     if let (Some(importing), Err(error)) = (&importing, &response) {
         Box::pin(importing.confirm(endpoint, error)).await?;
     }
-    let response = response?;
+    let response = match response {
+        Err(denial @ RegistryError::Denied(_)) => {
+            return guard::challenge_or_deny(shared, request, endpoint, denial);
+        }
+        response => response?,
+    };
     events::pulled(shared, request, id, endpoint, &response);
     Ok(response)
 }

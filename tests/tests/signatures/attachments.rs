@@ -59,8 +59,8 @@ fn runnable_content_is_denied_whatever_it_claims_to_be() {
             std::slice::from_ref(&payload),
         )
     };
-    let mut ambiguous = payload.clone();
-    ambiguous["Digest"] = json!(unknown(1));
+    let mut extended = payload.clone();
+    extended["unknown"] = json!(unknown(1));
     for (status, manifest) in [
         (200, with_layer(payload.clone())),
         (403, with_layer(blob(&app, SIMPLE_SIGNING, tar()))),
@@ -73,10 +73,10 @@ fn runnable_content_is_denied_whatever_it_claims_to_be() {
             with_layer(blob(&app, SIMPLE_SIGNING, b"\0asm\x01\0\0\0")),
         ),
         (403, with_layer(blob(&app, LAYER, "{}"))),
-        (403, with_layer(ambiguous)),
+        (403, with_layer(extended)),
         (
             403,
-            with_layer(payload.clone()).with("Layers", runnable.value["layers"].clone()),
+            with_layer(payload.clone()).with("blobs", runnable.value["layers"].clone()),
         ),
         (403, with_config("config", json!({"Cmd": ["sh"]}))),
         (403, with_config("Config", json!({"Cmd": ["sh"]}))),

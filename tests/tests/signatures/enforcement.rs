@@ -183,11 +183,23 @@ fn only_signers_and_exempt_accounts_read_unsigned_manifests() {
         &format!("htpasswd: {{realm: test, path: {path:?}}}"),
     );
     let access = json!({"rules": [
-        {"repositories": ["**"], "actions": ["pull"], "users": ["*"]},
+        {"repositories": ["**"], "actions": ["pull"], "anonymous": true},
         {"repositories": ["**"], "actions": ["push"], "users": ["ci"]},
     ]});
     registry.variable("REGISTRY_ACCESS", &access.to_string());
     registry.restart();
+    let (client, path) = (registry.client(), "/v2/prod/app/manifests/v1");
+    client.get(path).expect(401);
+    let issued = client
+        .get("/v2/token?scope=repository:prod/app:pull")
+        .json();
+    let anonymous = format!("Bearer {}", issued["token"].as_str().unwrap());
+    client
+        .request("GET", path)
+        .header("authorization", &anonymous)
+        .send()
+        .refused(403, "DENIED")
+        .names(UNSIGNED);
     for (user, method, agent, status) in [
         ("ci", "GET", "cosign/v3.0.4", 200),
         ("ci", "GET", "notation/1.3.2", 200),
