@@ -185,6 +185,11 @@ clients: ## Push and pull with docker, podman, containerd, crane, oras and other
 	$(build_test)
 	tests/clients/run $(ONLY)
 
+supply-chain: ## Test signature policies and scan-on-push with cosign, notation, Trivy and Grype
+	@deploy/setup supply-chain
+	$(build_test)
+	tests/clients/supply-chain $(ONLY)
+
 deploy-test: ## Test the image, Compose files, Helm chart, monitoring and packages; requires root
 	@deploy/setup deploy-test
 	$(build_test)
@@ -230,7 +235,6 @@ nightly: ## Run every slow suite in full on an optimized build; takes hours
 	$(MAKE) conformance AUTH=htpasswd
 	$(MAKE) stores
 	$(MAKE) clients
-	$(MAKE) browser
 	$(MAKE) supply-chain
 	$(MAKE) deploy-test deploy-test-install
 

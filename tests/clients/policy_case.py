@@ -1,0 +1,71 @@
+"""A test case with a registry that has TLS, access rules and a policy."""
+
+import contextlib
+import json
+import os
+import tempfile
+import unittest
+from pathlib import Path
+
+import content
+import gotools
+import programs
+from logins import SecureRegistry, log_in
+from registry import free_port
+from stage import Stage
+
+REPOSITORY = "public/app"
+
+
+class PolicyCase(unittest.TestCase):
+    """Clients run as a user who may push. Pulls are checked anonymously."""
+
+    def start(self, *tools: str, settings: str = "") -> None:
+        stack = contextlib.ExitStack()
+        self.addCleanup(stack.close)
+        self.directory = Path(stack.enter_context(tempfile.TemporaryDirectory()))
+        target = os.environ.get("CARGO_TARGET_DIR") or gotools.cache() / "target"
+        self.binary = os.environ.get("ROADSTEAD") or Path(target, "release", "roadstead")
+        self.admin = f"127.0.0.1:{free_port()}"
+        self.registry = SecureRegistry(self.binary, self.directory, "access")
+        self.registry.settings += f"cluster:\n  admin:\n    addr: {self.admin}\n{settings}"
+        del self.registry.headers["Authorization"]
+        stack.enter_context(self.registry)
+        self.stage = Stage(self.id(), self.registry, self.directory, programs.find({"crane", *tools}, print), None)
+        stack.callback(self.stage.close)
+        self.registry.client_variables["COSIGN_PASSWORD"] = "secret"
+        self.anonymous = {"DOCKER_CONFIG": str(self.directory / "anonymous"), "HOME": str(self.directory)}
+        self.pushes = 0
+        log_in(self.stage, "crane", "auth", validates=False)
+
+    def require(self, **rule) -> None:
+        policy = {"signatures": [{"repositories": ["public/**"], **rule}]}
+        (self.directory / "policy.yml").write_text(json.dumps(policy))
+        self.stage.run(self.binary, "policy", "apply", "policy.yml", "--address", self.admin)
+
+    def reference(self, digest: str) -> str:
+        return f"{self.registry.address}/{REPOSITORY}@{digest}"
+
+    def push(self, *, platforms: tuple[str, ...] = (), layer: content.Layer | None = None) -> str:
+        """Pushes a new image, or an index of `platforms`, and returns its digest."""
+        self.pushes += 1
+        tag = f"v{self.pushes}"
+        layout = self.stage.layout(tag)
+        layers = [layer or content.random_layer(self.pushes, 64)]
+        images = [layout.image(layers, platform, tag) for platform in platforms or ["amd64"]]
+        digest = layout.tag(layout.index(images) if platforms else images[0], tag)
+        self.stage.run("crane", "push", tag, f"{self.registry.address}/{REPOSITORY}:{tag}")
+        return digest
+
+    def referrers(self, digest: str) -> list[dict]:
+        return json.loads(self.registry.get(f"/v2/{REPOSITORY}/referrers/{digest}")[1])["manifests"]
+
+    def assert_allowed(self, reference: str) -> None:
+        status, body = self.registry.get(f"/v2/{REPOSITORY}/manifests/{reference}")
+        self.assertEqual(status, 200, body)
+        self.registry.check_whole(REPOSITORY, reference)
+
+    def assert_denied(self, digest: str, reason: str) -> None:
+        printed = self.stage.run("crane", "manifest", self.reference(digest), fails=True).stderr
+        self.assertIn("DENIED", printed)
+        self.assertIn(reason, printed)
