@@ -2,6 +2,7 @@
 
 use futures::TryStreamExt;
 use roadstead_cluster::garbage;
+use roadstead_cluster::metadata::import::state;
 use roadstead_proto::rpc::admin::import_event::Event;
 use roadstead_proto::rpc::admin::migration_server::Migration;
 use roadstead_proto::rpc::admin::{
@@ -76,12 +77,7 @@ impl Migration for Service {
     }
 
     async fn export(&self, _: Request<ExportRequest>) -> Answer<Self::ExportStream> {
-        let import = self.importer.state().await.map_err(import_status)?;
-        if matches!(import.phase(), Phase::Images | Phase::Links) {
-            return Err(Status::failed_precondition(
-                "an import is unfinished; complete it with `roadstead import`",
-            ));
-        }
+        check_no_unfinished_import(&self.tools).await?;
         let items = export::list(self.tools.metadata.clone());
         Ok(Response::new(Box::pin(items.map_err(status::of_metadata))))
     }
@@ -117,6 +113,16 @@ impl Service {
         Response::new(events(&self.stopped, move |client| {
             run(importer, job, client)
         }))
+    }
+}
+
+pub(super) async fn check_no_unfinished_import(tools: &Tools) -> Result<(), Status> {
+    let import = tools.metadata.read(|view| state(view)).await;
+    match import.map_err(status::of_metadata)?.phase() {
+        Phase::Images | Phase::Links => Err(Status::failed_precondition(
+            "an import is unfinished; wait for it, or complete it with `roadstead import`",
+        )),
+        _ => Ok(()),
     }
 }
 

@@ -49,6 +49,10 @@ impl Space for Service {
         }
         let enabled = self.tools.metadata.require_feature_level(forced::LEVEL);
         enabled.await.map_err(status::of_metadata)?;
+        if delete_untagged && !dry_run {
+            // An imported manifest is untagged until its tag or subject follows.
+            super::migration::check_no_unfinished_import(&self.tools).await?;
+        }
         let running = self.tools.collector.force(request);
         Ok(Response::new(events(&self.stopped, move |teller| {
             collection::tell(running, teller)

@@ -20,7 +20,7 @@ use rustix::process::{Signal, geteuid, getpid, kill_process};
 use super::collection::run::{consequences, force};
 use super::limits::STARTUP_POLL;
 use super::remote::{EXIT_CODES, Failure, Node, Options, Output, print};
-use crate::config::{Address, Auth, Config, DataFolder, Group, Level, Loaded};
+use crate::config::{Address, Auth, Config, DataFolder, Group, ImportMode, Level, Loaded};
 use crate::error::with_causes;
 use crate::server::{self, Stopped};
 
@@ -177,6 +177,7 @@ async fn with_private_node(
     config.cluster.administration.is_given = true;
     config.storage.is_read_only |= is_read_only;
     config.log.level = Level::Error;
+    config.import = ImportMode::Manual;
     config.http.unix_socket = Some(directory.path().join("http.sock"));
     // A job's container often has the storage volume, but no certificates or password file.
     (config.http.tls, config.http.debug) = (None, None);

@@ -3,9 +3,10 @@
 use std::fs;
 use std::path::Path;
 
+use roadstead_tests::asked::{Asked, ask};
 use roadstead_tests::tree::{Tree, assert_serves};
 use roadstead_tests::wait::{LONG, until};
-use roadstead_tests::{Client, Group, Registry, Setup, fixture};
+use roadstead_tests::{Client, Group, Registry, Setup, fixture, process};
 use rustix::fs::{CWD, FileType, Mode, mknodat};
 
 use super::fixture::{import, layer, reaches};
@@ -57,6 +58,14 @@ fn unindexed_content_is_never_absent_and_a_kill_loses_nothing() {
     }
     repository.get_manifest("unknown").expect(404);
     repository.head_blob(&fixture::unknown(1)).expect(404);
+    let export = registry.folder().join("export");
+    ask(&registry, &["export", export.to_str().unwrap()]).failed(7, &["unfinished"]);
+    let mut collect = process::command();
+    collect
+        .args(["garbage-collect", "--quiet", "--delete-untagged"])
+        .arg(registry.config())
+        .env("REGISTRY_CLUSTER_ADMIN_ADDR", registry.administration());
+    Asked::from(collect.output().unwrap()).failed(7, &["unfinished"]);
     let pushed = repository.push_image("v1", 3);
 
     registry.kill();
