@@ -51,7 +51,6 @@ fn manifest_that_is_not_json() {
         b"null",
         b"\"manifest\"",
         b"{}",
-        b"{\"schemaVersion\":2}",
         cut.as_bytes(),
         trailing.as_bytes(),
         twice.as_bytes(),

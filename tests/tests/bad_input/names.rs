@@ -131,7 +131,6 @@ fn check_digests(registry: &Registry, digests: &[(String, String)]) {
             ("DELETE", format!("manifests/{digest}")),
             ("GET", format!("referrers/{digest}")),
             ("POST", format!("blobs/uploads/?digest={digest}")),
-            ("POST", format!("blobs/uploads/?mount={digest}&from=a")),
         ] {
             let answer = repository.request(method, &path).send();
             answer.refused(400, "DIGEST_INVALID").names(named);

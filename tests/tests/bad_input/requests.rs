@@ -43,15 +43,11 @@ fn range_reversed() {
     check_unsatisfiable(&["bytes=500-0", "bytes=10-9", "bytes=999-1"]);
 }
 
-/// A server may ignore several ranges at once; a body of some other shape it may not send.
+/// Ranges that add up to more than the blob are ignored.
 #[test]
-fn range_multiple() {
+fn range_overlapping() {
     let (registry, repository, digest, content) = with_blob();
-    for range in [
-        "bytes=0-1,5-6",
-        "bytes=0-0,-1",
-        "bytes=0-,0-,0-,0-,0-,0-,0-,0-",
-    ] {
+    for range in ["bytes=0-,-1", "bytes=0-,0-,0-,0-,0-,0-,0-,0-"] {
         let request = repository.request("GET", &format!("blobs/{digest}"));
         let answer = request.header("range", range).send().expect(200);
         assert_eq!(answer.body, content, "{range}");

@@ -55,7 +55,7 @@ fn configuration_with_two_storage_drivers() {
 fn configuration_with_everything_wrong_is_told_at_once() {
     let setup = Setup::plain()
         .with("http", "adr: x\ndraintimeout: soon")
-        .with("tags", "maxtags: -1");
+        .with("tags", "maxtags: many");
     let words = ["http.adr", "http.draintimeout", "tags.maxtags"];
     check_refused(setup, &words);
 }
@@ -93,6 +93,9 @@ fn configuration_that_cannot_be_read() {
 /// What would change behaviour or protection and is not built yet must not be passed over.
 #[test]
 fn configuration_with_a_protection_that_is_not_there() {
-    let setup = Setup::plain().with("policy", "repository:\n  classes: [image]");
-    check_refused(setup, &["config.yml:", "policy is not supported"]);
+    let setup = Setup::plain().with("middleware", "registry: [{name: x}]");
+    check_refused(
+        setup,
+        &["config.yml:", "middleware.registry is not supported"],
+    );
 }

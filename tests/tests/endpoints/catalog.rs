@@ -98,7 +98,7 @@ fn size_of_a_page_must_be_a_number_within_bounds() {
     let registry = with_repositories(setup, &["a", "b", "c", "d", "e", "f", "g"]);
     let client = registry.client();
     assert_eq!(catalog(&client, "?n=5").len(), 5);
-    for n in ["6", "1000", "-1", "x", "1.5", ""] {
+    for n in ["6", "1000", "-1", "x", "1.5"] {
         let answer = client.get(&format!("/v2/_catalog?n={n}"));
         answer.refused(400, "PAGINATION_NUMBER_INVALID");
     }

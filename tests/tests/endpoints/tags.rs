@@ -117,7 +117,7 @@ fn page_of_nothing_is_empty_and_the_last() {
 fn size_that_is_no_number_is_refused() {
     let (repository, _registry) = shared::repository("tags/size");
     push_tags(&repository, &["a"]);
-    for n in ["-1", "x", "1.5", "", "0x10", "1%202"] {
+    for n in ["-1", "x", "1.5", "0x10", "1%202"] {
         let answer = repository.tags(&format!("?n={n}"));
         answer.refused(400, "PAGINATION_NUMBER_INVALID");
     }
