@@ -16,7 +16,8 @@ use super::properties::{
 };
 use super::relative;
 use super::scenario::{
-    CLAIM_AND_PUSH, CLAIM_BESIDE_COLLECTORS, CLAIMS, CLAIMS_AGAIN, FORCED, GRACE, PUSHES, Scenario,
+    CLAIM_AND_PUSH, CLAIM_BESIDE_COLLECTORS, CLAIMS, CLAIMS_AGAIN, FORCED, FORCED_ALONE, GRACE,
+    PUSHES, Scenario,
 };
 use super::universe::{NOW_MS, Set, TICK_MS};
 use super::world::{Action, Protocol};
@@ -86,6 +87,12 @@ fn claim_beside_collectors() {
 }
 
 #[test]
+fn forced_collection_alone() {
+    holds(FORCED_ALONE);
+}
+
+#[test]
+#[ignore = "millions of states; run by `make models`"]
 fn forced_collection() {
     holds(FORCED);
 }

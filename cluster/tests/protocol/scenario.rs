@@ -224,6 +224,16 @@ pub(super) const FORCED: Scenario = Scenario {
         REFERENCED_MEANWHILE,
         TWO_COLLECTORS,
     ],
-    states_min: 1,
+    states_min: 4_100_000,
     ..PUSHES
+};
+
+/// The same with one collector and no mount, small enough for every test run.
+pub(super) const FORCED_ALONE: Scenario = Scenario {
+    name: "forced_alone",
+    mount: None,
+    collectors: 1,
+    meets: &[PUSH_RETRIED, REFERENCED_MEANWHILE],
+    states_min: 1_000,
+    ..FORCED
 };
