@@ -40,8 +40,8 @@ const ZERO_IS_UNSET: [&str; 6] = [
     "interval",
 ];
 
-/// Keys that are safe to ignore in the wrong place, by their right place.
-const HARMLESS: [&str; 26] = [
+/// Keys that are safe to ignore in the wrong place, unless they enable a protection.
+const HARMLESS: [&str; 28] = [
     "catalog",
     "compatibility",
     "health",
@@ -53,6 +53,7 @@ const HARMLESS: [&str; 26] = [
     "http.headers",
     "http.http2",
     "http.relativeurls",
+    "http.secret",
     "log",
     "log.accesslog",
     "log.fields",
@@ -65,6 +66,7 @@ const HARMLESS: [&str; 26] = [
     "storage.delete",
     "storage.filesystem.maxthreads",
     "storage.maintenance",
+    "storage.maintenance.readonly",
     "storage.maintenance.uploadpurging",
     "storage.redirect",
     "validation",
@@ -104,11 +106,33 @@ pub(super) fn protects(path: &str, node: &Node) -> bool {
     }
 }
 
-/// Whether a second value for the key at `path` may replace the first.
-pub(super) fn may_repeat(path: &str, first: &Node, second: &Node) -> bool {
-    let drops_protection =
-        first.value != second.value && first.takes_effect() && protects(path, first);
-    path.starts_with("storage.") && !drops_protection
+/// Like [`protects`], but empty and false values do not count.
+fn enables_protection(path: &str, node: &Node) -> bool {
+    match &node.value {
+        Value::Map(map) => map
+            .iter()
+            .any(|(key, entry)| enables_protection(&format!("{path}.{key}"), &entry.node)),
+        _ => node.takes_effect() && protects(path, node),
+    }
+}
+
+/// How a tolerated second value for a key is applied.
+#[derive(Clone, Copy)]
+pub(super) enum Repeat {
+    Replace,
+    Merge,
+}
+
+/// How to apply a second value for the key at `path`, or `None` if it is an error.
+pub(super) fn repeat(path: &str, first: &Node, second: &Node) -> Option<Repeat> {
+    if let ("http" | "log" | "health", Value::Map(first), Value::Map(second)) =
+        (path, &first.value, &second.value)
+    {
+        let disjoint = first.iter().all(|(key, _)| second.get(key).is_none());
+        return disjoint.then_some(Repeat::Merge);
+    }
+    let drops_protection = first.value != second.value && enables_protection(path, first);
+    (path.starts_with("storage.") && !drops_protection).then_some(Repeat::Replace)
 }
 
 /// Removes the values that only say "use the default", and misplaced keys, from the tree.
@@ -138,7 +162,7 @@ fn visit(node: &mut Node, path: &str, report: &Report) {
             } else {
                 format!("{path}.{key}")
             };
-            let drops_protection = || entry.node.takes_effect() && protects(key, &entry.node);
+            let drops_protection = || enables_protection(key, &entry.node);
             if let Some(home) = misplaced(path, key).filter(|_| !drops_protection()) {
                 let message =
                     format!("{below} is ignored, as in Distribution; did you mean {home}?");

@@ -2,7 +2,7 @@
 //!
 //! It works on the parser's events rather than on a ready document, because the text may be
 //! hostile: the depth and the number of nodes are bounded before anything is built from them,
-//! and no function here calls itself. Repeated keys are problems, except under `storage`; anchors,
+//! and no function here calls itself. [`leniency`] decides about repeated keys; anchors,
 //! aliases and merge keys (`<<`) are resolved.
 
 use std::collections::HashMap;
@@ -10,7 +10,7 @@ use std::collections::HashMap;
 use saphyr_parser::{Event, Parser, ScalarStyle, ScanError, StrInput, Tag};
 
 use super::error::Report;
-use super::leniency;
+use super::leniency::{self, Repeat};
 use super::limits::{CONFIG_DEPTH_MAX, CONFIG_VALUES_MAX};
 use super::tree::{Entry, Map, Node, Origin, Scalar, Value};
 
@@ -317,8 +317,8 @@ impl<'a> Builder<'a> {
             }) => map.get(&key.name),
             _ => None,
         };
-        let may_repeat = repeated.is_some_and(|first| {
-            leniency::may_repeat(&keys.collect::<Vec<_>>().join("."), &first.node, &node)
+        let repeat = repeated.and_then(|first| {
+            leniency::repeat(&keys.collect::<Vec<_>>().join("."), &first.node, &node)
         });
         let Some(parent) = self.open.last_mut() else {
             self.document = Some(node);
@@ -350,7 +350,7 @@ impl<'a> Builder<'a> {
                         Unreadable::new(line, "the merge key << requires a map or a list of maps")
                     })?);
                 } else {
-                    insert(map, key, node, may_repeat, self.report);
+                    insert(map, key, node, repeat, self.report);
                 }
             }
         }
@@ -358,20 +358,27 @@ impl<'a> Builder<'a> {
     }
 }
 
-fn insert(map: &mut Map, key: Key, node: Node, may_repeat: bool, report: &Report) {
+fn insert(map: &mut Map, key: Key, mut node: Node, repeat: Option<Repeat>, report: &Report) {
     if let Some(first) = map.get(&key.name) {
         let place = match first.origin {
             Origin::Line(line) => format!(", first on line {line}"),
             Origin::Whole | Origin::Variable(_) => String::new(),
         };
         let message = format!("duplicate key {}{place}", key.name);
-        if !may_repeat {
-            report.error(&key.origin, message);
-            return;
-        }
+        let outcome = match (repeat, &first.node.value, &mut node.value) {
+            (Some(Repeat::Replace), ..) => "the last value applies",
+            (Some(Repeat::Merge), Value::Map(first), Value::Map(second)) => {
+                merge(second, vec![first.clone()]);
+                "both sections apply"
+            }
+            _ => {
+                report.error(&key.origin, message);
+                return;
+            }
+        };
         report.warn(
             &key.origin,
-            message + "; the last value applies, as in Distribution",
+            format!("{message}; {outcome}, as in Distribution"),
         );
     }
     map.put(

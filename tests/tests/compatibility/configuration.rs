@@ -38,6 +38,7 @@ fn tolerated_files_pass_with_warnings() {
             &[
                 "did you mean storage.delete?",
                 "duplicate key filesystem",
+                "both sections apply",
                 "http.host is ignored",
                 "http.health is ignored",
             ],
@@ -54,6 +55,15 @@ fn tolerated_files_pass_with_warnings() {
 fn typos_and_lost_protections_are_errors() {
     for (lines, error) in [
         ("delet: {enabled: true}", "delet is not a known key"),
+        ("readonly: {enabled: true}", "readonly is not a known key"),
+        (
+            "accesslog: {disabled: true, auth: {htpasswd: {path: b}}}",
+            "accesslog is not a known key",
+        ),
+        (
+            "http: {tls: {key: b}}\nhttp: {tls: {}}",
+            "duplicate key http",
+        ),
         ("tls: {certificate: a, key: b}", "tls is not a known key"),
         (
             "http: {auth: {htpasswd: {realm: a, path: b}}}",

@@ -23,3 +23,5 @@ http:
   health:
     storagedriver:
       enabled: true
+http:
+  relativeurls: true
