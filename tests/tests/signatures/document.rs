@@ -53,6 +53,12 @@ fn invalid_rules_are_rejected_with_their_line() {
         ("truncated", trusted.public_key_pem()[..100].to_owned()),
         ("huge", "a".repeat(100_000)),
         ("ca", certificate.pem()),
+        (
+            "ed25519",
+            rcgen::KeyPair::generate_for(&rcgen::PKCS_ED25519)
+                .unwrap()
+                .public_key_pem(),
+        ),
     ] {
         fs::write(registry.folder().join(name), content).unwrap();
     }
@@ -64,6 +70,7 @@ fn invalid_rules_are_rejected_with_their_line() {
         ("cosign: {keys: [huge]}", 3, "exceeds"),
         ("cosign: {key: [ca]}", 3, "did you mean"),
         ("cosign: {keys: []}", 2, "needs cosign.keys"),
+        ("cosign: {keys: [ed25519]}", 3, "unsupported public key"),
         ("mode: warn", 3, "enforce or audit"),
         ("exempt: ['*']", 3, "wildcards"),
         ("notation: {truststore: [ca]}", 2, "identities"),

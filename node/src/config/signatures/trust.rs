@@ -11,8 +11,9 @@ use x509_parser::public_key::PublicKey as KeyType;
 
 use super::limits::RSA_BITS;
 
-/// The hash depends on the version of cosign and on the key management service.
-static COSIGN_ALGORITHMS: [&dyn VerificationAlgorithm; 9] = [
+/// The hash depends on the version of cosign and on the key management service. Ed25519 is absent
+/// because cosign signs with its prehashed variant, which aws-lc-rs does not offer.
+static COSIGN_ALGORITHMS: [&dyn VerificationAlgorithm; 8] = [
     &signature::ECDSA_P256_SHA256_ASN1,
     &signature::ECDSA_P384_SHA256_ASN1,
     &signature::ECDSA_P384_SHA384_ASN1,
@@ -21,7 +22,6 @@ static COSIGN_ALGORITHMS: [&dyn VerificationAlgorithm; 9] = [
     &signature::RSA_PKCS1_2048_8192_SHA256,
     &signature::RSA_PKCS1_2048_8192_SHA384,
     &signature::RSA_PKCS1_2048_8192_SHA512,
-    &signature::ED25519,
 ];
 
 /// A cosign public key, parsed once for each algorithm that it supports.
@@ -49,7 +49,7 @@ impl PublicKey {
 }
 
 pub(super) fn public_keys(text: &str) -> Result<Vec<PublicKey>, String> {
-    const UNSUPPORTED: &str = "unsupported public key; use ECDSA (P-256, P-384 or P-521), Ed25519, \
+    const UNSUPPORTED: &str = "unsupported public key; use ECDSA (P-256, P-384 or P-521), \
                                or RSA with 2048 to 8192 bits";
     let encoded = blocks::<SubjectPublicKeyInfoDer<'static>>(text, "PUBLIC KEY")?;
     let keys: Option<_> = encoded.iter().map(|der| PublicKey::parse(der)).collect();
