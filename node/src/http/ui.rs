@@ -11,6 +11,8 @@ mod delete;
 mod format;
 mod layout;
 mod lists;
+mod sign_in;
+mod tokens;
 mod visit;
 
 use actix_web::dev::Payload;
@@ -73,6 +75,9 @@ pub(super) async fn serve(
 
 async fn dispatch(visit: &Visit<'_>) -> Result<HttpResponse, Failure> {
     match visit.path.split_once('/').unwrap_or((visit.path, "")) {
+        ("login", page) => Box::pin(sign_in::serve(visit, page)).await,
+        ("logout", "") if visit.is_post() => sign_in::sign_out(visit).await,
+        ("tokens", page) => tokens::serve(visit, page).await,
         ("admin", page) => admin::serve(visit, page).await,
         ("delete", target) => match parse_target(target)? {
             (name, None) => delete::repository(visit, name).await,

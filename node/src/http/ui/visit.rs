@@ -50,6 +50,8 @@ impl<'a> Visit<'a> {
     pub(super) async fn admit(&mut self, payload: &mut Payload) -> Result<(), Failure> {
         self.principal = match session::identify(self.shared, self.request).await {
             Err(AuthError::Required) => None,
+            // A session that cannot be checked, as in an LDAP outage, must not block another sign-in.
+            Err(AuthError::Registry(_)) if self.path.starts_with("login") => None,
             identified => Some(identified?),
         };
         if self.is_post() {

@@ -1,0 +1,208 @@
+//! Signing in with a password or OpenID Connect, and signing out.
+
+use std::time::Duration;
+
+use actix_web::http::StatusCode;
+use actix_web::http::header::LOCATION;
+use actix_web::{HttpMessage, HttpResponse};
+use askama::Template;
+use data_encoding::BASE64URL_NOPAD;
+
+use super::{Failure, Layout, Visit, format, render, with_status};
+use crate::audit::field;
+use crate::auth::accounts::{AccountError, Accounts, Holder};
+use crate::auth::limits::{OIDC_FLOW_LIFETIME, RETURN_PATH_BYTES_MAX};
+use crate::auth::oidc::Oidc;
+use crate::auth::secret::random;
+use crate::auth::{AuthError, Credentials, Requirement, User};
+use crate::http::guard;
+use crate::http::session::{self, SESSION_COOKIE};
+
+/// Holds `SEED.NEXT` while the browser is at the OpenID Connect provider.
+const FLOW_COOKIE: &str = "roadstead_oidc";
+
+#[derive(Template)]
+#[template(path = "login.html")]
+struct Page {
+    layout: Layout,
+    has_passwords: bool,
+    provider: Option<String>,
+    next: String,
+    error: String,
+}
+
+/// One request of a sign-in.
+struct Attempt<'a> {
+    visit: &'a Visit<'a>,
+    accounts: &'a Accounts,
+    /// The page to return to, relative to the UI's root.
+    next: String,
+}
+
+pub(super) async fn serve(visit: &Visit<'_>, page: &str) -> Result<HttpResponse, Failure> {
+    let accounts = session::accounts(visit.shared).ok_or(Failure::NotFound)?;
+    let next = visit.form.get("next").or(visit.query.get("next"));
+    let next = next
+        .filter(|next| next.len() <= RETURN_PATH_BYTES_MAX)
+        .unwrap_or_default()
+        .to_owned();
+    let attempt = Attempt {
+        visit,
+        accounts,
+        next,
+    };
+    match (page, visit.is_post(), &accounts.users.oidc) {
+        ("", false, _) => attempt.show(StatusCode::OK, ""),
+        ("", true, _) => attempt.check_password().await,
+        ("oidc", false, Some(oidc)) => attempt.start(oidc).await,
+        ("callback", false, Some(oidc)) => attempt.finish(oidc).await,
+        _ => Err(Failure::NotFound),
+    }
+}
+
+pub(super) async fn sign_out(visit: &Visit<'_>) -> Result<HttpResponse, Failure> {
+    let accounts = session::accounts(visit.shared).ok_or(Failure::NotFound)?;
+    set_cookie(visit, SESSION_COOKIE, "", Duration::ZERO);
+    if let Some(session) = current_session(visit) {
+        accounts.sign_out(&session).await?;
+    }
+    Ok(visit.redirect("login"))
+}
+
+pub(super) fn current_session(visit: &Visit<'_>) -> Option<Holder> {
+    visit.request.extensions().get().cloned()
+}
+
+fn set_cookie(visit: &Visit<'_>, name: &str, value: &str, lifetime: Duration) {
+    session::set_cookie(visit.shared, visit.request, name, value, Some(lifetime));
+}
+
+impl Attempt<'_> {
+    /// Tokens are not accepted here: a session could create further tokens that outlive them.
+    async fn check_password(self) -> Result<HttpResponse, Failure> {
+        let visit = self.visit;
+        let credentials = Credentials::basic(
+            visit.field("username").trim(),
+            visit.field("password").as_bytes(),
+        );
+        let Credentials::Basic { user, password } = &credentials else {
+            return self.refuse(&credentials, AuthError::InvalidCredentials);
+        };
+        let client = visit.shared.guard.client(visit.request);
+        match self
+            .accounts
+            .users
+            .by_password(user, password, client)
+            .await
+        {
+            Ok(user) => self.admit(&user, String::new()).await,
+            Err(error) => self.refuse(&credentials, error),
+        }
+    }
+
+    async fn start(self, oidc: &Oidc) -> Result<HttpResponse, Failure> {
+        let seed = random::<32>()?;
+        let url = oidc.start(&seed, &self.redirect_uri()).await?;
+        let flow = format!("{seed}.{}", BASE64URL_NOPAD.encode(self.next.as_bytes()));
+        set_cookie(self.visit, FLOW_COOKIE, &flow, OIDC_FLOW_LIFETIME);
+        Ok(HttpResponse::SeeOther()
+            .insert_header((LOCATION, url.as_str()))
+            .finish())
+    }
+
+    async fn finish(mut self, oidc: &Oidc) -> Result<HttpResponse, Failure> {
+        let visit = self.visit;
+        let flow = session::cookie(visit.shared, visit.request, FLOW_COOKIE).unwrap_or_default();
+        let flow = flow
+            .split_once('.')
+            .filter(|(seed, _)| Oidc::is_state_of(seed, visit.query.text("state")));
+        let Some((seed, next)) = flow else {
+            let message = "This sign-in has expired or was started in another window. Try again.";
+            return self.show(StatusCode::BAD_REQUEST, message);
+        };
+        set_cookie(visit, FLOW_COOKIE, "", Duration::ZERO);
+        let next = BASE64URL_NOPAD.decode(next.as_bytes()).unwrap_or_default();
+        self.next = String::from_utf8(next).unwrap_or_default();
+        let Some(code) = visit.query.get("code") else {
+            let message = format!(
+                "The provider refused the sign-in ({}).",
+                field(visit.query.text("error"))
+            );
+            return self.show(StatusCode::FORBIDDEN, &message);
+        };
+        let redirect_uri = self.redirect_uri();
+        match Box::pin(oidc.finish(seed, &redirect_uri, code)).await {
+            Ok((user, subject)) => self.admit(&user, subject).await,
+            Err(error) => self.refuse(&Credentials::Malformed, error),
+        }
+    }
+
+    fn redirect_uri(&self) -> String {
+        self.visit
+            .shared
+            .locations
+            .external(self.visit.request, "ui/login/callback")
+    }
+
+    async fn admit(&self, user: &User, subject: String) -> Result<HttpResponse, Failure> {
+        let visit = self.visit;
+        let client = visit.shared.guard.client(visit.request).0;
+        let secret = self.accounts.sign_in(user, subject).await;
+        let secret = secret.inspect_err(
+            |error| tracing::warn!(user = user.name, %client, %error, "sign-in failed"),
+        )?;
+        set_cookie(
+            visit,
+            SESSION_COOKIE,
+            &secret,
+            self.accounts.users.session_lifetime,
+        );
+        tracing::info!(user = user.name, %client, "user signed in");
+        Ok(visit.redirect(&self.next))
+    }
+
+    fn refuse(
+        &self,
+        credentials: &Credentials<'_>,
+        error: AuthError,
+    ) -> Result<HttpResponse, Failure> {
+        if let AuthError::Registry(error) = error {
+            return Err(error.into());
+        }
+        guard::record(
+            self.visit.shared,
+            self.visit.request,
+            credentials,
+            &Requirement::Login,
+            &error,
+        );
+        self.show(guard::status(&error), &format::sentence(&error.to_string()))
+    }
+
+    fn show(&self, status: StatusCode, error: &str) -> Result<HttpResponse, Failure> {
+        let users = &self.accounts.users;
+        let page = Page {
+            layout: self.visit.layout("Sign in"),
+            has_passwords: users.has_passwords(),
+            provider: users.oidc.as_ref().map(|oidc| oidc.display_name.clone()),
+            next: self.next.clone(),
+            error: error.to_owned(),
+        };
+        Ok(with_status(status, render(&page)?))
+    }
+}
+
+impl From<AccountError> for Failure {
+    fn from(error: AccountError) -> Self {
+        use AccountError as E;
+        match error {
+            E::Registry(error) => error.into(),
+            E::Description | E::Lifetime | E::TooManyTokens | E::Unknown => {
+                Self::BadRequest(error.to_string())
+            }
+            E::NameTaken | E::TooManyUsers | E::TooManyGroups | E::FeatureLevel(_) => {
+                Self::Forbidden(error.to_string())
+            }
+        }
+    }
+}

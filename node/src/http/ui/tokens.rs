@@ -1,0 +1,86 @@
+//! The page where users manage their personal tokens.
+
+use std::time::Duration;
+
+use actix_web::HttpResponse;
+use askama::Template;
+use roadstead_proto::rpc::state::Credential;
+
+use super::sign_in::current_session;
+use super::{Failure, Layout, Visit, render};
+use crate::auth::accounts::is_expired;
+use crate::auth::limits::TOKEN_DESCRIPTION_CHARS_MAX;
+use crate::http::session;
+
+const DAY_SECONDS: u64 = 24 * 60 * 60;
+
+#[derive(Template)]
+#[template(path = "tokens.html")]
+struct Page {
+    layout: Layout,
+    groups: Vec<String>,
+    rows: Vec<Row>,
+    /// The token that this request created.
+    secret: Option<String>,
+    login_command: String,
+    lifetimes: Vec<(u64, String)>,
+    description_max: usize,
+}
+
+struct Row {
+    is_expired: bool,
+    token: Credential,
+}
+
+/// Requires a browser session, so that a token cannot create its own successor.
+pub(super) async fn serve(visit: &Visit<'_>, page: &str) -> Result<HttpResponse, Failure> {
+    let accounts = session::accounts(visit.shared).ok_or(Failure::NotFound)?;
+    let session = current_session(visit).ok_or(Failure::SignIn)?;
+    let secret = match (page, visit.is_post()) {
+        ("", false) => None,
+        ("", true) => {
+            let lifetime = Duration::from_secs(visit.field("lifetime").parse().unwrap_or(0));
+            Some(
+                accounts
+                    .create_token(&session, visit.field("description").trim(), lifetime)
+                    .await?,
+            )
+        }
+        ("revoke", true) => {
+            accounts.revoke_token(&session, visit.field("id")).await?;
+            return Ok(visit.redirect("tokens"));
+        }
+        _ => return Err(Failure::NotFound),
+    };
+    let tokens = accounts.tokens(&session).await?;
+    let rows = tokens.into_iter().map(|token| Row {
+        is_expired: is_expired(&token),
+        token,
+    });
+    let layout = visit.layout("Personal tokens");
+    render(&Page {
+        login_command: format!("docker login {} --username token", layout.host),
+        layout,
+        groups: session.user.groups.clone(),
+        rows: rows.collect(),
+        secret,
+        lifetimes: lifetimes(accounts.users.personal_token_lifetime.as_secs()),
+        description_max: TOKEN_DESCRIPTION_CHARS_MAX,
+    })
+}
+
+/// The choices in seconds, with their labels.
+fn lifetimes(longest: u64) -> Vec<(u64, String)> {
+    let label = |seconds: u64| match (seconds / DAY_SECONDS, seconds % DAY_SECONDS) {
+        (1, 0) => "1 day".to_owned(),
+        (days, 0) => format!("{days} days"),
+        _ => humantime::format_duration(Duration::from_secs(seconds)).to_string(),
+    };
+    let usual = [7, 30, 90, 365].map(|days| days * DAY_SECONDS);
+    usual
+        .into_iter()
+        .filter(|seconds| *seconds < longest)
+        .chain([longest])
+        .map(|seconds| (seconds, label(seconds)))
+        .collect()
+}
