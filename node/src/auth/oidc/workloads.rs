@@ -49,14 +49,20 @@ impl Workloads {
         // The unverified claim only selects among the configured issuers.
         let unverified: Value = insecure_decode_claims(token).ok()?;
         let issuer = unverified["iss"].as_str()?;
-        let mut result = Err(AuthError::InvalidToken("wrong issuer"));
+        let mut refusal: Option<AuthError> = None;
         // Kubernetes clusters share a default issuer, and then differ only in their keys.
         for (provider, keys) in &self.0 {
-            if provider.issuer == issuer && result.is_err() {
-                result = Box::pin(keys.authenticate(provider, token)).await;
+            if provider.issuer == issuer {
+                match Box::pin(keys.authenticate(provider, token)).await {
+                    Ok(Some(user)) => return Some(Ok(user)),
+                    Ok(None) => refusal = refusal.or(Some(UNTRUSTED)),
+                    Err(error) => refusal = Some(error),
+                }
             }
         }
-        Some(result)
+        Some(Err(
+            refusal.unwrap_or(AuthError::InvalidToken("wrong issuer"))
+        ))
     }
 }
 
@@ -72,15 +78,23 @@ impl KeySource {
         keys.map(Self::File)
     }
 
-    async fn authenticate(&self, provider: &Provider, token: &str) -> Result<Arc<User>, AuthError> {
+    /// `None` if no key of the file signed the token.
+    async fn authenticate(
+        &self,
+        provider: &Provider,
+        token: &str,
+    ) -> Result<Option<Arc<User>>, AuthError> {
         let claims = match self {
-            Self::File(keys) => keys.get().verify(provider, token)?.ok_or(UNTRUSTED)?,
-            Self::Discovery(discovery) => discovery.verify(token).await?,
+            Self::File(keys) => keys.get().verify(provider, token)?,
+            Self::Discovery(discovery) => Some(discovery.verify(token).await?),
+        };
+        let Some(claims) = claims else {
+            return Ok(None);
         };
         let user = claims::user(provider, &claims)?;
         if user.groups.iter().map(String::len).sum::<usize>() > WORKLOAD_GROUP_BYTES_MAX {
             return Err(AuthError::InvalidToken("the groups claim is too large"));
         }
-        Ok(user)
+        Ok(Some(user))
     }
 }
