@@ -207,7 +207,8 @@ upgrade: ## Upgrade from the previous release and roll back under load
 		$(if $(filter write_fixture,$(ONLY)),,--skip write_fixture) --test-threads 1
 
 integrations: export ROTEL ?= $(cache)/tools/rotel/rotel/rotel-agent
-integrations: ## Compare webhooks with Distribution's and export traces to a collector
+integrations: export OIDC_PROVIDER ?= $(cache)/tools/oidc-provider/node_modules/oidc-provider
+integrations: ## Test against Distribution, a trace collector, OpenLDAP and an OIDC provider
 	@deploy/setup integrations
 	$(build_test) --test integrations
 	$(cargo_test) --test integrations -- $(ONLY)

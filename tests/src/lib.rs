@@ -34,6 +34,7 @@ pub mod shared;
 pub mod tls;
 pub mod tree;
 mod unprivileged;
+pub mod visitor;
 pub mod volume;
 pub mod wait;
 

@@ -8,5 +8,7 @@ mod auth {
     mod robots;
     mod routes;
     mod rules;
+    mod sessions;
     mod token_server;
+    mod workloads;
 }

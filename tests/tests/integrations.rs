@@ -1,11 +1,13 @@
-//! Webhooks compared with Distribution's, and traces received by an OpenTelemetry collector.
+//! Tests against Distribution, an OpenTelemetry collector, OpenLDAP and an OpenID Connect provider.
 
 mod integrations {
     mod differential;
     mod distribution;
     #[path = "../compatibility/exchanges.rs"]
     mod exchanges;
+    mod ldap;
     mod migration;
+    mod oidc;
     mod service;
     mod tracing;
 }

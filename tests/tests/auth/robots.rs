@@ -10,7 +10,7 @@ use super::fixture::{
     HTPASSWD, RULES, basic, bearer, client, robot, user, with_rules, words, write_users,
 };
 
-fn cluster(size: usize, settings: &str) -> Group {
+pub(super) fn cluster(size: usize, settings: &str) -> Group {
     let mut group = Group::prepare_with(size, |_| format!("drain: {{notice: 0s}}\n{settings}"));
     for node in &mut group.nodes {
         write_users(node);

@@ -161,7 +161,7 @@ fn reloaded_rules_apply_to_issued_tokens() {
         registry.says(&["reload failed", error]);
         assert_eq!(statuses(), [200, 403, 403]);
     }
-    registry.write_config(&config.replace("[reader]", "[outsider]"));
+    registry.write_config(&config.replace("[reader,", "[outsider,"));
     registry.says(&["reloaded", "access"]);
     assert_eq!(statuses(), [403, 200, 403]);
 }

@@ -106,3 +106,38 @@ fn only_an_explicit_empty_list_overrides_client_cas() {
     }
     assert!(load(section, Some(("HTTP_TLS_CLIENTCAS_0", ""))).is_err());
 }
+
+#[test]
+fn unsafe_or_incomplete_identity_sources_are_refused() {
+    for (auth, expected) in [
+        ("ldap: {}", "requires access.rules"),
+        ("ldap: {url: 'ldap://a:hunter2@h'}", "must be ldaps://"),
+        (
+            "ldap: {binddn: a, bindpassword: ''}",
+            "must be set together",
+        ),
+        (
+            "ldap: {bindpassword: hunter2, bindpasswordfile: f}",
+            "not both",
+        ),
+        ("ldap: {groupfilter: '(cn=*)'}", "with {dn} or {username}"),
+        ("ldap: {userfilter: '(a=b'}", "an LDAP filter"),
+        ("oidc: {issuer: 'http://example.com'}", "https URL"),
+        ("oidc: {requiredclaims: {hd: }}", "accepted values"),
+        ("workloads: [{name: 'a:b'}]", "only letters"),
+        ("workloads: [{name: a}, {name: a}]", "unique"),
+        ("workloads: [{name: a}]", "audience is required"),
+    ] {
+        let error = load(&format!("auth: {{{auth}}}"), None).unwrap_err();
+        assert!(
+            error.contains(expected) && !error.contains("hunter2"),
+            "{auth}: {error}"
+        );
+    }
+}
+
+#[test]
+fn name_without_its_source_is_a_warning() {
+    let loaded = load("access: {rules: [], groups: {a: [alice]}}", None).unwrap();
+    assert!(loaded.warnings[0].contains("no configured source provides \"alice\""));
+}

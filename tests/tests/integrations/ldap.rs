@@ -1,0 +1,242 @@
+//! Users and groups from OpenLDAP.
+
+use std::fs;
+use std::process::Command;
+
+use roadstead_tests::process::free_port;
+use roadstead_tests::tls::Authority;
+use roadstead_tests::visitor::{Visitor, exchange, push_status};
+use roadstead_tests::wait::{LONG, until};
+use roadstead_tests::{Registry, Setup};
+use serde_json::{Value, json};
+
+use super::service::Service;
+
+const PASSWORD: &str = "hunter2";
+const TLS: &str = "TLSCertificateFile tls.crt\nTLSCertificateKeyFile tls.key\n";
+const RULES: &str = "\
+groups: {admins: [root]}
+rules: [{repositories: ['**'], actions: [push], users: [bob], groups: [admins, 'ldap:developers']}]";
+
+struct Directory {
+    server: Service,
+    ca: Authority,
+    ldap: String,
+    ldaps: String,
+}
+
+/// A system program that runs in the authority's temporary directory.
+fn command(ca: &Authority, line: &str) -> Command {
+    let mut words = line.split(' ');
+    let mut command = Command::new(words.next().expect("a program"));
+    command
+        .args(words)
+        .current_dir(ca.file(""))
+        .env_clear()
+        .env("PATH", "/usr/sbin:/usr/bin");
+    command
+}
+
+fn run(command: &mut Command) {
+    let output = command.output().expect("the program is installed");
+    assert!(output.status.success(), "{output:?}");
+}
+
+impl Directory {
+    fn start(settings: &str) -> Self {
+        let ca = Authority::new();
+        for (name, text) in [
+            (
+                "slapd.conf",
+                [settings, include_str!("slapd.conf")].concat().as_str(),
+            ),
+            ("directory.ldif", include_str!("directory.ldif")),
+            ("password", "\u{feff}service-secret\r\n"),
+            (
+                "htpasswd",
+                format!("root:{}", bcrypt::hash("local", 4).expect("a hash")).as_str(),
+            ),
+        ] {
+            fs::write(ca.file(name), text).expect("a writable directory");
+        }
+        run(&mut command(&ca, "slapadd -f slapd.conf -l directory.ldif"));
+        let address = format!("127.0.0.1:{}", free_port());
+        let (ldap, ldaps) = (
+            format!("ldap://{address}"),
+            format!("ldaps://127.0.0.1:{}", free_port()),
+        );
+        let mut slapd = command(&ca, "slapd -d stats -f slapd.conf -h");
+        let server = Service::start(slapd.arg(format!("{ldaps} {ldap}")), &address);
+        Self {
+            server,
+            ca,
+            ldap,
+            ldaps,
+        }
+    }
+
+    fn registry(&self, overrides: &Value) -> Registry {
+        let mut ldap = json!({
+            "url": self.ldap,
+            "ca": self.ca.path(),
+            "binddn": "cn=admin,dc=test",
+            "bindpasswordfile": self.ca.file("password"),
+            "userbasedn": "dc=test",
+            "groupbasedn": "dc=test",
+            "cachettl": "1h",
+        });
+        for (key, value) in overrides.as_object().expect("a map") {
+            ldap[key] = value.clone();
+        }
+        let htpasswd = json!({ "realm": "test", "path": self.ca.file("htpasswd") });
+        let auth = format!("ldap: {ldap}\nhtpasswd: {htpasswd}");
+        Registry::start(
+            Setup::default()
+                .with("auth", &auth)
+                .with("access", RULES)
+                .with("log", "level: debug"),
+        )
+    }
+
+    fn delete(&self, dn: &str) {
+        let line = "ldapdelete -x -D cn=admin,dc=test -w service-secret -H";
+        run(command(&self.ca, line).arg(&self.ldap).arg(dn));
+    }
+}
+
+#[test]
+fn docker_logs_in_over_starttls_and_ldaps() {
+    let directory = Directory::start(&format!("{TLS}security tls=1\n"));
+    for url in [&directory.ldap, &directory.ldaps] {
+        let mut registry = directory.registry(&json!({ "url": url }));
+        // Without a daemon at this socket, the client contacts the registry itself.
+        let login = format!(
+            "docker --config . -H unix://{} login {} -u alice -p",
+            directory.ca.file("absent").display(),
+            registry.address()
+        );
+        run(command(&directory.ca, &login).arg(PASSWORD));
+        assert!(
+            !command(&directory.ca, &login)
+                .arg("wrong")
+                .output()
+                .unwrap()
+                .status
+                .success()
+        );
+        registry.says(&["access denied", "ldap:alice"]);
+        let issued = exchange(&registry, "ALICE", PASSWORD);
+        // The groups do not depend on the cache of the node that issued the token.
+        registry.restart();
+        assert_eq!(push_status(&registry, &issued), 202);
+    }
+}
+
+#[test]
+fn no_password_is_sent_without_verified_tls() {
+    let (plain, secure, other) = (
+        Directory::start(""),
+        Directory::start(TLS),
+        Authority::new(),
+    );
+    for url in [&plain.ldap, &secure.ldap, &secure.ldaps] {
+        let registry = secure.registry(&json!({ "url": url, "ca": other.path() }));
+        exchange(&registry, "alice", PASSWORD).refused(503, "UNAVAILABLE");
+        registry.says(&["cannot connect to", url.as_str()]);
+    }
+    assert!(
+        ![&plain, &secure]
+            .iter()
+            .any(|it| it.server.output().contains("BIND"))
+    );
+    exchange(
+        &plain.registry(&json!({ "starttls": false })),
+        "alice",
+        PASSWORD,
+    )
+    .expect(200);
+}
+
+#[test]
+fn names_are_literal_unambiguous_and_separate_from_local_ones() {
+    let directory = Directory::start(TLS);
+    let registry = directory.registry(&json!({}));
+    for name in [
+        "*",
+        "al*",
+        "alice)(uid=*",
+        "\\61lice",
+        "(",
+        "alice ",
+        "twin",
+        "root",
+        PASSWORD,
+    ] {
+        exchange(&registry, name, PASSWORD).expect(401);
+    }
+    for password in ["", "\0", "*"] {
+        exchange(&registry, "alice", password).expect(401);
+        Visitor::of(&registry)
+            .sign_in("alice", password)
+            .expect(401);
+    }
+    for (name, password, status) in [
+        ("bob", PASSWORD, 403),
+        ("Root", PASSWORD, 403),
+        ("root", "local", 202),
+    ] {
+        assert_eq!(
+            push_status(&registry, &exchange(&registry, name, password)),
+            status
+        );
+    }
+    registry.says(&["access denied", "ldap:root"]);
+    assert!(!registry.logs().contains(PASSWORD) && !registry.logs().contains("service-secret"));
+}
+
+#[test]
+fn repeated_passwords_are_cached_and_guesses_are_throttled() {
+    let directory = Directory::start(TLS);
+    let registry = directory.registry(&json!({}));
+    for _ in 0..3 {
+        exchange(&registry, "bob", PASSWORD).expect(200);
+        exchange(&registry, "Bob", "outdated").expect(401);
+    }
+    assert_eq!(
+        directory
+            .server
+            .output()
+            .matches("cn=Bob,dc=test\" method")
+            .count(),
+        2
+    );
+    assert!((0..12).any(|guess| exchange(&registry, "bob", &guess.to_string()).status == 429));
+}
+
+#[test]
+fn directory_changes_and_outages_reach_sessions_and_tokens() {
+    let directory = Directory::start(TLS);
+    let registry = directory.registry(&json!({ "cachettl": "200ms" }));
+    let mut visitor = Visitor::of(&registry);
+    visitor.sign_in("alice", PASSWORD).expect(303);
+    let token = visitor.create_token("3600");
+    let issued = [PASSWORD, token.as_str()].map(|password| exchange(&registry, "alice", password));
+    let becomes = |status: u16| {
+        until("the change applies", LONG, || {
+            issued
+                .iter()
+                .all(|it| push_status(&registry, it) == status)
+                .then_some(())
+        });
+    };
+    becomes(202);
+    directory.delete("cn=developers,dc=test");
+    becomes(403);
+    directory.delete("cn=Alice (Ops),dc=test");
+    becomes(401);
+    assert!(!visitor.is_signed_in());
+    drop(directory.server);
+    becomes(503);
+    visitor.sign_in("root", "local").expect(303);
+    assert!(visitor.is_signed_in());
+}
