@@ -8,20 +8,22 @@ use std::os::unix::fs::MetadataExt;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use std::{env, io, thread};
 
 use clap::builder::BoolishValueParser;
 use clap::{Arg, ArgAction, Args};
 use roadstead_cluster::milliseconds;
-use roadstead_proto::rpc::admin::{ClusterStatus, FreeSpaceRequest, GetClusterStatusRequest};
+use roadstead_proto::rpc::admin::{
+    ClusterStatus, FreeSpaceRequest, GetClusterStatusRequest, GetCollectionStatusRequest,
+};
 use rustix::process::{Signal, geteuid, getpid, kill_process};
 
 use super::collection::run::{consequences, force};
-use super::limits::STARTUP_POLL;
+use super::limits::{STARTUP_POLL, VERIFICATION_WAIT};
 use super::remote::{EXIT_CODES, Failure, Node, Options, Output, print};
 use crate::config::{Address, Auth, Config, DataFolder, Group, ImportMode, Level, Loaded};
-use crate::error::with_causes;
+use crate::error::{CollectionError, with_causes};
 use crate::server::{self, Stopped};
 
 #[derive(Debug, Args)]
@@ -74,7 +76,11 @@ pub(super) async fn run(arguments: Arguments) -> Result<(), Failure> {
     let Some(cluster_id) = cluster_id(config).await? else {
         return inform("nothing to collect: no Roadstead node has used this store");
     };
-    let collect = async |node: Node| {
+    let verifies_at_start = config.archive.is_only_copy && !request.dry_run;
+    let collect = async |mut node: Node| {
+        if verifies_at_start {
+            wait_for_verification(&mut node).await?;
+        }
         inform(&consequences(request))?;
         force(&node, request, output).await
     };
@@ -89,6 +95,23 @@ pub(super) async fn run(arguments: Arguments) -> Result<(), Failure> {
         (Ok((node, _)), None) => collect(node).await,
         (Err(_), None) => with_private_node(loaded, request.dry_run, &cluster_id, collect).await,
     }
+}
+
+/// A node without a data directory verifies the store after each start, and cannot collect sooner.
+async fn wait_for_verification(node: &mut Node) -> Result<(), Failure> {
+    let started = Instant::now();
+    while started.elapsed() < VERIFICATION_WAIT {
+        let status = node
+            .client
+            .get_collection_status(GetCollectionStatusRequest {})
+            .await;
+        let status = status.map_err(|error| node.failed(&error))?.into_inner();
+        if status.alarm != CollectionError::Unverified.to_string() {
+            break;
+        }
+        tokio::time::sleep(STARTUP_POLL).await;
+    }
+    Ok(())
 }
 
 fn failure(error: impl std::error::Error) -> Failure {

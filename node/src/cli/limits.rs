@@ -49,3 +49,6 @@ pub(super) const EXPORT_WRITES_CONCURRENT: usize = 8;
 
 /// How often `garbage-collect` checks whether the node that it started is ready.
 pub(crate) const STARTUP_POLL: Duration = Duration::from_millis(50);
+
+/// How long `garbage-collect` waits for a node without a data directory to verify the store.
+pub(crate) const VERIFICATION_WAIT: Duration = Duration::from_secs(1800);

@@ -4,9 +4,9 @@ use std::fs;
 use std::time::Instant;
 
 use roadstead_tests::archive::{Workload, assert_pulls, churn, restore, wait_until_archived};
-use roadstead_tests::asked::ask;
+use roadstead_tests::asked::{Asked, ask};
 use roadstead_tests::wait::{LONG, until};
-use roadstead_tests::{Place, Registry, Setup};
+use roadstead_tests::{Place, Registry, Setup, process};
 use rustix::process::Signal;
 
 use super::stage::Stage;
@@ -68,6 +68,23 @@ fn interrupted_first_start_and_takeover_are_repeated() {
     for (tag, image) in &images {
         assert_pulls(&registry.repository("app"), tag, image);
     }
+}
+
+#[test]
+fn garbage_collect_on_a_stopped_node_waits_for_verification() {
+    let mut registry = Registry::start(setup(&Place::fresh()));
+    let image = registry.repository("app").push_image("v1", 1);
+    registry.repository("app").push_blob(b"garbage");
+    registry.stop();
+    let mut command = process::command();
+    command.arg("garbage-collect").arg(registry.config());
+    command
+        .env("REGISTRY_CLUSTER_ADMIN_ADDR", "127.0.0.1:0")
+        .env("TMPDIR", registry.folder().join("tmp"));
+    let collected = Asked::from(command.output().unwrap()).ended(0);
+    assert!(collected.out.contains("1 object (7 B)"), "{collected:?}");
+    registry.run();
+    assert_pulls(&registry.repository("app"), "v1", &image);
 }
 
 #[test]
