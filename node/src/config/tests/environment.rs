@@ -246,7 +246,7 @@ fn bad_values_are_errors_that_name_the_variable() {
             ("REGISTRY_HTTP_HEADERS_X Three", "[three]"),
             ("REGISTRY_HTTP_HEADERS_X-Four_2", "four"),
             ("REGISTRY_HTTP_DEBUG", "{adr: ':5001'}"),
-            ("REGISTRY_CATALOG_MAXENTRIES", "0"),
+            ("REGISTRY_CATALOG_MAXENTRIES", "many"),
             ("REGISTRY_TAGS", "{maxtags: ["),
             ("REGISTRY_HEALTH_TCP_0_TIMEOUT", "1s"),
             ("REGISTRY_LOG_LEVEL", "a\u{0}b"),

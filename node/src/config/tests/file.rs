@@ -49,7 +49,9 @@ fn summary(config: &Config) -> String {
 fn everything_that_is_built_is_read() {
     let (_folder, outcome) = with_file(EVERYTHING, &[]);
     let loaded = outcome.unwrap();
-    assert_eq!(loaded.warnings, [""; 0]);
+    assert_eq!(loaded.warnings.len(), 2, "{:?}", loaded.warnings);
+    assert!(loaded.warnings[0].contains("log.hooks is ignored"));
+    assert!(loaded.warnings[1].contains("http.tls has no certificate"));
     expect_file!["snapshots/everything_that_is_built_is_read.txt"]
         .assert_eq(&summary(&loaded.config));
 }
@@ -123,14 +125,7 @@ fn prefix_begins_and_ends_with_a_slash() {
         ("/a/b.c/", "/a/b.c/"),
     ] {
         let text = format!("{SMALLEST}http: {{prefix: {prefix}}}\n");
-        if prefix == "''" {
-            assert!(
-                show_file(&text).contains("http.prefix is"),
-                "an empty string is a mistake"
-            );
-        } else {
-            assert_eq!(config(&text).http.prefix, expected, "{prefix}");
-        }
+        assert_eq!(config(&text).http.prefix, expected, "{prefix}");
     }
 }
 
@@ -178,7 +173,7 @@ fn platforms_are_all_none_or_a_list() {
         ("", Platforms::All),
         ("platforms: all", Platforms::All),
         ("platforms: none", Platforms::None),
-        ("platforms: list", Platforms::List(Vec::new())),
+        ("platforms: list", Platforms::All),
         (
             "platforms: list, platformlist: [{os: linux, architecture: amd64}]",
             Platforms::List(vec![linux]),

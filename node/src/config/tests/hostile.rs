@@ -24,7 +24,7 @@ const BROKEN: &[(&str, &[u8])] = &[
     ),
     (
         "nested duplicate",
-        b"version: 0.1\nstorage:\n  inmemory:\n  inmemory:\n",
+        b"version: 0.1\nlog:\n  level: info\n  level: warn\nstorage: inmemory\n",
     ),
     (
         "two documents",
