@@ -34,7 +34,9 @@ fn wiped_voter_does_not_make_a_quorum() {
             assert!(last(A_WHILE, is_taken), "{wiped} has made a quorum");
             // With the data that it had it is itself again.
             stage.group.nodes[wiped].kill();
-            fs::remove_dir_all(&data).expect("what the wiped node has left goes");
+            if data.exists() {
+                fs::remove_dir_all(&data).expect("what the wiped node has left goes");
+            }
             fs::rename(&aside, &data).expect("its folder can be moved back");
             stage.group.nodes[wiped].spawn();
             stage.group.nodes[lost].spawn();

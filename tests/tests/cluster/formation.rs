@@ -85,7 +85,7 @@ fn node_whose_folder_was_wiped_is_told_what_to_do() {
             .get_manifest("t")
             .expect(200);
         let node = &mut group.nodes[wiped];
-        fs::remove_dir_all(&folder).expect("what the refused start has left goes");
+        assert!(!folder.exists(), "a refused start leaves nothing behind");
         fs::rename(&aside, &folder).expect("its folder can be moved back");
         node.run();
     }

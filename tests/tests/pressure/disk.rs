@@ -221,7 +221,8 @@ fn a_store_that_is_mounted_read_only_is_pulled_from() {
 #[test]
 fn a_disk_full_of_metadata_takes_the_deletes_that_make_room() {
     const MANIFESTS_MAX: usize = 200;
-    let blobs = Mount::memory(64 << 20);
+    // Large enough for the archive of that metadata.
+    let blobs = Mount::memory(2 << 30);
     let metadata = Mount::memory(1 << 30);
     let registry = Registry::start(on(&blobs, &metadata, "2%"));
     let repository = registry.repository("team/app");
