@@ -20,6 +20,7 @@ class Chart(unittest.TestCase):
     def test_invalid_values_fail_with_the_reason(self):
         for settings, reason in {
             "replicas=3": "requires shared storage",
+            "auth.ldapSecret=s": "requires config.auth.ldap",
             "replicaCount=3": "replicaCount",
             "persistence.size=20GB": "size",
             "ingress.enabled=true": "ingress.host is required",
@@ -91,6 +92,20 @@ class Chart(unittest.TestCase):
         for values, warns in {"{}": True, "config: {access: {rules: []}}": False}.items():
             notes = helm("install", "registry", CHART, "--dry-run=client", "--values=-", stdin=values)
             self.assertEqual("authentication is disabled" in notes, warns)
+
+    def test_notes_warn_unless_the_ingress_is_trusted_as_in_the_example(self):
+        for values, warns in {"{}": False, "config: {http: {trustedproxies: []}}": True}.items():
+            notes = helm("install", "r", CHART, "--dry-run=client", "--values", HA_VALUES, "--values=-", stdin=values)
+            self.assertEqual("Set config.http.trustedproxies" in notes, warns)
+
+    def test_sign_in_secrets_are_mounted_where_the_configuration_expects_them(self):
+        for source, key in {"ldap": "bindpassword", "oidc": "clientsecret"}.items():
+            rendered = render(f"auth.{source}Secret=mine", f"config.auth.{source}.ca=kept")
+            config = base64.b64decode(re.search(r"config.yml: (\S+)", rendered)[1]).decode()
+            self.assertIn(f"{key}file: /etc/roadstead/{source}/{key}", config)
+            self.assertIn("ca: kept", config)
+            self.assertIn(f"mountPath: /etc/roadstead/{source},", rendered)
+            self.assertIn('secretName: "mine"', rendered)
 
     def test_default_images_match_the_crate_version(self):
         version = re.search(r'^version = "(.*)"', (REPOSITORY / "Cargo.toml").read_text(), re.M)[1]

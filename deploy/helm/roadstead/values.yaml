@@ -46,6 +46,10 @@ sharedVolume:
 auth:
   # A Secret whose key "htpasswd" holds bcrypt entries.
   htpasswdSecret: ""
+  # A Secret with the key "bindpassword", for config.auth.ldap. See docs/sign-in.md.
+  ldapSecret: ""
+  # A Secret with the key "clientsecret", for config.auth.oidc.
+  oidcSecret: ""
 
 tls:
   # A kubernetes.io/tls Secret with which the pods serve HTTPS.

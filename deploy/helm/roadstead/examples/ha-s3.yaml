@@ -14,9 +14,10 @@ config:
       # For an S3-compatible store:
       # regionendpoint: https://s3.example.com
       # forcepathstyle: true
-  # Set the Ingress controller's addresses, so that failed logins are throttled per client:
-  # http:
-  #   trustedproxies: [10.244.0.0/16]
+  http:
+    # Throttles failed logins per client instead of per Ingress pod. A trusted address can claim to
+    # be any client, so narrow this to the Ingress controller or set networkPolicy.clientsFrom.
+    trustedproxies: [10.0.0.0/8, 100.64.0.0/10, 172.16.0.0/12, 192.168.0.0/16, "fc00::/7"]
   gc:
     backupretention: 48h
 

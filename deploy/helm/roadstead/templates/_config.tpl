@@ -26,6 +26,11 @@
 {{- if and (include "roadstead.policy" .) (hasKey (.Values.config.policy | default dict) "file") -}}
   {{- fail "set either policy or config.policy.file, not both" -}}
 {{- end -}}
+{{- range list "ldap" "oidc" -}}
+  {{- if and (get $.Values.auth (print . "Secret")) (not (get ($.Values.config.auth | default dict) .)) -}}
+    {{- fail (printf "auth.%sSecret requires config.auth.%s; see docs/sign-in.md" . .) -}}
+  {{- end -}}
+{{- end -}}
 {{- $managed := dict
   "storage" (list "filesystem" "inmemory")
   "http" (list "addr" "debug" "draintimeout")
@@ -46,11 +51,21 @@ storage:
   filesystem:
     rootdirectory: {{ empty .Values.sharedVolume.existingClaim | ternary "/var/lib/registry" (print "/mnt/shared/" (dig "directory" "registry" .Values.sharedVolume) | clean | quote) }}
 {{- end }}
-{{- if .Values.auth.htpasswdSecret }}
+{{- if or .Values.auth.htpasswdSecret .Values.auth.ldapSecret .Values.auth.oidcSecret }}
 auth:
+  {{- if .Values.auth.htpasswdSecret }}
   htpasswd:
     realm: Roadstead
     path: /etc/roadstead/auth/htpasswd
+  {{- end }}
+  {{- if .Values.auth.ldapSecret }}
+  ldap:
+    bindpasswordfile: /etc/roadstead/ldap/bindpassword
+  {{- end }}
+  {{- if .Values.auth.oidcSecret }}
+  oidc:
+    clientsecretfile: /etc/roadstead/oidc/clientsecret
+  {{- end }}
 {{- end }}
 http:
   addr: ":5000"

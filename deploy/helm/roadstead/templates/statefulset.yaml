@@ -4,6 +4,8 @@
 {{- $secrets := dict "config" (print $name "-config") }}
 {{- if $clustered }}{{ $_ := set $secrets "peer" (include "roadstead.peerSecret" .) }}{{ end }}
 {{- with .Values.auth.htpasswdSecret }}{{ $_ := set $secrets "auth" . }}{{ end }}
+{{- with .Values.auth.ldapSecret }}{{ $_ := set $secrets "ldap" . }}{{ end }}
+{{- with .Values.auth.oidcSecret }}{{ $_ := set $secrets "oidc" . }}{{ end }}
 {{- with .Values.tls.existingSecret }}{{ $_ := set $secrets "tls" . }}{{ end }}
 apiVersion: apps/v1
 kind: StatefulSet
