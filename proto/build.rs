@@ -6,7 +6,7 @@ use std::error::Error;
 use std::fs;
 use std::path::PathBuf;
 
-const FILES: [&str; 13] = [
+const FILES: [&str; 14] = [
     "proto/admin.proto",
     "proto/browse.proto",
     "proto/events.proto",
@@ -16,6 +16,7 @@ const FILES: [&str; 13] = [
     "proto/policy.proto",
     "proto/state.proto",
     "proto/raft.proto",
+    "proto/replication.proto",
     "proto/robots.proto",
     "proto/space.proto",
     "proto/signatures.proto",
@@ -41,6 +42,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     compiler.open_file("proto/events.proto")?;
     compiler.open_file("proto/migration.proto")?;
     compiler.open_file("proto/policy.proto")?;
+    compiler.open_file("proto/replication.proto")?;
     compiler.open_file("proto/robots.proto")?;
     compiler.open_file("proto/space.proto")?;
     compiler.open_file("proto/users.proto")?;

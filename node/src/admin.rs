@@ -16,6 +16,7 @@ mod events;
 pub(crate) mod limits;
 mod migration;
 mod policies;
+mod replication;
 mod repositories;
 mod robots;
 mod space;
@@ -51,6 +52,7 @@ use roadstead_proto::rpc::admin::{
 use roadstead_proto::rpc::events::events_server::{self, EventsServer};
 use roadstead_proto::rpc::peer::change_request::Change;
 use roadstead_proto::rpc::policy::policies_server::{self, PoliciesServer};
+use roadstead_proto::rpc::replication::replication_server::{self, ReplicationServer};
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
@@ -75,6 +77,7 @@ use crate::net::Bound;
 use crate::notifications::Notifier;
 use crate::policies::Policies;
 use crate::registry::upload::Uploads;
+use crate::replication::Replicator;
 use crate::telemetry::{Metrics, logs};
 use crate::verify::Verifier;
 use events::Events;
@@ -117,6 +120,15 @@ impl Tools {
     }
 }
 
+/// The features that have a service of their own.
+pub(crate) struct Features {
+    pub(crate) notifier: Notifier,
+    pub(crate) policies: Policies,
+    pub(crate) replicator: Replicator,
+    pub(crate) importer: Option<Importer>,
+    pub(crate) browser: Option<Arc<Browser>>,
+}
+
 /// How many rows a page has, by what was asked for: 0 is as many as it may have.
 fn page_length(limit: u32) -> usize {
     match usize::try_from(limit) {
@@ -148,21 +160,30 @@ impl Administration {
     /// # Errors
     /// When the listener cannot be used.
     pub fn start(bound: Option<Bound>, tools: Tools, runtime: &Handle) -> io::Result<Self> {
-        let notifier = Notifier::idle(tools.metadata.clone());
-        let policies = Policies::new(tools.metadata.clone(), None);
-        Self::start_with(bound, tools, notifier, policies, None, None, runtime)
+        let features = Features {
+            notifier: Notifier::idle(tools.metadata.clone()),
+            policies: Policies::new(tools.metadata.clone(), None),
+            replicator: Replicator::idle(tools.metadata.clone()),
+            importer: None,
+            browser: None,
+        };
+        Self::start_with(bound, tools, features, runtime)
     }
 
-    /// As [`Self::start`], for a node that delivers webhooks.
+    /// As [`Self::start`], with the features of a complete node.
     pub(crate) fn start_with(
         bound: Option<Bound>,
         tools: Tools,
-        notifier: Notifier,
-        policies: Policies,
-        importer: Option<Importer>,
-        browser: Option<Arc<Browser>>,
+        features: Features,
         runtime: &Handle,
     ) -> io::Result<Self> {
+        let Features {
+            notifier,
+            policies,
+            replicator,
+            importer,
+            browser,
+        } = features;
         let (stopping, stopped) = watch::channel(false);
         let (health, health_service) = health_reporter();
         let metadata = tools.metadata.clone();
@@ -188,12 +209,18 @@ impl Administration {
             tools,
             stopped: stopped.clone(),
         });
+        let replication = ReplicationServer::new(replication::Service {
+            metadata: metadata.clone(),
+            replicator,
+            stopped: stopped.clone(),
+        });
         let robots = RobotsServer::new(robots::Service(metadata.clone()));
         let users = UsersServer::new(users::Service(metadata.clone()));
         let mut routes = Routes::new(Audited::new(service, &metadata))
             .add_service(Audited::new(event_log, &metadata))
             .add_service(Audited::new(policies, &metadata))
             .add_service(Audited::new(space, &metadata))
+            .add_service(Audited::new(replication, &metadata))
             .add_service(Audited::new(robots, &metadata))
             .add_service(Audited::new(users, &metadata));
         if let Some(service) = migration {
@@ -278,6 +305,7 @@ fn reflection() -> tonic_reflection::server::Builder<'static> {
         .with_service_name(events_server::SERVICE_NAME)
         .with_service_name(policies_server::SERVICE_NAME)
         .with_service_name(migration_server::SERVICE_NAME)
+        .with_service_name(replication_server::SERVICE_NAME)
         .with_service_name(robots_server::SERVICE_NAME)
         .with_service_name(space_server::SERVICE_NAME)
         .with_service_name(users_server::SERVICE_NAME)

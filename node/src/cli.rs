@@ -23,6 +23,7 @@ mod progress;
 #[cfg(test)]
 mod reference;
 mod remote;
+mod replication;
 mod repositories;
 mod retention;
 mod robots;
@@ -94,6 +95,8 @@ enum Command {
     Audit(audit::Arguments),
     /// Inspect and control webhook delivery.
     Notifications(notifications::Arguments),
+    /// Inspect and run replication rules.
+    Replication(replication::Arguments),
     /// List and cancel uploads in progress.
     Upload(uploads::Arguments),
     /// Manage robot accounts.
@@ -167,6 +170,7 @@ pub fn run(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
         Command::Search(arguments) => remote::run(browse::search(arguments)),
         Command::Audit(arguments) => remote::run(audit::run(arguments)),
         Command::Notifications(arguments) => remote::run(notifications::run(arguments)),
+        Command::Replication(arguments) => remote::run(replication::run(arguments)),
         Command::Upload(arguments) => remote::run(uploads::run(arguments)),
         Command::Import(arguments) => remote::run(import::run(arguments)),
         Command::Export(arguments) => remote::run(export::run(arguments)),
@@ -238,6 +242,10 @@ fn check(path: Option<PathBuf>) -> ExitCode {
         .map(policy_document::load)
     {
         return config_error(&error);
+    }
+    if let Err(message) = server::Remotes::new(&loaded.config) {
+        complain(&message);
+        return ExitCode::from(3);
     }
     if let Err(error) = Endpoints::new(&loaded.config.notifications) {
         complain(&with_causes(&error));

@@ -39,8 +39,11 @@ mod notifications;
 mod parameters;
 mod policy;
 pub(crate) mod policy_document;
+mod proxy;
 mod reader;
 mod reference;
+mod remote;
+mod replication;
 mod s3;
 mod schema;
 pub(crate) mod sign_in;
@@ -79,7 +82,12 @@ pub use log::{Formatter, Level, Log};
 pub use notifications::Notifications;
 pub(crate) use notifications::Webhook;
 pub use policy::Policies;
+pub use proxy::Proxy;
+pub(crate) use proxy::Upstream;
 pub use reference::reference;
+pub(crate) use remote::{Login, Remote};
+pub use replication::Replication;
+pub(crate) use replication::{Direction, ReplicationRule};
 pub use sign_in::SignIn;
 pub use size::Reserve;
 pub use storage::{Driver, Storage, UploadPurging};
@@ -115,7 +123,8 @@ const KEYS: &[Key] = &[
     Key::section("import", import::KEYS),
     Key::section("ui", ui::KEYS),
     Key::section("health", health::KEYS),
-    unsupported::PROXY,
+    Key::section("proxy", proxy::KEYS),
+    Key::section("replication", replication::KEYS),
     Key::section("validation", validation::KEYS),
     Key::section(
         "catalog",
@@ -171,6 +180,10 @@ pub struct Config {
     pub notifications: Notifications,
     /// `audit`: retention of the event log.
     pub audit: Audit,
+    /// `proxy`: the pull-through cache.
+    pub proxy: Proxy,
+    /// `replication`: copies to and from other registries.
+    pub replication: Replication,
     /// `ui`: the web UI.
     pub ui: Ui,
     /// `import.mode`: when to adopt Distribution's data.
@@ -306,6 +319,8 @@ impl Config {
             collection: Collection::read(&mut root, &storage),
             notifications: Notifications::read(&mut root),
             audit: Audit::read(&mut root),
+            proxy: Proxy::read(&mut root),
+            replication: Replication::read(&mut root),
             ui: Ui::read(&mut root),
             import: ImportMode::read(&mut root),
             classes: classes::read(&mut policy),

@@ -115,6 +115,10 @@ pub enum RegistryError {
     DeleteDisabled,
     #[error("the registry is read-only (`storage.maintenance.readonly`)")]
     ReadOnly,
+    #[error("this repository is a pull-through cache, and accepts no pushes or deletes")]
+    CacheReadOnly,
+    #[error("the upstream registry is limiting requests; try again in {0} seconds")]
+    UpstreamThrottled(u64),
     #[error("too many concurrent {}; try again later", limited_resource(.0))]
     TooMany(&'static str),
     #[error("a deletion is in progress; try again later")]

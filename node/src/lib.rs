@@ -21,6 +21,8 @@ mod export;
 mod import;
 mod notifications;
 mod policies;
+mod proxy;
+mod replication;
 mod signatures;
 pub mod verify;
 mod vulnerabilities;
@@ -37,6 +39,7 @@ pub mod integrity;
 // Base
 pub mod error;
 pub mod net;
+mod remote;
 pub mod runtime;
 pub mod telemetry;
 

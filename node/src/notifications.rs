@@ -235,6 +235,7 @@ impl Notifier {
                 name: cursor_name(name),
                 position,
                 error: String::new(),
+                reconciliation: None,
             })
         };
         self.metadata.propose(action).await?;

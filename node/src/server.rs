@@ -12,6 +12,7 @@ mod maintenance;
 mod nfs;
 mod policies;
 pub(crate) mod recovery;
+mod remotes;
 pub mod restore;
 mod scratch;
 mod serving;
@@ -34,6 +35,7 @@ use tokio::time::sleep;
 use self::directories::{Folders, absolute};
 use self::limits::{LOG_ENTRIES_KEPT, RELEASE_TIME, SNAPSHOT_AFTER_ENTRIES};
 use self::listeners::Listeners;
+pub(crate) use self::remotes::Remotes;
 use self::serving::Serving;
 use crate::archive;
 use crate::auth::{Authenticator, Backend};
@@ -125,6 +127,7 @@ struct Environment<'a> {
     metrics: Arc<Metrics>,
     folders: Folders,
     webhooks: Endpoints,
+    remotes: Remotes,
 }
 
 /// Starts a node, waits until it is to end, and stops it.
@@ -145,6 +148,7 @@ async fn serve(
     let mut listeners = Listeners::bind(&config, inherited)?;
     let (url, address) = (listeners.http.to_string(), listeners.http.address());
     let environment = Environment {
+        remotes: Remotes::new(&config).map_err(Stopped::Config)?,
         webhooks: Endpoints::new(&config.notifications)
             .map_err(|error| Stopped::Config(with_causes(&error)))?,
         folders: Folders::of(&config)?,
@@ -256,6 +260,7 @@ async fn find_cluster(
             .map_err(|error| start_error(&error))?;
         schedule_import(config, &metadata, store.as_ref()).await?;
         policies::apply_first(config, &metadata).await?;
+        remotes::register(config, &metadata).await?;
         events::register(&environment.webhooks, &metadata).await
     };
     tokio::select! {

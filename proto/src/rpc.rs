@@ -70,3 +70,11 @@ pub mod policy {
         include!(concat!(env!("OUT_DIR"), "/roadstead.policy.v1.rs"));
     }
 }
+
+/// The service for replication to and from other registries.
+pub mod replication {
+    pub use v1::*;
+    pub mod v1 {
+        include!(concat!(env!("OUT_DIR"), "/roadstead.replication.v1.rs"));
+    }
+}

@@ -180,11 +180,13 @@ pub(super) fn advance_cursor<V: View + ?Sized>(
     if advance.position > last(transaction)? {
         return Ok(refuse(Reason::Invalid));
     }
-    if let Some(mut row) = cursor(transaction, &advance.name)?
-        && row.position <= advance.position
-    {
-        row.position = advance.position;
-        row.error.clone_from(&advance.error);
+    if let Some(mut row) = cursor(transaction, &advance.name)? {
+        if advance.reconciliation.is_some() {
+            row.reconciliation.clone_from(&advance.reconciliation);
+        } else if row.position <= advance.position {
+            row.position = advance.position;
+            row.error.clone_from(&advance.error);
+        }
         transaction.put(&keys::cursor(&advance.name), &row);
     }
     Ok(done())

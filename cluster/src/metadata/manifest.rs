@@ -30,6 +30,13 @@ pub(super) fn put<V: View + ?Sized>(
     if counters.deleting || stored.as_ref().is_some_and(|row| row.deleting) {
         return Ok(refuse(Reason::Deleting));
     }
+    let is_tracked = policy::is_enabled(transaction)?;
+    if !is_tracked && (put.is_cached || put.replica_unix_ms.is_some()) {
+        return Ok(refuse(Reason::FeatureLevel));
+    }
+    if is_superseded(transaction, put, stored.is_some())? {
+        return Ok(done());
+    }
     if let Some(refusal) = immutability::check_push(transaction, put)? {
         return Ok(refusal);
     }
@@ -37,7 +44,6 @@ pub(super) fn put<V: View + ?Sized>(
     if !missing.is_empty() {
         return Ok(refuse_naming(Reason::BlobUnknown, missing));
     }
-    let is_tracked = policy::is_enabled(transaction)?;
     let mut uncounted = Vec::new();
     if is_tracked {
         counters.pushed_at_unix_ms = counters.pushed_at_unix_ms.max(moment.unix_ms);
@@ -51,6 +57,11 @@ pub(super) fn put<V: View + ?Sized>(
         return Ok(refusal);
     }
     let row = match stored {
+        Some(mut row) if row.is_cached && !put.is_cached => {
+            row.is_cached = false;
+            transaction.put(&keys::manifest(repository, digest), &row);
+            row
+        }
         Some(row) => row,
         None => {
             counters.manifests += 1;
@@ -59,7 +70,9 @@ pub(super) fn put<V: View + ?Sized>(
     };
     let pointer = Tag {
         digest: put.digest.clone(),
-        updated_at_unix_ms: moment.unix_ms,
+        // A time in the future would block later replicas.
+        updated_at_unix_ms: put.replica_unix_ms.unwrap_or(u64::MAX).min(moment.unix_ms),
+        is_replica: put.replica_unix_ms.is_some(),
         media_type: row.media_type.clone(),
         size: row.size,
         pushed_at_ms: is_tracked.then_some(moment.now_ms),
@@ -83,6 +96,27 @@ pub(super) fn put<V: View + ?Sized>(
         set_unheld(transaction, repository, digest, row, since_ms);
     }
     Ok(done())
+}
+
+/// Whether a replicated push brings nothing newer. It then emits no event, which ends any loop
+/// between sites. Equal times are ordered by digest, so that all sites choose the same value.
+fn is_superseded<V: View + ?Sized>(
+    view: &V,
+    put: &PutManifest,
+    is_stored: bool,
+) -> Result<bool, Fault> {
+    let Some(unix_ms) = put.replica_unix_ms else {
+        return Ok(false);
+    };
+    let wins = |row: Tag| {
+        row.digest == put.digest || (row.updated_at_unix_ms, &row.digest) > (unix_ms, &put.digest)
+    };
+    for tag in &put.tags {
+        if !read::tag(view, &put.repository, tag)?.is_some_and(wins) {
+            return Ok(false);
+        }
+    }
+    Ok(is_stored || !put.tags.is_empty())
 }
 
 /// Tags a stored manifest, with the same effect as pushing it again.
@@ -151,6 +185,7 @@ fn store<V: View + ?Sized>(
         pushed_at_unix_ms: moment.unix_ms,
         unheld_since_ms: None,
         deleting: false,
+        is_cached: put.is_cached,
     };
     transaction.put(&keys::manifest(repository, digest), &row);
     transaction.put(&keys::manifest_in(digest, repository), &Presence {});

@@ -81,6 +81,7 @@ fn event_action(name: &str, words: &mut Words) -> Option<Action> {
             name: words.text(),
             position: words.number(),
             error: String::new(),
+            reconciliation: None,
         }),
         "delete-cursor" => Action::DeleteCursor(rpc::DeleteCursor { name: words.text() }),
         "trim" => Action::TrimEvents(rpc::TrimEvents {
@@ -426,6 +427,8 @@ impl Words {
             annotations: [].into(),
             contents: contents.iter().map(|word| content(word)).collect(),
             tags,
+            is_cached: false,
+            replica_unix_ms: None,
         }
     }
 }

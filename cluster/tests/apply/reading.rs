@@ -159,6 +159,7 @@ fn a_tag_says_what_its_manifest_is_while_that_can_be_pulled() {
         size: manifest.size,
         updated_at_unix_ms: manifest.pushed_at_unix_ms,
         pushed_at_ms: None,
+        is_replica: false,
     };
     let key = keys::tag("a", "t256");
     let found = read::tag(&machine.state, "a", "t256").unwrap();

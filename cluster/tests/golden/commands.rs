@@ -193,6 +193,8 @@ fn manifest_actions() -> Vec<Action> {
                 content("sha256:c", true, false),
             ],
             tags: vec![text("latest"), text("1")],
+            is_cached: false,
+            replica_unix_ms: None,
         }),
         Action::DeleteManifest(rpc::DeleteManifest {
             repository: text("a/b"),
@@ -297,6 +299,7 @@ fn event_actions() -> Vec<Action> {
             name: text("c"),
             position: 300,
             error: text("e"),
+            reconciliation: None,
         }),
         Action::DeleteCursor(rpc::DeleteCursor { name: text("c") }),
         Action::TrimEvents(rpc::TrimEvents {

@@ -88,6 +88,7 @@ fn samples(table: Table) -> String {
                 position: 1,
                 dropped: 2,
                 error: text("e"),
+                reconciliation: None,
             };
             line(&keys::cursor("c"), &row)
         }
@@ -274,6 +275,7 @@ fn tags(repository: &str) -> String {
         media_type: text("image"),
         size: 2,
         pushed_at_ms: None,
+        is_replica: false,
     };
     line(&keys::tag(repository, "latest"), &row)
 }
@@ -290,6 +292,7 @@ fn manifests(repository: &str) -> String {
         pushed_at_unix_ms: 1,
         unheld_since_ms: Some(0),
         deleting: true,
+        is_cached: false,
     };
     line(&keys::manifest(repository, "sha256:m"), &row)
 }

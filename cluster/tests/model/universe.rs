@@ -69,6 +69,8 @@ pub(crate) fn put(
         annotations: [("name".to_owned(), digest.to_owned())].into(),
         contents: contents.iter().map(content).collect(),
         tags,
+        is_cached: false,
+        replica_unix_ms: None,
     }
 }
 

@@ -57,10 +57,13 @@ fn code(error: &RegistryError) -> Code {
         | E::DeleteDisabled
         | E::Denied(_)
         | E::ReadOnly
+        | E::CacheReadOnly
         | E::CollectionStopped(_)
         | E::StoreChanged
         | E::StoreRefuses(_) => Code::FailedPrecondition,
-        E::TooMany(_) | E::Short(_) | E::NoSpace(_) | E::Crowded(_) => Code::ResourceExhausted,
+        E::TooMany(_) | E::UpstreamThrottled(_) | E::Short(_) | E::NoSpace(_) | E::Crowded(_) => {
+            Code::ResourceExhausted
+        }
         E::Deleting
         | E::UploadMoving
         | E::Unhealthy

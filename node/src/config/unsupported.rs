@@ -3,8 +3,6 @@
 //! They are errors rather than warnings: a registry must not silently drop a protection that its
 //! operator configured.
 
-use super::schema::{Key, Shape};
-
 /// Those of Distribution's storage drivers that are not built yet.
 pub(super) const DRIVERS: [&str; 1] = ["oss"];
 
@@ -15,6 +13,3 @@ pub(super) const DRIVER_REASON: &str = "blobs would be stored in the wrong locat
 pub(super) fn refusal(path: &str, reason: &str) -> String {
     format!("{path} is not supported; if it were ignored, {reason}. Remove it to start without it")
 }
-
-pub(super) const PROXY: Key = Key::unsupported("proxy", "nothing would be fetched from upstream")
-    .shape(Shape::Section(&[Key::string("remoteurl", "")]));

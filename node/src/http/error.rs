@@ -41,9 +41,10 @@ fn code(error: &RegistryError) -> ErrorCode {
         | E::StillReferenced { .. }
         | E::DeleteDisabled
         | E::ReadOnly
+        | E::CacheReadOnly
         | E::TooManyTags(_) => ErrorCode::Unsupported,
         E::Denied(_) => ErrorCode::Denied,
-        E::TooMany(_) => ErrorCode::TooManyRequests,
+        E::TooMany(_) | E::UpstreamThrottled(_) => ErrorCode::TooManyRequests,
         E::Deleting
         | E::UploadMoving
         | E::Unhealthy
@@ -90,11 +91,13 @@ fn status(error: &RegistryError) -> StatusCode {
         E::RangeUnsatisfiable { .. } | E::RangeOutOfOrder { .. } => {
             StatusCode::RANGE_NOT_SATISFIABLE
         }
-        E::MethodUnknown { .. } | E::StillReferenced { .. } | E::DeleteDisabled | E::ReadOnly => {
-            StatusCode::METHOD_NOT_ALLOWED
-        }
+        E::MethodUnknown { .. }
+        | E::StillReferenced { .. }
+        | E::DeleteDisabled
+        | E::ReadOnly
+        | E::CacheReadOnly => StatusCode::METHOD_NOT_ALLOWED,
         E::Denied(_) => StatusCode::FORBIDDEN,
-        E::TooMany(_) => StatusCode::TOO_MANY_REQUESTS,
+        E::TooMany(_) | E::UpstreamThrottled(_) => StatusCode::TOO_MANY_REQUESTS,
         E::Deleting
         | E::UploadMoving
         | E::Unhealthy
@@ -172,7 +175,9 @@ impl ResponseError for RegistryError {
             }
             _ => {}
         }
-        if matches!(
+        if let Self::UpstreamThrottled(seconds) = self {
+            response.insert_header((RETRY_AFTER, *seconds));
+        } else if matches!(
             code(self),
             ErrorCode::Unavailable | ErrorCode::TooManyRequests
         ) {

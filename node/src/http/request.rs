@@ -26,7 +26,7 @@ use super::routes::Endpoint;
 use super::transport::idle::Requests;
 use super::transport::lane::{Lane, Sent};
 use super::transport::streams::Streams;
-use super::v2::{base, blobs, lists, manifests, negotiation, uploads};
+use super::v2::{base, blobs, cache, lists, manifests, negotiation, uploads};
 use super::{Shared, api, events, guard, token, trace, ui};
 use crate::error::RegistryError;
 use crate::telemetry::metrics::Handler;
@@ -119,6 +119,7 @@ pub(super) async fn serve(
         Some(path) => Endpoint::parse(path, shared.locations.prefix()),
         None => Err(RegistryError::PathUnknown("(not UTF-8)".to_owned())),
     };
+    let endpoint = endpoint.and_then(|it| cache::apply_namespace(&shared, &request, it));
     let handler = endpoint.as_ref().map_or(Handler::Other, Endpoint::handler);
     if let Some(lane) = request.conn_data::<Lane>() {
         lane.expect_blob(handler == Handler::Blob);
@@ -296,6 +297,9 @@ async fn dispatch(
     payload: &mut Payload,
     endpoint: &Endpoint,
 ) -> Result<HttpResponse, RegistryError> {
+    if let Some(cached) = cache::target(shared, request, endpoint) {
+        return Box::pin(cache::serve(shared, request, endpoint, &cached)).await;
+    }
     let method = request.method();
     // The future of a request has room for the largest of these, and is moved about: those that
     // pulls do not need lie elsewhere.

@@ -125,11 +125,14 @@ impl Endpoint {
     /// The methods that are left after an error has taken some away.
     pub(super) fn allowed_after(&self, error: &RegistryError) -> Option<String> {
         let is_left = |method: &&str| match error {
-            RegistryError::ReadOnly => matches!(*method, "GET" | "HEAD"),
+            RegistryError::ReadOnly | RegistryError::CacheReadOnly => {
+                matches!(*method, "GET" | "HEAD")
+            }
             _ => *method != "DELETE",
         };
         match error {
             RegistryError::ReadOnly
+            | RegistryError::CacheReadOnly
             | RegistryError::DeleteDisabled
             | RegistryError::StillReferenced { .. } => {
                 let left = self.allowed().split(", ").filter(is_left);

@@ -17,7 +17,9 @@ use crate::browse::Browser;
 use crate::config::Http;
 use crate::health::Health;
 use crate::import::Importer;
+use crate::proxy::Cache;
 use crate::registry::Registry;
+use crate::replication::Replicator;
 use crate::runtime::limits::Capacity;
 use crate::signatures::Gate;
 use crate::telemetry::{AccessLog, Metrics};
@@ -48,6 +50,8 @@ pub struct Shared {
     pub(super) events: Option<EventSource>,
     pub(super) importer: Option<Importer>,
     pub(super) web: Option<Web>,
+    pub(super) cache: Option<Cache>,
+    pub(super) replicator: Option<Replicator>,
     is_draining: AtomicBool,
 }
 
@@ -85,9 +89,20 @@ impl Shared {
             headers: pairs.collect(),
             capacity,
             events: None,
+            cache: None,
+            replicator: None,
             web: None,
             importer: None,
             is_draining: AtomicBool::new(false),
+        }
+    }
+
+    /// Enables the pull-through cache and the status of replication.
+    pub(crate) fn with_remotes(self, cache: Option<Cache>, replicator: Replicator) -> Self {
+        Self {
+            cache,
+            replicator: Some(replicator),
+            ..self
         }
     }
 

@@ -2,9 +2,11 @@
 
 pub(super) mod base;
 pub(super) mod blobs;
+pub(super) mod cache;
 pub(super) mod lists;
 pub(super) mod location;
 pub(super) mod manifests;
 pub(super) mod negotiation;
 mod ranges;
+mod tag_time;
 pub(super) mod uploads;

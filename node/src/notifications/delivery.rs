@@ -119,6 +119,7 @@ impl LeaderWorker for LogDelivery {
                 name,
                 position,
                 error,
+                reconciliation: None,
             };
             self.metadata
                 .propose(Action::AdvanceCursor(advance))

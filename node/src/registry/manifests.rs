@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use roadstead_cluster::metadata::View;
-use roadstead_cluster::{Seen, read};
+use roadstead_cluster::{Seen, events, read};
 use roadstead_proto::rpc::metadata::refusal::Reason;
 use roadstead_proto::rpc::metadata::{Content, DeleteManifest, DeleteTag, PutManifest};
 use roadstead_proto::{Algorithm, Digest, Manifest, MediaType, Reference, RepositoryName, Tag};
@@ -34,6 +34,18 @@ pub struct Pushed {
     pub digest: Digest,
     /// The digest of its subject, if it has one.
     pub subject: Option<Digest>,
+}
+
+/// Who stores a manifest.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Provenance {
+    Client,
+    /// Its content is fetched later, and it may be evicted.
+    Cache,
+    /// It does not replace a tag that was pushed after `tag_time`, in Unix milliseconds.
+    Replica {
+        tag_time: u64,
+    },
 }
 
 fn reference_unknown(reference: &Reference) -> RegistryError {
@@ -127,6 +139,27 @@ impl Registry {
         declared: Option<&MediaType>,
         body: Bytes,
     ) -> Result<Pushed, RegistryError> {
+        self.put_manifest_from(
+            Provenance::Client,
+            repository,
+            expected,
+            tags,
+            declared,
+            body,
+        )
+        .await
+    }
+
+    /// As [`Self::put_manifest`], for any provenance.
+    pub(crate) async fn put_manifest_from(
+        &self,
+        provenance: Provenance,
+        repository: &RepositoryName,
+        expected: Option<&Digest>,
+        tags: &[Tag],
+        declared: Option<&MediaType>,
+        body: Bytes,
+    ) -> Result<Pushed, RegistryError> {
         let algorithm = expected.map_or(Algorithm::Sha256, Digest::algorithm);
         let digest = algorithm.digest(&body);
         if let Some(expected) = expected.filter(|expected| **expected != digest) {
@@ -139,10 +172,27 @@ impl Registry {
             .subject
             .as_ref()
             .map(|subject| subject.digest.clone());
-        let put = PutManifest {
+        let mut put = PutManifest {
             tags: tags.iter().map(Tag::to_string).collect(),
             ..manifest_command(&self.policy, repository.as_str(), &digest, &manifest, body)
         };
+        match provenance {
+            Provenance::Client => {}
+            // The cache does not start below feature level 2.
+            Provenance::Cache => {
+                put.is_cached = true;
+                for content in &mut put.contents {
+                    content.is_required = false;
+                }
+            }
+            Provenance::Replica { tag_time } => {
+                let level = self
+                    .metadata
+                    .feature_level()
+                    .map_err(RegistryError::metadata)?;
+                put.replica_unix_ms = (level >= events::LEVEL).then_some(tag_time);
+            }
+        }
         let response = self.repositories.put_manifest(repository, put).await?;
         match outcome(response) {
             Ok(_) => Ok(Pushed { digest, subject }),
@@ -151,6 +201,22 @@ impl Registry {
             }
             Err(refused) => Err(refused.other()),
         }
+    }
+
+    /// When a tag that was just read was pushed, or 0 if it no longer points to `digest`.
+    pub(crate) fn tag_time(
+        &self,
+        repository: &RepositoryName,
+        tag: &Tag,
+        digest: &str,
+    ) -> Result<u64, RegistryError> {
+        let row = self
+            .metadata
+            .read_local(|view| read::tag(view, repository.as_str(), tag.as_str()));
+        let row = row
+            .map_err(RegistryError::metadata)?
+            .filter(|row| row.digest == digest);
+        Ok(row.map_or(0, |row| row.updated_at_unix_ms))
     }
 
     /// end-9: deletes a tag, or a manifest with its tags.
@@ -211,6 +277,8 @@ pub(crate) fn manifest_command(
         annotations: manifest.annotations.clone(),
         contents: contents(policy, manifest),
         tags: Vec::new(),
+        is_cached: false,
+        replica_unix_ms: None,
     }
 }
 

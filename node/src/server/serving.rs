@@ -31,7 +31,7 @@ use crate::registry::limits::PULLS_FLUSH_INTERVAL;
 use crate::registry::repositories::DeletionResumer;
 use crate::registry::upload::Tools;
 use crate::registry::upload::Uploads;
-use crate::registry::{Policy, Pulls, Registry};
+use crate::registry::{Policy, Pulls, Registry, Transfers};
 use crate::runtime::Arbiters;
 use crate::runtime::leader;
 use crate::telemetry::limits::LOG_LAST_LINES_TIME;
@@ -143,11 +143,16 @@ impl Serving {
             metadata.clone(),
             store,
             uploads.clone(),
-            Repositories::new(metadata.clone(), arbiters),
+            Repositories::new(metadata.clone(), arbiters.clone()),
             policy,
             space,
             guard,
         );
+        let transfers = Transfers {
+            registry: registry.clone(),
+            arbiters,
+        };
+        let (cache, replicator) = super::remotes::start(environment, transfers);
         let pulls = Arc::clone(registry.pulls());
         runtime.spawn(Arc::clone(&pulls).run(metadata.clone()));
         let access_log =
@@ -166,10 +171,13 @@ impl Serving {
         let administration = Administration::start_with(
             listeners.administration,
             tools,
-            events.notifier.clone(),
-            super::policies::start(environment, &metadata),
-            Some(importer.clone()),
-            Some(Arc::clone(&browser)),
+            admin::Features {
+                notifier: events.notifier.clone(),
+                policies: super::policies::start(environment, &metadata),
+                replicator: replicator.clone(),
+                importer: Some(importer.clone()),
+                browser: Some(Arc::clone(&browser)),
+            },
             runtime.handle(),
         )
         .map_err(system_error("serve the admin API"))?;
@@ -183,6 +191,7 @@ impl Serving {
                 .with_guard(http_guard)
                 .with_web(web)
                 .with_events(events)
+                .with_remotes(cache, replicator)
                 .with_importer(importer),
         );
         let server = Server::start_on(listeners.http, &config.http, &shared);

@@ -28,6 +28,8 @@ fn sample() -> Arc<Metrics> {
     crate::notifications::metrics::sample_metrics(&metrics);
     crate::policies::metrics::sample_metrics(&metrics);
     crate::telemetry::cluster::sample_metrics(&metrics);
+    crate::proxy::metrics::sample_metrics(&metrics);
+    crate::replication::metrics::sample_metrics(&metrics);
     crate::auth::metrics::sample_metrics(&metrics);
     crate::signatures::metrics::sample_metrics(&metrics);
     metrics.show_certificate_expiry(|| 0);

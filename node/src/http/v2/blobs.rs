@@ -19,7 +19,10 @@ use crate::http::transport::file_body::FileBody;
 use crate::http::transport::lane::Lane;
 use crate::registry::OpenBlob;
 
-fn with_headers(mut response: HttpResponseBuilder, digest: &Digest) -> HttpResponseBuilder {
+pub(super) fn with_headers(
+    mut response: HttpResponseBuilder,
+    digest: &Digest,
+) -> HttpResponseBuilder {
     response
         .insert_header((CONTENT_DIGEST, digest.as_str()))
         .insert_header((ETAG, etag_of(digest.as_str())))

@@ -1,12 +1,14 @@
 //! end-8, end-12 and the catalog: lists, in pages or streamed.
 
+use std::collections::BTreeSet;
+
 use actix_web::http::header::{CONTENT_TYPE, LINK};
 use actix_web::{HttpRequest, HttpResponse};
 use bytes::Bytes;
 use futures::stream;
 use roadstead_cluster::read::{NamedManifest, Page};
 use roadstead_proto::media_type::OCI_IMAGE_INDEX;
-use roadstead_proto::{Digest, RepositoryName};
+use roadstead_proto::{Digest, RepositoryName, Tag};
 use serde_json::{Value, json};
 use url::form_urlencoded;
 
@@ -83,13 +85,39 @@ pub(crate) async fn tags(
     };
     let size = size.min(max);
     let page = shared.registry.tags(name, last.as_deref(), size).await?;
+    Ok(tag_page(shared, name, &page, size))
+}
+
+/// As [`tags`], from an upstream's list.
+pub(super) fn tags_from(
+    shared: &Shared,
+    request: &HttpRequest,
+    name: &RepositoryName,
+    tags: &BTreeSet<Tag>,
+) -> Result<HttpResponse, RegistryError> {
+    let query = Query::of(request);
+    let max = shared.registry.policy().tags_max;
+    let size = page_size(&query, max)?.map_or(usize::MAX, |size| size.min(max));
+    let last = query.get("last").unwrap_or_default();
+    let mut rest = tags.iter().skip_while(|tag| tag.as_str() <= last);
+    let items = rest.by_ref().take(size).map(Tag::to_string).collect();
+    let has_more = rest.next().is_some();
+    Ok(tag_page(shared, name, &Page { items, has_more }, size))
+}
+
+fn tag_page(
+    shared: &Shared,
+    name: &RepositoryName,
+    page: &Page<String>,
+    size: usize,
+) -> HttpResponse {
     let mut response = HttpResponse::Ok();
     if let Some(last) = page.items.last().filter(|_| page.has_more) {
         let path = shared.locations.path(&format!("v2/{name}/tags/list"));
         let size = size.to_string();
         response.insert_header((LINK, next_link(&path, &[("last", last), ("n", &size)])));
     }
-    Ok(response.json(json!({ "name": name.as_str(), "tags": page.items })))
+    response.json(json!({ "name": name.as_str(), "tags": page.items }))
 }
 
 /// Reads a page after the other and sends it, so that memory does not grow with the list.

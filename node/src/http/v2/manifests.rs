@@ -8,6 +8,7 @@ use actix_web::http::header::{
 use actix_web::{HttpRequest, HttpResponse, HttpResponseBuilder};
 use roadstead_proto::{MediaType, Reference, RepositoryName, Tag};
 
+use super::tag_time;
 use crate::error::RegistryError;
 use crate::error::limits::TAGS_PER_PUT_MAX;
 use crate::http::Shared;
@@ -85,6 +86,9 @@ pub(crate) async fn head(
         return Ok(with_headers(HttpResponse::NotModified(), reference, &found, caching).finish());
     }
     let mut response = with_headers(HttpResponse::Ok(), reference, &found, caching);
+    if let Some(header) = tag_time::header(shared, request, name, reference, &found.digest)? {
+        response.insert_header(header);
+    }
     Ok(response.body(LengthOnly(found.size)))
 }
 
@@ -148,6 +152,7 @@ pub(crate) async fn put(
         }
         Reference::Digest(digest) => Some(digest),
     };
+    let provenance = tag_time::provenance(request)?;
     let declared = declared_type(request)?;
     let room = &shared.manifest_room;
     let (body, coming) = read_manifest(payload, content_length(request), room).await?;
@@ -162,7 +167,7 @@ pub(crate) async fn put(
         .check_class(&body, declared.as_ref(), is_granted)?;
     let registry = &shared.registry;
     let pushed = registry
-        .put_manifest(name, expected, &tags, declared.as_ref(), body)
+        .put_manifest_from(provenance, name, expected, &tags, declared.as_ref(), body)
         .await?;
     let mut response = HttpResponse::Created();
     response

@@ -26,6 +26,6 @@ health:
   http: [{uri: "http://127.0.0.1:1/", statuscode: 0, threshold: "3"}]
 catalog: {maxentries: -1}
 tags: {maxtags: 0}
-proxy: {remoteurl: "", username: "", password: ""}
+proxy: {remoteurl: "", username: "", password: "", ttl: 168h}
 validation: {manifests: {indexes: {platforms: list, platformlist: []}}}
 policy: {repository: {classes: []}}

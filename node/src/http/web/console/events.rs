@@ -60,7 +60,19 @@ impl Console<'_> {
     }
 
     pub(crate) async fn replication(&self) -> Result<Vec<Queue>, Failure> {
-        Ok(Vec::new())
+        let Some(replicator) = &self.shared.replicator else {
+            return Ok(Vec::new());
+        };
+        let queues = replicator.status().await?.into_iter().map(|rule| Queue {
+            name: rule.name,
+            remote: Some(format!("{} {}", rule.direction, rule.url)),
+            is_configured: rule.is_configured,
+            backlog: rule.backlog,
+            lag_ms: rule.lag_ms,
+            dropped: 0,
+            error: present(rule.last_error),
+        });
+        Ok(queues.collect())
     }
 
     pub(in crate::http) async fn audit(&self, query: &Query) -> Result<Batch<AuditEntry>, Failure> {

@@ -1,0 +1,174 @@
+//! `roadstead replication`: inspect and run replication rules.
+
+use clap::{Args, Subcommand};
+use roadstead_proto::rpc::replication::replication_client::ReplicationClient;
+use roadstead_proto::rpc::replication::{
+    Change, ForgetReplicationRuleRequest, ListReplicationRulesRequest, RuleStatus,
+    RunReplicationRequest,
+};
+use serde_json::{Value, json};
+use tonic::Streaming;
+
+use super::format::{age, count, size, time};
+use super::remote::{EXIT_CODES, Failure, Node, Options, Output, print, print_either, print_event};
+use super::table::{Table, left, right};
+
+#[derive(Debug, Args)]
+#[command(after_help = EXIT_CODES)]
+pub(super) struct Arguments {
+    #[command(flatten)]
+    options: Options,
+    #[command(subcommand)]
+    command: Command,
+}
+
+#[derive(Debug, Subcommand)]
+enum Command {
+    /// Show the backlog, lag and last error of each rule.
+    Status,
+    /// Reconcile now and print each change.
+    Run {
+        /// Rule name. If omitted, every rule runs.
+        rule: Option<String>,
+        /// Print the changes without making them.
+        #[arg(long)]
+        dry_run: bool,
+    },
+    /// Discard the backlog of a rule that is no longer configured.
+    Forget {
+        /// Rule name.
+        rule: String,
+    },
+}
+
+pub(super) async fn run(Arguments { options, command }: Arguments) -> Result<(), Failure> {
+    let node = Node::connect(&options).await?;
+    let mut client = ReplicationClient::new(node.channel.clone());
+    let failed = |status| node.failed(&status);
+    match command {
+        Command::Status => {
+            let response = client
+                .list_replication_rules(ListReplicationRulesRequest {})
+                .await;
+            let rules = response.map_err(failed)?.into_inner().rules;
+            let documents: Vec<_> = rules.iter().map(document).collect();
+            print_either(
+                options.output,
+                &json!({ "rules": documents }),
+                &table(rules),
+            )
+        }
+        Command::Run { rule, dry_run } => {
+            let request = RunReplicationRequest {
+                rule: rule.unwrap_or_default(),
+                dry_run,
+            };
+            let changes = client
+                .run_replication(request)
+                .await
+                .map_err(failed)?
+                .into_inner();
+            print_changes(&node, changes, options.output, dry_run).await
+        }
+        Command::Forget { rule } => {
+            let request = ForgetReplicationRuleRequest { rule: rule.clone() };
+            client
+                .forget_replication_rule(request)
+                .await
+                .map_err(failed)?;
+            print_either(
+                options.output,
+                &json!({ "rule": rule }),
+                &format!("removed rule {rule}"),
+            )
+        }
+    }
+}
+
+async fn print_changes(
+    node: &Node,
+    mut changes: Streaming<Change>,
+    output: Output,
+    is_dry_run: bool,
+) -> Result<(), Failure> {
+    let (mut made, mut failures) = (0, 0);
+    while let Some(change) = changes
+        .message()
+        .await
+        .map_err(|status| node.failed(&status))?
+    {
+        let Change {
+            rule,
+            action,
+            target,
+            bytes,
+            error,
+        } = change;
+        made += u64::from(matches!(action.as_str(), "copy" | "delete"));
+        failures += u64::from(action == "fail");
+        let detail = match action.as_str() {
+            "copy" => format!("({})", size(bytes)),
+            "keep" => "(newer at the target)".to_owned(),
+            _ => error.clone(),
+        };
+        match output {
+            Output::Table => print(&format!("{rule}: {action} {target} {detail}"))?,
+            Output::Json => print_event(&json!({
+                "rule": rule, "action": action, "target": target, "bytes": bytes, "error": error,
+            }))?,
+        }
+    }
+    if output == Output::Table {
+        let verb = if is_dry_run { "would make" } else { "made" };
+        print(&format!("{verb} {}", count(made, "change")))?;
+    }
+    if failures > 0 {
+        return Err(Failure::here(format!(
+            "replication ended with {}",
+            count(failures, "failure")
+        )));
+    }
+    Ok(())
+}
+
+fn document(rule: &RuleStatus) -> Value {
+    json!({
+        "name": rule.name,
+        "is_configured": rule.is_configured,
+        "direction": rule.direction,
+        "url": rule.url,
+        "backlog": rule.backlog,
+        "lag_ms": rule.lag_ms,
+        "last_success_unix_ms": rule.last_success_unix_ms,
+        "last_error": rule.last_error,
+    })
+}
+
+fn table(rules: Vec<RuleStatus>) -> String {
+    let mut table = Table::new(&[
+        left("RULE"),
+        left("DIRECTION"),
+        left("REMOTE"),
+        right("BACKLOG"),
+        right("LAG"),
+        left("RECONCILED"),
+        left("LAST ERROR"),
+    ]);
+    for rule in rules {
+        let remote = if rule.is_configured {
+            rule.url
+        } else {
+            "not configured".to_owned()
+        };
+        table.row([
+            rule.name,
+            rule.direction,
+            remote,
+            rule.backlog.to_string(),
+            age(rule.lag_ms),
+            time(rule.last_success_unix_ms),
+            rule.last_error,
+        ]);
+    }
+    table.to_string()
+}

@@ -1,0 +1,227 @@
+//! The pull-through cache.
+//!
+//! Cached content is stored in ordinary repositories and served by the ordinary handlers. This
+//! module fetches what is missing, revalidates tags and evicts unused images.
+
+mod blobs;
+mod eviction;
+mod flights;
+mod limits;
+mod manifests;
+pub(crate) mod metrics;
+mod spool;
+
+use std::fmt;
+use std::path::PathBuf;
+use std::sync::{Arc, Mutex};
+
+use lru::LruCache;
+use roadstead_proto::RepositoryName;
+use tokio::runtime::Handle;
+use tokio::time::Instant;
+
+use self::blobs::Progress;
+use self::eviction::Evictor;
+use self::flights::Flights;
+use self::limits::{BLOB_FETCHES_MAX, FRESH_TAGS_MAX, MANIFEST_FETCHES_MAX, TAG_LISTS_MAX};
+pub(crate) use self::manifests::Lookup;
+use self::manifests::TagList;
+use self::metrics::Counters;
+use self::spool::Spools;
+use crate::config::{Proxy, Upstream};
+use crate::error::{RegistryError, with_causes};
+use crate::registry::Transfers;
+use crate::remote::{self, Client};
+use crate::runtime::leader;
+
+/// The user agent in upstream requests and in events.
+const AGENT: &str = "roadstead-cache";
+
+/// Why a fetch failed. Every request that waited for it gets a copy.
+#[derive(Debug, Clone, thiserror::Error)]
+pub(crate) enum Failure {
+    #[error(transparent)]
+    Upstream(#[from] remote::Error),
+    #[error("{}", with_causes(&**.0))]
+    Local(Arc<RegistryError>),
+}
+
+impl From<RegistryError> for Failure {
+    fn from(error: RegistryError) -> Self {
+        match error {
+            RegistryError::DigestMismatch { expected, .. } => {
+                remote::Error::Invalid(format!("blob {expected} does not match its digest")).into()
+            }
+            error => Self::Local(Arc::new(error)),
+        }
+    }
+}
+
+impl Failure {
+    fn is_absence(&self) -> bool {
+        matches!(self, Self::Upstream(error) if error.is_not_found() || error.is_denied())
+    }
+
+    /// The error for a client. `unknown` applies if the upstream does not have the content.
+    fn into_error(self, unknown: RegistryError) -> RegistryError {
+        let what = match &self {
+            _ if self.is_absence() => return unknown,
+            Self::Upstream(remote::Error::Throttled(pause)) => {
+                return RegistryError::UpstreamThrottled(pause.as_secs() + 1);
+            }
+            Self::Upstream(_) => "the upstream registry",
+            Self::Local(error) => match &**error {
+                RegistryError::TooMany(what) => return RegistryError::TooMany(what),
+                RegistryError::Denied(reason) => return RegistryError::Denied(reason.clone()),
+                _ => "the cache",
+            },
+        };
+        RegistryError::Unavailable {
+            what,
+            source: self.into(),
+        }
+    }
+}
+
+/// Creates a client for each upstream. Sends nothing.
+pub(crate) fn clients(config: &Proxy) -> Result<Vec<Arc<Client>>, String> {
+    config
+        .upstreams
+        .iter()
+        .map(|it| Client::new(&it.remote, AGENT).map(Arc::new))
+        .collect()
+}
+
+struct State {
+    config: Proxy,
+    clients: Vec<Arc<Client>>,
+    transfers: Transfers,
+    counters: Counters,
+    spools: Spools,
+    blobs: Flights<Progress>,
+    manifests: Flights<Option<Result<Lookup, Failure>>>,
+    tag_lists: Flights<Option<Result<TagList, Failure>>>,
+    /// When this node last revalidated each tag, for `tagttl`.
+    fresh_tags: Mutex<LruCache<String, Instant>>,
+}
+
+/// The handle to this node's cache.
+#[derive(Clone)]
+pub(crate) struct Cache(Arc<State>);
+
+impl fmt::Debug for Cache {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.debug_struct("Cache").finish_non_exhaustive()
+    }
+}
+
+impl Cache {
+    /// Starts eviction on `runtime`. Blobs in transit are spooled in `directory`.
+    pub(crate) fn start(
+        config: Proxy,
+        clients: Vec<Arc<Client>>,
+        transfers: Transfers,
+        directory: PathBuf,
+        runtime: &Handle,
+    ) -> Self {
+        let context = transfers.context(AGENT);
+        let state = Arc::new(State {
+            spools: Spools::new(directory, config.spool_bytes),
+            blobs: Flights::new(BLOB_FETCHES_MAX, runtime, &context),
+            manifests: Flights::new(MANIFEST_FETCHES_MAX, runtime, &context),
+            tag_lists: Flights::new(TAG_LISTS_MAX, runtime, &context),
+            fresh_tags: Mutex::new(LruCache::new(FRESH_TAGS_MAX)),
+            counters: Counters::default(),
+            config,
+            clients,
+            transfers,
+        });
+        if state.transfers.registry.policy().check_write().is_ok() {
+            let metadata = state.transfers.metadata().clone();
+            runtime.spawn(context.scope(leader::run(metadata, Evictor::new(Arc::clone(&state)))));
+        }
+        Self(state)
+    }
+
+    /// The local name of a repository that containerd requested for the registry `namespace`.
+    pub(crate) fn local_name(
+        &self,
+        name: &RepositoryName,
+        namespace: &str,
+    ) -> Result<RepositoryName, RegistryError> {
+        let config = &self.0.config;
+        let namespace = namespace.to_ascii_lowercase();
+        let wanted = config
+            .upstreams
+            .iter()
+            .position(|it| it.namespaces.contains(&namespace));
+        let prefix = wanted.map_or("", |index| &config.upstreams[index].prefix);
+        let local: RepositoryName = format!("{prefix}{name}").parse()?;
+        let actual = config.upstream_of(local.as_str());
+        // The same name at another registry is a different image.
+        if actual.filter(|index| !config.upstreams[*index].namespaces.is_empty()) != wanted {
+            return Err(RegistryError::NameUnknown(name.clone()));
+        }
+        Ok(local)
+    }
+
+    /// `None` for an ordinary repository.
+    pub(crate) fn repository(&self, name: &RepositoryName) -> Option<CachedRepository> {
+        let index = self.0.config.upstream_of(name.as_str())?;
+        Some(CachedRepository {
+            state: Arc::clone(&self.0),
+            index,
+            name: name.clone(),
+        })
+    }
+}
+
+/// A repository that caches one of an upstream.
+#[derive(Clone)]
+pub(crate) struct CachedRepository {
+    state: Arc<State>,
+    index: usize,
+    name: RepositoryName,
+}
+
+impl CachedRepository {
+    pub(crate) fn name(&self) -> &RepositoryName {
+        &self.name
+    }
+
+    pub(crate) fn counters(&self) -> &Counters {
+        &self.state.counters
+    }
+
+    fn upstream(&self) -> &Upstream {
+        &self.state.config.upstreams[self.index]
+    }
+
+    /// The upstream's client, and the repository's name there.
+    fn origin(&self) -> Result<(&Client, RepositoryName), RegistryError> {
+        let upstream = self.upstream();
+        let name = &self.name.as_str()[upstream.prefix.len()..];
+        let is_hub = upstream.remote.is_docker_hub()
+            || upstream.namespaces.iter().any(|it| it == "docker.io");
+        let library = if is_hub && !name.contains('/') {
+            "library/"
+        } else {
+            ""
+        };
+        Ok((
+            &self.state.clients[self.index],
+            format!("{library}{name}").parse()?,
+        ))
+    }
+
+    /// Logs and counts a failed fetch once, however many requests waited for it.
+    fn report(&self, failure: &Failure) {
+        let upstream = self.upstream().remote.url.authority();
+        if failure.is_absence() {
+            tracing::debug!(upstream, repository = %self.name, error = %failure, "content not found upstream");
+        } else {
+            tracing::warn!(upstream, repository = %self.name, error = %failure, "cache fetch failed");
+            self.counters().failed(upstream);
+        }
+    }
+}

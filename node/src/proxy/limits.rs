@@ -1,0 +1,44 @@
+//! Limits of the pull-through cache, per node.
+
+use std::num::NonZeroUsize;
+use std::time::Duration;
+
+/// Concurrent blob downloads.
+pub(super) const BLOB_FETCHES_MAX: usize = 64;
+
+/// Concurrent manifest downloads and tag revalidations.
+pub(super) const MANIFEST_FETCHES_MAX: usize = 64;
+
+/// Concurrent downloads of tag lists.
+pub(super) const TAG_LISTS_MAX: usize = 8;
+
+/// Running and queued fetches of each kind.
+pub(super) const FLIGHTS_MAX: usize = 4_096;
+
+/// How long a revalidation may take before cached content is served instead.
+pub(super) const STALE_AFTER: Duration = Duration::from_secs(5);
+
+/// Tags whose last revalidation is remembered.
+pub(super) const FRESH_TAGS_MAX: NonZeroUsize = NonZeroUsize::new(10_000).expect("not zero");
+
+/// Referrers of one manifest that are cached.
+pub(super) const REFERRERS_MAX: usize = 1_000;
+
+/// Repositories that are considered as the source of a mount.
+pub(super) const HOLDERS_MAX: usize = 100;
+
+/// Bytes at the end of a blob that no client receives until the digest is checked.
+pub(super) const WITHHELD_BYTES: u64 = 64 << 10;
+
+/// Bytes in one read from a spool file.
+pub(super) const READ_BYTES: u64 = 256 << 10;
+
+/// Bounds of the delay between eviction scans.
+pub(super) const SCAN_INTERVAL_MIN: Duration = Duration::from_millis(250);
+pub(super) const SCAN_INTERVAL_MAX: Duration = Duration::from_secs(60);
+
+/// Rows in one read of an eviction scan.
+pub(super) const SCAN_ROWS: usize = 64;
+
+/// Manifests that one scan evicts.
+pub(super) const EVICTIONS_MAX: usize = 10_000;

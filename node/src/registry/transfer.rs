@@ -1,0 +1,123 @@
+//! Blob transfers for background tasks, which have no HTTP request and no actix runtime.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use futures::StreamExt;
+use futures::stream::BoxStream;
+use roadstead_cluster::{Metadata, RequestContext, read};
+use roadstead_proto::rpc::state::Caller;
+use roadstead_proto::{Digest, RepositoryName};
+use roadstead_storage::BlobReader;
+use tokio::sync::{mpsc, oneshot};
+
+use super::Registry;
+use super::upload::{Chunk, Piece};
+use crate::error::RegistryError;
+use crate::runtime::Arbiters;
+
+/// Chunks that may wait between a download and the store.
+const CHUNKS_WAITING: usize = 4;
+
+/// The registry, as the cache and replication use it.
+#[derive(Clone)]
+pub(crate) struct Transfers {
+    pub(crate) registry: Registry,
+    pub(crate) arbiters: Arbiters,
+}
+
+impl Transfers {
+    pub(crate) fn metadata(&self) -> &Metadata {
+        &self.registry.metadata
+    }
+
+    /// A context that attributes events to a background task.
+    pub(crate) fn context(&self, agent: &str) -> RequestContext {
+        let caller = Caller {
+            user_agent: agent.to_owned(),
+            node_instance: self.metadata().identity().instance.to_string(),
+            ..Caller::default()
+        };
+        RequestContext {
+            caller: Some(Arc::new(caller)),
+            trace: None,
+        }
+    }
+
+    /// Opens a blob without redirecting to the store.
+    pub(crate) async fn read(
+        &self,
+        name: &RepositoryName,
+        digest: &Digest,
+    ) -> Result<BlobReader, RegistryError> {
+        let found = self
+            .metadata()
+            .read(|view| read::blob(view, name.as_str(), digest.as_str()));
+        let found = found
+            .await
+            .map_err(RegistryError::metadata)?
+            .filter(|it| !it.blob.damaged);
+        let found = found.ok_or_else(|| RegistryError::BlobUnknown(digest.clone()))?;
+        let key = found
+            .blob
+            .object_key
+            .parse()
+            .map_err(RegistryError::store)?;
+        self.registry
+            .store
+            .read(&key, None)
+            .await
+            .map_err(RegistryError::store)
+    }
+
+    /// Stores a blob as an ordinary upload, so nothing is linked unless it matches `digest`.
+    pub(crate) async fn write<E: From<RegistryError>>(
+        &self,
+        name: &RepositoryName,
+        digest: &Digest,
+        size: u64,
+        mut chunks: BoxStream<'_, Result<Bytes, E>>,
+    ) -> Result<(), E> {
+        self.registry.check_push()?;
+        self.registry.look_before_push(digest).await?;
+        let (pieces, body) = mpsc::channel(CHUNKS_WAITING);
+        let committed = self.commit(
+            name.clone(),
+            digest.clone(),
+            Chunk {
+                start: None,
+                length: Some(size),
+                body,
+            },
+        );
+        // Returning early closes the channel, which cancels the upload.
+        loop {
+            let Some(data) = chunks.next().await.transpose()? else {
+                break;
+            };
+            self.registry.space.check()?;
+            if pieces.send(Piece::Data(data)).await.is_err() {
+                break;
+            }
+        }
+        // If the upload has failed, its result has the reason.
+        let _ = pieces.send(Piece::End).await;
+        Ok(committed.await.unwrap_or(Err(RegistryError::Draining))?)
+    }
+
+    fn commit(
+        &self,
+        name: RepositoryName,
+        digest: Digest,
+        chunk: Chunk,
+    ) -> oneshot::Receiver<Result<(), RegistryError>> {
+        let (done, result) = oneshot::channel();
+        let (uploads, context) = (self.registry.uploads.clone(), RequestContext::current());
+        self.arbiters.pick().spawn_fn(move || {
+            actix_rt::spawn(context.scope(async move {
+                let _ = done.send(uploads.commit_at_once(&name, &digest, chunk).await);
+            }));
+        });
+        result
+    }
+}

@@ -1,0 +1,125 @@
+//! A client for other OCI registries, shared by the pull-through cache and replication.
+//!
+//! Credentials go only to the configured origin and its trusted token server. Manifests are
+//! checked against their digest here; blobs are checked by whoever stores them.
+
+mod auth;
+mod blobs;
+mod credentials;
+mod limits;
+mod lists;
+mod manifests;
+mod referrers;
+mod response;
+mod transport;
+
+use std::sync::Mutex;
+use std::time::Duration;
+
+use reqwest::StatusCode;
+use tokio::time::Instant;
+use url::Url;
+
+use self::auth::Authorizer;
+pub(crate) use self::manifests::{Document, Head, TAG_TIME};
+pub(crate) use self::referrers::{cosign_subject, cosign_tags};
+use crate::config::Remote;
+use crate::error::with_causes;
+use crate::net::outbound;
+
+/// Why a request to another registry failed. The text never contains credentials or signed URLs.
+#[derive(Debug, Clone, thiserror::Error)]
+pub(crate) enum Error {
+    #[error("connection to the remote registry failed: {0}")]
+    Network(String),
+    #[error("the remote registry accepts no requests for {} seconds", .0.as_secs() + 1)]
+    Throttled(Duration),
+    #[error("cannot authenticate to the remote registry: {0}")]
+    Login(String),
+    /// `detail` is empty unless the body was a registry's error document.
+    #[error("the remote registry returned {status}{detail}")]
+    Status { status: StatusCode, detail: String },
+    #[error("invalid response from the remote registry: {0}")]
+    Invalid(String),
+}
+
+impl Error {
+    fn has_status(&self, codes: &[u16]) -> bool {
+        matches!(self, Self::Status { status, .. } if codes.contains(&status.as_u16()))
+    }
+
+    pub(crate) fn is_not_found(&self) -> bool {
+        self.has_status(&[404])
+    }
+
+    pub(crate) fn is_forbidden(&self) -> bool {
+        self.has_status(&[403])
+    }
+
+    /// Docker Hub and others also report a repository that does not exist this way.
+    pub(crate) fn is_denied(&self) -> bool {
+        self.has_status(&[401, 403])
+    }
+
+    /// Whether requests for other content would fail too.
+    pub(crate) fn is_outage(&self) -> bool {
+        matches!(self, Self::Network(_) | Self::Throttled(_) | Self::Login(_))
+            || self.has_status(&[502, 503, 504])
+    }
+
+    /// Whether the same request may succeed later.
+    pub(crate) fn is_transient(&self) -> bool {
+        self.is_outage() || self.has_status(&[408, 500, 507])
+    }
+
+    fn timeout() -> Self {
+        Self::Network("timed out".to_owned())
+    }
+
+    fn invalid(reason: impl ToString) -> Self {
+        Self::Invalid(response::printable(&reason.to_string()))
+    }
+}
+
+impl From<reqwest::Error> for Error {
+    fn from(error: reqwest::Error) -> Self {
+        Self::Network(outbound::describe(error))
+    }
+}
+
+/// Turns a 404 into `None`.
+pub(crate) fn optional<T>(result: Result<T, Error>) -> Result<Option<T>, Error> {
+    match result {
+        Err(error) if error.is_not_found() => Ok(None),
+        result => result.map(Some),
+    }
+}
+
+/// The client for one registry.
+pub(crate) struct Client {
+    http: reqwest::Client,
+    base: Url,
+    authorizer: Authorizer,
+    /// The end of the last `Retry-After`. Docker Hub limits manifests but keeps serving blobs.
+    manifests_resume: Mutex<Instant>,
+    others_resume: Mutex<Instant>,
+}
+
+impl Client {
+    /// Creates a client whose user agent starts with `product`. Sends nothing.
+    pub(crate) fn new(remote: &Remote, product: &str) -> Result<Self, String> {
+        let agent = format!("{product}/{}", env!("CARGO_PKG_VERSION"));
+        // With HTTP/2, one slow transfer would use up the window that all of them share.
+        let http = outbound::client(&remote.url, remote.ca.as_deref(), |builder| {
+            builder.user_agent(&agent).http1_only()
+        });
+        let http = http.map_err(|error| format!("{}: {}", remote.url, with_causes(&error)))?;
+        Ok(Self {
+            authorizer: Authorizer::new(remote.clone(), http.clone()),
+            http,
+            base: remote.url.clone(),
+            manifests_resume: Mutex::new(Instant::now()),
+            others_resume: Mutex::new(Instant::now()),
+        })
+    }
+}

@@ -1,0 +1,46 @@
+//! Limits of requests to other registries.
+
+use std::num::NonZeroUsize;
+use std::time::Duration;
+
+/// Time allowed for response headers, a whole document, or the next chunk of a blob.
+pub(super) const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// Time an upload may stall. A registry may copy the whole blob before it responds.
+pub(super) const UPLOAD_TIMEOUT: Duration = Duration::from_secs(300);
+
+/// Time allowed for a credential helper.
+pub(super) const HELPER_TIMEOUT: Duration = Duration::from_secs(20);
+
+/// Retries of one request.
+pub(super) const RETRIES: u32 = 2;
+
+/// Delay before the second retry. The first is immediate.
+pub(super) const RETRY_DELAY: Duration = Duration::from_millis(100);
+
+/// The longest `Retry-After` that a request waits for instead of failing.
+pub(super) const PAUSE_AWAITED: Duration = Duration::from_secs(2);
+
+/// The pause after a 429 without `Retry-After`.
+pub(super) const PAUSE_DEFAULT: Duration = Duration::from_secs(10);
+
+/// The longest `Retry-After` that is honored.
+pub(super) const PAUSE_MAX: Duration = Duration::from_secs(60 * 60);
+
+/// Redirects of one request.
+pub(super) const REDIRECTS_MAX: usize = 10;
+
+/// Cached tokens for one registry.
+pub(super) const TOKENS_MAX: NonZeroUsize = NonZeroUsize::new(512).expect("not zero");
+
+/// Bytes in a token response, an error document or a credential helper's output.
+pub(super) const SMALL_BYTES_MAX: usize = 64 << 10;
+
+/// Bytes in all pages of a list. Some registries ignore paging.
+pub(super) const LIST_BYTES_MAX: usize = 32 << 20;
+
+/// Pages of a list.
+pub(super) const PAGES_MAX: usize = 5_000;
+
+/// Characters of a remote error that are quoted.
+pub(super) const QUOTED_MAX: usize = 300;

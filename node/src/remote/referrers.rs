@@ -1,0 +1,159 @@
+//! Referrers: through the API, the OCI fallback tag, or cosign's tags.
+
+use reqwest::Method;
+use roadstead_proto::{Descriptor, Digest, Reference, RepositoryName, Tag};
+use serde_json::{Value, json};
+
+use super::{Client, Document, Error, Head, optional};
+
+const COSIGN_SUFFIXES: [&str; 3] = ["sig", "att", "sbom"];
+
+/// The tags under which cosign stores signatures, attestations and SBOMs.
+pub(crate) fn cosign_tags(subject: &Digest) -> Vec<Tag> {
+    let tag = |suffix| {
+        format!("{}-{}.{suffix}", subject.algorithm(), subject.hex())
+            .parse()
+            .ok()
+    };
+    COSIGN_SUFFIXES.into_iter().filter_map(tag).collect()
+}
+
+/// The manifest that one of cosign's tags belongs to.
+pub(crate) fn cosign_subject(tag: &str) -> Option<Digest> {
+    let (stem, suffix) = tag.split_once('.')?;
+    fallback_subject(stem).filter(|_| COSIGN_SUFFIXES.contains(&suffix))
+}
+
+/// The manifest whose referrers a fallback tag lists.
+fn fallback_subject(tag: &str) -> Option<Digest> {
+    tag.replacen('-', ":", 1).parse().ok()
+}
+
+fn fallback_tag(subject: &Digest) -> Result<Reference, Error> {
+    format!("{}-{:.64}", subject.algorithm(), subject.hex())
+        .parse()
+        .map_err(Error::invalid)
+}
+
+impl Head {
+    /// Whether `tag` lists referrers. Some tools use the same form to tag an image by its digest.
+    pub(crate) fn is_fallback_index(&self, tag: &Tag) -> bool {
+        !self.is_image
+            && fallback_subject(tag.as_str()).is_some_and(|subject| subject != self.digest)
+    }
+}
+
+impl Client {
+    pub(crate) async fn referrers(
+        &self,
+        name: &RepositoryName,
+        subject: &Digest,
+    ) -> Result<Vec<Digest>, Error> {
+        if let Some(descriptors) = self.referrers_api(name, subject).await? {
+            return Ok(descriptors.into_iter().map(|it| it.digest).collect());
+        }
+        let entries = self
+            .fallback_entries(name, subject)
+            .await?
+            .unwrap_or_default();
+        Ok(entries
+            .iter()
+            .filter_map(|it| it["digest"].as_str()?.parse().ok())
+            .collect())
+    }
+
+    /// `None` if the registry has no referrers API.
+    async fn referrers_api(
+        &self,
+        name: &RepositoryName,
+        subject: &Digest,
+    ) -> Result<Option<Vec<Descriptor>>, Error> {
+        let call = self.call(Method::GET, name, &format!("referrers/{subject}"));
+        match self.list(call, |page| page.manifests).await {
+            Err(error) if error.has_status(&[400, 404, 405, 406, 501]) => Ok(None),
+            result => result.map(Some),
+        }
+    }
+
+    /// The descriptors under the fallback tag, or `None` if the tag has another use.
+    async fn fallback_entries(
+        &self,
+        name: &RepositoryName,
+        subject: &Digest,
+    ) -> Result<Option<Vec<Value>>, Error> {
+        let Some(document) = optional(self.manifest(name, &fallback_tag(subject)?).await)? else {
+            return Ok(Some(Vec::new()));
+        };
+        let index: Value = serde_json::from_slice(&document.body).map_err(Error::invalid)?;
+        Ok(index["manifests"]
+            .as_array()
+            .filter(|_| document.digest != *subject)
+            .cloned())
+    }
+
+    async fn put_fallback(
+        &self,
+        name: &RepositoryName,
+        subject: &Digest,
+        entries: Vec<Value>,
+    ) -> Result<(), Error> {
+        let index = Document::index(json!({ "manifests": entries }))?;
+        self.put_manifest(name, &fallback_tag(subject)?, &index, u64::MAX)
+            .await
+    }
+
+    /// Makes a stored referrer discoverable on a registry that has no referrers API.
+    pub(crate) async fn list_referrer(
+        &self,
+        name: &RepositoryName,
+        referrer: &Document,
+    ) -> Result<(), Error> {
+        let Some(Descriptor {
+            digest: subject, ..
+        }) = &referrer.manifest.subject
+        else {
+            return Ok(());
+        };
+        if self.referrers_api(name, subject).await?.is_some() {
+            return Ok(());
+        }
+        let entries = self.fallback_entries(name, subject).await?;
+        let mut entries = entries.ok_or_else(|| {
+            Error::invalid(format!("the referrers tag of {subject} names an image"))
+        })?;
+        if entries
+            .iter()
+            .any(|it| it["digest"] == referrer.digest.as_str())
+        {
+            return Ok(());
+        }
+        entries.push(json!(Descriptor {
+            media_type: referrer.manifest.media_type.clone(),
+            digest: referrer.digest.clone(),
+            size: referrer.body.len() as u64,
+            urls: Vec::new(),
+            annotations: referrer.manifest.annotations.clone(),
+            platform: None,
+            artifact_type: referrer.manifest.artifact_type.clone(),
+        }));
+        self.put_fallback(name, subject, entries).await
+    }
+
+    pub(super) async fn unlist_referrer(
+        &self,
+        name: &RepositoryName,
+        subject: &Digest,
+        referrer: &Digest,
+    ) -> Result<(), Error> {
+        let mut entries = self
+            .fallback_entries(name, subject)
+            .await?
+            .unwrap_or_default();
+        let listed = entries.len();
+        entries.retain(|it| it["digest"] != referrer.as_str());
+        if entries.len() == listed {
+            return Ok(());
+        }
+        self.put_fallback(name, subject, entries).await
+    }
+}

@@ -1,0 +1,103 @@
+//! Bounded reading of responses.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use chrono::{DateTime, Utc};
+use reqwest::{Response, StatusCode};
+use serde_json::Value;
+use tokio::time::timeout;
+use url::Url;
+
+use super::Error;
+use super::limits::{PAUSE_DEFAULT, PAUSE_MAX, QUOTED_MAX, RESPONSE_TIMEOUT, SMALL_BYTES_MAX};
+
+pub(super) fn header<'a>(response: &'a Response, name: &str) -> Option<&'a str> {
+    response.headers().get(name)?.to_str().ok()
+}
+
+pub(super) fn location(response: &Response) -> Result<Url, Error> {
+    let location =
+        header(response, "location").ok_or_else(|| Error::invalid("no Location header"))?;
+    response.url().join(location).map_err(Error::invalid)
+}
+
+pub(super) async fn body(mut response: Response, bytes_max: usize) -> Result<Bytes, Error> {
+    let read = async {
+        let mut body = Vec::new();
+        while let Some(chunk) = response.chunk().await? {
+            if body.len() + chunk.len() > bytes_max {
+                return Err(Error::invalid("the document is too large"));
+            }
+            body.extend_from_slice(&chunk);
+        }
+        Ok(Bytes::from(body))
+    };
+    timeout(RESPONSE_TIMEOUT, read)
+        .await
+        .map_err(|_| Error::timeout())?
+}
+
+/// Converts an unsuccessful response to an error.
+pub(super) async fn successful(response: Response) -> Result<Response, Error> {
+    let status = response.status();
+    let pause = header(&response, "retry-after").and_then(|text| retry_after(text, Utc::now()));
+    match (status, pause) {
+        _ if status.is_success() => Ok(response),
+        (StatusCode::TOO_MANY_REQUESTS, _) | (StatusCode::SERVICE_UNAVAILABLE, Some(_)) => {
+            Err(Error::Throttled(pause.unwrap_or(PAUSE_DEFAULT)))
+        }
+        _ => {
+            let body = body(response, SMALL_BYTES_MAX).await.unwrap_or_default();
+            let document: Value = serde_json::from_slice(&body).unwrap_or_default();
+            let field = |name: &str| document["errors"][0][name].as_str();
+            let message = field("message").unwrap_or_default();
+            let detail = field("code").map(|code| printable(&format!(": {code}: {message}")));
+            Err(Error::Status {
+                status,
+                detail: detail.unwrap_or_default(),
+            })
+        }
+    }
+}
+
+/// Makes remote text safe for logs and terminals.
+pub(super) fn printable(text: &str) -> String {
+    text.chars()
+        .filter(|it| !it.is_control())
+        .take(QUOTED_MAX)
+        .collect()
+}
+
+fn retry_after(text: &str, now: DateTime<Utc>) -> Option<Duration> {
+    let pause = match text.parse() {
+        Ok(seconds) => Duration::from_secs(seconds),
+        Err(_) => (DateTime::parse_from_rfc2822(text).ok()?.to_utc() - now)
+            .to_std()
+            .unwrap_or_default(),
+    };
+    Some(pause.min(PAUSE_MAX))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn retry_after_is_a_delay_or_a_date() {
+        let now = "2015-10-21T07:28:00Z".parse().unwrap();
+        for (text, seconds) in [
+            ("7", Some(7)),
+            ("18446744073709551615", Some(3600)),
+            ("Wed, 21 Oct 2015 07:30:00 GMT", Some(120)),
+            ("Wed, 21 Oct 2015 07:00:00 GMT", Some(0)),
+            ("-1", None),
+        ] {
+            assert_eq!(
+                retry_after(text, now),
+                seconds.map(Duration::from_secs),
+                "{text}"
+            );
+        }
+    }
+}

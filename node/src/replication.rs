@@ -1,0 +1,238 @@
+//! Replication to and from other registries.
+//!
+//! The leader reconciles each rule periodically, and follows the event log for push rules. Both
+//! compare the current state of two sites, so repeating any step is harmless.
+
+mod bandwidth;
+mod copy;
+mod delete;
+mod follow;
+mod limits;
+mod local;
+pub(crate) mod metrics;
+mod reconcile;
+mod rule;
+mod site;
+mod workers;
+
+use std::fmt;
+use std::sync::Arc;
+
+use roadstead_cluster::metadata::{Fault, View};
+use roadstead_cluster::{Metadata, events, milliseconds, unix_ms};
+use roadstead_proto::rpc::metadata::command::Action;
+use roadstead_proto::rpc::metadata::{DeleteCursor, OpenCursor};
+use roadstead_proto::rpc::replication::RuleStatus;
+use tokio::runtime::Handle;
+
+pub(crate) use self::rule::Rule;
+use self::workers::{Follower, Reconciler};
+use crate::config::{Config, Direction, Replication};
+use crate::error::{RegistryError, with_causes};
+use crate::registry::Transfers;
+use crate::remote::{self, Client};
+use crate::runtime::leader;
+
+/// The user agent in requests and in events.
+const AGENT: &str = "roadstead-replication";
+
+/// Distinguishes the cursors of rules from those of other consumers.
+const CURSOR_PREFIX: &str = "replication/";
+
+fn cursor_name(rule: &str) -> String {
+    format!("{CURSOR_PREFIX}{rule}")
+}
+
+/// Why something was not replicated.
+#[derive(Debug, thiserror::Error)]
+enum Error {
+    #[error(transparent)]
+    Remote(#[from] remote::Error),
+    #[error("{}", with_causes(.0))]
+    Local(#[from] RegistryError),
+    #[error(
+        "indexes and referrers are nested more than {} levels deep",
+        limits::DEPTH_MAX
+    )]
+    TooDeep,
+}
+
+impl From<roadstead_cluster::Error> for Error {
+    fn from(error: roadstead_cluster::Error) -> Self {
+        RegistryError::metadata(error).into()
+    }
+}
+
+impl Error {
+    /// Whether other images would fail too.
+    fn is_outage(&self) -> bool {
+        use RegistryError as E;
+        match self {
+            Self::Remote(error) => error.is_outage(),
+            Self::Local(error) => matches!(
+                error,
+                E::Unavailable { .. }
+                    | E::Short(_)
+                    | E::NoSpace(_)
+                    | E::StoreChanged
+                    | E::StoreRefuses(_)
+                    | E::ReadOnly
+                    | E::Draining
+            ),
+            Self::TooDeep => false,
+        }
+    }
+}
+
+/// Creates a client for each rule. Sends nothing.
+pub(crate) fn clients(config: &Replication) -> Result<Vec<Arc<Client>>, String> {
+    config
+        .rules
+        .iter()
+        .map(|it| Client::new(&it.remote, AGENT).map(Arc::new))
+        .collect()
+}
+
+/// Gives new rules a cursor, so that they see every deletion that this node accepts.
+pub(crate) async fn register(
+    config: &Replication,
+    metadata: &Metadata,
+) -> Result<(), roadstead_cluster::Error> {
+    for rule in &config.rules {
+        // A refusal is reported by the rule's workers, which try again.
+        metadata
+            .propose(Action::OpenCursor(OpenCursor {
+                name: cursor_name(&rule.name),
+            }))
+            .await?;
+    }
+    Ok(())
+}
+
+/// The handle to this node's replication rules.
+#[derive(Clone)]
+pub(crate) struct Replicator {
+    metadata: Metadata,
+    rules: Vec<Arc<Rule>>,
+}
+
+impl fmt::Debug for Replicator {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.debug_struct("Replicator").finish_non_exhaustive()
+    }
+}
+
+impl Replicator {
+    /// A replicator without rules.
+    pub(crate) fn idle(metadata: Metadata) -> Self {
+        Self {
+            metadata,
+            rules: Vec::new(),
+        }
+    }
+
+    /// Starts the workers on `runtime`.
+    pub(crate) fn start(
+        config: &Config,
+        clients: &[Arc<Client>],
+        transfers: &Transfers,
+        runtime: &Handle,
+    ) -> Self {
+        let metadata = transfers.metadata().clone();
+        let mut rules = Vec::new();
+        for (rule, client) in config.replication.rules.iter().zip(clients) {
+            let rule = Arc::new(Rule::new(
+                rule,
+                &config.proxy,
+                Arc::clone(client),
+                transfers,
+            ));
+            runtime.spawn(leader::run(metadata.clone(), Follower(Arc::clone(&rule))));
+            if !rule.config.is_manual {
+                runtime.spawn(leader::run(
+                    metadata.clone(),
+                    Reconciler::new(Arc::clone(&rule)),
+                ));
+            }
+            rules.push(rule);
+        }
+        Self { metadata, rules }
+    }
+
+    /// The configured rule with this name, or all of them if it is empty.
+    pub(crate) fn rules(&self, name: &str) -> Vec<Arc<Rule>> {
+        self.rules
+            .iter()
+            .filter(|rule| name.is_empty() || rule.config.name == name)
+            .cloned()
+            .collect()
+    }
+
+    /// The progress of every rule that any node has registered.
+    pub(crate) async fn status(&self) -> Result<Vec<RuleStatus>, roadstead_cluster::Error> {
+        self.metadata.read(|view| self.read_status(view)).await
+    }
+
+    fn read_status(&self, view: &dyn View) -> Result<Vec<RuleStatus>, Fault> {
+        let (last, now) = (events::bounds(view)?.last, unix_ms());
+        let mut rules = Vec::new();
+        for (name, cursor) in events::cursors(view)? {
+            let Some(name) = name.strip_prefix(CURSOR_PREFIX) else {
+                continue;
+            };
+            let rule = self.rules.iter().find(|rule| rule.config.name == name);
+            let config = rule.map(|rule| &rule.config);
+            let state = cursor.reconciliation.unwrap_or_default();
+            let follows = rule.is_none_or(|rule| rule.follows_events());
+            let oldest = events::after(view, cursor.position, 1)?
+                .pop()
+                .filter(|_| follows);
+            let pulls = config.filter(|it| {
+                it.direction == Direction::Pull && !it.is_manual && state.succeeded_unix_ms > 0
+            });
+            let behind_since = [
+                state.behind_since_unix_ms,
+                oldest.map(|event| event.at_unix_ms),
+                pulls.map(|it| {
+                    state
+                        .succeeded_unix_ms
+                        .saturating_add(milliseconds(it.interval))
+                }),
+            ];
+            rules.push(RuleStatus {
+                name: name.to_owned(),
+                is_configured: rule.is_some(),
+                direction: config.map_or("", |it| it.direction.as_str()).to_owned(),
+                url: config
+                    .map(|it| it.remote.url.to_string())
+                    .unwrap_or_default(),
+                backlog: if follows { last - cursor.position } else { 0 },
+                lag_ms: behind_since
+                    .into_iter()
+                    .flatten()
+                    .min()
+                    .map_or(0, |since| now.saturating_sub(since)),
+                last_success_unix_ms: state.succeeded_unix_ms,
+                last_error: if cursor.error.is_empty() {
+                    state.error
+                } else {
+                    cursor.error
+                },
+            });
+        }
+        Ok(rules)
+    }
+
+    /// Deletes a rule's cursor. Returns whether it existed.
+    pub(crate) async fn forget(&self, rule: &str) -> Result<bool, roadstead_cluster::Error> {
+        let exists = self.status().await?.iter().any(|it| it.name == rule);
+        if exists {
+            self.metadata
+                .propose(Action::DeleteCursor(DeleteCursor {
+                    name: cursor_name(rule),
+                }))
+                .await?;
+        }
+        Ok(exists)
+    }
+}

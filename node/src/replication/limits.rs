@@ -1,0 +1,34 @@
+//! Limits of replication, per rule.
+
+use std::num::NonZeroUsize;
+use std::time::Duration;
+
+/// Levels of indexes and referrers below a tag.
+pub(super) const DEPTH_MAX: usize = 16;
+
+/// Concurrent blob transfers.
+pub(super) const TRANSFERS_MAX: usize = 4;
+
+/// Blobs whose repository at the target is remembered for mounts.
+pub(super) const LOCATIONS_MAX: NonZeroUsize = NonZeroUsize::new(4_096).expect("not zero");
+
+/// Bytes that pass the bandwidth limit together.
+pub(super) const PACED_BYTES: usize = 64 << 10;
+
+/// Unused bandwidth is saved for this long, to make up for timer resolution.
+pub(super) const BURST: Duration = Duration::from_millis(50);
+
+/// Rows in one read of a local list.
+pub(super) const PAGE_ROWS: usize = 1_000;
+
+/// Events between updates of the cursor.
+pub(super) const BATCH_EVENTS: usize = 256;
+
+/// How often an idle worker checks for work, and a busy one that it is still on the leader.
+pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(200);
+
+/// How often a rule that does not follow events moves its cursor, so that the log can be trimmed.
+pub(super) const SKIP_INTERVAL: Duration = Duration::from_secs(600);
+
+/// Delay before a failed reconciliation is repeated. It doubles up to the rule's interval.
+pub(super) const RETRY_MIN: Duration = Duration::from_secs(2);

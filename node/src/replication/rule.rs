@@ -1,0 +1,220 @@
+//! A rule at run time, and the bookkeeping of one pass over it.
+
+use std::collections::BTreeSet;
+use std::sync::atomic::AtomicBool;
+use std::sync::{Arc, Mutex};
+
+use lru::LruCache;
+use roadstead_proto::rpc::replication::Change;
+use roadstead_proto::{Digest, Reference, RepositoryName, Tag};
+use tokio::sync::mpsc;
+
+use super::Error;
+use super::bandwidth::Bandwidth;
+use super::limits::LOCATIONS_MAX;
+use super::metrics::Counters;
+use super::site::Site;
+use crate::config::{Direction, Proxy, ReplicationRule};
+use crate::error::RegistryError;
+use crate::registry::Transfers;
+use crate::remote::Client;
+
+pub(crate) struct Rule {
+    pub(super) config: ReplicationRule,
+    proxy: Proxy,
+    pub(super) local: Transfers,
+    pub(super) remote: Arc<Client>,
+    pub(super) bandwidth: Option<Bandwidth>,
+    pub(super) counters: Counters,
+    /// A repository at the target that has each blob.
+    pub(super) locations: Mutex<LruCache<Digest, RepositoryName>>,
+    /// Held from reading a tag to writing it, so that an older value cannot overtake a newer one.
+    pub(super) turn: tokio::sync::Mutex<()>,
+    /// Set when something failed that the next reconciliation must repair.
+    pub(super) needs_repair: AtomicBool,
+}
+
+/// A source repository and its counterpart.
+pub(super) struct Pair {
+    pub(super) source: RepositoryName,
+    pub(super) target: RepositoryName,
+    /// The source's tags, if they were listed.
+    pub(super) tags: Option<BTreeSet<Tag>>,
+}
+
+impl Pair {
+    pub(super) fn describe(&self, reference: &Reference) -> String {
+        match reference {
+            Reference::Tag(tag) => format!("{}:{tag}", self.target),
+            Reference::Digest(digest) => format!("{}@{digest}", self.target),
+        }
+    }
+}
+
+impl Rule {
+    pub(super) fn new(
+        config: &ReplicationRule,
+        proxy: &Proxy,
+        remote: Arc<Client>,
+        local: &Transfers,
+    ) -> Self {
+        Self {
+            config: config.clone(),
+            proxy: proxy.clone(),
+            local: local.clone(),
+            remote,
+            bandwidth: config.bandwidth.map(Bandwidth::new),
+            counters: Counters::default(),
+            locations: Mutex::new(LruCache::new(LOCATIONS_MAX)),
+            turn: tokio::sync::Mutex::new(()),
+            needs_repair: AtomicBool::new(false),
+        }
+    }
+
+    pub(super) fn follows_events(&self) -> bool {
+        self.config.direction == Direction::Push && !self.config.is_manual
+    }
+
+    pub(super) fn source(&self) -> &dyn Site {
+        match self.config.direction {
+            Direction::Push => &self.local,
+            Direction::Pull => &*self.remote,
+        }
+    }
+
+    pub(super) fn target(&self) -> &dyn Site {
+        match self.config.direction {
+            Direction::Push => &*self.remote,
+            Direction::Pull => &self.local,
+        }
+    }
+
+    /// `None` if the rule does not select the repository.
+    pub(super) fn pair(&self, source: &str) -> Result<Option<Pair>, RegistryError> {
+        let (Some(target), Ok(name)) = (self.config.target_of(source), source.parse()) else {
+            return Ok(None);
+        };
+        match self.config.direction {
+            // Cached images are incomplete, and their eviction is not a deletion.
+            Direction::Push if self.proxy.upstream_of(source).is_some() => Ok(None),
+            Direction::Pull if self.proxy.upstream_of(&target).is_some() => {
+                Err(RegistryError::CacheReadOnly)
+            }
+            _ => Ok(Some(Pair {
+                source: name,
+                target: target.parse()?,
+                tags: None,
+            })),
+        }
+    }
+}
+
+/// What happened to one tag or manifest.
+pub(super) enum Outcome {
+    Unchanged,
+    Copied {
+        bytes: u64,
+    },
+    Deleted,
+    /// The target's tag is newer.
+    Kept,
+}
+
+/// One reconciliation, or one batch of events.
+pub(super) struct Pass<'a> {
+    pub(super) rule: &'a Rule,
+    pub(super) is_dry_run: bool,
+    pub(super) listener: Option<mpsc::Sender<Change>>,
+    /// The first failure.
+    pub(super) error: Option<String>,
+    pub(super) has_transient_error: bool,
+}
+
+impl<'a> Pass<'a> {
+    pub(super) fn new(rule: &'a Rule) -> Self {
+        Self {
+            rule,
+            is_dry_run: false,
+            listener: None,
+            error: None,
+            has_transient_error: false,
+        }
+    }
+
+    /// Records a result. Fails only for an outage, so that one bad image does not block the rest.
+    pub(super) async fn note(
+        &mut self,
+        target: String,
+        result: Result<Outcome, Error>,
+    ) -> Result<(), Error> {
+        let (action, bytes) = match result {
+            Ok(Outcome::Unchanged) => return Ok(()),
+            Ok(Outcome::Copied { bytes }) => ("copy", bytes),
+            Ok(Outcome::Deleted) => ("delete", 0),
+            Ok(Outcome::Kept) => ("keep", 0),
+            Err(error) if error.is_outage() => return Err(error),
+            Err(error) => {
+                self.fail(target, error).await;
+                return Ok(());
+            }
+        };
+        if !self.is_dry_run {
+            tracing::info!(
+                rule = self.rule.config.name,
+                action,
+                image = target,
+                bytes,
+                "replicated"
+            );
+        }
+        self.report(
+            action,
+            Change {
+                target,
+                bytes,
+                ..Change::default()
+            },
+        )
+        .await;
+        Ok(())
+    }
+
+    pub(super) async fn fail(&mut self, target: String, error: Error) {
+        self.has_transient_error |=
+            error.is_outage() || matches!(&error, Error::Remote(it) if it.is_transient());
+        let error = error.to_string();
+        tracing::warn!(
+            rule = self.rule.config.name,
+            image = target,
+            error,
+            "replication failed"
+        );
+        let separator = if target.is_empty() { "" } else { ": " };
+        self.error
+            .get_or_insert_with(|| format!("{target}{separator}{error}"));
+        self.report(
+            "fail",
+            Change {
+                target,
+                error,
+                ..Change::default()
+            },
+        )
+        .await;
+    }
+
+    async fn report(&mut self, action: &'static str, change: Change) {
+        if !self.is_dry_run {
+            self.rule.counters.count(action);
+        }
+        let change = Change {
+            rule: self.rule.config.name.clone(),
+            action: action.to_owned(),
+            ..change
+        };
+        if let Some(listener) = &self.listener {
+            // The pass continues without a client that has disconnected.
+            let _ = listener.send(change).await;
+        }
+    }
+}

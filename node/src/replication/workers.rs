@@ -1,0 +1,227 @@
+//! The leader's two workers for each rule, and the progress that they record.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use futures::FutureExt;
+use futures::future::BoxFuture;
+use roadstead_cluster::{events, unix_ms};
+use roadstead_proto::rpc::metadata::command::Action;
+use roadstead_proto::rpc::metadata::{AdvanceCursor, OpenCursor};
+use roadstead_proto::rpc::replication::Change;
+use roadstead_proto::rpc::state::{Cursor, Reconciliation};
+use tokio::sync::mpsc;
+use tokio::time::{Instant, sleep};
+
+use super::follow::keep_deletions_whole;
+use super::limits::{BATCH_EVENTS, POLL_INTERVAL, RETRY_MIN, SKIP_INTERVAL};
+use super::rule::{Pass, Rule};
+use super::{AGENT, Error, cursor_name};
+use crate::error::{Source, outcome};
+use crate::runtime::leader::LeaderWorker;
+
+impl Rule {
+    /// Compares both sites and repairs the target. Failures to copy are reported as changes.
+    pub(crate) async fn reconcile(
+        &self,
+        is_dry_run: bool,
+        listener: Option<mpsc::Sender<Change>>,
+    ) -> Result<(), Source> {
+        let mut pass = Pass {
+            is_dry_run,
+            listener,
+            ..Pass::new(self)
+        };
+        let result = if is_dry_run {
+            pass.reconcile().boxed().await
+        } else {
+            let state = self.cursor().await?.reconciliation;
+            if state.is_none() {
+                // The initial copy counts as lag.
+                self.record_behind(String::new()).await?;
+            }
+            self.while_leading(pass.reconcile().boxed()).await?
+        };
+        if let Err(error) = result {
+            pass.fail(String::new(), error).await;
+        }
+        match pass.error {
+            _ if is_dry_run => Ok(()),
+            Some(error) => self.record_failure(error).await,
+            None => {
+                self.record(Reconciliation {
+                    succeeded_unix_ms: unix_ms(),
+                    ..Reconciliation::default()
+                })
+                .await
+            }
+        }
+    }
+
+    /// Abandons `work` when leadership moves, because the new leader repeats it.
+    async fn while_leading(
+        &self,
+        work: BoxFuture<'_, Result<(), Error>>,
+    ) -> Result<Result<(), Error>, Source> {
+        let deposed = async {
+            while self.local.metadata().status().is_leader {
+                sleep(POLL_INTERVAL).await;
+            }
+        };
+        tokio::select! {
+            result = self.local.context(AGENT).scope(work) => Ok(result),
+            () = deposed => Err("this node is no longer the leader".into()),
+        }
+    }
+
+    async fn cursor(&self) -> Result<Cursor, Source> {
+        let (metadata, name) = (self.local.metadata(), cursor_name(&self.config.name));
+        loop {
+            if let Some(cursor) = metadata.read(|view| events::cursor(view, &name)).await? {
+                return Ok(cursor);
+            }
+            let response = metadata
+                .propose(Action::OpenCursor(OpenCursor { name: name.clone() }))
+                .await?;
+            if outcome(response).is_err() {
+                return Err(
+                    "too many event log cursors; run `roadstead replication forget`".into(),
+                );
+            }
+        }
+    }
+
+    async fn update(&self, update: AdvanceCursor) -> Result<(), Source> {
+        let name = cursor_name(&self.config.name);
+        self.local
+            .metadata()
+            .propose(Action::AdvanceCursor(AdvanceCursor { name, ..update }))
+            .await?;
+        Ok(())
+    }
+
+    async fn advance(&self, position: u64, error: String) -> Result<(), Source> {
+        self.update(AdvanceCursor {
+            position,
+            error,
+            ..AdvanceCursor::default()
+        })
+        .await
+    }
+
+    async fn record(&self, state: Reconciliation) -> Result<(), Source> {
+        self.update(AdvanceCursor {
+            reconciliation: Some(state),
+            ..AdvanceCursor::default()
+        })
+        .await
+    }
+
+    async fn record_behind(&self, error: String) -> Result<(), Source> {
+        let mut state = self.cursor().await?.reconciliation.unwrap_or_default();
+        state.behind_since_unix_ms.get_or_insert_with(unix_ms);
+        self.record(Reconciliation { error, ..state }).await
+    }
+
+    async fn record_failure(&self, error: String) -> Result<(), Source> {
+        self.needs_repair.store(true, Ordering::Relaxed);
+        self.record_behind(error).await
+    }
+}
+
+/// Follows the event log. It retries a batch during an outage, and leaves what the target
+/// rejects to the [`Reconciler`].
+pub(super) struct Follower(pub(super) Arc<Rule>);
+
+impl LeaderWorker for Follower {
+    const NAME: &'static str = "replication events";
+    const RETRY_MAX: Duration = Duration::from_secs(30);
+
+    async fn step(&mut self) -> Result<Duration, Source> {
+        let rule = &*self.0;
+        let (metadata, name) = (rule.local.metadata(), cursor_name(&rule.config.name));
+        let (cursor, last) = metadata
+            .read_local(|view| Ok((events::cursor(view, &name)?, events::bounds(view)?.last)))?;
+        if cursor.is_some_and(|cursor| cursor.position == last) {
+            return Ok(POLL_INTERVAL);
+        } else if !rule.follows_events() {
+            rule.advance(last, String::new()).await?;
+            return Ok(SKIP_INTERVAL);
+        }
+        let cursor = rule.cursor().await?;
+        let mut batch =
+            metadata.read_local(|view| events::after(view, cursor.position, BATCH_EVENTS))?;
+        if batch.len() == BATCH_EVENTS {
+            keep_deletions_whole(&mut batch);
+        }
+        let mut pass = Pass::new(rule);
+        let result = rule.while_leading(pass.follow(&batch).boxed()).await?;
+        if let Err(error) = result {
+            pass.fail(String::new(), error).await;
+        }
+        match pass.error {
+            Some(error) if pass.has_transient_error => {
+                if error != cursor.error {
+                    rule.advance(cursor.position, error.clone()).await?;
+                }
+                return Err(error.into());
+            }
+            Some(error) => rule.record_failure(error).await?,
+            None => {}
+        }
+        let position = batch.last().map_or(cursor.position, |event| event.sequence);
+        rule.advance(position, String::new()).await?;
+        Ok(if position < last {
+            Duration::ZERO
+        } else {
+            POLL_INTERVAL
+        })
+    }
+}
+
+/// Reconciles after an election, after each interval, and with backoff after a failure.
+pub(super) struct Reconciler {
+    rule: Arc<Rule>,
+    finished: Option<Instant>,
+    retry: Duration,
+}
+
+impl Reconciler {
+    pub(super) fn new(rule: Arc<Rule>) -> Self {
+        Self {
+            rule,
+            finished: None,
+            retry: RETRY_MIN,
+        }
+    }
+}
+
+impl LeaderWorker for Reconciler {
+    const NAME: &'static str = "replication";
+
+    fn elected(&mut self) {
+        self.finished = None;
+    }
+
+    async fn step(&mut self) -> Result<Duration, Source> {
+        let (interval, needs_repair) = (self.rule.config.interval, &self.rule.needs_repair);
+        let delay = if needs_repair.load(Ordering::Relaxed) {
+            self.retry.min(interval)
+        } else {
+            interval
+        };
+        if self.finished.is_none_or(|at| at.elapsed() >= delay) {
+            let is_retry = needs_repair.swap(false, Ordering::Relaxed);
+            self.retry = if is_retry {
+                delay.saturating_mul(2)
+            } else {
+                RETRY_MIN
+            };
+            self.finished = None;
+            self.rule.reconcile(false, None).await?;
+            self.finished = Some(Instant::now());
+        }
+        Ok(POLL_INTERVAL)
+    }
+}

@@ -1,0 +1,86 @@
+//! Starts the features that contact other registries: the cache and replication.
+
+use std::sync::Arc;
+
+use roadstead_cluster::{Metadata, events};
+
+use super::{Environment, Stopped, waits_for_quorum};
+use crate::config::Config;
+use crate::error::with_causes;
+use crate::proxy::{self, Cache};
+use crate::registry::Transfers;
+use crate::remote::Client;
+use crate::replication::{self, Replicator};
+
+/// The clients for the registries in a configuration.
+pub(crate) struct Remotes {
+    upstreams: Vec<Arc<Client>>,
+    rules: Vec<Arc<Client>>,
+}
+
+impl Remotes {
+    /// Sends nothing, so that a node starts while they are down.
+    pub(crate) fn new(config: &Config) -> Result<Self, String> {
+        Ok(Self {
+            upstreams: proxy::clients(&config.proxy)?,
+            rules: replication::clients(&config.replication)?,
+        })
+    }
+}
+
+/// Checks the feature level and registers the rules, waiting for a quorum if necessary.
+pub(super) async fn register(config: &Config, metadata: &Metadata) -> Result<(), Stopped> {
+    let section = match (
+        config.proxy.upstreams.is_empty(),
+        config.replication.rules.is_empty(),
+    ) {
+        (true, true) => return Ok(()),
+        (true, false) => "replication",
+        (false, _) => "proxy",
+    };
+    loop {
+        let registered = async {
+            metadata.require_feature_level(events::LEVEL).await?;
+            replication::register(&config.replication, metadata).await
+        };
+        match registered.await {
+            Ok(()) => return Ok(()),
+            Err(reason) if waits_for_quorum(&reason) => {}
+            Err(error) => {
+                let error = with_causes(&error);
+                return Err(Stopped::Start(format!(
+                    "remove the {section} section until this is resolved: {error}"
+                )));
+            }
+        }
+    }
+}
+
+pub(super) fn start(
+    environment: &Environment<'_>,
+    transfers: Transfers,
+) -> (Option<Cache>, Replicator) {
+    let Environment {
+        config,
+        remotes,
+        metrics,
+        folders,
+        runtime,
+        ..
+    } = environment;
+    let replicator = Replicator::start(config, &remotes.rules, &transfers, runtime.handle());
+    replicator.export_metrics(metrics);
+    let cache = (!remotes.upstreams.is_empty()).then(|| {
+        Cache::start(
+            config.proxy.clone(),
+            remotes.upstreams.clone(),
+            transfers,
+            folders.metadata.clone(),
+            runtime.handle(),
+        )
+    });
+    (
+        cache.inspect(|cache| cache.export_metrics(metrics)),
+        replicator,
+    )
+}
