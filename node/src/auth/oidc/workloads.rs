@@ -72,7 +72,8 @@ impl KeySource {
             return Ok(Self::Discovery(Box::new(Discovery::new(provider)?)));
         };
         let keys = Reloading::watch("auth.workloads", vec![path.clone()], move |files| {
-            let set: Value = serde_json::from_str(&decode(&files[0])).unwrap_or_default();
+            let set: Value = serde_json::from_str(&decode(&files[0]))
+                .map_err(|error| format!("{}: invalid JSON: {error}", path.display()))?;
             Keys::parse(&set).map_err(|error| format!("{}: {error}", path.display()))
         });
         keys.map(Self::File)
