@@ -12,6 +12,7 @@ mod limits;
 pub(crate) mod metrics;
 mod notation;
 mod rejection;
+mod upstream;
 mod verifier;
 
 pub(crate) use self::gate::{Gate, Pull, Status};

@@ -101,7 +101,11 @@ pub(super) fn candidates(
 }
 
 /// The manifest, followed by the indexes that contain it at any depth.
-fn with_indexes(view: &dyn View, repository: &str, digest: &str) -> Result<Vec<String>, Fault> {
+pub(super) fn with_indexes(
+    view: &dyn View,
+    repository: &str,
+    digest: &str,
+) -> Result<Vec<String>, Fault> {
     let mut digests = vec![digest.to_owned()];
     let mut seen = HashSet::new();
     let (mut next, mut budget) = (0, INDEXES_MAX);
@@ -139,6 +143,6 @@ fn format_of(referrer: &Manifest) -> Option<Format> {
     }
 }
 
-fn signature_tag(digest: &str) -> String {
+pub(super) fn signature_tag(digest: &str) -> String {
     digest.replacen(':', "-", 1) + ".sig"
 }

@@ -12,10 +12,12 @@ use super::discovery::is_signed;
 use super::limits::CACHE_ENTRIES;
 use super::metrics::{Counters, Outcome};
 use super::rejection::Rejection;
+use super::upstream::Fetcher;
 use super::verifier::{Target, Verifier};
 use crate::auth::Principal;
 use crate::config::signatures::Rule;
 use crate::error::{RegistryError, with_causes};
+use crate::proxy::CachedRepository;
 use crate::registry::Registry;
 use crate::telemetry::Metrics;
 
@@ -74,6 +76,7 @@ pub(crate) struct Gate {
     verifier: Arc<ArcSwap<Verifier>>,
     /// Manifests that are known to hold only documents.
     inert: Arc<Mutex<LruCache<Digest, ()>>>,
+    fetcher: Arc<Fetcher>,
 }
 
 impl Gate {
@@ -85,6 +88,7 @@ impl Gate {
             counters,
             verifier: Arc::new(ArcSwap::from_pointee(verifier)),
             inert: Arc::new(Mutex::new(LruCache::sparse(CACHE_ENTRIES))),
+            fetcher: Arc::new(Fetcher::new()),
         }
     }
 
@@ -162,6 +166,39 @@ impl Gate {
         self.inert.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    /// Fetches what [`Self::check`] needs for a cached manifest. After an error, a denial may be wrong.
+    pub(crate) async fn prefetch(
+        &self,
+        cached: &CachedRepository,
+        reference: &Reference,
+    ) -> Result<(), RegistryError> {
+        let repository = cached.name();
+        if !self
+            .verifier()?
+            .rules
+            .iter()
+            .any(|rule| covers(rule, repository))
+        {
+            return Ok(());
+        }
+        let digest: Digest = self
+            .registry
+            .manifest(repository, reference, 0)
+            .await?
+            .digest
+            .parse()?;
+        let is_inert = self.inert().contains(&digest);
+        let is_attached = is_attached(&self.registry, repository.as_str(), reference)?;
+        if (is_attached && is_inert)
+            || self.status(repository, digest.as_str()).await? == Status::Verified
+        {
+            return Ok(());
+        }
+        self.fetcher
+            .fetch(&self.registry, cached, digest, is_attached)
+            .await
+    }
+
     /// The status of a manifest, regardless of modes and exemptions.
     pub(crate) async fn status(
         &self,
@@ -216,15 +253,17 @@ impl Gate {
 fn targets(verifier: &Verifier, repository: &RepositoryName, digest: &str) -> Vec<Target> {
     let rules = verifier.rules.iter().enumerate();
     rules
-        .filter(|(_, rule)| {
-            rule.repositories
-                .iter()
-                .any(|pattern| pattern.matches(repository.as_str()))
-        })
+        .filter(|(_, rule)| covers(rule, repository))
         .map(|(rule, _)| Target {
             rule,
             repository: repository.clone(),
             digest: digest.to_owned(),
         })
         .collect()
+}
+
+fn covers(rule: &Rule, repository: &RepositoryName) -> bool {
+    rule.repositories
+        .iter()
+        .any(|pattern| pattern.matches(repository.as_str()))
 }

@@ -1,6 +1,7 @@
 //! Bounds on signature verification. Exceeding one never admits a pull.
 
 use std::num::NonZeroUsize;
+use std::time::Duration;
 
 /// Indexes that are searched for a signature that covers a manifest.
 pub(super) const INDEXES_MAX: usize = 1000;
@@ -26,3 +27,11 @@ pub(super) const CACHE_ENTRIES: NonZeroUsize = NonZeroUsize::new(16_384).expect(
 pub(super) const REJECTION_SECONDS: i64 = 30;
 /// Nesting in a COSE envelope.
 pub(super) const CBOR_DEPTH_MAX: usize = 16;
+/// A manifest and its indexes, for which a cache requests signatures from its upstream.
+pub(super) const UPSTREAM_SUBJECTS_MAX: usize = 8;
+/// The largest attached file that a cache fetches for inspection.
+pub(super) const UPSTREAM_ATTACHMENT_BYTES_MAX: u64 = 128 << 20;
+/// How long a pull waits for signatures from the upstream.
+pub(super) const UPSTREAM_TIMEOUT: Duration = Duration::from_secs(15);
+/// The delay before a cache requests the signatures of the same manifest again.
+pub(super) const UPSTREAM_RETRY_DELAY: Duration = Duration::from_secs(10);

@@ -220,3 +220,43 @@ fn only_signers_and_exempt_accounts_read_unsigned_manifests() {
             .expect(status);
     }
 }
+
+#[test]
+fn a_pull_through_cache_fetches_signatures_and_applies_the_rules() {
+    let (mut upstream, trusted) = (Registry::start(Setup::default()), key());
+    let source = upstream.repository("prod/app");
+    let tagged = source.push_image("tagged", 1).manifest;
+    sign_by_tag(&source, &tagged, &trusted);
+    let child = source.push_image("child", 2).manifest;
+    let parent = put(&source, index(&[child.descriptor()]));
+    attest(&source, &parent, &trusted, SIGN);
+    let sbom = attach(
+        &source,
+        &parent,
+        "application/spdx+json",
+        blob(&source, "text/spdx", "SPDXVersion: SPDX-2.3"),
+    );
+    source.push_image("unsigned", 3);
+    sign_by_tag(&source, &source.push_image("untrusted", 4).manifest, &key());
+
+    let cache = Registry::start(Setup::default().with(
+        "proxy",
+        &format!("remoteurl: http://{}", upstream.address()),
+    ));
+    let app = cache.repository("prod/app");
+    source.push_image("early", 5);
+    app.get_manifest("early").expect(200);
+    apply(&cache, &[rule(&trusted)]);
+    for _ in ["miss", "hit"] {
+        app.get_manifest(signature_tag(&tagged)).expect(200);
+        app.get_manifest("tagged").expect(200);
+        for manifest in [&sbom, &parent, &child] {
+            app.get_manifest(manifest.digest()).expect(200);
+        }
+        denied(&app, "unsigned", UNSIGNED);
+        denied(&app, "untrusted", "trusted key");
+    }
+    upstream.kill();
+    app.get_manifest("tagged").expect(200);
+    app.get_manifest("early").expect(503);
+}

@@ -108,12 +108,14 @@ async fn manifest(
     let mut may_retry = true;
     loop {
         let lookup = cached.refresh_manifest(reference).await?;
+        let prefetched = Box::pin(shared.signatures.prefetch(cached, reference)).await;
         let response = if is_head {
             manifests::head(shared, request, cached.name(), reference).await
         } else {
             manifests::get(shared, request, cached.name(), reference).await
         };
         let mut response = match response {
+            Err(denial @ RegistryError::Denied(_)) => return prefetched.and(Err(denial)),
             // It was evicted in between.
             Err(RegistryError::ManifestUnknown(_)) if std::mem::take(&mut may_retry) => continue,
             response => response?,
