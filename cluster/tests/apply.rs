@@ -76,3 +76,6 @@ mod accounts;
 
 #[path = "apply/import.rs"]
 mod import;
+
+#[path = "apply/provenance.rs"]
+mod provenance;

@@ -730,3 +730,40 @@ fn reasons_have_the_numbers_that_they_ever_had() {
     "#]]
     .assert_eq(&lines);
 }
+
+#[test]
+fn fields_for_the_cache_and_replication_keep_their_numbers() {
+    use roadstead_proto::rpc::state::{Cursor, Manifest, Reconciliation, Tag};
+    let state = || {
+        Some(Reconciliation {
+            succeeded_unix_ms: 1,
+            behind_since_unix_ms: Some(2),
+            error: text("e"),
+        })
+    };
+    let lines = [
+        encoded(&rpc::PutManifest {
+            is_cached: true,
+            replica_unix_ms: Some(0),
+            ..Default::default()
+        }),
+        encoded(&Manifest {
+            is_cached: true,
+            ..Default::default()
+        }),
+        encoded(&Tag {
+            is_replica: true,
+            ..Default::default()
+        }),
+        encoded(&rpc::AdvanceCursor {
+            reconciliation: state(),
+            ..Default::default()
+        }),
+        encoded(&Cursor {
+            reconciliation: state(),
+            ..Default::default()
+        }),
+    ];
+    expect!["f00601f80600 f00601 f00601 f20607080110021a0165 f20607080110021a0165"]
+        .assert_eq(&lines.join(" "));
+}

@@ -85,10 +85,13 @@ fn the_service_describes_itself() {
             "grpc.reflection.v1alpha.ServerReflection",
             SERVICE,
             "roadstead.admin.v1.Browse",
+            "roadstead.admin.v1.Migration",
             "roadstead.admin.v1.Robots",
             "roadstead.admin.v1.Space",
             "roadstead.admin.v1.Users",
             "roadstead.events.v1.Events",
+            "roadstead.policy.v1.Policies",
+            "roadstead.replication.v1.Replication",
         ];
         let mut questions = vec![MessageRequest::ListServices(String::new())];
         let symbols = services.map(|name| MessageRequest::FileContainingSymbol(name.to_owned()));

@@ -1,0 +1,110 @@
+//! Configurations that are inert or refused.
+
+use roadstead_tests::asked::Asked;
+use roadstead_tests::{Group, Registry, Setup, process};
+use serde_json::json;
+
+use super::scenario::{RULES, has, note, put, rules};
+use super::scripted::{Reply, Scripted};
+
+const URL: &str = "http://registry.invalid";
+
+#[test]
+fn an_empty_remote_url_is_inert() {
+    let registry =
+        Registry::start(Setup::default().with("proxy", "remoteurl: ''\nusername: ''\nttl: 168h"));
+    let app = registry.repository("app");
+    has(&app, "v1?ns=other.test", &put(&app, "v1", note("one")));
+}
+
+#[test]
+fn mistakes_are_named_and_secrets_are_not() {
+    let upstreams = |second: &str| {
+        format!("upstreams: [{{prefix: a, remoteurl: '{URL}'}}, {{remoteurl: '{URL}', {second}}}]")
+    };
+    let rule = |rule| format!("rules: {}", rules("push", URL, rule));
+    for (section, lines, expected) in [
+        (
+            "proxy",
+            "remoteurl: registry.invalid".to_owned(),
+            "not an http or https URL",
+        ),
+        (
+            "proxy",
+            "remoteurl: http://a:hunter2@registry.invalid".to_owned(),
+            "must not contain credentials",
+        ),
+        (
+            "proxy",
+            format!("remoteurl: {URL}\nca: absent.pem"),
+            "absent.pem",
+        ),
+        ("proxy", upstreams(""), "prefix is missing"),
+        ("proxy", upstreams("prefix: a/b"), "overlaps"),
+        ("proxy", upstreams("prefix: b"), "two upstreams serve"),
+        (
+            "replication",
+            "rules: [{name: a}]".to_owned(),
+            "direction is missing",
+        ),
+        (
+            "replication",
+            rule(json!({ "repositories": [] })),
+            "repositories is missing",
+        ),
+        (
+            "replication",
+            rule(json!({ "tags": ["^v[0-9]"] })),
+            "wildcards",
+        ),
+        (
+            "replication",
+            rule(json!({ "bandwidth": 10 })),
+            "at least 64KiB",
+        ),
+        (
+            "replication",
+            rule(json!({ "targetprefix": "A" })),
+            "targetprefix",
+        ),
+        (
+            "replication",
+            rule(json!({ "manual": true, "delete": true })),
+            "event log",
+        ),
+    ] {
+        let registry = Registry::prepare(Setup::default().with(section, &lines));
+        let asked = Asked::from(
+            process::command()
+                .args(["config", "check"])
+                .arg(registry.config())
+                .output()
+                .unwrap(),
+        );
+        assert!(!asked.error.contains("hunter2"));
+        asked.failed(3, &[expected]);
+    }
+}
+
+#[test]
+fn both_features_require_level_2_but_a_target_does_not() {
+    let remote = Scripted::start(Reply::status(404));
+    let mut group = Group::prepare(1);
+    let node = &mut group.nodes[0];
+    node.variable("REGISTRY_CLUSTER_FEATURELEVEL", "1");
+    node.run();
+    for (time, status) in [("7", 201), ("yesterday", 400)] {
+        let request = node
+            .repository("app")
+            .request("PUT", "manifests/v1")
+            .header("roadstead-tag-time", time);
+        request.body(note("one").bytes()).send().expect(status);
+    }
+    node.stop();
+    node.variable(RULES, &rules("push", &remote.url(), json!({})));
+    node.run_to_end()
+        .failed_saying(&["replication section", "raise-feature-level 2"]);
+    node.variable("REGISTRY_PROXY_REMOTEURL", &remote.url());
+    node.run_to_end()
+        .failed_saying(&["proxy section", "raise-feature-level 2"]);
+}

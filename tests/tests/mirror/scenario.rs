@@ -1,0 +1,132 @@
+//! Steps that the cache and replication tests share.
+
+use std::fmt::Display;
+
+use roadstead_tests::asked::ask_json;
+use roadstead_tests::client::Image;
+use roadstead_tests::fixture::{self, Document, digest};
+use roadstead_tests::wait::{LONG, until};
+use roadstead_tests::{Registry, Repository, Setup};
+use serde_json::{Value, json};
+
+pub(super) const RULES: &str = "REGISTRY_REPLICATION_RULES";
+
+pub(super) fn site() -> Registry {
+    Registry::start(Setup::default().with_debug())
+}
+
+pub(super) fn url(registry: &Registry) -> String {
+    format!("http://{}", registry.address())
+}
+
+pub(super) fn cache_of(url: &str, lines: &str) -> Registry {
+    Registry::start(
+        Setup::default()
+            .with_debug()
+            .with("http", "h2c: {enabled: true}")
+            .with("proxy", &format!("remoteurl: {url}\n{lines}")),
+    )
+}
+
+/// A list of one rule, for every repository unless `rule` names some.
+pub(super) fn rules(direction: &str, url: &str, mut rule: Value) -> String {
+    (rule["name"], rule["direction"], rule["url"]) = (json!("rule"), json!(direction), json!(url));
+    if rule["repositories"].is_null() {
+        rule["repositories"] = json!(["**"]);
+    }
+    json!([rule]).to_string()
+}
+
+pub(super) fn replicating(direction: &str, url: &str, rule: Value) -> Registry {
+    Registry::start(
+        Setup::default()
+            .with_debug()
+            .variable(RULES, &rules(direction, url, rule)),
+    )
+}
+
+/// A manifest without blobs.
+pub(super) fn note(text: &str) -> Document {
+    fixture::index(&[]).with("annotations", json!({ "note": text }))
+}
+
+pub(super) fn put(repository: &Repository, tag: &str, manifest: Document) -> Document {
+    repository.put_manifest(tag, &manifest).expect(201);
+    manifest
+}
+
+/// Pushes an index of two untagged images.
+pub(super) fn push_index(repository: &Repository, tag: &str) -> (Document, [Image; 2]) {
+    let images = [101, 102].map(|seed| repository.push_content(seed));
+    for Image { manifest, .. } in &images {
+        repository
+            .put_manifest(manifest.digest(), manifest)
+            .expect(201);
+    }
+    let index = fixture::index(&images.each_ref().map(|it| it.manifest.descriptor()));
+    (put(repository, tag, index), images)
+}
+
+pub(super) fn attach(repository: &Repository, subject: &Document, seed: u64) -> Image {
+    let mut image = repository.push_content(seed);
+    image.manifest = image.manifest.with("subject", subject.descriptor());
+    repository
+        .put_manifest(image.manifest.digest(), &image.manifest)
+        .expect(201);
+    image
+}
+
+pub(super) fn signature_tag(subject: &Document) -> String {
+    format!("sha256-{}.sig", subject.digest().hex())
+}
+
+#[track_caller]
+pub(super) fn has(repository: &Repository, reference: impl Display, manifest: &Document) {
+    assert_eq!(
+        repository.get_manifest(reference).expect(200).body,
+        manifest.bytes()
+    );
+}
+
+/// Pulls an image by digest and compares every byte.
+#[track_caller]
+pub(super) fn pull(repository: &Repository, image: &Image) {
+    has(repository, image.manifest.digest(), &image.manifest);
+    for blob in image.layers.iter().chain([&image.config]) {
+        assert_eq!(repository.get_blob(&digest(blob)).expect(200).body, *blob);
+    }
+}
+
+#[track_caller]
+pub(super) fn tags(repository: &Repository) -> Value {
+    repository.tags("").expect(200).json()["tags"].take()
+}
+
+#[track_caller]
+pub(super) fn metric(registry: &Registry, series: &str) -> u64 {
+    let text =
+        String::from_utf8(registry.debug_client().get("/metrics").body.to_vec()).expect("text");
+    text.lines()
+        .find_map(|line| line.strip_prefix(series)?.trim().parse().ok())
+        .expect(series)
+}
+
+#[track_caller]
+pub(super) fn eventually(what: &str, mut holds: impl FnMut() -> bool) {
+    until(what, LONG, || holds().then_some(()));
+}
+
+/// Waits until the status of the only rule meets a condition.
+#[track_caller]
+pub(super) fn status(registry: &Registry, holds: impl Fn(&Value) -> bool) -> Value {
+    until("the rule has the expected status", LONG, || {
+        Some(ask_json(registry, &["replication", "status"])["rules"][0].take()).filter(&holds)
+    })
+}
+
+#[track_caller]
+pub(super) fn caught_up(registry: &Registry) {
+    status(registry, |it| {
+        it["backlog"] == 0 && it["last_success_unix_ms"] != 0 && it["last_error"] == ""
+    });
+}
