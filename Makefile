@@ -185,6 +185,11 @@ clients: ## Push and pull with docker, podman, containerd, crane, oras and other
 	$(build_test)
 	tests/clients/run $(ONLY)
 
+mirror: ## Test the cache and replication with Docker, containerd, cosign and Distribution; requires root
+	@deploy/setup mirror
+	$(build_test)
+	tests/clients/mirror $(addprefix -k ,$(ONLY))
+
 supply-chain: ## Test signature policies and scan-on-push with cosign, notation, Trivy and Grype
 	@deploy/setup supply-chain
 	$(build_test)
@@ -237,6 +242,7 @@ nightly: ## Run every slow suite in full on an optimized build; takes hours
 	$(MAKE) stores
 	$(MAKE) clients
 	$(MAKE) supply-chain
+	$(MAKE) mirror
 	$(MAKE) deploy-test deploy-test-install
 
 ##@ Benchmarks (PARTS="name ..." selects parts, WRITE=file saves the results)

@@ -84,7 +84,7 @@ def play(stage):
     stage.run(*docker, "pull", f"{at}/prod/copy:1", fails=True)
 
 
-def start(stage):
+def start(stage, *options):
     """A daemon of its own; returns the command that talks to it."""
     socket = stage.folder / "docker.sock"
     docker = ("docker", "--host", f"unix://{socket}")
@@ -103,6 +103,7 @@ def start(stage):
         "--host", f"unix://{socket}",
         # Nothing of the machine's network is touched: containers get none.
         "--bridge", "none", "--iptables=false", "--ip6tables=false", "--ip-forward=false", "--ip-masq=false",
+        *options,
     )  # fmt: skip
     return docker
 

@@ -1,0 +1,110 @@
+"""Pulls through the cache, and replication."""
+
+import contextlib
+import hashlib
+import http.client
+import json
+import random
+import shutil
+import statistics
+import time
+
+from gotools import Problem
+from scale import scaled
+from servers import free_port, ran, roadstead, running
+from wire import MANIFEST, Connection, Image, digest_of, manifest, request
+
+ADMIN_PORTS = range(7500, 7600)
+REPOSITORY = "bench/app"
+MIB = 1 << 20
+
+
+@contextlib.contextmanager
+def node(directory, **sections):
+    admin = f"127.0.0.1:{free_port(ADMIN_PORTS)}"
+    sections["cluster"] = {"admin": {"addr": admin}}
+    settings = "".join(f"{name}: {json.dumps(value)}\n" for name, value in sections.items())
+    with running("roadstead", directory, settings=settings) as server:
+        server.admin, server.url = admin, f"http://127.0.0.1:{server.port}"
+        yield server
+    shutil.rmtree(directory)
+
+
+def push(server, sizes):
+    """Pushes an image with layers of these sizes, and returns the paths that a pull requests."""
+    image, layers = Image("cached"), []
+    with Connection(server.port) as connection:
+        connection.push_blob(REPOSITORY, image.config, image.config_digest)
+        for seed, size in enumerate(sizes):
+            layer = random.Random(seed).randbytes(min(size, MIB)) * max(size // MIB, 1)
+            layers.append((digest_of(layer), len(layer)))
+            connection.push_blob(REPOSITORY, layer, layers[-1][0])
+        body = manifest(image.config_digest, len(image.config), layers)
+        connection.ask(request("PUT", f"/v2/{REPOSITORY}/manifests/v1", body, MANIFEST), body, 201)
+    return ["manifests/v1", f"blobs/{image.config_digest}", *(f"blobs/{digest}" for digest, _ in layers)]
+
+
+def pull(server, paths):
+    """Seconds to download the paths and check their digests, as every client does."""
+    started, buffer = time.perf_counter(), memoryview(bytearray(MIB))
+    with contextlib.closing(http.client.HTTPConnection("127.0.0.1", server.port, timeout=120)) as connection:
+        for path in paths:
+            connection.request("GET", f"/v2/{REPOSITORY}/{path}", headers={"Accept": MANIFEST})
+            response, hasher = connection.getresponse(), hashlib.sha256()
+            while length := response.readinto(buffer):
+                hasher.update(buffer[:length])
+            if response.headers["Docker-Content-Digest"] != f"sha256:{hasher.hexdigest()}":
+                raise Problem(f"{path} returned status {response.status} and the wrong content")
+    return time.perf_counter() - started
+
+
+def cached(report, directory):
+    """One client pulls and hashes a 30 MiB image of three layers, alternately from a registry and from its warm
+    cache, which revalidates the tag each time. Medians of 100 pulls."""
+    with node(directory / "upstream") as upstream, node(directory / "cache", proxy={"remoteurl": upstream.url}) as cache:
+        paths = push(upstream, [scaled(10 * MIB)] * 3)
+        pull(cache, paths)
+        rounds = [(pull(upstream, paths), pull(cache, paths)) for _ in range(100)]
+    local, hit = map(statistics.median, zip(*rounds))
+    report.row("local image pull, ms", {"roadstead": local * 1000}, "{:.1f}")
+    report.row("cached image pull, ms", {"roadstead": hit * 1000}, "{:.1f}")
+    report.at_least("speed of a cached pull, relative to a local one", local / hit, 0.9)
+
+
+def cold(report, directory):
+    """One client pulls and hashes a 1 GiB image over loopback, directly and through an empty cache that shares the
+    machine. Medians of three rounds; memory is the largest peak above the idle cache."""
+    rounds, memory = [], []
+    with node(directory / "upstream") as upstream:
+        paths = push(upstream, [scaled(1024 * MIB)])
+        for _ in range(3):
+            with node(directory / "cache", proxy={"remoteurl": upstream.url}) as cache:
+                idle = cache.memory("VmRSS")
+                rounds.append((pull(upstream, paths), pull(cache, paths)))
+                memory.append(cache.memory("VmHWM") - idle)
+    direct, miss = map(statistics.median, zip(*rounds))
+    report.row("direct 1 GiB pull, seconds", {"roadstead": direct}, "{:.2f}")
+    report.row("1 GiB pull through an empty cache, seconds", {"roadstead": miss}, "{:.2f}")
+    report.at_most("duration of a cold pull, relative to a direct one", miss / direct, 1.2)
+    report.at_most("MB added by a cold pull", max(memory), 64)
+
+
+def replication(report, directory):
+    """One client pushes 1,000 small images. A push rule then copies them, and a second run finds no change."""
+    count = scaled(1000)
+    with node(directory / "target") as target:
+        rule = {"name": "bench", "direction": "push", "url": target.url, "repositories": ["**"], "manual": True}
+        with node(directory / "source", replication={"rules": [rule]}) as source, Connection(source.port) as connection:
+            times = [time.perf_counter()]
+            for number in range(count):
+                connection.push_image(REPOSITORY, f"v{number}", Image(str(number)))
+            times.append(time.perf_counter())
+            for changes in (count, 0):
+                if f"made {changes} changes" not in ran([roadstead(), "replication", "run", "--address", source.admin]):
+                    raise Problem(f"replication did not make {changes} changes")
+                times.append(time.perf_counter())
+    for what, start, end in zip(("pushed by one client", "replicated", "reconciled without changes"), times, times[1:]):
+        report.row(f"images per second {what}", {"roadstead": count / (end - start)}, "{:.0f}")
+
+
+PARTS = {"cache-hit": cached, "cache-miss": cold, "replication": replication}
