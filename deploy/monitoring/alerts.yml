@@ -188,3 +188,11 @@ groups:
         annotations:
           summary: Webhook events were discarded before delivery.
           runbook_url: docs/runbook.md#roadsteadwebhookeventsdropped
+
+      - alert: RoadsteadReplicationLag
+        expr: max by (job, rule) (roadstead_replication_lag_seconds) > 900
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: A replication target is more than 15 minutes behind.
+          runbook_url: docs/runbook.md#roadsteadreplicationlag

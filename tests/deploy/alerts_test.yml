@@ -333,3 +333,17 @@ tests:
             exp_annotations:
               summary: Recent metadata changes are not archived in the object store.
               runbook_url: docs/runbook.md#roadsteadarchivelag
+
+  - interval: 1m
+    input_series:
+      - {series: 'roadstead_replication_lag_seconds{job="roadstead-ok",instance="a",rule="dr"}', values: '0x43 0+60x17 0x30'}
+      - {series: 'roadstead_replication_lag_seconds{job="roadstead-bad",instance="a",rule="dr"}', values: '0+60x90'}
+      - {series: 'roadstead_replication_lag_seconds{job="roadstead-bad",instance="b",rule="dr"}', values: '0+60x90'}
+    alert_rule_test:
+      - alertname: RoadsteadReplicationLag
+        eval_time: 1h
+        exp_alerts:
+          - exp_labels: {job: roadstead-bad, rule: dr, severity: warning}
+            exp_annotations:
+              summary: A replication target is more than 15 minutes behind.
+              runbook_url: docs/runbook.md#roadsteadreplicationlag

@@ -53,6 +53,9 @@ class Cluster(unittest.TestCase):
             "REGISTRY_CLUSTER_TLS": json.dumps({**tls, "ca": f"{files}/ca.pem"}),
             # The debug listener rejects the events, so they stay pending.
             "REGISTRY_NOTIFICATIONS_ENDPOINTS": json.dumps([{"name": "ci", "url": "http://127.0.0.1:5011/events"}]),
+            "REGISTRY_REPLICATION_RULES": json.dumps(
+                [{"name": "dr", "direction": "push", "url": "http://127.0.0.1:5011", "repositories": ["none"]}]
+            ),
         })
         (files / "prometheus.yml").write_text(json.dumps({
             "global": {"scrape_interval": "2s", "evaluation_interval": "1s"},
