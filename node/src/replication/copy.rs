@@ -252,17 +252,19 @@ impl ImageCopy<'_> {
         if absent_if_denied(rule.target().blob_size(target, digest).await)?.is_some() {
             return Ok(0);
         }
-        // Also before a mount: naming a digest must not give access to another repository's blob.
-        match rule.source().blob_size(source, digest).await? {
-            None if is_optional => return Ok(0),
-            None => return Err(RegistryError::BlobUnknown(digest.clone()).into()),
-            Some(size) if self.is_dry_run => return Ok(size),
-            Some(_) => {}
-        }
         let from = lock(&rule.locations)
             .get(digest)
             .filter(|from| *from != target)
             .cloned();
+        // Checked before a mount, so that a digest gives no access to another repository.
+        if from.is_some() || is_optional || self.is_dry_run {
+            match rule.source().blob_size(source, digest).await? {
+                None if is_optional => return Ok(0),
+                None => return Err(RegistryError::BlobUnknown(digest.clone()).into()),
+                Some(size) if self.is_dry_run => return Ok(size),
+                Some(_) => {}
+            }
+        }
         let content = async move {
             let (size, chunks) = rule.source().read_blob(source, digest).await?;
             Ok::<_, Error>(match rule.bandwidth.clone() {
