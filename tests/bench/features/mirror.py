@@ -6,7 +6,10 @@ import http.client
 import json
 import random
 import shutil
+import socket
+import socketserver
 import statistics
+import threading
 import time
 
 from gotools import Problem
@@ -17,6 +20,7 @@ from wire import MANIFEST, Connection, Image, digest_of, manifest, request
 ADMIN_PORTS = range(7500, 7600)
 REPOSITORY = "bench/app"
 MIB = 1 << 20
+LINK_BYTES_PER_SECOND = 125_000_000
 
 
 @contextlib.contextmanager
@@ -28,6 +32,32 @@ def node(directory, **sections):
         server.admin, server.url = admin, f"http://127.0.0.1:{server.port}"
         yield server
     shutil.rmtree(directory)
+
+
+def forward(source, sink):
+    due = time.perf_counter()
+    with contextlib.suppress(OSError):
+        while data := source.recv(MIB):
+            sink.sendall(data)
+            due = max(due, time.perf_counter() - 0.02) + len(data) / LINK_BYTES_PER_SECOND
+            time.sleep(max(0, due - time.perf_counter()))
+        sink.shutdown(socket.SHUT_WR)
+
+
+@contextlib.contextmanager
+def gigabit_link(server):
+    def relay(client, *_):
+        with socket.create_connection(("127.0.0.1", server.port)) as remote:
+            threading.Thread(target=forward, args=(client, remote), daemon=True).start()
+            forward(remote, client)
+
+    with socketserver.ThreadingTCPServer(("127.0.0.1", 0), relay) as link:
+        link.daemon_threads = True
+        link.port = link.server_address[1]
+        link.url = f"http://127.0.0.1:{link.port}"
+        threading.Thread(target=link.serve_forever, daemon=True).start()
+        yield link
+        link.shutdown()
 
 
 def push(server, sizes):
@@ -73,7 +103,8 @@ def cached(report, directory):
 
 def cold(report, directory):
     """One client pulls and hashes a 1 GiB image over loopback, directly and through an empty cache that shares the
-    machine. Medians of three rounds; memory is the largest peak above the idle cache."""
+    machine. Medians of three rounds; memory is the largest peak above the idle cache. One more round limits the
+    upstream to 1 Gbit/s."""
     rounds, memory = [], []
     with node(directory / "upstream") as upstream:
         paths = push(upstream, [scaled(1024 * MIB)])
@@ -82,10 +113,13 @@ def cold(report, directory):
                 idle = cache.memory("VmRSS")
                 rounds.append((pull(upstream, paths), pull(cache, paths)))
                 memory.append(cache.memory("VmHWM") - idle)
+        with gigabit_link(upstream) as link, node(directory / "cache", proxy={"remoteurl": link.url}) as cache:
+            limited = pull(cache, paths) / pull(link, paths)
     direct, miss = map(statistics.median, zip(*rounds))
     report.row("direct 1 GiB pull, seconds", {"roadstead": direct}, "{:.2f}")
     report.row("1 GiB pull through an empty cache, seconds", {"roadstead": miss}, "{:.2f}")
-    report.at_most("duration of a cold pull, relative to a direct one", miss / direct, 1.2)
+    report.at_most("duration of a cold pull, relative to a direct one, on loopback", miss / direct, 1.2)
+    report.at_most("duration of a cold pull, relative to a direct one, at 1 Gbit/s", limited, 1.2)
     report.at_most("MB added by a cold pull", max(memory), 64)
 
 
