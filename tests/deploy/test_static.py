@@ -111,6 +111,8 @@ class Chart(unittest.TestCase):
         version = re.search(r'^version = "(.*)"', (REPOSITORY / "Cargo.toml").read_text(), re.M)[1]
         for text in [render(), *(file.read_text() for file in DEPLOY.glob("compose/*.yaml"))]:
             self.assertIn(f"localhost/roadstead:{version}", text)
+        for page in ("docker.md", "kubernetes.md"):
+            self.assertEqual(set(re.findall(r"/roadstead:([\d.]+)", (REPOSITORY / "docs" / page).read_text())), {version})
 
 
 class Alerts(unittest.TestCase):
