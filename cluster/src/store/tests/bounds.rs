@@ -116,7 +116,8 @@ fn tables_with_few_rows_take_little() {
     let (_folder, state, applied) = opened();
     let tables = Table::homes().count();
     // More than RocksDB has room for without taking any.
-    let rows = (0..4 * tables as u64).map(|number| (place(number), Some(row(number))));
+    let numbers = 0..4 * Table::ALL.len() as u64;
+    let rows = numbers.map(|number| (place(number), Some(row(number))));
     state.write(rows.collect(), &applied).unwrap();
     let expected = tables * ARENA_BYTES..=2 * (tables + 2) * ARENA_BYTES;
     let taken = state.unwritten_bytes();
