@@ -61,10 +61,14 @@ impl Error {
         self.has_status(&[401, 403])
     }
 
-    /// Whether requests for other content would fail too.
+    /// Whether requests for other content are likely to fail too.
     pub(crate) fn is_outage(&self) -> bool {
-        matches!(self, Self::Network(_) | Self::Throttled(_) | Self::Login(_))
-            || self.has_status(&[502, 503, 504])
+        self.is_interruption() || matches!(self, Self::Throttled(_) | Self::Login(_))
+    }
+
+    /// Whether the connection or a gateway failed. One large blob can cause that too.
+    pub(crate) fn is_interruption(&self) -> bool {
+        matches!(self, Self::Network(_)) || self.has_status(&[502, 503, 504])
     }
 
     /// Whether the same request may succeed later.

@@ -55,6 +55,11 @@ enum Error {
         limits::DEPTH_MAX
     )]
     TooDeep,
+    #[error(
+        "the name already repeats `targetprefix`, so sites are copying each other's copies; add \
+         the other site's prefix to `exclude.repositories`"
+    )]
+    Loop,
 }
 
 impl From<roadstead_cluster::Error> for Error {
@@ -79,7 +84,7 @@ impl Error {
                     | E::ReadOnly
                     | E::Draining
             ),
-            Self::TooDeep => false,
+            Self::TooDeep | Self::Loop => false,
         }
     }
 }
@@ -147,7 +152,10 @@ impl Replicator {
                 Arc::clone(client),
                 transfers,
             ));
-            runtime.spawn(leader::run(metadata.clone(), Follower(Arc::clone(&rule))));
+            runtime.spawn(leader::run(
+                metadata.clone(),
+                Follower::new(Arc::clone(&rule)),
+            ));
             if !rule.config.is_manual {
                 runtime.spawn(leader::run(
                     metadata.clone(),

@@ -111,6 +111,25 @@ impl ReplicationRule {
             .then(|| format!("{}{rest}", self.target_prefix))
     }
 
+    /// How many parent components of a name equal the last component of `targetprefix`.
+    pub(crate) fn prefix_repeats(&self, target: &str) -> usize {
+        let last = self.target_prefix.rsplit('/').nth(1);
+        target
+            .rsplit('/')
+            .skip(1)
+            .filter(|it| Some(*it) == last)
+            .count()
+    }
+
+    /// Whether a glob can match a name below `sourceprefix`.
+    fn can_reach(&self, glob: &RepositoryGlob) -> bool {
+        let prefix = self.source_prefix.as_str();
+        match glob.as_str().split_once(['*', '?']) {
+            Some((start, _)) => start.starts_with(prefix) || prefix.starts_with(start),
+            None => glob.as_str().starts_with(prefix),
+        }
+    }
+
     pub(crate) fn selects(&self, tag: &Tag) -> bool {
         let matches = |globs: &[String]| {
             globs
@@ -142,6 +161,13 @@ impl Replication {
                     "delete",
                     "needs the event log, which a manual push rule does not follow",
                 );
+            }
+            if let Some(glob) = rule.repositories.iter().find(|it| !rule.can_reach(it)) {
+                let (glob, prefix) = (glob.as_str(), &rule.source_prefix);
+                let problem = format!(
+                    "has {glob}, which is outside sourceprefix; use full names, such as {prefix}{glob}"
+                );
+                invalid(&mut item, "repositories", &problem);
             }
             rules.push(rule);
         }

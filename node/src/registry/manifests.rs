@@ -204,19 +204,24 @@ impl Registry {
     }
 
     /// When a tag that was just read was pushed, or 0 if it no longer points to `digest`.
+    /// `None` at feature level 1, where a replicated tag has only the time of its arrival.
     pub(crate) fn tag_time(
         &self,
         repository: &RepositoryName,
         tag: &Tag,
         digest: &str,
-    ) -> Result<u64, RegistryError> {
+    ) -> Result<Option<u64>, RegistryError> {
+        let level = self.metadata.feature_level();
+        if level.map_err(RegistryError::metadata)? < events::LEVEL {
+            return Ok(None);
+        }
         let row = self
             .metadata
             .read_local(|view| read::tag(view, repository.as_str(), tag.as_str()));
         let row = row
             .map_err(RegistryError::metadata)?
             .filter(|row| row.digest == digest);
-        Ok(row.map_or(0, |row| row.updated_at_unix_ms))
+        Ok(Some(row.map_or(0, |row| row.updated_at_unix_ms)))
     }
 
     /// end-9: deletes a tag, or a manifest with its tags.

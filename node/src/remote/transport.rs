@@ -75,6 +75,13 @@ impl Client {
         }
     }
 
+    /// Whether the registry responds to `/v2/`. Sends no credentials.
+    pub(crate) async fn is_reachable(&self) -> bool {
+        let call = self.call_with_scope(Method::GET, "", String::new());
+        let response = timeout(RESPONSE_TIMEOUT, Box::pin(self.redirected(&call, None))).await;
+        matches!(response, Ok(Ok(it)) if matches!(it.status().as_u16(), 200 | 401))
+    }
+
     fn resume(&self, call: &Call) -> &std::sync::Mutex<Instant> {
         match call.url.path().rsplit('/').nth(1) {
             Some("manifests") => &self.manifests_resume,

@@ -24,6 +24,12 @@ pub(super) const PAGE_ROWS: usize = 1_000;
 /// Events between updates of the cursor.
 pub(super) const BATCH_EVENTS: usize = 256;
 
+/// Attempts at one event before reconciliation takes over, if other transfers succeed.
+pub(super) const EVENT_ATTEMPTS: u32 = 5;
+
+/// Times that a rule's prefix may occur in a name at the target. More indicate a loop.
+pub(super) const PREFIX_REPEATS_MAX: usize = 2;
+
 /// How often an idle worker checks for work, and a busy one that it is still on the leader.
 pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(200);
 

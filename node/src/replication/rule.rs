@@ -11,7 +11,7 @@ use tokio::sync::mpsc;
 
 use super::Error;
 use super::bandwidth::Bandwidth;
-use super::limits::LOCATIONS_MAX;
+use super::limits::{LOCATIONS_MAX, PREFIX_REPEATS_MAX};
 use super::metrics::Counters;
 use super::site::Site;
 use crate::config::{Direction, Proxy, ReplicationRule};
@@ -90,7 +90,7 @@ impl Rule {
     }
 
     /// `None` if the rule does not select the repository.
-    pub(super) fn pair(&self, source: &str) -> Result<Option<Pair>, RegistryError> {
+    pub(super) fn pair(&self, source: &str) -> Result<Option<Pair>, Error> {
         let (Some(target), Ok(name)) = (self.config.target_of(source), source.parse()) else {
             return Ok(None);
         };
@@ -98,13 +98,22 @@ impl Rule {
             // Cached images are incomplete, and their eviction is not a deletion.
             Direction::Push if self.proxy.upstream_of(source).is_some() => Ok(None),
             Direction::Pull if self.proxy.upstream_of(&target).is_some() => {
-                Err(RegistryError::CacheReadOnly)
+                Err(RegistryError::CacheReadOnly.into())
             }
+            _ if self.config.prefix_repeats(&target) > PREFIX_REPEATS_MAX => Err(Error::Loop),
             _ => Ok(Some(Pair {
                 source: name,
-                target: target.parse()?,
+                target: target.parse().map_err(RegistryError::from)?,
                 tags: None,
             })),
+        }
+    }
+
+    /// Whether other images would fail too.
+    async fn is_outage(&self, error: &Error) -> bool {
+        match error {
+            Error::Remote(error) if error.is_interruption() => !self.remote.is_reachable().await,
+            error => error.is_outage(),
         }
     }
 }
@@ -127,7 +136,8 @@ pub(super) struct Pass<'a> {
     pub(super) listener: Option<mpsc::Sender<Change>>,
     /// The first failure.
     pub(super) error: Option<String>,
-    pub(super) has_transient_error: bool,
+    /// The images whose failure may be temporary. An empty name stands for the whole pass.
+    pub(super) retryable: Vec<String>,
 }
 
 impl<'a> Pass<'a> {
@@ -137,7 +147,7 @@ impl<'a> Pass<'a> {
             is_dry_run: false,
             listener: None,
             error: None,
-            has_transient_error: false,
+            retryable: Vec::new(),
         }
     }
 
@@ -152,8 +162,10 @@ impl<'a> Pass<'a> {
             Ok(Outcome::Copied { bytes }) => ("copy", bytes),
             Ok(Outcome::Deleted) => ("delete", 0),
             Ok(Outcome::Kept) => ("keep", 0),
-            Err(error) if error.is_outage() => return Err(error),
             Err(error) => {
+                if self.rule.is_outage(&error).await {
+                    return Err(error);
+                }
                 self.fail(target, error).await;
                 return Ok(());
             }
@@ -180,8 +192,9 @@ impl<'a> Pass<'a> {
     }
 
     pub(super) async fn fail(&mut self, target: String, error: Error) {
-        self.has_transient_error |=
-            error.is_outage() || matches!(&error, Error::Remote(it) if it.is_transient());
+        if error.is_outage() || matches!(&error, Error::Remote(it) if it.is_transient()) {
+            self.retryable.push(target.clone());
+        }
         let error = error.to_string();
         tracing::warn!(
             rule = self.rule.config.name,

@@ -1,5 +1,6 @@
 //! The leader's two workers for each rule, and the progress that they record.
 
+use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -15,7 +16,7 @@ use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep};
 
 use super::follow::keep_deletions_whole;
-use super::limits::{BATCH_EVENTS, POLL_INTERVAL, RETRY_MIN, SKIP_INTERVAL};
+use super::limits::{BATCH_EVENTS, EVENT_ATTEMPTS, POLL_INTERVAL, RETRY_MIN, SKIP_INTERVAL};
 use super::rule::{Pass, Rule};
 use super::{AGENT, Error, cursor_name};
 use crate::error::{Source, outcome};
@@ -131,15 +132,43 @@ impl Rule {
 }
 
 /// Follows the event log. It retries a batch during an outage, and leaves what the target
-/// rejects to the [`Reconciler`].
-pub(super) struct Follower(pub(super) Arc<Rule>);
+/// rejects, or what keeps failing on its own, to the [`Reconciler`].
+pub(super) struct Follower {
+    rule: Arc<Rule>,
+    /// The failed attempts at each image, and the rule's transferred bytes after the first.
+    failures: HashMap<String, (u32, u64)>,
+}
+
+impl Follower {
+    pub(super) fn new(rule: Arc<Rule>) -> Self {
+        Self {
+            rule,
+            failures: HashMap::new(),
+        }
+    }
+
+    /// Counts an attempt, and returns whether the batch must be repeated. While no transfer
+    /// succeeds, the target's storage may be down, and skipped events would be lost.
+    fn must_retry(&mut self, failed: Vec<String>) -> bool {
+        let bytes = self.rule.counters.bytes.get();
+        let earlier = std::mem::take(&mut self.failures);
+        for image in failed {
+            let (attempts, before) = earlier.get(&image).copied().unwrap_or((0, bytes));
+            self.failures
+                .insert(image, (attempts.saturating_add(1), before));
+        }
+        self.failures.iter().any(|(image, (attempts, before))| {
+            image.is_empty() || *attempts < EVENT_ATTEMPTS || *before == bytes
+        })
+    }
+}
 
 impl LeaderWorker for Follower {
     const NAME: &'static str = "replication events";
     const RETRY_MAX: Duration = Duration::from_secs(30);
 
     async fn step(&mut self) -> Result<Duration, Source> {
-        let rule = &*self.0;
+        let rule = &Arc::clone(&self.rule);
         let (metadata, name) = (rule.local.metadata(), cursor_name(&rule.config.name));
         let (cursor, last) = metadata
             .read_local(|view| Ok((events::cursor(view, &name)?, events::bounds(view)?.last)))?;
@@ -160,8 +189,9 @@ impl LeaderWorker for Follower {
         if let Err(error) = result {
             pass.fail(String::new(), error).await;
         }
+        let must_retry = self.must_retry(pass.retryable);
         match pass.error {
-            Some(error) if pass.has_transient_error => {
+            Some(error) if must_retry => {
                 if error != cursor.error {
                     rule.advance(cursor.position, error.clone()).await?;
                 }
@@ -170,6 +200,7 @@ impl LeaderWorker for Follower {
             Some(error) => rule.record_failure(error).await?,
             None => {}
         }
+        self.failures.clear();
         let position = batch.last().map_or(cursor.position, |event| event.sequence);
         rule.advance(position, String::new()).await?;
         Ok(if position < last {

@@ -69,6 +69,16 @@ fn mistakes_are_named_and_secrets_are_not() {
         ),
         (
             "replication",
+            rule(json!({ "repositories": ["lib/a", "alpine"], "sourceprefix": "lib" })),
+            "such as lib/alpine",
+        ),
+        (
+            "replication",
+            rule(json!({ "repositories": ["l*/a", "lib/*", "app/*"], "sourceprefix": "lib" })),
+            "has app/*, which is outside sourceprefix",
+        ),
+        (
+            "replication",
             rule(json!({ "manual": true, "delete": true })),
             "event log",
         ),

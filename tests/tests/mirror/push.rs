@@ -161,6 +161,98 @@ fn a_rejected_tag_is_reported_without_blocking_others_and_is_repaired_later() {
     has(&copy, "v1", &note("moved"));
 }
 
+/// A source whose requests to the target pass through a proxy.
+fn linked_sites() -> (Registry, Proxy, Registry) {
+    let target = Registry::start(Setup::default().with("http", "relativeurls: true"));
+    let link = Proxy::before(&target.address());
+    let source = replicating("push", &format!("http://{}", link.address()), json!({}));
+    caught_up(&source);
+    (source, link, target)
+}
+
+#[test]
+fn an_image_whose_upload_always_fails_does_not_block_others() {
+    for fault in [Fault::Reset, Fault::Error] {
+        let (source, link, target) = linked_sites();
+        link.spoil(move |seen| {
+            seen.path
+                .starts_with("/v2/a/blobs/uploads")
+                .then_some(fault)
+        });
+        let failing = source.repository("a").push_image("v1", 1);
+        status(&source, |it| it["last_error"] != "");
+        let other = source.repository("b").push_image("v1", 2);
+        status(&source, |it| {
+            it["backlog"] == 0 && it["last_error"].to_string().contains("a:v1")
+        });
+        pull(&target.repository("b"), &other);
+
+        target.repository("b").delete_manifest("v1").expect(202);
+        ask(&source, &["replication", "run"]).ended(1);
+        has(&target.repository("b"), "v1", &other.manifest);
+        link.heal();
+        caught_up(&source);
+        pull(&target.repository("a"), &failing);
+    }
+}
+
+#[test]
+fn events_wait_while_a_reachable_target_stores_nothing() {
+    let (source, link, target) = linked_sites();
+    link.spoil(|seen| (seen.method == "PUT").then_some(Fault::Error));
+    // Reconciliation would not copy it.
+    let untagged = note("untagged");
+    put(
+        &source.repository("app"),
+        untagged.digest().as_str(),
+        untagged.clone(),
+    );
+    eventually("six attempts of three requests have failed", || {
+        link.count(|seen| seen.method == "PUT") >= 18
+    });
+    link.heal();
+    caught_up(&source);
+    has(&target.repository("app"), untagged.digest(), &untagged);
+}
+
+#[test]
+fn sites_that_prefix_each_others_copies_stop_and_report_it() {
+    let mut east = site();
+    let west = replicating("push", &url(&east), json!({ "targetprefix": "w" }));
+    east.variable(
+        RULES,
+        &rules("push", &url(&west), json!({ "targetprefix": "e" })),
+    );
+    east.restart();
+    put(&east.repository("app"), "v1", note("one"));
+    eventually("the last copy arrives", || {
+        east.repository("w/e/w/e/app").head_manifest("v1").status == 200
+    });
+    let run = ask(&east, &["replication", "run"]);
+    assert!(run.ended(1).out.contains("exclude.repositories"));
+    assert_eq!(
+        west.client().get("/v2/_catalog").json()["repositories"],
+        json!(["e/app", "e/w/e/app"])
+    );
+}
+
+#[test]
+fn a_target_at_level_1_follows_a_tag_that_moved_during_a_copy() {
+    let mut group = Group::prepare(1);
+    let target = &mut group.nodes[0];
+    target.variable("REGISTRY_CLUSTER_FEATURELEVEL", "1");
+    target.run();
+    let source = replicating("push", &url(target), json!({ "manual": true }));
+    put(&source.repository("app"), "v1", note("new"));
+    let late = target.repository("app").request("PUT", "manifests/v1");
+    late.header("roadstead-tag-time", "7")
+        .body(note("old").bytes())
+        .send()
+        .expect(201);
+    ask(&source, &["replication", "run"]).ended(0);
+    has(&target.repository("app"), "v1", &note("new"));
+}
+
 #[test]
 fn reconciliation_repairs_the_target_and_force_overwrites_it() {
     let target = site();

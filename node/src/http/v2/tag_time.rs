@@ -29,10 +29,10 @@ pub(super) fn header(
     digest: &str,
 ) -> Result<Option<(&'static str, u64)>, RegistryError> {
     match reference {
-        Reference::Tag(tag) if request.headers().contains_key(TAG_TIME) => Ok(Some((
-            TAG_TIME,
-            shared.registry.tag_time(name, tag, digest)?,
-        ))),
+        Reference::Tag(tag) if request.headers().contains_key(TAG_TIME) => {
+            let time = shared.registry.tag_time(name, tag, digest)?;
+            Ok(time.map(|time| (TAG_TIME, time)))
+        }
         _ => Ok(None),
     }
 }
