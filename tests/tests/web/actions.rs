@@ -94,6 +94,18 @@ fn disabled_deletion_also_applies_to_administrators() {
 }
 
 #[test]
+fn refused_collection_is_not_reported_as_started() {
+    let registry = with_rules(Setup::default());
+    let admin = user(&registry, "admin");
+    let forms = Forms::new(&admin);
+    let post = |fields| forms.post(&admin, "/ui/admin/storage", fields);
+    post("action=pause").expect(303);
+    for _ in 0..10 {
+        assert!(text(&post("action=run").expect(409)).contains("paused"));
+    }
+}
+
+#[test]
 fn robots_and_collection_are_managed_and_audited() {
     let registry = with_rules(Setup::default());
     let admin = user(&registry, "admin");

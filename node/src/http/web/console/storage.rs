@@ -1,5 +1,7 @@
 //! Garbage collection and quotas.
 
+use std::time::Duration;
+
 use roadstead_cluster::usage;
 use roadstead_proto::rpc::admin::administration_client::AdministrationClient;
 use roadstead_proto::rpc::admin::{
@@ -7,10 +9,14 @@ use roadstead_proto::rpc::admin::{
     RunCollectionRequest,
 };
 use serde::Serialize;
+use tokio::time::timeout;
 use utoipa::ToSchema;
 
 use super::{Console, Failure, audited};
 use crate::browse::present;
+
+/// Time after which a requested cycle that has not failed counts as started.
+const REFUSAL_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Garbage collection. `phase`, `freed_bytes` and the sweep are those of the responding node.
 #[derive(Debug, Serialize, ToSchema)]
@@ -80,11 +86,13 @@ impl Console<'_> {
                 let progress = client
                     .run_collection(audited(RunCollectionRequest::default()))
                     .await?;
-                // A refusal arrives in the stream, possibly after the first progress message.
-                // The cycle continues without a listener.
+                // A refusal follows the progress messages. A long cycle continues without a listener.
                 let mut progress = progress.into_inner();
-                progress.message().await?;
-                progress.message().await?;
+                let ended = async {
+                    while progress.message().await?.is_some() {}
+                    Ok::<_, Failure>(())
+                };
+                timeout(REFUSAL_TIMEOUT, ended).await.unwrap_or(Ok(()))?;
             }
             _ => return Err(Failure::BadRequest("unknown action".to_owned())),
         }
