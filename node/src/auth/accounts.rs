@@ -73,6 +73,10 @@ pub(crate) fn is_expired(credential: &Credential) -> bool {
     credential.expires_at_unix_ms <= unix_ms()
 }
 
+fn has_hash(credential: &Credential, hash: &[u8]) -> bool {
+    verify_slices_are_equal(&credential.secret_hash, hash).is_ok()
+}
+
 /// A user who presented a valid session or personal token.
 #[derive(Debug, Clone)]
 pub(crate) struct Holder {
@@ -132,10 +136,7 @@ impl Accounts {
             return Ok(None);
         };
         let hash = Sha256::digest(secret);
-        self.find(kind, &name, |it| {
-            verify_slices_are_equal(&it.secret_hash, &hash).is_ok()
-        })
-        .await
+        self.find(kind, &name, |it| has_hash(it, &hash)).await
     }
 
     pub(super) async fn by_token_id(
@@ -190,16 +191,22 @@ impl Accounts {
             groups: user.groups.clone(),
             session: Some(session),
         };
-        self.change(user, Change::SignIn(sign_in)).await?;
+        self.change(&user.name, Change::SignIn(sign_in)).await?;
         Ok(secret)
     }
 
-    pub(crate) async fn sign_out(&self, session: &Holder) -> Result<(), AccountError> {
-        self.change(
-            &session.user,
-            Change::SignOut(session.credential_id.clone()),
-        )
-        .await
+    /// Ends the session with this secret, if there is one. It does not look up the user, so it works
+    /// while the directory is down.
+    pub(crate) async fn sign_out(&self, secret: &[u8]) -> Result<(), AccountError> {
+        let Some(name) = Kind::Session.owner(secret) else {
+            return Ok(());
+        };
+        let hash = Sha256::digest(secret);
+        let sessions = self.account(&name).await?.sessions;
+        match sessions.into_iter().find(|it| has_hash(it, &hash)) {
+            Some(session) => self.change(&name, Change::SignOut(session.id)).await,
+            None => Ok(()),
+        }
     }
 
     /// The user's personal tokens, newest first.
@@ -228,7 +235,7 @@ impl Accounts {
             session_id: session.credential_id.clone(),
             token: Some(token),
         };
-        self.change(&session.user, Change::CreateToken(create))
+        self.change(&session.user.name, Change::CreateToken(create))
             .await?;
         Ok(secret)
     }
@@ -238,14 +245,14 @@ impl Accounts {
         session: &Holder,
         id: &str,
     ) -> Result<(), AccountError> {
-        self.change(&session.user, Change::RevokeToken(id.to_owned()))
+        self.change(&session.user.name, Change::RevokeToken(id.to_owned()))
             .await
     }
 
-    async fn change(&self, user: &User, change: Change) -> Result<(), AccountError> {
+    async fn change(&self, user: &str, change: Change) -> Result<(), AccountError> {
         let is_sign_in = matches!(change, Change::SignIn(_));
         let action = Action::ChangeAccount(ChangeAccount {
-            user: user.name.clone(),
+            user: user.to_owned(),
             change: Some(change),
         });
         let response =

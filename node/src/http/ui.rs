@@ -27,6 +27,7 @@ use self::visit::Visit;
 use super::web::{Failure, Web};
 use super::{Shared, guard, session};
 use crate::auth::Requirement;
+use crate::config::Action;
 use crate::error::RegistryError;
 
 const SECURITY_HEADERS: [(HeaderName, &str); 5] = [
@@ -88,6 +89,13 @@ async fn dispatch(visit: &Visit<'_>) -> Result<HttpResponse, Failure> {
         ("", "") => lists::repositories(visit).await,
         ("search", "") => lists::search(visit).await,
         ("r", target) => match parse_target(target)? {
+            // Only the rules decide this, so it does not reveal whether the repository exists.
+            (name, _)
+                if visit.offers_sign_in()
+                    && !visit.principal()?.may(Action::Pull, name.as_str()) =>
+            {
+                Err(Failure::SignIn)
+            }
             (name, None) => lists::tags(visit, &name).await,
             (name, Some(reference)) => artifact::show(visit, &name, &reference).await,
         },

@@ -4,7 +4,7 @@ use roadstead_tests::asked::{ask, ask_json};
 use roadstead_tests::tls::Authority;
 use roadstead_tests::visitor::{Visitor, attribute, exchange, push_status, text};
 use roadstead_tests::wait::{LONG, until};
-use roadstead_tests::{Registry, Setup, release};
+use roadstead_tests::{Answer, Registry, Setup, release};
 
 use super::fixture::{
     HTPASSWD, PASSWORD, basic, client, entry, start, with_rules, words, write, write_users,
@@ -155,15 +155,23 @@ fn forms_need_the_visitors_own_csrf_token() {
     let foreign = signed_in(&registry, "root").csrf();
     for mut visitor in [signed_in(&registry, "root"), Visitor::of(&registry)] {
         for path in ["/ui/login", "/ui/logout", "/ui/tokens", "/ui/tokens/revoke"] {
-            visitor.post(path, &[]).expect(403);
-            visitor
-                .post(path, &[("csrf", foreign.as_str())])
-                .expect(403);
+            // To the registry, a visitor without a session may be one whose session has expired.
+            let expected = if visitor.is_signed_in() || path == "/ui/login" {
+                (403, None)
+            } else {
+                (303, Some("/ui/login"))
+            };
+            let check = |response: Answer| {
+                let location = response
+                    .has("location")
+                    .then(|| response.header("location"));
+                assert_eq!((response.status, location), expected, "{path}");
+            };
+            check(visitor.post(path, &[]));
+            check(visitor.post(path, &[("csrf", foreign.as_str())]));
             let body = format!("csrf={}", visitor.csrf());
             let request = visitor.client.request("POST", path).body(body);
-            visitor
-                .send(request.header("sec-fetch-site", "same-site"))
-                .expect(403);
+            check(visitor.send(request.header("sec-fetch-site", "same-site")));
         }
         visitor.get("/ui/logout").expect(404);
     }

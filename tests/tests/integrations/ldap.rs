@@ -3,6 +3,7 @@
 use std::fs;
 use std::process::Command;
 
+use roadstead_tests::asked::ask_json;
 use roadstead_tests::process::free_port;
 use roadstead_tests::tls::Authority;
 use roadstead_tests::visitor::{Visitor, exchange, push_status};
@@ -219,6 +220,8 @@ fn directory_changes_and_outages_reach_sessions_and_tokens() {
     let registry = directory.registry(&json!({ "cachettl": "200ms" }));
     let mut visitor = Visitor::of(&registry);
     visitor.sign_in("alice", PASSWORD).expect(303);
+    let mut leaving = Visitor::of(&registry);
+    leaving.sign_in("alice", PASSWORD).expect(303);
     let token = visitor.create_token("3600");
     let issued = [PASSWORD, token.as_str()].map(|password| exchange(&registry, "alice", password));
     let becomes = |status: u16| {
@@ -237,6 +240,11 @@ fn directory_changes_and_outages_reach_sessions_and_tokens() {
     assert!(!visitor.is_signed_in());
     drop(directory.server);
     becomes(503);
+    let sessions = || ask_json(&registry, &["user", "show", "ldap:alice"])["sessions"].clone();
+    assert_eq!(sessions(), 2);
+    leaving.submit("/ui/logout", &[]).expect(303);
+    assert!(!leaving.cookies.contains_key("roadstead_session"));
+    assert_eq!(sessions(), 1);
     visitor.sign_in("root", "local").expect(303);
     assert!(visitor.is_signed_in());
 }

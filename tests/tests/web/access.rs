@@ -84,6 +84,18 @@ fn hidden_content_changes_no_response() {
 }
 
 #[test]
+fn links_to_private_repositories_lead_to_the_sign_in_page() {
+    let registry = with_rules(Setup::default());
+    let response = registry.client().get("/ui/r/team/app:1.0").expect(303);
+    assert_eq!(
+        response.header("location"),
+        "/ui/login?next=r%2Fteam%2Fapp%3A1.0"
+    );
+    registry.client().get("/ui/r/public/missing").expect(404);
+    user(&registry, "reader").get("/ui/r/other/app").expect(404);
+}
+
+#[test]
 fn only_users_with_admin_on_everything_administer() {
     let registry = with_rules(Setup::default());
     let robot = ask_json(&registry, &["robot", "create", "ci", "--grant", "**:admin"]);

@@ -49,8 +49,7 @@ impl Visit<'_> {
         let host = url.as_ref().map_or("localhost", |url| {
             &url[Position::BeforeHost..Position::AfterPort]
         });
-        let offers_login =
-            self.user().is_none() && self.path != "login" && session::can_sign_in(shared);
+        let offers_login = self.offers_sign_in() && self.path != "login";
         Layout {
             title: title.to_owned(),
             root: shared.locations.path("ui/"),

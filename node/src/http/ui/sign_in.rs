@@ -62,9 +62,9 @@ pub(super) async fn serve(visit: &Visit<'_>, page: &str) -> Result<HttpResponse,
 
 pub(super) async fn sign_out(visit: &Visit<'_>) -> Result<HttpResponse, Failure> {
     let accounts = session::accounts(visit.shared).ok_or(Failure::NotFound)?;
-    set_cookie(visit, SESSION_COOKIE, "", Duration::ZERO);
-    if let Some(session) = current_session(visit) {
-        accounts.sign_out(&session).await?;
+    if let Some(secret) = session::cookie(visit.shared, visit.request, SESSION_COOKIE) {
+        set_cookie(visit, SESSION_COOKIE, "", Duration::ZERO);
+        accounts.sign_out(secret.as_bytes()).await?;
     }
     Ok(visit.redirect("login"))
 }

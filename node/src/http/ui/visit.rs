@@ -48,15 +48,18 @@ impl<'a> Visit<'a> {
 
     /// Identifies the client and reads its form.
     pub(super) async fn admit(&mut self, payload: &mut Payload) -> Result<(), Failure> {
+        let is_login = self.path.starts_with("login");
         self.principal = match session::identify(self.shared, self.request).await {
             Err(AuthError::Required) => None,
-            // A session that cannot be checked, as in an LDAP outage, must not block another sign-in.
-            Err(AuthError::Registry(_)) if self.path.starts_with("login") => None,
+            // A session that cannot be checked, as in an LDAP outage, can still be replaced or ended.
+            Err(AuthError::Registry(_)) if is_login || self.path == "logout" => None,
             identified => Some(identified?),
         };
         if self.is_post() {
             let form = session::read_form(self.shared, self.request, payload).await;
             self.form = form.map_err(|error| match error.status() {
+                // The form's token expired with the session.
+                StatusCode::FORBIDDEN if self.offers_sign_in() && !is_login => Failure::SignIn,
                 StatusCode::FORBIDDEN => Failure::Forbidden(error.to_string()),
                 _ => Failure::BadRequest(error.to_string()),
             })?;
@@ -79,6 +82,11 @@ impl<'a> Visit<'a> {
 
     pub(super) fn user(&self) -> Option<&str> {
         self.principal.as_ref()?.name()
+    }
+
+    /// Whether the client is anonymous and could sign in.
+    pub(super) fn offers_sign_in(&self) -> bool {
+        self.user().is_none() && session::can_sign_in(self.shared)
     }
 
     pub(super) fn is_post(&self) -> bool {
