@@ -58,7 +58,7 @@ class Pages(unittest.TestCase):
 
     def check_layout(self, name):
         backgrounds = set()
-        for width, scheme in ((390, "light"), (390, "dark"), (1280, "dark"), (1280, "light")):
+        for width, scheme in ((390, "light"), (390, "dark"), (800, "light"), (1280, "dark"), (1280, "light")):
             self.browser.emulate(width, scheme)
             if directory := os.environ.get("SCREENSHOTS"):
                 os.makedirs(directory, exist_ok=True)
