@@ -95,10 +95,12 @@ pub fn plan(
         let used = graph.image_activity(&tag);
         let is_repushed = used.repushed_at_ms > 0 && age(used.repushed_at_ms) < repush_window;
         if !is_repushed && age(used.pulled_at_ms.max(recorded_since)) >= pull_window {
-            expired.push(graph.remove(view, repository, tag)?);
+            expired.push(tag);
         }
     }
-    Ok(expired)
+    graph.keep_signed_indexes(&mut expired);
+    let remove = |tag| graph.remove(view, repository, tag);
+    expired.into_iter().map(remove).collect()
 }
 
 /// Sorts tags by push time and drops the `count` newest, and any that tie with one of those.

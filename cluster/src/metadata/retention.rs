@@ -21,6 +21,12 @@ pub(crate) fn attached_to(tag: &str) -> Option<String> {
     is_digest.then(|| format!("{algorithm}:{hex}"))
 }
 
+/// Whether a tag is `sha256-<hex>` of its own manifest. `cosign copy` gives every manifest one.
+pub(crate) fn is_alias(tag: &str, digest: &str) -> bool {
+    tag.split_once('-')
+        .is_some_and(|parts| Some(parts) == digest.split_once(':'))
+}
+
 /// An imported tag was pushed at its wall-clock time rather than now, and its pulls are unknown.
 pub(super) fn note_imported<V: View + ?Sized>(
     transaction: &mut Transaction<'_, V>,
@@ -77,9 +83,17 @@ fn is_still_expired<V: View + ?Sized>(
     removal: &Removal,
 ) -> Result<bool, Fault> {
     if let Some(subject) = attached_to(&removal.tag)
-        && read::manifest(view, repository, &subject)?.is_some()
+        && let Some(row) = read::manifest(view, repository, &subject)?
     {
-        return Ok(false);
+        // An alias is removed just before its manifest, once nothing else holds that.
+        let tags = keys::tags_of(repository, &subject);
+        if !is_alias(&removal.tag, &removal.digest)
+            || view.keys(&tags, &[], 2)?.len() > 1
+            || view.any(&keys::references(repository, &subject))?
+            || has_living_subject(view, repository, &row)?
+        {
+            return Ok(false);
+        }
     }
     let row = read::tag(view, repository, &removal.tag)?;
     Ok(row.is_some_and(|row| {

@@ -12,7 +12,7 @@ use super::Expiry;
 use crate::limits::REMOVALS_PER_TAG_MAX;
 use crate::metadata::keys::{self, Prefix};
 use crate::metadata::limits::ROWS_PER_SCAN;
-use crate::metadata::retention::attached_to;
+use crate::metadata::retention::{attached_to, is_alias};
 use crate::metadata::view::ViewExt;
 use crate::metadata::{Fault, View};
 
@@ -33,7 +33,11 @@ struct Node {
     digest: Rc<str>,
     is_manifest: bool,
     has_subject: bool,
+    /// Whether it has a referrer or an attached tag, either of which may be a signature.
+    has_attachment: bool,
     tags: u32,
+    /// Its tags that are not attached to a manifest.
+    ordinary_tags: u32,
     references: u32,
     contents: Box<[Id]>,
 }
@@ -45,6 +49,8 @@ pub(super) struct Graph {
     referrers: HashMap<Id, Vec<Id>>,
     /// Signature and attestation tags, by the manifest that they are attached to.
     attached: HashMap<Id, Vec<Tagged>>,
+    /// Tags that are named after their own manifest, and so do not hold it.
+    aliases: HashMap<Id, Tagged>,
     activity: HashMap<Id, Activity>,
 }
 
@@ -61,6 +67,7 @@ impl Graph {
             graph.nodes[id].is_manifest = !row.deleting;
             if !row.subject.is_empty() {
                 let subject = graph.id(&row.subject);
+                graph.nodes[subject].has_attachment = true;
                 graph.referrers.entry(subject).or_default().push(id);
             }
         })?;
@@ -103,11 +110,25 @@ impl Graph {
                 manifest,
             };
             match attached_to(name) {
-                None => tags.push(tag),
-                Some(_) if is_pinned(name) => {}
+                None => {
+                    graph.nodes[manifest].ordinary_tags += 1;
+                    tags.push(tag);
+                }
+                Some(_) if is_alias(name, &row.digest) => {
+                    // As after a push by digest, the client may be about to push an index.
+                    let used = graph.activity.entry(manifest).or_default();
+                    let pushed_at_ms = tag.pushed_at_ms.unwrap_or_default();
+                    used.repushed_at_ms = used.repushed_at_ms.max(pushed_at_ms);
+                    if !is_pinned(name) {
+                        graph.aliases.insert(manifest, tag);
+                    }
+                }
                 Some(subject) => {
                     let subject = graph.id(&subject);
-                    graph.attached.entry(subject).or_default().push(tag);
+                    graph.nodes[subject].has_attachment = true;
+                    if !is_pinned(name) {
+                        graph.attached.entry(subject).or_default().push(tag);
+                    }
                 }
             }
         })?;
@@ -127,18 +148,42 @@ impl Graph {
         id
     }
 
+    /// A manifest and its children at any depth.
+    fn image(&self, root: Id) -> Vec<Id> {
+        let (mut image, mut visited, mut next) = (vec![root], HashSet::new(), 0);
+        while let Some(&id) = image.get(next) {
+            next += 1;
+            let contents = self.nodes[id].contents.iter().copied();
+            image.extend(contents.filter(|&it| self.nodes[it].is_manifest && visited.insert(it)));
+        }
+        image
+    }
+
+    /// Drops from `expired` the tags of each index whose signature may cover a tag that stays.
+    pub(super) fn keep_signed_indexes(&self, expired: &mut Vec<Tagged>) {
+        let mut remaining: Vec<u32> = self.nodes.iter().map(|it| it.ordinary_tags).collect();
+        for tag in expired.iter() {
+            remaining[tag.manifest] -= 1;
+        }
+        expired.retain(|tag| {
+            !self.nodes[tag.manifest].has_attachment
+                || remaining[tag.manifest] > 0
+                || self
+                    .image(tag.manifest)
+                    .iter()
+                    .all(|&it| remaining[it] == 0)
+        });
+    }
+
     /// The most recent activity of a tag's manifest and its children at any depth.
     pub(super) fn image_activity(&self, tag: &Tagged) -> Activity {
         let mut latest = Activity::default();
-        let (mut pending, mut visited) = (vec![tag.manifest], HashSet::new());
-        while let Some(id) = pending.pop() {
+        for id in self.image(tag.manifest) {
             if let Some(row) = self.activity.get(&id) {
                 latest.pulled_at_ms = latest.pulled_at_ms.max(row.pulled_at_ms);
                 latest.pulled_at_unix_ms = latest.pulled_at_unix_ms.max(row.pulled_at_unix_ms);
                 latest.repushed_at_ms = latest.repushed_at_ms.max(row.repushed_at_ms);
             }
-            let contents = self.nodes[id].contents.iter().copied();
-            pending.extend(contents.filter(|&it| self.nodes[it].is_manifest && visited.insert(it)));
         }
         latest
     }
@@ -162,10 +207,16 @@ impl Graph {
         while removals.len() < REMOVALS_PER_TAG_MAX
             && let Some(id) = pending.pop()
         {
-            let node = &mut self.nodes[id];
-            if !node.is_manifest || node.has_subject || node.tags > 0 || node.references > 0 {
+            let node = &self.nodes[id];
+            let is_tagged = node.tags > u32::from(self.aliases.contains_key(&id));
+            if !node.is_manifest || node.has_subject || is_tagged || node.references > 0 {
                 continue;
             }
+            if let Some(alias) = self.aliases.remove(&id) {
+                summary.attached_tags.push(alias.name.clone());
+                removals.push(self.untag(alias));
+            }
+            let node = &mut self.nodes[id];
             node.is_manifest = false;
             for content in std::mem::take(&mut node.contents) {
                 let node = &mut self.nodes[content];
@@ -185,7 +236,7 @@ impl Graph {
             let attached = self.attached.remove(&id).unwrap_or_default();
             for tag in attached
                 .into_iter()
-                .take(REMOVALS_PER_TAG_MAX - removals.len())
+                .take(REMOVALS_PER_TAG_MAX.saturating_sub(removals.len()))
             {
                 pending.push(tag.manifest);
                 summary.attached_tags.push(tag.name.clone());

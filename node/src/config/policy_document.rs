@@ -118,6 +118,12 @@ fn immutability(rule: &mut Section<'_>) -> ImmutabilityRule {
 
 fn retention(section: &mut Section<'_>) -> RetentionRule {
     let mut keep = section.section("keep");
+    // An unset template variable leaves an empty value. Ignoring it would remove more tags.
+    for key in ["last", "pushedwithin", "pulledwithin", "tags"] {
+        if keep.entry(key).is_some_and(|entry| entry.node.is_null()) {
+            invalid(&mut keep, key, "has no value; set one or remove the key");
+        }
+    }
     let rule = RetentionRule {
         repositories: repositories(section),
         keep_last: keep.integer("last", 0..=u32::MAX, 0, expected("a number of tags", "20")),

@@ -83,6 +83,55 @@ fn a_run_removes_what_the_preview_lists_and_keeps_other_images_whole() {
 }
 
 #[test]
+fn the_digest_tags_of_cosign_copy_are_removed_with_their_image() {
+    let registry = Registry::start(Setup::default().with("gc", "grace: 2s"));
+    apply(&registry, KEEP_LAST).ended(0);
+    let app = registry.repository("app");
+    let alias = |it: &Document| it.digest().as_str().replace(':', "-");
+    let [own, shared, alone] = [1, 2, 3].map(|seed| push(&app, &alias(&manifest(seed)), seed));
+    let old = fixture::index(&[own.descriptor(), shared.descriptor()]);
+    let new = fixture::index(&[shared.descriptor()]);
+    for (tag, index) in [("old", &old), ("new", &new)] {
+        app.put_manifest(alias(index), index).expect(201);
+        app.put_manifest(tag, index).expect(201);
+    }
+    until("the grace period has passed", LONG, || {
+        (preview(&registry)["total"]["tags"] != 0).then_some(())
+    });
+    assert_eq!(
+        preview(&registry)["total"],
+        json!({ "tags": 3, "manifests": 2, "bytes": 1000 })
+    );
+    assert_eq!(
+        ask_json(&registry, &["retention", "run"]),
+        json!({ "tags": 3, "manifests": 2 })
+    );
+    assert_eq!(used(&registry, "app"), 2000);
+    let mut kept = ["new".to_owned(), alias(&new), alias(&shared), alias(&alone)];
+    kept.sort();
+    assert_eq!(tags(&app), json!(kept));
+}
+
+#[test]
+fn a_signed_index_stays_while_a_kept_tag_needs_its_signature() {
+    let registry = start("retention: [{repositories: [app], keep: {tags: [release]}}]");
+    let app = registry.repository("app");
+    let child = push(&app, "release", 1);
+    let signed = fixture::index(&[child.descriptor()]);
+    app.put_manifest("signed", &signed).expect(201);
+    let signature = signed.digest().as_str().replace(':', "-") + ".sig";
+    push(&app, &signature, 2);
+    let unsigned = fixture::index(&[child.descriptor(), push(&app, "other", 3).descriptor()]);
+    app.put_manifest("unsigned", &unsigned).expect(201);
+
+    ask(&registry, &["retention", "run"]).ended(0);
+    assert_eq!(tags(&app), json!(["release", signature, "signed"]));
+    app.delete_manifest("release").expect(202);
+    ask(&registry, &["retention", "run"]).ended(0);
+    assert_eq!(used(&registry, "app"), 0);
+}
+
+#[test]
 fn scheduled_runs_notify_webhooks_and_free_the_space() {
     let receiver = Receiver::start(200);
     let endpoints = json!([{ "name": "ci", "url": receiver.url() }]).to_string();
