@@ -87,6 +87,19 @@ class Cosign(SignatureCase):
                 self.sign(image, form)
                 self.assert_allowed(image)
 
+    def test_oras_copies_a_signed_image(self) -> None:
+        index, target = self.push(platforms=("amd64", "arm64")), f"{self.registry.address}/public/promoted:v1"
+        self.sign(index, "bundle")
+        copy = ("oras", "cp", "--recursive", "--from-plain-http=false", "--to-plain-http=false")
+        self.stage.run(*copy, self.reference(index), target)
+        self.assertEqual(self.registry.check_whole("public/promoted", "v1")[0], index)
+
+        unsigned = self.push()
+        fetch = ("oras", "manifest", "fetch", "--plain-http=false")
+        by_tag = self.stage.run(*fetch, f"{self.registry.address}/{REPOSITORY}:v{self.pushes}", fails=True)
+        self.assertIn("no signature was found", by_tag.stderr)
+        self.stage.run(*fetch, self.reference(unsigned), variables=self.anonymous, fails=True)
+
     def test_key_types(self) -> None:
         for name in ("p384", "p521", "rsa2048"):
             self.stage.run("openssl", "genpkey", *KEY_TYPES[name].split(), "-out", "key.pem")

@@ -40,8 +40,12 @@ impl Pull<'_> {
         let is_signer = ["cosign/", "notation/"]
             .into_iter()
             .any(|tool| self.user_agent.starts_with(tool));
+        // `oras cp` reads each manifest back before it copies the signatures.
+        let is_copier =
+            self.user_agent.starts_with("oras/") && matches!(self.reference, Reference::Digest(_));
         self.principal.name().is_some_and(is_listed)
-            || ((self.is_head || is_signer) && self.principal.is_pusher(self.repository.as_str()))
+            || ((self.is_head || is_signer || is_copier)
+                && self.principal.is_pusher(self.repository.as_str()))
     }
 }
 
