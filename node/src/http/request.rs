@@ -169,6 +169,10 @@ pub(super) async fn serve(
             .head_mut()
             .set_connection_type(ConnectionType::Close);
     }
+    if request.version() == Version::HTTP_10 {
+        // HTTP/1.0 has no chunked encoding; closing the connection ends a body of unknown length.
+        response.head_mut().no_chunking(true);
+    }
     let headers = response.headers_mut();
     let (name, value) = API_VERSION;
     headers.insert(name, value);

@@ -129,6 +129,14 @@ impl Session<'_> {
             let target = self.location(&[]).replace("http://r.test", "");
             self.status(name, expected, &format!("PUT {target}{suffix}"), &[], BLOB);
         }
+        let target = self.location(&[]).replace("http://r.test", "");
+        self.status(
+            "`Content-Range` that does not match the length of the body",
+            400,
+            &format!("PATCH {target}"),
+            &["Content-Range: 0-26"],
+            BLOB,
+        );
         for (name, expected, query) in [
             (
                 "Mount with an empty source",
@@ -319,6 +327,11 @@ impl Session<'_> {
                 201,
                 fixture::index(&[bare(image().digest())]),
             ),
+            (
+                "Index entry that gives a manifest the media type of a blob",
+                404,
+                fixture::index(&[fixture::descriptor(fixture::LAYER, &image().bytes())]),
+            ),
             ("No config", 400, image().without("config")),
             (
                 "Image and index at once",
@@ -426,6 +439,16 @@ impl Session<'_> {
     }
 
     fn listings_and_deletes(&mut self) {
+        let mut connection = Raw::connect(self.address);
+        connection.send(format!("GET {PREFIX}v2/a/tags/list HTTP/1.0\r\n\r\n"));
+        let head = connection.head().expect("a response").expect("a response");
+        let list: serde_json::Value =
+            serde_json::from_slice(&connection.rest().0).unwrap_or_default();
+        self.record(
+            "HTTP/1.0 tag list",
+            r#"None "a""#,
+            &format!("{:?} {}", head.header("transfer-encoding"), list["name"]),
+        );
         let blob = digest(BLOB);
         for (name, expected, line) in [
             ("Empty page size", 200, "GET _catalog?n=&last="),
