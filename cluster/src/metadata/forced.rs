@@ -11,7 +11,7 @@ use super::apply::Moment;
 use super::collection::{condemn_if, expire_unheld, has_living_subject};
 use super::transaction::Transaction;
 use super::view::{Fault, View, ViewExt};
-use super::{keys, read};
+use super::{import, keys, read};
 
 /// The feature level of forced collection.
 pub const LEVEL: u64 = 2;
@@ -78,8 +78,8 @@ pub struct UnreferencedBlob {
     pub held_until_ms: u64,
 }
 
-/// The link's blob, if all of its links are removable. Only the blob's first link reports it, so
-/// that a sum over links counts each blob once.
+/// The link's blob, if all of its links are removable and that would free its object. Only the
+/// blob's first link reports it, so that a sum over links counts each blob once.
 ///
 /// # Errors
 /// [`Fault`].
@@ -96,7 +96,7 @@ pub fn removable_blob<V: View + ?Sized>(
         return Ok(None);
     }
     let blob = read::linked_blob(view, &link.digest)?;
-    if blob.links > HOLDERS_CHECKED_MAX as u64 {
+    if blob.links > HOLDERS_CHECKED_MAX as u64 || import::protects(view, &blob.object_key)? {
         return Ok(None);
     }
     let mut held_until_ms = 0;

@@ -16,6 +16,7 @@ use serde_json::json;
 use tonic::{Code, Status};
 
 use super::format::{count, size};
+use super::garbage_collect::run_as_owner;
 use super::import::print_finding;
 use super::limits::{EXPORT_ITEM_BYTES_MAX, EXPORT_WRITES_CONCURRENT};
 use super::progress;
@@ -80,6 +81,10 @@ impl Report {
 
 pub(super) async fn run(arguments: Arguments) -> Result<(), Failure> {
     let (output, driver) = (arguments.options.output, driver(&arguments)?);
+    if let Driver::Filesystem { root } = &driver {
+        let tree = root.join(Layout::default().prefix());
+        run_as_owner(if tree.exists() { &tree } else { root })?;
+    }
     let node = Node::connect(&arguments.options).await?;
     // On one connection, the unread listing could use up the flow control window that blobs need.
     let source = Node::connect(&arguments.options).await?;

@@ -9,13 +9,15 @@ use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, Instant};
-use std::{env, io, thread};
+use std::{env, thread};
 
 use clap::builder::BoolishValueParser;
 use clap::{Arg, ArgAction, Args};
 use roadstead_cluster::milliseconds;
+use roadstead_proto::rpc::admin::migration_client::MigrationClient;
 use roadstead_proto::rpc::admin::{
     ClusterStatus, FreeSpaceRequest, GetClusterStatusRequest, GetCollectionStatusRequest,
+    GetImportStatusRequest,
 };
 use rustix::process::{Signal, geteuid, getpid, kill_process};
 
@@ -82,7 +84,11 @@ pub(super) async fn run(arguments: Arguments) -> Result<(), Failure> {
             wait_for_verification(&mut node).await?;
         }
         inform(&consequences(request))?;
-        force(&node, request, output).await
+        force(&node, request, output).await?;
+        if awaits_finalizing(&node).await {
+            inform("Imported content frees no space until you run `roadstead import finalize`.")?;
+        }
+        Ok(())
     };
     let local = connect(
         config.cluster.administration.addr.clone(),
@@ -95,6 +101,14 @@ pub(super) async fn run(arguments: Arguments) -> Result<(), Failure> {
         (Ok((node, _)), None) => collect(node).await,
         (Err(_), None) => with_private_node(loaded, request.dry_run, &cluster_id, collect).await,
     }
+}
+
+/// Whether Distribution's files are still protected. A failed query does not fail the run.
+async fn awaits_finalizing(node: &Node) -> bool {
+    let status = MigrationClient::new(node.channel.clone())
+        .get_import_status(GetImportStatusRequest {})
+        .await;
+    status.is_ok_and(|status| status.get_ref().phase != "none" && !status.get_ref().is_finalized)
 }
 
 /// A node without a data directory verifies the store after each start, and cannot collect sooner.
@@ -180,12 +194,7 @@ async fn with_private_node(
     work: impl AsyncFnOnce(Node) -> Result<(), Failure>,
 ) -> Result<(), Failure> {
     if let DataFolder::At(datadir) = &loaded.config.cluster.data {
-        run_as_owner(datadir).map_err(|error| {
-            Failure::here(format!(
-                "cannot run as the owner of {}: {error}",
-                datadir.display()
-            ))
-        })?;
+        run_as_owner(&datadir.join("identity"))?;
     }
     let private = std::os::unix::fs::PermissionsExt::from_mode(0o700);
     let directory = tempfile::Builder::new()
@@ -232,16 +241,20 @@ async fn with_private_node(
     }
 }
 
-/// Restarts this command as the owner of the data directory if it runs as root, as cron jobs do.
-/// The node could not open the files that root would leave there.
-fn run_as_owner(datadir: &Path) -> io::Result<()> {
-    match datadir.join("identity").metadata() {
+/// Restarts this command as the owner of `path` if it runs as root, as cron jobs do. A registry
+/// could not write to the files that root would leave there.
+pub(super) fn run_as_owner(path: &Path) -> Result<(), Failure> {
+    match path.metadata() {
         Ok(owner) if geteuid().is_root() && owner.uid() != 0 => {
-            Err(Command::new(env::current_exe()?)
+            let error = Command::new(env::current_exe().map_err(failure)?)
                 .args(env::args_os().skip(1))
                 .uid(owner.uid())
                 .gid(owner.gid())
-                .exec())
+                .exec();
+            Err(Failure::here(format!(
+                "cannot run as the owner of {}: {error}",
+                path.display()
+            )))
         }
         _ => Ok(()),
     }

@@ -1,10 +1,11 @@
 //! Exports to a directory.
 
 use std::fs;
+use std::os::unix::fs::{MetadataExt, chown};
 
-use roadstead_tests::asked::ask;
+use roadstead_tests::asked::{Asked, ask};
 use roadstead_tests::tree::{Tree, assert_serves, write};
-use roadstead_tests::{Registry, Setup, fixture};
+use roadstead_tests::{Registry, Setup, fixture, folder, process};
 use serde_json::json;
 
 use super::fixture::{import, layer, run, start};
@@ -53,6 +54,28 @@ fn an_export_resumes_and_can_be_imported() {
         signature.digest().as_str()
     );
     ask(&source, &export).failed(2, &["another Roadstead cluster"]);
+}
+
+#[test]
+fn files_belong_to_the_owner_of_the_destination() {
+    let registry = Registry::start_unprivileged(Setup::default());
+    registry.repository("app").push_image("v1", 1);
+    let owner = registry.metadata().metadata().unwrap().uid();
+    let directory = registry.folder().join("export");
+    fs::create_dir(&directory).unwrap();
+    chown(&directory, Some(owner), None).unwrap();
+    // As root, the node runs from a copy that its user can execute.
+    let copy = Some(registry.folder().join("roadstead")).filter(|copy| copy.exists());
+    let mut command = std::process::Command::new(copy.unwrap_or_else(process::binary));
+    command
+        .args(["export", "--address", &registry.administration()])
+        .arg(&directory)
+        .env("LD_LIBRARY_PATH", registry.folder());
+    Asked::from(command.output().unwrap()).ended(0);
+    let files = folder::files(&directory);
+    let owners = files.iter().map(|file| file.metadata().unwrap().uid());
+    // Three data files and five links.
+    assert_eq!(Vec::from_iter(owners), [owner; 8]);
 }
 
 #[test]

@@ -68,6 +68,29 @@ fn files_are_freed_only_after_finalizing() {
 }
 
 #[test]
+fn garbage_collect_promises_no_space_before_finalizing() {
+    let (registry, tree) = start(Setup::default());
+    let image = tree.image("app", "v1", 1);
+    import(&registry, &[]);
+    let app = registry.repository("app");
+    app.delete_manifest(image.manifest.digest()).expect(202);
+    let check = |freed: &str, has_hint: bool| {
+        let mut command = process::command();
+        command
+            .args(["garbage-collect", "--dry-run"])
+            .arg(registry.config())
+            .env("REGISTRY_CLUSTER_ADMIN_ADDR", registry.administration());
+        let out = Asked::from(command.output().unwrap()).ended(0).out;
+        assert!(out.contains(&format!("freed    {freed} objects")), "{out}");
+        assert_eq!(out.contains("import finalize"), has_hint, "{out}");
+    };
+    check("0", true);
+    ask(&registry, &["import", "finalize"]).ended(0);
+    // The manifest's file and the two blobs.
+    check("3", false);
+}
+
+#[test]
 fn finalizing_refuses_to_lose_content() {
     let (registry, tree) = start(Setup::default());
     let refused = |reason: &str| {
