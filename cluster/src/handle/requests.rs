@@ -40,6 +40,25 @@ pub(super) struct Rounds {
     asked_at: Option<Instant>,
 }
 
+// A request takes at most `ASK_TIME`. Any time beyond that is a pause of this process, during which
+// the other nodes may have had a quorum.
+impl Rounds {
+    fn outage_start(&self, local_after: Duration) -> Option<Instant> {
+        // A leader that lost power does not refuse the request; it never responds.
+        let is_unanswered = |at: &Instant| (local_after..=ASK_TIME).contains(&at.elapsed());
+        self.outage_since.or(self.asked_at.filter(is_unanswered))
+    }
+
+    fn finish_request(&mut self, is_outage: bool) {
+        let waited = self
+            .asked_at
+            .take()
+            .map_or(Duration::ZERO, |at| at.elapsed());
+        let began = Instant::now() - waited.min(ASK_TIME);
+        self.outage_since = is_outage.then(|| self.outage_since.unwrap_or(began));
+    }
+}
+
 /// What was looked at, and where that was taken from.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Seen<T> {
@@ -175,10 +194,7 @@ impl Metadata {
         if let Err(fatal) = self.raft.metrics().borrow_watched().running_state.clone() {
             return Err(stopped(fatal));
         }
-        let rounds = self.rounds();
-        // A leader that lost power does not refuse the request; it never responds.
-        let unanswered = rounds.asked_at.filter(|at| at.elapsed() >= local_after);
-        let since = rounds.outage_since.or(unanswered);
+        let since = self.rounds().outage_start(local_after);
         Ok(since.map(|since| (since, since.elapsed() >= local_after)))
     }
 
@@ -417,8 +433,7 @@ impl Metadata {
                     _ => NoBarrier::Removed(self.shared.identity.node),
                 });
             }
-            let began = Instant::now();
-            self.rounds().asked_at = Some(began);
+            self.rounds().asked_at = Some(Instant::now());
             let attempt = match self.leader() {
                 Leader::Here => self.read_index_here().await,
                 Leader::There(leader) => {
@@ -432,16 +447,8 @@ impl Metadata {
                 }
                 Leader::Nobody => Err(nobody()),
             };
-            {
-                let mut rounds = self.rounds();
-                rounds.asked_at = None;
-                match &attempt {
-                    Err(error) if is_outage(error) => {
-                        rounds.outage_since.get_or_insert(began);
-                    }
-                    _ => rounds.outage_since = None,
-                }
-            }
+            self.rounds()
+                .finish_request(attempt.as_ref().is_err_and(is_outage));
             match attempt {
                 Ok((index, now_ms)) => {
                     return match timeout_at(deadline, self.applied(index)).await {
@@ -598,5 +605,30 @@ fn needs_origin(action: &Action) -> bool {
         | Action::DeleteCursor(_)
         | Action::RecordAdminCall(_)
         | Action::SetTag(_) => true,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::time::advance;
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_pause_of_this_process_is_not_an_outage() {
+        let (short, default) = (Duration::from_millis(50), Duration::from_secs(5));
+        let mut rounds = Rounds {
+            asked_at: Some(Instant::now()),
+            ..Rounds::default()
+        };
+        advance(short).await;
+        assert_eq!(rounds.outage_start(short), rounds.asked_at);
+
+        advance(Duration::from_secs(60)).await;
+        assert_eq!(rounds.outage_start(default), None);
+        rounds.finish_request(true);
+        assert_eq!(rounds.outage_start(default).unwrap().elapsed(), ASK_TIME);
+        rounds.finish_request(false);
+        assert_eq!(rounds.outage_start(short), None);
     }
 }

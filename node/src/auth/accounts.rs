@@ -19,6 +19,7 @@ use sha2::{Digest, Sha256};
 
 use super::User;
 use super::limits::TOKEN_DESCRIPTION_CHARS_MAX;
+use super::replicated::{self, Intent};
 use super::secret::random;
 use super::users::Users;
 use crate::error::{RegistryError, outcome};
@@ -131,37 +132,47 @@ impl Accounts {
         &self,
         kind: Kind,
         secret: &[u8],
+        intent: Intent,
     ) -> Result<Option<Holder>, RegistryError> {
         let Some(name) = kind.owner(secret) else {
             return Ok(None);
         };
         let hash = Sha256::digest(secret);
-        self.find(kind, &name, |it| has_hash(it, &hash)).await
+        self.find(kind, &name, intent, |it| has_hash(it, &hash))
+            .await
     }
 
     pub(super) async fn by_token_id(
         &self,
         name: &str,
         id: &str,
+        intent: Intent,
     ) -> Result<Option<Holder>, RegistryError> {
-        self.find(Kind::PersonalToken, name, |it| it.id == id).await
+        self.find(Kind::PersonalToken, name, intent, |it| it.id == id)
+            .await
     }
 
     async fn find(
         &self,
         kind: Kind,
         name: &str,
+        intent: Intent,
         matches: impl Fn(&Credential) -> bool,
     ) -> Result<Option<Holder>, RegistryError> {
-        let account = self.account(name).await?;
-        let credentials = match kind {
-            Kind::Session => &account.sessions,
-            Kind::PersonalToken => &account.tokens,
-        };
-        let Some(credential) = credentials.iter().find(|it| matches(it) && !is_expired(it)) else {
+        let found = replicated::find(&self.metadata, self.local_after, intent, |view| {
+            let account = accounts::get(view, name)?.unwrap_or_default();
+            let credentials = match kind {
+                Kind::Session => &account.sessions,
+                Kind::PersonalToken => &account.tokens,
+            };
+            let credential = credentials.iter().find(|it| matches(it) && !is_expired(it));
+            let id = credential.map(|it| it.id.clone());
+            Ok(id.map(|id| (id, account)))
+        });
+        let found = Box::pin(found).await.map_err(RegistryError::metadata)?;
+        let Some((credential_id, account)) = found else {
             return Ok(None);
         };
-        let credential_id = credential.id.clone();
         let user = self.users.by_account(name, account).await?;
         Ok(user.map(|user| Holder {
             user,
@@ -169,13 +180,10 @@ impl Accounts {
         }))
     }
 
-    /// Linearizable while there is a quorum, so a revocation applies to the next request.
     async fn account(&self, name: &str) -> Result<Account, RegistryError> {
-        let seen = self
-            .metadata
-            .read_settled(self.local_after, |view| accounts::get(view, name));
-        let seen = Box::pin(seen).await.map_err(RegistryError::metadata)?;
-        Ok(seen.found.unwrap_or_default())
+        let account = self.metadata.read(|view| accounts::get(view, name));
+        let account = Box::pin(account).await.map_err(RegistryError::metadata)?;
+        Ok(account.unwrap_or_default())
     }
 
     /// Starts a session and returns its secret. `subject` is empty except for OpenID Connect.

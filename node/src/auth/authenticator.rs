@@ -11,7 +11,7 @@ use super::issuer::Issuer;
 use super::principal::Identity;
 use super::robots::Robots;
 use super::token::{Claims, UNTRUSTED};
-use super::{AuthError, Backend, ClientAddress, Credentials, Principal, User};
+use super::{AuthError, Backend, ClientAddress, Credentials, Intent, Principal, User};
 use crate::config::sign_in::Namespace;
 use crate::config::{Access, ROBOT_PREFIX};
 use crate::net::tls::PeerIdentity;
@@ -43,7 +43,7 @@ pub(crate) struct Authenticator {
 }
 
 impl Authenticator {
-    /// After `local_after` without a quorum, credentials are checked against local state.
+    /// After `local_after` without a quorum, reads are authenticated against local state.
     pub(crate) async fn start(
         backend: Backend,
         access: Option<&Access>,
@@ -116,6 +116,7 @@ impl Authenticator {
         credentials: &Credentials<'_>,
         certificate: Option<&PeerIdentity>,
         client: ClientAddress,
+        intent: Intent,
     ) -> Result<Principal, AuthError> {
         let (identity, token) = match (&self.backend, credentials) {
             (Backend::Rules { .. }, Credentials::None) => (self.by_certificate(certificate), None),
@@ -124,10 +125,13 @@ impl Authenticator {
             (
                 Backend::Basic { .. } | Backend::Rules { .. },
                 Credentials::Basic { user, password },
-            ) => return self.by_password(user, password, client).await,
+            ) => return self.by_password(user, password, client, intent).await,
             (Backend::Rules { .. }, Credentials::Bearer(token)) => {
                 let claims = self.issuer().ok_or(UNTRUSTED)?.verify(token).await?;
-                (self.by_token(&claims, certificate).await?, Some(claims))
+                (
+                    self.by_token(&claims, certificate, intent).await?,
+                    Some(claims),
+                )
             }
             (Backend::External(server), Credentials::Bearer(token)) => {
                 let claims = server.verify(token)?;
@@ -174,14 +178,15 @@ impl Authenticator {
         name: &str,
         password: &[u8],
         client: ClientAddress,
+        intent: Intent,
     ) -> Result<Principal, AuthError> {
         if let Some(name) = name.strip_prefix(ROBOT_PREFIX) {
-            let robot = self.robots.by_secret(name, password).await?;
+            let robot = self.robots.by_secret(name, password, intent).await?;
             return Ok(self.principal(Identity::Robot(robot)));
         }
         let accounts = self.accounts().ok_or(AuthError::InvalidCredentials)?;
         if Kind::PersonalToken.owner(password).is_some() {
-            let holder = Box::pin(accounts.by_secret(Kind::PersonalToken, password))
+            let holder = Box::pin(accounts.by_secret(Kind::PersonalToken, password, intent))
                 .await?
                 .ok_or(REVOKED)?;
             return Ok(Principal {
@@ -201,6 +206,7 @@ impl Authenticator {
         &self,
         claims: &Claims,
         certificate: Option<&PeerIdentity>,
+        intent: Intent,
     ) -> Result<Identity, AuthError> {
         if claims.sub.is_empty() {
             return Ok(self.by_certificate(certificate));
@@ -208,13 +214,13 @@ impl Authenticator {
         if let Some(name) = claims.sub.strip_prefix(ROBOT_PREFIX) {
             return self
                 .robots
-                .by_token(name, claims.credential.as_deref())
+                .by_token(name, claims.credential.as_deref(), intent)
                 .await
                 .map(Identity::Robot);
         }
         let accounts = self.accounts().ok_or(UNTRUSTED)?;
         let user = if let Some(id) = &claims.credential {
-            let holder = Box::pin(accounts.by_token_id(&claims.sub, id)).await?;
+            let holder = Box::pin(accounts.by_token_id(&claims.sub, id, intent)).await?;
             holder.ok_or(REVOKED)?.user
         } else if accounts.users.workloads.includes(&claims.sub) {
             Arc::new(User {

@@ -16,6 +16,7 @@ use roadstead_proto::rpc::metadata::command::Action;
 use serde_json::json;
 
 use super::principal::Identity;
+use super::replicated::{self, Intent};
 use super::token::{Claims, UNTRUSTED, Verifier};
 use super::{AuthError, Principal, Scope};
 use crate::config::sign_in::Namespace;
@@ -157,10 +158,10 @@ impl Issuer {
             return Ok(key.public_key);
         }
         // This node may not have applied the key of a new member yet.
-        let seen = self
-            .metadata
-            .read_settled(self.local_after, |view| read::signing_key(view, id));
-        Ok(Box::pin(seen).await?.found.ok_or(UNTRUSTED)?.public_key)
+        let key = replicated::find(&self.metadata, self.local_after, Intent::Read, |view| {
+            read::signing_key(view, id)
+        });
+        Ok(Box::pin(key).await?.ok_or(UNTRUSTED)?.public_key)
     }
 }
 

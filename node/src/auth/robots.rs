@@ -13,6 +13,7 @@ use uuid::Uuid;
 
 use super::AuthError;
 use super::cache::Cache;
+use super::replicated::{self, Intent};
 use super::secret::random;
 use crate::config::{Grant, ROBOT_PREFIX};
 use crate::error::RegistryError;
@@ -87,13 +88,11 @@ impl Robots {
         &self,
         name: &str,
         secret: &[u8],
+        intent: Intent,
     ) -> Result<Arc<Robot>, AuthError> {
         let hash = Sha256::digest(secret);
-        let row = self
-            .row(name)
-            .await?
-            .filter(|row| verify_slices_are_equal(&row.secret_hash, &hash).is_ok());
-        match row {
+        let matches = |row: &state::Robot| verify_slices_are_equal(&row.secret_hash, &hash).is_ok();
+        match self.row(name, intent, matches).await? {
             Some(row) if is_expired(&row) => Err(AuthError::RobotExpired),
             Some(row) => Ok(self.compile(name, row)),
             None => Err(AuthError::InvalidCredentials),
@@ -104,11 +103,11 @@ impl Robots {
         &self,
         name: &str,
         credential_id: Option<&str>,
+        intent: Intent,
     ) -> Result<Arc<Robot>, AuthError> {
-        match self.row(name).await? {
-            Some(row) if credential_id == Some(&row.credential_id) && !is_expired(&row) => {
-                Ok(self.compile(name, row))
-            }
+        let matches = |row: &state::Robot| credential_id == Some(&row.credential_id);
+        match self.row(name, intent, matches).await? {
+            Some(row) if !is_expired(&row) => Ok(self.compile(name, row)),
             _ => Err(AuthError::InvalidToken(
                 "the robot account was revoked or rotated, or has expired",
             )),
@@ -122,12 +121,16 @@ impl Robots {
             .is_ok_and(|row| row.is_some())
     }
 
-    /// Linearizable while there is a quorum, so a revocation applies to the next request.
-    async fn row(&self, name: &str) -> Result<Option<state::Robot>, AuthError> {
-        let seen = self
-            .metadata
-            .read_settled(self.local_after, |view| read::robot(view, name));
-        Ok(Box::pin(seen).await?.found)
+    async fn row(
+        &self,
+        name: &str,
+        intent: Intent,
+        matches: impl Fn(&state::Robot) -> bool,
+    ) -> Result<Option<state::Robot>, AuthError> {
+        let row = replicated::find(&self.metadata, self.local_after, intent, |view| {
+            Ok(read::robot(view, name)?.filter(&matches))
+        });
+        Ok(Box::pin(row).await?)
     }
 
     fn compile(&self, name: &str, row: state::Robot) -> Arc<Robot> {

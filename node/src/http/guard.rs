@@ -15,7 +15,7 @@ use super::request::Query;
 use super::routes::Endpoint;
 use crate::auth::metrics::Refusals;
 use crate::auth::{
-    AuthError, Authenticator, ClientAddress, Clients, Credentials, Principal, Requirement,
+    AuthError, Authenticator, ClientAddress, Clients, Credentials, Intent, Principal, Requirement,
 };
 use crate::config::{Action, Http};
 use crate::error::RegistryError;
@@ -73,12 +73,13 @@ impl Guard {
         request: &HttpRequest,
         credentials: &Credentials<'_>,
         certificate: Option<&PeerIdentity>,
+        intent: Intent,
     ) -> Result<Principal, AuthError> {
         let client = self.client(request);
         let principal = match &self.authenticator {
             Some(authenticator) => {
                 authenticator
-                    .authenticate(credentials, certificate, client)
+                    .authenticate(credentials, certificate, client, intent)
                     .await
             }
             None => Ok(Principal::UNRESTRICTED),
@@ -154,7 +155,7 @@ pub(super) async fn check(
     let credentials = credentials(request);
     let principal = shared
         .guard
-        .identify(request, &credentials, request.conn_data())
+        .identify(request, &credentials, request.conn_data(), intent(request))
         .await;
     match principal.and_then(|principal| principal.check(&requirement)) {
         Ok(()) => Ok(None),
@@ -182,6 +183,14 @@ pub(super) fn challenge_or_deny(
 pub(super) fn principal(request: &HttpRequest) -> Result<Principal, RegistryError> {
     let principal = request.extensions().get::<Principal>().cloned();
     principal.ok_or_else(|| RegistryError::Internal("the request was not authenticated".into()))
+}
+
+pub(super) fn intent(request: &HttpRequest) -> Intent {
+    if request.method().is_safe() {
+        Intent::Read
+    } else {
+        Intent::Write
+    }
 }
 
 pub(super) fn credentials(request: &HttpRequest) -> Credentials<'_> {

@@ -35,12 +35,14 @@ pub(super) async fn identify(
     shared: &Shared,
     request: &HttpRequest,
 ) -> Result<Principal, AuthError> {
-    let credentials = guard::credentials(request);
+    let (credentials, intent) = (guard::credentials(request), guard::intent(request));
     let principal = if credentials == Credentials::None
         && let Some(authenticator) = &shared.guard.authenticator
         && let Some(accounts) = authenticator.accounts()
         && let Some(secret) = cookie(shared, request, SESSION_COOKIE)
-        && let Some(session) = accounts.by_secret(Kind::Session, secret.as_bytes()).await?
+        && let Some(session) = accounts
+            .by_secret(Kind::Session, secret.as_bytes(), intent)
+            .await?
     {
         let principal = authenticator.by_session(&session);
         request.extensions_mut().insert(session);
@@ -50,7 +52,7 @@ pub(super) async fn identify(
     } else {
         shared
             .guard
-            .identify(request, &credentials, request.conn_data())
+            .identify(request, &credentials, request.conn_data(), intent)
             .await
     };
     principal.inspect_err(|error| {

@@ -12,7 +12,7 @@ use tokio::time::timeout;
 use super::request::Query;
 use super::{Shared, guard};
 use crate::auth::limits::{CREDENTIAL_BYTES_MAX, SCOPES_MAX, TOKEN_REQUEST_TIMEOUT};
-use crate::auth::{AuthError, Authenticator, Credentials, Requirement, Scope};
+use crate::auth::{AuthError, Authenticator, Credentials, Intent, Requirement, Scope};
 use crate::error::RegistryError;
 
 pub(super) async fn issue(
@@ -34,7 +34,11 @@ pub(super) async fn issue(
         Err(error) => return refuse(&Credentials::None, error),
     };
     // A client certificate stays bound to its connection and is never exchanged for a token.
-    let principal = match shared.guard.identify(request, &credentials, None).await {
+    // The credential is checked again whenever the token is used.
+    let identified = shared
+        .guard
+        .identify(request, &credentials, None, Intent::Read);
+    let principal = match identified.await {
         Ok(principal) => principal,
         Err(error) => return refuse(&credentials, error),
     };

@@ -126,15 +126,18 @@ fn credentials_and_revocations_apply_on_every_node() {
         .digest();
     everywhere(&third, 200);
     group.nodes[1..].iter_mut().for_each(|node| node.kill());
-    for (credentials, status) in [(third, 200), (second, 401)] {
+    for (credentials, status) in [(&third, 200), (&second, 401)] {
         for header in credentials {
-            let repository = client(&group.nodes[0], &header).repository("a");
+            let repository = client(&group.nodes[0], header).repository("a");
             until("a local read", LONG, || {
                 Some(repository.get_manifest(&digest)).filter(|response| response.status != 503)
             })
             .expect(status);
         }
     }
+    // Local state never decides whether a write is allowed.
+    let repository = client(&group.nodes[0], &second[1]).repository("a");
+    repository.delete_manifest(&digest).expect(503);
 }
 
 #[test]
