@@ -27,6 +27,10 @@ pub const UPLOAD_MAILBOX: usize = 8;
 /// Manifest writes of one repository that may wait; each takes one write of the log.
 pub const REPOSITORY_MAILBOX: usize = 256;
 
+/// Larger manifests are written one at a time per repository. Concurrent ones would wait for each
+/// other in the Raft log and time out together.
+pub(crate) const PIPELINED_MANIFEST_BYTES_MAX: usize = 64 << 10;
+
 /// Times that a repository's actor which ends while it is asked is started anew: once is an
 /// accident, and nobody waits for ever. No test reaches it: an actor would have to end again and
 /// again while it is asked.

@@ -73,10 +73,10 @@ impl RepositoryActor {
         })
     }
 
-    fn write(&mut self, tags: Vec<String>, action: Action, request: RequestContext) -> Answer {
+    fn write(&mut self, scope: Scope, action: Action, request: RequestContext) -> Answer {
         let metadata = self.metadata.clone();
         let proposed = request.scope(async move { propose(&metadata, action).await });
-        self.in_order(Scope::Tags(tags), proposed)
+        self.in_order(scope, proposed)
     }
 }
 
@@ -125,7 +125,7 @@ impl Handler<PutManifest> for RepositoryActor {
         PutManifest(put, request): PutManifest,
         _context: &mut Context<Self>,
     ) -> Answer {
-        self.write(put.tags.clone(), Action::PutManifest(put), request)
+        self.write(Scope::of_put(&put), Action::PutManifest(put), request)
     }
 }
 
@@ -137,7 +137,8 @@ impl Handler<DeleteTag> for RepositoryActor {
         DeleteTag(delete, request): DeleteTag,
         _context: &mut Context<Self>,
     ) -> Answer {
-        self.write(vec![delete.tag.clone()], Action::DeleteTag(delete), request)
+        let scope = Scope::Tags(vec![delete.tag.clone()]);
+        self.write(scope, Action::DeleteTag(delete), request)
     }
 }
 

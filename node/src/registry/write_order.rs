@@ -3,7 +3,10 @@
 //! Writes to different tags run concurrently and share a log fsync. Writes to the same tag keep
 //! their arrival order even if the first is retried after a leader change.
 
+use roadstead_proto::rpc::metadata::PutManifest;
 use tokio_util::sync::{CancellationToken, DropGuard};
+
+use super::limits::PIPELINED_MANIFEST_BYTES_MAX;
 
 /// What a write may change.
 #[derive(Debug)]
@@ -13,6 +16,13 @@ pub(super) enum Scope {
 }
 
 impl Scope {
+    pub(super) fn of_put(put: &PutManifest) -> Self {
+        if put.body.len() > PIPELINED_MANIFEST_BYTES_MAX {
+            return Self::Repository;
+        }
+        Self::Tags(put.tags.clone())
+    }
+
     fn overlaps(&self, other: &Self) -> bool {
         match (self, other) {
             (Self::Tags(own), Self::Tags(other)) => own.iter().any(|tag| other.contains(tag)),
@@ -54,6 +64,20 @@ mod tests {
     use futures::FutureExt;
 
     use super::*;
+
+    #[test]
+    fn only_large_manifests_wait_for_other_tags() {
+        let waits = |bytes| {
+            let put = PutManifest {
+                body: vec![0; bytes].into(),
+                tags: vec!["a".to_owned()],
+                ..PutManifest::default()
+            };
+            Scope::of_put(&put).overlaps(&tags(&["b"]))
+        };
+        assert!(!waits(PIPELINED_MANIFEST_BYTES_MAX));
+        assert!(waits(PIPELINED_MANIFEST_BYTES_MAX + 1));
+    }
 
     fn tags(names: &[&str]) -> Scope {
         Scope::Tags(names.iter().map(ToString::to_string).collect())
