@@ -208,7 +208,7 @@ PARTS = {"reads": reads, "puts": puts, "failover": failover, "idle": idle}
 SECTION = (
     NODES
     + """
-Measured by `{command}` at commit {commit} (`make bench-cluster`). `--write FILE` updates this section.
+Measured by `{command}` at commit {commit} (`make bench-cluster`).
 Machine: {machine}.
 Versions: {versions}.
 
@@ -228,7 +228,7 @@ Versions: {versions}.
 - **Puts**: {WRITERS} connections with one request in flight each. Roadstead adds new tags to an existing manifest across {REPOSITORIES} repositories (`wrk`). etcd writes {ROW}-byte values, the size of a tag row, to one key per node (`h2load`). Both fsync on a quorum. Server CPU time is the sum of all three nodes.
 - **One connection to each**: the same concurrency multiplexed over three gRPC connections, which independent registry clients cannot do.
 - **One repository**: all connections write to the same repository.
-- **Failover**: the leader gets SIGKILL {KILLS} times. The time ends when a retrying client has written through each survivor. Meanwhile, clients pull by digest every 20 ms, with `cluster.reads.local_after: 50ms`; anything but the correct content within 30 s is a failure.
+- **Failover**: the leader gets SIGKILL {KILLS} times. The time ends when a retrying client has written through each survivor. Meanwhile, clients pull by digest every 20 ms, with `cluster.reads.local_after: 50ms`; anything but the correct content within 30 s is a failure. With the default setting, those pulls wait as long as the writes.
 - **Idle**: one image, measured after {SETTLED_AFTER:.0f} s.
 
 ### Caveats

@@ -30,6 +30,7 @@ PULLED = 4
 REPOSITORIES = max(int(100 * SCALE), PULLED + PUSHERS + 1)
 # credentials.PASSWORD at cost 5, the default of `htpasswd -B`. Distribution checks it on every request.
 HASH = "$2b$05$XZ.mJE9DfTfm43guYZxLn.tj/LRIz.RbYar6WFD0sepjSRveQBULu"
+FAILURES = ("failed pulls and pushes", "{}")
 HAPROXY = Path(__file__).resolve().parents[2] / "deploy/compose/haproxy.cfg"
 
 
@@ -197,10 +198,12 @@ def measure(nodes, proxy, crane):
     return {
         ("image pulls per second", "{:.1f}"): len(pulls) / elapsed,
         ("image pushes per second", "{:.2f}"): len(pushes) / elapsed,
+        ("median image pull, seconds", "{:.2f}"): statistics.median(pulls),
+        ("median image push, seconds", "{:.2f}"): statistics.median(pushes),
         ("p50 of all requests, milliseconds", "{:,.0f}"): percentiles[49],
         ("p99 of all requests, milliseconds", "{:,.0f}"): percentiles[98],
-        ("5xx responses", "{}"): sum(status >= 500 for status, _ in requests),
-        ("failed pulls and pushes", "{}"): len(failures),
+        ("5xx responses after HAProxy's retries", "{}"): sum(status >= 500 for status, _ in requests),
+        FAILURES: len(failures),
         ("CPU milliseconds per request, all nodes", "{:.2f}"): cpu * 1e3 / len(requests),
         ("peak memory, all nodes, MB", "{:.0f}"): sum(node.memory("VmHWM") for node in nodes.nodes.values()),
     }
@@ -224,7 +227,10 @@ def deployed(report, directory):
             for total in (REPOSITORIES, 10 * REPOSITORIES):
                 add_repositories(nodes.clients_at()[0], range(existing, total))
                 existing = total
-                for (what, form), value in measure(nodes, proxy, crane).items():
+                results = measure(nodes, proxy, crane)
+                if name == "roadstead":
+                    report.at_most(f"failed pulls and pushes with {total:,} repositories", results[FAILURES], 0)
+                for (what, form), value in results.items():
                     rows.setdefault((f"deployment, {total:,} repositories: {what}", form), {})[name] = value
     for (what, form), values in rows.items():
         report.row(what, values, form)

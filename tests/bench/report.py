@@ -1,7 +1,7 @@
 """What was measured as tables: for the terminal and for docs/benchmarks.md.
 
-The page has four writers: `run` writes its beginning, and `run-gc`, `run-store` and `run-cluster` each a
-section behind that. Each leaves what the others wrote.
+Each runner replaces its own section of the page and redraws the chart. The summary above the sections is
+edited directly.
 """
 
 import os
@@ -11,58 +11,61 @@ import subprocess
 from dataclasses import dataclass
 from pathlib import Path
 
+from chart import chart
 from servers import OLAREG, program, roadstead
 
 SERVERS = ("roadstead", "distribution", "olareg", "nginx", "etcd")
 
-# Begin what `run-gc`, `run-store` and `run-cluster` write, in this order.
+# The headings of the generated sections, in page order.
+REGISTRY = "## One node and a full deployment\n"
 GARBAGE = "## Garbage collection\n"
 STORES = "## Object stores\n"
 NODES = "## Cluster\n"
 WEBHOOKS = "## Webhooks\n"
 FEATURES = "## Recovery, import, cache, policies and UI\n"
-SECTIONS = (GARBAGE, STORES, NODES, WEBHOOKS, FEATURES)
+SECTIONS = (REGISTRY, NODES, FEATURES, GARBAGE, STORES, WEBHOOKS)
 
-PAGE = """# Benchmarks
-
-Measured by `{command}` at commit {commit} (`make bench`). `--write FILE` updates this section.
+PAGE = REGISTRY + """
+Measured by `{command}` at commit {commit} (`make bench`).
 Machine: {machine}.
 Versions: {versions}.
 
-Compare ratios, not absolute numbers. The servers run on one machine and are measured in alternating rounds; the tables show medians.
-On loopback the client limits throughput, so transfers are compared by the server's CPU time (user and system).
-
-## Targets
+### Targets
 
 {judged}
 
-## Measured
+### Measured
 
 {measured}
 
-## Method
+### Method
 
+- **Deployment**: three nodes of each registry behind HAProxy, on MinIO without redirects, with TLS at the proxy and htpasswd (bcrypt cost 5). For 20 s, 100 `crane` processes pull four images and four processes push new ones, each of ten 256 KiB layers. The other repositories are idle. Percentiles cover every request in HAProxy's log. The clients, proxy and store share the machine and use most of its CPU time.
 - **Manifest GET**: `wrk` with one thread and 16 connections, for one tag.
+- **TLS blob GET**: 100 MiB, with the same cipher suite on both servers.
 - **Blob GET**: 100 MiB from the page cache over one connection. The client discards the data in the kernel.
 - **Blob push**: unique 64 MiB blobs by POST, PATCH and PUT over one connection. Before each round, earlier files are evicted from the page cache and 1 GB of memory is touched, so no server pays for the VM's first page faults.
-- **Small images**: a unique config, 1 KiB layer and tagged manifest, over eight connections to separate repositories. `strace` counts fsyncs in a separate run.
+- **Small images**: a unique config, 1 KiB layer and tagged manifest, over eight connections to separate repositories. `strace` counts fsyncs in a separate run, and adds the 5 ms in another.
 - **Idle**: empty data directories.
 - **Growth**: 100,000 repositories plus one with 100,000 tags, compared with 101 of each. Both registries restart after seeding, and requests pick random targets. 10,000 tags are pushed before each timed start so that there is a log to replay.
 - **Uploads**: 64 concurrent 100 MB uploads to a new server.
+- **Metadata size**: a backup of 5,000 images in 50 repositories. Each has a tag, a config, three new layers and seven shared ones.
 
-Clients and servers share cores, except in blob GET and growth, where they are pinned to one each.
+The tables show medians of alternating rounds; the deployment, uploads and metadata size run once. Clients and servers share cores, except in blob GET and growth, where they are pinned to one each.
 
-## Where the time goes
+### Where the time goes
 
 - **Blob GET**: `sendfile` and loopback TCP in the kernel, as for nginx (`perf record -g`).
-- **Blob push**: SHA-256 takes a third of the CPU time with `sha_ni`, and most of it without. On a Xeon without it, Roadstead reached 0.95 times Distribution's GiB per CPU second and 0.90 times its time per blob.
+- **Blob push**: SHA-256 takes a third of the CPU time with `sha_ni`, and most of it without. Without SHA instructions, expect about the same CPU time as Distribution.
 - **Large registries**: a first GET reads and decompresses [one block](decisions/0013-manifests-next-to-tags.md), and a tag page two or three.
 - **Idle memory**: four fifths is the mapped executable (`RssFile`), which the kernel can evict.
 - **Small images**: fsyncs and thread wake-ups. Each request waits for its log entry.
 
-## Caveats
+### Caveats
 
 - Roadstead fsyncs the blob, its directory and the log. Distribution fsyncs files but not directories. olareg does not fsync.
+- In the deployment, Distribution runs bcrypt on every request, while Roadstead caches verified passwords.
+- The small-image clients are Python processes on the same cores, which narrows the gaps between servers. Tracing slows a server, so more writes share an fsync than otherwise.
 - Only Roadstead runs a Raft log and a database, which add startup time and idle memory.
 - Distribution uses Debian's configuration, with the in-memory descriptor cache and without authentication. All servers log to a file; olareg has no access log.
 - nginx serves a static file of the same size with `sendfile`.
@@ -150,14 +153,15 @@ def divided(path):
 
 def put_together(path, page, sections):
     pieces = [page, *(sections[heading] for heading in SECTIONS)]
-    path.write_text("\n\n".join(piece.strip("\n") for piece in pieces if piece) + "\n")
+    text = "\n\n".join(piece.strip("\n") for piece in pieces if piece) + "\n"
+    path.write_text(text)
+    path.with_suffix(".svg").write_text(chart(text))
 
 
 def write_page(path, report, parts):
-    _, sections = divided(path)
     found = versions(("roadstead", "docker-registry", "nginx"))
     page = report.page(PAGE, "run", parts, f"{found}, olareg {OLAREG.version}")
-    put_together(path, page, sections)
+    replace_section(path, REGISTRY, page)
 
 
 def replace_section(path, heading, section):
@@ -208,7 +212,9 @@ def versions(names):
 def machine(folder):
     """What a reader has to know of the machine, without its name."""
     model = "unknown processor"
-    for line in Path("/proc/cpuinfo").read_text().splitlines():
+    cpuinfo = Path("/proc/cpuinfo").read_text()
+    sha = "with" if {"sha_ni", "sha2"} & set(cpuinfo.split()) else "without"
+    for line in cpuinfo.splitlines():
         if line.startswith("model name"):
             model = line.partition(":")[2].strip()
             break
@@ -217,6 +223,6 @@ def machine(folder):
     kind = subprocess.run(command, capture_output=True, text=True, check=False).stdout.split()[-1]
     load = os.getloadavg()[0]
     return (
-        f"{os.cpu_count()} cores ({model}), {memory:.0f} GB of memory, Linux {platform.release()}, "
+        f"{os.cpu_count()} cores ({model}, {sha} SHA instructions), {memory:.0f} GB of memory, Linux {platform.release()}, "
         f"data on {kind}, load {load:.1f} before the run"
     )

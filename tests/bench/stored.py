@@ -204,7 +204,7 @@ PARTS = {"layer": layer, "commit": commit, "images": images, "requests": request
 SECTION = (
     STORES
     + """
-Measured by `{command}` at commit {commit} (`make bench-store`). `--write FILE` updates this section.
+Measured by `{command}` at commit {commit} (`make bench-store`).
 Machine: {machine}.
 Versions: {versions}.
 
