@@ -176,6 +176,9 @@ impl RegistryError {
         match error {
             roadstead_cluster::Error::TooLarge { .. } => Self::ManifestTooComplex,
             roadstead_cluster::Error::Fault(_) => Self::Internal(error.into()),
+            roadstead_cluster::Error::Unarchived { is_full: true, .. } => {
+                Self::NoSpace(error.into())
+            }
             error => Self::Unavailable {
                 what: "the metadata",
                 source: error.into(),

@@ -12,14 +12,36 @@ use super::{presigner, quirks};
 use crate::error::{Error, Result};
 use crate::limits::STORE_READ_TIME;
 use crate::parts::PartStore;
-use crate::path::{ObjectKey, PROBE_PREFIX};
+use crate::path::{MARKER_KEY, ObjectKey, PROBE_PREFIX};
 use crate::remote::http_range;
 
 const CONTENT: &[u8] = b"roadstead storage probe";
 
-/// Writes, looks at, reads, lists and deletes an object, and begins and ends an upload in parts.
 pub(super) async fn run(bucket: &mut Bucket) -> Result<()> {
     quirks::detect_path_style(bucket).await;
+    let error = match exercise(bucket).await {
+        Err(error @ Error::NoSpace { .. }) => error,
+        tested => return tested,
+    };
+    // An existing registry must run to serve pulls and to free space.
+    let marker = async {
+        let size = bucket.size_of(MARKER_KEY).await?;
+        bucket.get(MARKER_KEY, 0..size).await
+    };
+    let Ok(marker) = marker.await else {
+        return Err(error);
+    };
+    tracing::warn!(
+        %error,
+        "storage is full; pushes will fail. Once there is space, restart the node to complete \
+         the startup check"
+    );
+    presigner::detect_host_style(bucket, MARKER_KEY, &marker).await;
+    Ok(())
+}
+
+/// Writes, looks at, reads, lists and deletes an object, and begins and ends an upload in parts.
+async fn exercise(bucket: &mut Bucket) -> Result<()> {
     let name = format!("{PROBE_PREFIX}{}", Uuid::new_v4());
     let (client, key) = (bucket.client.clone(), bucket.key(&name));
     bucket

@@ -80,6 +80,7 @@ impl Client {
             }
             Some(Fault::InvalidPart) => return self.refuse(head, INVALID_PART).await,
             Some(Fault::NotFound) => return self.refuse(head, NOT_FOUND).await,
+            Some(Fault::Full) => return self.refuse(head, FULL).await,
             Some(Fault::Reset) => return Ok(Next::Reset),
             Some(Fault::Hang) => return self.hang().await,
             Some(Fault::Stall(limit)) => pause(limit).await,
@@ -275,6 +276,10 @@ const INTERNAL: Refusal = Refusal {
 const SLOW_DOWN: Refusal = Refusal {
     status: "503 Service Unavailable",
     code: "SlowDown",
+};
+const FULL: Refusal = Refusal {
+    status: "507 Insufficient Storage",
+    code: "XMinioStorageFull",
 };
 const CONFLICT: Refusal = Refusal {
     status: "409 Conflict",

@@ -45,6 +45,8 @@ pub enum Fault {
     NotFound,
     /// 200 from the proxy, like a gateway that serves a maintenance page.
     MaintenancePage,
+    /// 507 from the proxy for requests that store data, as from a full MinIO.
+    Full,
 }
 
 impl Fault {
@@ -58,6 +60,7 @@ impl Fault {
             }
             Self::DoneIn200 | Self::InvalidPart => seen.kind == Kind::Complete,
             Self::ErrorIn200 => matches!(seen.kind, Kind::Complete | Kind::Copy | Kind::CopyPart),
+            Self::Full => matches!(seen.kind, Kind::Put | Kind::Create | Kind::UploadPart),
             Self::Error
             | Self::SlowDown
             | Self::Conflict

@@ -4,6 +4,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
+use roadstead_tests::archive::assert_pulls;
+use roadstead_tests::asked::ask;
 use roadstead_tests::fixture::{digest, random};
 use roadstead_tests::process::free_port;
 use roadstead_tests::proxy::{Fault, Kind, Seen};
@@ -120,6 +122,38 @@ fn members_restarted_during_an_outage_rejoin() {
         );
         node.serves();
     }
+}
+
+#[test]
+fn node_restarted_on_a_full_store_serves_pulls_and_frees_space() {
+    let (proxy, mut registry) = behind_a_proxy();
+    let app = registry.repository("app");
+    let (kept, unused) = (app.push_image("v1", 1), app.push_image("v2", 2));
+    proxy.spoil(|_| Some(Fault::Full));
+    registry.restart();
+    registry.says(&["storage is full; pushes will fail"]);
+    assert_pulls(&app, "v1", &kept);
+    app.delete_manifest(unused.manifest.digest()).expect(202);
+    let run = ask(&registry, &["gc", "run", "--older-than", "0s", "--yes"]).ended(0);
+    assert!(run.out.contains("freed    2 objects"), "{run:?}");
+    proxy.heal();
+    assert_pulls(&app, "v3", &app.push_image("v3", 3));
+}
+
+#[test]
+fn synchronous_node_on_a_full_store_says_how_to_free_space() {
+    let place = Place::fresh();
+    let proxy = Proxy::before(place.bucket.address());
+    let setup = place.setup_behind(&proxy);
+    let registry = Registry::start(setup.with("archive", "synchronous: true"));
+    let app = registry.repository("app");
+    let image = app.push_image("v1", 1);
+    proxy.spoil(|_| Some(Fault::Full));
+    let deleted = app.delete_manifest(image.manifest.digest());
+    let refusal = deleted.refused(503, "UNAVAILABLE");
+    assert!(refusal.message.contains("gc run --older-than"), "{refusal}");
+    let run = ask(&registry, &["gc", "run", "--older-than", "0s", "--yes"]).ended(0);
+    assert!(run.out.contains("freed    2 objects"), "{run:?}");
 }
 
 #[test]
