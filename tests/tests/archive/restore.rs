@@ -4,9 +4,9 @@ use std::fs;
 use std::time::SystemTime;
 
 use roadstead_tests::archive::{assert_pulls, restore, wait_until_archived};
-use roadstead_tests::asked::ask;
+use roadstead_tests::asked::{Asked, ask};
 use roadstead_tests::wait::{LONG, until};
-use roadstead_tests::{Group, Registry, Setup, folder, release};
+use roadstead_tests::{Group, Registry, Setup, folder, process, release};
 
 use super::fixture::{bases, synchronous, wipe};
 
@@ -104,6 +104,10 @@ fn point_whose_blobs_are_gone_needs_consent() {
     ] {
         restore(&registry, &arguments).failed(code, &[message]);
     }
+    let mut command = process::command();
+    command.args(["cluster", "restore", "--at", &before, "--config"]);
+    let output = command.arg(registry.config()).output().unwrap();
+    Asked::from(output).failed(2, &["not provided", "--from-store"]);
     assert_eq!(folder::snapshot(&registry.data()), store);
     let restored = restore(&registry, &["--at", &before, "--allow-missing"]).ended(8);
     assert_eq!(restored.out.matches("missing: sha256:").count(), 2);

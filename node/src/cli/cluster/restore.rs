@@ -25,13 +25,13 @@ use crate::verify::{Event, Finding, Kind, Report};
 #[derive(Debug, Args)]
 pub(super) struct Arguments {
     /// Backup file.
-    #[arg(required_unless_present = "from_store", conflicts_with_all = ["from_store", "at", "allow_missing"])]
+    #[arg(required_unless_present_any = ["from_store", "at"], conflicts_with_all = ["from_store", "at", "allow_missing"])]
     file: Option<PathBuf>,
     /// Restore from the metadata archive in the object store.
     #[arg(long)]
     from_store: bool,
     /// Restore the state at this time, such as 2026-01-31T12:00:00Z, or this long ago, such as 15m.
-    #[arg(long, value_name = "TIME", value_parser = parse_past)]
+    #[arg(long, value_name = "TIME", value_parser = parse_past, requires = "from_store")]
     at: Option<u64>,
     /// With --at, restore even if blobs have been deleted since then.
     #[arg(long, requires = "at")]
