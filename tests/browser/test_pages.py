@@ -77,7 +77,8 @@ class Pages(unittest.TestCase):
                     self.assertIn(text, self.browser.text())
 
     def test_empty_registry_under_a_prefix(self):
-        self.browser.open(self.empty.url)
+        self.browser.open(f"http://{self.empty.address}/")
+        self.browser.wait_for("No public repositories")
         self.browser.activate("Sign in", "Password")
         self.check_layout("login")
         self.sign_in(self.empty.url)

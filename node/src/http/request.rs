@@ -308,7 +308,8 @@ async fn dispatch(
     // The future of a request has room for the largest of these, and is moved about: those that
     // pulls do not need lie elsewhere.
     let response = match (endpoint, method.as_str()) {
-        (Endpoint::Alive | Endpoint::Live, "GET" | "HEAD") => base::alive(),
+        (Endpoint::Alive, "GET" | "HEAD") => ui::refer(shared, request, base::alive()),
+        (Endpoint::Live, "GET" | "HEAD") => base::alive(),
         (Endpoint::Ready, "GET" | "HEAD") => base::ready(shared).await?,
         (Endpoint::Base, "GET" | "HEAD") => base::base(),
         (Endpoint::Token, "GET" | "POST") => {

@@ -42,6 +42,24 @@ const SECURITY_HEADERS: [(HeaderName, &str); 5] = [
     (header::CACHE_CONTROL, "no-store"),
 ];
 
+/// Sends a browser from `/` to the UI. It is not a redirect, because health checks expect 200.
+pub(super) fn refer(
+    shared: &Shared,
+    request: &HttpRequest,
+    mut root: HttpResponse,
+) -> HttpResponse {
+    let accept = request.headers().get(header::ACCEPT);
+    if shared.web.is_some()
+        && accept.is_some_and(|it| it.as_bytes().starts_with(b"text/html"))
+        && let Ok(refresh) = format!("0; url={}", shared.locations.path("ui/")).try_into()
+    {
+        let headers = root.headers_mut();
+        headers.insert(header::REFRESH, refresh);
+        headers.insert(header::CONTENT_TYPE, HeaderValue::from_static("text/html"));
+    }
+    root
+}
+
 /// `path` is what follows `/ui`.
 pub(super) async fn serve(
     shared: &Shared,

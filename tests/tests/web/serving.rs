@@ -54,6 +54,22 @@ fn disabling_the_ui_keeps_the_commands() {
 }
 
 #[test]
+fn root_refers_only_browsers_to_an_enabled_ui() {
+    let refresh = |registry: &Registry, accept: &str| {
+        let request = registry.client().request("GET", "/");
+        let response = request.header("accept", accept).send().expect(200);
+        response
+            .has("refresh")
+            .then(|| response.header("refresh").to_owned())
+    };
+    let enabled = Registry::start(Setup::default());
+    assert_eq!(refresh(&enabled, "text/html,*/*").unwrap(), "0; url=/ui/");
+    assert_eq!(refresh(&enabled, "*/*"), None);
+    let disabled = Registry::start(Setup::default().with("ui", "enabled: false"));
+    assert_eq!(refresh(&disabled, "text/html,*/*"), None);
+}
+
+#[test]
 fn browsing_works_at_feature_level_1() {
     let mut group = Group::prepare(1);
     let registry = &mut group.nodes[0];
