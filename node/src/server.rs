@@ -78,6 +78,8 @@ pub fn run(loaded: Loaded) -> Result<(), Stopped> {
         tracing::warn!("{warning}");
     }
     let backend = Backend::load(&loaded).map_err(Stopped::Config)?;
+    // Outlives the runtime, whose tasks could otherwise write to a removed temporary directory.
+    let folders = Folders::of(&loaded.config)?;
     let runtime = Builder::new_multi_thread()
         .thread_name("roadstead")
         .enable_all()
@@ -85,7 +87,7 @@ pub fn run(loaded: Loaded) -> Result<(), Stopped> {
         .map_err(system_error("start the runtime"))?;
     let exporter = traces::install(runtime.handle());
     let result = System::new().block_on(serve(
-        loaded.config,
+        (loaded.config, &folders),
         policy,
         backend,
         inherited,
@@ -125,14 +127,14 @@ struct Environment<'a> {
     runtime: &'a Runtime,
     logs: &'a Logs,
     metrics: Arc<Metrics>,
-    folders: Folders,
+    folders: &'a Folders,
     webhooks: Endpoints,
     remotes: Remotes,
 }
 
 /// Starts a node, waits until it is to end, and stops it.
 async fn serve(
-    mut config: Config,
+    (mut config, folders): (Config, &Folders),
     policy: Policy,
     backend: Option<Backend>,
     inherited: Option<ListenSocket>,
@@ -151,7 +153,7 @@ async fn serve(
         remotes: Remotes::new(&config).map_err(Stopped::Config)?,
         webhooks: Endpoints::new(&config.notifications)
             .map_err(|error| Stopped::Config(with_causes(&error)))?,
-        folders: Folders::of(&config)?,
+        folders,
         metrics: Arc::new(Metrics::new()),
         config,
         capacity,
@@ -174,7 +176,7 @@ async fn serve(
         store,
         metadata.clone(),
     )?;
-    announce(&url, address, &environment.folders);
+    announce(&url, address, environment.folders);
 
     let result = tokio::select! {
         result = wait(&mut signals, &metadata) => result,
