@@ -17,6 +17,7 @@ use rocksdb::properties::LIVE_SST_FILES_SIZE;
 pub(crate) mod folder;
 pub(crate) mod log;
 pub(crate) mod machine;
+mod memo;
 pub(crate) mod options;
 pub(crate) mod snapshot;
 pub(crate) mod state;

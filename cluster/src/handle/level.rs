@@ -13,7 +13,7 @@ impl Metadata {
     /// # Errors
     /// [`Error::Fault`] if the local state cannot be read.
     pub fn feature_level(&self) -> Result<u64, Error> {
-        self.read_local(|view| read::feature_level(view))
+        self.read_rows(|view| read::feature_level(view))
     }
 
     /// Checks that the cluster has reached a feature level. Contacts the leader only if this node

@@ -16,6 +16,7 @@ use roadstead_proto::rpc::metadata::Response;
 use roadstead_proto::rpc::state::Settings;
 use tokio::task::spawn_blocking;
 
+use super::memo::Memo;
 use super::snapshot::{SnapshotFolder, SnapshotOf, Snapshots};
 use super::state::StateStore;
 use super::transfers::Transfers;
@@ -23,7 +24,7 @@ use crate::clock::unix_ms;
 use crate::consensus::{Applied, Entry, LogId, Proposal, SnapshotMeta, TypeConfig};
 use crate::limits::{BATCH_BYTES_MAX, BATCH_ENTRIES_MAX};
 use crate::metadata::transaction::Changes;
-use crate::metadata::{Fault, Transaction, apply, keys, read};
+use crate::metadata::{Fault, Transaction, View, apply, keys, read};
 
 /// The adapter.
 #[derive(Debug)]
@@ -132,6 +133,7 @@ impl StateMachine {
         let (changes, answers) = self
             .state
             .latest(|view| {
+                let view: &dyn View = &Memo::new(view);
                 let mut transaction = Transaction::new(view);
                 let mut answers = Vec::with_capacity(batch.len());
                 for (entry, responder) in batch {
@@ -182,7 +184,7 @@ pub(super) fn batch(
 }
 
 fn apply_entry(
-    transaction: &mut Transaction<'_, dyn crate::metadata::View + '_>,
+    transaction: &mut Transaction<'_, dyn View + '_>,
     applied: &mut Applied,
     entry: Entry,
 ) -> Result<Response, Fault> {

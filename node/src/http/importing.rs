@@ -24,7 +24,7 @@ impl<'a> Importing<'a> {
         };
         let import = importer
             .metadata()
-            .read_local(|view| state(view))
+            .read_rows(|view| state(view))
             .map_err(RegistryError::metadata)?;
         let is_running = matches!(import.phase(), Phase::Images | Phase::Links);
         Ok(is_running.then_some(Self { importer, import }))
