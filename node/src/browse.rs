@@ -1,7 +1,7 @@
 //! Listings, search and artifact details for the web UI, the JSON API and the CLI.
 //!
 //! Every query takes a principal and omits what it cannot pull, from counts too. Queries scan the
-//! existing tables on blocking threads; there is no search index (decision 0045).
+//! existing tables on blocking threads; there is no search index (decision 0071).
 
 mod artifact;
 mod attachments;
