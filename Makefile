@@ -241,6 +241,7 @@ nightly: ## Run every slow suite in full on an optimized build; takes hours
 	$(MAKE) conformance AUTH=htpasswd
 	$(MAKE) stores
 	$(MAKE) clients
+	$(MAKE) browser
 	$(MAKE) supply-chain
 	$(MAKE) mirror
 	$(MAKE) deploy-test deploy-test-install
