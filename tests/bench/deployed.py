@@ -7,6 +7,7 @@ import os
 import socket
 import statistics
 import subprocess
+import tempfile
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
@@ -112,6 +113,8 @@ class Crane:
         (self.directory / "config.json").write_text(json.dumps(login))
         (self.directory / "no-roots").mkdir()
         self.command = [
+            "timeout",
+            "300",
             "env",
             f"DOCKER_CONFIG={self.directory}",
             f"SSL_CERT_FILE={credentials.certificate(self.directory)}",
@@ -139,7 +142,9 @@ class Crane:
         ran([*self.command, "push", layout, f"{self.host}/{repository}:latest"])
 
     def pull(self, repository):
-        ran([*self.command, "pull", f"{self.host}/{repository}:latest", os.devnull])
+        # The default tarball format deadlocks in this version of crane on images with many layers.
+        with tempfile.TemporaryDirectory(dir="/dev/shm") as layout:
+            ran([*self.command, "pull", "--format=oci", f"{self.host}/{repository}:latest", layout])
 
 
 class Authenticated(Connection):
