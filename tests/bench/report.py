@@ -40,7 +40,7 @@ Versions: {versions}.
 
 ### Method
 
-- **Deployment**: three nodes of each registry behind HAProxy, on MinIO without redirects, with TLS at the proxy and htpasswd (bcrypt cost 5). For 20 s, 100 `crane` processes pull four images and four processes push new ones, each of ten 256 KiB layers. The other repositories are idle. Percentiles cover every request in HAProxy's log. The clients, proxy and store share the machine and use most of its CPU time.
+- **Deployment**: three nodes of each registry behind HAProxy, on MinIO without redirects, with TLS at the proxy and htpasswd (bcrypt cost 5). For 20 s, 100 `crane` processes pull four images and four processes push new ones, each of ten 256 KiB layers. The other repositories are idle. Percentiles cover every request in HAProxy's log. The clients, proxy and store share the machine and use most of its CPU time. Only a few pushes finish in each run, so their figures are rough.
 - **Manifest GET**: `wrk` with one thread and 16 connections, for one tag.
 - **TLS blob GET**: 100 MiB, with the same cipher suite on both servers.
 - **Blob GET**: 100 MiB from the page cache over one connection. The client discards the data in the kernel.
