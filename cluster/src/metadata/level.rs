@@ -11,7 +11,7 @@ use roadstead_proto::rpc::metadata::command::Action;
 pub(crate) const BASE_LEVEL: u64 = 1;
 
 /// The highest feature level that this release supports.
-pub const FEATURE_LEVEL: u64 = 2;
+pub const FEATURE_LEVEL: u64 = 3;
 
 /// The feature level that introduced a command.
 pub(crate) fn required_by(action: &Action) -> u64 {
