@@ -151,6 +151,11 @@ chaos: ## Check linearizability under node and network faults; requires root (SE
 	$(build_test)
 	env $(chaos_settings) $(cargo_test) --test chaos -- $(ONLY) --nocapture --test-threads 2
 
+soak: ## Run random operations from all features and check that no image is lost (SEED, SEEDS, JOBS, STEPS)
+	@deploy/setup soak
+	$(if $(ROADSTEAD),,$(build_test))
+	@tests/soak/run
+
 # Runs a suite against three nodes behind HAProxy.
 several := ROADSTEAD_SUITE_NODES=3
 # The store tests count requests, so they run serially. The GC stress test is shortened because every
@@ -235,6 +240,7 @@ nightly: ## Run every slow suite in full on an optimized build; takes hours
 	ROADSTEAD_COLLECT_OPERATIONS=500000 ROADSTEAD_COLLECT_KILLS=100 $(MAKE) collect
 	$(MAKE) pressure
 	$(MAKE) upgrade
+	$(MAKE) soak SEEDS=100 STEPS=60
 	$(MAKE) chaos SECONDS=1800
 	$(MAKE) chaos ONLY=random SECONDS=900 NODES=5
 	$(MAKE) conformance NODES=3 KILLS=1

@@ -1,0 +1,46 @@
+"""A bucket of its own on the MinIO server that all seeds share."""
+
+import os
+import secrets
+import urllib.parse
+
+import signed
+from failure import require
+
+
+class Bucket:
+    def __init__(self):
+        self.name = f"soak-{secrets.token_hex(6)}"
+        self.region, self.access_key, self.secret_key, self.endpoint = (
+            os.environ[f"ROADSTEAD_STORE_{name}"] for name in ("REGION", "ACCESS_KEY", "SECRET_KEY", "ENDPOINT")
+        )
+        self.port = urllib.parse.urlsplit(self.endpoint).port
+        self.address = ("127.0.0.1", self.port)
+        self.request("PUT", "")
+
+    def request(self, method, key, query="", body=b""):
+        status, content = signed.ask(self, method, f"/{self.name}/{key}".rstrip("/"), query, body)
+        require(status < 300, f"MinIO answered {method} {key} with {status}: {content[:200]}")
+        return content
+
+    def storage(self, root, endpoint=None):
+        """The `storage` section for a directory of this bucket, for Roadstead or Distribution."""
+        s3 = {
+            "bucket": self.name,
+            "region": self.region,
+            "regionendpoint": endpoint or self.endpoint,
+            "accesskey": self.access_key,
+            "secretkey": self.secret_key,
+            "forcepathstyle": True,
+            "rootdirectory": f"/{root}",
+        }
+        return {"s3": s3}
+
+    def keys(self, prefix):
+        keys = []
+        while True:
+            after = f"&start-after={signed.quote(keys[-1])}" if keys else ""
+            page = self.request("GET", "", f"list-type=2&prefix={signed.quote(prefix)}{after}").decode()
+            if not (found := signed.KEY.findall(page)):
+                return keys
+            keys += found

@@ -1,0 +1,74 @@
+"""Robot accounts. Anonymous clients and revoked credentials must never get in."""
+
+import base64
+import json
+
+from failure import require
+from operations import SKIPPED, invariant, operation
+
+REPOSITORY = "local/app"
+# A node slows down guessing, so only the newest revoked credentials are tried.
+REVOKED_TRIED = 4
+
+
+def valid(world, site):
+    """The Authorization headers that work, by robot. A restore brings back earlier ones, as documented."""
+    return world.ledger.books[site.name].notes["robots"]
+
+
+def issued(world, site):
+    return world.notes.setdefault(("credentials", site.name), [])
+
+
+def sign_in(world, site, name, credential):
+    basic = "Basic " + base64.b64encode(f"{credential['username']}:{credential['secret']}".encode()).decode()
+    path = f"/v2/token?scope=repository:{REPOSITORY}:pull,push"
+    response = site.client.request("GET", path, headers={"Authorization": basic})
+    require(response.ok, f"{site.name} gives robot {name} no token: {response}")
+    valid(world, site)[name] = [basic, "Bearer " + json.loads(response.body)["token"]]
+    issued(world, site).extend((name, header) for header in valid(world, site)[name])
+    for header in valid(world, site)[name]:
+        response = site.client.request("GET", f"/v2/{REPOSITORY}/tags/list", headers={"Authorization": header})
+        require(response.status in (200, 404), f"{site.name} refuses robot {name}: {response}")
+        response = site.client.request("GET", "/v2/private/app/tags/list", headers={"Authorization": header})
+        require(response.status in (401, 403), f"{site.name} lets robot {name} exceed its grant: {response}")
+
+
+@operation("access", weight=2)
+def create_robot(world, rng):
+    site, name = rng.choice(world.sites), f"ci{len(world.history)}"
+    world.log(f"  {site.name} robot create {name}")
+    sign_in(world, site, name, site.json("robot", "create", name, "--grant", "local/**:pull,push"))
+
+
+@operation("access", weight=3)
+def revoke_robot(world, rng):
+    sites = [site for site in world.sites if valid(world, site)]
+    if not sites:
+        return SKIPPED
+    site = rng.choice(sites)
+    name, verb = rng.choice(sorted(valid(world, site))), rng.choice(["revoke", "rotate"])
+    world.log(f"  {site.name} robot {verb} {name}")
+    del valid(world, site)[name]
+    if verb == "rotate":
+        sign_in(world, site, name, site.json("robot", "rotate", name))
+    else:
+        site.admin("robot", "revoke", name, allow=(5,))
+
+
+@invariant
+def strangers_stay_out(world):
+    for site in world.sites if world.authorization else []:
+        revoked = [it for it in issued(world, site) if it[1] not in valid(world, site).get(it[0], [])]
+        # Without quorum every request waits for its timeout.
+        if len(site.running()) * 2 <= len(site.nodes) or not site.running():
+            continue
+        node = site.running()[len(world.history) % len(site.running())]
+        for name, header in [("anonymous", None), *revoked[-REVOKED_TRIED:]]:
+            method, path = [("GET", "tags/list"), ("POST", "blobs/uploads/")][len(world.history) // 3 % 2]
+            headers = {"Authorization": header} if header else {}
+            response = site.client.send(node.address, method, f"/v2/{REPOSITORY}/{path}", headers=headers)
+            require(
+                response.status in (401, 403, 429) or response.is_unavailable,
+                f"{node.name} let {name} in: {method} {path} returned {response}",
+            )

@@ -1,0 +1,66 @@
+"""Retention, immutable tags and quotas."""
+
+import json
+
+from operations import operation
+from operations.collection import refusals
+from operations.content import push_releases
+
+
+def random_policy(rng, prefixes):
+    policy = {"retention": [], "immutability": [], "quotas": []}
+    for prefix in prefixes:
+        repositories = [f"{prefix}/**"]
+        if rng.random() < 0.75:
+            more = rng.choice([{}, {}, {}, {}, {"tags": ["latest"]}, {"pushedwithin": "1h"}, {"pulledwithin": "2h"}])
+            policy["retention"].append({"repositories": repositories, "keep": {"last": rng.randint(1, 3), **more}})
+        if rng.random() < 0.25:
+            policy["immutability"].append(
+                {"repositories": repositories, "tags": [rng.choice(["v*", "v*", "v?.*", "main"])]}
+            )
+        if rng.random() < 0.1:
+            policy["quotas"].append({"prefix": prefix, "size": rng.choice([512, 2048])})
+    return policy
+
+
+def apply(world, site, policy):
+    world.settle()
+    path = world.directory / "policy.yml"
+    path.write_text(json.dumps(policy))
+    world.log(f"  {site.name} policy {json.dumps({name: rules for name, rules in policy.items() if rules})}")
+    site.admin("policy", "apply", path)
+    world.ledger.spread()
+    world.ledger.books[site.name].policy = policy
+
+
+@operation("policies")
+def change_policy(world, rng, site=None):
+    site = site or rng.choice(world.sites)
+    apply(world, site, random_policy(rng, [name.split("/")[0] for name in world.repositories(site)]))
+
+
+@operation("policies", weight=3)
+def run_retention(world, rng):
+    site, ledger = rng.choice(world.sites), world.ledger
+    if not ledger.books[site.name].policy:
+        change_policy(world, rng, site)
+    # Retention matters most among copies.
+    if (incoming := [flow for flow in ledger.flows if flow.target == site.name]) and rng.random() < 0.5:
+        flow = rng.choice(incoming)
+        push_releases(world, rng, (world.registries[flow.source], f"{flow.prefix}/app"))
+    world.settle()
+    ledger.spread()
+    book = ledger.books[site.name]
+    expired = {
+        repository: [tag for tag in book.repositories[repository].named() if book.may_expire(repository, tag)]
+        for repository in world.repositories(site)
+    }
+    if rng.random() < 0.2:
+        site.admin("retention", "preview")
+    site.admin("retention", "run", allow=refusals(world, site))
+    for repository, tags in expired.items():
+        if tags:
+            world.log(f"  {site.name} may expire {repository}: {' '.join(tags)}")
+        digests = {digest for tag in tags for digest in book.repositories[repository].digests(tag) if digest}
+        ledger.removed(site.name, repository, tags, digests)
+    world.settle()

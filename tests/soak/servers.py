@@ -1,0 +1,249 @@
+"""The processes under test: Roadstead sites and Distribution."""
+
+import json
+import os
+import re
+import shutil
+import signal
+import subprocess
+from collections import defaultdict
+
+from client import Client
+from failure import DEADLINE, Failure, require, until
+from relay import Relay
+
+# Shorter waits, which only a test build accepts.
+BOUNDS = {
+    "ROADSTEAD_HEARTBEAT_MS": "2500",
+    "ROADSTEAD_ARCHIVE_HEAD_MS": "1000",
+    "ROADSTEAD_ARCHIVE_MAINTENANCE_MS": "10000",
+}
+# No SDK may fall back to a cloud's metadata service, and no trace may leave the machine.
+ISOLATED = {"PATH": os.environ["PATH"], "AWS_EC2_METADATA_DISABLED": "true", "OTEL_TRACES_EXPORTER": "none"}
+UNREACHABLE, REFUSED, PROBLEMS_FOUND = 6, 7, 8
+
+
+class Process:
+    def __init__(self, world, name):
+        self.name = name
+        self.address = world.new_address()
+        self.config = world.directory / f"{name}.yml"
+        self.log = world.directory / f"{name}.log"
+        self.is_paused = False
+        self._process = None
+        world.processes.append(self)
+
+    def spawn(self, program, config, environment):
+        self.config.write_text(json.dumps({"version": "0.1", **config}, indent=2))
+        with open(self.log, "ab") as log:
+            self._log_start = log.tell()
+            command = [program, "serve", self.config]
+            self._process = subprocess.Popen(command, env=environment, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
+
+    @property
+    def is_started(self):
+        return self._process is not None
+
+    @property
+    def has_exited(self):
+        return self.is_started and self._process.poll() is not None
+
+    def output(self):
+        """What the process has logged since its last start."""
+        return self.log.read_bytes()[self._log_start :].decode(errors="replace")
+
+    def must_run(self):
+        if self.has_exited:
+            raise Failure(f"{self.name} exited with {self._process.returncode}: {self.output().strip()[-600:]}")
+
+    def pause(self, is_paused):
+        self.is_paused = is_paused
+        self._process.send_signal(signal.SIGSTOP if is_paused else signal.SIGCONT)
+
+    def end(self, number=signal.SIGKILL):
+        if process := self._process:
+            process.send_signal(number)
+            until(f"{self.name} exits", lambda: process.poll() is not None)
+            self._process, self.is_paused = None, False
+
+
+class Registry:
+    """Processes that serve the same content."""
+
+    has_referrers_api = False
+
+    def __init__(self, world, name, nodes, authorization=None):
+        self.name = name
+        self.nodes = nodes
+        self.client = Client(name, self.addresses, authorization)
+        # Other registries connect through this.
+        self.front = Relay(world.new_address(), self.addresses)
+        # The digests that have been pulled and compared, by repository.
+        self.verified = defaultdict(set)
+
+    def running(self):
+        return [node for node in self.nodes if node.is_started and not node.is_paused]
+
+    def addresses(self):
+        return [node.address for node in self.running()]
+
+    def stop(self, number=signal.SIGTERM):
+        for node in self.nodes:
+            node.end(number)
+
+
+class Distribution(Registry):
+    def __init__(self, world, name, storage):
+        super().__init__(world, name, [Process(world, name)])
+        self._storage = {**storage, "delete": {"enabled": True}, "redirect": {"disable": True}}
+
+    def start(self):
+        (node,) = self.nodes
+        config = {"log": {"level": "warn"}, "http": {"addr": text(node.address)}, "storage": self._storage}
+        node.spawn(os.environ.get("DISTRIBUTION") or "docker-registry", config, ISOLATED)
+        until(f"{self.name} listens", lambda: node.must_run() or self.client.send(node.address, "GET", "/v2/").ok)
+
+
+class Node(Process):
+    def __init__(self, world, name):
+        super().__init__(world, name)
+        self.admin, self.peer, self.debug = (world.new_address() for _ in range(3))
+        self.datadir = world.directory / name
+
+    def erase(self):
+        shutil.rmtree(self.datadir, ignore_errors=True)
+
+
+class Site(Registry):
+    """A Roadstead cluster, or a single node without a data directory."""
+
+    has_referrers_api = True
+
+    def __init__(self, world, name, size):
+        nodes = [Node(world, f"{name}{number + 1}") for number in range(size)]
+        super().__init__(world, name, nodes, world.authorization)
+        self.is_cluster = size > 1
+        self.store = Relay(world.new_address(), lambda: [world.bucket.address])
+        self.environment = {**ISOLATED, **BOUNDS, "TMPDIR": str(world.directory)}
+        self._world = world
+
+    def settings(self, node):
+        config = self._world.settings(self)
+        config["http"] = {
+            "addr": text(node.address),
+            "debug": {"addr": text(node.debug), "prometheus": {"enabled": True}},
+        }
+        config["cluster"] = {
+            "admin": {"addr": text(node.admin)},
+            "proposaltimeout": "4s",
+            "drain": {"notice": "0s", "timeout": "2s"},
+        }
+        if self.is_cluster:
+            config["cluster"].update(
+                datadir=str(node.datadir),
+                listen=text(node.peer),
+                members=[text(member.peer) for member in self.nodes],
+                heartbeat="400ms",
+                election={"min": "1200ms", "max": "2s"},
+                # Local reads may be stale, as documented, and could not be told from wrong ones.
+                reads={"local_after": "10m"},
+            )
+        return config
+
+    def spawn(self, node):
+        node.spawn(self._world.binary, self.settings(node), self.environment)
+
+    def start(self):
+        """Starts the nodes that are stopped, and waits until all are ready."""
+        for node in self.nodes:
+            if not node.is_started:
+                self.spawn(node)
+        for node in self.nodes:
+            until(f"{node.name} is ready", lambda node=node: node.must_run() or self.is_ready(node))
+
+    def is_ready(self, node):
+        return self.client.send(node.address, "GET", "/readyz").ok
+
+    def form(self):
+        """Starts the nodes, and waits until all of them vote."""
+        self.start()
+        if self.is_cluster:
+            until(
+                f"{self.name} has all voters",
+                lambda: sum(it["is_voter"] for it in self.status()["members"]) == len(self.nodes),
+            )
+
+    def restart(self):
+        """Restarts the nodes one at a time, with the current settings."""
+        for node in self.nodes:
+            node.end(signal.SIGTERM)
+            self.start()
+
+    def run(self, *arguments, allow=()):
+        """Runs a command. An exit code other than 0 and those in `allow` fails the seed."""
+        command = [self._world.binary, *map(str, arguments)]
+        options = {"stdin": subprocess.DEVNULL, "capture_output": True, "text": True, "timeout": DEADLINE}
+        result = subprocess.run(command, env=self.environment, check=False, **options)
+        result.output = (result.stdout + result.stderr).strip()
+        summary = f"`{' '.join(command[1:])}` exited with {result.returncode}"
+        with open(self._world.directory / "commands.log", "a") as log:
+            print(f"{self._world.clock()} {self.name}: {summary}\n{result.output}", file=log)
+        require(result.returncode in (0, *allow), f"{self.name}: {summary}: {result.output[-600:]}")
+        return result
+
+    def admin(self, *arguments, allow=()):
+        """Runs a command against the leader, and repeats it while there is none."""
+
+        def attempt():
+            node = self.leader()
+            result = self.run(*arguments, "--address", text(node.admin), allow=range(1, 9))
+            is_transient = result.returncode == UNREACHABLE or (result.returncode and "leader" in result.stderr)
+            return not is_transient and result
+
+        result = until(f"{self.name} accepts `{' '.join(map(str, arguments))}`", attempt)
+        require(
+            result.returncode in (0, *allow),
+            f"{self.name}: `{' '.join(map(str, arguments))}` exited with {result.returncode}: {result.output[-600:]}",
+        )
+        return result
+
+    def json(self, *arguments):
+        return json.loads(self.admin(*arguments, "--output", "json").stdout)
+
+    def status(self):
+        return self.json("cluster", "status")
+
+    def leader(self):
+        def find():
+            for node in self.running():
+                node.must_run()
+                if (
+                    not self.is_cluster
+                    or b"\nroadstead_raft_is_leader 1\n" in self.client.send(node.debug, "GET", "/metrics").body
+                ):
+                    return node
+            return None
+
+        return until(f"{self.name} has a leader", find)
+
+    def verify(self):
+        """Runs `verify`, and returns the kinds of damage that it counted. Orphans are not damage."""
+        output = self.admin("verify", allow=(PROBLEMS_FOUND,)).stdout
+        return re.findall(r"^(missing|wrong size|wrong hash|unreadable|incomplete\D*?) +[1-9]", output, re.MULTILINE)
+
+    def wait_for_archive(self):
+        """Waits until the archive has everything that was acknowledged."""
+
+        def applied(status):
+            return max(it["status"]["last_applied_index"] for it in status["members"] if it["status"])
+
+        if self.is_cluster:
+            index = applied(self.status())
+            until(
+                f"{self.name} has archived entry {index}",
+                lambda: (self.status()["archive"] or {"index": 0})["index"] >= index,
+            )
+
+
+def text(address):
+    return "{}:{}".format(*address)

@@ -1,0 +1,164 @@
+"""The registries of one seed, their configuration and the rules between them.
+
+    A         a Roadstead cluster of three nodes, on MinIO
+    B         a Roadstead node without a data directory, on MinIO
+    upstream  Distribution on a directory, for the cache and replication
+    legacy    Distribution on the store of A or B, for import and export
+
+The first component of a repository's name selects its replication rules; see `plan_flows`.
+"""
+
+import contextlib
+import itertools
+import os
+import time
+from collections import Counter
+
+import checks
+import credentials
+from bucket import Bucket
+from ledger import Flow, Ledger
+from servers import Distribution, Site
+
+FIRST_PORT = 19000
+CACHE_PREFIX = "cache"
+
+
+def plan_flows(rng):
+    """One to three kinds of rule, in random directions."""
+    one, other = rng.sample("AB", 2)
+    kinds = [
+        [Flow("both-ab", "both", "A", "B", "push", True), Flow("both-ba", "both", "B", "A", "push", True)],
+        [Flow("mirror", "mirror", one, other, "push", True)],
+        [Flow("backup", "backup", *rng.sample("AB", 2), "push", False)],
+        [Flow("peer", "peer", *rng.sample("AB", 2), "pull", rng.random() < 0.5)],
+        [Flow("vendor", "vendor", "upstream", rng.choice("AB"), "pull", rng.random() < 0.5, source_wins=True)],
+        [Flow("public", "public", rng.choice("AB"), "upstream", "push", True, source_wins=True)],
+    ]
+    flows = [flow for kind in rng.sample(kinds, rng.randint(1, 3)) for flow in kind]
+    is_active = rng.random() < 0.7
+    for flow in flows:
+        flow.is_active = is_active
+    return flows
+
+
+class World:
+    def __init__(self, binary, directory, rng, features):
+        self.binary, self.directory, self.features = binary, directory, features
+        self.processes, self.history, self.counts = [], [], Counter()
+        # What operations remember across restores, by feature.
+        self.notes = {}
+        # Each seed has its own loopback address, so the port of a stopped node stays free.
+        pid = os.getpid()
+        self._host, self._ports = f"127.{64 + (pid >> 16)}.{pid >> 8 & 255}.{pid & 255}", itertools.count(FIRST_PORT)
+        self._supported = {}
+
+        self.bucket = Bucket()
+        self.ledger = Ledger(plan_flows(rng) if "replication" in features else [])
+        self.authorization = credentials.BASIC if "access" in features else None
+        self.validates = rng.random() < 0.7
+        self.sites = [Site(self, "A", 3), Site(self, "B", 1)]
+        if "upgrade" in features:
+            for site in self.sites:
+                site.environment["ROADSTEAD_FEATURE_LEVEL"] = "2"
+        self.upstream = Distribution(self, "upstream", {"filesystem": {"rootdirectory": str(directory / "upstream")}})
+        self.successor = rng.choice(self.sites)
+        self.legacy = Distribution(self, "legacy", self.bucket.storage(self.successor.name))
+        self.registries = {it.name: it for it in (*self.sites, self.upstream, self.legacy)}
+
+        # Where clients write, as (registry, repository).
+        self.targets = [(site, "local/app") for site in self.sites]
+        for flow in self.ledger.flows:
+            self.targets += [(self.registries[flow.source], f"{flow.prefix}/app")] * 3
+            if flow.name == "mirror":
+                self.targets.append((self.registries[flow.target], "mirror/app"))
+        if "cache" in features:
+            self.targets.append((self.upstream, "library/app"))
+        if "migration" in features:
+            self.targets += [(self.legacy, "legacy/app"), (self.successor, "legacy/app")]
+
+    def new_address(self):
+        return self._host, next(self._ports)
+
+    def settings(self, site):
+        """The configuration that the nodes of a site share."""
+        storage = self.bucket.storage(site.name, site.store.url)
+        config = {
+            "log": {"accesslog": {"disabled": True}},
+            "storage": {**storage, "delete": {"enabled": True}, "redirect": {"disable": True}},
+            "gc": {"backupretention": "1h", "dutycycle": 100},
+            "validation": {"disabled": not self.validates},
+            # The default check would keep a node out of service for ten seconds after an outage.
+            "health": {"storagedriver": {"enabled": False}},
+        }
+        if rules := [self._rule(flow) for flow in self.ledger.flows if flow.is_active and flow.owner == site.name]:
+            config["replication"] = {"rules": rules}
+        if "cache" in self.features:
+            config["proxy"] = {"upstreams": [{"prefix": CACHE_PREFIX, "remoteurl": self.upstream.front.url}]}
+        if self.authorization:
+            (self.directory / "htpasswd").write_text(f"{credentials.USER}:{credentials.HASH}\n")
+            config["auth"] = {"htpasswd": {"realm": "soak", "path": str(self.directory / "htpasswd")}}
+            config["access"] = {"rules": [{"repositories": ["**"], "actions": ["admin"], "users": [credentials.USER]}]}
+        return config
+
+    def _rule(self, flow):
+        remote = self.registries[flow.target if flow.direction == "push" else flow.source]
+        rule = {"name": flow.name, "direction": flow.direction, "url": remote.front.url, "delete": flow.deletes}
+        if remote.client.authorization:
+            rule.update(username=credentials.USER, password=credentials.PASSWORD)
+        return {**rule, "repositories": [f"{flow.prefix}/**"]}
+
+    def start(self):
+        self.upstream.start()
+        if "migration" in self.features:
+            self.legacy.start()
+        for site in self.sites:
+            for node in site.nodes:
+                site.spawn(node)
+        for site in self.sites:
+            site.form()
+
+    def close(self):
+        for process in self.processes:
+            process.end()
+
+    def clock(self):
+        return time.strftime("%H:%M:%S", time.gmtime()) + f".{int(time.time() % 1 * 10)}"
+
+    def log(self, text):
+        self.history.append(f"{self.clock()} {text}")
+
+    def supports(self, command, word):
+        """Whether the help of a command mentions a word. Earlier releases lack some commands."""
+        if command not in self._supported:
+            self._supported[command] = self.sites[0].run(*command.split(), "--help").stdout
+        return word in self._supported[command].split()
+
+    def holders(self, repository):
+        """The running registries that can have a repository."""
+        names = {registry.name for registry, name in self.targets if name == repository}
+        names |= {flow.target for flow in self.ledger.flows if flow.covers(repository)}
+        names |= {name for name, book in self.ledger.books.items() if book.repositories[repository].tags}
+        return [it for it in self.registries.values() if it.name in names and it.running()]
+
+    def repositories(self, registry):
+        return sorted({name for _, name in self.targets if registry in self.holders(name)})
+
+    def distrust(self, registry):
+        """Makes the next check read everything in a registry again, including blobs."""
+        registry.verified.clear()
+        self.ledger.changed.update(self.repositories(registry))
+
+    def settle(self):
+        for process in self.processes:
+            process.must_run()
+        checks.settle(self)
+
+    @contextlib.contextmanager
+    def impatient(self, registry):
+        """Within the block, requests to the registry are not retried."""
+        retries, registry.client.retries = registry.client.retries, False
+        try:
+            yield
+        finally:
+            registry.client.retries = retries
