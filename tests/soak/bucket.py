@@ -36,6 +36,14 @@ class Bucket:
         }
         return {"s3": s3}
 
+    def copy(self, source, target):
+        """Copies a prefix. An object that is deleted meanwhile is skipped."""
+        for key in self.keys(source):
+            status, content = signed.ask(self, "GET", f"/{self.name}/{key}")
+            if status != 404:
+                require(status == 200, f"MinIO answered GET {key} with {status}")
+                self.request("PUT", target + key.removeprefix(source), body=content)
+
     def keys(self, prefix):
         keys = []
         while True:

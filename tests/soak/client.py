@@ -26,6 +26,7 @@ class Response:
     status: int
     body: bytes = b""
     headers: dict = field(default_factory=dict)
+    cookies: list = field(default_factory=list)
     # Whether this attempt or an earlier one may have taken effect without saying so.
     is_in_doubt: bool = False
 
@@ -70,11 +71,13 @@ class Client:
             connection.close()
             return Response(0, repr(error).encode())
         self._connections[address] = connection
-        return Response(response.status, content, {name.lower(): value for name, value in response.getheaders()})
+        received = {name.lower(): value for name, value in response.getheaders()}
+        return Response(response.status, content, received, response.headers.get_all("Set-Cookie", []))
 
     def request(self, method, path, body=None, headers=None):
-        if self.authorization:
-            headers = {"Authorization": self.authorization, **(headers or {})}
+        """Sends a request, and repeats it while the registry is unavailable. Empty headers are left out."""
+        headers = {"Authorization": self.authorization, **(headers or {})}
+        headers = {name: value for name, value in headers.items() if value}
         deadline, is_in_doubt = time.monotonic() + DEADLINE, False
         for attempt in itertools.count(1):
             if not (addresses := self._addresses()):

@@ -15,11 +15,11 @@ def require(condition, message):
         raise Failure(message)
 
 
-def until(what, probe):
+def until(what, probe, seconds=DEADLINE):
     """Returns the first true result of `probe`."""
-    deadline, delay = time.monotonic() + DEADLINE, 0.05
+    deadline, delay = time.monotonic() + seconds, 0.05
     while not (result := probe()):
-        require(time.monotonic() < deadline, f"timed out after {DEADLINE} s waiting until {what}")
+        require(time.monotonic() < deadline, f"timed out after {seconds} s waiting until {what}")
         time.sleep(delay)
         delay = min(delay * 1.5, 1)
     return result

@@ -10,6 +10,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 import operations
+import restores
 import writes
 from failure import Failure, require
 from operations import CONTENT, INVARIANTS, OPERATIONS, SKIPPED
@@ -77,8 +78,7 @@ def play(world, seed, steps):
         world.distrust(registry)
     world.settle()
     for site in world.sites:
-        damage = site.verify()
-        require(not damage or world.notes.get(("damaged", site.name)), f"{site.name}: verify reports {damage}")
+        restores.verify(world, site)
 
 
 def run(binary, seed, steps, features=()):

@@ -33,8 +33,11 @@ class Process:
         self._process = None
         world.processes.append(self)
 
+    def configure(self, config):
+        self.config.write_text(json.dumps(config, indent=2))
+
     def spawn(self, program, config, environment):
-        self.config.write_text(json.dumps({"version": "0.1", **config}, indent=2))
+        self.configure(config)
         with open(self.log, "ab") as log:
             self._log_start = log.tell()
             command = [program, "serve", self.config]
@@ -99,7 +102,12 @@ class Distribution(Registry):
 
     def start(self):
         (node,) = self.nodes
-        config = {"log": {"level": "warn"}, "http": {"addr": text(node.address)}, "storage": self._storage}
+        config = {
+            "version": "0.1",
+            "log": {"level": "warn"},
+            "http": {"addr": text(node.address)},
+            "storage": self._storage,
+        }
         node.spawn(os.environ.get("DISTRIBUTION") or "docker-registry", config, ISOLATED)
         until(f"{self.name} listens", lambda: node.must_run() or self.client.send(node.address, "GET", "/v2/").ok)
 

@@ -22,6 +22,8 @@ from servers import Distribution, Site
 
 FIRST_PORT = 19000
 CACHE_PREFIX = "cache"
+# A second user, whose personal tokens are revoked.
+DEVELOPER = "bob"
 
 
 def plan_flows(rng):
@@ -57,7 +59,7 @@ class World:
         self.ledger = Ledger(plan_flows(rng) if "replication" in features else [])
         self.authorization = credentials.BASIC if "access" in features else None
         self.validates = rng.random() < 0.7
-        self.sites = [Site(self, "A", 3), Site(self, "B", 1)]
+        self.cluster, self.single = self.sites = [Site(self, "A", 3), Site(self, "B", 1)]
         if "upgrade" in features:
             for site in self.sites:
                 site.environment["ROADSTEAD_FEATURE_LEVEL"] = "2"
@@ -84,6 +86,7 @@ class World:
         """The configuration that the nodes of a site share."""
         storage = self.bucket.storage(site.name, site.store.url)
         config = {
+            "version": "0.1",
             "log": {"accesslog": {"disabled": True}},
             "storage": {**storage, "delete": {"enabled": True}, "redirect": {"disable": True}},
             "gc": {"backupretention": "1h", "dutycycle": 100},
@@ -96,9 +99,15 @@ class World:
         if "cache" in self.features:
             config["proxy"] = {"upstreams": [{"prefix": CACHE_PREFIX, "remoteurl": self.upstream.front.url}]}
         if self.authorization:
-            (self.directory / "htpasswd").write_text(f"{credentials.USER}:{credentials.HASH}\n")
+            (self.directory / "htpasswd").write_text(
+                f"{credentials.USER}:{credentials.HASH}\n{DEVELOPER}:{credentials.HASH}\n"
+            )
             config["auth"] = {"htpasswd": {"realm": "soak", "path": str(self.directory / "htpasswd")}}
-            config["access"] = {"rules": [{"repositories": ["**"], "actions": ["admin"], "users": [credentials.USER]}]}
+            rules = [
+                {"repositories": ["**"], "actions": ["admin"], "users": [credentials.USER]},
+                {"repositories": ["local/**"], "actions": ["push"], "users": [DEVELOPER]},
+            ]
+            config["access"] = {"rules": rules}
         return config
 
     def _rule(self, flow):

@@ -1,10 +1,13 @@
-"""Robot accounts. Anonymous clients and revoked credentials must never get in."""
+"""Robot accounts and personal tokens. Anonymous clients and revoked credentials must never get in."""
 
 import base64
 import json
 
+import credentials
+from browser import Browser, attribute
 from failure import require
 from operations import SKIPPED, invariant, operation
+from world import DEVELOPER
 
 REPOSITORY = "local/app"
 # A node slows down guessing, so only the newest revoked credentials are tried.
@@ -12,8 +15,8 @@ REVOKED_TRIED = 4
 
 
 def valid(world, site):
-    """The Authorization headers that work, by robot. A restore brings back earlier ones, as documented."""
-    return world.ledger.books[site.name].notes["robots"]
+    """The Authorization headers that work, by account. A restore brings back earlier ones, as documented."""
+    return world.ledger.books[site.name].notes["credentials"]
 
 
 def issued(world, site):
@@ -24,14 +27,14 @@ def sign_in(world, site, name, credential):
     basic = "Basic " + base64.b64encode(f"{credential['username']}:{credential['secret']}".encode()).decode()
     path = f"/v2/token?scope=repository:{REPOSITORY}:pull,push"
     response = site.client.request("GET", path, headers={"Authorization": basic})
-    require(response.ok, f"{site.name} gives robot {name} no token: {response}")
+    require(response.ok, f"{site.name} gives {name} no token: {response}")
     valid(world, site)[name] = [basic, "Bearer " + json.loads(response.body)["token"]]
     issued(world, site).extend((name, header) for header in valid(world, site)[name])
     for header in valid(world, site)[name]:
         response = site.client.request("GET", f"/v2/{REPOSITORY}/tags/list", headers={"Authorization": header})
-        require(response.status in (200, 404), f"{site.name} refuses robot {name}: {response}")
+        require(response.status in (200, 404), f"{site.name} refuses {name}: {response}")
         response = site.client.request("GET", "/v2/private/app/tags/list", headers={"Authorization": header})
-        require(response.status in (401, 403), f"{site.name} lets robot {name} exceed its grant: {response}")
+        require(response.status in (401, 403), f"{site.name} lets {name} exceed its grant: {response}")
 
 
 @operation("access", weight=2)
@@ -41,16 +44,30 @@ def create_robot(world, rng):
     sign_in(world, site, name, site.json("robot", "create", name, "--grant", "local/**:pull,push"))
 
 
+@operation("access")
+def create_personal_token(world, rng):
+    site = rng.choice(world.sites)
+    if DEVELOPER in valid(world, site):
+        return SKIPPED
+    world.log(f"  {site.name}: {DEVELOPER} signs in and creates a token")
+    browser = Browser(site.client)
+    browser.submit("/ui/login", username=DEVELOPER, password=credentials.PASSWORD)
+    secret = attribute(browser.submit("/ui/tokens", description="soak", lifetime="86400"), "data-copy")
+    sign_in(world, site, DEVELOPER, {"username": "token", "secret": secret})
+
+
 @operation("access", weight=3)
-def revoke_robot(world, rng):
+def revoke(world, rng):
     sites = [site for site in world.sites if valid(world, site)]
     if not sites:
         return SKIPPED
     site = rng.choice(sites)
     name, verb = rng.choice(sorted(valid(world, site))), rng.choice(["revoke", "rotate"])
-    world.log(f"  {site.name} robot {verb} {name}")
+    world.log(f"  {site.name} {'user revoke' if name == DEVELOPER else f'robot {verb}'} {name}")
     del valid(world, site)[name]
-    if verb == "rotate":
+    if name == DEVELOPER:
+        site.admin("user", "revoke", name)
+    elif verb == "rotate":
         sign_in(world, site, name, site.json("robot", "rotate", name))
     else:
         site.admin("robot", "revoke", name, allow=(5,))

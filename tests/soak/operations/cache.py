@@ -90,6 +90,18 @@ def pull_offline(site, tag):
     return site.client.pull(CACHED, tag)
 
 
+@operation("cache", weight=0.5)
+def test_upstream(world, rng):
+    site = rng.choice(world.sites)
+    if not at_upstream(world) or not world.supports("", "upstream"):
+        return SKIPPED
+    image = f"{ORIGIN}:{rng.choice(sorted(at_upstream(world)))}"
+    command = ("upstream", "test", CACHE_PREFIX, site.nodes[0].config, "--image", image)
+    site.run(*command)
+    with world.upstream.front.down():
+        require(site.run(*command, allow=(1,)).returncode, "`upstream test` passes while the upstream is down")
+
+
 @operation("cache")
 def cut_fetch(world, rng):
     """A pull may fail while connections end in the middle of a layer, but never gets wrong bytes."""

@@ -2,6 +2,7 @@
 
 import json
 
+import restores
 import writes
 from failure import require
 from images import short
@@ -23,7 +24,7 @@ def force(world, site, *options):
     """Deletes all unreferenced blobs now, which earlier restore points may need."""
     world.log(f"  {site.name} gc run --older-than 0s {' '.join(options)}")
     site.admin("gc", "run", "--older-than", "0s", "--yes", *options, allow=refusals(world, site))
-    for point in world.notes.get(("points", site.name), []):
+    for point in restores.points(world, site):
         point.may_lack_blobs = True
     world.distrust(site)
 

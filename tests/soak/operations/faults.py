@@ -37,7 +37,7 @@ def kill(world, rng):
 
 @operation("faults")
 def pause(world, rng):
-    site = world.registries["A"]
+    site = world.cluster
     node = victim(rng, site)
     world.log(f"  pause {node.name}")
     node.pause(True)

@@ -1,0 +1,34 @@
+"""Enough of a browser to sign in to the web UI and submit its forms."""
+
+import html
+import re
+import urllib.parse
+
+from failure import require
+
+
+class Browser:
+    def __init__(self, client):
+        self._client = client
+        self._cookies = {}
+
+    @property
+    def cookie(self):
+        return "; ".join(f"{name}={value}" for name, value in self._cookies.items() if value)
+
+    def send(self, method, path, body=None):
+        headers = {"Authorization": None, "Cookie": self.cookie, "Content-Type": "application/x-www-form-urlencoded"}
+        response = self._client.request(method, path, body, headers)
+        require(200 <= response.status < 400, f"{self._client.name}: {method} {path} returned {response}")
+        self._cookies.update(cookie.partition(";")[0].split("=", 1) for cookie in response.cookies)
+        return response
+
+    def submit(self, path, **fields):
+        csrf = attribute(self.send("GET", "/ui/login"), 'name="csrf" value')
+        return self.send("POST", path, urllib.parse.urlencode({**fields, "csrf": csrf}))
+
+
+def attribute(response, name):
+    match = re.search(f'{name}="([^"]*)"', response.body.decode())
+    require(match, f"the page has no {name}")
+    return html.unescape(match[1])
