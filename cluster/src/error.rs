@@ -45,6 +45,12 @@ pub enum Error {
         /// Whether the cause is a lack of space.
         is_full: bool,
     },
+    /// A later incarnation of the cluster owns the object store.
+    #[error("the cluster was restored elsewhere, so this node's metadata is out of date")]
+    Superseded,
+    /// The archive has changes that this metadata lacks. The node must not run.
+    #[error("{0}")]
+    Outdated(String),
     /// The operation requires a higher feature level. Nothing was proposed.
     #[error(
         "this feature requires feature level {required}, but the cluster is at level {current}; \

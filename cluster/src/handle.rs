@@ -4,6 +4,8 @@
 
 mod archive;
 mod backup;
+mod copy;
+mod fence;
 mod group;
 mod leader;
 mod level;
@@ -13,6 +15,7 @@ mod requests;
 mod snapshot;
 mod start;
 mod statistics;
+mod unarchived;
 
 use std::convert::Infallible;
 use std::future::Future;
@@ -174,6 +177,8 @@ struct Shared {
     appends: Batcher<Command, Result<Response, Error>>,
     rounds: Mutex<Rounds>,
     archive: ArchiveProgress,
+    changes: tokio::sync::Mutex<unarchived::Changes>,
+    fence: fence::Fence,
     served: Option<Served>,
     release: Mutex<Option<Release>>,
     is_draining: AtomicBool,
@@ -290,6 +295,8 @@ impl Metadata {
             place,
             rounds: Mutex::default(),
             archive: ArchiveProgress::default(),
+            changes: tokio::sync::Mutex::default(),
+            fence: fence::Fence::default(),
             served,
             release: Mutex::default(),
             is_draining: AtomicBool::new(false),
@@ -401,10 +408,10 @@ impl Metadata {
     }
 
     /// Ends when Raft has stopped by itself, because its storage failed, or when the node was
-    /// removed from its cluster. The process must end.
+    /// removed from its cluster or halted. The process must end.
     pub fn failed(&self) -> impl Future<Output = Error> + Send + use<> {
         let (server, metrics) = (self.raft.server_metrics(), self.raft.metrics());
-        let place = Arc::clone(&self.shared.place);
+        let (place, halted) = (Arc::clone(&self.shared.place), self.shared.fence.halted());
         async move {
             // They change seldom and end with Raft. Its other metrics, which say why, are published
             // at every turn of its loop: whoever waits for those is woken for each entry.
@@ -416,6 +423,7 @@ impl Metadata {
                     reason.map_or(ended, stopped)
                 }
                 _ = place.removed() => place.exclusion(),
+                error = halted => error,
             }
         }
     }

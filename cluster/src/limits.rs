@@ -209,3 +209,9 @@ pub(crate) const BATCH_WAIT: Duration = Duration::from_millis(2);
 
 /// Tags and manifests that retention removes for one expired tag. Further manifests stay untagged.
 pub(crate) const REMOVALS_PER_TAG_MAX: usize = 1_024;
+
+/// Names of unarchived writes that are tracked. Beyond that, every read waits for the archive.
+pub(crate) const UNARCHIVED_NAMES_MAX: usize = 65_536;
+
+/// Log bytes read at a time to find unarchived writes.
+pub(crate) const UNARCHIVED_SCAN_BYTES: usize = 1 << 20;

@@ -40,6 +40,7 @@ use crate::auth::Principal;
 use crate::config::Action;
 use crate::error::RegistryError;
 use crate::registry::Registry;
+use crate::registry::repositories::confirm_overview;
 use crate::signatures::Gate;
 use crate::vulnerabilities::Report;
 
@@ -103,7 +104,9 @@ impl Browser {
     ) -> Result<T, Error> {
         self.registry.check_metadata().await?;
         let metadata = self.metadata.clone();
-        Ok(self.compute(move || metadata.read_local(query)).await??)
+        let found = self.compute(move || metadata.read_local(query)).await??;
+        confirm_overview(&self.metadata).await?;
+        Ok(found)
     }
 }
 

@@ -19,6 +19,7 @@ use std::sync::Arc;
 
 use roadstead_cluster::metadata::{Fault, View};
 use roadstead_cluster::{Metadata, Seen};
+use roadstead_proto::RepositoryName;
 use roadstead_storage::BlobStore;
 
 use crate::config::limits::LOCAL_AFTER;
@@ -76,10 +77,37 @@ impl Registry {
     /// # Errors
     /// [`RegistryError::Unavailable`].
     pub async fn check_metadata(&self) -> Result<(), RegistryError> {
+        self.check_owner()?;
         self.metadata
             .read(|_view| Ok(()))
             .await
             .map_err(RegistryError::metadata)
+    }
+
+    /// Fails if the cluster was restored elsewhere, because any response could then be stale.
+    pub(crate) fn check_owner(&self) -> Result<(), RegistryError> {
+        let owned = self.metadata.check_owner();
+        owned.map_err(|_superseded| RegistryError::StoreChanged)
+    }
+
+    /// Waits until the result of looking up the tag or digest `name` cannot be lost.
+    async fn confirm_lookup(
+        &self,
+        repository: &RepositoryName,
+        name: &str,
+        is_found: bool,
+    ) -> Result<(), RegistryError> {
+        if !is_found {
+            return self.confirm_listing(repository).await;
+        }
+        let confirmed = self.metadata.confirm_found(repository.as_str(), name);
+        confirmed.await.map_err(RegistryError::metadata)
+    }
+
+    /// Waits until nothing that was read from `repository` can be lost.
+    async fn confirm_listing(&self, repository: &RepositoryName) -> Result<(), RegistryError> {
+        let confirmed = self.metadata.confirm_repository(repository.as_str());
+        confirmed.await.map_err(RegistryError::metadata)
     }
 
     /// Reads what does not change, by what this node knows if nobody can decide for long.

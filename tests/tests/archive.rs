@@ -5,6 +5,7 @@ mod archive {
     mod damage;
     mod fixture;
     mod load;
+    mod ownership;
     mod restore;
     mod writing;
 }

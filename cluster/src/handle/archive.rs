@@ -3,6 +3,7 @@
 //! The archiver itself is in the node, because this crate does not use the object store.
 
 use std::sync::OnceLock;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
 use roadstead_proto::rpc::metadata::command::Action;
@@ -23,6 +24,8 @@ pub struct ArchiveProgress {
     is_synchronous: OnceLock<bool>,
     state: watch::Sender<State>,
     requests: Notify,
+    is_repair_requested: AtomicBool,
+    is_compared: AtomicBool,
 }
 
 #[derive(Debug, Default)]
@@ -68,6 +71,36 @@ impl ArchiveProgress {
         });
     }
 
+    /// Whether this node archives while it is the leader.
+    pub fn is_enabled(&self) -> bool {
+        self.is_synchronous.get().is_some()
+    }
+
+    /// Records that the archive was found not to be ahead of the metadata.
+    pub fn set_compared(&self) {
+        self.is_compared.store(true, Ordering::Release);
+    }
+
+    /// Whether the archiver has yet to compare the archive with the metadata.
+    pub fn awaits_comparison(&self) -> bool {
+        self.is_enabled() && !self.is_compared.load(Ordering::Acquire)
+    }
+
+    /// Asks the archiver to read the archive back and repair it.
+    pub fn request_repair(&self) {
+        self.is_repair_requested.store(true, Ordering::Release);
+    }
+
+    /// Whether a repair was requested since the last call.
+    pub fn take_repair_request(&self) -> bool {
+        self.is_repair_requested.swap(false, Ordering::AcqRel)
+    }
+
+    /// The last archived entry, if later entries are not durable.
+    pub(super) fn durable_index(&self) -> Option<u64> {
+        (self.is_synchronous.get() == Some(&true)).then(|| self.state.borrow().index)
+    }
+
     /// Whether the proposer of `action` must wait for the archive.
     pub(super) fn delays(&self, action: &Action) -> bool {
         self.is_synchronous.get() == Some(&true) && is_acknowledged(action)
@@ -75,7 +108,7 @@ impl ArchiveProgress {
 }
 
 /// False for commands whose loss costs at most a retry. Pulls wait for some of them.
-fn is_acknowledged(action: &Action) -> bool {
+pub(super) fn is_acknowledged(action: &Action) -> bool {
     !matches!(
         action,
         Action::BeginUpload(_)

@@ -22,6 +22,7 @@ use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 use tonic::{Code, Status};
 
+use super::archive::is_acknowledged;
 use super::group::{Leader, until};
 use super::{Metadata, Release, stopped};
 use crate::context::{RequestContext, Span};
@@ -204,12 +205,16 @@ impl Metadata {
     ///
     /// # Errors
     /// [`Error::TimedOut`]: it may or may not happen. [`Error::TooLarge`] and
-    /// [`Error::FeatureLevel`]: it does not. [`Error::Stopped`]: this node is ending.
+    /// [`Error::FeatureLevel`] and [`Error::Superseded`]: it does not. [`Error::Stopped`]: this
+    /// node is ending.
     /// [`Error::Unarchived`]: it happened, but a restore may not include it.
     ///
     /// # Cancel safety
     /// When the future is dropped the command may or may not happen.
     pub async fn propose(&self, action: Action) -> Result<Response, Error> {
+        if is_acknowledged(&action) {
+            self.check_owner()?;
+        }
         self.require_feature_level(level::required_by(&action))
             .await?;
         let started = Instant::now();

@@ -1,16 +1,20 @@
 //! The background task that decides when to write to the archive.
 
+use std::time::Duration;
+
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
+use super::layout::Timeline;
 use super::limits::{
-    CLOSE_TIMEOUT, FLUSH_ENTRIES, FLUSH_INTERVAL, POLL_INTERVAL, RETRY_INTERVAL, base_after_bytes,
-    maintenance_interval,
+    CLOSE_REPAIR_TIMEOUT, CLOSE_TIMEOUT, FLUSH_ENTRIES, FLUSH_INTERVAL, POLL_INTERVAL,
+    RETRY_INTERVAL, RUNS_PER_FULL_READBACK, base_after_bytes, maintenance_interval,
 };
 use super::maintenance::{self, Outcome};
+use super::readback::{self, Checked};
 use super::{Context, Error, Writer};
 use crate::error::with_causes;
 
@@ -20,6 +24,7 @@ pub(crate) struct Archiver {
     task: AbortOnDropHandle<()>,
     stop: oneshot::Sender<()>,
     fenced: CancellationToken,
+    stop_timeout: Duration,
 }
 
 impl Archiver {
@@ -27,6 +32,11 @@ impl Archiver {
         context.metadata.archive().enable(context.is_synchronous);
         let (stop, stopped) = oneshot::channel();
         let fenced = CancellationToken::new();
+        let stop_timeout = if context.is_synchronous {
+            CLOSE_TIMEOUT + CLOSE_REPAIR_TIMEOUT
+        } else {
+            CLOSE_TIMEOUT
+        };
         let worker = Worker {
             context,
             writer: None,
@@ -35,9 +45,16 @@ impl Archiver {
             // Early, so that a node that restarts often prunes too.
             maintenance_due: Instant::now() + maintenance_interval() / 10,
             weight: 0,
+            checked: 0,
+            runs: 0,
         };
         let task = AbortOnDropHandle::new(runtime.spawn(worker.run(stopped, fenced.clone())));
-        Self { task, stop, fenced }
+        Self {
+            task,
+            stop,
+            fenced,
+            stop_timeout,
+        }
     }
 
     /// Completes when another node has replaced this synchronous one, which must then exit.
@@ -48,7 +65,7 @@ impl Archiver {
     /// Flushes and stops.
     pub(crate) async fn stop(self) {
         drop(self.stop);
-        if timeout(CLOSE_TIMEOUT, self.task).await.is_err() {
+        if timeout(self.stop_timeout, self.task).await.is_err() {
             tracing::warn!("timed out flushing the metadata archive");
         }
     }
@@ -59,10 +76,14 @@ struct Worker {
     writer: Option<Writer>,
     flushed: Instant,
     /// Runs concurrently, so that uploading a base does not delay segments.
-    maintenance: Option<AbortOnDropHandle<Result<Outcome, Error>>>,
+    maintenance: Option<AbortOnDropHandle<Result<Checked, Error>>>,
     maintenance_due: Instant,
     /// Of the segments written since maintenance last started.
     weight: u64,
+    /// The last entry that was read back, or 0 if the next run reads everything.
+    checked: u64,
+    /// Maintenance runs since the last complete read-back.
+    runs: u32,
 }
 
 impl Worker {
@@ -76,6 +97,7 @@ impl Worker {
             }
             match &result {
                 Err(Error::Fenced) if self.context.is_synchronous => fenced.cancel(),
+                Err(error @ Error::Ahead { .. }) => metadata.halt(error.to_string()),
                 Err(Error::NotLeader) => {}
                 Err(error) if !is_failing => {
                     let error = with_causes(error);
@@ -92,7 +114,7 @@ impl Worker {
             };
         }
         match self.close().await {
-            Ok(()) | Err(Error::NotLeader | Error::Fenced) => {}
+            Ok(()) | Err(Error::NotLeader | Error::Fenced | Error::Ahead { .. }) => {}
             Err(error) => {
                 tracing::warn!(
                     error = with_causes(&error),
@@ -125,7 +147,7 @@ impl Worker {
         let writer = match self.writer.take() {
             Some(writer) if !writer.is_outdated()? => writer,
             _ => {
-                self.maintenance = None;
+                (self.maintenance, self.checked) = (None, 0);
                 Box::pin(Writer::open(self.context.clone())).await?
             }
         };
@@ -155,28 +177,75 @@ impl Worker {
     async fn maintain(&mut self) {
         if let Some(task) = self.maintenance.take_if(|task| task.is_finished()) {
             match task.await {
-                Ok(Ok(Outcome::Superseded)) => self.writer = None,
+                Ok(Ok(Checked::Superseded)) => self.writer = None,
+                Ok(Ok(Checked::UpTo(index))) => self.checked = index,
                 Ok(Err(error)) => {
                     tracing::warn!(error = with_causes(&error), "archive maintenance failed");
                 }
-                Ok(Ok(Outcome::Current)) | Err(_) => {}
+                Err(_) => {}
             }
         }
-        if let (Some(writer), None) = (&self.writer, &self.maintenance)
-            && (self.weight >= base_after_bytes() || Instant::now() >= self.maintenance_due)
-        {
-            let task = maintenance::run(self.context.clone(), writer.timeline, writer.index);
-            self.maintenance = Some(AbortOnDropHandle::new(tokio::spawn(task)));
-            (self.weight, self.maintenance_due) = (0, Instant::now() + maintenance_interval());
+        let (Some(writer), None) = (&self.writer, &self.maintenance) else {
+            return;
+        };
+        let is_requested = self.context.metadata.archive().take_repair_request();
+        let is_due = Instant::now() >= self.maintenance_due;
+        if !is_requested && !is_due && self.weight < base_after_bytes() {
+            return;
         }
+        self.runs += u32::from(is_due);
+        if is_requested || self.runs >= RUNS_PER_FULL_READBACK {
+            (self.checked, self.runs) = (0, 0);
+        }
+        let range = (self.checked, writer.index);
+        let task = maintain(self.context.clone(), writer.timeline, range);
+        self.maintenance = Some(AbortOnDropHandle::new(tokio::spawn(task)));
+        (self.weight, self.maintenance_due) = (0, Instant::now() + maintenance_interval());
     }
 
     async fn close(mut self) -> Result<(), Error> {
         self.step(true).await?;
+        if self.context.is_synchronous {
+            // The local metadata may be about to disappear.
+            let error = match timeout(CLOSE_REPAIR_TIMEOUT, self.repair()).await {
+                Ok(repaired) => repaired.err().map(|error| with_causes(&error)),
+                Err(_) => Some(format!("timed out after {CLOSE_REPAIR_TIMEOUT:?}")),
+            };
+            if let Some(error) = error {
+                tracing::warn!(error, "cannot check the metadata archive before stopping");
+            }
+            self.flush(self.context.metadata.applied_index()?).await?;
+        }
         let is_unclustered = self.context.metadata.address().is_empty();
         match self.writer {
             Some(writer) => writer.close(is_unclustered).await,
             None => Ok(()),
         }
+    }
+
+    /// Reads the whole archive back, and repairs it.
+    async fn repair(&mut self) -> Result<(), Error> {
+        self.maintenance = None;
+        let writer = self.writer().await?;
+        let (timeline, range) = (writer.timeline, (0, writer.index));
+        let checked = Box::pin(readback::repair(&self.context, timeline, range)).await?;
+        if matches!(checked, Checked::Superseded) {
+            self.writer = None;
+            self.writer().await?;
+        }
+        Ok(())
+    }
+}
+
+/// Repairs, and then prunes even if that failed, because the store may be full.
+async fn maintain(
+    context: Context,
+    timeline: Timeline,
+    (checked, index): (u64, u64),
+) -> Result<Checked, Error> {
+    let checked = readback::repair(&context, timeline, (checked, index)).await;
+    match maintenance::run(context, timeline, index).await? {
+        Outcome::Current => checked,
+        Outcome::Superseded => Ok(Checked::Superseded),
     }
 }

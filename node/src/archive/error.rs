@@ -2,6 +2,7 @@
 
 use chrono::{DateTime, SecondsFormat};
 
+use super::comparison::Position;
 use crate::error::RegistryError;
 
 #[derive(Debug, thiserror::Error)]
@@ -29,6 +30,15 @@ pub(crate) enum Error {
          `roadstead verify`"
     )]
     Diverged,
+    #[error(
+        "the metadata archive in the object store has changes that this data directory lacks: \
+         the directory ends at {local}, and the archive at {archive}. The directory is an old \
+         copy or was rolled back. To recover the newer state, stop all nodes, move their data \
+         directories away and run `roadstead cluster restore --from-store --config FILE`. To keep \
+         the older state instead, run `roadstead cluster backup old.backup --config FILE`, move \
+         the directories away and run `roadstead cluster restore old.backup --config FILE`"
+    )]
+    Ahead { local: Position, archive: Position },
     #[error(
         "the object store contains no snapshot of this cluster's metadata; set `cluster.datadir` \
          to the existing metadata, or restore a backup file"
@@ -71,7 +81,7 @@ impl Error {
 }
 
 /// A time in the form that `--at` accepts.
-fn timestamp(unix_ms: u64) -> String {
+pub(super) fn timestamp(unix_ms: u64) -> String {
     let time = DateTime::from_timestamp_millis(unix_ms.cast_signed()).unwrap_or_default();
     time.to_rfc3339_opts(SecondsFormat::Millis, true)
 }

@@ -154,6 +154,13 @@ pub(crate) struct Head {
     pub(crate) is_synchronous: bool,
     /// The only member archived everything and shut down.
     pub(crate) is_closed: bool,
+    /// The writer has a data directory, which a takeover would make unusable.
+    #[serde(default)]
+    pub(crate) has_data_directory: bool,
+    /// When a node without a data directory first started after an operator's restore, or 0 if
+    /// there was none. Each timeline of such a node inherits it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) restored_unix_ms: Option<u64>,
 }
 
 #[cfg(test)]

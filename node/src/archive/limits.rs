@@ -22,6 +22,18 @@ pub(super) const RETRY_INTERVAL: Duration = Duration::from_secs(2);
 /// Time allowed for the flush at shutdown.
 pub(super) const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// Time allowed for reading back and repairing a synchronous archive at shutdown.
+pub(super) const CLOSE_REPAIR_TIMEOUT: Duration = Duration::from_secs(15);
+
+/// Maintenance runs from one complete read-back to the next. The others read only new objects.
+pub(super) const RUNS_PER_FULL_READBACK: u32 = 12;
+
+/// Segments that are tried, from the last one, to find an entry to compare with the log.
+pub(super) const COMPARED_SEGMENTS_MAX: usize = 8;
+
+/// Log entries that are searched for the time of the last command.
+pub(super) const DATED_ENTRIES_MAX: u64 = 64;
+
 /// Entries per segment. Less than the span of a shard, so that no shard is empty.
 pub(super) const SEGMENT_ENTRIES_MAX: u64 = 10_000;
 

@@ -15,9 +15,10 @@ use uuid::Uuid;
 use super::catalog::{Catalog, Chain};
 use super::layout::{Head, Timeline};
 use super::limits::{SEGMENT_BYTES, SEGMENT_ENTRIES_MAX, head_interval};
-use super::{Error, base, segment};
+use super::{Error, base, comparison, segment};
 use crate::integrity::disk_space::Space;
 use crate::integrity::divergence;
+use crate::integrity::marker::fence_if_superseded;
 
 /// What is archived, where and how.
 #[derive(Clone, Debug)]
@@ -26,6 +27,8 @@ pub(crate) struct Context {
     pub(crate) store: Arc<dyn BlobStore>,
     pub(crate) space: Space,
     pub(crate) is_synchronous: bool,
+    /// The node has no data directory.
+    pub(crate) is_only_copy: bool,
 }
 
 impl Context {
@@ -38,7 +41,10 @@ impl Context {
     pub(super) async fn check_marker(&self, own: Marker) -> Result<(), Error> {
         match self.store.read_marker().await? {
             Some(marker) if marker == own => Ok(()),
-            Some(_) => Err(Error::Fenced),
+            Some(marker) => {
+                fence_if_superseded(&self.metadata, marker);
+                Err(Error::Fenced)
+            }
             None => Err(Error::NoMarker),
         }
     }
@@ -72,6 +78,19 @@ impl Writer {
         let heartbeat = divergence::last_heartbeat(store, &marker).await?;
         // After this barrier, the local log includes whatever an earlier leader archived.
         let settings = metadata.settings().await?;
+        if let Some(chain) = &chain {
+            comparison::compare_chain(metadata, store, chain, &settings).await?;
+        }
+        metadata.archive().set_compared();
+        let previous = chain
+            .as_ref()
+            .filter(|it| it.base.timeline.marker() == marker);
+        let restored_unix_ms = previous.and_then(|it| it.head.as_ref()?.restored_unix_ms);
+        let head_with = |divergences| Head {
+            divergences,
+            restored_unix_ms,
+            ..Head::default()
+        };
         if let Some(chain) = &chain
             && let Some(head) = &chain.head
             && chain.base.timeline.marker() == marker
@@ -81,7 +100,10 @@ impl Writer {
             && continues(&context, chain).await?
         {
             let (timeline, index) = (chain.base.timeline, chain.end());
-            return Self::confirm(context, term, timeline, index, head.divergences).await;
+            // Reads of archived content must not depend on writing the head.
+            metadata.archive().advance(index);
+            let head = head_with(head.divergences);
+            return Self::confirm(context, term, timeline, index, head).await;
         }
         if heartbeat > settings.heartbeat || (settings.verify_due && settings.outruns > 0) {
             return Err(Error::Diverged);
@@ -93,7 +115,8 @@ impl Writer {
             nonce: Uuid::new_v4().as_fields().0,
         };
         let index = base::write(&context, timeline).await?;
-        let mut writer = Self::confirm(context, term, timeline, index, settings.outruns).await?;
+        let head = head_with(settings.outruns);
+        let mut writer = Self::confirm(context, term, timeline, index, head).await?;
         // Gives the next writer an entry to compare with its log. Failing here would upload
         // another base with every retry.
         let _ = writer.append_from(index).await;
@@ -107,7 +130,7 @@ impl Writer {
         term: u64,
         timeline: Timeline,
         index: u64,
-        divergences: u64,
+        head: Head,
     ) -> Result<Self, Error> {
         context.metadata.settings().await?;
         let status = context.metadata.status();
@@ -115,9 +138,9 @@ impl Writer {
             return Err(Error::NotLeader);
         }
         let head = Head {
-            divergences,
             is_synchronous: context.is_synchronous,
-            ..Head::default()
+            has_data_directory: !context.is_only_copy,
+            ..head
         };
         let mut writer = Self {
             context,
@@ -176,6 +199,12 @@ impl Writer {
             self.write_head().await?;
         }
         Ok(())
+    }
+
+    /// Stores [`Head::restored_unix_ms`].
+    pub(crate) async fn set_restored(&mut self, unix_ms: u64) -> Result<(), Error> {
+        self.head.restored_unix_ms = Some(unix_ms);
+        self.write_head().await
     }
 
     /// Writes the final head. `is_closed` states that no member is left running.

@@ -42,6 +42,7 @@ impl Browser {
     ) -> Result<Repository, Error> {
         authorize(principal, name)?;
         let found = self.metadata.read(|view| load(view, name.as_str())).await?;
+        super::confirm_overview(&self.metadata).await?;
         Ok(found.ok_or_else(|| RegistryError::NameUnknown(name.clone()))?)
     }
 

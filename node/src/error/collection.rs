@@ -24,7 +24,8 @@ pub enum CollectionError {
     /// The cluster was restored.
     #[error(
         "the metadata was restored from a backup, rolled back or copied; garbage collection is \
-         suspended until you run `roadstead verify`"
+         suspended until you run `roadstead verify`, which discards any newer state. After a \
+         rollback, recover that state with `roadstead cluster restore --from-store` instead"
     )]
     Unverified,
     /// The store is not the cluster's.

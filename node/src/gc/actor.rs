@@ -10,7 +10,7 @@ use std::time::Duration;
 use actix::fut::{ActorFutureExt, WrapFuture};
 use actix::{Actor, AsyncContext, Context, Handler, Message, ResponseFuture};
 use roadstead_cluster::metadata::View;
-use roadstead_cluster::{Metadata, garbage, milliseconds, read};
+use roadstead_cluster::{Metadata, garbage, milliseconds, read, unix_ms};
 use roadstead_proto::rpc::admin::FreeSpaceRequest;
 use roadstead_proto::rpc::metadata::ChangeSettings;
 use roadstead_proto::rpc::state::Settings;
@@ -20,7 +20,7 @@ use tokio::task::JoinError;
 use tokio::time::Instant;
 
 use super::limits::{
-    BACKLOG_COUNTED, COLLECTION_LOOK, COLLECTION_REPEAT, COLLECTOR_MAILBOX, FIRST_SWEEP,
+    BACKLOG_COUNTED, COLLECTION_LOOK, COLLECTION_REPEAT, COLLECTOR_MAILBOX, first_sweep,
 };
 use super::{
     CollectionError, Counts, Pass, Phase, Progress, RATE_FACTOR, Run, Swept, Throttle, Tools,
@@ -158,7 +158,7 @@ impl Collector {
         let actor = GarbageCollector {
             uploads_due: now,
             manifests_due: now,
-            sweep_due: now + shared.options.sweep.min(FIRST_SWEEP),
+            sweep_due: now + shared.options.sweep.min(first_sweep()),
             sweeps_failed: 0,
             is_looking: false,
             is_deleting: false,
@@ -312,17 +312,32 @@ impl Shared {
         if self.may_not_collect() {
             return Ok(None);
         }
-        // Who was told of orphans after a restore or a rollback has as long to think about them.
-        let verified_ms = self.metadata.settings().await?.verified_ms;
-        let rest = milliseconds(self.options.sweep);
-        let now_ms = self.metadata.cluster_time().await?;
-        if verified_ms > 0 && now_ms < verified_ms.saturating_add(rest) {
-            // As if it was done: the next one is due after `gc.sweep`.
-            return Ok(Some(()));
+        match unless_cut_short(self.was_restored_recently().await)? {
+            Some(true) => {
+                tracing::info!("postponing the orphan sweep after a restore");
+                // As if it was done: the next one is due after `gc.sweep`.
+                return Ok(Some(()));
+            }
+            Some(false) => {}
+            None => return Ok(None),
         }
         let mut sweeper = self.sweeper.lock().await;
         let swept = sweeper.sweep(run, &self.progress).await;
         unless_cut_short(swept.and_then(|swept| swept.check()))
+    }
+
+    /// After a restore or a rollback, the operator has one `gc.sweep` to decide about orphans.
+    /// The lossless restore at each start of a node without a data directory does not count.
+    async fn was_restored_recently(&self) -> Result<bool, CollectionError> {
+        let settings = self.metadata.settings().await?;
+        if settings.verify_due {
+            return Err(CollectionError::Unverified);
+        }
+        let (since_ms, now_ms) = match self.guard.restored_unix_ms() {
+            Some(restored_ms) if settings.outruns == 0 => (restored_ms, unix_ms()),
+            _ => (settings.verified_ms, self.metadata.cluster_time().await?),
+        };
+        Ok(since_ms > 0 && now_ms < since_ms.saturating_add(milliseconds(self.options.sweep)))
     }
 
     fn may_not_collect(&self) -> bool {

@@ -4,6 +4,9 @@
 
 use std::time::Duration;
 
+use roadstead_cluster::milliseconds;
+use roadstead_crash::bound;
+
 /// Objects that a sweep looks up at once, and abandoned uploads that are read for the log.
 pub const COLLECTED_PER_STEP: usize = 256;
 
@@ -29,8 +32,12 @@ pub const COLLECTION_LOOK: Duration = Duration::from_secs(1);
 pub const UNTAGGED_LOOK: Duration = Duration::from_secs(60);
 
 /// How long after the start of a node the first sweep begins, or sooner where `gc.sweep` is less.
-/// No test reaches it: sooner ones are tested.
 pub const FIRST_SWEEP: Duration = Duration::from_secs(600);
+
+/// [`FIRST_SWEEP`], unless a test overrides it.
+pub(crate) fn first_sweep() -> Duration {
+    Duration::from_millis(bound("ROADSTEAD_FIRST_SWEEP_MS", milliseconds(FIRST_SWEEP)))
+}
 
 /// How often the collector counts what waits, how soon it tries again what failed and is due
 /// seldom, and after how long it repeats a complaint.
@@ -58,3 +65,6 @@ pub const VERIFIED_AT_ONCE: usize = 4;
 
 /// Levels of nested indexes and referrers that one forced run deletes.
 pub(crate) const UNTAGGED_DEPTH_MAX: usize = 8;
+
+/// Events that a forced run reads at a time, in search of recent deletions.
+pub(crate) const EVENTS_PER_STEP: u64 = 256;

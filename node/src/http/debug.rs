@@ -33,7 +33,9 @@ pub(super) async fn serve(
     }
     match path {
         "/debug/health" => {
-            let status = status_of_health(shared.health.is_healthy());
+            let status = status_of_health(
+                shared.health.is_healthy() && shared.registry.check_owner().is_ok(),
+            );
             let mut response = HttpResponse::build(status);
             let report = shared.health.report_json();
             response

@@ -46,10 +46,16 @@ pub async fn compare(guard: &StoreGuard) -> Result<(Settings, Vec<ObjectKey>), C
     if last <= settings.heartbeat {
         return Ok((settings, keys));
     }
+    if metadata.archive().awaits_comparison() {
+        // Recording the divergence would let a rolled-back node pass that comparison.
+        let reason = "the metadata may be out of date, and its archive cannot be read yet";
+        return Err(CollectionError::Alarm(reason.to_owned()));
+    }
     tracing::error!(
         "metadata diverged from the object store: it is a copy or was rolled back. Garbage \
-         collection is suspended; stop any other registry that uses this store, then run \
-         `roadstead verify`"
+         collection is suspended. After a rollback, stop this node and recover the newer state \
+         with `roadstead cluster restore --from-store`. Only to keep this state and discard the \
+         other, stop any other registry that uses this store and run `roadstead verify`"
     );
     let change = ChangeSettings {
         heartbeat: Some(last),

@@ -3,10 +3,13 @@
 //! It compares the marker in the store with what the metadata say. It is an alarm, not a fence: it
 //! catches a store that was unmounted, emptied, swapped or restored under a running node. While it
 //! sounds, nothing is deleted from the store and nothing is pushed to it; pulls go on.
+//!
+//! A marker with a higher incarnation is different: it proves that the cluster was restored
+//! elsewhere, so this node serves nothing until it sees its own marker again.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
-use roadstead_cluster::Metadata;
+use roadstead_cluster::{Metadata, read};
 use roadstead_proto::rpc::state::Settings;
 use roadstead_storage::{BlobStore, Marker};
 use uuid::Uuid;
@@ -19,6 +22,7 @@ pub struct StoreGuard {
     metadata: Metadata,
     store: Arc<dyn BlobStore>,
     alarm: Arc<Mutex<Alarm>>,
+    restored_unix_ms: Arc<OnceLock<u64>>,
 }
 
 #[derive(Debug, Default)]
@@ -80,6 +84,7 @@ impl StoreGuard {
             metadata,
             store,
             alarm: Arc::default(),
+            restored_unix_ms: Arc::default(),
         }
     }
 
@@ -91,6 +96,7 @@ impl StoreGuard {
         let settings = self.metadata.settings().await?;
         let own = Uuid::try_parse(&settings.cluster_id).ok();
         let look = self.known().begin();
+        let was_superseded = self.metadata.check_owner().is_err();
         let found = match self.store.read_marker().await {
             Ok(found) => found,
             Err(error) if error.is_transient() => return Err(error.into()),
@@ -100,6 +106,9 @@ impl StoreGuard {
                 return Err(self.sound(look, format!("cannot read the store marker: {reason}")));
             }
         };
+        if let Some(marker) = found {
+            fence_if_superseded(&self.metadata, marker);
+        }
         match found {
             Some(Marker {
                 cluster_id,
@@ -110,6 +119,9 @@ impl StoreGuard {
                 }
                 // A later look may have found another marker meanwhile.
                 let alarm = self.alarm().map(GuardError::Alarm);
+                if was_superseded && alarm.is_none() {
+                    self.metadata.set_superseded(false);
+                }
                 alarm.map_or(Ok(settings), Err)
             }
             Some(marker) => Err(self.sound(
@@ -132,6 +144,23 @@ impl StoreGuard {
                 ),
             )),
         }
+    }
+
+    /// Checks only whether the cluster was restored elsewhere, which needs no quorum.
+    pub(crate) async fn look_without_quorum(&self) {
+        if let Ok(Some(marker)) = self.store.read_marker().await {
+            fence_if_superseded(&self.metadata, marker);
+        }
+    }
+
+    /// When an operator last restored a node without a data directory. Such a node also restores
+    /// itself at every start, so its settings cannot tell. `None` for other nodes.
+    pub(crate) fn restored_unix_ms(&self) -> Option<u64> {
+        self.restored_unix_ms.get().copied()
+    }
+
+    pub(crate) fn set_restored_unix_ms(&self, unix_ms: u64) {
+        self.restored_unix_ms.get_or_init(|| unix_ms);
     }
 
     /// The cluster's metadata.
@@ -170,6 +199,29 @@ impl StoreGuard {
             );
         }
         GuardError::Alarm(reason)
+    }
+}
+
+/// The marker that `settings` expect in the store.
+pub(crate) fn marker_of(settings: &Settings) -> Option<Marker> {
+    Some(Marker {
+        cluster_id: Uuid::try_parse(&settings.cluster_id).ok()?,
+        incarnation: settings.incarnation,
+    })
+}
+
+/// Stops serving if `found` is the marker of a later incarnation of this cluster.
+pub(crate) fn fence_if_superseded(metadata: &Metadata, found: Marker) {
+    let settings = metadata.read_local(|view| read::settings(view));
+    let own = settings.ok().flatten().as_ref().and_then(marker_of);
+    let is_later =
+        |own: Marker| own.cluster_id == found.cluster_id && own.incarnation < found.incarnation;
+    if own.is_some_and(is_later) && metadata.set_superseded(true) {
+        tracing::error!(
+            incarnation = found.incarnation,
+            "the cluster was restored elsewhere; refusing all registry requests. Stop this node, \
+             and rejoin with an empty data directory"
+        );
     }
 }
 

@@ -96,6 +96,7 @@ impl LeaderWorker for LogDelivery {
         let batch = self
             .metadata
             .read_local(|view| events::after(view, cursor.position, BATCH_EVENTS))?;
+        self.metadata.confirm_registry().await?;
         let started = Instant::now();
         let (mut position, mut error) = (cursor.position, String::new());
         for event in &batch {

@@ -56,6 +56,8 @@ impl Registry {
         let seen = self
             .read_usable(look, |found| found.as_ref().is_some_and(needs_no_write))
             .await?;
+        self.confirm_lookup(repository, text, seen.found.is_some())
+            .await?;
         found_or(seen, || RegistryError::BlobUnknown(digest.clone()))
     }
 
@@ -282,6 +284,8 @@ impl Registry {
             found: (found, settings),
             is_local,
         } = self.read_usable(look, |(found, _)| found.is_some()).await?;
+        self.confirm_lookup(repository, text, found.is_some())
+            .await?;
         let seen = Seen { found, is_local };
         let seen = found_or(seen, || RegistryError::BlobUnknown(digest.clone()))?;
         // While the URL is valid, collection must leave the object there.

@@ -22,6 +22,7 @@ impl Registry {
             .read(look)
             .await
             .map_err(RegistryError::metadata)?;
+        self.confirm_listing(repository).await?;
         found.ok_or_else(|| RegistryError::NameUnknown(repository.clone()))
     }
 
@@ -32,10 +33,11 @@ impl Registry {
         limit: usize,
     ) -> Result<Page<String>, RegistryError> {
         let look = |view: &dyn View| read::repositories(view, last, limit);
-        self.metadata
-            .read(look)
-            .await
-            .map_err(RegistryError::metadata)
+        let page = self.metadata.read(look).await;
+        let page = page.map_err(RegistryError::metadata)?;
+        let confirmed = self.metadata.confirm_registry().await;
+        confirmed.map_err(RegistryError::metadata)?;
+        Ok(page)
     }
 
     /// end-12: at most `limit` manifests after `last` whose subject is `subject`.
@@ -48,9 +50,9 @@ impl Registry {
     ) -> Result<Page<NamedManifest>, RegistryError> {
         let (name, subject) = (repository.as_str(), subject.as_str());
         let look = |view: &dyn View| read::referrers(view, name, subject, last, limit);
-        self.metadata
-            .read(look)
-            .await
-            .map_err(RegistryError::metadata)
+        let page = self.metadata.read(look).await;
+        let page = page.map_err(RegistryError::metadata)?;
+        self.confirm_listing(repository).await?;
+        Ok(page)
     }
 }

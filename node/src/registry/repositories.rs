@@ -23,7 +23,18 @@ pub(crate) async fn list(
 ) -> Result<Vec<(String, Repository)>, RegistryError> {
     let from = garbage::after(last);
     let found = metadata.read(|view| garbage::repositories(view, &from, limit));
-    Ok(found.await.map_err(RegistryError::metadata)?.items)
+    let page = found.await.map_err(RegistryError::metadata)?;
+    confirm_overview(metadata).await?;
+    Ok(page.items)
+}
+
+/// Waits until nothing that was read for an operator's listing can be lost. A full store is the
+/// exception, because the operator needs these listings to choose what to delete.
+pub(crate) async fn confirm_overview(metadata: &Metadata) -> Result<(), RegistryError> {
+    match metadata.confirm_registry().await {
+        Err(roadstead_cluster::Error::Unarchived { is_full: true, .. }) => Ok(()),
+        confirmed => confirmed.map_err(RegistryError::metadata),
+    }
 }
 
 async fn find(
@@ -48,6 +59,8 @@ impl Deletion {
         name: RepositoryName,
     ) -> Result<Self, RegistryError> {
         let Some(before) = find(&metadata, &name).await? else {
+            let confirmed = metadata.confirm_repository(name.as_str()).await;
+            confirmed.map_err(RegistryError::metadata)?;
             return Err(RegistryError::NameUnknown(name));
         };
         if !before.deleting {

@@ -12,10 +12,13 @@ use roadstead_proto::rpc::metadata::response::Outcome;
 use roadstead_proto::rpc::metadata::{ConfirmMarker, FoundCluster, StartNode};
 use roadstead_proto::rpc::state::Settings;
 use roadstead_storage::{BlobStore, Marker, path};
+use tokio::time::timeout;
 use uuid::Uuid;
 
-use super::limits::GRACE;
-use crate::error::{Refused, outcome};
+use super::limits::{GRACE, STORE_OPEN_TIMEOUT};
+use crate::archive;
+use crate::error::{Refused, outcome, with_causes};
+use crate::integrity::marker::marker_of;
 
 /// The highest feature level that this node announces: what its version can apply, and no more than
 /// `cluster.featurelevel` allows.
@@ -131,8 +134,36 @@ pub async fn take_part(
         }
     };
     settle_marker(metadata, store, &settings).await?;
+    check_archive(metadata, store, &settings).await?;
     start_node(metadata, &settings).await?;
     Ok(settings)
+}
+
+/// Refuses metadata that is older than the archive. An archive that cannot be read postpones the
+/// check: the archiver repeats it, and deletes wait for the archiver.
+pub(super) async fn check_archive(
+    metadata: &Metadata,
+    store: &dyn BlobStore,
+    settings: &Settings,
+) -> Result<(), FoundingError> {
+    let Some(marker) = marker_of(settings) else {
+        return Ok(());
+    };
+    let compared = Box::pin(archive::compare(metadata, store, marker));
+    let error = match timeout(STORE_OPEN_TIMEOUT, compared).await {
+        Ok(Ok(())) => {
+            metadata.archive().set_compared();
+            return Ok(());
+        }
+        Ok(Err(error @ archive::Error::Ahead { .. })) => {
+            return Err(roadstead_cluster::Error::Outdated(error.to_string()).into());
+        }
+        Ok(Err(archive::Error::Metadata(error))) => return Err(error.into()),
+        Ok(Err(error)) => with_causes(&error),
+        Err(_) => format!("no response within {STORE_OPEN_TIMEOUT:?}"),
+    };
+    tracing::warn!(error, "cannot compare the metadata with its archive yet");
+    Ok(())
 }
 
 /// Registers this run of the node with the cluster.

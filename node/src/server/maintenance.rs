@@ -17,11 +17,13 @@ pub(super) async fn watch_store(guard: StoreGuard) {
     let mut look = tokio::time::interval(STORE_LOOK);
     loop {
         look.tick().await;
-        if let Err(GuardError::Metadata(
-            roadstead_cluster::Error::Stopped(_) | roadstead_cluster::Error::Removed(_),
-        )) = guard.look().await
-        {
-            return;
+        match guard.look().await {
+            Err(GuardError::Metadata(
+                roadstead_cluster::Error::Stopped(_) | roadstead_cluster::Error::Removed(_),
+            )) => return,
+            // Losing the quorum is the usual reason for a restore.
+            Err(GuardError::Metadata(_)) => guard.look_without_quorum().await,
+            _ => {}
         }
     }
 }

@@ -4,7 +4,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use futures::StreamExt;
-use roadstead_cluster::Metadata;
+use roadstead_cluster::{Metadata, unix_ms};
 use roadstead_storage::{BlobStore, ObjectKey, path};
 use tokio::sync::mpsc;
 use tokio::time::sleep;
@@ -18,6 +18,7 @@ use crate::archive::{self, Catalog, Context, Writer};
 use crate::config::Config;
 use crate::error::with_causes;
 use crate::integrity::disk_space::Space;
+use crate::integrity::marker::{StoreGuard, marker_of};
 use crate::telemetry::Metrics;
 use crate::verify::{Event, Kind, Verifier, Wanted};
 
@@ -81,17 +82,50 @@ pub(super) async fn claim(
         store.write_marker(&first.marker()).await?;
         return Err(archive::Error::Fenced);
     }
+    // A restore command opens the metadata without starting the node, and leaves the time unset.
+    let is_serving = metadata.boot() > 0;
+    let restored_unix_ms = match catalog.head(store.as_ref()).await? {
+        None if settings.incarnation == 1 => 0,
+        head => head
+            .and_then(|it| it.restored_unix_ms)
+            .unwrap_or_else(unix_ms),
+    };
     let context = Context {
         metadata,
         store,
         space: Space::default(),
         is_synchronous: true,
+        is_only_copy: true,
     };
-    Box::pin(Writer::open(context)).await
+    let mut writer = Box::pin(Writer::open(context)).await?;
+    if is_serving {
+        writer.set_restored(restored_unix_ms).await?;
+    }
+    Ok(writer)
+}
+
+/// Tells the sweeper when an operator last restored the registry. If that fails, the sweeper treats
+/// this start as such a restore.
+async fn load_restore_time(guard: &StoreGuard) -> Result<(), archive::Error> {
+    if let Some(marker) = marker_of(&guard.metadata().settings().await?) {
+        let catalog = Catalog::load(guard.store(), marker.cluster_id).await?;
+        let head = catalog.head(guard.store()).await?;
+        if let Some(unix_ms) = head.and_then(|head| head.restored_unix_ms) {
+            guard.set_restored_unix_ms(unix_ms);
+        }
+    }
+    Ok(())
 }
 
 /// Runs the verification that garbage collection waits for after a restore.
 pub(super) async fn verify(metadata: Metadata, verifier: Verifier, metrics: Arc<Metrics>) {
+    if let Err(error) = load_restore_time(verifier.guard()).await {
+        let error = with_causes(&error);
+        tracing::warn!(
+            error,
+            "cannot read the archive; postponing the orphan sweep"
+        );
+    }
     while metadata
         .settings()
         .await

@@ -1,7 +1,7 @@
 //! Starts a cluster member while the object store is down.
 //!
 //! The member votes and serves what needs no store. It uses the store only after it has checked
-//! the marker there.
+//! the marker and the metadata archive there.
 
 use std::sync::Arc;
 
@@ -15,6 +15,7 @@ use super::limits::{STORE_OPEN_RETRY, STORE_OPEN_TIMEOUT};
 use super::open_store;
 use crate::config::Driver;
 use crate::error::with_causes;
+use crate::integrity::marker::fence_if_superseded;
 
 /// A store that was unavailable at startup.
 #[derive(Clone)]
@@ -64,6 +65,9 @@ impl Outage {
         let (outage, metadata, expected) = (self.clone(), metadata.clone(), settings.clone());
         tokio::spawn(async move {
             while let Err(error) = outage.connect(&metadata, &expected).await {
+                if let FoundingError::Metadata(roadstead_cluster::Error::Outdated(reason)) = error {
+                    return metadata.halt(reason);
+                }
                 wait(with_causes(&error)).await;
             }
             tracing::info!("object store connected");
@@ -73,7 +77,11 @@ impl Outage {
 
     async fn connect(&self, metadata: &Metadata, settings: &Settings) -> Result<(), FoundingError> {
         let store = open_store(self.driver.clone()).await?;
+        if let Some(marker) = store.read_marker().await? {
+            fence_if_superseded(metadata, marker);
+        }
         bootstrap::settle_marker(metadata, store.as_ref(), settings).await?;
+        bootstrap::check_archive(metadata, store.as_ref(), settings).await?;
         self.deferred.connect(store);
         Ok(())
     }

@@ -1,9 +1,10 @@
 //! An incomplete archive is reported with its last restorable point.
 
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use roadstead_tests::archive::{assert_pulls, restore};
+use roadstead_tests::asked::ask;
 use roadstead_tests::wait::{LONG, until};
 use roadstead_tests::{Registry, Setup, folder};
 
@@ -100,4 +101,54 @@ fn outdated_archive_is_not_taken_for_the_latest_state() {
     restore(&registry, &["--at", &time, "--take-over"]).ended(0);
     registry.run();
     assert_pulls(&registry.repository("app"), "v1", &image);
+}
+
+/// Damages the archive of a running node in each way. `repair` must make it restorable again.
+fn survives_damage(setup: impl Fn() -> Setup, repair: impl Fn(&mut Registry)) {
+    let damages: [fn(Vec<PathBuf>, Vec<PathBuf>); 3] = [
+        |_, segments| corrupt(&segments[2]),
+        |bases, _| corrupt(&bases[0]),
+        |bases, _| fs::remove_file(&bases[0]).unwrap(),
+    ];
+    for damage in damages {
+        let mut registry = Registry::start(setup());
+        let app = registry.repository("app");
+        let images = [1, 2].map(|seed| (seed.to_string(), app.push_image(&seed.to_string(), seed)));
+        let known = bases(&registry);
+        damage(known.clone(), segments(&registry));
+        repair(&mut registry);
+        until("a new base is in use", LONG, || {
+            let base = bases(&registry).pop().filter(|it| !known.contains(it))?;
+            let name = base.file_name()?.to_str()?.split('.').next()?.to_owned();
+            base.with_file_name(name + ".head").exists().then_some(())
+        });
+        wipe(&mut registry);
+        restore(&registry, &["--take-over"]).ended(0);
+        registry.run();
+        for (tag, image) in &images {
+            assert_pulls(&app, tag, image);
+        }
+    }
+}
+
+#[test]
+fn running_node_reads_its_archive_back_and_repairs_it() {
+    let setup = || synchronous().variable("ROADSTEAD_ARCHIVE_MAINTENANCE_MS", "100");
+    survives_damage(setup, |_| {});
+}
+
+#[test]
+fn synchronous_node_repairs_its_archive_before_it_stops() {
+    survives_damage(synchronous, |registry| assert!(registry.stop().success()));
+}
+
+#[test]
+fn verify_reports_a_damaged_archive_and_has_it_repaired() {
+    survives_damage(synchronous, |registry| {
+        let found = ask(registry, &["verify"]).ended(8);
+        assert!(found.out.contains("archive: "), "{found:?}");
+        until("the archive is intact", LONG, || {
+            (ask(registry, &["verify"]).code == Some(0)).then_some(())
+        });
+    });
 }

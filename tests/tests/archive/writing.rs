@@ -4,8 +4,9 @@ use std::fs;
 
 use roadstead_tests::archive::{assert_pulls, churn, restore, wait_until_archived};
 use roadstead_tests::asked::{ask, ask_json};
+use roadstead_tests::receiver::Receiver;
 use roadstead_tests::wait::{LONG, until};
-use roadstead_tests::{Registry, Setup, folder};
+use roadstead_tests::{Registry, Setup, fixture, folder};
 
 use super::fixture::{bases, directory, segments, synchronous, wipe};
 
@@ -127,34 +128,92 @@ fn expired_bases_and_segments_are_pruned() {
 }
 
 #[test]
-fn rolled_back_metadata_replaces_the_archive_only_after_verify() {
-    for is_verified in [false, true] {
-        let mut registry =
-            Registry::start(Setup::default().variable("ROADSTEAD_HEARTBEAT_MS", "300"));
-        let (app, copy) = (registry.repository("app"), registry.folder().join("copy"));
-        registry.stop();
-        folder::copy(&registry.metadata(), &copy);
-        registry.run();
-        app.push_image("newer", 1);
-        wait_until_archived(&registry);
-        registry.stop();
-        wipe(&mut registry);
-        fs::rename(copy, registry.metadata()).unwrap();
-        registry.run();
-        registry.says(&["does not replace the archive"]);
-        if is_verified {
-            ask(&registry, &["verify"]).ended(8);
-            wait_until_archived(&registry);
+fn synchronous_node_reveals_no_unarchived_push() {
+    let registry = Registry::start(synchronous());
+    let (app, other) = (registry.repository("app"), registry.repository("other"));
+    let (old, new) = (app.push_image("old", 1), app.push_content(2));
+    other.push_image("v1", 3);
+    let blob = fixture::digest(b"blob");
+    let layer = fixture::digest(&old.layers[0]);
+    let mounted = registry.repository("mounted");
+    let reads = || {
+        [
+            app.head_manifest("new"),
+            app.get_manifest(new.manifest.digest()),
+            app.head_blob(&blob),
+            app.get_blob(&blob),
+            mounted.head_blob(&layer),
+            app.tags(""),
+            app.referrers(&old.manifest.digest(), ""),
+            registry.client().get("/v2/_catalog"),
+            registry.client().get("/api/v1/repositories"),
+        ]
+        .map(|answer| answer.status)
+    };
+    while_unwritable(&registry, || {
+        app.put_manifest("new", &new.manifest).expect(503);
+        let upload = app.request("POST", &format!("blobs/uploads/?digest={blob}"));
+        upload.body(*b"blob").send().expect(503);
+        let mount = format!("blobs/uploads/?mount={layer}&from=app");
+        mounted.request("POST", &mount).send().expect(503);
+        assert_eq!(reads(), [503; 9]);
+        assert_pulls(&app, "old", &old);
+        other.tags("").expect(200);
+        other.get_manifest("absent").expect(404);
+        assert!(registry.client().is_ready());
+    });
+    until("the writes are archived", LONG, || {
+        (reads() == [200; 9]).then_some(())
+    });
+}
+
+#[test]
+fn synchronous_node_reveals_no_unarchived_delete() {
+    let registry = Registry::start(synchronous());
+    let [tags, manifests, blobs, whole] =
+        ["tags", "manifests", "blobs", "whole"].map(|name| registry.repository(name));
+    tags.push_image("v1", 1);
+    let digest = manifests.push_image("v1", 2).manifest.digest();
+    let blob = blobs.push_blob(b"blob");
+    whole.push_image("v1", 3);
+    let reads = || {
+        [
+            tags.head_manifest("v1"),
+            manifests.head_manifest("v1"),
+            manifests.head_manifest(&digest),
+            blobs.head_blob(&blob),
+            whole.tags(""),
+        ]
+        .map(|answer| answer.status)
+    };
+    while_unwritable(&registry, || {
+        // The second round must not report that they are gone already.
+        for _ in 0..2 {
+            tags.delete_manifest("v1").expect(503);
+            manifests.delete_manifest(&digest).expect(503);
+            blobs.delete_blob(&blob).expect(503);
+            let deleted = ask(&registry, &["repository", "delete", "whole", "--yes"]);
+            assert!(deleted.error.contains("archive"), "{deleted:?}");
         }
-        wipe(&mut registry);
-        let attempt = restore(&registry, &["--take-over"]);
-        if !is_verified && attempt.code != Some(0) {
-            // The rolled-back node has written a heartbeat that the archive lacks.
-            let time = super::fixture::offered_time(attempt, "without archiving");
-            restore(&registry, &["--take-over", "--at", &time]).ended(0);
-        }
-        registry.run();
-        app.get_manifest("newer")
-            .expect(if is_verified { 404 } else { 200 });
-    }
+        assert_eq!(reads(), [503; 5]);
+    });
+    until("the deletes are archived", LONG, || {
+        (reads() == [404; 5]).then_some(())
+    });
+}
+
+#[test]
+fn synchronous_node_announces_no_unarchived_push() {
+    let receiver = Receiver::start(200);
+    let endpoints = format!("endpoints:\n  - name: hook\n    url: {}", receiver.url());
+    let registry = Registry::start(synchronous().with("notifications", &endpoints));
+    let app = registry.repository("app");
+    let image = app.push_content(1);
+    receiver.wait_for(2);
+    while_unwritable(&registry, || {
+        app.put_manifest("v1", &image.manifest).expect(503);
+        registry.says(&["background worker failed", "notifications"]);
+        assert_eq!(receiver.events().len(), 2);
+    });
+    assert_eq!(receiver.wait_for(3)[2]["target"]["tag"], "v1");
 }

@@ -16,9 +16,10 @@ const WAIT: Duration = Duration::from_secs(6);
 
 const GC: &str = "grace: 1s\nreadingdelay: 0s\nsweep: 1s";
 
-/// One that leaves heartbeats all the time.
+/// Writes heartbeats often. It has no archive, which would make it refuse an old data directory.
 fn prepare(setup: Setup) -> Registry {
     let setup = setup.with_debug().with("gc", GC);
+    let setup = setup.with("archive", "enabled: false");
     Registry::prepare(setup.variable("ROADSTEAD_HEARTBEAT_MS", "500"))
 }
 
@@ -65,7 +66,11 @@ fn what_was_pushed_after_a_rollback_point_waits_for_a_person() {
     fs::rename(&kept, &metadata).expect("the copy can be put there");
 
     registry.run();
-    registry.says(&["metadata diverged", "`roadstead verify`"]);
+    registry.says(&[
+        "metadata diverged",
+        "restore --from-store",
+        "`roadstead verify`",
+    ]);
     let repository = registry.repository("copied/app");
     let pulled = repository.get_manifest("before").expect(200);
     assert_eq!(pulled.body, before.manifest.bytes());
