@@ -5,6 +5,7 @@
 //! heals them; it deletes nothing. Each finding is checked against the metadata again before it
 //! counts, since blobs are pushed and collected meanwhile.
 
+pub(crate) mod images;
 pub(crate) mod limits;
 
 mod metrics;
@@ -26,11 +27,12 @@ use tokio::time::{Instant, sleep_until};
 use self::limits::{
     RESTORED_AT_ONCE, VERIFIED_PER_STEP, VERIFY_BYTES_PER_SECOND, VERIFY_REPOSITORIES_NAMED,
 };
-use crate::error::outcome;
+use crate::archive;
+use crate::error::{outcome, with_causes};
 use crate::gc::limits::VERIFIED_AT_ONCE;
 use crate::gc::{self, CollectionError, Tools};
 use crate::integrity::divergence;
-use crate::integrity::marker::GuardError;
+use crate::integrity::marker::{GuardError, StoreGuard, marker_of};
 
 /// What compares the store with the metadata.
 #[derive(Debug, Clone)]
@@ -216,6 +218,31 @@ impl Verifier {
         self.confirm(&report, &before).await?;
         tell(events, Event::Report(report)).await?;
         Ok(report)
+    }
+
+    pub(crate) fn guard(&self) -> &StoreGuard {
+        &self.tools.guard
+    }
+
+    /// Reads the metadata archive back. Describes any damage, and has the leader repair it.
+    pub(crate) async fn check_archive(&self) -> Result<Option<String>, VerifyError> {
+        let metadata = &self.tools.metadata;
+        let marker = marker_of(&metadata.settings().await?);
+        let Some(marker) = marker.filter(|_| metadata.archive().is_enabled()) else {
+            return Ok(None);
+        };
+        let damage = match Box::pin(archive::inspect(self.tools.store.as_ref(), marker)).await {
+            Ok(Some(damage)) => damage,
+            Ok(None) => return Ok(None),
+            Err(error) => return Ok(Some(with_causes(&error))),
+        };
+        let next = if metadata.status().is_leader {
+            metadata.archive().request_repair();
+            "a repair has started; verify again"
+        } else {
+            "run `roadstead verify` against the leader to repair it"
+        };
+        Ok(Some(format!("{damage}; {next}")))
     }
 
     /// Gives others who use the store with a copy of the metadata time to show themselves: to them,

@@ -13,6 +13,7 @@ use super::Tools;
 use super::events::{Events, Teller, events};
 use super::limits::EVENTS_WAITING;
 use crate::telemetry::Metrics;
+use crate::verify::images::Scan;
 use crate::verify::limits::VERIFY_BYTES_PER_SECOND;
 use crate::verify::{self, Event, Kind, Report, Verifier, VerifyError, Wanted};
 
@@ -42,25 +43,8 @@ async fn run(
     wanted: Wanted,
     teller: Teller<VerifyEvent>,
 ) {
-    let (sender, mut found) = mpsc::channel(EVENTS_WAITING);
-    let working = async {
-        let ended = verifier.run(wanted, &sender).await;
-        drop(sender);
-        ended
-    };
-    let telling = async {
-        while let Some(event) = found.recv().await {
-            if let Event::Report(report) = event {
-                metrics.verified(report);
-            }
-            if teller.send(Ok(told(event))).await.is_err() {
-                // Closes the channel, by which the work ends.
-                found.close();
-            }
-        }
-    };
     let ended = tokio::select! {
-        (ended, ()) = async { tokio::join!(working, telling) } => ended,
+        ended = check_all(&verifier, &metrics, wanted, &teller) => ended,
         // Reading on would cost the store something and tell nobody.
         () = teller.closed() => return,
     };
@@ -68,6 +52,68 @@ async fn run(
         // Nobody has to listen.
         let _ = teller.send(Err(status(error))).await;
     }
+}
+
+/// Checks the blobs, the images and the archive, and then sends the report.
+async fn check_all(
+    verifier: &Verifier,
+    metrics: &Metrics,
+    wanted: Wanted,
+    teller: &Teller<VerifyEvent>,
+) -> Result<(), VerifyError> {
+    let report = check_blobs(verifier, wanted, teller).await?;
+    metrics.verified(report);
+    let mut report = report_of(&report);
+    let mut scan = Scan::default();
+    while let Some(images) = scan.step(verifier.guard().metadata()).await? {
+        for image in images {
+            report.incomplete += 1;
+            let finding = Finding {
+                kind: finding::Kind::Incomplete.into(),
+                digest: image.digest,
+                detail: image.detail,
+                repositories: vec![image.repository],
+                tag: image.tag,
+                ..Finding::default()
+            };
+            send(teller, Told::Finding(finding)).await?;
+        }
+    }
+    if let Some(detail) = verifier.check_archive().await? {
+        report.is_archive_damaged = true;
+        let finding = Finding {
+            kind: finding::Kind::Archive.into(),
+            detail,
+            ..Finding::default()
+        };
+        send(teller, Told::Finding(finding)).await?;
+    }
+    send(teller, Told::Report(report)).await
+}
+
+async fn check_blobs(
+    verifier: &Verifier,
+    wanted: Wanted,
+    teller: &Teller<VerifyEvent>,
+) -> Result<Report, VerifyError> {
+    let (sender, mut found) = mpsc::channel(EVENTS_WAITING);
+    let working = async move { verifier.report(wanted, &sender).await };
+    let forwarding = async {
+        while let Some(event) = found.recv().await {
+            if let Some(event) = told(event)
+                && send(teller, event).await.is_err()
+            {
+                // Closing the channel ends the work.
+                found.close();
+            }
+        }
+    };
+    tokio::join!(working, forwarding).0
+}
+
+async fn send(teller: &Teller<VerifyEvent>, event: Told) -> Result<(), VerifyError> {
+    let sent = teller.send(Ok(VerifyEvent { event: Some(event) })).await;
+    sent.map_err(|_closed| VerifyError::Abandoned)
 }
 
 fn status(error: VerifyError) -> Status {
@@ -81,8 +127,9 @@ fn status(error: VerifyError) -> Status {
     }
 }
 
-fn told(event: Event) -> VerifyEvent {
-    let event = match event {
+/// `None` for the report, which later checks add to.
+fn told(event: Event) -> Option<Told> {
+    Some(match event {
         Event::Progress(phase, report) => Told::Progress(VerifyProgress {
             phase: phase.to_owned(),
             blobs: report.blobs,
@@ -90,9 +137,8 @@ fn told(event: Event) -> VerifyEvent {
             objects: report.objects,
         }),
         Event::Finding(finding) => Told::Finding(finding_of(finding)),
-        Event::Report(report) => Told::Report(report_of(&report)),
-    };
-    VerifyEvent { event: Some(event) }
+        Event::Report(_) => return None,
+    })
 }
 
 fn finding_of(finding: verify::Finding) -> Finding {
@@ -110,6 +156,7 @@ fn finding_of(finding: verify::Finding) -> Finding {
         object_key: finding.object_key,
         detail: finding.detail,
         repositories: finding.repositories,
+        ..Finding::default()
     }
 }
 
@@ -125,5 +172,6 @@ fn report_of(report: &Report) -> VerifyReport {
         orphans: report.orphans,
         marked_before: report.marked_before,
         marked_now: report.marked_now,
+        ..VerifyReport::default()
     }
 }

@@ -13,7 +13,7 @@ use super::table::Table;
 /// What help says about the end of the command.
 const EXIT_CODES: &str = "\
 Exit codes: 0 no problems found; 1 failure; 2 invalid usage; 6 node unreachable; 7 refused;
-8 problems found.";
+8 problems found. Incomplete images count as problems only with --require-complete.";
 
 #[derive(Debug, Args)]
 #[command(after_help = EXIT_CODES)]
@@ -26,6 +26,9 @@ pub(super) struct Arguments {
     /// Read rate limit for --hash; 0 uses the node's default.
     #[arg(long, default_value_t = 0)]
     bytes_per_second: u64,
+    /// Exit with code 8 if a tagged image names absent content, even if it is sparse on purpose.
+    #[arg(long)]
+    require_complete: bool,
 }
 
 pub(super) async fn run(arguments: Arguments) -> Result<(), Failure> {
@@ -65,7 +68,7 @@ pub(super) async fn run(arguments: Arguments) -> Result<(), Failure> {
         Output::Json => print_event(&report_json(&report))?,
         Output::Table => print(&report_table(&report, arguments.hash))?,
     }
-    if is_clean(&report) {
+    if is_clean(&report) && !(arguments.require_complete && report.incomplete > 0) {
         Ok(())
     } else {
         Err(Failure::found())
@@ -74,7 +77,7 @@ pub(super) async fn run(arguments: Arguments) -> Result<(), Failure> {
 
 fn is_clean(report: &VerifyReport) -> bool {
     let damage = report.missing + report.wrong_size + report.wrong_hash + report.marked_before;
-    damage + report.unreadable + report.orphans == 0
+    damage + report.unreadable + report.orphans == 0 && !report.is_archive_damaged
 }
 
 fn word(kind: finding::Kind) -> &'static str {
@@ -86,6 +89,8 @@ fn word(kind: finding::Kind) -> &'static str {
         finding::Kind::Unreadable => "unreadable",
         finding::Kind::Orphan => "orphan",
         finding::Kind::Marked => "marked",
+        finding::Kind::Archive => "archive",
+        finding::Kind::Incomplete => "incomplete",
     }
 }
 
@@ -97,6 +102,7 @@ fn tell(output: Output, finding: &Finding) -> Result<(), Failure> {
             "object_key": finding.object_key,
             "detail": finding.detail,
             "repositories": finding.repositories,
+            "tag": (!finding.tag.is_empty()).then_some(&finding.tag),
         })),
         Output::Table => print(&finding_words(finding)),
     }
@@ -104,10 +110,20 @@ fn tell(output: Output, finding: &Finding) -> Result<(), Failure> {
 
 fn finding_words(finding: &Finding) -> String {
     let what = word(finding.kind()).replace('_', " ");
+    let repositories = finding.repositories.join(", ");
+    match finding.kind() {
+        finding::Kind::Archive => return format!("{what}: {}", finding.detail),
+        finding::Kind::Incomplete => {
+            return format!(
+                "{what}: {repositories}:{} ({})",
+                finding.tag, finding.detail
+            );
+        }
+        _ => {}
+    }
     if finding.digest.is_empty() {
         return format!("{what}: {} ({})", finding.object_key, finding.detail);
     }
-    let repositories = finding.repositories.join(", ");
     format!(
         "{what}: {} in {repositories} ({}; object {})",
         finding.digest, finding.detail, finding.object_key
@@ -126,6 +142,8 @@ fn report_json(report: &VerifyReport) -> Value {
         "orphans": report.orphans,
         "marked_now": report.marked_now,
         "marked_before": report.marked_before,
+        "incomplete": report.incomplete,
+        "is_archive_damaged": report.is_archive_damaged,
         "is_clean": is_clean(report),
     }})
 }
@@ -149,8 +167,12 @@ fn report_table(report: &VerifyReport, is_hashed: bool) -> String {
         ("unreadable", report.unreadable),
         ("already marked", report.marked_before),
         ("orphans", report.orphans),
+        ("incomplete images", report.incomplete),
     ] {
         table.fact(name, found.to_string());
+    }
+    if report.is_archive_damaged {
+        table.fact("archive", "damaged or unreadable");
     }
     if report.marked_now > 0 {
         let marked = count(report.marked_now, "blob");
@@ -160,7 +182,11 @@ fn report_table(report: &VerifyReport, is_hashed: bool) -> String {
         );
     }
     if report.orphans > 0 {
-        table.fact("next", "`roadstead gc run --sweep` deletes orphans");
+        table.fact(
+            "next",
+            "after a restore or rollback, orphans may be layers of newer images that the archive \
+             can still restore; otherwise `roadstead gc run --sweep` deletes them",
+        );
     }
     table.to_string()
 }
@@ -177,6 +203,7 @@ mod tests {
             object_key: "roadstead/v1/objects/cd/cd".to_owned(),
             detail: "hashes to sha256:ef".to_owned(),
             repositories: vec!["a".to_owned(), "b/c".to_owned()],
+            tag: String::new(),
         };
         assert_eq!(
             finding_words(&finding),
@@ -209,6 +236,7 @@ mod tests {
             |report: &mut VerifyReport| report.unreadable = 1,
             |report: &mut VerifyReport| report.marked_before = 1,
             |report: &mut VerifyReport| report.orphans = 1,
+            |report: &mut VerifyReport| report.is_archive_damaged = true,
         ] {
             let mut report = clean;
             spoil(&mut report);

@@ -13,3 +13,9 @@ pub const VERIFY_BYTES_PER_SECOND: u64 = 64 * 1024 * 1024;
 
 /// Repositories that a finding names.
 pub const VERIFY_REPOSITORIES_NAMED: usize = 5;
+
+/// Tags listed at a time in the search for incomplete images.
+pub(super) const TAGS_PER_STEP: usize = 256;
+
+/// Manifests of one image that are checked for absent content.
+pub(super) const IMAGE_MANIFESTS_MAX: usize = 1_024;

@@ -98,3 +98,31 @@ fn damage_is_named_and_the_next_push_heals_it() {
     }
     ask(&registry, &["verify", "--hash"]).ended(0);
 }
+
+#[test]
+fn incomplete_images_are_listed_by_tag_and_fail_only_on_request() {
+    let registry = Registry::start(Setup::default().with("validation", "disabled: true"));
+    let (app, other) = (registry.repository("app"), registry.repository("other"));
+    let whole = app.push_image("whole", 1).manifest;
+    ask(&registry, &["verify", "--require-complete"]).ended(0);
+    // Its blobs exist, but not in this repository.
+    let hollow = other.push_image("whole", 2).manifest;
+    app.put_manifest("hollow", &hollow).expect(201);
+    let absent = other.push_content(3).manifest;
+    for (tag, child) in [("nested", &hollow), ("sparse", &absent)] {
+        let index = fixture::index(&[whole.descriptor(), child.descriptor()]);
+        app.put_manifest(tag, &index).expect(201);
+    }
+
+    let events = ask_events(&registry, &["verify"]);
+    let found = events.iter().filter(|it| it["finding"] == "incomplete");
+    let tags: Vec<_> = found.map(|it| it["tag"].as_str().unwrap()).collect();
+    assert_eq!(tags, ["hollow", "nested", "sparse"]);
+    assert_eq!(events.last().unwrap()["report"]["incomplete"], 3);
+    let strict = ask(&registry, &["verify", "--require-complete"]).ended(8);
+    let line = format!(
+        "incomplete: app:sparse (manifest {} is absent)",
+        absent.digest()
+    );
+    assert!(strict.out.contains(&line), "{strict:?}");
+}
