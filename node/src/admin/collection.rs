@@ -45,6 +45,7 @@ pub(super) async fn status(tools: &Tools) -> Result<CollectionStatus, Status> {
         last_sweep: status.swept.as_ref().map(sweep),
         grace_ms: settings.grace_ms,
         reading_delay_ms: read::reading_delay_ms(&settings).unwrap_or_default(),
+        backup_retention_ms: settings.backup_retention_ms,
         upload_age_ms: settings.upload_age_ms.unwrap_or_default(),
         untagged_age_ms: untagged_age_ms(&settings),
         untagged_repositories: settings

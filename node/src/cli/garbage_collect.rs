@@ -1,7 +1,7 @@
 //! `roadstead garbage-collect`: Distribution's command line for a forced collection.
 //!
 //! It finds the leader from the configuration. A single node that is stopped is started in this
-//! process for the duration of the run, without its public listeners.
+//! process for the duration of the run, without its public listeners and background work.
 
 use std::net::{Ipv4Addr, TcpListener};
 use std::os::unix::fs::MetadataExt;
@@ -16,8 +16,8 @@ use clap::{Arg, ArgAction, Args};
 use roadstead_cluster::milliseconds;
 use roadstead_proto::rpc::admin::migration_client::MigrationClient;
 use roadstead_proto::rpc::admin::{
-    ClusterStatus, FreeSpaceRequest, GetClusterStatusRequest, GetCollectionStatusRequest,
-    GetImportStatusRequest,
+    ClusterStatus, CollectionStatus, FreeSpaceRequest, GetClusterStatusRequest,
+    GetCollectionStatusRequest, GetImportStatusRequest,
 };
 use rustix::process::{Signal, geteuid, getpid, kill_process};
 
@@ -42,8 +42,8 @@ pub(super) struct Arguments {
     /// Print errors only.
     #[arg(short, long)]
     quiet: bool,
-    /// Keep content that became unreferenced more recently. Defaults to `gc.backupretention` if the
-    /// configuration sets it, and to `0s` otherwise.
+    /// Keep content that became unreferenced more recently. Defaults to `gc.backupretention` of the
+    /// cluster or of the configuration, whichever is longer, and to `0s` without one.
     #[arg(long, value_name = "DURATION", value_parser = humantime::parse_duration)]
     older_than: Option<Duration>,
 }
@@ -66,6 +66,7 @@ pub(super) async fn run(arguments: Arguments) -> Result<(), Failure> {
         super::load(arguments.config).map_err(|error| Failure::config(error.to_string()))?;
     let config = &loaded.config;
     let older_than = arguments.older_than.or(config.collection.backup_retention);
+    let has_explicit_age = arguments.older_than.is_some();
     let request = FreeSpaceRequest {
         older_than_ms: milliseconds(older_than.unwrap_or_default()),
         dry_run: arguments.dry_run,
@@ -82,6 +83,11 @@ pub(super) async fn run(arguments: Arguments) -> Result<(), Failure> {
     let collect = async |mut node: Node| {
         if verifies_at_start {
             wait_for_verification(&mut node).await?;
+        }
+        let mut request = request;
+        if !has_explicit_age {
+            let retention_ms = collection_status(&mut node).await?.backup_retention_ms;
+            request.older_than_ms = request.older_than_ms.max(retention_ms);
         }
         inform(&consequences(request))?;
         force(&node, request, output).await?;
@@ -111,16 +117,19 @@ async fn awaits_finalizing(node: &Node) -> bool {
     status.is_ok_and(|status| status.get_ref().phase != "none" && !status.get_ref().is_finalized)
 }
 
+async fn collection_status(node: &mut Node) -> Result<CollectionStatus, Failure> {
+    let status = node
+        .client
+        .get_collection_status(GetCollectionStatusRequest {})
+        .await;
+    Ok(status.map_err(|error| node.failed(&error))?.into_inner())
+}
+
 /// A node without a data directory verifies the store after each start, and cannot collect sooner.
 async fn wait_for_verification(node: &mut Node) -> Result<(), Failure> {
     let started = Instant::now();
     while started.elapsed() < VERIFICATION_WAIT {
-        let status = node
-            .client
-            .get_collection_status(GetCollectionStatusRequest {})
-            .await;
-        let status = status.map_err(|error| node.failed(&error))?.into_inner();
-        if status.alarm != CollectionError::Unverified.to_string() {
+        if collection_status(node).await?.alarm != CollectionError::Unverified.to_string() {
             break;
         }
         tokio::time::sleep(STARTUP_POLL).await;
@@ -189,7 +198,7 @@ async fn leader(mut found: Connected, group: &Group, cluster_id: &str) -> Result
 /// Starts the node where no registry client can reach it, calls `work`, and stops it.
 async fn with_private_node(
     mut loaded: Loaded,
-    is_read_only: bool,
+    is_dry_run: bool,
     cluster_id: &str,
     work: impl AsyncFnOnce(Node) -> Result<(), Failure>,
 ) -> Result<(), Failure> {
@@ -207,13 +216,20 @@ async fn with_private_node(
     let config = &mut loaded.config;
     let configured = std::mem::replace(&mut config.cluster.administration.addr, address.clone());
     config.cluster.administration.is_given = true;
-    config.storage.is_read_only |= is_read_only;
     config.log.level = Level::Error;
     config.import = ImportMode::Manual;
     config.http.unix_socket = Some(directory.path().join("http.sock"));
     // A job's container often has the storage volume, but no certificates or password file.
     (config.http.tls, config.http.debug) = (None, None);
     (config.auth, config.access) = (Auth::None, None);
+    let cannot_start = |reason: &str| {
+        Failure::here(format!(
+            "the node does not respond at {configured} (`cluster.admin.addr`); if it is running, \
+             run this command on its host or in its container. Starting it failed: {reason}"
+        ))
+    };
+    let prepared = Box::pin(server::offline::prepare(config, is_dry_run)).await;
+    let _prepared = prepared.map_err(|error| cannot_start(&with_causes(&*error)))?;
 
     let server = thread::Builder::new()
         .spawn(|| server::run(loaded))
@@ -233,10 +249,7 @@ async fn with_private_node(
         Ok(Ok(Err(Stopped::Config(reason) | Stopped::Failed(reason)))) => {
             Err(Failure::here(reason))
         }
-        Ok(Ok(Err(Stopped::Start(reason)))) => Err(Failure::here(format!(
-            "the node does not respond at {configured} (`cluster.admin.addr`); if it is running, \
-             run this command on its host or in its container. Starting it failed: {reason}"
-        ))),
+        Ok(Ok(Err(Stopped::Start(reason)))) => Err(cannot_start(&reason)),
         _ => result,
     }
 }

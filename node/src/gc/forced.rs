@@ -1,13 +1,14 @@
 //! Forced collection: frees space now instead of after the holds and the deletion delay.
 
-use roadstead_cluster::garbage;
 use roadstead_cluster::metadata::{View, forced};
+use roadstead_cluster::{events, garbage};
 use roadstead_proto::rpc::admin::FreeSpaceRequest;
 use roadstead_proto::rpc::metadata::command::Action;
 use roadstead_proto::rpc::metadata::response::Outcome;
 use roadstead_proto::rpc::metadata::{ForceCondemn, ForceExpireManifests};
+use roadstead_proto::rpc::state::event::Kind;
 
-use super::limits::{CONDEMNED_PER_STEP, EXPIRED_PER_STEP, UNTAGGED_DEPTH_MAX};
+use super::limits::{CONDEMNED_PER_STEP, EVENTS_PER_STEP, EXPIRED_PER_STEP, UNTAGGED_DEPTH_MAX};
 use super::scanner::expired;
 use super::{CollectionError, Pass, Phase, Progress, Run};
 
@@ -42,12 +43,53 @@ impl Pass {
             return Ok(());
         };
         progress.enter(Phase::Condemn);
-        self.force_links(run, before_ms, progress).await?;
+        let is_estimated = run.is_dry && !self.backups_may_need_blobs(request).await?;
+        self.force_links(run, before_ms, is_estimated, progress)
+            .await?;
         progress.enter(Phase::Delete);
         // What was reclaimed long enough ago, then what this run has reclaimed.
         let this_run = started_ms.max(before_ms + 1)..=self.now_ms().await?;
         self.delete_reclaimed(run, 0..=before_ms, progress).await?;
+        if self.backups_may_need_blobs(request).await? {
+            tracing::info!("content was deleted recently; keeping reclaimed objects for backups");
+            return Ok(());
+        }
         self.delete_reclaimed(run, this_run, progress).await
+    }
+
+    /// Whether a blob whose remaining links are all old may have been referenced both within
+    /// `gc.backupretention` and within the requested age. Deleting a repository or a blob removes
+    /// links without a hold, and only the event log remembers that.
+    async fn backups_may_need_blobs(
+        &self,
+        request: FreeSpaceRequest,
+    ) -> Result<bool, CollectionError> {
+        let metadata = &self.tools.metadata;
+        let retention_ms = metadata.settings().await?.backup_retention_ms;
+        let window_ms = retention_ms.min(request.older_than_ms);
+        if window_ms == 0 {
+            return Ok(false);
+        }
+        let since_ms = self.now_ms().await?.saturating_sub(window_ms);
+        let bounds = metadata.read(|view| events::bounds(view)).await?;
+        let mut end = bounds.last;
+        while end > bounds.trimmed {
+            let start = end.saturating_sub(EVENTS_PER_STEP).max(bounds.trimmed);
+            let count = (end - start) as usize;
+            let page = metadata.read_local(|view| events::after(view, start, count))?;
+            for event in page.iter().rev().filter(|event| event.sequence <= end) {
+                if event.at_ms <= since_ms {
+                    return Ok(false);
+                }
+                if matches!(event.kind(), Kind::RepositoryDelete | Kind::BlobDelete) {
+                    return Ok(true);
+                }
+            }
+            end = start;
+            tokio::task::yield_now().await;
+        }
+        // The log does not reach back far enough to rule it out.
+        Ok(true)
     }
 
     async fn force_manifests(
@@ -85,6 +127,7 @@ impl Pass {
         &self,
         run: Run,
         before_ms: u64,
+        is_estimated: bool,
         progress: &Progress,
     ) -> Result<(), CollectionError> {
         let limit = self.throttle.batch(CONDEMNED_PER_STEP);
@@ -95,7 +138,7 @@ impl Pass {
                 let page = garbage::due_links(view, &from, u64::MAX, limit)?;
                 let (mut links, mut estimated) = (Vec::new(), Vec::new());
                 for name in page.items.into_iter().map(|link| link.name) {
-                    if run.is_dry {
+                    if is_estimated {
                         estimated.extend(forced::removable_blob(view, &name, before_ms)?);
                     }
                     if forced::removable_link(view, &name.repository, &name.digest, before_ms)?

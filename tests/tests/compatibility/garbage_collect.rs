@@ -2,7 +2,9 @@
 
 use std::os::unix::fs::MetadataExt;
 
-use roadstead_tests::asked::Asked;
+use roadstead_tests::asked::{Asked, ask, ask_events};
+use roadstead_tests::receiver::Receiver;
+use roadstead_tests::wait::{LONG, until};
 use roadstead_tests::{Group, Registry, Setup, fixture, folder, process};
 
 /// Runs the command with the node's configuration. `admin` is its `cluster.admin.addr`.
@@ -131,4 +133,56 @@ fn on_a_running_or_stopped_follower() {
         assert_eq!(group.objects().finished, 0);
         group.nodes[follower].kill();
     }
+}
+
+#[test]
+fn dry_run_on_a_stopped_node_writes_nothing() {
+    let mut registry = Registry::start(Setup::default());
+    populate(&registry);
+    registry.kill();
+    let before = folder::snapshot(&registry.data());
+    let ran = collect(&registry, "127.0.0.1:0", &["--dry-run"]).ended(0);
+    assert!(ran.out.contains("2 objects"), "{ran:?}");
+    assert_eq!(folder::snapshot(&registry.data()), before);
+}
+
+#[test]
+fn job_neither_changes_settings_nor_sends_webhooks() {
+    let receiver = Receiver::start(500);
+    let endpoints = format!("endpoints:\n  - name: hook\n    url: {}", receiver.url());
+    let setup = Setup::default()
+        .with("notifications", &endpoints)
+        .with("gc", "backupretention: 1ms")
+        .variable("REGISTRY_GC_BACKUPRETENTION", "24h");
+    let mut registry = Registry::start(setup);
+    registry.repository("a").push_blob(b"garbage");
+    registry.stop();
+    let sent = receiver.deliveries().len();
+    collect(&registry, "127.0.0.1:0", &[]).ended(0);
+    assert_eq!(registry.objects().finished, 1);
+    assert_eq!(receiver.deliveries().len(), sent);
+}
+
+#[test]
+fn old_link_elsewhere_does_not_cut_backup_retention_short() {
+    // The job has only the file, which does not set it.
+    let registry = Registry::start(Setup::default().variable("REGISTRY_GC_BACKUPRETENTION", "6s"));
+    let admin = registry.administration();
+    let image = registry.repository("app").push_image("v1", 1);
+    registry.repository("other").push_blob(&image.layers[0]);
+    until("the other link is old", LONG, || {
+        let preview = ask_events(&registry, &["gc", "run", "--dry-run", "--older-than", "6s"]);
+        preview
+            .last()?
+            .to_string()
+            .contains(r#""links":1"#)
+            .then_some(())
+    });
+    ask(&registry, &["repository", "delete", "app", "--yes"]).ended(0);
+    collect(&registry, &admin, &[]).ended(0);
+    assert_eq!(registry.objects().finished, 2);
+    until("the retention ends", LONG, || {
+        collect(&registry, &admin, &[]).ended(0);
+        (registry.objects().finished == 0).then_some(())
+    });
 }
