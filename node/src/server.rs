@@ -10,6 +10,7 @@ pub(crate) mod limits;
 mod listeners;
 mod maintenance;
 mod nfs;
+pub(crate) mod offline;
 mod policies;
 pub(crate) mod recovery;
 mod remotes;

@@ -232,6 +232,9 @@ async fn route(
         // As Distribution: while a check fails, every request is refused.
         return Err(RegistryError::Unhealthy);
     }
+    if !is_probe {
+        shared.registry.check_owner()?;
+    }
     let window = match (endpoint, request.method().as_str()) {
         // Anyone can stall this small body, so it must not hold a slot that pushes need.
         (Endpoint::Token | Endpoint::Ui(_), "POST") => None,

@@ -106,6 +106,12 @@ impl Registry {
             let is_local = false;
             Seen { found, is_local }
         };
+        let looked_up = match reference {
+            Reference::Digest(digest) => digest.as_str(),
+            Reference::Tag(tag) => tag.as_str(),
+        };
+        self.confirm_lookup(repository, looked_up, seen.found.is_some())
+            .await?;
         let Seen { found, is_local } = found_or(seen, || reference_unknown(reference))?;
         Ok(StoredManifest { is_local, ..found })
     }

@@ -181,6 +181,7 @@ impl LeaderWorker for Follower {
         let cursor = rule.cursor().await?;
         let mut batch =
             metadata.read_local(|view| events::after(view, cursor.position, BATCH_EVENTS))?;
+        metadata.confirm_registry().await?;
         if batch.len() == BATCH_EVENTS {
             keep_deletions_whole(&mut batch);
         }

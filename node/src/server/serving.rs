@@ -286,6 +286,7 @@ fn start_archiver(
             store: Arc::clone(store),
             space: space.clone(),
             is_synchronous: config.is_synchronous,
+            is_only_copy: config.is_only_copy,
         };
         Archiver::start(context, environment.runtime.handle())
     })

@@ -145,7 +145,7 @@ fn former_life_of_a_restored_cluster_takes_no_pushes() {
     let there = group.client(0).repository("a/b");
     let refused = there.request("POST", "blobs/uploads/").send();
     assert_eq!(refused.status, 503, "{refused}");
-    there.get_manifest("t").expect(200);
+    there.get_manifest("t").expect(503);
     group.nodes[0].stop();
     let ended = group.nodes[0].run_to_end();
     let words = "the cluster was restored";

@@ -25,6 +25,20 @@ fn setup(place: &Place) -> Setup {
         .variable(HEAD_INTERVAL, "300")
 }
 
+/// Runs `garbage-collect` with the node's configuration file, but without its environment.
+fn collect(registry: &Registry, flags: &[&str]) -> Asked {
+    fs::create_dir_all(registry.folder().join("tmp")).unwrap();
+    let mut command = process::command();
+    command
+        .arg("garbage-collect")
+        .args(flags)
+        .arg(registry.config());
+    command
+        .env("REGISTRY_CLUSTER_ADMIN_ADDR", "127.0.0.1:0")
+        .env("TMPDIR", registry.folder().join("tmp"));
+    command.output().unwrap().into()
+}
+
 #[test]
 fn killed_node_restores_itself_and_resumes_collection() {
     let mut registry = Registry::prepare(setup(&Place::fresh()));
@@ -76,12 +90,7 @@ fn garbage_collect_on_a_stopped_node_waits_for_verification() {
     let image = registry.repository("app").push_image("v1", 1);
     registry.repository("app").push_blob(b"garbage");
     registry.stop();
-    let mut command = process::command();
-    command.arg("garbage-collect").arg(registry.config());
-    command
-        .env("REGISTRY_CLUSTER_ADMIN_ADDR", "127.0.0.1:0")
-        .env("TMPDIR", registry.folder().join("tmp"));
-    let collected = Asked::from(command.output().unwrap()).ended(0);
+    let collected = collect(&registry, &[]).ended(0);
     assert!(collected.out.contains("1 object (7 B)"), "{collected:?}");
     registry.run();
     assert_pulls(&registry.repository("app"), "v1", &image);
@@ -172,4 +181,53 @@ fn corrupt_segment_stops_startup_until_the_loss_is_accepted() {
     registry.run();
     assert_pulls(&app, "before", &image);
     app.get_manifest("after").expect(404);
+}
+
+#[test]
+fn garbage_collect_without_the_data_directory_changes_nothing() {
+    for is_synchronous in ["false", "true"] {
+        let place = Place::fresh();
+        let content = || {
+            let objects = place.bucket.objects(&format!("{}/", place.root));
+            let read = |key: String| (place.bucket.get(&key), key);
+            Vec::from_iter(objects.into_iter().map(|object| read(object.key)))
+        };
+        let mut registry = Registry::prepare(setup(&place));
+        let datadir = registry.folder().join("metadata").display().to_string();
+        registry.variable("REGISTRY_CLUSTER_DATADIR", &datadir);
+        registry.variable("REGISTRY_ARCHIVE_SYNCHRONOUS", is_synchronous);
+        registry.run();
+        let image = registry.repository("app").push_image("v1", 1);
+        registry.repository("app").push_blob(b"garbage");
+        registry.stop();
+        let before = content();
+        let previewed = collect(&registry, &["--dry-run"]).ended(0);
+        assert!(previewed.out.contains("1 object (7 B)"), "{previewed:?}");
+        collect(&registry, &[]).failed(1, &["`cluster.datadir` is not set"]);
+        assert!(content() == before);
+        registry.run();
+        assert_pulls(&registry.repository("app"), "v1", &image);
+    }
+}
+
+#[test]
+fn restart_does_not_postpone_the_sweep_but_a_restore_does() {
+    let place = Place::fresh();
+    let orphan = format!("{}3f/3f000000-0000-4000-8000-000000000000", place.prefix());
+    let mut registry = Registry::start(setup(&place).variable("ROADSTEAD_FIRST_SWEEP_MS", "100"));
+    registry.repository("app").push_image("v1", 1);
+    registry.stop();
+    place.bucket.put(&orphan, b"orphan");
+    registry.run();
+    registry.holds_objects(2);
+
+    registry.stop();
+    place.bucket.put(&orphan, b"orphan");
+    restore(&registry, &[]).ended(0);
+    for _ in 0..2 {
+        registry.run();
+        registry.says(&["postponing the orphan sweep after a restore"]);
+        registry.stop();
+    }
+    assert_eq!(place.objects().len(), 3);
 }
