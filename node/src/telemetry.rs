@@ -10,6 +10,7 @@ pub mod logs;
 pub mod metrics;
 mod spool;
 pub(crate) mod traces;
+pub(crate) mod warnings;
 
 pub use access_log::AccessLog;
 pub use logs::Logs;

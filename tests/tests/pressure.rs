@@ -7,6 +7,7 @@ mod pressure {
     mod clock;
     mod connections;
     mod disk;
+    mod exposure;
     mod limits;
     mod memory;
     mod repositories;

@@ -22,6 +22,7 @@ use tonic::{Code, Status};
 use super::group::{Leader, until};
 use super::leader::refused;
 use super::{Metadata, stopped};
+use crate::conditions;
 use crate::consensus::Peer;
 use crate::error::{Error, with_source};
 use crate::limits::{CHANGE_TIME, DESCRIBE_TIME, PROMOTED_LAG_MAX, RETRY_AFTER, TRANSFER_TIME};
@@ -184,6 +185,8 @@ impl Metadata {
             (bytes(disk.f_bavail), bytes(disk.f_blocks))
         });
         let uptime = self.shared.began.elapsed().as_millis();
+        // Peer certificates are reloaded when they are used.
+        self.certificate_expires();
         NodeStatus {
             node: self.shared.identity.node,
             version: env!("CARGO_PKG_VERSION").to_owned(),
@@ -205,6 +208,8 @@ impl Metadata {
             uptime_ms: u64::try_from(uptime).unwrap_or(u64::MAX),
             is_draining: self.shared.is_draining.load(Ordering::Acquire),
             archive: self.archive_status(),
+            authentication: conditions::authentication().into(),
+            reloads: conditions::reloads(),
         }
     }
 

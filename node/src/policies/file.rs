@@ -1,17 +1,19 @@
 //! Keeps the replicated document equal to the leader's `policy.file`.
 
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
+use roadstead_cluster::conditions::Reload;
 use roadstead_proto::rpc::metadata::command::Action;
 use roadstead_proto::rpc::policy::Policy;
 use roadstead_proto::rpc::state::AdminCall;
+use tokio::task::spawn_blocking;
+use tokio::time::sleep;
 
 use super::limits::POLL_INTERVAL;
-use super::{Policies, acting_as};
-use crate::config::{ConfigError, policy_document};
-use crate::error::{RegistryError, Source};
-use crate::runtime::leader::LeaderWorker;
+use super::{Policies, acting_as, changes};
+use crate::audit;
+use crate::config::policy_document;
+use crate::error::{RegistryError, with_causes};
 
 impl Policies {
     /// Applies the document read from `path` if it differs, and adds an audit entry.
@@ -20,13 +22,18 @@ impl Policies {
         path: &Path,
         document: Policy,
     ) -> Result<(), RegistryError> {
-        if self.current().await?.policy.unwrap_or_default() == document {
+        let current = self.current().await?.policy.unwrap_or_default();
+        if current == document {
             return Ok(());
         }
+        let changes = changes::describe(&current, &document);
         let revision = self.replace(document).await?;
         let call = AdminCall {
             method: "ApplyPolicy".to_owned(),
-            arguments: format!("revision={revision} file={}", path.display()),
+            arguments: audit::details(format!(
+                "revision={revision} file={}{changes}",
+                path.display()
+            )),
             error: String::new(),
         };
         let recorded =
@@ -35,43 +42,41 @@ impl Policies {
     }
 }
 
-/// Polls the file, and with it the key files that it names.
-pub(crate) struct Watcher {
-    policies: Policies,
-    path: PathBuf,
-    previous: Option<Result<Policy, ConfigError>>,
-}
-
-impl Watcher {
-    pub(crate) fn new(policies: Policies, path: PathBuf) -> Self {
-        Self {
-            policies,
-            path,
-            previous: None,
-        }
-    }
-}
-
-impl LeaderWorker for Watcher {
-    const NAME: &'static str = "policy file";
-
-    async fn step(&mut self) -> Result<Duration, Source> {
-        let path = self.path.clone();
-        let loaded = tokio::task::spawn_blocking(move || policy_document::load(&path)).await?;
-        let is_stable = self.previous.as_ref() == Some(&loaded);
-        self.previous = Some(loaded.clone());
-        self.policies
-            .counts
-            .file_invalid
-            .set(i64::from(loaded.is_err()));
+/// Polls the file, and with it the key files that it names, until the node stops. Every node
+/// reports an invalid file, because any of them can become the leader.
+pub(crate) async fn watch(policies: Policies, path: PathBuf) {
+    let status = Reload::new("policy.file");
+    let mut previous = None;
+    loop {
+        let file = path.clone();
+        let Ok(loaded) = spawn_blocking(move || policy_document::load(&file)).await else {
+            return;
+        };
+        let is_leader = policies.metadata.status().is_leader;
+        let is_invalid = is_leader && loaded.is_err();
+        policies.counts.file_invalid.set(is_invalid.into());
+        // Two polls must agree, because a partly written file can be valid.
+        let is_stable = previous.replace(loaded.clone()).as_ref() == Some(&loaded);
         match loaded {
-            // Two polls must agree, because a partly written file can be valid.
-            Ok(document) if is_stable => self.policies.apply_file(&self.path, document).await?,
-            Err(error) if !is_stable => {
-                tracing::error!(%error, "policy.file is invalid; keeping the current policy");
+            Err(error) => {
+                if status.failed(&error.to_string()) {
+                    tracing::error!(%error, "policy.file is invalid; keeping the current policy");
+                }
             }
-            _ => {}
+            Ok(_) if !is_leader => status.succeeded(),
+            Ok(_) if !is_stable => {}
+            Ok(document) => match policies.apply_file(&path, document).await {
+                Ok(()) => status.succeeded(),
+                // An outage is not a fault of the file, and has its own alerts.
+                Err(RegistryError::Unavailable { .. }) => {}
+                Err(error) => {
+                    let error = with_causes(&error);
+                    if status.failed(&error) {
+                        tracing::error!(error, "cannot apply policy.file; retrying");
+                    }
+                }
+            },
         }
-        Ok(POLL_INTERVAL)
+        sleep(POLL_INTERVAL).await;
     }
 }

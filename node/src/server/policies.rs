@@ -6,7 +6,7 @@ use super::{Environment, Stopped, start_error, waits_for_quorum};
 use crate::config::{Config, policy_document};
 use crate::error::RegistryError;
 use crate::policies::Policies;
-use crate::policies::file::Watcher;
+use crate::policies::file;
 use crate::policies::retention::Scheduler;
 use crate::policies::usage::Backfill;
 use crate::runtime::leader;
@@ -47,8 +47,7 @@ pub(super) fn start(environment: &Environment<'_>, metadata: &Metadata) -> Polic
     policies.export_metrics(&environment.metrics);
     runtime.spawn(leader::run(metadata.clone(), Backfill(metadata.clone())));
     if let Some(path) = &config.policies.file {
-        let watcher = Watcher::new(policies.clone(), path.clone());
-        runtime.spawn(leader::run(metadata.clone(), watcher));
+        runtime.spawn(file::watch(policies.clone(), path.clone()));
     }
     if !config.storage.is_read_only {
         let scheduler = Scheduler::new(policies.clone(), config.policies.retention_interval);

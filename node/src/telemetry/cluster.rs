@@ -11,7 +11,7 @@ use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 use roadstead_cluster::metadata::keys;
 use roadstead_cluster::metadata::view::ViewExt;
 use roadstead_cluster::{LatencyObserver, Metadata, Statistics};
-use roadstead_proto::rpc::peer::NodeStatus;
+use roadstead_proto::rpc::peer::{Authentication, NodeStatus};
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::task::spawn_blocking;
@@ -100,6 +100,18 @@ fn encode_node(scrape: &mut Scrape<'_>, node: &NodeStatus, level: Option<u64>) -
             level,
         )?;
     }
+    let reloads = Family::<[(&str, String); 1], Gauge>::default();
+    for reload in &node.reloads {
+        let has_failed = !reload.error.is_empty();
+        reloads
+            .get_or_create(&[("setting", reload.setting.clone())])
+            .set(has_failed.into());
+    }
+    let help = "1 while a changed file is invalid and its previous contents stay in effect";
+    scrape.metric("roadstead_reload_failed", help, &reloads)?;
+    let help = "1 if this node serves nothing because it lacks the cluster's authentication";
+    let is_missing = node.authentication() == Authentication::Missing;
+    gauge(scrape, "roadstead_auth_missing", help, is_missing.into())?;
     // Zero means that the file system does not report its size.
     if node.disk_bytes > 0 {
         let help = "Free space on the file system of the data directory in bytes";
@@ -219,6 +231,7 @@ pub(crate) fn sample_metrics(metrics: &Metrics) {
         encode_raft(scrape, raft)?;
         let node = NodeStatus {
             disk_bytes: 1,
+            reloads: vec![Default::default()],
             ..NodeStatus::default()
         };
         encode_node(scrape, &node, Some(1))?;

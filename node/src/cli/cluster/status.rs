@@ -3,12 +3,13 @@
 use std::io::{self, IsTerminal};
 
 use roadstead_proto::rpc::admin::{ClusterStatus, Member};
-use roadstead_proto::rpc::peer::ArchiveStatus;
+use roadstead_proto::rpc::peer::{ArchiveStatus, Authentication};
 use serde_json::{Value, json};
 
 use crate::cli::format::{age, size};
 use crate::cli::remote::{Failure, Output, print, print_either, print_event};
 use crate::cli::table::{Table, left, right};
+use crate::telemetry::warnings::{authentication_name, member_warnings};
 
 /// Clears a terminal and begins in its corner.
 const CLEAR: &str = "\x1b[2J\x1b[H";
@@ -38,6 +39,7 @@ fn document(status: &ClusterStatus) -> Value {
         "leader": (status.leader > 0).then_some(status.leader),
         "answered_by": status.answered_by,
         "members": members,
+        "warnings": member_warnings(status),
         "archive": archive(status).map(|archive| json!({
             "is_synchronous": archive.is_synchronous,
             "index": archive.index,
@@ -95,6 +97,11 @@ fn member(member: &Member) -> Value {
             "disk_bytes": status.disk_bytes,
             "uptime_ms": status.uptime_ms,
             "is_draining": status.is_draining,
+            "authentication": authentication_name(status.authentication()),
+            "failed_reloads": status.reloads.iter()
+                .filter(|it| !it.error.is_empty())
+                .map(|it| json!({ "setting": it.setting, "error": it.error }))
+                .collect::<Value>(),
         })),
     })
 }
@@ -118,6 +125,9 @@ fn words(status: &ClusterStatus) -> String {
     };
     facts.fact("feature level", format!("{}{raise}", status.feature_level));
     facts.fact("archive", archive_summary(status));
+    for warning in member_warnings(status) {
+        facts.fact("warning", warning);
+    }
     let mut table = Table::new(&[
         right("NODE"),
         left("ADDRESS"),
@@ -199,6 +209,8 @@ fn row(member: &Member, last: u64) -> [String; 10] {
     };
     let state = match (status.is_draining, member.is_voter) {
         (true, _) => "draining",
+        _ if status.authentication() == Authentication::Missing => "not serving",
+        _ if status.reloads.iter().any(|it| !it.error.is_empty()) => "reload failed",
         (false, false) => "catching up",
         (false, true) => "ok",
     };

@@ -26,6 +26,7 @@ pub(crate) async fn ready(shared: &Shared) -> Result<HttpResponse, RegistryError
     if shared.is_draining() {
         return Err(RegistryError::Draining);
     }
+    shared.guard.check_open()?;
     if !shared.health.is_healthy() {
         return Err(RegistryError::Unhealthy);
     }

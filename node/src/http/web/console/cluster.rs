@@ -7,6 +7,7 @@ use utoipa::ToSchema;
 
 use super::{Console, Failure};
 use crate::browse::present;
+use crate::telemetry::warnings::member_warnings;
 
 #[derive(Debug, Serialize, ToSchema)]
 pub(crate) struct Cluster {
@@ -19,6 +20,8 @@ pub(crate) struct Cluster {
     pub(crate) archive_lag_ms: Option<u64>,
     pub(crate) archive_error: Option<String>,
     pub(crate) members: Vec<Member>,
+    /// Failed reloads and differing authentication settings.
+    pub(crate) warnings: Vec<String>,
 }
 
 #[derive(Debug, Serialize, ToSchema)]
@@ -49,6 +52,7 @@ impl Console<'_> {
             .get_cluster_status(GetClusterStatusRequest {})
             .await?
             .into_inner();
+        let warnings = member_warnings(&status);
         let reachable = status.members.iter().filter_map(|it| it.status.as_ref());
         let archive = reachable.clone().find_map(|it| it.archive.clone());
         let last_index = reachable.map(|it| it.last_log_index).max().unwrap_or(0);
@@ -73,6 +77,7 @@ impl Console<'_> {
             archive_lag_ms: archive.as_ref().map(|it| it.lag_ms),
             archive_error: archive.and_then(|it| present(it.error)),
             members: members.collect(),
+            warnings,
         })
     }
 }
