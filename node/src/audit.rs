@@ -1,21 +1,22 @@
 //! The audit log and tag history, which are views of the event log, and the log's retention.
 
-use std::ops::Range;
-use std::time::Duration;
+mod shares;
+mod trimmer;
 
-use roadstead_cluster::metadata::View;
-use roadstead_cluster::metadata::limits::EVENTS_PER_TRIM;
-use roadstead_cluster::{Error, Metadata, events, milliseconds, read};
+use std::ops::Range;
+
+use prost::Message;
+use roadstead_cluster::metadata::{Fault, View};
+use roadstead_cluster::{Error, Metadata, events, read};
+use roadstead_proto::rpc::metadata::SetTag;
 use roadstead_proto::rpc::metadata::command::Action;
 use roadstead_proto::rpc::metadata::refusal::Reason;
-use roadstead_proto::rpc::metadata::{SetTag, TrimEvents};
 use roadstead_proto::rpc::state::Event;
 use roadstead_proto::rpc::state::event::Kind;
 use roadstead_proto::{RepositoryGlob, RepositoryName, Tag};
 
-use crate::config;
-use crate::error::{RegistryError, Source, outcome};
-use crate::runtime::leader::LeaderWorker;
+pub(crate) use self::trimmer::Trimmer;
+use crate::error::{RegistryError, outcome};
 
 /// Events that one page of a search examines.
 const SEARCH_WINDOW: u64 = 2_000;
@@ -23,15 +24,25 @@ const SEARCH_WINDOW: u64 = 2_000;
 /// Bytes that are recorded of each value that a client controls.
 const FIELD_BYTES_MAX: usize = 512;
 
-const TRIM_INTERVAL: Duration = Duration::from_secs(1);
+/// Bytes that are recorded of an administration call's arguments. A robot's grants always fit.
+const DETAILS_BYTES_MAX: usize = 32 << 10;
 
-/// Delay between full trims, which leaves capacity for clients.
-const TRIM_PAUSE: Duration = Duration::from_millis(20);
+/// Encoded bytes after which a page ends, so that it fits in a gRPC message.
+const PAGE_BYTES_MAX: usize = 2 << 20;
 
 /// Converts a value that a client controls to text of bounded length.
 pub(crate) fn field(value: impl AsRef<[u8]>) -> String {
     let text = String::from_utf8_lossy(value.as_ref());
     text[..text.floor_char_boundary(FIELD_BYTES_MAX)].to_owned()
+}
+
+/// Bounds the arguments of an administration call.
+pub(crate) fn details(mut text: String) -> String {
+    if text.len() > DETAILS_BYTES_MAX {
+        text.truncate(text.floor_char_boundary(DETAILS_BYTES_MAX));
+        text += " (truncated)";
+    }
+    text
 }
 
 /// The name of an event's action in the audit log.
@@ -72,6 +83,12 @@ pub(crate) struct Page {
 
 impl Page {
     fn new(mut events: Vec<Event>, limit: usize, mut next: Option<u64>) -> Self {
+        let mut bytes = 0;
+        let fitting = events.iter().take(limit).take_while(|event| {
+            bytes += event.encoded_len();
+            bytes <= PAGE_BYTES_MAX
+        });
+        let limit = fitting.count();
         if events.len() > limit {
             events.truncate(limit);
             next = events.last().map(|event| event.sequence);
@@ -94,8 +111,11 @@ pub(crate) async fn search(
             .unwrap_or(u64::MAX)
             .saturating_sub(1)
             .clamp(log.trimmed, log.last);
-        let start = end.saturating_sub(SEARCH_WINDOW).max(log.trimmed);
-        let mut found = events::after(view, start, (end - start) as usize)?;
+        let mut start = end.saturating_sub(SEARCH_WINDOW).max(log.trimmed);
+        let mut found = events::between(view, start, end)?;
+        if found.is_empty() {
+            start = newest(view, log.trimmed, start)?;
+        }
         found.retain(|event| filter.matches(event));
         found.reverse();
         Ok(Page::new(
@@ -105,6 +125,19 @@ pub(crate) async fn search(
         ))
     };
     metadata.read(read).await
+}
+
+/// The newest event after `start`, up to and including `end`, or else `start`. It lets a search
+/// cross a long gap in one page.
+fn newest(view: &dyn View, mut start: u64, mut end: u64) -> Result<u64, Fault> {
+    while start < end {
+        let middle = start + (end - start) / 2;
+        match events::after(view, middle, 1)?.first() {
+            Some(event) if event.sequence <= end => start = event.sequence,
+            _ => end = middle,
+        }
+    }
+    Ok(start)
 }
 
 /// Lists the changes of a tag.
@@ -183,35 +216,5 @@ pub(crate) async fn restore_tag(
             Err(RegistryError::ManifestUnknown(digest.to_owned()))
         }
         Err(refused) => Err(refused.other()),
-    }
-}
-
-/// Removes the events that exceed the configured age or number.
-pub(crate) struct Trimmer {
-    pub(crate) metadata: Metadata,
-    pub(crate) limits: config::Audit,
-}
-
-impl LeaderWorker for Trimmer {
-    const NAME: &'static str = "event log trimming";
-
-    async fn step(&mut self) -> Result<Duration, Source> {
-        let metadata = &self.metadata;
-        let now_ms = metadata.cluster_time().await?;
-        let trim = TrimEvents {
-            before_ms: now_ms.saturating_sub(milliseconds(self.limits.retention)),
-            keep_max: self.limits.entries_max.into(),
-        };
-        let due = metadata
-            .read_local(|view| events::trimmable(view, &trim))?
-            .len();
-        if due > 0 {
-            metadata.propose(Action::TrimEvents(trim)).await?;
-        }
-        Ok(if due == EVENTS_PER_TRIM {
-            TRIM_PAUSE
-        } else {
-            TRIM_INTERVAL
-        })
     }
 }

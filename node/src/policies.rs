@@ -2,6 +2,7 @@
 //!
 //! The state machine enforces immutability and quotas.
 
+pub(crate) mod changes;
 pub(crate) mod file;
 mod limits;
 pub(crate) mod metrics;

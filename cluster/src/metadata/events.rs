@@ -1,14 +1,16 @@
 //! The event log: one entry for each change, written in the same transaction as the change.
 //!
-//! Events are numbered from 1 without gaps. Each consumer has a named cursor at the last event it
-//! has processed. Trimming removes a prefix of the log, and passes a cursor only to enforce the
-//! size limit.
+//! Events are numbered from 1. Each consumer has a named cursor at the last event it has processed.
+//! Trimming removes a prefix of the log, and passes a cursor only to enforce the size limit. From
+//! feature level 3, eviction enforces that limit instead, and leaves gaps.
 
+use prost::Message;
 use roadstead_proto::rpc::metadata::refusal::Reason;
-use roadstead_proto::rpc::metadata::{AdvanceCursor, Response, TrimEvents};
+use roadstead_proto::rpc::metadata::{AdvanceCursor, EvictEvents, Response, TrimEvents};
 use roadstead_proto::rpc::state::event::Kind;
 use roadstead_proto::rpc::state::{AdminCall, Caller, Counter, Cursor, Event, Presence};
 
+use super::accounts::PROVENANCE_LEVEL;
 use super::apply::Moment;
 use super::keys::{self, Prefix, Table};
 use super::limits::{CURSORS_MAX, EVENTS_PER_TRIM};
@@ -20,10 +22,13 @@ use super::view::{Fault, View, ViewExt};
 /// The feature level from which events are recorded.
 pub const LEVEL: u64 = 2;
 
-/// The log contains the events after `trimmed`, up to and including `last`.
+/// The feature level from which events can be evicted.
+pub const EVICTION_LEVEL: u64 = 3;
+
+/// The log contains the events after `trimmed`, up to and including `last`, except evicted ones.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Bounds {
-    /// The number of events that were removed.
+    /// The number of events that were removed from the start.
     pub trimmed: u64,
     /// The number of events ever recorded.
     pub last: u64,
@@ -39,6 +44,47 @@ pub fn bounds<V: View + ?Sized>(view: &V) -> Result<Bounds, Fault> {
 
 fn last<V: View + ?Sized>(view: &V) -> Result<u64, Fault> {
     Ok(view.row(&keys::last_event())?.unwrap_or_default().value)
+}
+
+fn gaps<V: View + ?Sized>(view: &V) -> Result<u64, Fault> {
+    Ok(view.row(&keys::evicted_events())?.unwrap_or_default().value)
+}
+
+/// The number of events in the log.
+pub fn length<V: View + ?Sized>(view: &V) -> Result<u64, Fault> {
+    let Bounds { trimmed, last } = bounds(view)?;
+    Ok((last - trimmed).saturating_sub(gaps(view)?))
+}
+
+/// The events after `start`, up to and including `end`, oldest first.
+pub fn between<V: View + ?Sized>(view: &V, start: u64, end: u64) -> Result<Vec<Event>, Fault> {
+    let [from, to] = [start, end].map(|it| keys::event(it.saturating_add(1)));
+    let limit = usize::try_from(end.saturating_sub(start)).unwrap_or(usize::MAX);
+    if limit == 0 {
+        return Ok(Vec::new());
+    }
+    let rows = view.scan_to(Table::Events, from.bytes(), to.bytes(), limit)?;
+    let corrupt = |error| Fault::Corrupt(format!("cannot decode an event: {error}"));
+    rows.iter()
+        .map(|(_, row)| Event::decode(row.as_slice()).map_err(corrupt))
+        .collect()
+}
+
+/// The oldest event that follows `position`.
+fn next<V: View + ?Sized>(view: &V, position: u64) -> Result<Option<Event>, Fault> {
+    match view.row(&keys::event(position + 1))? {
+        None if position < last(view)? => Ok(after(view, position, 1)?.pop()),
+        event => Ok(event),
+    }
+}
+
+/// A caller without the fields that a feature level lacks.
+pub(crate) fn caller_at(level: u64, caller: &Caller) -> Caller {
+    let mut caller = caller.clone();
+    if level < PROVENANCE_LEVEL {
+        caller.credential.clear();
+    }
+    caller
 }
 
 /// Up to `limit` events that follow `position`, oldest first.
@@ -87,8 +133,11 @@ pub fn trimmable<V: View + ?Sized>(view: &V, trim: &TrimEvents) -> Result<Vec<Ev
     let positions = cursors(view)?.into_iter().map(|(_, row)| row.position);
     let consumed = positions.min().unwrap_or(last);
     let mut events = Vec::new();
-    for sequence in (trimmed + 1..=last).take(EVENTS_PER_TRIM) {
-        let event = stored(view, sequence)?;
+    let mut sequence = trimmed;
+    while events.len() < EVENTS_PER_TRIM
+        && let Some(event) = next(view, sequence)?
+    {
+        sequence = event.sequence;
         let is_expired = event.at_ms < trim.before_ms && sequence <= consumed;
         if !is_expired && last - sequence < trim.keep_max {
             break;
@@ -209,14 +258,12 @@ pub(super) fn trim<V: View + ?Sized>(
         return Ok(done());
     };
     for event in &events {
-        transaction.delete(&keys::event(event.sequence));
-        if changes_tag(event) {
-            transaction.delete(&keys::tag_change(
-                &event.repository,
-                &event.tag,
-                event.sequence,
-            ));
-        }
+        remove(transaction, event);
+    }
+    let passed_gaps = trimmed - bounds(transaction)?.trimmed - events.len() as u64;
+    if passed_gaps > 0 {
+        let value = gaps(transaction)?.saturating_sub(passed_gaps);
+        transaction.put(&keys::evicted_events(), &Counter { value });
     }
     transaction.put(&keys::trimmed_events(), &Counter { value: trimmed });
     for (name, mut row) in cursors(transaction)? {
@@ -229,11 +276,61 @@ pub(super) fn trim<V: View + ?Sized>(
     Ok(done())
 }
 
-/// The log has no gaps, cursors point into it, and the tag history indexes exactly its tag changes.
+/// Keeps the newest event, so that a consumer behind the end of the log always finds one to pass.
+pub(super) fn evict<V: View + ?Sized>(
+    transaction: &mut Transaction<'_, V>,
+    evict: &EvictEvents,
+) -> Result<Response, Fault> {
+    if evict.sequences.len() > EVENTS_PER_TRIM {
+        return Ok(refuse(Reason::Invalid));
+    }
+    let before = bounds(transaction)?;
+    let mut gap_count = gaps(transaction)?;
+    let mut deliverable = Vec::new();
+    for &sequence in evict.sequences.iter().filter(|it| **it < before.last) {
+        if let Some(event) = transaction.row(&keys::event(sequence))? {
+            remove(transaction, &event);
+            gap_count += 1;
+            if event.kind() != Kind::AdminCall {
+                deliverable.push(sequence);
+            }
+        }
+    }
+    let trimmed = next(transaction, before.trimmed)?.map_or(before.trimmed, |it| it.sequence - 1);
+    let value = gap_count.saturating_sub(trimmed - before.trimmed);
+    transaction.put(&keys::evicted_events(), &Counter { value });
+    transaction.put(&keys::trimmed_events(), &Counter { value: trimmed });
+    for (name, mut row) in cursors(transaction)? {
+        let dropped = deliverable.iter().filter(|it| **it > row.position).count();
+        if dropped > 0 || row.position < trimmed {
+            row.dropped += dropped as u64;
+            row.position = row.position.max(trimmed);
+            transaction.put(&keys::cursor(&name), &row);
+        }
+    }
+    Ok(done())
+}
+
+fn remove<V: View + ?Sized>(transaction: &mut Transaction<'_, V>, event: &Event) {
+    transaction.delete(&keys::event(event.sequence));
+    if changes_tag(event) {
+        transaction.delete(&keys::tag_change(
+            &event.repository,
+            &event.tag,
+            event.sequence,
+        ));
+    }
+}
+
+/// The log's gaps are counted, cursors point into it, and the tag history indexes exactly its tag
+/// changes.
 pub(super) fn check<V: View + ?Sized>(view: &V, broken: &mut Vec<String>) -> Result<(), Fault> {
     let Bounds { trimmed, last } = bounds(view)?;
     let events = after(view, 0, usize::MAX)?;
-    if !events.iter().map(|it| it.sequence).eq(trimmed + 1..=last) {
+    if events.len() as u64 + gaps(view)? != last - trimmed
+        || events.first().is_some_and(|it| it.sequence <= trimmed)
+        || events.last().map_or(trimmed, |it| it.sequence) != last
+    {
         broken.push(format!("the event log does not span ({trimmed}, {last}]"));
     }
     for (name, row) in cursors(view)? {

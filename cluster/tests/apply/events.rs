@@ -126,6 +126,34 @@ fn only_the_size_limit_trims_past_a_cursor() {
 }
 
 #[test]
+fn eviction_leaves_gaps_that_trimming_and_cursors_pass() {
+    let mut machine = at_level_2("open-cursor c");
+    machine.given_many((1..=7).map(|n| format!("@{n}0 put m{n} in r tags t")));
+    assert_eq!(
+        render::response(&machine.apply("evict 1")),
+        "refused FEATURE_LEVEL"
+    );
+    machine.given("start 1 instance1 3\nstart 2 instance2 3\nlevel 3");
+    for (commands, left, expected) in [
+        ("evict 2 2 4 7 9", &[1, 3, 5, 6, 7][..], (0, 2)),
+        ("evict 2 4", &[1, 3, 5, 6, 7], (0, 2)),
+        ("evict 1", &[3, 5, 6, 7], (2, 3)),
+        ("advance c 6\nevict 6", &[3, 5, 7], (6, 3)),
+        ("trim 99 9", &[7], (6, 3)),
+        ("advance c 7\ntrim 99 9\nevict 7", &[], (7, 3)),
+    ] {
+        machine.given(commands);
+        let sequences: Vec<_> = log(&machine).iter().map(|it| it.sequence).collect();
+        assert_eq!(
+            (&sequences[..], cursor(&machine, "c")),
+            (left, expected),
+            "{commands}"
+        );
+        assert_eq!(events::length(&machine.state).unwrap(), left.len() as u64);
+    }
+}
+
+#[test]
 fn one_trim_is_bounded() {
     let mut machine = at_level_2("");
     machine.given_many(vec!["put m in r".to_owned(); limits::EVENTS_PER_TRIM + 3]);

@@ -21,7 +21,7 @@ use tonic::server::NamedService;
 use tonic::transport::server::TcpConnectInfo;
 use tonic::{Code, Status};
 
-use crate::audit::field;
+use crate::audit::{details, field};
 use crate::error::with_causes;
 
 /// Name prefixes of the methods that are not recorded.
@@ -37,7 +37,7 @@ tokio::task_local! {
 /// Adds the arguments of the current call to its audit entry. They must not contain secrets.
 pub(super) fn arguments(text: String) {
     // Fails only outside an audited call.
-    let _ = ARGUMENTS.try_with(|arguments| arguments.set(field(text)));
+    let _ = ARGUMENTS.try_with(|arguments| arguments.set(details(text)));
 }
 
 /// A gRPC service whose calls are audited.

@@ -155,6 +155,7 @@ fn entry(event: Event) -> AuditEntry {
         },
         error: call.error,
         user: caller.user,
+        credential: caller.credential,
         address: caller.address,
         user_agent: caller.user_agent,
         request_id: caller.request_id,

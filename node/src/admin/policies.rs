@@ -17,7 +17,7 @@ use super::{Answer, Tools, audit, status};
 use crate::config::policy_document;
 use crate::error::RegistryError;
 use crate::policies::retention::Pass;
-use crate::policies::{Policies, usage};
+use crate::policies::{Policies, changes, usage};
 
 #[derive(Debug)]
 pub(super) struct Service {
@@ -64,16 +64,21 @@ impl policies_server::Policies for Service {
             .tools
             .metadata
             .read_local(|view| usage::exceeded(view, &document));
+        let current = stored.policy.unwrap_or_default();
+        let changes = changes::describe(&current, &document);
         let mut response = ApplyPolicyResponse {
             revision: stored.revision,
-            is_changed: stored.policy.unwrap_or_default() != document,
+            is_changed: current != document,
             exceeded: exceeded.map_err(status::of_metadata)?,
         };
         if response.is_changed && !dry_run {
             let replaced = self.policies.replace(document).await;
             response.revision = replaced.map_err(|error| status::of(&error))?;
         }
-        audit::arguments(format!("revision={} dry_run={dry_run}", response.revision));
+        audit::arguments(format!(
+            "revision={} dry_run={dry_run}{changes}",
+            response.revision
+        ));
         Ok(Response::new(response))
     }
 

@@ -130,6 +130,7 @@ fn target(entry: &AuditEntry) -> String {
         (":", &entry.tag),
         ("@", &entry.digest),
         (" ", &entry.detail),
+        (" credential=", &entry.credential),
         (" failed: ", &entry.error),
     ] {
         if !part.is_empty() {
@@ -164,6 +165,7 @@ fn document(entry: &AuditEntry) -> Value {
         "detail": entry.detail,
         "error": entry.error,
         "user": entry.user,
+        "credential": entry.credential,
         "address": entry.address,
         "user_agent": entry.user_agent,
         "request_id": entry.request_id,

@@ -35,7 +35,8 @@ pub(super) fn context(
     id: &str,
     trace: Option<&Context>,
 ) -> Option<RequestContext> {
-    let is_write = !request.method().is_safe();
+    // OpenID Connect signs users in with a GET request.
+    let is_write = !request.method().is_safe() || request.path().ends_with("/ui/login/callback");
     (is_write || trace.is_some()).then(|| RequestContext {
         caller: is_write.then(|| Arc::new(caller(shared, request, id))),
         trace: trace.cloned(),
@@ -47,13 +48,14 @@ fn caller(shared: &Shared, request: &HttpRequest, id: &str) -> Caller {
     let authority = || Some(field(request.uri().authority()?.as_str()));
     let source = shared.events.as_ref();
     let client = shared.guard.client(request).0;
-    let user = request
-        .extensions()
-        .get()
-        .and_then(Principal::name)
-        .map(field);
+    let principal = request.extensions().get::<Principal>().cloned();
+    let principal = principal.as_ref();
     Caller {
-        user: user.unwrap_or_default(),
+        user: principal
+            .and_then(Principal::name)
+            .map(field)
+            .unwrap_or_default(),
+        credential: principal.map(Principal::credential).unwrap_or_default(),
         // As in Distribution, only a direct client has a port.
         address: match request.peer_addr() {
             Some(peer) if peer.ip().to_canonical() == client => {

@@ -31,10 +31,7 @@ pub(super) fn start(
     socket: &ListenSocket,
 ) -> EventSource {
     let (config, runtime) = (&environment.config, environment.runtime.handle());
-    let trimmer = Trimmer {
-        metadata: metadata.clone(),
-        limits: config.audit,
-    };
+    let trimmer = Trimmer::new(metadata.clone(), config.audit);
     runtime.spawn(leader::run(metadata.clone(), trimmer));
     let endpoints = environment.webhooks.clone();
     let notifier = Notifier::start(metadata.clone(), endpoints, &config.notifications, runtime);

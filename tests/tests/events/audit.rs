@@ -195,7 +195,10 @@ fn users_and_robot_accounts_are_recorded_but_denied_requests_are_not() {
         column(&all, "/action"),
         ["admin.CreateRobot", "manifest.push"]
     );
-    assert_eq!(all[0]["detail"], "robot=ci");
+    assert_eq!(
+        all[0]["detail"],
+        "robot=ci lifetime=7776000s grant=app:pull"
+    );
     assert_eq!(entries(&registry, "audit list --user alice"), all[1..]);
     // No proxy is trusted, so the forwarded address is ignored.
     assert!(column(&all, "/address")[1].starts_with("127.0.0.1:"));

@@ -36,6 +36,8 @@ pub(crate) struct AuditEntry {
     pub(crate) detail: String,
     pub(crate) error: String,
     pub(crate) user: String,
+    /// How the user authenticated, such as `password` or `token:ID`.
+    pub(crate) credential: String,
     pub(crate) address: String,
     pub(crate) user_agent: String,
 }
@@ -97,6 +99,7 @@ impl Console<'_> {
                 detail: entry.detail,
                 error: entry.error,
                 user: entry.user,
+                credential: entry.credential,
                 address: entry.address,
                 user_agent: entry.user_agent,
             }));
