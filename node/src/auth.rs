@@ -4,14 +4,17 @@
 //! [`Credentials`] into a [`Principal`], which answers every later question about access.
 
 pub(crate) mod accounts;
+mod admission;
 mod authenticator;
 mod backend;
 mod backoff;
 mod cache;
 mod clients;
 mod credentials;
+pub(crate) mod enforcement;
 mod error;
 mod external;
+mod guessing;
 mod htpasswd;
 mod issuer;
 mod ldap;
@@ -29,6 +32,7 @@ pub(crate) mod secret;
 mod tests;
 mod token;
 mod trust;
+mod upkeep;
 mod users;
 
 pub(crate) use authenticator::{Authenticator, Challenge};
@@ -38,5 +42,5 @@ pub(crate) use credentials::Credentials;
 pub(crate) use error::{AuthError, Denied};
 pub(crate) use issuer::SERVICE;
 pub(crate) use principal::{Principal, Requirement, User};
-pub(crate) use replicated::Intent;
+pub(crate) use replicated::{Intent, has_level};
 pub(crate) use scope::Scope;

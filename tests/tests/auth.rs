@@ -1,10 +1,16 @@
 //! Authentication, access rules, robot accounts and rate limits.
 
 mod auth {
+    mod audit;
+    mod caching;
     mod external;
     mod fixture;
+    mod lifecycle;
     mod limits;
+    mod members;
     mod passwords;
+    mod provider;
+    mod reloads;
     mod robots;
     mod routes;
     mod rules;

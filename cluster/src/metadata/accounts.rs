@@ -2,7 +2,7 @@
 //! the node checks secrets and expiry.
 
 use prost::Message;
-use roadstead_proto::rpc::metadata::change_account::{Change, CreateToken, SignIn};
+use roadstead_proto::rpc::metadata::change_account::{Change, SignIn};
 use roadstead_proto::rpc::metadata::refusal::Reason;
 use roadstead_proto::rpc::metadata::{ChangeAccount, Response};
 use roadstead_proto::rpc::state::{Account, AdminCall};
@@ -14,7 +14,28 @@ use super::read::Page;
 use super::refusal::{done, refuse};
 use super::transaction::Transaction;
 use super::view::{Fault, View, ViewExt};
-use super::{events, keys};
+use super::{events, keys, read};
+
+/// The feature level from which accounts record their admission, robots their creator, and the
+/// audit log sign-ins and the credential of each caller.
+pub const PROVENANCE_LEVEL: u64 = 3;
+
+const SIGN_IN: &str = "SignIn";
+const SIGN_OUT: &str = "SignOut";
+const CREATE_TOKEN: &str = "CreatePersonalToken";
+const REVOKE_TOKEN: &str = "RevokePersonalToken";
+
+pub(super) fn required_level(command: &ChangeAccount) -> u64 {
+    match &command.change {
+        Some(
+            Change::Adopt(_)
+            | Change::SignIn(SignIn {
+                admission: Some(_), ..
+            }),
+        ) => PROVENANCE_LEVEL,
+        _ => 2,
+    }
+}
 
 /// A user's account, including expired credentials.
 ///
@@ -69,19 +90,45 @@ pub(super) fn change<V: View + ?Sized>(
         Ok(None) => transaction.delete(&key),
     }
     transaction.put(&keys::accounts::count(), &count);
-    let (method, id) = match change {
-        Change::CreateToken(CreateToken {
-            token: Some(token), ..
-        }) => ("CreatePersonalToken", &token.id),
-        Change::RevokeToken(id) => ("RevokePersonalToken", id),
-        _ => return Ok(done()),
+    let has_provenance = read::feature_level(transaction)? >= PROVENANCE_LEVEL;
+    let Some((method, details)) = audit_entry(change, has_provenance) else {
+        return Ok(done());
     };
     let call = AdminCall {
         method: method.to_owned(),
-        arguments: format!("user={} token={id}", command.user),
+        arguments: format!("user={} {details}", command.user),
         error: String::new(),
     };
     Ok(events::record_admin_call(transaction, &call))
+}
+
+/// Whether an audit entry records a change that users can make without any access to repositories.
+pub fn is_self_service(call: &AdminCall) -> bool {
+    [SIGN_IN, SIGN_OUT, CREATE_TOKEN, REVOKE_TOKEN].contains(&call.method.as_str())
+}
+
+/// The method and the details that the audit log records for a change.
+fn audit_entry(change: &Change, has_provenance: bool) -> Option<(&'static str, String)> {
+    Some(match change {
+        Change::CreateToken(create) => {
+            let token = create.token.as_ref()?;
+            let mut details = format!("token={}", token.id);
+            if has_provenance {
+                let lifetime_ms = token
+                    .expires_at_unix_ms
+                    .saturating_sub(token.created_at_unix_ms);
+                let seconds = lifetime_ms / 1_000;
+                details += &format!(" lifetime={seconds}s description={}", token.description);
+            }
+            (CREATE_TOKEN, details)
+        }
+        Change::RevokeToken(id) => (REVOKE_TOKEN, format!("token={id}")),
+        Change::SignIn(sign_in) if has_provenance => {
+            (SIGN_IN, format!("session={}", sign_in.session.as_ref()?.id))
+        }
+        Change::SignOut(id) if has_provenance => (SIGN_OUT, format!("session={id}")),
+        _ => return None,
+    })
 }
 
 /// The account after a change, or `None` if the change deletes it.
@@ -101,6 +148,7 @@ fn changed(account: Option<Account>, change: &Change) -> Result<Option<Account>,
             }
             let session = sign_in.session.clone().ok_or(Reason::Invalid)?;
             account.groups.clone_from(&sign_in.groups);
+            account.admission.clone_from(&sign_in.admission);
             account.signed_in_at_unix_ms = session.created_at_unix_ms;
             account.sessions.insert(0, session);
             account.sessions.truncate(ACCOUNT_SESSIONS_MAX);
@@ -131,6 +179,9 @@ fn changed(account: Option<Account>, change: &Change) -> Result<Option<Account>,
         Change::RevokeAll(_) => {
             account.sessions.clear();
             account.tokens.clear();
+        }
+        Change::Adopt(admission) => {
+            account.admission.get_or_insert_with(|| admission.clone());
         }
         Change::Delete(_) => return Ok(None),
     }

@@ -26,6 +26,8 @@ pub(super) fn create<V: View + ?Sized>(
         grants: create.grants.clone(),
         created_at_unix_ms: moment.unix_ms,
         expires_at_unix_ms: create.expires_at_unix_ms,
+        created_by: create.created_by.clone(),
+        rotated_by: String::new(),
     };
     if !fits(&create.name) || !keys::is_valid_part(&create.name) || !is_valid(&robot) {
         return Ok(refuse(Reason::Invalid));
@@ -62,6 +64,7 @@ pub(super) fn rotate<V: View + ?Sized>(
         expires_at_unix_ms: rotate
             .expires_at_unix_ms
             .unwrap_or(previous.expires_at_unix_ms),
+        rotated_by: rotate.rotated_by.clone(),
         ..previous
     };
     if !is_valid(&robot) {
@@ -95,6 +98,7 @@ fn is_valid(robot: &Robot) -> bool {
     fits(&robot.secret_hash)
         && fits(&robot.credential_id)
         && robot.description.len() <= ROBOT_DESCRIPTION_BYTES_MAX
+        && robot.created_by.len().max(robot.rotated_by.len()) <= ROBOT_DESCRIPTION_BYTES_MAX
         && robot.grants.len() <= ROBOT_GRANTS_MAX
         && robot.grants.iter().all(is_valid_grant)
 }

@@ -36,6 +36,7 @@ fn sign_in(subject: &str, session: &str) -> Change {
         subject: subject.to_owned(),
         groups: Vec::new(),
         session: credential(session),
+        admission: None,
     })
 }
 

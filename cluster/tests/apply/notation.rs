@@ -88,6 +88,9 @@ fn event_action(name: &str, words: &mut Words) -> Option<Action> {
             before_ms: words.number(),
             keep_max: words.number(),
         }),
+        "evict" => Action::EvictEvents(rpc::EvictEvents {
+            sequences: std::iter::from_fn(|| words.optional_number()).collect(),
+        }),
         "set-tag" => Action::SetTag(rpc::SetTag {
             tag: words.text(),
             digest: words.text(),
@@ -111,6 +114,7 @@ fn credential_action(name: &str, words: &mut Words) -> Option<Action> {
                     actions: vec!["pull".to_owned()],
                 }],
                 expires_at_unix_ms: words.optional_number().unwrap_or_default(),
+                created_by: String::new(),
             })
         }
         "rotate" => {
@@ -120,6 +124,7 @@ fn credential_action(name: &str, words: &mut Words) -> Option<Action> {
                 secret_hash: format!("hash-{credential_id}").into(),
                 credential_id,
                 expires_at_unix_ms: words.optional_number(),
+                rotated_by: String::new(),
             })
         }
         "revoke" => Action::RevokeRobot(rpc::RevokeRobot { name: words.text() }),

@@ -1,9 +1,12 @@
 //! The gRPC service for robot accounts.
 
+use std::time::Duration;
+
+use roadstead_cluster::metadata::accounts::PROVENANCE_LEVEL;
 use roadstead_cluster::metadata::limits::{
     ROBOT_ACTIONS_MAX, ROBOT_DESCRIPTION_BYTES_MAX, ROBOT_GRANTS_MAX, ROBOTS_MAX,
 };
-use roadstead_cluster::{Metadata, milliseconds, read, unix_ms};
+use roadstead_cluster::{Metadata, RequestContext, conditions, milliseconds, read, unix_ms};
 use roadstead_proto::rpc::admin::robots_server::Robots;
 use roadstead_proto::rpc::admin::{
     CreateRobotRequest, ListRobotsRequest, RevokeRobotRequest, RevokeRobotResponse, Robot,
@@ -12,10 +15,12 @@ use roadstead_proto::rpc::admin::{
 use roadstead_proto::rpc::metadata::command::Action;
 use roadstead_proto::rpc::metadata::refusal::Reason;
 use roadstead_proto::rpc::metadata::{CreateRobot, RevokeRobot, RotateRobot};
+use roadstead_proto::rpc::peer::Authentication;
 use roadstead_proto::rpc::state;
 use tonic::{Request, Response, Status};
 
 use super::{Answer, audit, page_length, status};
+use crate::auth::has_level;
 use crate::auth::limits::ROBOT_LIFETIME;
 use crate::auth::robots::{Secret, is_expired, parse_grant};
 use crate::config::ROBOT_PREFIX;
@@ -34,7 +39,12 @@ impl Robots for Service {
     async fn create_robot(&self, request: Request<CreateRobotRequest>) -> Answer<RobotCredential> {
         let request = request.into_inner();
         let name = account_name(&request.name)?;
-        audit::arguments(format!("robot={name}"));
+        let lifetime_ms = request.lifetime_ms.unwrap_or(milliseconds(ROBOT_LIFETIME));
+        let mut arguments = format!("robot={name} lifetime={}", lifetime(lifetime_ms));
+        for grant in &request.grants {
+            arguments += &format!(" grant={}:{}", grant.repository, grant.actions.join(","));
+        }
+        audit::arguments(arguments);
         if request.description.len() > ROBOT_DESCRIPTION_BYTES_MAX
             || request.description.contains(char::is_control)
         {
@@ -43,8 +53,7 @@ impl Robots for Service {
             )));
         }
         let secret = Secret::generate().map_err(|error| status::of(&error))?;
-        let expires_at_unix_ms =
-            expiry(request.lifetime_ms.unwrap_or(milliseconds(ROBOT_LIFETIME)));
+        let expires_at_unix_ms = expiry(lifetime_ms);
         let create = CreateRobot {
             name: name.to_owned(),
             description: request.description,
@@ -52,6 +61,7 @@ impl Robots for Service {
             credential_id: secret.id,
             grants: grants(request.grants).map_err(Status::invalid_argument)?,
             expires_at_unix_ms,
+            created_by: self.caller().await?,
         };
         self.propose(name, Action::CreateRobot(create)).await?;
         tracing::info!(robot = name, "robot account created");
@@ -79,6 +89,8 @@ impl Robots for Service {
             grants: row.grants.into_iter().map(grant).collect(),
             created_at_unix_ms: row.created_at_unix_ms,
             expires_at_unix_ms: row.expires_at_unix_ms,
+            created_by: row.created_by,
+            rotated_by: row.rotated_by,
         });
         Ok(Response::new(RobotPage {
             robots: robots.collect(),
@@ -89,7 +101,8 @@ impl Robots for Service {
     async fn rotate_robot(&self, request: Request<RotateRobotRequest>) -> Answer<RobotCredential> {
         let request = request.into_inner();
         let name = account_name(&request.name)?;
-        audit::arguments(format!("robot={name}"));
+        let new_lifetime = request.lifetime_ms.map_or("unchanged".to_owned(), lifetime);
+        audit::arguments(format!("robot={name} lifetime={new_lifetime}"));
         let row = self.0.read(|view| read::robot(view, name)).await;
         let row = row
             .map_err(status::of_metadata)?
@@ -106,6 +119,7 @@ impl Robots for Service {
             secret_hash: secret.hash,
             credential_id: secret.id,
             expires_at_unix_ms,
+            rotated_by: self.caller().await?,
         };
         self.propose(name, Action::RotateRobot(rotate)).await?;
         tracing::info!(robot = name, "robot secret rotated");
@@ -135,6 +149,14 @@ impl Robots for Service {
 }
 
 impl Service {
+    /// The user of the current call, if the feature level can record it.
+    async fn caller(&self) -> Result<String, Status> {
+        let is_recorded = has_level(&self.0, PROVENANCE_LEVEL).await;
+        let is_recorded = is_recorded.map_err(status::of_metadata)?;
+        let caller = RequestContext::current().caller.filter(|_| is_recorded);
+        Ok(caller.map(|it| it.user.clone()).unwrap_or_default())
+    }
+
     async fn propose(&self, name: &str, action: Action) -> Result<(), Status> {
         let response = self.0.propose(action).await.map_err(status::of_metadata)?;
         outcome(response)
@@ -202,8 +224,26 @@ fn expiry(lifetime_ms: u64) -> u64 {
     }
 }
 
+fn lifetime(lifetime_ms: u64) -> String {
+    match lifetime_ms {
+        0 => "unlimited".to_owned(),
+        _ => format!("{}s", Duration::from_millis(lifetime_ms).as_secs_f64()),
+    }
+}
+
 fn credential(name: &str, secret: String, expires_at_unix_ms: u64) -> Response<RobotCredential> {
+    let warning = match conditions::authentication() {
+        Authentication::Htpasswd | Authentication::AccessRules => "",
+        Authentication::TokenServer => {
+            "robot accounts have no effect on this node, because `auth.token` decides all access"
+        }
+        _ => {
+            "robot accounts have no effect on this node, because it has no authentication; \
+             configure `auth.htpasswd` or `access`"
+        }
+    };
     Response::new(RobotCredential {
+        warning: warning.to_owned(),
         username: format!("{ROBOT_PREFIX}{name}"),
         secret,
         expires_at_unix_ms,

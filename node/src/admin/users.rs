@@ -75,7 +75,10 @@ impl Users for Service {
 
 impl Service {
     async fn change(&self, user: String, change: Change, unknown: &str) -> Result<(), Status> {
-        audit::arguments(format!("user={user}"));
+        audit::arguments(match &change {
+            Change::RevokeToken(id) => format!("user={user} token={id}"),
+            _ => format!("user={user}"),
+        });
         let action = Action::ChangeAccount(ChangeAccount {
             user,
             change: Some(change),

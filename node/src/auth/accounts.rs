@@ -7,9 +7,10 @@ use std::time::Duration;
 use aws_lc_rs::constant_time::verify_slices_are_equal;
 use bytes::Bytes;
 use data_encoding::BASE64URL_NOPAD;
-use roadstead_cluster::metadata::accounts;
+use governor::{DefaultDirectRateLimiter, Quota, RateLimiter};
+use roadstead_cluster::metadata::accounts::{self, PROVENANCE_LEVEL};
 use roadstead_cluster::metadata::limits::{ACCOUNT_TOKENS_MAX, ACCOUNTS_MAX};
-use roadstead_cluster::{Error, Metadata, milliseconds, unix_ms};
+use roadstead_cluster::{Error, Metadata, events, milliseconds, read, unix_ms};
 use roadstead_proto::rpc::metadata::ChangeAccount;
 use roadstead_proto::rpc::metadata::change_account::{Change, CreateToken, SignIn};
 use roadstead_proto::rpc::metadata::command::Action;
@@ -18,7 +19,8 @@ use roadstead_proto::rpc::state::{Account, Credential};
 use sha2::{Digest, Sha256};
 
 use super::User;
-use super::limits::TOKEN_DESCRIPTION_CHARS_MAX;
+use super::cache::Cache;
+use super::limits::{TOKEN_BURST, TOKEN_DESCRIPTION_CHARS_MAX, TOKENS_PER_HOUR};
 use super::replicated::{self, Intent};
 use super::secret::random;
 use super::users::Users;
@@ -100,6 +102,8 @@ pub(crate) enum AccountError {
     TooManyGroups,
     #[error("you already have {ACCOUNT_TOKENS_MAX} tokens; revoke one first")]
     TooManyTokens,
+    #[error("you have created too many tokens recently; try again later")]
+    TooManyNewTokens,
     #[error("the description must be one line of 1 to {TOKEN_DESCRIPTION_CHARS_MAX} characters")]
     Description,
     #[error("the lifetime is missing or longer than this registry allows")]
@@ -112,10 +116,20 @@ pub(crate) enum AccountError {
     Registry(#[from] RegistryError),
 }
 
+/// How a user proved their identity at sign-in.
+pub(crate) enum Login {
+    /// With the [stamp](Accounts::password_stamp) from before the password was checked.
+    Password(Option<String>),
+    /// With the provider's permanent identifier of the user.
+    Oidc(String),
+}
+
+#[derive(Clone)]
 pub(crate) struct Accounts {
     pub(crate) users: Arc<Users>,
-    metadata: Metadata,
+    pub(super) metadata: Metadata,
     local_after: Duration,
+    new_tokens: Arc<Cache<String, DefaultDirectRateLimiter>>,
 }
 
 impl Accounts {
@@ -124,7 +138,35 @@ impl Accounts {
             users,
             metadata,
             local_after,
+            new_tokens: Arc::default(),
         }
+    }
+
+    /// Identifies the current password of an htpasswd user, as `NODE:VERSION`.
+    pub(crate) fn password_stamp(&self, name: &str) -> Option<String> {
+        let version = self.users.file.as_ref()?.version(name)?;
+        Some(format!("{}:{version}", self.metadata.identity().node))
+    }
+
+    /// Whether the user's password has changed since the stamp was made.
+    ///
+    /// Nodes can have different hashes of one password. Another member's stamp is therefore
+    /// outdated only if this node had the same entry; otherwise that member decides.
+    pub(super) fn is_outdated(&self, name: &str, stamp: &str) -> bool {
+        let (Some((node, version)), Some(file)) = (stamp.split_once(':'), &self.users.file) else {
+            return false;
+        };
+        if file.version(name).as_deref() == Some(version) {
+            return false;
+        }
+        let node = node.parse().unwrap_or_default();
+        let is_removed = || {
+            let member = self.metadata.read_rows(|view| read::member(view, node));
+            member.is_ok_and(|member| member.is_some_and(|it| it.removed))
+        };
+        node == self.metadata.identity().node
+            || file.previous_version(name).as_deref() == Some(version)
+            || is_removed()
     }
 
     /// `None` if the secret is wrong, expired or revoked, or if its user no longer exists.
@@ -166,17 +208,19 @@ impl Accounts {
                 Kind::PersonalToken => &account.tokens,
             };
             let credential = credentials.iter().find(|it| matches(it) && !is_expired(it));
-            let id = credential.map(|it| it.id.clone());
-            Ok(id.map(|id| (id, account)))
+            Ok(credential.cloned().map(|found| (found, account)))
         });
         let found = Box::pin(found).await.map_err(RegistryError::metadata)?;
-        let Some((credential_id, account)) = found else {
+        let Some((credential, account)) = found else {
             return Ok(None);
         };
+        if matches!(kind, Kind::Session) && self.is_outdated(name, &credential.description) {
+            return Ok(None);
+        }
         let user = self.users.by_account(name, account).await?;
         Ok(user.map(|user| Holder {
             user,
-            credential_id,
+            credential_id: credential.id,
         }))
     }
 
@@ -186,18 +230,20 @@ impl Accounts {
         Ok(account.unwrap_or_default())
     }
 
-    /// Starts a session and returns its secret. `subject` is empty except for OpenID Connect.
-    pub(crate) async fn sign_in(
-        &self,
-        user: &User,
-        subject: String,
-    ) -> Result<String, AccountError> {
+    /// Starts a session and returns its secret.
+    pub(crate) async fn sign_in(&self, user: &User, login: Login) -> Result<String, AccountError> {
+        let (subject, stamp) = match login {
+            Login::Password(stamp) => (String::new(), stamp.unwrap_or_default()),
+            Login::Oidc(subject) => (subject, String::new()),
+        };
+        let has_admission = !subject.is_empty() && self.has_level(PROVENANCE_LEVEL).await?;
         let (secret, session) =
-            Kind::Session.generate(&user.name, "", self.users.session_lifetime)?;
+            Kind::Session.generate(&user.name, &stamp, self.users.session_lifetime)?;
         let sign_in = SignIn {
             subject,
             groups: user.groups.clone(),
             session: Some(session),
+            admission: self.users.admission.clone().filter(|_| has_admission),
         };
         self.change(&user.name, Change::SignIn(sign_in)).await?;
         Ok(secret)
@@ -237,6 +283,16 @@ impl Accounts {
         if lifetime.is_zero() || lifetime > self.users.personal_token_lifetime {
             return Err(AccountError::Lifetime);
         }
+        // Until the audit log can evict a user's own entries, these would displace everyone's.
+        if !self.has_level(events::EVICTION_LEVEL).await? {
+            let quota = Quota::per_hour(TOKENS_PER_HOUR).allow_burst(TOKEN_BURST);
+            let mut limiters = self.new_tokens.lock();
+            let limiter =
+                limiters.get_or_insert(session.user.name.clone(), || RateLimiter::direct(quota));
+            limiter
+                .check()
+                .map_err(|_| AccountError::TooManyNewTokens)?;
+        }
         let (secret, token) =
             Kind::PersonalToken.generate(&session.user.name, description, lifetime)?;
         let create = CreateToken {
@@ -257,7 +313,12 @@ impl Accounts {
             .await
     }
 
-    async fn change(&self, user: &str, change: Change) -> Result<(), AccountError> {
+    async fn has_level(&self, level: u64) -> Result<bool, RegistryError> {
+        let found = Box::pin(replicated::has_level(&self.metadata, level)).await;
+        found.map_err(RegistryError::metadata)
+    }
+
+    pub(super) async fn change(&self, user: &str, change: Change) -> Result<(), AccountError> {
         let is_sign_in = matches!(change, Change::SignIn(_));
         let action = Action::ChangeAccount(ChangeAccount {
             user: user.to_owned(),

@@ -4,14 +4,16 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use jsonwebtoken::dangerous::insecure_decode_claims;
 use roadstead_cluster::Metadata;
+use serde_json::Value;
 
 use super::accounts::{Accounts, Holder, Kind};
 use super::issuer::Issuer;
-use super::principal::Identity;
-use super::robots::Robots;
+use super::principal::{Identity, Proof};
+use super::robots::{Robot, Robots};
 use super::token::{Claims, UNTRUSTED};
-use super::{AuthError, Backend, ClientAddress, Credentials, Intent, Principal, User};
+use super::{AuthError, Backend, ClientAddress, Credentials, Intent, Principal, User, upkeep};
 use crate::config::sign_in::Namespace;
 use crate::config::{Access, ROBOT_PREFIX};
 use crate::net::tls::PeerIdentity;
@@ -63,10 +65,14 @@ impl Authenticator {
             ),
             None => None,
         };
+        let accounts = backend
+            .users()
+            .map(|users| Accounts::new(Arc::clone(users), metadata.clone(), local_after));
+        if let Some(accounts) = &accounts {
+            actix_rt::spawn(upkeep::run(accounts.clone()));
+        }
         Ok(Self {
-            accounts: backend
-                .users()
-                .map(|users| Accounts::new(Arc::clone(users), metadata.clone(), local_after)),
+            accounts,
             backend,
             robots: Robots::new(metadata.clone(), local_after),
             issuer,
@@ -118,10 +124,10 @@ impl Authenticator {
         client: ClientAddress,
         intent: Intent,
     ) -> Result<Principal, AuthError> {
-        let (identity, token) = match (&self.backend, credentials) {
+        let (principal, token) = match (&self.backend, credentials) {
             (Backend::Rules { .. }, Credentials::None) => (self.by_certificate(certificate), None),
             (_, Credentials::None) => return Err(AuthError::Required),
-            (Backend::Silly { .. }, _) => (Identity::User(User::named("silly")), None),
+            (Backend::Silly { .. }, _) => (self.user(User::named("silly"), Proof::None), None),
             (
                 Backend::Basic { .. } | Backend::Rules { .. },
                 Credentials::Basic { user, password },
@@ -135,11 +141,11 @@ impl Authenticator {
             }
             (Backend::External(server), Credentials::Bearer(token)) => {
                 let claims = server.verify(token)?;
-                let identity = match claims.sub.as_str() {
-                    "" => Identity::Anonymous,
-                    name => Identity::User(User::named(name)),
+                let principal = match claims.sub.as_str() {
+                    "" => self.principal(Identity::Anonymous, Proof::None),
+                    name => self.user(User::named(name), Proof::ExternalToken),
                 };
-                (identity, Some(claims))
+                (principal, Some(claims))
             }
             (Backend::External(_), Credentials::Basic { .. }) => return Err(AuthError::Required),
             (Backend::External(_), Credentials::Malformed) => {
@@ -149,17 +155,24 @@ impl Authenticator {
                 return Err(AuthError::InvalidCredentials);
             }
         };
-        Ok(Principal {
-            token,
-            ..self.principal(identity)
-        })
+        Ok(Principal { token, ..principal })
     }
 
     pub(crate) fn by_session(&self, session: &Holder) -> Principal {
-        self.principal(Identity::User(Arc::clone(&session.user)))
+        let proof = Proof::Session(session.credential_id.clone());
+        self.user(Arc::clone(&session.user), proof)
     }
 
-    fn principal(&self, identity: Identity) -> Principal {
+    fn user(&self, user: Arc<User>, proof: Proof) -> Principal {
+        self.principal(Identity::User(user), proof)
+    }
+
+    fn robot(&self, robot: Arc<Robot>) -> Principal {
+        let proof = Proof::RobotSecret(robot.credential_id.clone());
+        self.principal(Identity::Robot(robot), proof)
+    }
+
+    fn principal(&self, identity: Identity, proof: Proof) -> Principal {
         let rules = match &self.backend {
             Backend::Rules { rules, .. } => Some(rules.get()),
             Backend::Silly { .. } | Backend::External(_) | Backend::Basic { .. } => None,
@@ -168,7 +181,7 @@ impl Authenticator {
             identity,
             rules,
             token: None,
-            personal_token_id: None,
+            proof,
         }
     }
 
@@ -182,23 +195,26 @@ impl Authenticator {
     ) -> Result<Principal, AuthError> {
         if let Some(name) = name.strip_prefix(ROBOT_PREFIX) {
             let robot = self.robots.by_secret(name, password, intent).await?;
-            return Ok(self.principal(Identity::Robot(robot)));
+            return Ok(self.robot(robot));
         }
         let accounts = self.accounts().ok_or(AuthError::InvalidCredentials)?;
         if Kind::PersonalToken.owner(password).is_some() {
             let holder = Box::pin(accounts.by_secret(Kind::PersonalToken, password, intent))
                 .await?
                 .ok_or(REVOKED)?;
-            return Ok(Principal {
-                personal_token_id: Some(holder.credential_id),
-                ..self.principal(Identity::User(holder.user))
-            });
+            return Ok(self.user(holder.user, Proof::PersonalToken(holder.credential_id)));
         }
-        let user = match accounts.users.workloads.verify(password).await {
-            Some(workload) => workload?,
-            None => accounts.users.by_password(name, password, client).await?,
-        };
-        Ok(self.principal(Identity::User(user)))
+        if let Some(workload) = accounts.users.workloads.verify(password).await {
+            let user = workload?;
+            let proof = Proof::Workload {
+                stamp: accounts.users.workload_stamp(&user.name).map(str::to_owned),
+                expires_at: expiry(password),
+            };
+            return Ok(self.user(user, proof));
+        }
+        let stamp = accounts.password_stamp(name);
+        let user = accounts.users.by_password(name, password, client).await?;
+        Ok(self.user(user, Proof::Password { stamp }))
     }
 
     /// Looks up the subject and its groups again, so that a token does not outlive its account.
@@ -207,39 +223,65 @@ impl Authenticator {
         claims: &Claims,
         certificate: Option<&PeerIdentity>,
         intent: Intent,
-    ) -> Result<Identity, AuthError> {
-        if claims.sub.is_empty() {
+    ) -> Result<Principal, AuthError> {
+        let (name, stamp) = (&claims.sub, claims.stamp.as_deref());
+        if name.is_empty() {
             return Ok(self.by_certificate(certificate));
         }
-        if let Some(name) = claims.sub.strip_prefix(ROBOT_PREFIX) {
-            return self
+        if let Some(name) = name.strip_prefix(ROBOT_PREFIX) {
+            let robot = self
                 .robots
-                .by_token(name, claims.credential.as_deref(), intent)
-                .await
-                .map(Identity::Robot);
+                .by_token(name, claims.credential.as_deref(), intent);
+            return Ok(self.robot(robot.await?));
         }
         let accounts = self.accounts().ok_or(UNTRUSTED)?;
-        let user = if let Some(id) = &claims.credential {
-            let holder = Box::pin(accounts.by_token_id(&claims.sub, id, intent)).await?;
-            holder.ok_or(REVOKED)?.user
-        } else if accounts.users.workloads.includes(&claims.sub) {
-            Arc::new(User {
-                name: claims.sub.clone(),
+        if let Some(id) = &claims.credential {
+            let holder = Box::pin(accounts.by_token_id(name, id, intent)).await?;
+            let holder = holder.ok_or(REVOKED)?;
+            return Ok(self.user(holder.user, Proof::PersonalToken(holder.credential_id)));
+        }
+        if accounts.users.workloads.includes(name) {
+            if stamp.is_some() && stamp != accounts.users.workload_stamp(name) {
+                return Err(AuthError::InvalidToken(
+                    "the settings of its issuer have changed",
+                ));
+            }
+            let user = Arc::new(User {
+                name: name.clone(),
                 groups: claims.groups.clone(),
-            })
-        } else {
-            let user = accounts.users.by_name(&claims.sub).await?;
-            user.ok_or(AuthError::InvalidToken("the user no longer exists"))?
-        };
-        Ok(Identity::User(user))
+            });
+            return Ok(self.user(
+                user,
+                Proof::Workload {
+                    stamp: None,
+                    expires_at: None,
+                },
+            ));
+        }
+        let user = accounts.users.by_name(name).await?;
+        let user = user.ok_or(AuthError::InvalidToken("the user no longer exists"))?;
+        if stamp.is_some_and(|stamp| accounts.is_outdated(name, stamp)) {
+            return Err(AuthError::InvalidToken("the password has changed"));
+        }
+        Ok(self.user(user, Proof::Password { stamp: None }))
     }
 
-    fn by_certificate(&self, certificate: Option<&PeerIdentity>) -> Identity {
+    fn by_certificate(&self, certificate: Option<&PeerIdentity>) -> Principal {
         let peer = certificate.filter(|_| self.uses_certificates);
         let user = peer.and_then(|peer| {
             let prefix = Namespace::Certificate.qualify("");
             User::qualified(&prefix, &peer.common_name, &peer.organizations)
         });
-        user.map_or(Identity::Anonymous, Identity::User)
+        match user {
+            Some(user) => self.user(user, Proof::Certificate),
+            None => self.principal(Identity::Anonymous, Proof::None),
+        }
     }
+}
+
+/// The `exp` claim of a token that was already verified.
+fn expiry(token: &[u8]) -> Option<u64> {
+    let token = str::from_utf8(token).ok()?.trim_ascii();
+    let claims: Value = insecure_decode_claims(token).ok()?;
+    Some(claims["exp"].as_f64()? as u64)
 }

@@ -15,11 +15,10 @@ use roadstead_proto::rpc::metadata::PublishSigningKey;
 use roadstead_proto::rpc::metadata::command::Action;
 use serde_json::json;
 
-use super::principal::Identity;
+use super::principal::{Identity, Proof};
 use super::replicated::{self, Intent};
 use super::token::{Claims, UNTRUSTED, Verifier};
 use super::{AuthError, Principal, Scope};
-use crate::config::sign_in::Namespace;
 use crate::error::{RegistryError, outcome, with_causes};
 
 /// The issuer and audience of built-in tokens.
@@ -31,7 +30,7 @@ const KEY_FILE: &str = "token.key";
 const PUBLISH_RETRY: Duration = Duration::from_millis(200);
 
 pub(crate) struct Issuer {
-    pub(crate) lifetime: Duration,
+    lifetime: Duration,
     key_id: String,
     private_key: EncodingKey,
     public_key: Bytes,
@@ -103,36 +102,46 @@ impl Issuer {
         }
     }
 
-    /// Signs a token. Its scopes are an upper bound: the rules are evaluated on every request.
+    /// Signs a token, and returns it with its lifetime in seconds. Its scopes are an upper bound:
+    /// the rules are evaluated on every request.
     pub(crate) fn issue(
         &self,
         principal: &Principal,
         scopes: &[Scope],
-    ) -> Result<String, RegistryError> {
+    ) -> Result<(String, u64), RegistryError> {
         let now = get_current_timestamp();
+        let mut lifetime = self.lifetime.as_secs();
+        // Other credentials are checked again whenever the token is used.
+        if let Proof::Workload {
+            expires_at: Some(expires_at),
+            ..
+        } = principal.proof
+        {
+            lifetime = lifetime.min(expires_at.saturating_sub(now));
+        }
         let mut claims = json!({
             "iss": SERVICE,
             "aud": SERVICE,
             "sub": principal.name().unwrap_or_default(),
             "iat": now,
-            "exp": now + self.lifetime.as_secs(),
+            "exp": now + lifetime,
             "access": scopes,
         });
-        match &principal.identity {
-            Identity::Robot(robot) => claims["roadstead_credential"] = json!(robot.credential_id),
-            Identity::User(user) => {
-                if let Some(id) = &principal.personal_token_id {
-                    claims["roadstead_credential"] = json!(id);
-                }
-                if let Some((Namespace::Workload, _)) = Namespace::split(&user.name) {
-                    claims["roadstead_groups"] = json!(user.groups);
-                }
+        match (&principal.proof, &principal.identity) {
+            (Proof::PersonalToken(id) | Proof::RobotSecret(id), _) => {
+                claims["roadstead_credential"] = json!(id);
             }
-            Identity::Anonymous => {}
+            (Proof::Password { stamp }, _) => claims["roadstead_stamp"] = json!(stamp),
+            (Proof::Workload { stamp, .. }, Identity::User(user)) => {
+                claims["roadstead_stamp"] = json!(stamp);
+                claims["roadstead_groups"] = json!(user.groups);
+            }
+            _ => {}
         }
         let mut header = Header::new(Algorithm::EdDSA);
         header.kid = Some(self.key_id.clone());
         jsonwebtoken::encode(&header, &claims, &self.private_key)
+            .map(|token| (token, lifetime))
             .map_err(|error| RegistryError::Internal(error.into()))
     }
 

@@ -1,6 +1,6 @@
 //! Limits of authentication.
 
-use std::num::NonZeroUsize;
+use std::num::{NonZeroU32, NonZeroUsize};
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
@@ -81,3 +81,30 @@ pub(super) const DISCOVERY_RETRY: Duration = Duration::from_secs(3);
 
 /// Bytes in a workload's group names, which its issued tokens carry.
 pub(super) const WORKLOAD_GROUP_BYTES_MAX: usize = 2_048;
+
+/// Different wrong passwords for one user, from any addresses, after which guesses are paced.
+pub(super) const FAILURES_PER_ACCOUNT: usize = 20;
+
+/// Time between paced guesses for one user.
+pub(super) const GUESS_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The longest wait of a paced guess.
+pub(super) const GUESS_WAIT_MAX: Duration = Duration::from_secs(10);
+
+/// Below feature level 3, the tokens that one user can create on one node before the rate applies.
+pub(super) const TOKEN_BURST: NonZeroU32 = NonZeroU32::new(40).unwrap();
+
+/// Below feature level 3, the tokens that one user can create on one node per hour.
+pub(super) const TOKENS_PER_HOUR: NonZeroU32 = NonZeroU32::new(4).unwrap();
+
+/// Time between checks whether the accounts need a scan.
+pub(super) const UPKEEP_INTERVAL: Duration = Duration::from_millis(500);
+
+/// Accounts that a scan reads at a time.
+pub(super) const ACCOUNTS_PER_PAGE: usize = 256;
+
+/// Time that a new member without authentication waits for members that do not respond.
+pub(super) const MEMBER_SURVEY_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Time between attempts to reach those members.
+pub(super) const MEMBER_SURVEY_RETRY: Duration = Duration::from_millis(200);

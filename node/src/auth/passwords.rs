@@ -1,5 +1,6 @@
 //! Checks passwords off the request threads, with cached results and back-off.
 
+use std::cell::RefCell;
 use std::net::IpAddr;
 use std::path::Path;
 use std::sync::Arc;
@@ -12,6 +13,7 @@ use super::backoff::Backoff;
 use super::cache::{Cache, Fingerprint, fingerprint};
 use super::htpasswd::Htpasswd;
 use super::limits::{FAILURES_PER_ADDRESS, FAILURES_PER_USER, HASH_QUEUE_TIMEOUT};
+use super::secret::version;
 use super::{AuthError, ClientAddress, User};
 use crate::error::RegistryError;
 use crate::net::reload::Reloading;
@@ -27,7 +29,11 @@ pub(crate) struct Passwords {
 
 /// One version of the file. A reload discards the cached results with it.
 struct Source {
-    file: Htpasswd,
+    file: Arc<Htpasswd>,
+    /// The file before the latest reload.
+    previous: Option<Arc<Htpasswd>>,
+    /// The number of reloads.
+    generation: u64,
     accepted: Cache<Fingerprint, Arc<User>>,
     // Separate, so that wrong passwords cannot evict correct ones.
     rejected: Cache<Fingerprint, ()>,
@@ -48,9 +54,16 @@ impl Source {
 impl Passwords {
     pub(super) fn load(path: &Path) -> Result<Self, String> {
         let name = path.display().to_string();
+        let latest = RefCell::new((None, 0));
         let source = Reloading::watch("auth.htpasswd", vec![path.to_owned()], move |contents| {
+            let file = Htpasswd::parse(&contents[0]).map_err(|error| format!("{name}:{error}"))?;
+            let file = Arc::new(file);
+            let (previous, generation) =
+                latest.replace_with(|(_, count)| (Some(Arc::clone(&file)), *count + 1));
             Ok(Source {
-                file: Htpasswd::parse(&contents[0]).map_err(|error| format!("{name}:{error}"))?,
+                file,
+                previous,
+                generation,
                 accepted: Cache::default(),
                 rejected: Cache::default(),
             })
@@ -68,6 +81,24 @@ impl Passwords {
     /// The user, if the account still exists.
     pub(super) fn user(&self, name: &str) -> Option<Arc<User>> {
         self.source.get().file.user(name)
+    }
+
+    /// Changes with the user's entry. It does not help to guess the password, because the entry's
+    /// salt stays secret.
+    pub(super) fn version(&self, name: &str) -> Option<String> {
+        Some(version(self.source.get().file.hash(name)?.as_bytes()))
+    }
+
+    /// The version before the latest reload.
+    pub(super) fn previous_version(&self, name: &str) -> Option<String> {
+        Some(version(
+            self.source.get().previous.as_ref()?.hash(name)?.as_bytes(),
+        ))
+    }
+
+    /// Changes with each reload.
+    pub(super) fn generation(&self) -> u64 {
+        self.source.get().generation
     }
 
     pub(super) async fn verify(

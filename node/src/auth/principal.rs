@@ -53,6 +53,26 @@ pub(super) enum Identity {
     Robot(Arc<Robot>),
 }
 
+/// The credential that authenticated a client, or that obtained its registry token.
+#[derive(Debug, Clone)]
+pub(super) enum Proof {
+    None,
+    Password {
+        /// Set for htpasswd users.
+        stamp: Option<String>,
+    },
+    Certificate,
+    Session(String),
+    PersonalToken(String),
+    RobotSecret(String),
+    Workload {
+        stamp: Option<String>,
+        /// In seconds since 1970.
+        expires_at: Option<u64>,
+    },
+    ExternalToken,
+}
+
 /// The access that a request needs.
 #[derive(Debug)]
 pub(crate) enum Requirement<'a> {
@@ -75,8 +95,7 @@ pub(crate) struct Principal {
     pub(super) rules: Option<Arc<Rules>>,
     /// The presented token, whose scopes narrow what the identity may do.
     pub(super) token: Option<Arc<Claims>>,
-    /// Set if the password was a personal token, so that issued tokens are revoked with it.
-    pub(super) personal_token_id: Option<String>,
+    pub(super) proof: Proof,
 }
 
 impl Principal {
@@ -85,7 +104,7 @@ impl Principal {
         identity: Identity::Anonymous,
         rules: None,
         token: None,
-        personal_token_id: None,
+        proof: Proof::None,
     };
 
     /// The user name, or `None` for an anonymous client.
@@ -95,6 +114,26 @@ impl Principal {
             Identity::User(user) => Some(&user.name),
             Identity::Robot(robot) => Some(&robot.username),
         }
+    }
+
+    /// Names the client's credential for the audit log. Empty for an anonymous client.
+    pub(crate) fn credential(&self) -> String {
+        match &self.proof {
+            Proof::None => String::new(),
+            Proof::Password { .. } => "password".to_owned(),
+            Proof::Certificate => "certificate".to_owned(),
+            Proof::Session(id) => format!("session:{id}"),
+            Proof::PersonalToken(id) => format!("token:{id}"),
+            Proof::RobotSecret(id) => format!("secret:{id}"),
+            Proof::Workload { .. } => "workload-token".to_owned(),
+            Proof::ExternalToken => "external-token".to_owned(),
+        }
+    }
+
+    /// Whether the client presented a personal, workload or bearer token.
+    pub(crate) fn uses_token(&self) -> bool {
+        self.token.is_some()
+            || matches!(self.proof, Proof::PersonalToken(_) | Proof::Workload { .. })
     }
 
     pub(crate) fn may(&self, action: Action, repository: &str) -> bool {
@@ -136,6 +175,12 @@ impl Principal {
                     .iter()
                     .any(|glob| glob.as_str() == "**")
         })
+    }
+
+    /// Whether the access rules let anonymous clients pull from the repository.
+    pub(crate) fn is_public(&self, repository: &str) -> bool {
+        let rules = self.rules.as_ref();
+        rules.is_some_and(|rules| rules.allow(None, Action::Pull, repository))
     }
 
     /// Whether a listing may show the repository's name.

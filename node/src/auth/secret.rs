@@ -1,6 +1,7 @@
 //! Random secrets, and the configured secrets with which the node authenticates itself.
 
 use data_encoding::HEXLOWER;
+use sha2::{Digest, Sha256};
 
 use crate::config::sign_in::SecretSource;
 use crate::config::text::decode;
@@ -19,6 +20,11 @@ pub(crate) fn derive(secret: &str, purpose: &str) -> String {
     use aws_lc_rs::hmac::{HMAC_SHA256, Key, sign};
     let key = Key::new(HMAC_SHA256, secret.as_bytes());
     HEXLOWER.encode(sign(&key, purpose.as_bytes()).as_ref())
+}
+
+/// A short hash that tells versions of a value apart.
+pub(super) fn version(value: &[u8]) -> String {
+    HEXLOWER.encode(&Sha256::digest(value)[..8])
 }
 
 /// Loads a configured secret without its final line break.

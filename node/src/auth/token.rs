@@ -28,6 +28,9 @@ pub(super) struct Claims {
     /// The groups of a workload, which cannot be looked up again.
     #[serde(default, rename = "roadstead_groups")]
     pub(super) groups: Vec<String>,
+    /// The version of the password or of the workload settings that obtained the token.
+    #[serde(rename = "roadstead_stamp")]
+    pub(super) stamp: Option<String>,
     /// The `kid` header.
     #[serde(skip)]
     pub(super) key_id: String,

@@ -1,23 +1,34 @@
 //! The configured sources of users.
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-use roadstead_proto::rpc::state::Account;
+use roadstead_proto::rpc::state::{Account, Admission};
 
+use super::cache::{Cache, fingerprint};
+use super::guessing::{Guessing, Origin};
 use super::ldap::Directory;
 use super::oidc::{Oidc, Workloads};
 use super::passwords::Passwords;
-use super::{AuthError, ClientAddress, User};
+use super::{AuthError, ClientAddress, User, admission};
 use crate::config::sign_in::Namespace;
 use crate::config::{Auth, Config};
 use crate::error::RegistryError;
 
 pub(crate) struct Users {
-    file: Option<Passwords>,
+    pub(super) file: Option<Passwords>,
     directory: Option<Directory>,
     pub(crate) oidc: Option<Oidc>,
+    /// The settings that users of `oidc` must satisfy.
+    pub(super) admission: Option<Admission>,
     pub(super) workloads: Workloads,
+    /// The name prefix and the stamp of each workload issuer.
+    workload_stamps: Vec<(String, String)>,
+    /// Where users have logged in with their password.
+    familiar: Cache<Origin, ()>,
+    guessing: Guessing,
+    // Separate, so that made-up names cannot evict the guesses for real users.
+    guessing_unknown: Guessing,
     pub(crate) session_lifetime: Duration,
     /// The longest lifetime of a new personal token.
     pub(crate) personal_token_lifetime: Duration,
@@ -33,7 +44,16 @@ impl Users {
             },
             directory: sign_in.ldap.as_ref().map(Directory::load).transpose()?,
             oidc: sign_in.oidc.as_ref().map(Oidc::load).transpose()?,
+            admission: sign_in.oidc.as_ref().map(|it| admission::of(&it.provider)),
             workloads: Workloads::load(&sign_in.workloads)?,
+            workload_stamps: sign_in
+                .workloads
+                .iter()
+                .map(|it| (it.prefix.clone(), admission::stamp(it)))
+                .collect(),
+            familiar: Cache::default(),
+            guessing: Guessing::default(),
+            guessing_unknown: Guessing::default(),
             session_lifetime: sign_in.session_lifetime,
             personal_token_lifetime: sign_in.personal_token_lifetime,
         }))
@@ -43,9 +63,40 @@ impl Users {
         self.file.is_some() || self.directory.is_some()
     }
 
-    /// Checks a person's own password. A name in the htpasswd file is checked only there, so it
-    /// works while the directory is down and its password is never sent to the directory.
+    /// Checks a person's own password.
     pub(crate) async fn by_password(
+        &self,
+        name: &str,
+        password: &[u8],
+        client: ClientAddress,
+    ) -> Result<Arc<User>, AuthError> {
+        // Directories ignore case and extra spaces.
+        let account = match self.local(name) {
+            Some(_) => name.to_owned(),
+            None => Vec::from_iter(name.to_lowercase().split_whitespace()).join(" "),
+        };
+        let origin = (client.network(), account);
+        if self.familiar.lock().get(&origin).is_some() {
+            return self.verify(name, password, client).await;
+        }
+        let guessing = match self.recognize(&origin.1) {
+            Some(_) => &self.guessing,
+            None => &self.guessing_unknown,
+        };
+        let guess = fingerprint(&origin.1, password);
+        let wait = guessing.admit(&origin, guess, Instant::now())?;
+        if !wait.is_zero() {
+            Box::pin(tokio::time::sleep(wait)).await;
+        }
+        let user = self.verify(name, password, client).await?;
+        guessing.accept(&origin.1, guess);
+        self.familiar.lock().put(origin, ());
+        Ok(user)
+    }
+
+    /// A name in the htpasswd file is checked only there, so it works while the directory is down
+    /// and its password is never sent to the directory.
+    async fn verify(
         &self,
         name: &str,
         password: &[u8],
@@ -79,12 +130,25 @@ impl Users {
         account: Account,
     ) -> Result<Option<Arc<User>>, RegistryError> {
         match &self.oidc {
-            Some(oidc) if oidc.has_issued(&account.subject) => Ok(Some(Arc::new(User {
-                name: name.to_owned(),
-                groups: account.groups,
-            }))),
+            Some(oidc) if oidc.has_issued(&account.subject) => {
+                let settings = account.admission.as_ref().zip(self.admission.as_ref());
+                let is_admitted =
+                    settings.is_none_or(|(earlier, current)| admission::implies(earlier, current));
+                Ok(is_admitted.then(|| {
+                    Arc::new(User {
+                        name: name.to_owned(),
+                        groups: account.groups,
+                    })
+                }))
+            }
             _ => self.by_name(name).await,
         }
+    }
+
+    /// Changes with the settings of the issuer that named this workload.
+    pub(super) fn workload_stamp(&self, name: &str) -> Option<&str> {
+        let mut stamps = self.workload_stamps.iter();
+        Some(&stamps.find(|(prefix, _)| name.starts_with(prefix))?.1)
     }
 
     /// The user that a typed name is known to mean, without contacting a server.

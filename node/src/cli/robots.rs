@@ -1,5 +1,7 @@
 //! `roadstead robot`: manages robot accounts.
 
+use std::io;
+
 use clap::{Args, Subcommand};
 use roadstead_cluster::milliseconds;
 use roadstead_proto::rpc::admin::robots_client::RobotsClient;
@@ -9,8 +11,10 @@ use roadstead_proto::rpc::admin::{
 };
 use serde_json::json;
 
+use super::audit::or_dash;
 use super::format::time;
 use super::remote::{EXIT_CODES, Failure, Node, Options, Output, print_either};
+use super::say;
 use super::table::{Table, left};
 use crate::auth::robots::parse_grant;
 
@@ -149,6 +153,9 @@ fn expiry(unix_ms: u64) -> String {
 }
 
 fn print_credential(output: Output, credential: &RobotCredential) -> Result<(), Failure> {
+    if !credential.warning.is_empty() {
+        say(io::stderr(), &format!("warning: {}", credential.warning));
+    }
     let mut table = Table::of_facts();
     table.fact("username", &credential.username);
     table.fact("secret", &credential.secret);
@@ -166,7 +173,7 @@ fn print_credential(output: Output, credential: &RobotCredential) -> Result<(), 
 }
 
 fn print_robots(output: Output, robots: &[Robot]) -> Result<(), Failure> {
-    let mut table = Table::new(&["NAME", "GRANTS", "EXPIRES", "DESCRIPTION"].map(left));
+    let mut table = Table::new(&["NAME", "GRANTS", "EXPIRES", "CREATOR", "DESCRIPTION"].map(left));
     let mut documents = Vec::new();
     for robot in robots {
         let grants: Vec<_> = robot
@@ -179,6 +186,7 @@ fn print_robots(output: Output, robots: &[Robot]) -> Result<(), Failure> {
             robot.name.clone(),
             grants.join(" "),
             expiry(robot.expires_at_unix_ms) + note,
+            or_dash(&robot.created_by),
             robot.description.clone(),
         ]);
         let grants = robot
@@ -192,6 +200,8 @@ fn print_robots(output: Output, robots: &[Robot]) -> Result<(), Failure> {
             "created_at_unix_ms": robot.created_at_unix_ms,
             "expires_at_unix_ms": robot.expires_at_unix_ms,
             "is_expired": robot.is_expired,
+            "created_by": (!robot.created_by.is_empty()).then_some(&robot.created_by),
+            "rotated_by": (!robot.rotated_by.is_empty()).then_some(&robot.rotated_by),
         }));
     }
     print_either(output, &json!({ "robots": documents }), &table.to_string())

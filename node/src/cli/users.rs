@@ -1,14 +1,17 @@
 //! `roadstead user`: lists and revokes sessions and personal tokens.
 
+use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, Subcommand};
 use roadstead_proto::rpc::admin::users_client::UsersClient;
 use roadstead_proto::rpc::admin::{
     ForgetUserRequest, GetUserRequest, ListUsersRequest, RevokeUserCredentialsRequest, User,
 };
 use serde_json::{Value, json};
+use tonic::Code;
 
 use super::format::time;
 use super::remote::{EXIT_CODES, Failure, Node, Options, Output, print_either};
+use super::robots;
 use super::table::{Table, left};
 
 #[derive(Debug, Args)]
@@ -29,10 +32,17 @@ enum Command {
         /// User name, such as alice or oidc:alice@example.com.
         name: String,
     },
-    /// Revoke a user's sessions and personal tokens.
+    /// Revoke a user's sessions and personal tokens, and list the robots that the user created.
     Revoke {
         /// User name.
-        name: String,
+        #[arg(required_unless_present_any = ["all", "prefix"])]
+        name: Option<String>,
+        /// Revoke the credentials of every user.
+        #[arg(long, conflicts_with_all = ["name", "token", "prefix"])]
+        all: bool,
+        /// Revoke the credentials of every user whose name starts with this, such as oidc:.
+        #[arg(long, conflicts_with_all = ["name", "token"], value_parser = NonEmptyStringValueParser::new())]
+        prefix: Option<String>,
         /// Revoke only this personal token.
         #[arg(long, value_name = "ID")]
         token: Option<String>,
@@ -49,34 +59,21 @@ pub(super) async fn run(Arguments { options, command }: Arguments) -> Result<(),
     let mut client = UsersClient::new(node.channel.clone());
     let failed = |status| node.failed(&status);
     match command {
-        Command::List => {
-            let mut users: Vec<User> = Vec::new();
-            loop {
-                let last = users
-                    .last()
-                    .map(|user| user.name.clone())
-                    .unwrap_or_default();
-                let page = client.list_users(ListUsersRequest { last, limit: 0 }).await;
-                let page = page.map_err(failed)?.into_inner();
-                users.extend(page.users);
-                if !page.has_more {
-                    return print_users(options.output, &users);
-                }
-            }
-        }
+        Command::List => print_users(options.output, &list(&node).await?),
         Command::Show { name } => {
             let user = client.get_user(GetUserRequest { name }).await;
             print_user(options.output, user.map_err(failed)?.get_ref())
         }
-        Command::Revoke { name, token } => {
-            let document = json!({ "name": name, "token_id": token, "is_revoked": true });
-            let text = match &token {
-                Some(id) => format!("personal token {id} of {name} revoked"),
-                None => format!("all sessions and personal tokens of {name} revoked"),
-            };
+        Command::Revoke {
+            name: Some(name),
+            token: Some(id),
+            ..
+        } => {
+            let document = json!({ "name": name, "token_id": id, "is_revoked": true });
+            let text = format!("personal token {id} of {name} revoked");
             let request = RevokeUserCredentialsRequest {
                 name,
-                token_id: token,
+                token_id: Some(id),
             };
             client
                 .revoke_user_credentials(request)
@@ -84,13 +81,114 @@ pub(super) async fn run(Arguments { options, command }: Arguments) -> Result<(),
                 .map_err(failed)?;
             print_either(options.output, &document, &text)
         }
+        Command::Revoke {
+            name: Some(name), ..
+        } => {
+            let request = RevokeUserCredentialsRequest {
+                name: name.clone(),
+                token_id: None,
+            };
+            let revoked = client.revoke_user_credentials(request).await;
+            let robots = robots_of(&node, |user| user == name).await?;
+            match revoked {
+                // A password alone can create robots, without a sign-in and so without an account.
+                Err(status) if status.code() != Code::NotFound || robots.is_empty() => {
+                    return Err(failed(status));
+                }
+                _ => {}
+            }
+            let document = json!({ "name": name, "token_id": null, "is_revoked": true });
+            let text = format!("all sessions and personal tokens of {name} revoked");
+            print_with_robots(options.output, document, text, &robots)
+        }
+        Command::Revoke { prefix, .. } => {
+            revoke_many(&node, options.output, &prefix.unwrap_or_default()).await
+        }
         Command::Forget { name } => {
             let request = ForgetUserRequest { name: name.clone() };
             client.forget_user(request).await.map_err(failed)?;
+            let robots = robots_of(&node, |user| user == name).await?;
             let document = json!({ "name": name, "is_forgotten": true });
-            print_either(options.output, &document, &format!("user {name} forgotten"))
+            print_with_robots(
+                options.output,
+                document,
+                format!("user {name} forgotten"),
+                &robots,
+            )
         }
     }
+}
+
+async fn list(node: &Node) -> Result<Vec<User>, Failure> {
+    let mut client = UsersClient::new(node.channel.clone());
+    let mut users: Vec<User> = Vec::new();
+    loop {
+        let last = users
+            .last()
+            .map(|user| user.name.clone())
+            .unwrap_or_default();
+        let page = client.list_users(ListUsersRequest { last, limit: 0 }).await;
+        let page = page.map_err(|status| node.failed(&status))?.into_inner();
+        users.extend(page.users);
+        if !page.has_more {
+            return Ok(users);
+        }
+    }
+}
+
+/// Revokes user by user, so it can be repeated after an interruption.
+async fn revoke_many(node: &Node, output: Output, prefix: &str) -> Result<(), Failure> {
+    let mut client = UsersClient::new(node.channel.clone());
+    let mut names = Vec::new();
+    for user in list(node).await? {
+        if !user.name.starts_with(prefix) || user.sessions == 0 && user.tokens.is_empty() {
+            continue;
+        }
+        let request = RevokeUserCredentialsRequest {
+            name: user.name.clone(),
+            token_id: None,
+        };
+        match client.revoke_user_credentials(request).await {
+            Err(status) if status.code() != Code::NotFound => return Err(node.failed(&status)),
+            _ => names.push(user.name),
+        }
+    }
+    let robots = robots_of(node, |user| user.starts_with(prefix)).await?;
+    let text = format!(
+        "users whose sessions and personal tokens were revoked: {}",
+        names.len()
+    );
+    print_with_robots(
+        output,
+        json!({ "names": names, "is_revoked": true }),
+        text,
+        &robots,
+    )
+}
+
+/// The robots that a matching user created, or whose current secret one received.
+async fn robots_of(node: &Node, matches: impl Fn(&str) -> bool) -> Result<Vec<String>, Failure> {
+    let matches = |user: &str| !user.is_empty() && matches(user);
+    let mut robots = robots::list(node).await?;
+    robots.retain(|robot| matches(&robot.created_by) || matches(&robot.rotated_by));
+    Ok(robots.into_iter().map(|robot| robot.name).collect())
+}
+
+fn print_with_robots(
+    output: Output,
+    mut document: Value,
+    mut text: String,
+    robots: &[String],
+) -> Result<(), Failure> {
+    document["robots"] = json!(robots);
+    if !robots.is_empty() {
+        text += &format!(
+            "\nrobot accounts that they created or rotated are not affected: {}\n\
+             use `roadstead robot rotate` or `roadstead robot revoke` for each",
+            robots.join(", ")
+        );
+    }
+    print_either(output, &document, &text)
 }
 
 fn document(user: &User) -> Value {

@@ -1,5 +1,6 @@
 //! Admits or refuses each request before any lookup or body read.
 
+mod caching;
 mod refusal;
 
 use std::fmt;
@@ -8,6 +9,8 @@ use std::net::Ipv4Addr;
 use actix_web::http::header::{AUTHORIZATION, HeaderValue, X_FORWARDED_FOR};
 use actix_web::{HttpMessage, HttpRequest, HttpResponse};
 
+use self::caching::Public;
+pub(super) use self::caching::restrict_caching;
 pub(super) use self::refusal::{record, refuse, respond, status};
 use super::Shared;
 use super::limits::QUOTED_METHOD_MAX;
@@ -28,6 +31,7 @@ pub(crate) struct Guard {
     pub(super) authenticator: Option<Authenticator>,
     clients: Clients,
     refusals: Refusals,
+    is_closed: bool,
 }
 
 impl fmt::Debug for Guard {
@@ -50,7 +54,26 @@ impl Guard {
             authenticator,
             clients: Clients::new(&http.clients),
             refusals,
+            is_closed: false,
         }
+    }
+
+    /// Refuses every request, for a member that lacks its cluster's authentication settings.
+    pub(crate) fn closed() -> Self {
+        Self {
+            is_closed: true,
+            ..Self::default()
+        }
+    }
+
+    pub(super) fn check_open(&self) -> Result<(), RegistryError> {
+        if self.is_closed {
+            return Err(RegistryError::Unavailable {
+                what: "this node, which lacks the authentication settings of its cluster,",
+                source: "configure `auth`, or set `auth: none`".into(),
+            });
+        }
+        Ok(())
     }
 
     /// The client's address. The peer of a Unix socket counts as 127.0.0.1.
@@ -149,7 +172,14 @@ pub(super) async fn check(
     request: &HttpRequest,
     endpoint: &Endpoint,
 ) -> Result<Option<HttpResponse>, RegistryError> {
+    // Restarting a closed node would not help, so it passes the probes that Kubernetes restarts on.
+    if !matches!(endpoint, Endpoint::Alive | Endpoint::Live) {
+        shared.guard.check_open()?;
+    }
     let Some(requirement) = requirement(endpoint, request)? else {
+        if matches!(endpoint, Endpoint::Alive | Endpoint::Live | Endpoint::Ready) {
+            request.extensions_mut().insert(Public);
+        }
         return Ok(None);
     };
     let credentials = credentials(request);
@@ -157,8 +187,15 @@ pub(super) async fn check(
         .guard
         .identify(request, &credentials, request.conn_data(), intent(request))
         .await;
-    match principal.and_then(|principal| principal.check(&requirement)) {
-        Ok(()) => Ok(None),
+    match principal.and_then(|it| it.check(&requirement).map(|()| it)) {
+        Ok(principal) => {
+            if let Requirement::Repository(name, Action::Pull) = requirement
+                && principal.is_public(name.as_str())
+            {
+                request.extensions_mut().insert(Public);
+            }
+            Ok(None)
+        }
         Err(error) => refuse(shared, request, &credentials, &requirement, error).map(Some),
     }
 }

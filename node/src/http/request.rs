@@ -179,6 +179,7 @@ pub(super) async fn serve(
     for (name, value) in &shared.headers {
         headers.append(name.clone(), value.clone());
     }
+    guard::restrict_caching(&shared, &request, headers);
     if let Ok(value) = HeaderValue::from_str(&id) {
         headers.insert(REQUEST_ID, value);
     }

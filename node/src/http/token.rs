@@ -42,14 +42,14 @@ pub(super) async fn issue(
         Ok(principal) => principal,
         Err(error) => return refuse(&credentials, error),
     };
-    let token = issuer.issue(&principal, &scopes)?;
+    let (token, lifetime) = issuer.issue(&principal, &scopes)?;
     Ok(HttpResponse::Ok()
         .insert_header((CACHE_CONTROL, "no-store"))
         .json(json!({
             "token": token,
             "access_token": token,
             "token_type": "Bearer",
-            "expires_in": issuer.lifetime.as_secs(),
+            "expires_in": lifetime,
             "issued_at": Utc::now().to_rfc3339_opts(SecondsFormat::Secs, true),
         })))
 }

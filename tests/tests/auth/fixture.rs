@@ -7,6 +7,7 @@ use base64::engine::general_purpose::STANDARD;
 use reqwest::header::{AUTHORIZATION, HeaderMap};
 use roadstead_tests::asked::ask_json;
 use roadstead_tests::tls::Authority;
+use roadstead_tests::visitor::Visitor;
 use roadstead_tests::{Client, Registry, Setup};
 
 pub(super) const PASSWORD: &str = "correct:horse";
@@ -95,6 +96,22 @@ pub(super) fn client(registry: &Registry, authorization: &str) -> Client {
 
 pub(super) fn user(registry: &Registry, name: &str) -> Client {
     client(registry, &basic(name, PASSWORD))
+}
+
+pub(super) fn signed_in(registry: &Registry, user: &str) -> Visitor {
+    let mut visitor = Visitor::of(registry);
+    visitor.sign_in(user, PASSWORD).expect(303);
+    visitor
+}
+
+/// The form that creates a robot with full access for a week.
+pub(super) fn robot_form(name: &str) -> [(&str, &str); 4] {
+    [
+        ("name", name),
+        ("repositories", "**"),
+        ("actions", "admin"),
+        ("days", "7"),
+    ]
 }
 
 /// Obtains a token and returns its `Authorization` header.

@@ -57,6 +57,26 @@ fn wrong_passwords_delay_only_that_user_at_that_address() {
 }
 
 #[test]
+fn guesses_from_many_addresses_are_slowed_but_the_owner_logs_in() {
+    let registry = start(Setup::default().with("http", PROXY));
+    let root = user(&registry, "root");
+    let guess = |password: u8, host: u8| {
+        let guesser = client(&registry, &basic("root", &password.to_string()));
+        forwarded(&guesser, &format!("192.0.2.{host}"))
+    };
+    forwarded(&root, "203.0.113.1").expect(200);
+    for number in 0..21 {
+        guess(number, number).expect(401);
+    }
+    guess(99, 20).expect(429);
+    // The refusal does not reveal whether a guess is correct.
+    forwarded(&root, "192.0.2.20").expect(429);
+    forwarded(&user(&registry, "reader"), "192.0.2.20").expect(200);
+    forwarded(&root, "203.0.113.1").expect(200);
+    forwarded(&root, "203.0.113.2").expect(200);
+}
+
+#[test]
 fn one_outdated_password_causes_no_backoff() {
     let registry = start(Setup::default());
     let outdated = client(&registry, &basic("root", "old"));

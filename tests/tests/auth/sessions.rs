@@ -4,18 +4,13 @@ use roadstead_tests::asked::{ask, ask_json};
 use roadstead_tests::tls::Authority;
 use roadstead_tests::visitor::{Visitor, attribute, exchange, push_status, text};
 use roadstead_tests::wait::{LONG, until};
-use roadstead_tests::{Answer, Registry, Setup, release};
+use roadstead_tests::{Answer, Setup, release};
 
 use super::fixture::{
-    HTPASSWD, PASSWORD, basic, client, entry, start, with_rules, words, write, write_users,
+    HTPASSWD, PASSWORD, basic, client, entry, signed_in, start, with_rules, words, write,
+    write_users,
 };
 use super::robots::cluster;
-
-fn signed_in(registry: &Registry, user: &str) -> Visitor {
-    let mut visitor = Visitor::of(registry);
-    visitor.sign_in(user, PASSWORD).expect(303);
-    visitor
-}
 
 #[test]
 fn sessions_and_tokens_work_and_end_on_every_node() {

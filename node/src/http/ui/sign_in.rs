@@ -8,9 +8,10 @@ use actix_web::{HttpMessage, HttpResponse};
 use askama::Template;
 use data_encoding::BASE64URL_NOPAD;
 
+use super::visit::context_of;
 use super::{Failure, Layout, Visit, format, render, with_status};
 use crate::audit::field;
-use crate::auth::accounts::{AccountError, Accounts, Holder};
+use crate::auth::accounts::{AccountError, Accounts, Holder, Login};
 use crate::auth::limits::{OIDC_FLOW_LIFETIME, RETURN_PATH_BYTES_MAX};
 use crate::auth::oidc::Oidc;
 use crate::auth::secret::random;
@@ -89,13 +90,14 @@ impl Attempt<'_> {
             return self.refuse(&credentials, AuthError::InvalidCredentials);
         };
         let client = visit.shared.guard.client(visit.request);
+        let login = Login::Password(self.accounts.password_stamp(user));
         match self
             .accounts
             .users
             .by_password(user, password, client)
             .await
         {
-            Ok(user) => self.admit(&user, String::new()).await,
+            Ok(user) => self.admit(&user, login).await,
             Err(error) => self.refuse(&credentials, error),
         }
     }
@@ -132,7 +134,7 @@ impl Attempt<'_> {
         };
         let redirect_uri = self.redirect_uri();
         match Box::pin(oidc.finish(seed, &redirect_uri, code)).await {
-            Ok((user, subject)) => self.admit(&user, subject).await,
+            Ok((user, subject)) => self.admit(&user, Login::Oidc(subject)).await,
             Err(error) => self.refuse(&Credentials::Malformed, error),
         }
     }
@@ -144,10 +146,15 @@ impl Attempt<'_> {
             .external(self.visit.request, "ui/login/callback")
     }
 
-    async fn admit(&self, user: &User, subject: String) -> Result<HttpResponse, Failure> {
+    async fn admit(&self, user: &User, login: Login) -> Result<HttpResponse, Failure> {
         let visit = self.visit;
         let client = visit.shared.guard.client(visit.request).0;
-        let secret = self.accounts.sign_in(user, subject).await;
+        let credential = match login {
+            Login::Password(_) => "password",
+            Login::Oidc(_) => "oidc",
+        };
+        let context = context_of(&user.name, credential.to_owned());
+        let secret = context.scope(self.accounts.sign_in(user, login)).await;
         let secret = secret.inspect_err(
             |error| tracing::warn!(user = user.name, %client, %error, "sign-in failed"),
         )?;
@@ -200,9 +207,11 @@ impl From<AccountError> for Failure {
             E::Description | E::Lifetime | E::TooManyTokens | E::Unknown => {
                 Self::BadRequest(error.to_string())
             }
-            E::NameTaken | E::TooManyUsers | E::TooManyGroups | E::FeatureLevel(_) => {
-                Self::Forbidden(error.to_string())
-            }
+            E::TooManyNewTokens
+            | E::NameTaken
+            | E::TooManyUsers
+            | E::TooManyGroups
+            | E::FeatureLevel(_) => Self::Forbidden(error.to_string()),
         }
     }
 }

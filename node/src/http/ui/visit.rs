@@ -56,6 +56,11 @@ impl<'a> Visit<'a> {
             identified => Some(identified?),
         };
         if self.is_post() {
+            // A token could otherwise create a credential that outlives it.
+            if self.principal.as_ref().is_some_and(Principal::uses_token) {
+                let message = "tokens cannot submit forms; sign in with a browser";
+                return Err(Failure::Forbidden(message.to_owned()));
+            }
             let form = session::read_form(self.shared, self.request, payload).await;
             self.form = form.map_err(|error| match error.status() {
                 // The form's token expired with the session.
@@ -69,11 +74,11 @@ impl<'a> Visit<'a> {
 
     /// The request's context, completed with the user for the audit log.
     pub(super) fn context(&self) -> RequestContext {
-        let mut context = RequestContext::current();
-        if let (Some(caller), Some(user)) = (&mut context.caller, self.user()) {
-            Arc::make_mut(caller).user = field(user);
-        }
-        context
+        let credential = self.principal.as_ref().map(Principal::credential);
+        context_of(
+            self.user().unwrap_or_default(),
+            credential.unwrap_or_default(),
+        )
     }
 
     pub(super) fn principal(&self) -> Result<&Principal, Failure> {
@@ -107,4 +112,14 @@ impl<'a> Visit<'a> {
             .insert_header((LOCATION, location))
             .finish()
     }
+}
+
+/// The current context with another user and credential.
+pub(super) fn context_of(user: &str, credential: String) -> RequestContext {
+    let mut context = RequestContext::current();
+    if let Some(caller) = context.caller.as_mut().map(Arc::make_mut) {
+        caller.user = field(user);
+        caller.credential = credential;
+    }
+    context
 }

@@ -20,6 +20,9 @@ pub(crate) struct Robot {
     pub(crate) grants: Vec<String>,
     pub(crate) expires_at_unix_ms: Option<u64>,
     pub(crate) is_expired: bool,
+    pub(crate) created_by: Option<String>,
+    /// Who received the current secret, if it was rotated.
+    pub(crate) rotated_by: Option<String>,
 }
 
 impl Console<'_> {
@@ -48,6 +51,8 @@ impl Console<'_> {
             grants: robot.grants.iter().map(grant).collect(),
             expires_at_unix_ms: present(robot.expires_at_unix_ms),
             is_expired: robot.is_expired,
+            created_by: present(robot.created_by),
+            rotated_by: present(robot.rotated_by),
         });
         Ok(Batch {
             items: items.collect(),

@@ -1,0 +1,81 @@
+//! Brings stored accounts in line with this node's settings, at startup and after each change.
+
+use std::sync::Arc;
+
+use roadstead_cluster::RequestContext;
+use roadstead_cluster::metadata::accounts::{self, PROVENANCE_LEVEL};
+use roadstead_proto::rpc::metadata::change_account::Change;
+use roadstead_proto::rpc::state::{Account, Caller};
+
+use super::accounts::{AccountError, Accounts, is_expired};
+use super::limits::{ACCOUNTS_PER_PAGE, UPKEEP_INTERVAL};
+use super::passwords::Passwords;
+use crate::error::RegistryError;
+
+/// Runs until the node stops.
+pub(super) async fn run(accounts: Accounts) {
+    let caller = Caller {
+        user: "system:auth".to_owned(),
+        ..Caller::default()
+    };
+    let context = RequestContext {
+        caller: Some(Arc::new(caller)),
+        trace: None,
+    };
+    let mut scanned = None;
+    while let Ok(level) = accounts.metadata.feature_level() {
+        let state = (
+            level,
+            accounts.users.file.as_ref().map(Passwords::generation),
+        );
+        if scanned != Some(state) {
+            match context.clone().scope(scan(&accounts, level)).await {
+                Ok(()) => scanned = Some(state),
+                Err(error) => tracing::debug!(%error, "account scan failed; retrying"),
+            }
+        }
+        tokio::time::sleep(UPKEEP_INTERVAL).await;
+    }
+}
+
+async fn scan(accounts: &Accounts, level: u64) -> Result<(), AccountError> {
+    let (mut last, mut adopted) = (String::new(), 0_u64);
+    loop {
+        let page = accounts
+            .metadata
+            .read(|view| accounts::list(view, &last, ACCOUNTS_PER_PAGE));
+        let page = page.await.map_err(RegistryError::metadata)?;
+        for (name, account) in page.items {
+            for change in changes(accounts, level, &name, account) {
+                adopted += u64::from(matches!(change, Change::Adopt(_)));
+                match accounts.change(&name, change).await {
+                    // The account was deleted meanwhile.
+                    Ok(()) | Err(AccountError::Unknown) => {}
+                    Err(error) => return Err(error),
+                }
+            }
+            last = name;
+        }
+        if !page.has_more {
+            if adopted > 0 {
+                tracing::info!(adopted, "existing OpenID Connect accounts adopted");
+            }
+            return Ok(());
+        }
+        tokio::task::yield_now().await;
+    }
+}
+
+fn changes(accounts: &Accounts, level: u64, name: &str, account: Account) -> Vec<Change> {
+    // Other nodes cannot always tell that a password has changed, so these sessions are deleted.
+    let sessions = account.sessions.into_iter();
+    let mut changes: Vec<_> = sessions
+        .filter(|it| !is_expired(it) && accounts.is_outdated(name, &it.description))
+        .map(|session| Change::SignOut(session.id))
+        .collect();
+    // An account from a lower feature level is presumed to satisfy the current settings.
+    if level >= PROVENANCE_LEVEL && !account.subject.is_empty() && account.admission.is_none() {
+        changes.extend(accounts.users.admission.clone().map(Change::Adopt));
+    }
+    changes
+}

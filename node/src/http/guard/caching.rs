@@ -1,0 +1,39 @@
+//! Keeps shared caches from serving one client's response to another.
+
+use actix_web::http::header::{CACHE_CONTROL, HeaderMap, HeaderValue};
+use actix_web::{HttpMessage, HttpRequest};
+
+use crate::http::Shared;
+use crate::net::tls::PeerIdentity;
+
+/// Marks a request whose response an anonymous client would also get.
+pub(super) struct Public;
+
+/// Adds `private` to a response unless it is known to need no credentials, so that a new route
+/// cannot be forgotten. It overrides `public` and `s-maxage` in `http.headers`.
+pub(crate) fn restrict_caching(shared: &Shared, request: &HttpRequest, headers: &mut HeaderMap) {
+    let is_private = request.conn_data::<PeerIdentity>().is_some()
+        || shared.guard.authenticator.is_some() && !request.extensions().contains::<Public>();
+    if !is_private {
+        return;
+    }
+    let values = headers
+        .get_all(CACHE_CONTROL)
+        .filter_map(|it| it.to_str().ok());
+    let mut directives = vec!["private"];
+    for directive in values.flat_map(|value| value.split(',')).map(str::trim) {
+        let name = directive.split('=').next().unwrap_or_default();
+        let is = |other: &str| name.eq_ignore_ascii_case(other);
+        if is("no-store") {
+            return;
+        }
+        if !["private", "public", "s-maxage"].into_iter().any(is) {
+            directives.push(directive);
+        }
+    }
+    let value = HeaderValue::try_from(directives.join(", "));
+    headers.insert(
+        CACHE_CONTROL,
+        value.unwrap_or(HeaderValue::from_static("private")),
+    );
+}
