@@ -9,6 +9,7 @@
 //! Architecture invariants: this crate never touches blob bytes; only `consensus`, `store`,
 //! `network` and `handle` name openraft; only `store` names RocksDB.
 
+pub mod conditions;
 pub mod metadata;
 pub mod retention;
 

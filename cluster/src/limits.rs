@@ -10,6 +10,9 @@
 
 use std::time::Duration;
 
+/// Bytes of a reload error in a member's status.
+pub(crate) const RELOAD_ERROR_BYTES_MAX: usize = 1_024;
+
 /// Largest command, encoded: a manifest of 4 MiB with its tags and annotations, which stand in it
 /// twice.
 pub(crate) const COMMAND_BYTES_MAX: usize = 12 << 20;

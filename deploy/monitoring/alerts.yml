@@ -174,6 +174,22 @@ groups:
           summary: An HTTPS certificate expires in less than 14 days.
           runbook_url: docs/runbook.md#roadsteadservercertificateexpiring
 
+      - alert: RoadsteadReloadFailed
+        expr: roadstead_reload_failed == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: A changed file is invalid, so its previous contents stay in effect.
+          runbook_url: docs/runbook.md#roadsteadreloadfailed
+
+      - alert: RoadsteadAuthenticationMissing
+        expr: roadstead_auth_missing == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: A member lacks the cluster's authentication settings and serves nothing.
+          runbook_url: docs/runbook.md#roadsteadauthenticationmissing
+
       - alert: RoadsteadWebhookBacklog
         expr: max by (job, endpoint) (roadstead_notifications_oldest_pending_age_seconds) > 900
         for: 5m

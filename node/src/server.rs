@@ -39,7 +39,7 @@ use self::listeners::Listeners;
 pub(crate) use self::remotes::Remotes;
 use self::serving::Serving;
 use crate::archive;
-use crate::auth::{Authenticator, Backend};
+use crate::auth::{Authenticator, Backend, enforcement};
 use crate::config::limits::PROPOSAL_TIMEOUT;
 use crate::config::{Config, Driver, Group, Loaded};
 use crate::error::{Source, with_causes};
@@ -79,6 +79,7 @@ pub fn run(loaded: Loaded) -> Result<(), Stopped> {
         tracing::warn!("{warning}");
     }
     let backend = Backend::load(&loaded).map_err(Stopped::Config)?;
+    roadstead_cluster::conditions::set_authentication(enforcement::configured(&loaded.config));
     // Outlives the runtime, whose tasks could otherwise write to a removed temporary directory.
     let folders = Folders::of(&loaded.config)?;
     let runtime = Builder::new_multi_thread()
@@ -177,6 +178,7 @@ async fn serve(
         store,
         metadata.clone(),
     )?;
+    enforcement::warn_if_open(&environment.config, address);
     announce(&url, address, environment.folders);
 
     let result = tokio::select! {
@@ -205,6 +207,10 @@ async fn start_guard(
     metadata: &Metadata,
 ) -> Result<Guard, Stopped> {
     let config = &environment.config;
+    let may_serve = enforcement::may_serve(config, &environment.folders.metadata, metadata);
+    if !may_serve.await.map_err(Stopped::Start)? {
+        return Ok(Guard::closed());
+    }
     let authenticator = match backend {
         Some(backend) => {
             let (access, datadir) = (config.access.as_ref(), &environment.folders.metadata);

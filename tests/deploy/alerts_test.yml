@@ -16,6 +16,28 @@ tests:
 
   - interval: 1m
     input_series:
+      - {series: 'roadstead_reload_failed{job="roadstead-ok",instance="a",setting="access"}', values: '0x58 1 1 0x30'}
+      - {series: 'roadstead_reload_failed{job="roadstead-bad",instance="a",setting="access"}', values: '1x90'}
+      - {series: 'roadstead_auth_missing{job="roadstead-ok",instance="a"}', values: '0x90'}
+      - {series: 'roadstead_auth_missing{job="roadstead-bad",instance="a"}', values: '1x90'}
+    alert_rule_test:
+      - alertname: RoadsteadReloadFailed
+        eval_time: 1h
+        exp_alerts:
+          - exp_labels: {job: roadstead-bad, instance: a, setting: access, severity: warning}
+            exp_annotations:
+              summary: A changed file is invalid, so its previous contents stay in effect.
+              runbook_url: docs/runbook.md#roadsteadreloadfailed
+      - alertname: RoadsteadAuthenticationMissing
+        eval_time: 1h
+        exp_alerts:
+          - exp_labels: {job: roadstead-bad, instance: a, severity: warning}
+            exp_annotations:
+              summary: A member lacks the cluster's authentication settings and serves nothing.
+              runbook_url: docs/runbook.md#roadsteadauthenticationmissing
+
+  - interval: 1m
+    input_series:
       - {series: 'up{job="roadstead-ok",instance="a"}', values: '1x90'}
       - {series: 'up{job="roadstead-ok",instance="b"}', values: '0x90'}
       - {series: 'up{job="roadstead-bad",instance="a"}', values: '0x90'}

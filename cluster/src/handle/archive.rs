@@ -127,6 +127,7 @@ pub(super) fn is_acknowledged(action: &Action) -> bool {
             | Action::ExpireManifests(_)
             | Action::AdvanceCursor(_)
             | Action::TrimEvents(_)
+            | Action::EvictEvents(_)
             | Action::RecordAdminCall(_)
     )
 }

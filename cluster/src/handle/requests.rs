@@ -239,7 +239,7 @@ impl Metadata {
         });
         let (context, level) = (RequestContext::current(), self.feature_level()?);
         let caller = context.caller.filter(|_| level >= events::LEVEL);
-        let caller = caller.map(|caller| Box::new((*caller).clone()));
+        let caller = caller.map(|caller| Box::new(events::caller_at(level, &caller)));
         // A leader on the first release has no batch call.
         let is_batched = level > level::BASE_LEVEL && context.trace.is_none();
         let command = Command {
@@ -591,6 +591,7 @@ fn needs_origin(action: &Action) -> bool {
         | Action::AdvanceImport(_)
         | Action::ImportEntries(_)
         | Action::ReleaseImported(_)
+        | Action::EvictEvents(_)
         | Action::TrimEvents(_) => false,
         Action::ChangeSettings(_)
         | Action::RaiseFeatureLevel(_)

@@ -129,6 +129,7 @@ fn dispatch<V: View + ?Sized>(
         Action::AdvanceCursor(advance) => events::advance_cursor(transaction, advance),
         Action::DeleteCursor(delete) => Ok(events::delete_cursor(transaction, &delete.name)),
         Action::TrimEvents(trim) => events::trim(transaction, trim),
+        Action::EvictEvents(evict) => events::evict(transaction, evict),
         Action::RecordAdminCall(call) => Ok(events::record_admin_call(transaction, call)),
         Action::SetTag(set) => manifest::tag_existing(transaction, moment, set),
 

@@ -662,6 +662,11 @@ pub fn trimmed_events() -> Key<state::Counter> {
     counter("trimmed_events")
 }
 
+/// The number of events missing between the oldest and the newest one. Feature level 3.
+pub fn evicted_events() -> Key<state::Counter> {
+    counter("evicted_events")
+}
+
 /// The position of a consumer in the event log.
 pub fn cursor(name: &str) -> Key<state::Cursor> {
     Key::new(Table::Cursors, join([name]))

@@ -16,6 +16,9 @@ pub const FEATURE_LEVEL: u64 = 3;
 /// The feature level that introduced a command.
 pub(crate) fn required_by(action: &Action) -> u64 {
     match action {
+        Action::EvictEvents(_) => 3,
+        Action::ChangeAccount(change) => super::accounts::required_level(change),
+
         Action::FoundCluster(_)
         | Action::StartNode(_)
         | Action::ConfirmMarker(_)
@@ -49,7 +52,6 @@ pub(crate) fn required_by(action: &Action) -> u64 {
         | Action::RotateRobot(_)
         | Action::RevokeRobot(_)
         | Action::PublishSigningKey(_)
-        | Action::ChangeAccount(_)
         | Action::OpenCursor(_)
         | Action::AdvanceCursor(_)
         | Action::DeleteCursor(_)

@@ -32,6 +32,7 @@ use x509_parser::certificate::X509Certificate;
 use x509_parser::prelude::FromDer;
 
 use super::names;
+use crate::conditions::Reload;
 use crate::limits::{ACCEPT_PAUSE, HANDSHAKE_TIME, HANDSHAKES_MAX};
 
 /// The files that a node, or an operator, is known by, in PEM.
@@ -57,6 +58,7 @@ pub struct TlsError {
 pub struct Tls {
     files: TlsFiles,
     loaded: Mutex<Loaded>,
+    reload: Reload,
 }
 
 #[derive(Clone)]
@@ -84,7 +86,11 @@ impl Tls {
     /// [`TlsError`], with the file and what is wrong with it.
     pub fn open(files: TlsFiles) -> Result<Self, TlsError> {
         let loaded = Mutex::new(load(&files)?);
-        Ok(Self { files, loaded })
+        Ok(Self {
+            files,
+            loaded,
+            reload: Reload::new("cluster.tls"),
+        })
     }
 
     /// Whether others that reach this node at a host will believe it.
@@ -129,11 +135,15 @@ impl Tls {
             match load(&self.files) {
                 Ok(fresh) => {
                     tracing::info!("peer certificates reloaded");
+                    self.reload.succeeded();
                     *loaded = fresh;
                 }
                 Err(error) => {
-                    tracing::error!(%error, "reload failed; keeping the previous certificates");
-                    loaded.changed = changed;
+                    if self.reload.failed(&error.to_string()) {
+                        tracing::error!(%error, "reload failed; keeping the previous certificates");
+                    }
+                    // Retried at the next use: a fix, such as new permissions, may keep the times.
+                    loaded.changed = [Some(UNIX_EPOCH); 3];
                 }
             }
         }

@@ -65,11 +65,12 @@ fn place(action: &Action) -> usize {
         Action::ImportEntries(_) => 44,
         Action::ReleaseImported(_) => 45,
         Action::ForceCondemn(_) => 46,
-        Action::ForceExpireManifests(_) => ACTIONS - 1,
+        Action::ForceExpireManifests(_) => 47,
+        Action::EvictEvents(_) => 48,
     }
 }
 
-const ACTIONS: usize = 48;
+const ACTIONS: usize = 49;
 
 fn owner() -> Option<Owner> {
     Some(Owner { node: 3, boot: 5 })
@@ -275,12 +276,14 @@ fn credential_actions() -> Vec<Action> {
                 actions: vec![text("pull"), text("push")],
             }],
             expires_at_unix_ms: 300,
+            created_by: String::new(),
         }),
         Action::RotateRobot(rpc::RotateRobot {
             name: text("ci"),
             secret_hash: vec![1, 2].into(),
             credential_id: text("c"),
             expires_at_unix_ms: Some(0),
+            rotated_by: String::new(),
         }),
         Action::RevokeRobot(rpc::RevokeRobot { name: text("ci") }),
         Action::PublishSigningKey(rpc::PublishSigningKey {
@@ -390,6 +393,7 @@ fn account_changes_keep_their_encoding() {
             subject: text("s"),
             groups: vec![text("g")],
             session: Some(Default::default()),
+            admission: None,
         }),
         Change::SignOut(text("s")),
         Change::CreateToken(CreateToken {
@@ -457,6 +461,9 @@ fn samples() -> Vec<Action> {
         })],
         import_actions(),
         forced_actions(),
+        vec![Action::EvictEvents(rpc::EvictEvents {
+            sequences: vec![1, 2],
+        })],
     ]
     .concat()
 }
@@ -542,6 +549,7 @@ fn commands_are_encoded_as_ever() {
         ReleaseImported b206070a050a016b1001
         ForceCondemn d205040a001007
         ForceExpireManifests da05040a001007
+        EvictEvents 820f040a020102
     "#]]
     .assert_eq(&lines);
 }

@@ -198,6 +198,7 @@ fn events() -> String {
         base_url: text("b"),
         node_address: text("n"),
         node_instance: text("i"),
+        credential: String::new(),
     };
     let row = state::Event {
         sequence: 258,
@@ -237,6 +238,7 @@ fn accounts() -> String {
         signed_in_at_unix_ms: 3,
         sessions: vec![state::Credential::default()],
         tokens: vec![token],
+        admission: None,
     };
     line(&keys::accounts::account("u"), &row)
 }
@@ -252,6 +254,7 @@ fn robots() -> String {
         }],
         created_at_unix_ms: 1,
         expires_at_unix_ms: 300,
+        ..Default::default()
     };
     line(&keys::robot("ci"), &row)
 }

@@ -47,6 +47,10 @@ impl Htpasswd {
         self.entries.get(name).map(|entry| Arc::clone(&entry.user))
     }
 
+    pub(super) fn hash(&self, name: &str) -> Option<&str> {
+        Some(&self.entries.get(name)?.hash)
+    }
+
     /// Blocks for the duration of one bcrypt hash.
     pub(super) fn verify(&self, name: &str, password: &[u8]) -> Option<Arc<User>> {
         let hash = self

@@ -20,6 +20,8 @@ pub struct SignIn {
     pub(crate) workloads: Vec<Provider>,
     pub(crate) session_lifetime: Duration,
     pub(crate) personal_token_lifetime: Duration,
+    /// Whether `auth: none` is explicit.
+    pub(crate) is_disabled: bool,
 }
 
 impl SignIn {
@@ -42,6 +44,7 @@ impl SignIn {
                 .entry("oidc")
                 .map(|_| Oidc::read(&mut auth.section("oidc"))),
             workloads: oidc::workloads(auth),
+            is_disabled: auth.entry("none").is_some(),
             session_lifetime: auth.duration("sessionlifetime", least, Duration::from_hours(12)),
             personal_token_lifetime: auth.duration(
                 "personaltokenlifetime",

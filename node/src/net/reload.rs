@@ -12,6 +12,7 @@ use std::thread;
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
+use roadstead_cluster::conditions::Reload;
 use roadstead_crash::bound;
 
 /// Interval between polls in milliseconds. A change takes effect after two polls.
@@ -27,7 +28,8 @@ type Contents = Result<Vec<Vec<u8>>, String>;
 pub(crate) struct Reloading<T>(Arc<ArcSwap<T>>);
 
 impl<T: Send + Sync + 'static> Reloading<T> {
-    /// Parses the files now and whenever they change. `setting` identifies them in the log.
+    /// Parses the files now and whenever they change. `setting` identifies them in the log,
+    /// the metrics and `cluster status`.
     ///
     /// `parse` receives the contents in the order of `paths`. Its errors are logged, so they must
     /// name the file and contain no secret.
@@ -48,6 +50,7 @@ impl<T: Send + Sync + 'static> Reloading<T> {
             applied: Ok(contents),
             pending: None,
         };
+        let status = Reload::new(setting);
         let weak = Arc::downgrade(&value);
         let interval = Duration::from_millis(bound("ROADSTEAD_RELOAD_MS", POLL_MS));
         let poll = move || {
@@ -60,9 +63,11 @@ impl<T: Send + Sync + 'static> Reloading<T> {
                 match contents.and_then(|contents| parse(&contents)) {
                     Ok(parsed) => {
                         value.store(Arc::new(parsed));
+                        status.succeeded();
                         tracing::info!(setting, "reloaded");
                     }
                     Err(error) => {
+                        status.failed(&error);
                         tracing::error!(setting, %error, "reload failed; keeping the previous value");
                     }
                 }
