@@ -15,12 +15,13 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use futures::future::BoxFuture;
 use futures::{Stream, StreamExt, stream};
 use hyper_util::rt::TokioIo;
+use roadstead_tls::{ClientVerifier, ServerVerifier};
 use rustls::client::{Resumption, verify_server_name};
 use rustls::crypto::{CryptoProvider, aws_lc_rs};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
-use rustls::server::{NoServerSessionStorage, ParsedCertificate, WebPkiClientVerifier};
-use rustls::{ClientConfig, RootCertStore, ServerConfig};
+use rustls::server::{NoServerSessionStorage, ParsedCertificate};
+use rustls::{ClientConfig, ServerConfig};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::{sleep, timeout};
@@ -188,23 +189,13 @@ fn error(path: &Path, reason: impl ToString) -> TlsError {
 }
 
 fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, TlsError> {
-    let found = CertificateDer::pem_file_iter(path).map_err(|reason| error(path, reason))?;
-    let found: Result<Vec<_>, _> = found.collect();
-    let found = found.map_err(|reason| error(path, reason))?;
-    if found.is_empty() {
-        return Err(error(path, "the file contains no PEM certificate"));
-    }
-    Ok(found)
+    roadstead_tls::read_certificates(path).map_err(|reason| error(path, reason))
 }
 
 fn load(files: &TlsFiles) -> Result<Loaded, TlsError> {
     // Before they are read: what changes meanwhile is read again.
     let changed = changed(files);
-    let mut roots = RootCertStore::empty();
-    for root in certificates(&files.ca)? {
-        roots.add(root).map_err(|reason| error(&files.ca, reason))?;
-    }
-    let roots = Arc::new(roots);
+    let trusted = certificates(&files.ca)?;
     let chain = certificates(&files.certificate)?;
     let key = PrivateKeyDer::from_pem_file(&files.key);
     let key = key.map_err(|reason| error(&files.key, reason))?;
@@ -212,20 +203,17 @@ fn load(files: &TlsFiles) -> Result<Loaded, TlsError> {
         .ok_or_else(|| error(&files.certificate, "the certificate cannot be parsed"))?;
     let provider: Arc<CryptoProvider> = Arc::new(aws_lc_rs::default_provider());
     let unfit = |reason: rustls::Error| error(&files.certificate, reason);
-    let verifier =
-        WebPkiClientVerifier::builder_with_provider(Arc::clone(&roots), Arc::clone(&provider));
-    let verifier = verifier.build();
-    let verifier = verifier.map_err(|reason| error(&files.ca, reason))?;
-    let mut server = ServerConfig::builder_with_provider(Arc::clone(&provider))
+    let servers = ServerVerifier::only(&trusted).map_err(|reason| error(&files.ca, reason))?;
+    let clients = ClientVerifier::new(trusted).map_err(|reason| error(&files.ca, reason))?;
+    let mut server = ServerConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()
         .map_err(unfit)?
-        .with_client_cert_verifier(verifier)
+        .with_client_cert_verifier(Arc::new(clients))
         .with_single_cert(chain.clone(), key.clone_key())
         .map_err(unfit)?;
-    let mut client = ClientConfig::builder_with_provider(provider)
-        .with_safe_default_protocol_versions()
+    let mut client = servers
+        .builder()
         .map_err(unfit)?
-        .with_root_certificates(roots)
         .with_client_auth_cert(chain, key)
         .map_err(unfit)?;
     // A session that goes on shows no certificate, which may have ended since.

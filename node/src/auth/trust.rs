@@ -7,6 +7,7 @@ use base64::engine::general_purpose::STANDARD;
 use data_encoding::BASE32_NOPAD;
 use jsonwebtoken::jwk::{Jwk, JwkSet, PublicKeyUse, ThumbprintHash};
 use jsonwebtoken::{DecodingKey, Header};
+use roadstead_tls::{VERSION_1_ADVICE, is_version_1, verify_version_1};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, UnixTime};
 use sha2::{Digest, Sha256};
@@ -17,6 +18,9 @@ use x509_parser::oid_registry::{
 use x509_parser::parse_x509_certificate;
 use x509_parser::x509::SubjectPublicKeyInfo;
 
+use super::AuthError;
+use super::token::UNTRUSTED;
+
 #[derive(Default)]
 pub(super) struct TrustedKeys {
     roots: Vec<CertificateDer<'static>>,
@@ -26,8 +30,8 @@ pub(super) struct TrustedKeys {
 impl TrustedKeys {
     /// Trusts each certificate as a CA, and its key under both styles of key ID.
     pub(super) fn add_bundle(&mut self, pem: &str) -> Result<(), String> {
-        let lines: Vec<_> = pem.split(['\r', '\n']).map(str::trim).collect();
-        for (der, number) in CertificateDer::pem_slice_iter(lines.join("\n").as_bytes()).zip(1..) {
+        let pem = roadstead_tls::normalize(pem.as_bytes());
+        for (der, number) in CertificateDer::pem_slice_iter(pem.as_bytes()).zip(1..) {
             let invalid = || format!("certificate {number} is malformed");
             let der = der.map_err(|_| invalid())?;
             let (_, certificate) = parse_x509_certificate(&der).map_err(|_| invalid())?;
@@ -77,14 +81,17 @@ impl TrustedKeys {
     }
 
     /// The trusted key that a token names. An embedded JWK only selects a key.
-    pub(super) fn find(&self, header: &Header) -> Option<DecodingKey> {
+    pub(super) fn find(&self, header: &Header) -> Result<DecodingKey, AuthError> {
         let jwk = header.jwk.as_ref();
         let chain = header
             .x5c
             .as_ref()
             .or_else(|| jwk?.common.x509_chain.as_ref());
-        if let Some(key) = chain.and_then(|chain| self.verify_chain(chain)) {
-            return Some(key);
+        let chain = chain
+            .and_then(|chain| decode_chain(chain))
+            .unwrap_or_default();
+        if let Some(key) = self.verify_chain(&chain) {
+            return Ok(key);
         }
         let ids = [
             jwk.and_then(|jwk| jwk.common.key_id.clone()),
@@ -95,13 +102,17 @@ impl TrustedKeys {
             .flatten()
             .find_map(|id| self.by_id.get(id))
             .cloned()
+            .ok_or_else(|| match chain.first() {
+                Some(leaf) if is_version_1(leaf) => AuthError::InvalidToken(VERSION_1_ADVICE),
+                _ => UNTRUSTED,
+            })
     }
 
-    fn verify_chain(&self, chain: &[String]) -> Option<DecodingKey> {
-        let decode = |text| STANDARD.decode(text).ok().map(CertificateDer::from);
-        let chain: Vec<_> = chain.iter().map(decode).collect::<Option<_>>()?;
+    fn verify_chain(&self, chain: &[CertificateDer<'static>]) -> Option<DecodingKey> {
         let (leaf, intermediates) = chain.split_first()?;
-        if !self.roots.contains(leaf) {
+        if !self.roots.contains(leaf)
+            && verify_version_1(leaf, &self.roots, UnixTime::now()).is_err()
+        {
             let anchors: Vec<_> = self
                 .roots
                 .iter()
@@ -128,6 +139,11 @@ impl TrustedKeys {
         let (_, leaf) = parse_x509_certificate(leaf).ok()?;
         decoding_key(leaf.public_key()).filter(|_| leaf.validity().is_valid())
     }
+}
+
+fn decode_chain(chain: &[String]) -> Option<Vec<CertificateDer<'static>>> {
+    let decode = |text| STANDARD.decode(text).ok().map(CertificateDer::from);
+    chain.iter().map(decode).collect()
 }
 
 /// No extended key usage is defined for signing tokens.

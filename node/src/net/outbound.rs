@@ -9,7 +9,8 @@ use std::time::Duration;
 
 use reqwest::header::{HeaderMap, HeaderName, HeaderValue};
 use reqwest::redirect::Policy;
-use reqwest::{Certificate, Client, ClientBuilder};
+use reqwest::{Client, ClientBuilder};
+use roadstead_tls::{ServerVerifier, read_certificates};
 use url::{Host, Url};
 
 use crate::config::Header;
@@ -27,55 +28,62 @@ pub(crate) enum Error {
     Ca { path: PathBuf, source: Source },
     #[error("header {0} is invalid")]
     Header(String),
+    #[error("cannot initialize TLS")]
+    Tls(#[from] rustls::Error),
     #[error("cannot create the HTTP client")]
     Client(#[source] reqwest::Error),
 }
 
 /// Creates a client for the service at `url`.
 ///
-/// `ca` is a PEM file of additional authorities. `configure` sets what depends on the use: a total
+/// `ca` is a PEM file of additional trusted certificates. `configure` sets what depends on the use: a total
 /// `timeout` for short requests, or a `read_timeout` for transfers.
 pub(crate) fn client(
     url: &Url,
     ca: Option<&Path>,
     configure: impl Fn(ClientBuilder) -> ClientBuilder,
 ) -> Result<Client, Error> {
-    let load = |path: &Path| {
-        authorities(path).map_err(|source| Error::Ca {
-            path: path.to_owned(),
-            source,
-        })
-    };
-    let authorities = ca.map(load).transpose()?.unwrap_or_default();
-    let builder = || {
-        let builder = Client::builder()
-            .user_agent(concat!("roadstead/", env!("CARGO_PKG_VERSION")))
-            .connect_timeout(CONNECT_TIMEOUT)
-            .pool_idle_timeout(IDLE_TIMEOUT)
-            .redirect(Policy::none());
-        // As in Go: a proxy cannot reach this machine's loopback interface.
-        configure(if is_loopback(url) {
-            builder.no_proxy()
-        } else {
-            builder
-        })
-    };
-    match builder().tls_certs_merge(authorities).build() {
-        // Plain HTTP must work on a system that has no CA certificates.
-        Err(_) if url.scheme() == "http" && ca.is_none() => builder().tls_certs_only([]).build(),
-        built => built,
-    }
-    .map_err(Error::Client)
+    build(url, ca, &["h2", "http/1.1"], configure)
 }
 
-fn authorities(path: &Path) -> Result<Vec<Certificate>, Source> {
-    let pem = std::fs::read(path)?;
-    let pem = pem.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&pem);
-    let certificates = Certificate::from_pem_bundle(pem)?;
-    if certificates.is_empty() {
-        return Err("the file contains no PEM certificate".into());
+/// Like [`client`], but never negotiates HTTP/2.
+pub(crate) fn http1_client(
+    url: &Url,
+    ca: Option<&Path>,
+    configure: impl Fn(ClientBuilder) -> ClientBuilder,
+) -> Result<Client, Error> {
+    build(url, ca, &["http/1.1"], configure)
+}
+
+fn build(
+    url: &Url,
+    ca: Option<&Path>,
+    protocols: &[&str],
+    configure: impl Fn(ClientBuilder) -> ClientBuilder,
+) -> Result<Client, Error> {
+    let mut builder = Client::builder()
+        .user_agent(concat!("roadstead/", env!("CARGO_PKG_VERSION")))
+        .connect_timeout(CONNECT_TIMEOUT)
+        .pool_idle_timeout(IDLE_TIMEOUT)
+        .redirect(Policy::none())
+        .tls_backend_preconfigured(verifier(ca)?.config(protocols)?);
+    // As in Go: a proxy cannot reach this machine's loopback interface.
+    if is_loopback(url) {
+        builder = builder.no_proxy();
     }
-    Ok(certificates)
+    configure(builder).build().map_err(Error::Client)
+}
+
+/// Trusts the system's certificates and those in the PEM file `ca`.
+fn verifier(ca: Option<&Path>) -> Result<ServerVerifier, Error> {
+    let load = |path: &Path| {
+        read_certificates(path).map_err(|source| Error::Ca {
+            path: path.to_owned(),
+            source: source.into(),
+        })
+    };
+    let trusted = ca.map(load).transpose()?.unwrap_or_default();
+    Ok(ServerVerifier::with_system(&trusted)?)
 }
 
 fn is_loopback(url: &Url) -> bool {

@@ -3,26 +3,30 @@
 //! Spans use the OpenTelemetry API and not `tracing`, so they do not depend on the log level. When
 //! export is off, no span is created and the store is not wrapped.
 
-use std::env;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, SystemTime};
+use std::{env, thread};
 
 use opentelemetry::trace::{Span, Status, Tracer};
 use opentelemetry::{KeyValue, global};
-use opentelemetry_otlp::{SpanExporter, WithTonicConfig};
+use opentelemetry_otlp::{SpanExporter, WithHttpConfig, WithTonicConfig};
 use opentelemetry_sdk::Resource;
 use opentelemetry_sdk::propagation::TraceContextPropagator;
 use opentelemetry_sdk::trace::SdkTracerProvider;
 use roadstead_cluster::RequestContext;
 use roadstead_storage::{Action, BlobStore, Measured, Observer, Outcome};
+use roadstead_tls::{ServerVerifier, read_certificates};
 use tokio::runtime::Handle;
-use tonic::transport::ClientTlsConfig;
+use tonic::transport::{Channel, ClientTlsConfig, Endpoint};
 
 /// The default service name, and the name of the tracer.
 pub(crate) const NAME: &str = "roadstead";
 
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The default of `OTEL_EXPORTER_OTLP_TIMEOUT`.
+const EXPORT_TIMEOUT: Duration = Duration::from_secs(10);
 
 static IS_ENABLED: AtomicBool = AtomicBool::new(false);
 
@@ -88,13 +92,13 @@ fn exporter() -> Result<Option<SpanExporter>, String> {
     }
     let builder = SpanExporter::builder();
     let built = match exporter_option("PROTOCOL").as_deref() {
-        None | Some("http/protobuf") => builder.with_http().build(),
-        // By default, the gRPC transport trusts no certificate authority.
-        Some("grpc") if endpoint.is_some_and(|it| !it.starts_with("http://")) => {
-            let tls = ClientTlsConfig::new().with_native_roots();
-            builder.with_tonic().with_tls_config(tls).build()
+        None | Some("http/protobuf") => {
+            builder.with_http().with_http_client(http_client()?).build()
         }
-        Some("grpc") => builder.with_tonic().build(),
+        Some("grpc") => match endpoint.and_then(https_url) {
+            Some(url) => builder.with_tonic().with_channel(tls_channel(url)?).build(),
+            None => builder.with_tonic().build(),
+        },
         Some(other) => {
             return Err(format!(
                 "the OTLP protocol is {other:?}; expected grpc or http/protobuf"
@@ -102,6 +106,50 @@ fn exporter() -> Result<Option<SpanExporter>, String> {
         }
     };
     built.map(Some).map_err(|error| error.to_string())
+}
+
+fn export_timeout() -> Duration {
+    exporter_option("TIMEOUT")
+        .and_then(|text| text.parse().ok())
+        .map_or(EXPORT_TIMEOUT, Duration::from_millis)
+}
+
+fn verifier() -> Result<ServerVerifier, String> {
+    let load = |path: String| {
+        read_certificates(path.as_ref()).map_err(|error| format!("cannot load {path}: {error}"))
+    };
+    let trusted = exporter_option("CERTIFICATE").map(load).transpose()?;
+    ServerVerifier::with_system(&trusted.unwrap_or_default()).map_err(|error| error.to_string())
+}
+
+fn http_client() -> Result<reqwest::blocking::Client, String> {
+    let tls = verifier()?.config(&["h2", "http/1.1"]);
+    let builder = reqwest::blocking::Client::builder()
+        .timeout(export_timeout())
+        .tls_backend_preconfigured(tls.map_err(|error| error.to_string())?);
+    // A blocking client must be built outside the runtime's context.
+    let building = thread::Builder::new().spawn(move || builder.build());
+    let built = building.map_err(|error| error.to_string())?.join();
+    built
+        .map_err(|_| "cannot create the HTTP client".to_owned())?
+        .map_err(|error| error.to_string())
+}
+
+/// The URL of a gRPC endpoint that uses TLS, which is the default for one without a scheme.
+fn https_url(endpoint: String) -> Option<String> {
+    let is_insecure = exporter_option("INSECURE").is_some_and(|it| it.eq_ignore_ascii_case("true"));
+    match endpoint.split_once("://") {
+        Some((scheme, _)) => scheme.eq_ignore_ascii_case("https").then_some(endpoint),
+        None => (!is_insecure).then(|| format!("https://{endpoint}")),
+    }
+}
+
+fn tls_channel(url: String) -> Result<Channel, String> {
+    let verifier = Arc::new(verifier()?);
+    let endpoint = Endpoint::from_shared(url)
+        .and_then(|it| it.tls_config_with_verifier(ClientTlsConfig::new(), verifier))
+        .map_err(|error| format!("the OTLP endpoint is invalid: {error}"))?;
+    Ok(endpoint.timeout(export_timeout()).connect_lazy())
 }
 
 fn resource() -> Resource {

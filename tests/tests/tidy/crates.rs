@@ -7,20 +7,28 @@ use serde_json::{Value, json};
 use super::source::{none, root};
 
 /// Each package with those of the project that it may know.
-const ARROWS: [(&str, &[&str]); 9] = [
+const ARROWS: [(&str, &[&str]); 10] = [
     // It is openraft's, see decision 0012.
     ("base2histogram", &[]),
     ("roadstead-crash", &[]),
     ("roadstead-malloc", &[]),
     ("roadstead-proto", &["roadstead-sha256"]),
     ("roadstead-sha256", &[]),
-    ("roadstead-storage", &["roadstead-proto", "roadstead-crash"]),
-    ("roadstead-cluster", &["roadstead-proto", "roadstead-crash"]),
+    ("roadstead-tls", &[]),
+    (
+        "roadstead-storage",
+        &["roadstead-proto", "roadstead-crash", "roadstead-tls"],
+    ),
+    (
+        "roadstead-cluster",
+        &["roadstead-proto", "roadstead-crash", "roadstead-tls"],
+    ),
     (
         "roadstead",
         &[
             "roadstead-crash",
             "roadstead-malloc",
+            "roadstead-tls",
             "roadstead-proto",
             "roadstead-storage",
             "roadstead-cluster",
@@ -116,6 +124,7 @@ fn wrong_arrow_is_seen() {
             package("roadstead-malloc", &[]),
             package("roadstead-proto", proto),
             package("roadstead-sha256", &[]),
+            package("roadstead-tls", &[]),
             package("roadstead-storage", storage),
             package("roadstead-cluster", &["roadstead-proto", "openraft", "rocksdb"]),
             package("roadstead", &["roadstead-storage", "roadstead-cluster", "actix-web"]),

@@ -2,6 +2,8 @@
 //!
 //! The cache has one file per host with the key and the chain, the layout Distribution uses.
 
+mod client;
+
 use std::fs::{self, DirBuilder};
 use std::io::{self, Write};
 use std::os::unix::fs::DirBuilderExt;
@@ -14,8 +16,8 @@ use chrono::Utc;
 use data_encoding::HEXLOWER;
 use futures::future::join_all;
 use instant_acme::{
-    Account, AuthorizationStatus, ChallengeType, Identifier, LetsEncrypt, NewAccount, NewOrder,
-    Order, OrderStatus, RetryPolicy,
+    Account, AccountBuilder, AuthorizationStatus, ChallengeType, Identifier, LetsEncrypt,
+    NewAccount, NewOrder, Order, OrderStatus, RetryPolicy,
 };
 use rcgen::{CertificateParams, CustomExtension, KeyPair};
 use roadstead_crash::bound;
@@ -29,6 +31,7 @@ use tokio::sync::Mutex;
 use tokio::time::{sleep, timeout};
 use url::Url;
 
+use self::client::Client;
 use super::certificate::Certificate;
 use crate::config::Acme;
 use crate::error::with_causes;
@@ -177,6 +180,11 @@ impl Issuer {
         self.settings.cache.join(format!("account+{server}.json"))
     }
 
+    fn account_builder(&self) -> Result<AccountBuilder, Error> {
+        let client = Client::new(&Url::parse(self.directory())?)?;
+        Ok(Account::builder_with_http(Box::new(client)))
+    }
+
     async fn account(&self) -> Result<Account, Error> {
         let _registration = self.registration.lock().await;
         let stored = tokio::fs::read(self.account_path()).await;
@@ -184,7 +192,10 @@ impl Issuer {
             .ok()
             .and_then(|json| serde_json::from_slice(&json).ok())
         {
-            return Ok(Account::builder()?.from_credentials(credentials).await?);
+            return Ok(self
+                .account_builder()?
+                .from_credentials(credentials)
+                .await?);
         }
         let contact = self
             .settings
@@ -197,7 +208,8 @@ impl Issuer {
             terms_of_service_agreed: true,
             only_return_existing: false,
         };
-        let (account, credentials) = Account::builder()?
+        let (account, credentials) = self
+            .account_builder()?
             .create(&request, self.directory().to_owned(), None)
             .await?;
         self.save(self.account_path(), serde_json::to_string(&credentials)?)

@@ -5,6 +5,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use chrono::Utc;
+use roadstead_tls::normalize;
 use rustls::crypto::aws_lc_rs::sign::any_supported_type;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
@@ -54,21 +55,7 @@ impl Certificate {
 pub(super) fn certificates(
     (path, contents): PemFile<'_>,
 ) -> Result<Vec<CertificateDer<'static>>, String> {
-    let path = path.display();
-    let text = normalize(contents);
-    let mut found = Vec::new();
-    for (number, parsed) in (1..).zip(CertificateDer::pem_slice_iter(text.as_bytes())) {
-        let valid = parsed
-            .ok()
-            .filter(|der| parse_x509_certificate(der).is_ok());
-        found.push(
-            valid.ok_or_else(|| format!("{path}: certificate {number} is truncated or corrupt"))?,
-        );
-    }
-    if found.is_empty() {
-        return Err(format!("{path}: no PEM certificate found"));
-    }
-    Ok(found)
+    roadstead_tls::certificates(contents).map_err(|reason| format!("{}: {reason}", path.display()))
 }
 
 fn private_key(contents: &[u8]) -> Result<Arc<dyn SigningKey>, &'static str> {
@@ -81,17 +68,6 @@ fn private_key(contents: &[u8]) -> Result<Arc<dyn SigningKey>, &'static str> {
     any_supported_type(&der).map_err(
         |_| "unsupported private key; use RSA of 2048 to 8192 bits, P-256, P-384, P-521 or Ed25519",
     )
-}
-
-/// Undoes what editors and shells do to PEM: UTF-16, byte order marks, indentation, and files
-/// concatenated without a final newline.
-fn normalize(contents: &[u8]) -> String {
-    let ascii = contents.iter().filter(|byte| matches!(byte, 1..=127));
-    let text: String = ascii.map(|byte| char::from(*byte)).collect();
-    let text = text.replace("----------BEGIN", "-----\n-----BEGIN");
-    text.split(['\r', '\n'])
-        .flat_map(|line| [line.trim(), "\n"])
-        .collect()
 }
 
 #[cfg(test)]

@@ -2,12 +2,10 @@
 
 use std::sync::Arc;
 
-use rustls::client::danger::HandshakeSignatureValid;
-use rustls::crypto::aws_lc_rs::default_provider;
-use rustls::pki_types::{CertificateDer, UnixTime};
+use roadstead_tls::ClientVerifier;
+use rustls::pki_types::CertificateDer;
 use rustls::server::WebPkiClientVerifier;
-use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
-use rustls::{DigitallySignedStruct, DistinguishedName, Error, RootCertStore, SignatureScheme};
+use rustls::server::danger::ClientCertVerifier;
 use x509_parser::parse_x509_certificate;
 use x509_parser::x509::AttributeTypeAndValue;
 
@@ -51,70 +49,13 @@ pub(super) fn verifier(
     if files.is_empty() {
         return Ok(WebPkiClientVerifier::no_client_auth());
     }
-    let mut roots = RootCertStore::empty();
+    let mut trusted = Vec::new();
     for (path, contents) in settings.client_cas.iter().zip(files) {
-        for certificate in certificates((path, contents))? {
-            roots
-                .add(certificate)
-                .map_err(|error| format!("{}: {error}", path.display()))?;
-        }
+        trusted.extend(certificates((path, contents))?);
     }
-    let mut builder =
-        WebPkiClientVerifier::builder_with_provider(roots.into(), default_provider().into());
-    if !settings.client_auth.is_required {
-        builder = builder.allow_unauthenticated();
-    }
-    let verifier = builder.build().map_err(|error| error.to_string())?;
-    Ok(if settings.client_auth.is_verified {
-        verifier
-    } else {
-        Arc::new(AnyIssuer(verifier))
-    })
-}
-
-/// Checks that the client holds the certificate's key, but not who issued the certificate.
-#[derive(Debug)]
-struct AnyIssuer(Arc<dyn ClientCertVerifier>);
-
-impl ClientCertVerifier for AnyIssuer {
-    fn client_auth_mandatory(&self) -> bool {
-        self.0.client_auth_mandatory()
-    }
-
-    fn root_hint_subjects(&self) -> &[DistinguishedName] {
-        self.0.root_hint_subjects()
-    }
-
-    fn verify_client_cert(
-        &self,
-        _: &CertificateDer<'_>,
-        _: &[CertificateDer<'_>],
-        _: UnixTime,
-    ) -> Result<ClientCertVerified, Error> {
-        Ok(ClientCertVerified::assertion())
-    }
-
-    fn verify_tls12_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        self.0
-            .verify_tls12_signature(message, certificate, signature)
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        self.0
-            .verify_tls13_signature(message, certificate, signature)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.0.supported_verify_schemes()
-    }
+    let verifier = ClientVerifier::new(trusted)
+        .map_err(|error| format!("http.tls.clientcas: {error}"))?
+        .required(settings.client_auth.is_required)
+        .verified(settings.client_auth.is_verified);
+    Ok(Arc::new(verifier))
 }

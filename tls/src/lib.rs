@@ -1,0 +1,16 @@
+//! Certificate verification for every TLS connection.
+//!
+//! webpki decides first. Two kinds of certificate that it refuses are then accepted, as they are by
+//! OpenSSL and Go: a certificate that is itself trusted, and a version 1 client certificate that a
+//! trusted CA issued directly.
+
+mod certificate;
+mod client;
+mod handshake;
+mod pem;
+mod server;
+
+pub use certificate::{VERSION_1_ADVICE, is_version_1, verify_version_1};
+pub use client::ClientVerifier;
+pub use pem::{certificates, normalize, read_certificates};
+pub use server::ServerVerifier;
