@@ -66,6 +66,7 @@ class PolicyCase(unittest.TestCase):
         self.registry.check_whole(REPOSITORY, reference)
 
     def assert_denied(self, digest: str, reason: str) -> None:
-        printed = self.stage.run("crane", "manifest", self.reference(digest), fails=True).stderr
+        command = ("crane", "manifest", self.reference(digest))
+        printed = self.stage.run(*command, variables=self.anonymous, fails=True).stderr
         self.assertIn("DENIED", printed)
         self.assertIn(reason, printed)

@@ -4,6 +4,7 @@ import json
 import time
 
 import content
+from logins import log_in
 from policy_case import REPOSITORY, PolicyCase
 
 OFFLINE = ("--tlog-upload=false", "--use-signing-config=false", "--yes")
@@ -60,6 +61,20 @@ class SignatureCase(PolicyCase):
         self.stage.run("oras", "manifest", "push", "--plain-http=false", name, "copy.json")
 
 
+class Helm(PolicyCase):
+    def test_an_unsigned_chart_can_be_pushed_but_not_pulled(self) -> None:
+        self.start("helm")
+        self.stage.run("openssl", "genpkey", *KEY_TYPES["p256"].split(), "-out", "key.pem")
+        self.stage.run("openssl", "pkey", "-in", "key.pem", "-pubout", "-out", "key.pub")
+        self.require(cosign={"keys": ["key.pub"]})
+        self.stage.run("helm", "create", "app")
+        self.stage.run("helm", "package", "app", "--version", "1.0.0")
+        log_in(self.stage, "helm", "registry")
+        self.stage.run("helm", "push", "app-1.0.0.tgz", f"oci://{self.registry.address}/public")
+        command = ("crane", "manifest", f"{self.registry.address}/{REPOSITORY}:1.0.0")
+        self.assertIn("no signature was found", self.stage.run(*command, variables=self.anonymous, fails=True).stderr)
+
+
 class Cosign(SignatureCase):
     def setUp(self) -> None:
         self.start("cosign", "oras")
@@ -96,8 +111,7 @@ class Cosign(SignatureCase):
 
         unsigned = self.push()
         fetch = ("oras", "manifest", "fetch", "--plain-http=false")
-        by_tag = self.stage.run(*fetch, f"{self.registry.address}/{REPOSITORY}:v{self.pushes}", fails=True)
-        self.assertIn("no signature was found", by_tag.stderr)
+        self.stage.run(*fetch, f"{self.registry.address}/{REPOSITORY}:v{self.pushes}")
         self.stage.run(*fetch, self.reference(unsigned), variables=self.anonymous, fails=True)
 
     def test_key_types(self) -> None:

@@ -5,5 +5,7 @@ mod signatures {
     mod document;
     mod enforcement;
     mod fixture;
+    mod junk;
     mod notation;
+    mod read_back;
 }

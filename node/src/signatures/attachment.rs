@@ -7,24 +7,25 @@
 //! would read `Layers` in place of the `layers` that were checked.
 
 use std::collections::BTreeMap;
-use std::ops::Range;
+use std::sync::Mutex;
 
+use lru::LruCache;
 use roadstead_cluster::metadata::keys;
 use roadstead_cluster::metadata::view::ViewExt;
 use roadstead_cluster::read;
 use roadstead_proto::{Digest, Reference, RepositoryName};
 use serde::Deserialize;
 use serde::de::IgnoredAny;
+use tokio::sync::Semaphore;
 
-use super::limits::{ATTACHED_FILES_MAX, ENVELOPE_BYTES_MAX, MANIFEST_BYTES_MAX};
-use crate::config::text::decode;
+use super::document::{is_document, starts_like_text};
+use super::limits::{
+    ATTACHED_FILES_MAX, ATTACHMENT_BYTES_MAX, CACHE_ENTRIES, CONCURRENT_LARGE_FILES_MAX,
+    ENVELOPE_BYTES_MAX, MANIFEST_BYTES_MAX,
+};
 use crate::error::RegistryError;
 use crate::registry::Registry;
-
-const TAR_HEADER_BYTES: u64 = 512;
-const TAR_CHECKSUM: Range<usize> = 148..156;
-/// A tagged `COSE_Sign1` array.
-const COSE_PREFIX: &[u8] = &[0xd2, 0x84];
+use crate::runtime::lock;
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "camelCase")]
@@ -105,15 +106,43 @@ fn is_attachment_tag(tag: &str) -> bool {
         .is_ok()
 }
 
-/// Whether the manifest holds only documents, or is an index of such manifests.
-pub(super) async fn is_inert(
-    registry: &Registry,
-    repository: &RepositoryName,
-    digest: Digest,
-) -> Result<bool, RegistryError> {
-    match inspect(registry, repository, digest).await {
-        Err(RegistryError::BlobUnknown(_) | RegistryError::ManifestUnknown(_)) => Ok(false),
-        result => result,
+/// Inspects the content of manifests, and caches the results.
+#[derive(Debug)]
+pub(super) struct Inspector {
+    results: Mutex<LruCache<Digest, bool>>,
+    large_files: Semaphore,
+}
+
+impl Inspector {
+    pub(super) fn new() -> Self {
+        Self {
+            results: Mutex::new(LruCache::sparse(CACHE_ENTRIES)),
+            large_files: Semaphore::new(CONCURRENT_LARGE_FILES_MAX),
+        }
+    }
+
+    pub(super) fn cached(&self, digest: &Digest) -> Option<bool> {
+        lock(&self.results).get(digest).copied()
+    }
+
+    /// Whether the manifest holds only documents, or is an index of such manifests.
+    pub(super) async fn is_inert(
+        &self,
+        registry: &Registry,
+        repository: &RepositoryName,
+        digest: Digest,
+    ) -> Result<bool, RegistryError> {
+        if let Some(is_inert) = self.cached(&digest) {
+            return Ok(is_inert);
+        }
+        match inspect(registry, repository, digest.clone(), &self.large_files).await {
+            Ok(is_inert) => {
+                lock(&self.results).put(digest, is_inert);
+                Ok(is_inert)
+            }
+            Err(RegistryError::BlobUnknown(_) | RegistryError::ManifestUnknown(_)) => Ok(false),
+            Err(error) => Err(error),
+        }
     }
 }
 
@@ -121,6 +150,7 @@ async fn inspect(
     registry: &Registry,
     repository: &RepositoryName,
     digest: Digest,
+    large_files: &Semaphore,
 ) -> Result<bool, RegistryError> {
     let mut pending = vec![digest];
     let mut files = 0;
@@ -150,10 +180,7 @@ async fn inspect(
             }
         }
         for layer in &layers {
-            let (head, _) = registry
-                .read_blob(repository, &layer.digest, TAR_HEADER_BYTES)
-                .await?;
-            if !is_document(&head) {
+            if !is_stored_document(registry, repository, &layer.digest, large_files).await? {
                 return Ok(false);
             }
         }
@@ -178,31 +205,28 @@ fn is_placeholder(content: &[u8], layers: &[Descriptor]) -> bool {
         })
 }
 
-/// Whether a blob starts like JSON, XML, SPDX or COSE, and so is neither compressed nor executable.
-fn is_document(head: &[u8]) -> bool {
-    let text = decode(head);
-    let is_text = ["{", "[", "<", "SPDXVersion"]
-        .into_iter()
-        .any(|start| text.trim_start().starts_with(start));
-    (is_text || head.starts_with(COSE_PREFIX)) && !is_tar(head)
-}
-
-/// A tar archive starts with a file name, which can be anything, so only the checksum reveals it.
-fn is_tar(head: &[u8]) -> bool {
-    let Some(field) = head.get(TAR_CHECKSUM) else {
-        return false;
+async fn is_stored_document(
+    registry: &Registry,
+    repository: &RepositoryName,
+    digest: &Digest,
+    large_files: &Semaphore,
+) -> Result<bool, RegistryError> {
+    let (mut content, size) = registry
+        .read_blob(repository, digest, ENVELOPE_BYTES_MAX)
+        .await?;
+    let _slot = if size > ENVELOPE_BYTES_MAX {
+        if size > ATTACHMENT_BYTES_MAX || !starts_like_text(&content) {
+            return Ok(false);
+        }
+        let slot = large_files.acquire().await;
+        (content, _) = registry
+            .read_blob(repository, digest, ATTACHMENT_BYTES_MAX)
+            .await?;
+        slot.ok()
+    } else {
+        None
     };
-    let digits = field
-        .iter()
-        .skip_while(|byte| matches!(**byte, 0 | b' '))
-        .take_while(|byte| matches!(**byte, b'0'..=b'7'));
-    let stated = digits.fold(0, |sum: i32, digit| sum * 8 + i32::from(digit - b'0'));
-    let mut header = head.to_vec();
-    header[TAR_CHECKSUM].fill(b' ');
-    let unsigned: i32 = header.iter().map(|byte| i32::from(*byte)).sum();
-    let signed: i32 = header
-        .iter()
-        .map(|byte| i32::from(byte.cast_signed()))
-        .sum();
-    stated == unsigned || stated == signed
+    tokio::task::spawn_blocking(move || is_document(&content))
+        .await
+        .map_err(|error| RegistryError::Internal(error.into()))
 }

@@ -1,16 +1,19 @@
 //! Finds the signatures of a manifest, and of the indexes that contain it, in the metadata.
 
-use std::cmp::Reverse;
 use std::collections::HashSet;
+use std::hash::{BuildHasher, RandomState};
 
 use roadstead_cluster::metadata::view::ViewExt;
 use roadstead_cluster::metadata::{Fault, View, keys};
 use roadstead_cluster::read;
 use roadstead_proto::media_type::{DOCKER_MANIFEST_LIST, OCI_IMAGE_INDEX};
 use roadstead_proto::rpc::state::Manifest;
+use tokio::task::coop::consume_budget;
 
-use super::limits::{INDEXES_MAX, REFERRERS_MAX, REFERRERS_PAGE, SIGNATURES_MAX};
+use super::limits::REFERRERS_PAGE;
 use super::{cosign, notation};
+use crate::error::RegistryError;
+use crate::registry::Registry;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(super) enum Format {
@@ -20,13 +23,12 @@ pub(super) enum Format {
 }
 
 /// A manifest that claims to be a signature.
-#[derive(Debug, Clone, Hash)]
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(super) struct Candidate {
     pub(super) digest: String,
     pub(super) format: Format,
     /// The digest that it must sign: the pulled manifest, or an index that contains it.
     pub(super) subject: String,
-    pushed_at_unix_ms: u64,
 }
 
 impl Candidate {
@@ -54,79 +56,127 @@ impl Candidate {
     }
 }
 
-/// Whether the manifest or an index that contains it has a signature, valid or not.
-pub(super) fn is_signed(view: &dyn View, repository: &str, digest: &str) -> Result<bool, Fault> {
-    Ok(!candidates(view, repository, digest)?.is_empty())
+/// Iterates over the signatures that could cover a manifest, valid or not.
+pub(super) struct Candidates<'a> {
+    subjects: Subjects<'a>,
+    /// The subject whose referrers are being read, and the last referrer.
+    position: Option<(String, Option<String>)>,
+    page: Vec<Candidate>,
 }
 
-/// The signatures that could cover a manifest, newest first.
-pub(super) fn candidates(
-    view: &dyn View,
-    repository: &str,
-    digest: &str,
-) -> Result<Vec<Candidate>, Fault> {
-    let mut found = Vec::new();
-    let mut searched = 0;
-    for subject in with_indexes(view, repository, digest)? {
-        let mut add = |digest, format, pushed_at_unix_ms| {
-            found.push(Candidate {
-                digest,
-                format,
-                subject: subject.clone(),
-                pushed_at_unix_ms,
-            });
+impl<'a> Candidates<'a> {
+    pub(super) fn new(registry: &'a Registry, repository: &'a str, digest: &str) -> Self {
+        Self {
+            subjects: Subjects::new(registry, repository, digest),
+            position: None,
+            page: Vec::new(),
+        }
+    }
+
+    pub(super) async fn next(&mut self) -> Result<Option<Candidate>, RegistryError> {
+        let registry = self.subjects.registry;
+        while self.page.is_empty() {
+            consume_budget().await;
+            let (subject, last) = match self.position.take() {
+                Some(position) => position,
+                None => match self.subjects.next().await? {
+                    Some(subject) => (subject, None),
+                    None => break,
+                },
+            };
+            registry.read_local(|view| self.read_page(view, subject, last.as_deref()))?;
+        }
+        Ok(self.page.pop())
+    }
+
+    fn read_page(
+        &mut self,
+        view: &dyn View,
+        subject: String,
+        last: Option<&str>,
+    ) -> Result<(), Fault> {
+        let repository = self.subjects.repository;
+        let candidate = |digest, format| Candidate {
+            digest,
+            format,
+            subject: subject.clone(),
         };
-        if let Some(tag) = read::tag(view, repository, &signature_tag(&subject))? {
-            add(tag.digest, Format::CosignTag, tag.updated_at_unix_ms);
+        let referrers = read::referrers(view, repository, &subject, last, REFERRERS_PAGE)?;
+        for referrer in &referrers.items {
+            let format = format_of(&referrer.manifest);
+            self.page
+                .extend(format.map(|format| candidate(referrer.digest.clone(), format)));
         }
-        let mut last: Option<String> = None;
-        while searched < REFERRERS_MAX {
-            let page =
-                read::referrers(view, repository, &subject, last.as_deref(), REFERRERS_PAGE)?;
-            searched += page.items.len();
-            last = page.items.last().map(|referrer| referrer.digest.clone());
-            for referrer in page.items {
-                if let Some(format) = format_of(&referrer.manifest) {
-                    add(referrer.digest, format, referrer.manifest.pushed_at_unix_ms);
-                }
-            }
-            if !page.has_more {
-                break;
-            }
+        if last.is_none()
+            && let Some(tag) = read::tag(view, repository, &signature_tag(&subject))?
+        {
+            self.page.push(candidate(tag.digest, Format::CosignTag));
         }
+        if let Some(referrer) = referrers.items.last().filter(|_| referrers.has_more) {
+            self.position = Some((subject, Some(referrer.digest.clone())));
+        }
+        Ok(())
     }
-    found.sort_by_key(|candidate| Reverse(candidate.pushed_at_unix_ms));
-    found.truncate(SIGNATURES_MAX);
-    Ok(found)
 }
 
-/// The manifest, followed by the indexes that contain it at any depth.
-pub(super) fn with_indexes(
-    view: &dyn View,
-    repository: &str,
-    digest: &str,
-) -> Result<Vec<String>, Fault> {
-    let mut digests = vec![digest.to_owned()];
-    let mut seen = HashSet::new();
-    let (mut next, mut budget) = (0, INDEXES_MAX);
-    while next < digests.len() && budget > 0 {
-        let parents = view.keys(&keys::references(repository, &digests[next]), &[], budget)?;
-        next += 1;
-        budget -= parents.len();
-        for parent in parents.iter().map(|key| keys::last_part(key)) {
-            // An image that has the manifest's bytes as a layer does not cover it.
-            let is_index = read::manifest(view, repository, &parent)?.is_some_and(|row| {
-                matches!(
-                    row.media_type.as_str(),
-                    OCI_IMAGE_INDEX | DOCKER_MANIFEST_LIST
-                )
-            });
-            if is_index && seen.insert(parent.clone()) {
-                digests.push(parent);
-            }
+/// Iterates over a manifest, and then the indexes that contain it at any depth.
+pub(super) struct Subjects<'a> {
+    registry: &'a Registry,
+    repository: &'a str,
+    first: Option<String>,
+    /// The path from the manifest to the current index, each with the key of its next parent.
+    path: Vec<(String, Vec<u8>)>,
+    /// Keyed hashes of the indexes so far, which need less memory than their digests.
+    seen: HashSet<u64>,
+    hasher: RandomState,
+}
+
+impl<'a> Subjects<'a> {
+    pub(super) fn new(registry: &'a Registry, repository: &'a str, digest: &str) -> Self {
+        Self {
+            registry,
+            repository,
+            first: Some(digest.to_owned()),
+            path: Vec::new(),
+            seen: HashSet::new(),
+            hasher: RandomState::new(),
         }
     }
-    Ok(digests)
+
+    pub(super) async fn next(&mut self) -> Result<Option<String>, RegistryError> {
+        let registry = self.registry;
+        let mut found = self.first.take();
+        while found.is_none() && !self.path.is_empty() {
+            consume_budget().await;
+            found = registry.read_local(|view| self.step(view))?;
+        }
+        self.path
+            .extend(found.clone().map(|digest| (digest, Vec::new())));
+        Ok(found)
+    }
+
+    /// Reads one parent of the current manifest, and returns it if it is a new index.
+    fn step(&mut self, view: &dyn View) -> Result<Option<String>, Fault> {
+        let Some((child, from)) = self.path.pop() else {
+            return Ok(None);
+        };
+        let Some(key) = view
+            .keys(&keys::references(self.repository, &child), &from, 1)?
+            .pop()
+        else {
+            return Ok(None);
+        };
+        self.path.push((child, keys::after(&key)));
+        let parent = keys::last_part(&key);
+        // An image that has the manifest's bytes as a layer does not cover it.
+        let is_index = read::manifest(view, self.repository, &parent)?.is_some_and(|row| {
+            matches!(
+                row.media_type.as_str(),
+                OCI_IMAGE_INDEX | DOCKER_MANIFEST_LIST
+            )
+        });
+        Ok((is_index && self.seen.insert(self.hasher.hash_one(&parent))).then_some(parent))
+    }
 }
 
 fn format_of(referrer: &Manifest) -> Option<Format> {

@@ -1,20 +1,20 @@
 //! Decides whether a manifest may be served.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use arc_swap::ArcSwap;
-use lru::LruCache;
 use roadstead_cluster::policy;
 use roadstead_proto::{Digest, Reference, RepositoryName};
 
-use super::attachment::{is_attached, is_inert};
-use super::discovery::is_signed;
-use super::limits::CACHE_ENTRIES;
+use super::attachment::{Inspector, is_attached};
+use super::discovery::Candidates;
 use super::metrics::{Counters, Outcome};
+use super::recent::RecentPushes;
 use super::rejection::Rejection;
 use super::upstream::Fetcher;
 use super::verifier::{Target, Verifier};
 use crate::auth::Principal;
+use crate::config::sign_in::Namespace;
 use crate::config::signatures::Rule;
 use crate::error::{RegistryError, with_causes};
 use crate::proxy::CachedRepository;
@@ -36,7 +36,11 @@ impl Pull<'_> {
     /// Pushing takes a `HEAD` of the unsigned manifest, and signing takes a `GET`. The user agent
     /// grants nothing by itself: it only keeps the rule in force for a pusher's container runtime.
     fn is_exempt(&self, rule: &Rule) -> bool {
-        let is_listed = |name: &str| rule.exempt.iter().any(|exempt| exempt == name);
+        let is_listed = |name: &str| {
+            rule.exempt
+                .iter()
+                .any(|exempt| Namespace::canonical(exempt) == name)
+        };
         let is_signer = ["cosign/", "notation/"]
             .into_iter()
             .any(|tool| self.user_agent.starts_with(tool));
@@ -78,8 +82,8 @@ pub(crate) struct Gate {
     registry: Registry,
     counters: Counters,
     verifier: Arc<ArcSwap<Verifier>>,
-    /// Manifests that are known to hold only documents.
-    inert: Arc<Mutex<LruCache<Digest, ()>>>,
+    inspector: Arc<Inspector>,
+    pushes: Arc<RecentPushes>,
     fetcher: Arc<Fetcher>,
 }
 
@@ -91,7 +95,8 @@ impl Gate {
             registry,
             counters,
             verifier: Arc::new(ArcSwap::from_pointee(verifier)),
-            inert: Arc::new(Mutex::new(LruCache::sparse(CACHE_ENTRIES))),
+            inspector: Arc::new(Inspector::new()),
+            pushes: Arc::new(RecentPushes::new()),
             fetcher: Arc::new(Fetcher::new()),
         }
     }
@@ -145,10 +150,26 @@ impl Gate {
         let Err(rejection) = verifier.verify(target).await? else {
             return Ok(Ok(Outcome::Verified));
         };
+        if self.is_read_back(pull)? {
+            return Ok(Ok(Outcome::Exempt));
+        }
         let is_attachment = Box::pin(self.is_attachment(pull)).await?;
         Ok(is_attachment
             .then_some(Outcome::Attachment)
             .ok_or(rejection))
+    }
+
+    /// Whether the client's account has just pushed this manifest.
+    fn is_read_back(&self, pull: &Pull<'_>) -> Result<bool, RegistryError> {
+        let repository = pull.repository.as_str();
+        let user = match pull.principal.name() {
+            Some(name) if !name.is_empty() => name,
+            // Anonymous clients include the runtimes that the rule is for. Helm is not one.
+            _ if pull.user_agent.starts_with("Helm/") && pull.principal.is_pusher(repository) => "",
+            _ => return Ok(false),
+        };
+        self.registry
+            .read_local(|view| self.pushes.contains(view, repository, pull.digest, user))
     }
 
     async fn is_attachment(&self, pull: &Pull<'_>) -> Result<bool, RegistryError> {
@@ -156,18 +177,9 @@ impl Gate {
             return Ok(false);
         }
         let digest: Digest = pull.digest.parse()?;
-        let is_known = self.inert().get(&digest).is_some();
-        if !is_known {
-            if !is_inert(&self.registry, pull.repository, digest.clone()).await? {
-                return Ok(false);
-            }
-            self.inert().put(digest, ());
-        }
-        Ok(true)
-    }
-
-    fn inert(&self) -> MutexGuard<'_, LruCache<Digest, ()>> {
-        self.inert.lock().unwrap_or_else(PoisonError::into_inner)
+        self.inspector
+            .is_inert(&self.registry, pull.repository, digest)
+            .await
     }
 
     /// Fetches what [`Self::check`] needs for a cached manifest. After an error, a denial may be wrong.
@@ -191,7 +203,7 @@ impl Gate {
             .await?
             .digest
             .parse()?;
-        let is_inert = self.inert().contains(&digest);
+        let is_inert = self.inspector.cached(&digest) == Some(true);
         let is_attached = is_attached(&self.registry, repository.as_str(), reference)?;
         if (is_attached && is_inert)
             || self.status(repository, digest.as_str()).await? == Status::Verified
@@ -212,10 +224,8 @@ impl Gate {
         let verifier = self.verifier()?;
         let targets = targets(&verifier, repository, digest);
         if targets.is_empty() {
-            let is_signed = self
-                .registry
-                .read_local(|view| is_signed(view, repository.as_str(), digest))?;
-            return Ok(if is_signed {
+            let mut candidates = Candidates::new(&self.registry, repository.as_str(), digest);
+            return Ok(if candidates.next().await?.is_some() {
                 Status::Signed
             } else {
                 Status::Unsigned

@@ -1,16 +1,27 @@
 //! Bounds on signature verification. Exceeding one never admits a pull.
+//!
+//! Signatures, referrers and indexes are read in pages and have no total limit. Any pusher could
+//! otherwise hide a valid signature behind that many invalid ones.
 
 use std::num::NonZeroUsize;
 use std::time::Duration;
 
-/// Indexes that are searched for a signature that covers a manifest.
-pub(super) const INDEXES_MAX: usize = 1000;
-/// Referrers that are searched for one manifest, including those of its indexes.
-pub(super) const REFERRERS_MAX: usize = 10_000;
 /// Referrers that are in memory at a time.
 pub(super) const REFERRERS_PAGE: usize = 16;
-/// Signatures that are checked for one manifest, newest first.
-pub(super) const SIGNATURES_MAX: usize = 100;
+/// The last layers of each signature manifest, which are checked before any manifest's others.
+pub(super) const FIRST_PASS_LAYERS: usize = 16;
+/// Manifests whose other layers a node verifies at a time.
+pub(super) const CONCURRENT_SECOND_PASSES_MAX: usize = 2;
+/// The largest file of an attachment.
+pub(super) const ATTACHMENT_BYTES_MAX: u64 = 128 << 20;
+/// Attached files above [`ENVELOPE_BYTES_MAX`] that are in memory at a time.
+pub(super) const CONCURRENT_LARGE_FILES_MAX: usize = 1;
+/// How long an account may read a manifest that it pushed, in milliseconds.
+pub(super) const READ_BACK_MS: u64 = 5 * 60_000;
+/// The newest events that are searched for such pushes.
+pub(super) const READ_BACK_EVENTS_MAX: u64 = 10_000;
+/// Events that are in memory at a time.
+pub(super) const READ_BACK_EVENTS_PAGE: usize = 256;
 /// The largest signature envelope or payload, and the largest config of an attachment.
 pub(super) const ENVELOPE_BYTES_MAX: u64 = 256 << 10;
 /// The largest manifest of a signature or another attachment.
@@ -23,14 +34,14 @@ pub(super) const CHAIN_LENGTH_MAX: usize = 8;
 pub(super) const CONCURRENT_VERIFICATIONS_MAX: usize = 16;
 /// Results that a node caches.
 pub(super) const CACHE_ENTRIES: NonZeroUsize = NonZeroUsize::new(16_384).expect("not zero");
-/// Rejections expire because a certificate may become valid later.
-pub(super) const REJECTION_SECONDS: i64 = 30;
+/// Rejections expire because damaged content may be repaired.
+pub(super) const REJECTION_SECONDS: i64 = 600;
+/// How long the rejection of a certificate that is not valid yet is cached.
+pub(super) const EARLY_REJECTION_SECONDS: i64 = 30;
 /// Nesting in a COSE envelope.
 pub(super) const CBOR_DEPTH_MAX: usize = 16;
 /// A manifest and its indexes, for which a cache requests signatures from its upstream.
 pub(super) const UPSTREAM_SUBJECTS_MAX: usize = 8;
-/// The largest attached file that a cache fetches for inspection.
-pub(super) const UPSTREAM_ATTACHMENT_BYTES_MAX: u64 = 128 << 20;
 /// How long a pull waits for signatures from the upstream.
 pub(super) const UPSTREAM_TIMEOUT: Duration = Duration::from_secs(15);
 /// The delay before a cache requests the signatures of the same manifest again.

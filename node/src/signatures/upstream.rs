@@ -6,10 +6,10 @@ use lru::LruCache;
 use roadstead_proto::{Digest, Manifest, Reference, RepositoryName};
 use tokio::time::{Instant, timeout};
 
-use super::discovery::{candidates, signature_tag, with_indexes};
+use super::discovery::{Candidates, Subjects, signature_tag};
 use super::limits::{
-    ATTACHED_FILES_MAX, CACHE_ENTRIES, ENVELOPE_BYTES_MAX, MANIFEST_BYTES_MAX,
-    UPSTREAM_ATTACHMENT_BYTES_MAX, UPSTREAM_RETRY_DELAY, UPSTREAM_SUBJECTS_MAX, UPSTREAM_TIMEOUT,
+    ATTACHED_FILES_MAX, ATTACHMENT_BYTES_MAX, CACHE_ENTRIES, ENVELOPE_BYTES_MAX,
+    MANIFEST_BYTES_MAX, UPSTREAM_RETRY_DELAY, UPSTREAM_SUBJECTS_MAX, UPSTREAM_TIMEOUT,
 };
 use crate::error::{RegistryError, with_causes};
 use crate::proxy::CachedRepository;
@@ -70,10 +70,13 @@ async fn fetch_signatures(
 ) -> Result<(), RegistryError> {
     let name = cached.name().as_str();
     let mut result = Ok(());
-    let subjects = registry.read_local(|view| with_indexes(view, name, digest))?;
-    for subject in subjects.iter().take(UPSTREAM_SUBJECTS_MAX) {
+    let mut subjects = Subjects::new(registry, name, digest);
+    for _ in 0..UPSTREAM_SUBJECTS_MAX {
+        let Some(subject) = subjects.next().await? else {
+            break;
+        };
         // A SHA-512 digest is too long for a tag.
-        if let Ok(tag) = signature_tag(subject).parse() {
+        if let Ok(tag) = signature_tag(&subject).parse() {
             result = result.and(allow_absent(
                 cached.refresh_manifest(&Reference::Tag(tag)).await,
             ));
@@ -83,7 +86,8 @@ async fn fetch_signatures(
         ));
     }
     registry.check_metadata().await?;
-    for signature in registry.read_local(|view| candidates(view, name, digest))? {
+    let mut candidates = Candidates::new(registry, name, digest);
+    while let Some(signature) = candidates.next().await? {
         let fetched = fetch_content(
             registry,
             cached,
@@ -101,7 +105,7 @@ async fn fetch_attachment(
     cached: &CachedRepository,
     digest: Digest,
 ) -> Result<(), RegistryError> {
-    allow_absent(fetch_content(registry, cached, digest, UPSTREAM_ATTACHMENT_BYTES_MAX).await)
+    allow_absent(fetch_content(registry, cached, digest, ATTACHMENT_BYTES_MAX).await)
 }
 
 async fn fetch_content(

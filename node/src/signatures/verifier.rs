@@ -1,17 +1,17 @@
 //! Verifies manifests against one revision of the policy, and caches the results.
 
-use std::hash::{BuildHasher, RandomState};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use chrono::Utc;
 use lru::LruCache;
 use roadstead_proto::{Descriptor, Manifest, Reference, RepositoryName};
 use tokio::sync::Semaphore;
 
-use super::discovery::{self, Candidate, Format};
+use super::discovery::{Candidate, Candidates, Format};
 use super::limits::{
-    CACHE_ENTRIES, CONCURRENT_VERIFICATIONS_MAX, ENVELOPE_BYTES_MAX, MANIFEST_BYTES_MAX,
-    REJECTION_SECONDS, SIGNATURES_MAX,
+    CACHE_ENTRIES, CONCURRENT_SECOND_PASSES_MAX, CONCURRENT_VERIFICATIONS_MAX,
+    EARLY_REJECTION_SECONDS, ENVELOPE_BYTES_MAX, FIRST_PASS_LAYERS, MANIFEST_BYTES_MAX,
+    REJECTION_SECONDS,
 };
 use super::metrics::Counters;
 use super::rejection::{Rejection, ValidUntil};
@@ -19,6 +19,7 @@ use super::{cosign, notation};
 use crate::config::signatures::Rule;
 use crate::error::RegistryError;
 use crate::registry::Registry;
+use crate::runtime::lock;
 
 pub(super) type Verdict = Result<(), Rejection>;
 
@@ -30,12 +31,24 @@ pub(super) struct Target {
     pub(super) digest: String,
 }
 
+/// Which layers of each signature manifest are checked. Two passes keep a manifest with very many
+/// layers from delaying the others.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+enum Pass {
+    /// cosign appends new signatures, so this pass takes the last layers.
+    First,
+    Second,
+}
+
+/// The layers of one signature manifest that a pass checks for a target.
+type Check = (Target, Candidate, Pass);
+
+/// The result of a [`Check`] that found no valid signature.
 #[derive(Debug, Clone)]
-enum Cached {
-    /// Holds while this signature exists.
-    Valid(Arc<Candidate>),
-    /// Holds while the set of signatures has this hash.
-    Rejected(u64, Rejection),
+struct Rejected {
+    closest: Rejection,
+    has_second_pass: bool,
+    until: ValidUntil,
 }
 
 #[derive(Debug)]
@@ -44,9 +57,12 @@ pub(super) struct Verifier {
     pub(super) rules: Vec<Arc<Rule>>,
     registry: Registry,
     counters: Counters,
-    cache: Mutex<LruCache<Target, (Cached, ValidUntil)>>,
-    hasher: RandomState,
-    slots: Semaphore,
+    /// Each holds while its signature exists.
+    valid: Mutex<LruCache<Target, (Arc<Candidate>, ValidUntil)>>,
+    /// Kept per signature, so that an interrupted search resumes and new junk costs only itself.
+    rejected: Mutex<LruCache<Check, Rejected>>,
+    first_passes: Semaphore,
+    second_passes: Semaphore,
 }
 
 impl Verifier {
@@ -61,97 +77,118 @@ impl Verifier {
             rules,
             registry,
             counters,
-            cache: Mutex::new(LruCache::sparse(CACHE_ENTRIES)),
-            hasher: RandomState::new(),
-            slots: Semaphore::new(CONCURRENT_VERIFICATIONS_MAX),
+            valid: Mutex::new(LruCache::sparse(CACHE_ENTRIES)),
+            rejected: Mutex::new(LruCache::sparse(CACHE_ENTRIES)),
+            first_passes: Semaphore::new(CONCURRENT_VERIFICATIONS_MAX),
+            second_passes: Semaphore::new(CONCURRENT_SECOND_PASSES_MAX),
         }
     }
 
     /// Fails if a signature that might be valid cannot be read.
     pub(super) async fn verify(&self, target: &Target) -> Result<Verdict, RegistryError> {
-        let (repository, digest) = (target.repository.as_str(), target.digest.as_str());
-        let cached = self.cached(target);
-        if let Some(Cached::Valid(signature)) = &cached
-            && self
-                .registry
-                .read_rows(|view| signature.exists(view, repository, digest))?
-        {
+        if self.is_known_valid(target)? {
             return Ok(Ok(()));
         }
-        let candidates = self
-            .registry
-            .read_local(|view| discovery::candidates(view, repository, digest))?;
+        Box::pin(self.search(target)).await
+    }
+
+    fn is_known_valid(&self, target: &Target) -> Result<bool, RegistryError> {
+        let cached = lock(&self.valid).get(target).cloned();
         match cached {
-            _ if candidates.is_empty() => Ok(Err(Rejection::Unsigned)),
-            Some(Cached::Rejected(set, rejection)) if set == self.hasher.hash_one(&candidates) => {
-                Ok(Err(rejection))
+            Some((signature, until)) if Utc::now().timestamp() < until => {
+                self.registry.read_rows(|view| {
+                    signature.exists(view, target.repository.as_str(), &target.digest)
+                })
             }
-            _ => Box::pin(self.verify_any(target, candidates)).await,
+            _ => Ok(false),
         }
     }
 
-    fn cache(&self) -> MutexGuard<'_, LruCache<Target, (Cached, ValidUntil)>> {
-        self.cache.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn cached(&self, target: &Target) -> Option<Cached> {
-        let (cached, until) = self.cache().get(target)?.clone();
-        (Utc::now().timestamp() < until).then_some(cached)
-    }
-
-    async fn verify_any(
-        &self,
-        target: &Target,
-        candidates: Vec<Candidate>,
-    ) -> Result<Verdict, RegistryError> {
-        let _slot = self.slots.acquire().await;
-        let set = self.hasher.hash_one(&candidates);
-        // Another pull may have finished while this one waited.
-        match self.cached(target) {
-            Some(Cached::Valid(valid))
-                if candidates.iter().any(|found| {
-                    found.digest == valid.digest && found.subject == valid.subject
-                }) =>
-            {
-                return Ok(Ok(()));
-            }
-            Some(Cached::Rejected(same, rejection)) if same == set => return Ok(Err(rejection)),
-            _ => self.counters.count_verification(),
-        }
+    async fn search(&self, target: &Target) -> Result<Verdict, RegistryError> {
         let mut search = Search {
             closest: Rejection::Unsigned,
             failure: None,
-            is_complete: true,
-            budget: SIGNATURES_MAX,
+            has_second_pass: false,
+            is_counted: false,
         };
-        for candidate in candidates {
-            if let Some(until) = self.verify_manifest(target, &candidate, &mut search).await {
-                self.cache()
-                    .put(target.clone(), (Cached::Valid(Arc::new(candidate)), until));
-                return Ok(Ok(()));
+        for pass in [Pass::First, Pass::Second] {
+            let mut candidates =
+                Candidates::new(&self.registry, target.repository.as_str(), &target.digest);
+            while let Some(candidate) = candidates.next().await? {
+                if self
+                    .check(&(target.clone(), candidate, pass), &mut search)
+                    .await?
+                {
+                    return Ok(Ok(()));
+                }
             }
-        }
-        if search.is_complete {
-            let until = Utc::now().timestamp() + REJECTION_SECONDS;
-            self.cache().put(
-                target.clone(),
-                (Cached::Rejected(set, search.closest.clone()), until),
-            );
+            if !search.has_second_pass {
+                break;
+            }
         }
         search.failure.map_or(Ok(Err(search.closest)), Err)
     }
 
+    /// Whether the target is valid after this check.
+    async fn check(&self, check: &Check, search: &mut Search) -> Result<bool, RegistryError> {
+        let (target, candidate, pass) = check;
+        if self.recall(check, search) {
+            return Ok(false);
+        }
+        let _slot = match pass {
+            Pass::First => self.first_passes.acquire().await,
+            Pass::Second => self.second_passes.acquire().await,
+        };
+        // Another pull may have finished while this one waited.
+        if self.is_known_valid(target)? {
+            return Ok(true);
+        }
+        if self.recall(check, search) {
+            return Ok(false);
+        }
+        if !std::mem::replace(&mut search.is_counted, true) {
+            self.counters.count_verification();
+        }
+        let mut rejected = Rejected {
+            closest: Rejection::Unsigned,
+            has_second_pass: false,
+            until: ValidUntil::MAX,
+        };
+        if let Some(until) = self
+            .verify_manifest(check, &mut rejected, &mut search.failure)
+            .await
+        {
+            lock(&self.valid).put(target.clone(), (Arc::new(candidate.clone()), until));
+            return Ok(true);
+        }
+        search.add(&rejected);
+        lock(&self.rejected).put(check.clone(), rejected);
+        Ok(false)
+    }
+
+    /// Adds a cached rejection to the search, if there is one.
+    fn recall(&self, check: &Check, search: &mut Search) -> bool {
+        let mut cache = lock(&self.rejected);
+        let cached = cache
+            .get(check)
+            .filter(|it| Utc::now().timestamp() < it.until);
+        cached.inspect(|rejected| search.add(rejected)).is_some()
+    }
+
     async fn verify_manifest(
         &self,
-        target: &Target,
-        candidate: &Candidate,
-        search: &mut Search,
+        (target, candidate, pass): &Check,
+        rejected: &mut Rejected,
+        failure: &mut Option<RegistryError>,
     ) -> Option<ValidUntil> {
-        let manifest = search.record(self.load(target, candidate).await)?;
-        // cosign appends new signatures.
-        for layer in manifest.layers().iter().rev() {
-            search.budget = search.budget.checked_sub(1)?;
-            if let Some(until) = search.record(self.verify_layer(target, candidate, layer).await) {
+        let manifest = rejected.record(self.load(target, candidate).await, failure)?;
+        let layers = manifest.layers();
+        let (older, newer) = layers.split_at(layers.len().saturating_sub(FIRST_PASS_LAYERS));
+        rejected.has_second_pass = !older.is_empty();
+        let layers = if *pass == Pass::First { newer } else { older };
+        for layer in layers.iter().rev() {
+            let attempt = self.verify_layer(target, candidate, layer).await;
+            if let Some(until) = rejected.record(attempt, failure) {
                 return Some(until);
             }
         }
@@ -210,28 +247,40 @@ type Attempt<T> = Result<Result<T, Rejection>, RegistryError>;
 struct Search {
     closest: Rejection,
     failure: Option<RegistryError>,
-    /// Whether everything could be read, so that the result may be cached.
-    is_complete: bool,
-    /// Signatures that may still be checked.
-    budget: usize,
+    has_second_pass: bool,
+    /// Whether the metric includes this search. One that only uses the cache is not counted.
+    is_counted: bool,
 }
 
 impl Search {
-    fn record<T>(&mut self, attempt: Attempt<T>) -> Option<T> {
-        self.is_complete &= attempt.is_ok();
-        let rejection = match attempt {
+    fn add(&mut self, rejected: &Rejected) {
+        self.has_second_pass |= rejected.has_second_pass;
+        if rejected.closest > self.closest {
+            self.closest = rejected.closest.clone();
+        }
+    }
+}
+
+impl Rejected {
+    fn record<T>(&mut self, attempt: Attempt<T>, failure: &mut Option<RegistryError>) -> Option<T> {
+        // What could not be read is tried again on the next pull.
+        let (rejection, until) = match attempt {
             Ok(Ok(value)) => return Some(value),
-            Ok(Err(rejection)) => rejection,
+            Ok(Err(rejection @ Rejection::CertificateNotYetValid)) => {
+                (rejection, Utc::now().timestamp() + EARLY_REJECTION_SECONDS)
+            }
+            Ok(Err(rejection)) => (rejection, Utc::now().timestamp() + REJECTION_SECONDS),
             Err(
                 RegistryError::BlobUnknown(_)
                 | RegistryError::ManifestUnknown(_)
                 | RegistryError::BlobDamaged { .. },
-            ) => Rejection::Missing,
+            ) => (Rejection::Missing, ValidUntil::MIN),
             Err(error) => {
-                self.failure = Some(error);
-                return None;
+                *failure = Some(error);
+                (Rejection::Unsigned, ValidUntil::MIN)
             }
         };
+        self.until = self.until.min(until);
         if rejection > self.closest {
             self.closest = rejection;
         }

@@ -23,7 +23,12 @@ fn documents_are_served_by_digest_and_by_attachment_tags() {
     app.get_manifest(signature_tag(&subject)).expect(200);
     app.get_manifest(signature.digest()).expect(200);
     let digits = format!("[{}]", "1".repeat(1000));
+    let large = format!("[{}0]", "1,".repeat(200_000));
     for content in [
+        "{}\n{}\n",
+        "<!-- a -->\n<bom><a b='c'>&amp;</a></bom>\n",
+        "SPDXVersion: SPDX-2.3\r\n\r\n## A\r\nComment: <text>a\r\nb c</text>\r\n",
+        &large,
         "\u{feff}\r\n{}",
         "<?xml?><bom/>",
         "SPDXVersion: SPDX-2.3",
@@ -97,5 +102,30 @@ fn runnable_content_is_denied_whatever_it_claims_to_be() {
             .expect(201);
         app.get_manifest(signature_tag(&subject)).expect(status);
         app.get_manifest(manifest.digest()).expect(status);
+    }
+}
+
+#[test]
+fn a_file_must_parse_to_its_end() {
+    let (_registry, app, _) = protected();
+    let subject = app.push_image("v1", 1).manifest;
+    // An empty skippable frame, whose magic number starts with `[`, and then a zstd frame.
+    let zstd = b"[*M\x18\0\0\0\0\x28\xb5\x2f\xfd\x20\0\x01\0\0";
+    let zip = b"PK\x03\x04".as_slice();
+    let large = format!("[{}0]", "1,".repeat(200_000));
+    for content in [
+        zstd.to_vec(),
+        [b"{}".as_slice(), zip].concat(),
+        [large.as_bytes(), zip].concat(),
+        [b"<a/>".as_slice(), zip].concat(),
+        b"<a/> text".to_vec(),
+        b"<?php echo 1; ?>".to_vec(),
+        b"{ echo; }".to_vec(),
+        b"[1, 2".to_vec(),
+        b"SPDXVersion: SPDX-2.3\necho a".to_vec(),
+        [b"\xd2\x84\x40\xa0\x40\x40".as_slice(), zip].concat(),
+    ] {
+        let posing = attach(&app, &subject, "example/sbom", blob(&app, LAYER, content));
+        denied(&app, posing.digest(), UNSIGNED);
     }
 }
