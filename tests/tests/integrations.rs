@@ -3,8 +3,11 @@
 mod integrations {
     mod differential;
     mod distribution;
+    #[path = "../compatibility/example.rs"]
+    mod example;
     #[path = "../compatibility/exchanges.rs"]
     mod exchanges;
+    mod keycloak;
     mod ldap;
     mod migration;
     mod oidc;

@@ -1,5 +1,6 @@
 //! `auth.ldap`: users and groups of a directory, with cached results and back-off.
 
+mod primary_group;
 mod server;
 
 use std::net::IpAddr;

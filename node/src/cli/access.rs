@@ -10,6 +10,7 @@ use super::remote::{Failure, Node, Options, print_either};
 use crate::auth::User;
 use crate::auth::robots::parse_grant;
 use crate::auth::rules::Subject;
+use crate::config::sign_in::Namespace;
 use crate::config::{Action, Grant, ROBOT_PREFIX, Rules};
 
 #[derive(Debug, Args)]
@@ -59,8 +60,12 @@ pub(super) async fn run(arguments: Arguments) -> Result<(), Failure> {
         ));
     };
     let user = User {
-        name: test.user.clone(),
-        groups: test.groups.clone(),
+        name: Namespace::canonical(&test.user),
+        groups: test
+            .groups
+            .iter()
+            .map(|it| Namespace::canonical(it))
+            .collect(),
     };
     let Decision {
         is_allowed,

@@ -8,7 +8,7 @@ use std::time::Duration;
 use roadstead_proto::RepositoryGlob;
 
 use super::error::Report;
-use super::reader::{Section, expected};
+use super::reader::{Expected, Section, expected};
 use super::schema::{Key, Shape};
 use super::sign_in::{Namespace, SignIn};
 use super::tree::{Node, Origin, Value};
@@ -259,12 +259,12 @@ impl Rules {
 
 fn groups(section: &mut Section<'_>) -> BTreeMap<String, BTreeSet<String>> {
     let member = |node: &Node| match &node.value {
-        Value::Scalar(name) if is_user(&name.text) => Some(name.text.clone()),
+        Value::Scalar(name) if is_user(&name.text) => Some(Namespace::canonical(&name.text)),
         _ => None,
     };
-    let mut groups = BTreeMap::new();
+    let mut groups = BTreeMap::<_, BTreeSet<_>>::new();
     for (name, entry) in section.names("groups") {
-        let members = match &entry.node.value {
+        let members: Option<BTreeSet<_>> = match &entry.node.value {
             Value::List(items) => items.iter().map(member).collect(),
             Value::Null => Some(BTreeSet::new()),
             _ => None,
@@ -276,7 +276,10 @@ fn groups(section: &mut Section<'_>) -> BTreeMap<String, BTreeSet<String>> {
             );
             section.refuse(&entry.node, &format!("groups.{name}"), wanted);
         }
-        groups.insert(name.to_owned(), members.unwrap_or_default());
+        groups
+            .entry(Namespace::canonical(name))
+            .or_default()
+            .extend(members.unwrap_or_default());
     }
     groups
 }
@@ -285,14 +288,30 @@ fn is_user(name: &str) -> bool {
     !name.starts_with(ROBOT_PREFIX) && !name.contains('*')
 }
 
+fn names(section: &mut Section<'_>, key: &'static str, wanted: Expected) -> Vec<String> {
+    let written = section.strings(key, wanted);
+    written
+        .iter()
+        .map(|name| Namespace::canonical(name))
+        .collect()
+}
+
 fn rule(section: &mut Section<'_>) -> Rule {
     let rule = Rule {
         grant: Grant {
             repositories: required_list(section, "repositories", "[\"team/**\"]"),
             actions: required_list(section, "actions", "[pull, push]"),
         },
-        users: section.strings("users", expected("a list of user names", "[alice]")),
-        groups: section.strings("groups", expected("a list of group names", "[developers]")),
+        users: names(
+            section,
+            "users",
+            expected("a list of user names", "[alice]"),
+        ),
+        groups: names(
+            section,
+            "groups",
+            expected("a list of group names", "[developers]"),
+        ),
         is_anonymous: section.boolean("anonymous", false),
     };
     let has_names = section.node("users").is_some() || section.node("groups").is_some();

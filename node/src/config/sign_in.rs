@@ -79,6 +79,14 @@ impl Namespace {
         [self.prefix(), name].concat()
     }
 
+    /// The spelling under which a user or group is compared. LDAP names ignore case.
+    pub(crate) fn canonical(name: &str) -> String {
+        match Self::split(name) {
+            Some((Self::Ldap, rest)) => Self::Ldap.qualify(&rest.to_lowercase()),
+            _ => name.to_owned(),
+        }
+    }
+
     /// The namespace of a name, and the rest of it. `None` for a local name.
     pub(crate) fn split(name: &str) -> Option<(Self, &str)> {
         [Self::Certificate, Self::Ldap, Self::Oidc, Self::Workload]

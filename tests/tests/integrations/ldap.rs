@@ -45,7 +45,10 @@ fn run(command: &mut Command) {
 
 impl Directory {
     fn start(settings: &str) -> Self {
-        let ca = Authority::new();
+        Self::start_with(settings, Authority::new())
+    }
+
+    fn start_with(settings: &str, ca: Authority) -> Self {
         for (name, text) in [
             (
                 "slapd.conf",
@@ -247,4 +250,59 @@ fn directory_changes_and_outages_reach_sessions_and_tokens() {
     assert_eq!(sessions(), 1);
     visitor.sign_in("root", "local").expect(303);
     assert!(visitor.is_signed_in());
+}
+
+#[test]
+fn rules_ignore_case_and_include_the_primary_group() {
+    let directory = Directory::start(TLS);
+    let mut registry = directory.registry(&json!({}));
+    for (subject, allowed, denied) in [
+        ("users: ['ldap:BOB']", "Bob", "alice"),
+        ("groups: ['ldap:Developers']", "alice", "bob"),
+        // Only Carol's SID is also valid UTF-8.
+        ("groups: ['ldap:DOMAIN users']", "carol", "bob"),
+        ("groups: ['ldap:domain users']", "dave", "alice"),
+        (
+            "users: ['ldap:bob'], groups: ['ldap:Foreign Users']",
+            "bob",
+            "carol",
+        ),
+    ] {
+        let rules = format!("[{{repositories: ['**'], actions: [push], {subject}}}]");
+        registry.variable("REGISTRY_ACCESS_RULES", &rules);
+        registry.restart();
+        for (name, status) in [(allowed, 202), (denied, 403)] {
+            let issued = exchange(&registry, name, PASSWORD);
+            assert_eq!(push_status(&registry, &issued), status, "{name}: {subject}");
+        }
+    }
+}
+
+#[test]
+fn a_failed_group_search_fails_the_sign_in_and_changes_nothing() {
+    let directory = Directory::start(TLS);
+    let mut registry = directory.registry(&json!({}));
+    Visitor::of(&registry)
+        .sign_in("alice", PASSWORD)
+        .expect(303);
+    let before = ask_json(&registry, &["user", "show", "ldap:alice"]);
+    registry.variable("REGISTRY_AUTH_LDAP_GROUPBASEDN", "ou=missing,dc=test");
+    registry.restart();
+    Visitor::of(&registry)
+        .sign_in("alice", PASSWORD)
+        .expect(503);
+    assert_eq!(ask_json(&registry, &["user", "show", "ldap:alice"]), before);
+}
+
+#[test]
+fn a_self_signed_certificate_is_trusted_as_the_ca() {
+    let ca = Authority::new();
+    let line = "openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=127.0.0.1 -keyout tls.key -out tls.crt";
+    run(&mut command(&ca, line));
+    let directory = Directory::start_with(TLS, ca);
+    for url in [&directory.ldap, &directory.ldaps] {
+        let registry =
+            directory.registry(&json!({ "url": url, "ca": directory.ca.file("tls.crt") }));
+        exchange(&registry, "alice", PASSWORD).expect(200);
+    }
 }

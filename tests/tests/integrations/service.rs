@@ -13,13 +13,18 @@ pub(super) struct Service {
 }
 
 impl Service {
-    /// Starts the server and waits until it listens on `address`.
-    pub(super) fn start(command: &mut Command, address: &str) -> Self {
+    /// Starts the server without waiting for it.
+    pub(super) fn spawn(command: &mut Command) -> Self {
         let output = NamedTempFile::new().expect("a temporary file");
         let stream = || output.as_file().try_clone().expect("a file descriptor");
         let child = command.stdout(stream()).stderr(stream()).spawn();
         let child = child.expect("the program is installed; run `make integrations`");
-        let service = Self { child, output };
+        Self { child, output }
+    }
+
+    /// Starts the server and waits until it listens on `address`.
+    pub(super) fn start(command: &mut Command, address: &str) -> Self {
+        let service = Self::spawn(command);
         until("the server listens", LONG, || {
             TcpStream::connect(address).ok()
         });

@@ -1,22 +1,20 @@
 //! The LDAP protocol: one connection per lookup, which searches and then binds as the user.
 
-use std::path::Path;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use ldap3::{
     Ldap, LdapConnAsync, LdapConnSettings, LdapError, LdapResult, Scope, SearchEntry, SearchOptions,
 };
-use rustls::crypto::aws_lc_rs::default_provider;
-use rustls::pki_types::CertificateDer;
-use rustls::pki_types::pem::PemObject;
-use rustls::{ClientConfig, RootCertStore};
+use roadstead_tls::{ServerVerifier, read_certificates};
+use rustls::ClientConfig;
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::timeout;
 
+use super::primary_group;
 use crate::auth::limits::{LDAP_CONNECTIONS_MAX, LDAP_ENTRIES_MAX, SOURCE_TIMEOUT};
 use crate::auth::{User, secret};
 use crate::config::sign_in::{self, Namespace};
-use crate::config::text::decode;
 use crate::error::{RegistryError, Source};
 use crate::net::reload::Reloading;
 
@@ -38,17 +36,13 @@ pub(super) struct Found {
 
 impl Server {
     pub(super) fn load(config: &sign_in::Ldap) -> Result<Self, Source> {
-        let mut roots = RootCertStore::empty();
-        roots.add_parsable_certificates(match &config.ca {
-            Some(path) => {
-                authorities(path).map_err(|error| format!("{}: {error}", path.display()))?
-            }
-            None => rustls_native_certs::load_native_certs().certs,
-        });
-        let tls = ClientConfig::builder_with_provider(default_provider().into())
-            .with_safe_default_protocol_versions()?
-            .with_root_certificates(roots)
-            .with_no_client_auth();
+        let verifier = match &config.ca {
+            Some(path) => ServerVerifier::only(
+                &read_certificates(path).map_err(|error| format!("{}: {error}", path.display()))?,
+            ),
+            None => ServerVerifier::with_system(&[]),
+        };
+        let tls = verifier?.config(&[])?;
         let bind = match &config.bind {
             Some((dn, password)) => Some((
                 dn.clone(),
@@ -118,13 +112,12 @@ impl Server {
     ) -> Result<Option<Found>, Source> {
         let config = &self.config;
         let filter = config.filter_for_user(name);
-        let entries = search(
-            connection,
-            &config.user_base,
-            &filter,
-            &config.username_attribute,
-        )
-        .await?;
+        let attributes = [
+            config.username_attribute.as_str(),
+            primary_group::SID,
+            primary_group::RID,
+        ];
+        let entries = search(connection, &config.user_base, &filter, &attributes).await?;
         let entry = match &entries[..] {
             [] => return Ok(None),
             [entry] => entry,
@@ -142,11 +135,7 @@ impl Server {
         let Some(spelling) = values(entry).find(|value| value.to_lowercase() == name) else {
             return Ok(None);
         };
-        let mut groups = Vec::new();
-        if let Some(base) = &config.group_base {
-            let filter = config.filter_for_groups(&entry.dn, spelling);
-            groups = search(connection, base, &filter, &config.group_name_attribute).await?;
-        }
+        let groups = self.groups(connection, entry, spelling).await?;
         let is_authenticated = match password {
             Some(password) => match connection.simple_bind(&entry.dn, password).await? {
                 result if result.rc == 0 => true,
@@ -155,15 +144,43 @@ impl Server {
             },
             None => false,
         };
-        let user = User::qualified(
-            &Namespace::Ldap.qualify(""),
-            name,
-            groups.iter().flat_map(values),
-        );
+        let user = User::qualified(&Namespace::Ldap.qualify(""), name, &groups);
         Ok(user.map(|user| Found {
             user,
             is_authenticated,
         }))
+    }
+
+    /// The names of a user's groups in lower case. Fails rather than return only some of them.
+    async fn groups(
+        &self,
+        connection: &mut Ldap,
+        user: &SearchEntry,
+        name: &str,
+    ) -> Result<BTreeSet<String>, String> {
+        let config = &self.config;
+        let Some(base) = &config.group_base else {
+            return Ok(BTreeSet::new());
+        };
+        let attribute = [config.group_name_attribute.as_str()];
+        let mut filters = vec![config.filter_for_groups(&user.dn, name)];
+        if let Some(filter) = primary_group::filter(user) {
+            // The primary group is often outside `base`, unlike the groups that contain it.
+            if config.follows_nested_groups()
+                && let Some(domain) = primary_group::domain(&user.dn)
+            {
+                for group in search(connection, domain, &filter, &attribute).await? {
+                    filters.push(config.filter_for_groups(&group.dn, name));
+                }
+            }
+            filters.push(filter);
+        }
+        let mut names = BTreeSet::new();
+        for filter in &filters {
+            let groups = search(connection, base, filter, &attribute).await?;
+            names.extend(groups.iter().flat_map(values).map(|it| it.to_lowercase()));
+        }
+        Ok(names)
     }
 }
 
@@ -171,31 +188,24 @@ async fn search(
     connection: &mut Ldap,
     base: &str,
     filter: &str,
-    attribute: &str,
+    attributes: &[&str],
 ) -> Result<Vec<SearchEntry>, String> {
     let failed = |error: LdapError| format!("cannot search {base}: {error}");
     let result = connection
         .with_search_options(SearchOptions::new().sizelimit(LDAP_ENTRIES_MAX))
-        .search(base, Scope::Subtree, filter, vec![attribute])
+        .search(base, Scope::Subtree, filter, attributes.to_vec())
         .await;
     let (entries, _) = result.map_err(failed)?.success().map_err(failed)?;
     Ok(entries.into_iter().map(SearchEntry::construct).collect())
 }
 
-/// The values of the one requested attribute, however the server spells its name.
+/// The values of the name attribute, however the server spells it.
 fn values(entry: &SearchEntry) -> impl Iterator<Item = &String> {
-    entry.attrs.values().flatten()
-}
-
-fn authorities(path: &Path) -> Result<Vec<CertificateDer<'static>>, Source> {
-    let pem = decode(&std::fs::read(path)?);
-    let pem = pem.lines().map(str::trim).collect::<Vec<_>>().join("\n");
-    let certificates: Vec<_> =
-        CertificateDer::pem_slice_iter(pem.as_bytes()).collect::<Result<_, _>>()?;
-    if certificates.is_empty() {
-        return Err("contains no PEM certificate".into());
-    }
-    Ok(certificates)
+    entry
+        .attrs
+        .iter()
+        .filter(|(name, _)| !primary_group::is_attribute(name))
+        .flat_map(|(_, values)| values)
 }
 
 fn unavailable(source: Source) -> RegistryError {

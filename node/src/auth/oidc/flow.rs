@@ -25,6 +25,7 @@ use crate::net::reload::Reloading;
 pub(crate) struct Oidc {
     pub(crate) display_name: String,
     scope: String,
+    uses_user_info: bool,
     client_secret: Option<Reloading<String>>,
     discovery: Discovery,
     exchanges: Semaphore,
@@ -40,6 +41,7 @@ impl Oidc {
         Ok(Self {
             display_name: config.display_name.clone(),
             scope: config.scope.clone(),
+            uses_user_info: config.uses_user_info,
             client_secret: client_secret.transpose().map_err(named)?,
             discovery: Discovery::new(&config.provider).map_err(named)?,
             exchanges: Semaphore::new(OIDC_EXCHANGES_MAX),
@@ -105,11 +107,13 @@ impl Oidc {
             Some(subject) => format!("{}#{subject}", provider.issuer),
         };
         let is_complete = claims::user(provider, &claims).is_ok_and(|user| !user.groups.is_empty());
-        if !is_complete
-            && document.userinfo_endpoint.is_some()
-            && let Err(error) = self.add_user_info(document, &tokens, &mut claims).await
-        {
-            tracing::warn!(%error, "UserInfo request failed; using only the ID token");
+        if !is_complete && self.uses_user_info && document.userinfo_endpoint.is_some() {
+            // Continuing without the response would replace the user's groups with none.
+            let added = self.add_user_info(document, &tokens, &mut claims).await;
+            added.map_err(|error| {
+                let advice = "if the ID token has all claims, set auth.oidc.userinfo to false";
+                unavailable(format!("the UserInfo request failed: {error}; {advice}").into())
+            })?;
         }
         Ok((claims::user(provider, &claims)?, subject))
     }
@@ -174,9 +178,9 @@ impl Oidc {
             (Value::Object(info), Value::Object(claims))
                 if info.get("sub") == claims.get("sub") =>
             {
-                // `email_verified` applies only to the address that it came with.
+                // A verification applies only to the address that it came with.
                 if info.contains_key("email") && info.get("email") != claims.get("email") {
-                    claims.remove("email_verified");
+                    claims.retain(|name, _| !claims::EMAIL_VERIFIED.contains(&name.as_str()));
                 }
                 claims.extend(info);
                 Ok(())

@@ -13,6 +13,8 @@ use crate::config::schema::Key;
 
 const USER_FILTER: &str = "(objectClass=person)";
 const GROUP_FILTER: &str = "(|(member={dn})(uniqueMember={dn})(memberUid={username}))";
+/// Active Directory's `LDAP_MATCHING_RULE_IN_CHAIN`.
+const IN_CHAIN: &str = ":1.2.840.113556.1.4.1941:";
 
 pub(in crate::config) const KEYS: &[Key] = &[
     Key::string(
@@ -20,7 +22,7 @@ pub(in crate::config) const KEYS: &[Key] = &[
         "`ldaps://HOST[:PORT]` or `ldap://HOST[:PORT]`. Required.",
     ),
     Key::boolean("starttls", "Require StartTLS on an `ldap://` connection.").default("true"),
-    Key::string("ca", "PEM file of the only authorities to trust.")
+    Key::string("ca", "PEM file of the only certificates to trust.")
         .default("the system's authorities"),
     Key::string("binddn", "Account that searches the directory.").default("anonymous searches"),
     Key::string("bindpassword", "Password of `binddn`."),
@@ -98,6 +100,10 @@ impl Ldap {
             self.username_attribute,
             ldap_escape(name)
         )
+    }
+
+    pub(crate) fn follows_nested_groups(&self) -> bool {
+        self.group_filter.contains(IN_CHAIN)
     }
 
     pub(crate) fn filter_for_groups(&self, dn: &str, name: &str) -> String {

@@ -14,7 +14,7 @@ const ISSUER: Key = Key::string(
     "issuer",
     "URL of the issuer, exactly as in the `iss` claim. Required.",
 );
-const CA: Key = Key::string("ca", "PEM file of additional authorities to trust.");
+const CA: Key = Key::string("ca", "PEM file of additional certificates to trust.");
 const USERNAME_CLAIM: Key = Key::string(
     "usernameclaim",
     "Name or JSON pointer of the claim with the user name.",
@@ -45,6 +45,11 @@ pub(in crate::config) const KEYS: &[Key] = &[
     Key::string("displayname", "Name of the provider on the sign-in page.").default("SSO"),
     Key::strings("scopes", "Scopes to request in addition to `openid`.")
         .default("`profile` and `email`"),
+    Key::boolean(
+        "userinfo",
+        "Query the UserInfo endpoint if the ID token lacks the name, groups or required claims.",
+    )
+    .default("true"),
     USERNAME_CLAIM,
     GROUPS_CLAIM,
     REQUIRED_CLAIMS,
@@ -87,6 +92,7 @@ pub(crate) struct Oidc {
     pub(crate) display_name: String,
     /// The value of the `scope` parameter.
     pub(crate) scope: String,
+    pub(crate) uses_user_info: bool,
 }
 
 impl Oidc {
@@ -102,6 +108,7 @@ impl Oidc {
             client_secret: SecretSource::read(section, "clientsecret", "clientsecretfile"),
             display_name: optional(section, "displayname").unwrap_or_else(|| "SSO".to_owned()),
             scope: scopes.join(" "),
+            uses_user_info: section.boolean("userinfo", true),
         }
     }
 }

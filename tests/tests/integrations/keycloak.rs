@@ -1,0 +1,106 @@
+//! The documented Keycloak example, with a real Keycloak.
+
+use std::collections::BTreeMap;
+use std::process::Command;
+use std::time::Duration;
+use std::{env, fs};
+
+use roadstead_tests::Client;
+use roadstead_tests::asked::ask_json;
+use roadstead_tests::process::free_port;
+use roadstead_tests::visitor::{Visitor, attribute, exchange, push_status};
+use roadstead_tests::wait::until;
+use serde_json::{Value, json};
+use tempfile::TempDir;
+
+use super::example::{self, HOST};
+use super::service::Service;
+
+const START_TIMEOUT: Duration = Duration::from_mins(20);
+
+fn realm() -> Value {
+    let user = |name: &str, groups: &[&str]| {
+        json!({
+            "username": name, "enabled": true, "groups": groups,
+            "email": format!("{name}@example.test"), "firstName": name, "lastName": "Example",
+            "credentials": [{"type": "password", "value": "hunter2"}],
+        })
+    };
+    let mapper = json!({
+        "name": "groups", "protocol": "openid-connect",
+        "protocolMapper": "oidc-group-membership-mapper",
+        "config": {"claim.name": "groups", "full.path": "true", "id.token.claim": "true"},
+    });
+    json!({
+        "realm": "company", "enabled": true, "groups": [{"name": "developers"}],
+        "clients": [{
+            "clientId": "registry", "secret": "secret", "protocolMappers": [mapper],
+            "redirectUris": [format!("{HOST}/ui/login/callback")],
+        }],
+        "users": [user("alice", &["developers"]), user("bob", &[])],
+    })
+}
+
+/// Starts a copy of the distribution, because Keycloak writes to its own directory.
+fn start(directory: &TempDir, port: u16) -> Service {
+    let archive = env::var_os("KEYCLOAK").expect("KEYCLOAK is set; run `make keycloak`");
+    let mut tar = Command::new("tar");
+    tar.args(["--strip-components=1", "-xzf"])
+        .arg(archive)
+        .current_dir(directory);
+    assert!(tar.status().expect("tar is installed").success());
+    let import = directory.path().join("data/import");
+    fs::create_dir_all(&import).expect("a writable directory");
+    fs::write(import.join("company-realm.json"), realm().to_string())
+        .expect("a writable directory");
+    let mut command = Command::new(directory.path().join("bin/kc.sh"));
+    command
+        .args(["start-dev", "--import-realm", "--http-host=127.0.0.1"])
+        .arg(format!("--http-port={port}"))
+        .env("QUARKUS_ANALYTICS_DISABLED", "true")
+        .env("JAVA_OPTS_APPEND", "-XX:TieredStopAtLevel=1");
+    Service::spawn(&mut command)
+}
+
+#[test]
+#[ignore = "Keycloak takes minutes to start; run `make keycloak`"]
+fn the_example_signs_in_users_with_their_groups() {
+    let (directory, port) = (tempfile::tempdir().unwrap(), free_port());
+    let _server = start(&directory, port);
+    let client = Client::new(&format!("127.0.0.1:{port}"));
+    until("Keycloak serves the realm", START_TIMEOUT, || {
+        let request = client.request("GET", "/realms/company/.well-known/openid-configuration");
+        request
+            .try_send()
+            .ok()
+            .filter(|response| response.status == 200)
+    });
+    let mut registry = example::registry(
+        "Keycloak",
+        &format!("http://127.0.0.1:{port}/realms/company"),
+    );
+    registry.run();
+    // Bob has no groups claim, so his sign-in also queries UserInfo.
+    for (name, groups, status) in [
+        ("alice", json!(["oidc:/developers"]), 202),
+        ("bob", json!([]), 403),
+    ] {
+        let mut visitor = Visitor::of(&registry);
+        let mut provider = Visitor {
+            client: client.clone(),
+            cookies: BTreeMap::new(),
+        };
+        let redirect = visitor.get("/ui/login/oidc").expect(303);
+        let form = provider.get(redirect.header("location")).expect(200);
+        let action = attribute(&form, " action").replace("&amp;", "&");
+        let submitted = provider
+            .post(&action, &[("username", name), ("password", "hunter2")])
+            .expect(302);
+        let callback = submitted.header("location").strip_prefix(HOST).unwrap();
+        visitor.get(callback).expect(303);
+        let account = ask_json(&registry, &["user", "show", &format!("oidc:{name}")]);
+        assert_eq!(account["groups"], groups);
+        let issued = exchange(&registry, "token", &visitor.create_token("3600"));
+        assert_eq!(push_status(&registry, &issued), status);
+    }
+}
