@@ -1,6 +1,6 @@
 //! The htpasswd file format.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
 use bcrypt::HashParts;
@@ -10,6 +10,9 @@ use super::credentials::is_user_name;
 use super::limits::BCRYPT_COSTS;
 use crate::config::ROBOT_PREFIX;
 use crate::config::text::decode;
+
+/// Unusable entries that one warning lists.
+const LISTED_ENTRIES_MAX: usize = 20;
 
 pub(super) struct Htpasswd {
     entries: HashMap<String, Entry>,
@@ -24,17 +27,30 @@ struct Entry {
 }
 
 impl Htpasswd {
-    /// Parses a file. As in Distribution, the last entry for a user wins.
+    /// Parses a file. As in Distribution, the last entry for a user wins, and a user whose
+    /// password is not hashed with bcrypt cannot log in.
     ///
     /// Errors start with the line number. They never quote the line, which may hold a password.
     pub(super) fn parse(contents: &[u8]) -> Result<Self, String> {
         let mut entries = HashMap::new();
-        for (line, number) in decode(contents).lines().map(str::trim).zip(1..) {
-            if !line.is_empty() && !line.starts_with('#') {
-                let entry = entry(line).map_err(|reason| format!("{number}: {reason}"))?;
-                entries.insert(entry.user.name.clone(), entry);
+        let mut unusable = BTreeMap::new();
+        let text = decode(contents);
+        for (line, number) in text.lines().map(str::trim).zip(1_usize..) {
+            if line.is_empty() || line.starts_with('#') {
+                continue;
+            }
+            match entry(line).map_err(|reason| format!("{number}: {reason}"))? {
+                (name, Some(entry)) => {
+                    unusable.remove(name);
+                    entries.insert(name.to_owned(), entry);
+                }
+                (name, None) => {
+                    entries.remove(name);
+                    unusable.insert(name, number);
+                }
             }
         }
+        warn_about(&unusable);
         let mut by_cost: Vec<_> = entries.values().collect();
         by_cost.sort_unstable_by_key(|entry| entry.cost);
         let decoy = by_cost
@@ -63,7 +79,23 @@ impl Htpasswd {
     }
 }
 
-fn entry(line: &str) -> Result<Entry, &'static str> {
+fn warn_about(lines_by_user: &BTreeMap<&str, usize>) {
+    if lines_by_user.is_empty() {
+        return;
+    }
+    let listed = lines_by_user.iter().take(LISTED_ENTRIES_MAX);
+    let users: Vec<_> = listed
+        .map(|(name, line)| format!("{name} (line {line})"))
+        .collect();
+    tracing::warn!(
+        count = lines_by_user.len(),
+        users = users.join(", "),
+        "htpasswd users without a bcrypt hash cannot log in; set their passwords with `htpasswd -B`"
+    );
+}
+
+/// The user name of a line, and its entry unless it uses another hash, such as MD5.
+fn entry(line: &str) -> Result<(&str, Option<Entry>), &'static str> {
     // A third field is a comment.
     let mut fields = line.split(':').map(str::trim);
     let (Some(name), Some(hash)) = (fields.next(), fields.next()) else {
@@ -75,6 +107,9 @@ fn entry(line: &str) -> Result<Entry, &'static str> {
     if name.starts_with(ROBOT_PREFIX) {
         return Err("user names that start with `robot+` are reserved for robot accounts");
     }
+    if !hash.starts_with("$2") {
+        return Ok((name, None));
+    }
     let parts: HashParts = hash
         .parse()
         .map_err(|_| "the password is not a bcrypt hash; create entries with `htpasswd -B`")?;
@@ -82,9 +117,10 @@ fn entry(line: &str) -> Result<Entry, &'static str> {
     if !BCRYPT_COSTS.contains(&cost) {
         return Err("the bcrypt cost must be from 4 to 17");
     }
-    Ok(Entry {
+    let entry = Entry {
         user: User::named(name),
         hash: hash.to_owned(),
         cost,
-    })
+    };
+    Ok((name, Some(entry)))
 }

@@ -12,7 +12,7 @@ const CONFIGURATION: &str = "\
 `REGISTRY_CONFIGURATION_PATH` names the file if the argument is omitted.
 `roadstead config check` reports every invalid, unknown or unsupported key.
 
-- Environment variables override the file. Their values are YAML, and `N` is a list index from 0.
+- Environment variables override the file. Their values are YAML, except that a string without quotes is literal. `N` is a list index from 0.
   Append a name to set one entry of a map. Unknown variables cause a warning.
 - Durations use Go syntax, such as `90s` or `1h30m`. Sizes are bytes, or have a unit such as `MiB`.
 - A file must set `version` and exactly one storage driver.

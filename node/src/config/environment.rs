@@ -1,8 +1,9 @@
 //! Lays `REGISTRY_*` environment variables over the tree, by Distribution's rules.
 //!
 //! The rules: the name is split at `_` and matched to settings without regard to letter case;
-//! the value is YAML; shorter names apply before the longer ones that begin with them; a number
-//! in the name is an index into a list, and the index just past its end appends.
+//! the value is YAML, unless it is a string without quotes; shorter names apply before the longer
+//! ones that begin with them; a number in the name is an index into a list, and the index just
+//! past its end appends.
 //! A variable that means no setting is only a warning, because Kubernetes puts names
 //! such as `REGISTRY_PORT` into the environment of every pod beside a service `registry`.
 //! Misspelled authentication settings are the exception.
@@ -13,7 +14,7 @@ use super::error::Report;
 use super::limits::CONFIG_DEPTH_MAX;
 use super::nearest::nearest;
 use super::schema::{Step, Unknown};
-use super::tree::{Entry, Map, Node, Origin, Value};
+use super::tree::{Entry, Map, Node, Origin, Scalar, Value};
 use super::{leniency, yaml};
 
 const PREFIX: &str = "REGISTRY_";
@@ -86,7 +87,7 @@ fn apply(root: &mut Node, name: &str, text: &str, report: &Report) -> bool {
         );
         return false;
     }
-    let Some(value) = yaml::parse(text, &|_| origin.clone(), report) else {
+    let Some(value) = value(&steps, text, &origin, report) else {
         return false;
     };
     if steps == [Step::Key("auth")] && value.is_null() {
@@ -119,6 +120,50 @@ fn apply(root: &mut Node, name: &str, text: &str, report: &Report) -> bool {
     let applied = put(root, &steps, value, &origin, report);
     expand_names(root);
     applied
+}
+
+fn value(steps: &[Step], text: &str, origin: &Origin, report: &Report) -> Option<Node> {
+    // The parser reports control characters.
+    let has_control = text.contains(|it: char| it.is_ascii_control() && !"\t\r\n".contains(it));
+    if !super::ROOT.is_string_at(steps) || has_control || is_yaml_string(text) {
+        return yaml::parse(text, &|_| origin.clone(), report);
+    }
+    let is_secret = matches!(
+        steps.last(),
+        Some(Step::Key(key)) if (key.contains("password") || key.contains("secret")) && !key.ends_with("file")
+    );
+    // Only a secret can have meaningful spaces around it. Files often add a final line break.
+    let text = match text.trim_ascii() {
+        trimmed if trimmed.is_empty() || !is_secret => trimmed,
+        _ => text.trim_matches(['\r', '\n']),
+    };
+    if text.contains(" #") && !is_secret {
+        report.warn(
+            origin,
+            "contains ` #`, which is part of the value, not a comment",
+        );
+    }
+    Some(Node {
+        value: Scalar::plain(text).map_or(Value::Null, Value::Scalar),
+        origin: origin.clone(),
+    })
+}
+
+/// Whether all of the text is one YAML string: in quotes, in a block or with the tag `!!str`.
+fn is_yaml_string(text: &str) -> bool {
+    let parse = |text: &str| {
+        yaml::parse(text, &|_| Origin::Whole, &Report::new(None)).map(|node| node.value)
+    };
+    let trimmed = text.trim_ascii();
+    if trimmed.starts_with(['"', '\'']) && trimmed.ends_with(&trimmed[..1]) {
+        // Inside a list, a comment after the closing quote would swallow the bracket.
+        return matches!(
+            parse(&format!("[{trimmed}]")),
+            Some(Value::List(items)) if matches!(items[..], [Node { value: Value::Scalar(_), .. }])
+        );
+    }
+    let is_block = trimmed.starts_with(['|', '>']) && trimmed.contains('\n');
+    (is_block || trimmed.starts_with("!!str ")) && matches!(parse(text), Some(Value::Scalar(_)))
 }
 
 /// The path and value of the key that the steps lead to, if it is set.

@@ -2,9 +2,20 @@
 //!
 //! The lists cover Distribution's keys only. Roadstead's own keys have no legacy and stay strict.
 
+mod unknown;
+
+pub(super) use self::unknown::remove_unknown;
 use super::duration;
 use super::error::Report;
 use super::tree::{Kind, Node, Scalar, Value};
+
+/// What loading does with keys that no section declares.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum UnknownKeys {
+    Refuse,
+    /// Warn, unless the key resembles a known one or could drop a protection.
+    IgnoreHarmless,
+}
 
 /// Sections in which an empty string means unset and a misplaced key has no effect.
 const SECTIONS: [&str; 10] = [

@@ -318,8 +318,9 @@ impl<'t> Section<'t> {
     }
 
     fn string_of(&self, node: &Node, path: &str, wanted: Expected) -> Option<String> {
+        let is_literal = matches!(node.origin, Origin::Variable(_));
         if let Value::Scalar(scalar) = &node.value
-            && !matches!(scalar.kind, Kind::Boolean(_))
+            && (is_literal || !matches!(scalar.kind, Kind::Boolean(_)))
             && !scalar.text.is_empty()
         {
             return Some(scalar.text.clone());

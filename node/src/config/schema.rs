@@ -192,6 +192,21 @@ impl Shape {
         Ok(steps)
     }
 
+    /// Whether the steps that [`Self::find`] returned lead to a string.
+    pub(super) fn is_string_at(&'static self, steps: &[Step]) -> bool {
+        let found = steps
+            .iter()
+            .try_fold(self, |shape, step| match (shape, step) {
+                (Self::Section(keys), Step::Key(name)) => keys
+                    .iter()
+                    .find(|key| key.name == *name)
+                    .map(|key| &key.shape),
+                (Self::List(item) | Self::Names(item) | Self::NamesAsGiven(item), _) => Some(*item),
+                _ => None,
+            });
+        matches!(found, Some(Self::Value("string")))
+    }
+
     fn step(&'static self, segment: &str) -> Option<(Step, &'static Self)> {
         if segment.is_empty() {
             return None;

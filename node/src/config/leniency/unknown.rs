@@ -1,0 +1,124 @@
+//! Unknown keys, which Distribution ignores and real files therefore contain.
+
+use super::{PROTECTIONS, is_lenient};
+use crate::config::error::Report;
+use crate::config::nearest::nearest;
+use crate::config::schema::Key;
+use crate::config::tree::{Node, Value};
+
+/// Keys that restrict access or locate data, in addition to [`PROTECTIONS`].
+const SENSITIVE: [&str; 21] = [
+    "acl",
+    "addr",
+    "address",
+    "allow",
+    "bind",
+    "cluster",
+    "datadir",
+    "deny",
+    "key",
+    "ldap",
+    "letsencrypt",
+    "listen",
+    "net",
+    "oidc",
+    "quotas",
+    "rootdirectory",
+    "rules",
+    "signatures",
+    "sse",
+    "users",
+    "workloads",
+];
+
+/// Parts of a name that suggest a protection, as in `basic_auth` or `tlscertificate`.
+const SENSITIVE_PARTS: [&str; 12] = [
+    "auth", "cert", "clientca", "encrypt", "https", "immutab", "kms", "passw", "readonly", "secur",
+    "ssl", "tls",
+];
+
+/// Removes, with a warning, each unknown key that is neither a likely typo nor a protection.
+pub(in crate::config) fn remove_unknown(root: &mut Node, report: &Report) {
+    visit(root, "", crate::config::KEYS, report);
+}
+
+fn visit(node: &mut Node, section: &str, keys: &'static [Key], report: &Report) {
+    match &mut node.value {
+        _ if keys.is_empty() => {}
+        Value::List(items) => {
+            for item in items {
+                visit(item, section, keys, report);
+            }
+        }
+        Value::Map(map) => map.retain(|key, entry| {
+            let path = match section {
+                "" => key.to_owned(),
+                _ => format!("{section}.{key}"),
+            };
+            if let Some(declared) = keys.iter().find(|declared| declared.name == key) {
+                visit(&mut entry.node, &path, declared.shape.keys(), report);
+                return true;
+            }
+            let is_ignored = ignores_unknown_keys(section)
+                && !resembles_any(key, keys)
+                && !could_protect(key, &entry.node);
+            if is_ignored {
+                let message =
+                    format!("{path} is not a known key, and is ignored as in Distribution");
+                report.warn(&entry.origin, message);
+            }
+            !is_ignored
+        }),
+        Value::Null | Value::Scalar(_) => {}
+    }
+}
+
+/// An unknown key directly under `storage` names a driver. One inside a protection may tighten it.
+fn ignores_unknown_keys(section: &str) -> bool {
+    let first = section.split('.').next().unwrap_or_default();
+    (matches!(first, "" | "notifications" | "proxy") || is_lenient(section))
+        && section != "storage"
+        && !section.split('.').any(|key| PROTECTIONS.contains(&key))
+}
+
+/// Lower case without separators, so that `read-only` and `readOnly` compare equal to `readonly`.
+fn simplify(key: &str) -> String {
+    let letters = key.chars().filter(char::is_ascii_alphanumeric);
+    letters.map(|it| it.to_ascii_lowercase()).collect()
+}
+
+fn resembles_any(key: &str, keys: &[Key]) -> bool {
+    // A flattened path, such as `http.addr`, is a mistake for its first component.
+    let first = key.split('.').next().unwrap_or_default();
+    [key, first]
+        .into_iter()
+        .any(|name| nearest(&simplify(name), keys.iter().map(|key| key.name)).is_some())
+}
+
+/// Whether the key, or any key below it, is named like a protection.
+fn could_protect(key: &str, node: &Node) -> bool {
+    if let Value::Scalar(scalar) = &node.value
+        && (scalar.text.starts_with(':') || scalar.text.starts_with("0.0.0.0:"))
+    {
+        // Listening on every address restricts nothing.
+        return false;
+    }
+    let name = simplify(key);
+    let resembles = |known: &&str| match known.len() {
+        ..5 => name == *known,
+        length => name.len() <= length + 1 && strsim::damerau_levenshtein(&name, known) <= 1,
+    };
+    PROTECTIONS.iter().chain(&SENSITIVE).any(resembles)
+        || SENSITIVE_PARTS.iter().any(|part| name.contains(part))
+        || contains_protection(node)
+}
+
+fn contains_protection(node: &Node) -> bool {
+    match &node.value {
+        Value::Map(map) => map
+            .iter()
+            .any(|(key, entry)| could_protect(key, &entry.node)),
+        Value::List(items) => items.iter().any(contains_protection),
+        Value::Null | Value::Scalar(_) => false,
+    }
+}
