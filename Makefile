@@ -223,6 +223,12 @@ integrations: ## Test against Distribution, a trace collector, OpenLDAP and an O
 	$(build_test) --test integrations
 	$(cargo_test) --test integrations -- $(ONLY)
 
+keycloak: export KEYCLOAK ?= $(cache)/tools/keycloak/keycloak-quarkus-dist.tar.gz
+keycloak: ## Test the documented sign-in with Keycloak, which takes minutes to start
+	@deploy/setup keycloak
+	$(build_test) --test integrations
+	$(cargo_test) --test integrations -- keycloak --ignored
+
 models: ## Run the model checks that are too long for `make test`
 	@deploy/setup test
 	$(cargo_test) --test protocol --test model -- $(ONLY) --ignored
@@ -249,6 +255,7 @@ nightly: ## Run every slow suite in full on an optimized build; takes hours
 	$(MAKE) clients
 	$(MAKE) browser
 	$(MAKE) supply-chain
+	$(MAKE) keycloak
 	$(MAKE) mirror
 	$(MAKE) deploy-test deploy-test-install
 

@@ -44,7 +44,7 @@ use clap_complete::Shell;
 
 use self::limits::{FREED_BYTES_KEPT, LARGE_BUFFER_BYTES};
 use crate::auth::Backend;
-use crate::config::{Config, ConfigError, Loaded, policy_document};
+use crate::config::{Config, ConfigError, Loaded, UnknownKeys, policy_document};
 use crate::error::with_causes;
 use crate::notifications::Endpoints;
 use crate::registry::Policy;
@@ -190,12 +190,16 @@ pub fn run(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
 }
 
 fn load(path: Option<PathBuf>) -> Result<Loaded, ConfigError> {
+    load_with(UnknownKeys::IgnoreHarmless, path)
+}
+
+fn load_with(unknown: UnknownKeys, path: Option<PathBuf>) -> Result<Loaded, ConfigError> {
     let path = path.or_else(|| std::env::var_os(CONFIGURATION_PATH).map(PathBuf::from));
     // What is not text cannot be a setting of ours.
     let variables = std::env::vars_os();
     let variables = variables
         .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)));
-    Config::load(path.as_deref(), variables)
+    Config::load_with(unknown, path.as_deref(), variables)
 }
 
 fn serve(path: Option<PathBuf>) -> ExitCode {
@@ -223,7 +227,12 @@ fn serve(path: Option<PathBuf>) -> ExitCode {
 }
 
 fn check(path: Option<PathBuf>) -> ExitCode {
-    let loaded = match load(path) {
+    // Files that the configuration names report their warnings in the log.
+    let log = tracing_subscriber::fmt()
+        .with_writer(io::stderr)
+        .with_max_level(tracing::Level::WARN);
+    let _log = tracing::subscriber::set_default(log.without_time().with_target(false).finish());
+    let loaded = match load_with(UnknownKeys::Refuse, path) {
         Ok(loaded) => loaded,
         Err(error) => return config_error(&error),
     };

@@ -78,6 +78,7 @@ pub use headers::Header;
 pub use health::{FileCheck, Health, HttpCheck, Pace, StorageDriver, TcpCheck};
 pub use http::{Debug, Http, Prometheus};
 pub use import::ImportMode;
+pub(crate) use leniency::UnknownKeys;
 pub use log::{Formatter, Level, Log};
 pub use notifications::Notifications;
 pub(crate) use notifications::Webhook;
@@ -252,6 +253,15 @@ impl Config {
         path: Option<&Path>,
         environment: impl Iterator<Item = (String, String)>,
     ) -> Result<Loaded, ConfigError> {
+        Self::load_with(UnknownKeys::Refuse, path, environment)
+    }
+
+    /// Like [`Self::load`], with a choice about unknown keys.
+    pub(crate) fn load_with(
+        unknown: UnknownKeys,
+        path: Option<&Path>,
+        environment: impl Iterator<Item = (String, String)>,
+    ) -> Result<Loaded, ConfigError> {
         let report = Report::new(path.map(|path| path.display().to_string()));
         let Some(mut root) = path.map_or_else(nothing, |path| parse_file(path, &report)) else {
             return Err(report.into_error());
@@ -260,6 +270,9 @@ impl Config {
         let environment: Vec<_> = environment.collect();
         let variables = environment::overlay(&mut root, environment.iter().cloned(), &report);
         leniency::normalize(&mut root, &report);
+        if unknown == UnknownKeys::IgnoreHarmless {
+            leniency::remove_unknown(&mut root, &report);
+        }
         let defaults = if path.is_some() {
             Defaults::OfDistribution
         } else {

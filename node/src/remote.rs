@@ -114,7 +114,7 @@ impl Client {
     pub(crate) fn new(remote: &Remote, product: &str) -> Result<Self, String> {
         let agent = format!("{product}/{}", env!("CARGO_PKG_VERSION"));
         // With HTTP/2, one slow transfer would use up the window that all of them share.
-        let http = outbound::client(&remote.url, remote.ca.as_deref(), |builder| {
+        let http = outbound::http1_client(&remote.url, remote.ca.as_deref(), |builder| {
             builder.user_agent(&agent).http1_only()
         });
         let http = http.map_err(|error| format!("{}: {}", remote.url, with_causes(&error)))?;

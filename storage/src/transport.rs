@@ -5,37 +5,43 @@
 
 use std::env;
 
-use reqwest::{Certificate, Client, Method, Request, Response};
+use reqwest::{Client, Method, Request, Response};
+use roadstead_tls::ServerVerifier;
+use rustls::pki_types::CertificateDer;
 use url::{Host, Url};
 
-use crate::error::{Error, Result};
+use crate::error::{Cause, Error, Result};
 use crate::limits::{STORE_CONNECT_TIME, STORE_CONNECTIONS_IDLE, STORE_IDLE_TIME};
 
 #[derive(Clone, Debug)]
 pub(crate) struct Transport {
     direct: Client,
-    // Only built when needed: each client holds its own copy of the trusted certificates.
     proxied: Option<Client>,
 }
 
 impl Transport {
     /// Trusts `authorities` in addition to the system's.
-    pub(crate) fn new(skip_verify: bool, authorities: &[Certificate]) -> Result<Self> {
+    pub(crate) fn new(skip_verify: bool, authorities: &[CertificateDer<'_>]) -> Result<Self> {
+        let invalid =
+            |cause: Cause| Error::misconfigured("storage", "cannot initialize TLS", Some(cause));
+        let tls = ServerVerifier::with_system(authorities)
+            .and_then(|verifier| verifier.config(&["http/1.1"]))
+            .map_err(|error| invalid(error.into()))?;
         let builder = || {
-            Client::builder()
+            let builder = Client::builder()
                 .http1_only()
                 .redirect(reqwest::redirect::Policy::none())
                 .user_agent(concat!("roadstead/", env!("CARGO_PKG_VERSION")))
                 .connect_timeout(STORE_CONNECT_TIME)
                 .pool_idle_timeout(STORE_IDLE_TIME)
-                .pool_max_idle_per_host(STORE_CONNECTIONS_IDLE)
-                .tls_danger_accept_invalid_certs(skip_verify)
-                .tls_certs_merge(authorities.iter().cloned())
+                .pool_max_idle_per_host(STORE_CONNECTIONS_IDLE);
+            if skip_verify {
+                builder.tls_danger_accept_invalid_certs(true)
+            } else {
+                builder.tls_backend_preconfigured(tls.clone())
+            }
         };
-        let failed = |error: reqwest::Error| {
-            let reason = "cannot initialize TLS; install ca-certificates or set SSL_CERT_FILE";
-            Error::misconfigured("storage", reason, Some(error.into()))
-        };
+        let failed = |error: reqwest::Error| invalid(error.into());
         let variables = ["HTTP_PROXY", "http_proxy", "HTTPS_PROXY", "https_proxy"];
         let has_proxy = variables.iter().any(|name| env::var_os(name).is_some());
         let proxied = has_proxy.then(|| builder().build().map_err(failed));

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::AuthError;
-use super::token::{Claims, UNTRUSTED, Verifier};
+use super::token::{Claims, Verifier};
 use super::trust::TrustedKeys;
 use crate::config::TokenServer;
 use crate::config::text::decode;
@@ -54,6 +54,6 @@ impl External {
                 "the signing algorithm is not allowed",
             ));
         }
-        verifier.verify(token, &keys.find(&header).ok_or(UNTRUSTED)?, header.alg)
+        verifier.verify(token, &keys.find(&header)?, header.alg)
     }
 }

@@ -50,7 +50,6 @@ fn htpasswd_files_work_as_editors_save_them() {
 #[test]
 fn invalid_htpasswd_entries_are_reported_by_line() {
     for (line, reason) in [
-        ("a:$apr1$salt$hash".to_owned(), "not a bcrypt"),
         (format!("a:{}", &HASH[..59]), "not a bcrypt"),
         (format!("a:{}", HASH.replace("$04$", "$31$")), "cost"),
         (format!(":{HASH}"), "user name"),

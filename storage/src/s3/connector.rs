@@ -2,8 +2,8 @@
 //!
 //! The SDK's own connector supports neither `skipverify` nor request logging (`loglevel`).
 
+use std::env;
 use std::time::{Duration, Instant};
-use std::{env, fs};
 
 use aws_smithy_runtime_api::client::http::{
     HttpConnector, HttpConnectorFuture, SharedHttpClient, SharedHttpConnector, http_client_fn,
@@ -11,7 +11,6 @@ use aws_smithy_runtime_api::client::http::{
 use aws_smithy_runtime_api::client::orchestrator::{HttpRequest, HttpResponse};
 use aws_smithy_runtime_api::client::result::ConnectorError;
 use aws_smithy_types::body::SdkBody;
-use reqwest::Certificate;
 
 use crate::error::{Cause, Error, Result};
 use crate::transport::Transport;
@@ -25,12 +24,8 @@ pub(super) fn transport(skip_verify: bool) -> Result<Transport> {
         let reason = format!("cannot load {}", path.display());
         Error::misconfigured("AWS_CA_BUNDLE", reason, Some(source))
     };
-    let pem = fs::read(&path).map_err(|error| invalid(error.into()))?;
-    let pem = pem.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&pem);
-    let authorities = Certificate::from_pem_bundle(pem).map_err(|error| invalid(error.into()))?;
-    if authorities.is_empty() {
-        return Err(invalid("the file contains no PEM certificate".into()));
-    }
+    let authorities =
+        roadstead_tls::read_certificates(path.as_ref()).map_err(|error| invalid(error.into()))?;
     Transport::new(skip_verify, &authorities)
 }
 
