@@ -10,6 +10,7 @@
 //! `network` and `handle` name openraft; only `store` names RocksDB.
 
 pub mod conditions;
+pub mod image;
 pub mod metadata;
 pub mod retention;
 

@@ -218,3 +218,6 @@ pub(crate) const UNARCHIVED_NAMES_MAX: usize = 65_536;
 
 /// Log bytes read at a time to find unarchived writes.
 pub(crate) const UNARCHIVED_SCAN_BYTES: usize = 1 << 20;
+
+/// Manifests that are read for one image, counting its platforms and referrers.
+pub(crate) const IMAGE_PARTS_MAX: usize = 1_024;

@@ -21,7 +21,7 @@ mod deletion;
 mod hold;
 mod immutability;
 pub(crate) mod level;
-mod manifest;
+pub(crate) mod manifest;
 mod membership;
 mod refusal;
 mod repository;
@@ -41,6 +41,7 @@ pub mod invariant;
 pub mod limits;
 pub mod policy;
 pub mod read;
+pub mod removed;
 pub mod usage;
 
 pub use apply::apply;

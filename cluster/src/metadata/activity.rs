@@ -38,6 +38,13 @@ pub fn pull_resolution_ms(policy: &Policy) -> u64 {
     resolutions.fold(PULL_RESOLUTION_MS, u64::min)
 }
 
+/// How far a recorded pull time may lag behind the last pull under the policy and `gc.untagged`.
+pub fn resolution_ms<V: View + ?Sized>(view: &V) -> Result<u64, Fault> {
+    let policy = super::policy::current(view)?.policy.unwrap_or_default();
+    let untagged_ms = super::untagged_age_ms(&super::read::settings(view)?.unwrap_or_default());
+    Ok(pull_resolution_ms(&policy).min(untagged_ms.map_or(u64::MAX, |age| age / 10)))
+}
+
 /// Declares that pulls before now may be missing from the record.
 pub(super) fn restart<V: View + ?Sized>(transaction: &mut Transaction<'_, V>, moment: Moment) {
     let value = moment.now_ms;

@@ -13,7 +13,7 @@ use super::read::is_deleting;
 use super::refusal::{answer, done};
 use super::transaction::Transaction;
 use super::view::{Fault, View, ViewExt};
-use super::{deletion, keys, upload};
+use super::{deletion, keys, removed, upload};
 
 /// Removes links that no manifest references and whose hold is over; the others stay.
 pub(super) fn condemn<V: View + ?Sized>(
@@ -33,6 +33,7 @@ pub(super) fn condemn_if<V: View + ?Sized>(
     links: &[LinkName],
     is_due: impl Fn(&Link) -> bool,
 ) -> Result<Response, Fault> {
+    removed::trim(transaction, moment)?;
     let mut condemned = Condemned::default();
     for name in links {
         let (repository, digest) = (&name.repository, &name.digest);
@@ -43,6 +44,7 @@ pub(super) fn condemn_if<V: View + ?Sized>(
             continue;
         }
         condemned.links += 1;
+        removed::note(transaction, moment, repository, digest)?;
         if unlink(transaction, moment, repository, digest, &link)? {
             condemned.objects += 1;
         }
@@ -107,6 +109,7 @@ pub(super) fn expire_unheld<V: View + ?Sized>(
     manifests: &[ManifestName],
     before_ms: Option<u64>,
 ) -> Result<Response, Fault> {
+    removed::trim(transaction, moment)?;
     let mut expired = Expired::default();
     for name in manifests {
         let (repository, digest) = (&name.repository, &name.digest);
@@ -126,6 +129,7 @@ pub(super) fn expire_unheld<V: View + ?Sized>(
             transaction.delete(&keys::unheld(since_ms, repository, digest));
             continue;
         }
+        removed::note(transaction, moment, repository, digest)?;
         deletion::begin(transaction, moment, repository, digest, row)?;
         expired.count += 1;
     }

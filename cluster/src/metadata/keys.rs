@@ -416,6 +416,11 @@ pub fn tags(repository: &str) -> Prefix<state::Tag> {
     Prefix::new(Table::Tags, join_prefix([repository]))
 }
 
+/// The tags of a repository whose names begin with `start`.
+pub fn tags_beginning(repository: &str, start: &str) -> Prefix<state::Tag> {
+    Prefix::new(Table::Tags, join([repository, start]))
+}
+
 /// That a tag points at a manifest.
 pub fn tagged_by(repository: &str, digest: &str, tag: &str) -> Key<state::Presence> {
     Key::new(Table::TaggedBy, join([repository, digest, tag]))
@@ -620,6 +625,21 @@ pub fn clock() -> Key<state::Clock> {
 /// A named counter.
 pub fn counter(name: &str) -> Key<state::Counter> {
     Key::new(Table::Counters, join([name]))
+}
+
+/// When the registry removed a blob or manifest. Rows are grouped by period, oldest first. Feature
+/// level 3.
+pub fn removed(period: u64, repository: &str, digest: &str) -> Key<state::Counter> {
+    let period = format!("{period:016x}");
+    Key::new(
+        Table::Counters,
+        join(["removed", &period, repository, digest]),
+    )
+}
+
+/// All records of removals.
+pub fn all_removed() -> Prefix<state::Counter> {
+    Prefix::new(Table::Counters, join_prefix(["removed"]))
 }
 
 /// The number of robot accounts.

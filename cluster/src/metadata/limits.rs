@@ -88,3 +88,12 @@ pub const IMMUTABILITY_INDEXES_MAX: usize = 10_000;
 
 /// Age at which a recorded pull time is refreshed, unless a retention rule needs a finer one.
 pub const PULL_RESOLUTION_MS: u64 = 10 * 60 * 1_000;
+
+/// How long a removal makes manifests that name the removed content fail, in milliseconds.
+pub const REMOVED_FOR_MS: u64 = 24 * 60 * 60 * 1_000;
+
+/// Expired records of removals that one command drops.
+pub const REMOVED_PER_TRIM: usize = 512;
+
+/// Events that are searched for removed content below feature level 3.
+pub const REMOVED_EVENTS_SEARCHED: usize = 10_000;

@@ -16,7 +16,10 @@ use super::read::{self, is_deleting};
 use super::refusal::{done, refuse, refuse_naming};
 use super::transaction::Transaction;
 use super::view::{Fault, View, ViewExt};
-use super::{activity, immutability, keys, policy, usage};
+use super::{activity, immutability, keys, policy, removed, usage};
+
+/// The feature level from which replicas record their push time and origin.
+pub(crate) const ORIGIN_LEVEL: u64 = 3;
 
 /// end-7: the manifest is stored and the tags point at it, or nothing changes.
 pub(super) fn put<V: View + ?Sized>(
@@ -34,13 +37,18 @@ pub(super) fn put<V: View + ?Sized>(
     if !is_tracked && (put.is_cached || put.replica_unix_ms.is_some()) {
         return Ok(refuse(Reason::FeatureLevel));
     }
+    let has_origin =
+        put.replica_unix_ms.is_some() && read::feature_level(transaction)? >= ORIGIN_LEVEL;
     if is_superseded(transaction, put, stored.is_some())? {
+        if has_origin {
+            update_push_time(transaction, moment, put)?;
+        }
         return Ok(done());
     }
     if let Some(refusal) = immutability::check_push(transaction, put)? {
         return Ok(refusal);
     }
-    let missing = missing_contents(transaction, put)?;
+    let missing = missing_contents(transaction, moment, put)?;
     if !missing.is_empty() {
         return Ok(refuse_naming(Reason::BlobUnknown, missing));
     }
@@ -57,15 +65,16 @@ pub(super) fn put<V: View + ?Sized>(
         return Ok(refusal);
     }
     let row = match stored {
-        Some(mut row) if row.is_cached && !put.is_cached => {
+        Some(mut row) if !put.is_cached && (row.is_cached || row.is_replica && !has_origin) => {
             row.is_cached = false;
+            row.is_replica &= has_origin;
             transaction.put(&keys::manifest(repository, digest), &row);
             row
         }
         Some(row) => row,
         None => {
             counters.manifests += 1;
-            store(transaction, moment, put)?
+            store(transaction, moment, put, has_origin)?
         }
     };
     let pointer = Tag {
@@ -76,6 +85,8 @@ pub(super) fn put<V: View + ?Sized>(
         media_type: row.media_type.clone(),
         size: row.size,
         pushed_at_ms: is_tracked.then_some(moment.now_ms),
+        origin_unix_ms: has_origin.then_some(put.origin_unix_ms.min(moment.unix_ms)),
+        arrived_unix_ms: if has_origin { moment.unix_ms } else { 0 },
     };
     if put.tags.is_empty() {
         transaction.emit(pushed(repository, &pointer));
@@ -119,6 +130,36 @@ fn is_superseded<V: View + ?Sized>(
     Ok(is_stored || !put.tags.is_empty())
 }
 
+/// Applies a later push time to tags that already have the digest. If the earlier time was known,
+/// the image was pushed again, so it also arrives again and other sites must learn of it.
+fn update_push_time<V: View + ?Sized>(
+    transaction: &mut Transaction<'_, V>,
+    moment: Moment,
+    put: &PutManifest,
+) -> Result<(), Fault> {
+    let time = put.origin_unix_ms.min(moment.unix_ms);
+    for tag in &put.tags {
+        let row = read::tag(transaction, &put.repository, tag)?;
+        let Some(mut row) = row.filter(|row| row.digest == put.digest) else {
+            continue;
+        };
+        let earlier = crate::retention::push_time(&row);
+        if time <= earlier.unwrap_or(0) {
+            continue;
+        }
+        row.origin_unix_ms = Some(time);
+        if earlier.is_some() {
+            row.updated_at_unix_ms = row.updated_at_unix_ms.max(time);
+            row.pushed_at_ms = Some(moment.now_ms);
+            row.arrived_unix_ms = moment.unix_ms;
+            set_tag(transaction, moment, &put.repository, tag, &row)?;
+        } else {
+            transaction.put(&keys::tag(&put.repository, tag), &row);
+        }
+    }
+    Ok(())
+}
+
 /// Tags a stored manifest, with the same effect as pushing it again.
 pub(super) fn tag_existing<V: View + ?Sized>(
     transaction: &mut Transaction<'_, V>,
@@ -148,11 +189,18 @@ fn pushed(repository: &str, manifest: &Tag) -> Event {
 /// Everything that must be there and is not, or is damaged.
 fn missing_contents<V: View + ?Sized>(
     transaction: &Transaction<'_, V>,
+    moment: Moment,
     put: &PutManifest,
 ) -> Result<Vec<String>, Fault> {
     let mut missing = Vec::new();
-    for content in put.contents.iter().filter(|content| content.is_required) {
+    for content in &put.contents {
         let (repository, digest) = (put.repository.as_str(), content.digest.as_str());
+        // The cache fetches content after its manifest.
+        if !content.is_required
+            && (put.is_cached || !removed::is_recent(transaction, moment, repository, digest)?)
+        {
+            continue;
+        }
         let is_there = if content.is_manifest {
             let row = transaction.row(&keys::manifest(repository, digest))?;
             row.is_some_and(|row| !row.deleting)
@@ -174,6 +222,7 @@ fn store<V: View + ?Sized>(
     transaction: &mut Transaction<'_, V>,
     moment: Moment,
     put: &PutManifest,
+    is_replica: bool,
 ) -> Result<Manifest, Fault> {
     let (repository, digest) = (put.repository.as_str(), put.digest.as_str());
     let row = Manifest {
@@ -186,6 +235,7 @@ fn store<V: View + ?Sized>(
         unheld_since_ms: None,
         deleting: false,
         is_cached: put.is_cached,
+        is_replica,
     };
     transaction.put(&keys::manifest(repository, digest), &row);
     transaction.put(&keys::manifest_in(digest, repository), &Presence {});

@@ -16,7 +16,7 @@ use super::manifest::{remove, remove_tag};
 use super::refusal::{deletion, refuse};
 use super::transaction::Transaction;
 use super::view::{Fault, View, ViewExt};
-use super::{immutability, keys};
+use super::{immutability, keys, removed};
 
 /// From now on the repository reads as absent and refuses writes.
 pub(super) fn delete<V: View + ?Sized>(
@@ -45,6 +45,7 @@ pub(super) fn step<V: View + ?Sized>(
     repository: &str,
     mut row: Deletion,
 ) -> Result<Response, Fault> {
+    removed::trim(transaction, moment)?;
     let is_finished = !remove_tags(transaction, moment, repository, &mut row.last_tag)?
         && !remove_manifests(transaction, moment, repository, &mut row.last_manifest)?
         && !remove_links(transaction, moment, repository, &mut row.last_link)?;
@@ -87,6 +88,7 @@ fn remove_manifests<V: View + ?Sized>(
         *last = keys::last_part(&key);
         // Its own deletion may have begun before that of the repository.
         transaction.delete(&keys::deletion(repository, last));
+        removed::note(transaction, moment, repository, last)?;
         contents += remove(transaction, moment, repository, last)?;
         if contents >= CONTENTS_PER_DELETION_STEP {
             break;
@@ -105,6 +107,7 @@ fn remove_links<V: View + ?Sized>(
     let links = keys::links(repository);
     for (key, link) in transaction.rows(&links, &links.behind(last), LINKS_PER_DELETION_STEP)? {
         *last = keys::last_part(&key);
+        removed::note(transaction, moment, repository, last)?;
         unlink(transaction, moment, repository, last, &link)?;
     }
     transaction.any_behind(&links, last)

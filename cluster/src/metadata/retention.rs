@@ -9,7 +9,7 @@ use super::collection::has_living_subject;
 use super::refusal::answer;
 use super::transaction::Transaction;
 use super::view::{Fault, View, ViewExt};
-use super::{activity, deletion, keys, manifest, policy, read};
+use super::{activity, deletion, keys, manifest, policy, read, removed};
 
 /// The digest that a tag such as `sha256-<hex>.sig` is attached to. Cosign and the OCI referrers
 /// tag schema use such tags.
@@ -48,10 +48,11 @@ pub(super) fn apply<V: View + ?Sized>(
     moment: Moment,
     plan: &ApplyRetention,
 ) -> Result<Response, Fault> {
-    let mut removed = RetentionTotals::default();
+    let mut totals = RetentionTotals::default();
     if plan.revision != policy::revision(transaction)? {
-        return Ok(answer(Outcome::Removed(removed)));
+        return Ok(answer(Outcome::Removed(totals)));
     }
+    removed::trim(transaction, moment)?;
     let repository = &plan.repository;
     let immutability = policy::immutability(transaction, repository)?;
     for removal in &plan.removals {
@@ -63,18 +64,19 @@ pub(super) fn apply<V: View + ?Sized>(
         if !tag.is_empty() {
             if !immutability.covers(tag) && is_still_expired(transaction, repository, removal)? {
                 manifest::remove_tag(transaction, moment, repository, tag, digest)?;
-                removed.tags += 1;
+                totals.tags += 1;
             }
         } else if let Some(row) = read::manifest(transaction, repository, digest)?
             // Only what this command made unheld: anything else has changed since the plan.
             && row.unheld_since_ms == Some(moment.now_ms)
             && !has_living_subject(transaction, repository, &row)?
         {
+            removed::note(transaction, moment, repository, digest)?;
             deletion::begin(transaction, moment, repository, digest, row)?;
-            removed.manifests += 1;
+            totals.manifests += 1;
         }
     }
-    Ok(answer(Outcome::Removed(removed)))
+    Ok(answer(Outcome::Removed(totals)))
 }
 
 fn is_still_expired<V: View + ?Sized>(

@@ -434,6 +434,7 @@ impl Words {
             tags,
             is_cached: false,
             replica_unix_ms: None,
+            origin_unix_ms: 0,
         }
     }
 }

@@ -160,6 +160,8 @@ fn a_tag_says_what_its_manifest_is_while_that_can_be_pulled() {
         updated_at_unix_ms: manifest.pushed_at_unix_ms,
         pushed_at_ms: None,
         is_replica: false,
+        origin_unix_ms: None,
+        arrived_unix_ms: 0,
     };
     let key = keys::tag("a", "t256");
     let found = read::tag(&machine.state, "a", "t256").unwrap();

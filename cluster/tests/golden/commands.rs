@@ -196,6 +196,7 @@ fn manifest_actions() -> Vec<Action> {
             tags: vec![text("latest"), text("1")],
             is_cached: false,
             replica_unix_ms: None,
+            origin_unix_ms: 0,
         }),
         Action::DeleteManifest(rpc::DeleteManifest {
             repository: text("a/b"),
@@ -358,6 +359,7 @@ fn policy_actions() -> Vec<Action> {
         keep_pulled_within_ms: 3,
         keep_tags: vec![text("t")],
         keep_nothing: true,
+        uses_creation_time: false,
     });
     policy.quotas.push(Quota {
         prefix: text("a"),
@@ -774,4 +776,28 @@ fn fields_for_the_cache_and_replication_keep_their_numbers() {
     ];
     expect!["f00601f80600 f00601 f00601 f20607080110021a0165 f20607080110021a0165"]
         .assert_eq(&lines.join(" "));
+}
+
+#[test]
+fn push_times_and_origins() {
+    let lines = [
+        encoded(&rpc::PutManifest {
+            origin_unix_ms: 1,
+            ..Default::default()
+        }),
+        encoded(&roadstead_proto::rpc::state::Manifest {
+            is_replica: true,
+            ..Default::default()
+        }),
+        encoded(&roadstead_proto::rpc::state::Tag {
+            origin_unix_ms: Some(0),
+            arrived_unix_ms: 2,
+            ..Default::default()
+        }),
+        encoded(&roadstead_proto::rpc::policy::RetentionRule {
+            uses_creation_time: true,
+            ..Default::default()
+        }),
+    ];
+    expect!["900801 900801 900800980802 900801"].assert_eq(&lines.join(" "));
 }

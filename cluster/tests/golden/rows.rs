@@ -279,6 +279,8 @@ fn tags(repository: &str) -> String {
         size: 2,
         pushed_at_ms: None,
         is_replica: false,
+        origin_unix_ms: None,
+        arrived_unix_ms: 0,
     };
     line(&keys::tag(repository, "latest"), &row)
 }
@@ -296,6 +298,7 @@ fn manifests(repository: &str) -> String {
         unheld_since_ms: Some(0),
         deleting: true,
         is_cached: false,
+        is_replica: false,
     };
     line(&keys::manifest(repository, "sha256:m"), &row)
 }

@@ -53,6 +53,7 @@ fn document(bits: u8, size: u8) -> Policy {
         keep_pulled_within_ms: if has(5) { 200 } else { 0 },
         keep_tags: Vec::from_iter(has(6).then(|| "x".to_owned())),
         keep_nothing: false,
+        uses_creation_time: false,
     });
     policy
 }

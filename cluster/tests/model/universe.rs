@@ -71,6 +71,7 @@ pub(crate) fn put(
         tags,
         is_cached: false,
         replica_unix_ms: None,
+        origin_unix_ms: 0,
     }
 }
 

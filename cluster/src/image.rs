@@ -1,0 +1,56 @@
+//! An image is a manifest with its platform manifests, signatures and other attachments.
+//!
+//! Retention, untagged expiry, cache eviction and replicated deletes all decide here what a
+//! remaining image still needs, so that none of them leaves an image incomplete or unsigned.
+
+pub(crate) mod graph;
+
+use roadstead_proto::rpc::metadata::Removal;
+use roadstead_proto::rpc::state::Activity;
+
+use self::graph::Graph;
+use crate::metadata::{Fault, View};
+
+/// The reasons for which a manifest is still needed.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Holds {
+    /// A tag points to it.
+    pub by_tag: bool,
+    /// An index contains it.
+    pub by_index: bool,
+    /// It is attached to a manifest that exists, as a referrer or under one of cosign's tags.
+    pub by_subject: bool,
+    /// It is a signed index, and its signature may be the only one of a tagged platform manifest.
+    pub by_platform: bool,
+}
+
+impl Holds {
+    /// Whether anything needs the manifest.
+    pub fn any(self) -> bool {
+        self != Self::default()
+    }
+}
+
+/// One manifest and what belongs to it.
+#[derive(Debug, Clone)]
+#[non_exhaustive]
+pub struct Image {
+    /// Why the manifest is needed.
+    pub holds: Holds,
+    /// The most recent use of the manifest or one of its platform manifests.
+    pub used: Activity,
+    /// The most recent use that would fail without this manifest. A platform manifest outlives its
+    /// index, so its pulls count only if the index carries a signature.
+    pub needed: Activity,
+    /// The digests of the manifest, its platform manifests and their referrers, in order.
+    pub members: Vec<String>,
+    /// The tags, such as `sha256-<hex>.sig`, that go when the manifest does.
+    pub attached_tags: Vec<Removal>,
+}
+
+/// Reads the image of a manifest; `None` if the repository does not contain it.
+pub fn find(view: &dyn View, repository: &str, digest: &str) -> Result<Option<Image>, Fault> {
+    let (graph, root) = Graph::around(view, repository, digest)?;
+    Ok(graph.describe(root))
+}

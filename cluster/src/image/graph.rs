@@ -1,0 +1,231 @@
+//! The references within one repository, on which removals are simulated by reference counting.
+
+mod load;
+
+use std::collections::{HashMap, HashSet};
+use std::rc::Rc;
+
+use roadstead_proto::rpc::metadata::Removal;
+use roadstead_proto::rpc::policy::ExpiredTag;
+use roadstead_proto::rpc::state::Activity;
+
+use super::{Holds, Image};
+use crate::limits::REMOVALS_PER_TAG_MAX;
+use crate::metadata::view::ViewExt;
+use crate::metadata::{Fault, View, keys};
+use crate::retention::Expiry;
+
+/// The position of a digest in [`Graph::nodes`].
+type Id = usize;
+
+/// A tag and its manifest.
+pub(crate) struct Tagged {
+    pub(crate) name: String,
+    /// Cluster time. Absent if the tag was imported, or pushed at feature level 1.
+    pub(crate) arrived_at_ms: Option<u64>,
+    pub(crate) updated_at_unix_ms: u64,
+    /// See [`crate::retention::push_time`].
+    pub(crate) push_time: Option<u64>,
+    /// Whether it was last pushed here, so that its arrival is its push.
+    pub(crate) is_local: bool,
+    manifest: Id,
+}
+
+/// A manifest or blob.
+#[derive(Default)]
+struct Node {
+    digest: Rc<str>,
+    is_manifest: bool,
+    has_subject: bool,
+    /// Whether it has a referrer or an attached tag, either of which may be a signature.
+    has_attachment: bool,
+    tags: u32,
+    /// Its tags that are not attached to a manifest.
+    ordinary_tags: u32,
+    references: u32,
+    contents: Box<[Id]>,
+}
+
+#[derive(Default)]
+pub(crate) struct Graph {
+    ids: HashMap<Rc<str>, Id>,
+    nodes: Vec<Node>,
+    referrers: HashMap<Id, Vec<Id>>,
+    /// Signature and attestation tags, by the manifest that they are attached to.
+    attached: HashMap<Id, Vec<Tagged>>,
+    /// Tags that are named after their own manifest, and so do not hold it.
+    aliases: HashMap<Id, Tagged>,
+    activity: HashMap<Id, Activity>,
+}
+
+impl Graph {
+    fn id(&mut self, digest: &str) -> Id {
+        if let Some(id) = self.ids.get(digest) {
+            return *id;
+        }
+        let (id, digest) = (self.nodes.len(), Rc::<str>::from(digest));
+        self.ids.insert(Rc::clone(&digest), id);
+        self.nodes.push(Node {
+            digest,
+            ..Node::default()
+        });
+        id
+    }
+
+    /// A manifest and its children at any depth.
+    fn image(&self, root: Id) -> Vec<Id> {
+        let (mut image, mut visited, mut next) = (vec![root], HashSet::new(), 0);
+        while let Some(&id) = image.get(next) {
+            next += 1;
+            let contents = self.nodes[id].contents.iter().copied();
+            image.extend(contents.filter(|&it| self.nodes[it].is_manifest && visited.insert(it)));
+        }
+        image
+    }
+
+    /// Why a manifest is needed. Every removal that the registry decides on starts here.
+    fn holds(&self, id: Id) -> Holds {
+        let node = &self.nodes[id];
+        let is_tagged = |part: &Id| *part != id && self.nodes[*part].ordinary_tags > 0;
+        Holds {
+            by_tag: node.tags > u32::from(self.aliases.contains_key(&id)),
+            by_index: node.references > 0,
+            by_subject: node.has_subject,
+            by_platform: node.has_attachment && self.image(id).iter().any(is_tagged),
+        }
+    }
+
+    pub(super) fn describe(&self, root: Id) -> Option<Image> {
+        let node = Some(&self.nodes[root]).filter(|node| node.is_manifest)?;
+        let manifests = self.nodes.iter().filter(|node| node.is_manifest);
+        let mut members: Vec<_> = manifests.map(|node| node.digest.to_string()).collect();
+        members.sort_unstable();
+        let used = self.activity_of(root);
+        let own = self.activity.get(&root).copied().unwrap_or_default();
+        let attached = self.attached.get(&root).into_iter().flatten();
+        Some(Image {
+            holds: self.holds(root),
+            used,
+            needed: if node.has_attachment { used } else { own },
+            members,
+            attached_tags: attached.map(|tag| self.tag_removal(tag)).collect(),
+        })
+    }
+
+    /// Discounts the tags in `expired`, except those of each index whose signature may cover a tag
+    /// that stays. Those are dropped from the list.
+    pub(crate) fn keep_signed_indexes(&mut self, expired: &mut Vec<Tagged>) {
+        for tag in expired.iter() {
+            self.nodes[tag.manifest].ordinary_tags -= 1;
+        }
+        let is_needed = |tag: &mut Tagged| {
+            self.nodes[tag.manifest].ordinary_tags == 0 && self.holds(tag.manifest).by_platform
+        };
+        let kept: Vec<_> = expired.extract_if(.., is_needed).collect();
+        for tag in kept {
+            self.nodes[tag.manifest].ordinary_tags += 1;
+        }
+    }
+
+    /// The digest that a tag points to.
+    pub(crate) fn digest(&self, tag: &Tagged) -> &str {
+        &self.nodes[tag.manifest].digest
+    }
+
+    /// The most recent activity of a tag's manifest and its children at any depth.
+    pub(crate) fn image_activity(&self, tag: &Tagged) -> Activity {
+        self.activity_of(tag.manifest)
+    }
+
+    fn activity_of(&self, root: Id) -> Activity {
+        let mut latest = Activity::default();
+        for id in self.image(root) {
+            if let Some(row) = self.activity.get(&id) {
+                latest.pulled_at_ms = latest.pulled_at_ms.max(row.pulled_at_ms);
+                latest.pulled_at_unix_ms = latest.pulled_at_unix_ms.max(row.pulled_at_unix_ms);
+                latest.repushed_at_ms = latest.repushed_at_ms.max(row.repushed_at_ms);
+            }
+        }
+        latest
+    }
+
+    /// Removes a tag, and then each manifest that loses its last tag, index and subject.
+    pub(crate) fn remove(
+        &mut self,
+        view: &dyn View,
+        repository: &str,
+        tag: &Tagged,
+    ) -> Result<Expiry, Fault> {
+        let mut summary = ExpiredTag {
+            tag: tag.name.clone(),
+            digest: self.nodes[tag.manifest].digest.to_string(),
+            pushed_at_unix_ms: tag.push_time.unwrap_or(tag.updated_at_unix_ms),
+            pulled_at_unix_ms: self.image_activity(tag).pulled_at_unix_ms,
+            ..ExpiredTag::default()
+        };
+        let mut pending = vec![tag.manifest];
+        let mut removals = vec![self.untag(tag)];
+        while removals.len() < REMOVALS_PER_TAG_MAX
+            && let Some(id) = pending.pop()
+        {
+            if !self.nodes[id].is_manifest || self.holds(id).any() {
+                continue;
+            }
+            if let Some(alias) = self.aliases.remove(&id) {
+                summary.attached_tags.push(alias.name.clone());
+                removals.push(self.untag(&alias));
+            }
+            let node = &mut self.nodes[id];
+            node.is_manifest = false;
+            for content in std::mem::take(&mut node.contents) {
+                let node = &mut self.nodes[content];
+                node.references -= 1;
+                if node.references == 0 {
+                    let counted = view.row(&keys::policy::counted(&node.digest, repository))?;
+                    summary.size += counted.unwrap_or_default().value;
+                    pending.push(content);
+                }
+            }
+            removals.push(self.removal(id));
+            summary.manifests += 1;
+            for referrer in self.referrers.remove(&id).unwrap_or_default() {
+                self.nodes[referrer].has_subject = false;
+                pending.push(referrer);
+            }
+            let attached = self.attached.remove(&id).unwrap_or_default();
+            for tag in attached
+                .into_iter()
+                .take(REMOVALS_PER_TAG_MAX.saturating_sub(removals.len()))
+            {
+                pending.push(tag.manifest);
+                summary.attached_tags.push(tag.name.clone());
+                removals.push(self.untag(&tag));
+            }
+        }
+        Ok(Expiry {
+            tag: summary,
+            removals,
+        })
+    }
+
+    fn untag(&mut self, tag: &Tagged) -> Removal {
+        self.nodes[tag.manifest].tags -= 1;
+        self.tag_removal(tag)
+    }
+
+    fn tag_removal(&self, tag: &Tagged) -> Removal {
+        let mut removal = self.removal(tag.manifest);
+        removal.used_at_ms = removal.used_at_ms.max(tag.arrived_at_ms.unwrap_or(0));
+        removal.tag.clone_from(&tag.name);
+        removal
+    }
+
+    fn removal(&self, id: Id) -> Removal {
+        let used = self.activity.get(&id);
+        Removal {
+            tag: String::new(),
+            digest: self.nodes[id].digest.to_string(),
+            used_at_ms: used.map_or(0, |row| row.pulled_at_ms.max(row.repushed_at_ms)),
+        }
+    }
+}

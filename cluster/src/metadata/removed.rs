@@ -1,0 +1,111 @@
+//! Content that the registry removed recently.
+//!
+//! A client may be pushing a manifest that names such content. The manifest is refused even if
+//! validation is relaxed, because the client believes the content to be there. Content that the
+//! repository never had is not affected, so deliberately sparse manifests still work.
+
+use std::collections::BTreeSet;
+
+use roadstead_proto::rpc::metadata::PutManifest;
+use roadstead_proto::rpc::state::Counter;
+use roadstead_proto::rpc::state::event::Kind;
+
+use super::apply::Moment;
+use super::limits::{REMOVED_EVENTS_SEARCHED, REMOVED_FOR_MS, REMOVED_PER_TRIM};
+use super::transaction::Transaction;
+use super::view::{Fault, View, ViewExt};
+use super::{events, keys, read};
+
+/// The feature level from which removals are recorded.
+const LEVEL: u64 = 3;
+
+fn period(now_ms: u64) -> u64 {
+    now_ms / REMOVED_FOR_MS
+}
+
+/// Records the removal of a blob or manifest.
+pub(super) fn note<V: View + ?Sized>(
+    transaction: &mut Transaction<'_, V>,
+    moment: Moment,
+    repository: &str,
+    digest: &str,
+) -> Result<(), Fault> {
+    if read::feature_level(transaction)? >= LEVEL {
+        let key = keys::removed(period(moment.now_ms), repository, digest);
+        let value = moment.now_ms;
+        transaction.put(&key, &Counter { value });
+    }
+    Ok(())
+}
+
+/// Drops some expired records. Each command that can add records calls this first.
+pub(super) fn trim<V: View + ?Sized>(
+    transaction: &mut Transaction<'_, V>,
+    moment: Moment,
+) -> Result<(), Fault> {
+    let Some(oldest) = period(moment.now_ms).checked_sub(1) else {
+        return Ok(());
+    };
+    let (all, end) = (keys::all_removed(), keys::removed(oldest, "", ""));
+    let found = transaction.keys(&all, &[], REMOVED_PER_TRIM)?;
+    for key in found.into_iter().filter(|key| key.as_slice() < end.bytes()) {
+        transaction.delete_raw(all.table(), key);
+    }
+    Ok(())
+}
+
+/// Whether the removal of a blob or manifest is recorded and has not expired.
+pub(super) fn is_recent<V: View + ?Sized>(
+    view: &V,
+    moment: Moment,
+    repository: &str,
+    digest: &str,
+) -> Result<bool, Fault> {
+    let current = period(moment.now_ms);
+    for period in current.saturating_sub(1)..=current {
+        let row = view.row(&keys::removed(period, repository, digest))?;
+        if row.is_some_and(|it| moment.now_ms.saturating_sub(it.value) < REMOVED_FOR_MS) {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+/// Below feature level 3, makes a command require the content that the event log shows to have
+/// been pushed recently. `apply` then refuses the manifest if that content is gone.
+pub fn require_pushed(view: &dyn View, put: &mut PutManifest) -> Result<(), Fault> {
+    if put.contents.iter().all(|it| it.is_required) || read::feature_level(view)? >= LEVEL {
+        return Ok(());
+    }
+    let mut absent = BTreeSet::new();
+    for content in put.contents.iter().filter(|it| !it.is_required) {
+        if !view.has(&keys::link(&put.repository, &content.digest))?
+            && !view.has(&keys::manifest(&put.repository, &content.digest))?
+        {
+            absent.insert(content.digest.clone());
+        }
+    }
+    if absent.is_empty() {
+        return Ok(());
+    }
+    let since_ms = read::now_ms(view)?.saturating_sub(REMOVED_FOR_MS);
+    let position = events::bounds(view)?.last;
+    let position = position.saturating_sub(REMOVED_EVENTS_SEARCHED as u64);
+    let mut pushed = BTreeSet::new();
+    for event in events::after(view, position, REMOVED_EVENTS_SEARCHED)? {
+        if event.repository != put.repository || !absent.contains(&event.digest) {
+            continue;
+        }
+        match event.kind() {
+            Kind::BlobPush | Kind::BlobMount | Kind::ManifestPush if event.at_ms >= since_ms => {
+                pushed.insert(event.digest);
+            }
+            Kind::BlobDelete => drop(pushed.remove(&event.digest)),
+            _ => {}
+        }
+    }
+    for content in &mut put.contents {
+        content.is_required |= pushed.contains(&content.digest);
+    }
+    Ok(())
+}

@@ -1,0 +1,61 @@
+//! Keeps replication from bringing back the tags that retention removed.
+
+use roadstead_proto::rpc::state::Event;
+use roadstead_proto::rpc::state::event::Kind;
+
+use super::{is_pinned, push_time, rule_for};
+use crate::metadata::limits::ROWS_PER_SCAN;
+use crate::metadata::retention::attached_to;
+use crate::metadata::view::ViewExt;
+use crate::metadata::{Fault, View, events, keys, policy};
+
+/// The user to whom removals by retention are attributed.
+pub const USER: &str = "system:retention";
+
+/// Whether retention caused an event.
+pub fn caused(event: &Event) -> bool {
+    event.caller.as_ref().is_some_and(|it| it.user == USER)
+}
+
+/// Whether retention removed this very push of a tag, and `last` has no free slot for it.
+/// `pushed_unix_ms` is its push time, if that is known.
+///
+/// The tag history is the record. Once it is trimmed, the tag is copied and removed once more.
+pub fn has_expired(
+    view: &dyn View,
+    repository: &str,
+    tag: &str,
+    digest: &str,
+    pushed_unix_ms: Option<u64>,
+) -> Result<bool, Fault> {
+    let is_removal = |event: Event| {
+        event.kind() == Kind::TagDelete
+            && caused(&event)
+            && event.previous_digest == digest
+            && pushed_unix_ms <= Some(event.at_unix_ms)
+    };
+    let mut history = events::tag_history(view, repository, tag, u64::MAX, 1)?;
+    if !history.pop().is_some_and(is_removal) {
+        return Ok(false);
+    }
+    let document = policy::current(view)?.policy.unwrap_or_default();
+    let Some(rule) = rule_for(&document, repository) else {
+        return Ok(false);
+    };
+    if is_pinned(&rule, &policy::immutability(view, repository)?, tag) {
+        return Ok(false);
+    }
+    let (tags, mut last, mut newer) = (keys::tags(repository), String::new(), 0);
+    while newer < rule.keep_last {
+        let page = view.rows(&tags, &tags.behind(&last), ROWS_PER_SCAN)?;
+        if page.is_empty() {
+            return Ok(false);
+        }
+        for (key, row) in page {
+            last = keys::last_part(&key);
+            let is_newer = pushed_unix_ms.is_none() || push_time(&row) > pushed_unix_ms;
+            newer += u32::from(is_newer && attached_to(&last).is_none());
+        }
+    }
+    Ok(true)
+}
