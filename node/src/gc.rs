@@ -25,6 +25,7 @@ mod sweeper;
 #[cfg(test)]
 mod tests;
 mod throttle;
+mod untagged;
 
 pub use actor::{Collector, Options as CollectorOptions, Running, Status};
 pub use metrics::CollectionState;

@@ -5,6 +5,8 @@ mod policies {
     mod immutability;
     mod older_content;
     mod quotas;
+    mod removed_content;
     mod retention;
     mod scenario;
+    mod untagged;
 }

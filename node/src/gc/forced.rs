@@ -10,6 +10,7 @@ use roadstead_proto::rpc::state::event::Kind;
 
 use super::limits::{CONDEMNED_PER_STEP, EVENTS_PER_STEP, EXPIRED_PER_STEP, UNTAGGED_DEPTH_MAX};
 use super::scanner::expired;
+use super::untagged::Selection;
 use super::{CollectionError, Pass, Phase, Progress, Run};
 
 impl Pass {
@@ -103,19 +104,21 @@ impl Pass {
         while let Some(from) = next {
             let read = |view: &dyn View| {
                 let page = garbage::unheld(view, &from, before_ms, limit, |_| true)?;
-                Ok((forced::count_without_subject(view, &page.items)?, page))
+                let selection = Selection::new(view, page.items, before_ms)?;
+                let count = forced::count_without_subject(view, &selection.expired)?;
+                Ok((count, selection, page.next))
             };
-            let (mut count, page) = self.tools.metadata.read(read).await?;
-            next = page.next;
+            let (mut count, selection, rest) = self.tools.metadata.read(read).await?;
+            next = rest;
             if count > 0 && !run.is_dry {
-                let step = self.step(run, page.items.len()).await?;
+                let step = self.step(run, selection.expired.len()).await?;
                 let expire = ForceExpireManifests {
-                    manifests: page.items.clone(),
+                    manifests: selection.expired.clone(),
                     before_ms,
                 };
                 count = expired(self.propose(Action::ForceExpireManifests(expire)).await?);
                 drop(step);
-                self.finish_deletions(run, page.items).await?;
+                self.finish_expiry(run, selection).await?;
             }
             progress.count(|counts| counts.manifests += count);
             tokio::task::yield_now().await;

@@ -24,6 +24,7 @@ use super::limits::{COLLECTED_PER_STEP, COLLECTION_TURN, CONDEMNED_PER_STEP, EXP
 use super::policy::Policy;
 use super::progress::{Phase, Progress, Swept};
 use super::throttle::{Step, Throttle};
+use super::untagged::Selection;
 use super::{CollectionError, sweeper};
 use crate::error::outcome;
 use crate::integrity::marker::StoreGuard;
@@ -322,21 +323,26 @@ impl Pass {
             let Place { from, until_ms } = Place::next(place, until_ms);
             let limit = self.throttle.batch(EXPIRED_PER_STEP);
             let is_for = |repository: &str| policy.is_for(repository);
-            let look = |view: &dyn View| garbage::unheld(view, &from, until_ms, limit, is_for);
-            let found = self.tools.metadata.read(look).await?;
-            let manifests = found.items;
-            let mut count = manifests.len() as u64;
+            let select = |view: &dyn View| {
+                let page = garbage::unheld(view, &from, until_ms, limit, is_for)?;
+                Ok((Selection::cautious(view, page.items, until_ms)?, page.next))
+            };
+            let (selection, next) = self.tools.metadata.read(select).await?;
+            let mut count = selection.expired.len() as u64;
+            if !run.is_dry {
+                self.renew_kept(run, &selection).await?;
+            }
             if count > 0 && !run.is_dry {
                 let expire = ExpireManifests {
-                    manifests: manifests.clone(),
+                    manifests: selection.expired.clone(),
                 };
-                let step = self.step(run, manifests.len()).await?;
+                let step = self.step(run, selection.expired.len()).await?;
                 count = expired(self.propose(Action::ExpireManifests(expire)).await?);
                 drop(step);
-                self.finish_deletions(run, manifests).await?;
+                self.finish_expiry(run, selection).await?;
             }
             progress.count(|counts| counts.manifests += count);
-            place = found.next.map(|from| Place { from, until_ms });
+            place = next.map(|from| Place { from, until_ms });
             if place.is_none() || turn.is_over() {
                 return Ok(place);
             }

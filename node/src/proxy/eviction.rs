@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use roadstead_cluster::metadata::view::ViewExt;
 use roadstead_cluster::metadata::{Fault, View, keys};
-use roadstead_cluster::{activity, milliseconds, read, unix_ms};
+use roadstead_cluster::{image, milliseconds, read, unix_ms};
 use roadstead_proto::Reference;
 use tokio::task::yield_now;
 use tokio::time::Instant;
@@ -32,6 +32,8 @@ struct Candidate {
     repository: String,
     order: usize,
     digest: String,
+    /// Whether it is part of the image of the preceding candidate.
+    is_part: bool,
     /// Its size, and that of the blobs that no more recently used manifest needs.
     bytes: u64,
 }
@@ -76,7 +78,8 @@ impl Graph {
             if !subject.is_empty() {
                 self.needs.entry(subject).or_default().push(digest.clone());
             }
-            let pulled = activity::of(view, name, &digest)?.pulled_at_unix_ms;
+            let image = image::find(view, name, &digest)?;
+            let pulled = image.map_or(0, |it| it.needed.pulled_at_unix_ms);
             let used = if row.is_cached {
                 pulled.max(row.pushed_at_unix_ms)
             } else {
@@ -96,7 +99,7 @@ impl Graph {
         roots.sort_unstable();
         let mut candidates = Vec::new();
         for (Reverse(used_unix_ms), root) in roots {
-            let mut pending = vec![root];
+            let mut pending = vec![root.clone()];
             while let Some(digest) = pending.pop() {
                 let Some((_, size)) = self.manifests.remove(&digest) else {
                     continue;
@@ -113,6 +116,7 @@ impl Graph {
                         used_unix_ms,
                         repository: repository.to_owned(),
                         order: candidates.len(),
+                        is_part: digest != root,
                         digest,
                         bytes: size + blobs,
                     });
@@ -215,10 +219,18 @@ impl LeaderWorker for Evictor {
         let delay = self.interval.max(started.elapsed() * 9);
         for candidate in candidates {
             let fits = config.bytes_max.is_none_or(|max| total <= max);
-            if candidate.is_unexpired && fits
+            if candidate.is_unexpired && fits && !candidate.is_part
                 || transfers.metadata().settings().await?.collection_paused
             {
                 break;
+            }
+            let image = transfers
+                .metadata()
+                .read(|view| image::find(view, &candidate.repository, &candidate.digest))
+                .await?;
+            // Its index or subject has an immutable tag, or comes later.
+            if image.is_some_and(|it| it.holds.by_index || it.holds.by_subject) {
+                continue;
             }
             let (name, reference) = (
                 candidate.repository.parse()?,

@@ -6,10 +6,10 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use roadstead_cluster::metadata::{Fault, View};
-use roadstead_cluster::{Error, Metadata, activity, milliseconds, policy};
+use roadstead_cluster::metadata::{Fault, View, untagged_age_ms};
+use roadstead_cluster::{Error, Metadata, activity, milliseconds, policy, read};
 use roadstead_proto::rpc::metadata::command::Action;
-use roadstead_proto::rpc::metadata::{ManifestName, RecordPulls};
+use roadstead_proto::rpc::metadata::{ManifestName, RecordPulls, RenewHold};
 
 use super::limits::{PULLS_FLUSH_INTERVAL, PULLS_PENDING_MAX, PULLS_PER_COMMAND};
 
@@ -80,8 +80,10 @@ impl Pulls {
     pub(crate) async fn flush(&self, metadata: &Metadata) -> Result<(), Error> {
         let _flushing = self.flushing.lock().await;
         let taken = std::mem::take(&mut *self.pending());
-        if taken.manifests.is_empty() || metadata.feature_level()? < policy::LEVEL {
+        if taken.manifests.is_empty() {
             return Ok(());
+        } else if metadata.feature_level()? < policy::LEVEL {
+            return renew_untagged(metadata, taken.manifests).await;
         }
         let manifests = Vec::from_iter(taken.manifests);
         let written = self.write(metadata, &manifests, taken.has_overflowed).await;
@@ -104,8 +106,8 @@ impl Pulls {
         is_incomplete: bool,
     ) -> Result<(), Error> {
         let now_ms = metadata.cluster_time().await?;
-        let stored = metadata.read_local(|view| policy::current(view))?;
-        let resolution_ms = activity::pull_resolution_ms(&stored.policy.unwrap_or_default())
+        let resolution_ms = metadata
+            .read_local(|view| activity::resolution_ms(view))?
             .min(self.resolution_ms.load(Ordering::Relaxed));
         let stale_ms = now_ms.saturating_sub(resolution_ms);
         for batch in manifests.chunks(PULLS_PER_COMMAND) {
@@ -121,6 +123,26 @@ impl Pulls {
         }
         Ok(())
     }
+}
+
+/// Feature level 1 cannot record pulls, so a pull restarts the age of an untagged manifest instead.
+async fn renew_untagged(metadata: &Metadata, manifests: HashSet<String>) -> Result<(), Error> {
+    let settings = metadata.read_local(|view| read::settings(view))?;
+    let Some(age_ms) = untagged_age_ms(&settings.unwrap_or_default()) else {
+        return Ok(());
+    };
+    let stale_ms = metadata.cluster_time().await?.saturating_sub(age_ms / 10);
+    for (repository, digest) in manifests.iter().filter_map(|it| it.split_once('@')) {
+        let row = metadata.read_rows(|view| read::manifest(view, repository, digest))?;
+        if row.is_some_and(|row| row.unheld_since_ms.is_some_and(|it| it <= stale_ms)) {
+            let renew = RenewHold {
+                repository: repository.to_owned(),
+                digests: vec![digest.to_owned()],
+            };
+            metadata.propose(Action::RenewHold(renew)).await?;
+        }
+    }
+    Ok(())
 }
 
 /// The manifests that have no pull recorded after `stale_ms`.

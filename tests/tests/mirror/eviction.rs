@@ -3,7 +3,10 @@
 use roadstead_tests::{Registry, Setup};
 use serde_json::json;
 
-use super::scenario::{cache_of, eventually, has, metric, pull, push_index, site, tags, url};
+use super::scenario::{
+    apply_policy, cache_of, eventually, has, metric, pull, push_index, signature_tag, site, tags,
+    url,
+};
 
 const EVICTED: &str = "roadstead_proxy_evicted_manifests_total";
 
@@ -60,4 +63,27 @@ fn the_least_recently_used_image_is_evicted_above_the_size_limit() {
             .status
     });
     assert_eq!(statuses, [503, 200, 200]);
+}
+
+#[test]
+fn an_immutable_image_keeps_its_signature() {
+    let mut upstream = site();
+    let app = upstream.repository("app");
+    let [kept, _] = [("v1", 1), ("dev", 2)].map(|(tag, seed)| app.push_image(tag, seed));
+    let tag = signature_tag(&kept.manifest);
+    let signature = app.push_image(&tag, 3);
+    let mut cache = cache_of(&url(&upstream), "ttl: 0");
+    apply_policy(&cache, "immutability: [{repositories: [app], tags: [v*]}]");
+    for tag in ["v1", &tag, "dev"] {
+        cache.repository("app").get_manifest(tag).expect(200);
+    }
+    pull(&cache.repository("app"), &signature);
+    upstream.kill();
+    cache.variable("REGISTRY_PROXY_MAXSIZE", "1B");
+    cache.restart();
+    eventually("a scan has ended", || {
+        metric(&cache, "roadstead_proxy_size_bytes") > 0
+    });
+    assert_eq!(tags(&cache.repository("app")), json!([tag, "v1"]));
+    pull(&cache.repository("app"), &signature);
 }

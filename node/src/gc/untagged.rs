@@ -1,0 +1,103 @@
+//! Decides which untagged manifests may expire, and removes their attached tags with them.
+
+use std::collections::BTreeMap;
+
+use roadstead_cluster::metadata::{Fault, View};
+use roadstead_cluster::{activity, image, policy, read};
+use roadstead_proto::rpc::metadata::command::Action;
+use roadstead_proto::rpc::metadata::{ApplyRetention, ManifestName, Removal, RenewHold};
+
+use super::{CollectionError, Pass, Run};
+
+/// A page of untagged manifests, divided by whether they are still in use.
+#[derive(Default)]
+pub(super) struct Selection {
+    pub(super) expired: Vec<ManifestName>,
+    /// The digests that stay, by repository.
+    kept: BTreeMap<String, Vec<String>>,
+    /// The tags attached to the expired manifests, by repository.
+    attached: BTreeMap<String, Vec<Removal>>,
+}
+
+impl Selection {
+    /// Keeps what was pulled after the cluster time `pulled_ms`, and what a tagged image needs.
+    pub(super) fn new(
+        view: &dyn View,
+        manifests: Vec<ManifestName>,
+        pulled_ms: u64,
+    ) -> Result<Self, Fault> {
+        let mut selection = Self::default();
+        for name in manifests {
+            let Some(image) = image::find(view, &name.repository, &name.digest)? else {
+                continue;
+            };
+            if image.holds.by_platform || image.needed.pulled_at_ms > pulled_ms {
+                let kept = selection.kept.entry(name.repository).or_default();
+                kept.push(name.digest);
+                continue;
+            }
+            if !image.attached_tags.is_empty() {
+                let attached = selection.attached.entry(name.repository.clone());
+                attached.or_default().extend(image.attached_tags);
+            }
+            selection.expired.push(name);
+        }
+        Ok(selection)
+    }
+
+    /// As [`Self::new`], allowing for pulls that followed a recorded one too closely to be recorded.
+    pub(super) fn cautious(
+        view: &dyn View,
+        manifests: Vec<ManifestName>,
+        pulled_ms: u64,
+    ) -> Result<Self, Fault> {
+        if manifests.is_empty() {
+            return Ok(Self::default());
+        }
+        let pulled_ms = pulled_ms.saturating_sub(activity::resolution_ms(view)?);
+        Self::new(view, manifests, pulled_ms)
+    }
+}
+
+impl Pass {
+    /// Restarts the age of the manifests that stay, so that each scan does not find them again.
+    pub(super) async fn renew_kept(
+        &self,
+        run: Run,
+        selection: &Selection,
+    ) -> Result<(), CollectionError> {
+        for (repository, digests) in selection.kept.clone() {
+            let _step = self.step(run, digests.len()).await?;
+            let renew = Action::RenewHold(RenewHold {
+                repository,
+                digests,
+            });
+            // A refusal means that a manifest was deleted meanwhile.
+            self.tools.metadata.propose(renew).await?;
+        }
+        Ok(())
+    }
+
+    /// Completes the deletions. `apply` keeps the attached tags of a manifest that did not expire.
+    pub(super) async fn finish_expiry(
+        &self,
+        run: Run,
+        selection: Selection,
+    ) -> Result<(), CollectionError> {
+        self.finish_deletions(run, selection.expired).await?;
+        for (repository, removals) in selection.attached {
+            let state = |view: &dyn View| Ok((read::feature_level(view)?, policy::revision(view)?));
+            let (level, revision) = self.tools.metadata.read(state).await?;
+            if level >= policy::LEVEL {
+                let _step = self.step(run, removals.len()).await?;
+                self.propose(Action::ApplyRetention(ApplyRetention {
+                    revision,
+                    repository,
+                    removals,
+                }))
+                .await?;
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,60 @@
+//! Expiry of untagged images, beside pulls and signatures.
+
+use roadstead_tests::asked::ask;
+use roadstead_tests::fixture::{self, Document};
+use roadstead_tests::wait::{LONG, until};
+use roadstead_tests::{Registry, Setup};
+use serde_json::json;
+
+use super::scenario::{manifest, push, tags};
+
+fn signature_tag(subject: &Document) -> String {
+    subject.digest().as_str().replace(':', "-") + ".sig"
+}
+
+#[test]
+fn a_pulled_image_does_not_expire() {
+    for level in ["1", "3"] {
+        let gc = "grace: 1s\nreadingdelay: 0s\nuntagged: {policy: expire, age: 6s}";
+        let setup = Setup::default().with("gc", gc);
+        let registry = Registry::start(setup.variable("ROADSTEAD_FEATURE_LEVEL", level));
+        let app = registry.repository("app");
+        let [used, _] = [1, 2].map(|seed| push(&app, manifest(seed).digest().as_str(), seed));
+        let collect = || {
+            ask(&registry, &["gc", "run"]).ended(0);
+            registry.objects().finished
+        };
+        until("the unused image is collected", LONG, || {
+            app.get_manifest(used.digest()).expect(200);
+            (collect() == 1).then_some(())
+        });
+        app.get_manifest(used.digest()).expect(200);
+        until("the other follows once it is unused", LONG, || {
+            (collect() == 0).then_some(())
+        });
+    }
+}
+
+#[test]
+fn an_untagged_image_goes_with_its_signature_unless_a_tag_needs_it() {
+    let registry = Registry::start(Setup::default());
+    let app = registry.repository("app");
+    let platform = push(&app, "amd64", 1);
+    let index = fixture::index(&[platform.descriptor()]);
+    app.put_manifest(index.digest(), &index).expect(201);
+    let unused = push(&app, manifest(2).digest().as_str(), 2);
+    push(&app, &signature_tag(&index), 3);
+    push(&app, &signature_tag(&unused), 4);
+    let force = [
+        "gc",
+        "run",
+        "--older-than",
+        "0s",
+        "--delete-untagged",
+        "--yes",
+    ];
+    ask(&registry, &force).ended(0);
+    assert_eq!(tags(&app), json!(["amd64", signature_tag(&index)]));
+    app.get_manifest(index.digest()).expect(200);
+    registry.holds_objects(2);
+}
