@@ -3,6 +3,7 @@
 //! The state machine enforces immutability and quotas.
 
 pub(crate) mod changes;
+mod creation;
 pub(crate) mod file;
 mod limits;
 pub(crate) mod metrics;
@@ -12,12 +13,15 @@ pub(crate) mod usage;
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use roadstead_cluster::retention::PUSH_TIME_LEVEL;
 use roadstead_cluster::{Metadata, RequestContext, policy};
 use roadstead_proto::rpc::metadata::command::Action;
 use roadstead_proto::rpc::policy::{Policy, StoredPolicy};
 use roadstead_proto::rpc::state::Caller;
 
 use crate::error::{Refused, RegistryError, outcome};
+use crate::registry::Registry;
+use crate::replication::Replicator;
 
 /// Manages the policies of a cluster. Clones share their metrics.
 #[derive(Debug, Clone)]
@@ -26,14 +30,28 @@ pub(crate) struct Policies {
     /// `policy.file`
     pub(crate) file: Option<PathBuf>,
     counts: metrics::Counts,
+    /// Reads image configs. Without it, no image has a creation time.
+    registry: Option<Registry>,
+    replicator: Replicator,
 }
 
 impl Policies {
     pub(crate) fn new(metadata: Metadata, file: Option<PathBuf>) -> Self {
         Self {
+            replicator: Replicator::idle(metadata.clone()),
             metadata,
             file,
             counts: metrics::Counts::default(),
+            registry: None,
+        }
+    }
+
+    /// Lets retention read creation times and ask other sites about pulls.
+    pub(crate) fn with_images(self, registry: Registry, replicator: Replicator) -> Self {
+        Self {
+            registry: Some(registry),
+            replicator,
+            ..self
         }
     }
 
@@ -45,6 +63,10 @@ impl Policies {
 
     /// Replaces the document with a validated one, and returns the revision in effect.
     pub(crate) async fn replace(&self, document: Policy) -> Result<u64, RegistryError> {
+        if document.retention.iter().any(|it| it.uses_creation_time) {
+            let level = self.metadata.require_feature_level(PUSH_TIME_LEVEL).await;
+            level.map_err(RegistryError::metadata)?;
+        }
         let response = self.metadata.propose(Action::SetPolicy(document)).await;
         outcome(response.map_err(RegistryError::metadata)?).map_err(Refused::other)?;
         let revision = self.current().await?.revision;
@@ -54,9 +76,9 @@ impl Policies {
 }
 
 /// Attributes events to a part of the registry. No account name starts with `system:`.
-fn acting_as(part: &str) -> RequestContext {
+fn acting_as(user: &str) -> RequestContext {
     let caller = Caller {
-        user: format!("system:{part}"),
+        user: user.to_owned(),
         ..Caller::default()
     };
     RequestContext {

@@ -8,6 +8,7 @@ mod lists;
 mod manifests;
 mod policy;
 mod pulls;
+pub(crate) mod replicas;
 pub(crate) mod repositories;
 mod repository_actor;
 mod transfer;

@@ -11,6 +11,7 @@ mod lists;
 mod manifests;
 mod referrers;
 mod response;
+pub(crate) mod sites;
 mod transport;
 
 use std::sync::Mutex;
@@ -21,7 +22,7 @@ use tokio::time::Instant;
 use url::Url;
 
 use self::auth::Authorizer;
-pub(crate) use self::manifests::{Document, Head, TAG_TIME};
+pub(crate) use self::manifests::{Document, Head};
 pub(crate) use self::referrers::{cosign_subject, cosign_tags};
 use crate::config::Remote;
 use crate::error::with_causes;

@@ -13,10 +13,12 @@ pub(crate) mod metrics;
 mod reconcile;
 mod rule;
 mod site;
+mod usage;
 mod workers;
 
 use std::fmt;
 use std::sync::Arc;
+use std::time::Duration;
 
 use roadstead_cluster::metadata::{Fault, View};
 use roadstead_cluster::{Metadata, events, milliseconds, unix_ms};
@@ -26,15 +28,14 @@ use roadstead_proto::rpc::replication::RuleStatus;
 use tokio::runtime::Handle;
 
 pub(crate) use self::rule::Rule;
+pub(crate) use self::usage::Windows;
 use self::workers::{Follower, Reconciler};
 use crate::config::{Config, Direction, Replication};
 use crate::error::{RegistryError, with_causes};
 use crate::registry::Transfers;
+use crate::remote::sites::AGENT;
 use crate::remote::{self, Client};
 use crate::runtime::leader;
-
-/// The user agent in requests and in events.
-const AGENT: &str = "roadstead-replication";
 
 /// Distinguishes the cursors of rules from those of other consumers.
 const CURSOR_PREFIX: &str = "replication/";
@@ -69,6 +70,14 @@ impl From<roadstead_cluster::Error> for Error {
 }
 
 impl Error {
+    /// How long a rate limit lasts.
+    fn retry_after(&self) -> Option<Duration> {
+        match self {
+            Self::Remote(remote::Error::Throttled(delay)) => Some(*delay),
+            _ => None,
+        }
+    }
+
     /// Whether other images would fail too.
     fn is_outage(&self) -> bool {
         use RegistryError as E;

@@ -4,10 +4,13 @@ mod mirror {
     mod cache;
     mod config;
     mod credentials;
+    mod deletions;
     mod eviction;
     mod faults;
     mod pull;
     mod push;
+    mod reconciliation;
+    mod retention;
     mod scenario;
     mod scripted;
 }

@@ -47,6 +47,7 @@ impl Browse for Service {
             pulled_at_unix_ms: item.pulled_at_unix_ms,
             signature: item.signature.to_owned(),
             is_immutable: item.is_immutable,
+            arrived_at_unix_ms: item.arrived_at_unix_ms,
         });
         Ok(Response::new(TagPage {
             tags: tags.collect(),

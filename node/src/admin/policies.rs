@@ -149,10 +149,10 @@ async fn preview(
     document: &Policy,
     client: &Teller<ExpiredTags>,
 ) -> Result<(), RegistryError> {
-    while let Some((repository, expired)) = pass.next().await? {
+    while let Some((repository, plan)) = pass.next().await? {
         let rule = retention::rule_for(document, &repository).unwrap_or_default();
-        let mut expired = expired.into_iter();
-        while expired.len() > 0 {
+        let (mut expired, mut undated) = (plan.expired.into_iter(), plan.undated.len() as u64);
+        while expired.len() > 0 || undated > 0 {
             let (mut tags, mut bytes) = (Vec::new(), 0);
             while bytes < EXPIRED_TAGS_BYTES
                 && let Some(expiry) = expired.next()
@@ -164,6 +164,7 @@ async fn preview(
                 repository: repository.clone(),
                 reason: policy_document::retention_reason(&rule),
                 tags,
+                undated_tags: std::mem::take(&mut undated),
             };
             if client.send(Ok(message)).await.is_err() {
                 return Ok(());

@@ -2,7 +2,7 @@
 
 use futures::{StreamExt, stream};
 use roadstead_cluster::metadata::{Fault, View};
-use roadstead_cluster::{activity, policy, read};
+use roadstead_cluster::{activity, policy, read, retention};
 use roadstead_proto::rpc::state::Tag;
 use roadstead_proto::{Digest, Reference, RepositoryName};
 use serde::Serialize;
@@ -24,7 +24,10 @@ pub(crate) struct Summary {
     pub(crate) platforms: Vec<String>,
     /// Compressed bytes of distinct configs and layers, over all stored platforms.
     pub(crate) size: Option<u64>,
+    /// For a copied tag, the time that the pusher claimed.
     pub(crate) pushed_at_unix_ms: u64,
+    /// When a copied tag arrived here. Absent unless the pusher claimed another time.
+    pub(crate) arrived_at_unix_ms: Option<u64>,
     /// The last recorded pull of the manifest, by any tag or by digest.
     pub(crate) pulled_at_unix_ms: Option<u64>,
     /// `unsigned`, `signed` (not checked), `verified`, `rejected` (by the policy) or `unknown`.
@@ -34,6 +37,17 @@ pub(crate) struct Summary {
     pub(crate) is_immutable: bool,
     #[serde(skip)]
     config: Option<Digest>,
+}
+
+/// The push time of a tag, or else the time of its last change.
+pub(super) fn pushed_at(tag: &Tag) -> u64 {
+    retention::push_time(tag).unwrap_or(tag.updated_at_unix_ms)
+}
+
+/// Below feature level 3 the arrival is not recorded, but it cannot precede that of the manifest.
+fn arrived_at(tag: &Tag, manifest_unix_ms: u64) -> Option<u64> {
+    let arrived = tag.arrived_unix_ms.max(manifest_unix_ms);
+    (tag.is_replica && arrived > pushed_at(tag)).then_some(arrived)
 }
 
 impl Summary {
@@ -53,19 +67,15 @@ impl Summary {
         repository: &str,
         tag: &str,
     ) -> Result<Option<Self>, Fault> {
-        let Some(Tag {
-            digest,
-            updated_at_unix_ms,
-            ..
-        }) = read::tag(view, repository, tag)?
-        else {
+        let Some(row) = read::tag(view, repository, tag)? else {
             return Ok(None);
         };
         let is_immutable = policy::is_immutable(view, repository, tag)?;
         Ok(
-            Self::of_digest(view, repository, &digest)?.map(|summary| Self {
+            Self::of_digest(view, repository, &row.digest)?.map(|summary| Self {
                 tag: Some(tag.to_owned()),
-                pushed_at_unix_ms: updated_at_unix_ms,
+                pushed_at_unix_ms: pushed_at(&row),
+                arrived_at_unix_ms: arrived_at(&row, summary.pushed_at_unix_ms),
                 is_immutable,
                 ..summary
             }),
@@ -90,6 +100,7 @@ impl Summary {
             platforms,
             size: document::size(view, repository, digest)?,
             pushed_at_unix_ms: row.pushed_at_unix_ms,
+            arrived_at_unix_ms: None,
             pulled_at_unix_ms: present(activity::of(view, repository, digest)?.pulled_at_unix_ms),
             signature: "unknown",
             signature_error: None,

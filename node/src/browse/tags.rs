@@ -8,6 +8,7 @@ use roadstead_proto::rpc::state::Tag;
 use super::attachments::is_attachment_tag;
 use super::limits::COMPUTED_SORT_MAX;
 use super::paging::Selection;
+use super::summary::pushed_at;
 use super::text::contains;
 use super::{Browser, Error, Listing, Page, Sort, Summary, decode, document, walk};
 use crate::auth::Principal;
@@ -53,7 +54,7 @@ fn select(
             let row = || decode::<Tag>(row);
             let value = match listing.sort {
                 Sort::Name | Sort::Tags => 0,
-                Sort::Pushed => row()?.updated_at_unix_ms,
+                Sort::Pushed => pushed_at(&row()?),
                 Sort::Size | Sort::Pulled if selection.total == COMPUTED_SORT_MAX => {
                     is_sortable = false;
                     return Ok(());

@@ -45,6 +45,13 @@ pub(super) struct Totals {
     tags: u64,
     manifests: u64,
     bytes: u64,
+    /// Tags that `last` keeps because their push time is unknown.
+    #[serde(skip_serializing_if = "is_zero")]
+    undated_tags: u64,
+}
+
+fn is_zero(number: &u64) -> bool {
+    *number == 0
 }
 
 impl fmt::Display for Totals {
@@ -54,7 +61,12 @@ impl fmt::Display for Totals {
         write!(
             formatter,
             "retention would remove {tags} and {manifests} ({size})"
-        )
+        )?;
+        if self.undated_tags > 0 {
+            let undated = count(self.undated_tags, "tag");
+            write!(formatter, ", and keeps {undated} of unknown push time")?;
+        }
+        Ok(())
     }
 }
 
@@ -117,12 +129,24 @@ pub(super) async fn visit_expired(
             totals.manifests += tag.manifests;
             totals.bytes += tag.size;
         }
+        totals.undated_tags += expired.undated_tags;
         visit(expired)?;
     }
     Ok(totals)
 }
 
 fn print_table(expired: ExpiredTags) -> Result<(), Failure> {
+    if expired.undated_tags > 0 {
+        print(&format!(
+            "{}: `last` keeps {} of unknown push time; `undated: created` would order them by \
+             creation time",
+            expired.repository,
+            count(expired.undated_tags, "tag")
+        ))?;
+    }
+    if expired.tags.is_empty() {
+        return Ok(());
+    }
     let mut table = Table::new(&[
         left("TAG"),
         left("DIGEST"),

@@ -41,6 +41,10 @@ const RETENTION: &[Key] = &[REPOSITORIES, Key::section("keep", KEEP)];
 
 const KEEP: &[Key] = &[
     Key::integer("last", "Keep this many of the most recently pushed tags."),
+    Key::string(
+        "undated",
+        "How `last` treats tags of unknown push time: `keep` them, or order them by `created`.",
+    ),
     Key::duration("pushedwithin", "Keep tags pushed within this time."),
     Key::duration("pulledwithin", "Keep tags pulled within this time."),
     Key::strings("tags", "Keep tags that match these patterns."),
@@ -131,6 +135,13 @@ fn retention(section: &mut Section<'_>) -> RetentionRule {
         keep_pulled_within_ms: window_ms(&mut keep, "pulledwithin"),
         keep_tags: patterns(&mut keep, "tags", validate::tag_pattern),
         keep_nothing: keep.boolean("nothing", false),
+        uses_creation_time: keep
+            .parsed("undated", expected("keep or created", "created"), |text| {
+                ["keep", "created"]
+                    .contains(&text)
+                    .then_some(text == "created")
+            })
+            .unwrap_or(false),
     };
     drop(keep);
     // After a typo, suggesting `nothing: true` would be dangerous advice.

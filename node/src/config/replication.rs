@@ -111,6 +111,13 @@ impl ReplicationRule {
             .then(|| format!("{}{rest}", self.target_prefix))
     }
 
+    /// The name at the source, if the rule copies into this repository.
+    pub(crate) fn source_of(&self, target: &str) -> Option<String> {
+        let rest = target.strip_prefix(&self.target_prefix)?;
+        let source = format!("{}{rest}", self.source_prefix);
+        self.target_of(&source).map(|_| source)
+    }
+
     /// How many parent components of a name equal the last component of `targetprefix`.
     pub(crate) fn prefix_repeats(&self, target: &str) -> usize {
         let last = self.target_prefix.rsplit('/').nth(1);

@@ -8,5 +8,5 @@ pub(super) mod location;
 pub(super) mod manifests;
 pub(super) mod negotiation;
 mod ranges;
-mod tag_time;
+pub(super) mod sites;
 pub(super) mod uploads;

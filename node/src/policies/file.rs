@@ -37,7 +37,7 @@ impl Policies {
             error: String::new(),
         };
         let recorded =
-            acting_as("policy").scope(self.metadata.propose(Action::RecordAdminCall(call)));
+            acting_as("system:policy").scope(self.metadata.propose(Action::RecordAdminCall(call)));
         recorded.await.map(drop).map_err(RegistryError::metadata)
     }
 }

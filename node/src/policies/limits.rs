@@ -13,3 +13,12 @@ pub(super) const REMOVALS_PER_COMMAND: usize = 128;
 
 /// Repositories that are read at a time.
 pub(super) const REPOSITORIES_PER_PAGE: usize = 1_000;
+
+/// Bytes of an image config that are read for its creation time.
+pub(super) const CONFIG_BYTES_MAX: u64 = 4 << 20;
+
+/// Manifests of one image that are searched for its creation time.
+pub(super) const CREATION_MANIFESTS_MAX: usize = 8;
+
+/// The start of 2001. Reproducible builds claim an earlier creation time, such as 1970 or 1980.
+pub(super) const CREATION_MIN_UNIX_MS: u64 = 978_307_200_000;

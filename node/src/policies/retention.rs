@@ -1,23 +1,25 @@
 //! Runs retention over all repositories, on a schedule or on request.
 
+use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use roadstead_cluster::metadata::import;
-use roadstead_cluster::retention::{self, Expiry, Now};
+use roadstead_cluster::retention::{self, Facts, Now, PUSH_TIME_LEVEL, Plan};
 use roadstead_cluster::{policy, read, unix_ms};
 use roadstead_proto::RepositoryGlob;
 use roadstead_proto::rpc::metadata::ApplyRetention;
 use roadstead_proto::rpc::metadata::command::Action;
 use roadstead_proto::rpc::metadata::response::Outcome;
-use roadstead_proto::rpc::policy::{Policy, RetentionTotals};
+use roadstead_proto::rpc::policy::{Policy, RetentionRule, RetentionTotals};
 use roadstead_proto::rpc::state::import::Phase;
 use tokio::time::{Instant, sleep};
 
 use super::limits::{COMMAND_PAUSE, POLL_INTERVAL, REMOVALS_PER_COMMAND, REPOSITORIES_PER_PAGE};
-use super::{Policies, acting_as};
+use super::{Policies, acting_as, creation};
 use crate::error::{Refused, RegistryError, Source, outcome};
 use crate::registry::limits::PULLS_FLUSH_INTERVAL;
+use crate::replication::Windows;
 use crate::runtime::leader::LeaderWorker;
 
 /// One pass over the repositories, in name order.
@@ -45,15 +47,15 @@ impl Pass {
         }
     }
 
-    /// The next repository that has expired tags, and those tags.
-    pub(crate) async fn next(&mut self) -> Result<Option<(String, Vec<Expiry>)>, RegistryError> {
+    /// The next repository that has expired tags or tags of unknown push time, and its plan.
+    pub(crate) async fn next(&mut self) -> Result<Option<(String, Plan)>, RegistryError> {
         while let Some(name) = self.next_repository().await? {
             if self.filter.as_ref().is_none_or(|glob| glob.matches(&name))
-                && retention::rule_for(&self.document, &name).is_some()
+                && let Some(rule) = retention::rule_for(&self.document, &name)
             {
-                let expired = self.plan(name.clone()).await?;
-                if !expired.is_empty() {
-                    return Ok(Some((name, expired)));
+                let plan = self.informed_plan(&name, &rule).await?;
+                if !plan.expired.is_empty() || !plan.undated.is_empty() {
+                    return Ok(Some((name, plan)));
                 }
             }
         }
@@ -75,7 +77,52 @@ impl Pass {
         Ok(self.page.next())
     }
 
-    async fn plan(&self, repository: String) -> Result<Vec<Expiry>, RegistryError> {
+    /// Plans again with the facts that the first plan shows to be needed.
+    async fn informed_plan(&self, name: &str, rule: &RetentionRule) -> Result<Plan, RegistryError> {
+        let Policies {
+            metadata,
+            registry,
+            replicator,
+            ..
+        } = &self.policies;
+        let mut facts = Facts::default();
+        let mut plan = self.plan(name, &facts).await?;
+        if let Some(registry) = registry.as_ref().filter(|_| rule.uses_creation_time)
+            && !plan.undated.is_empty()
+        {
+            let repository = name.parse()?;
+            for digest in HashSet::<String>::from_iter(plan.undated) {
+                let parsed = digest.parse().map_err(RegistryError::DigestInvalid)?;
+                // An image whose config cannot be read stays.
+                if let Ok(Some(time)) = creation::time(registry, &repository, parsed).await {
+                    facts.created_unix_ms.insert(digest, time);
+                }
+            }
+            plan = self.plan(name, &facts).await?;
+        }
+        // From that level on, a repeated push at another site arrives here.
+        let misses_pushes =
+            metadata.feature_level().map_err(RegistryError::metadata)? < PUSH_TIME_LEVEL;
+        let windows = Windows {
+            pushed_ms: rule.keep_pushed_within_ms * u64::from(misses_pushes),
+            pulled_ms: rule.keep_pulled_within_ms,
+        };
+        if windows.pushed_ms > 0 || windows.pulled_ms > 0 {
+            let asked: HashSet<_> = plan.expired.iter().map(|it| it.tag.tag.clone()).collect();
+            facts.used_elsewhere = replicator
+                .used_elsewhere(name, &plan.expired, windows)
+                .await;
+            if !facts.used_elsewhere.is_empty() {
+                plan = self.plan(name, &facts).await?;
+                // Tags that expired in between wait for the next run.
+                plan.expired.retain(|it| asked.contains(&it.tag.tag));
+            }
+        }
+        Ok(plan)
+    }
+
+    async fn plan(&self, repository: &str, facts: &Facts) -> Result<Plan, RegistryError> {
+        let (repository, facts) = (repository.to_owned(), facts.clone());
         let metadata = self.policies.metadata.clone();
         let document = Arc::clone(&self.document);
         // Also a read barrier.
@@ -88,7 +135,8 @@ impl Pass {
             unix_ms: unix_ms(),
         };
         let planned = tokio::task::spawn_blocking(move || {
-            metadata.read_local(|view| retention::plan(view, &document, &repository, now))
+            metadata
+                .read_local(|view| retention::plan_with(view, &document, &repository, now, &facts))
         });
         let planned = planned
             .await
@@ -116,8 +164,8 @@ impl Policies {
             sleep(2 * PULLS_FLUSH_INTERVAL).await;
         }
         let mut pass = Pass::new(self.clone(), document, None);
-        while let Some((repository, expired)) = pass.next().await? {
-            let mut expired = expired.into_iter();
+        while let Some((repository, plan)) = pass.next().await? {
+            let mut expired = plan.expired.into_iter();
             while expired.len() > 0 {
                 let mut removals = Vec::new();
                 while removals.len() < REMOVALS_PER_COMMAND
@@ -152,7 +200,7 @@ impl Policies {
     async fn remove(&self, batch: ApplyRetention) -> Result<RetentionTotals, RegistryError> {
         self.check_may_remove(batch.revision).await?;
         let proposed = self.metadata.propose(Action::ApplyRetention(batch));
-        let response = acting_as("retention")
+        let response = acting_as(retention::USER)
             .scope(proposed)
             .await
             .map_err(RegistryError::metadata)?;

@@ -1,7 +1,8 @@
 //! Manifests and tags: pull, push, delete.
 
 use bytes::Bytes;
-use roadstead_cluster::metadata::View;
+use roadstead_cluster::metadata::{View, removed};
+use roadstead_cluster::retention::PUSH_TIME_LEVEL;
 use roadstead_cluster::{Seen, events, read};
 use roadstead_proto::rpc::metadata::refusal::Reason;
 use roadstead_proto::rpc::metadata::{Content, DeleteManifest, DeleteTag, PutManifest};
@@ -9,6 +10,7 @@ use roadstead_proto::{Algorithm, Digest, Manifest, MediaType, Reference, Reposit
 
 use super::{Policy, Registry, found_or, outage};
 use crate::error::{RegistryError, outcome};
+use crate::remote::sites::TagTimes;
 
 /// A manifest as it was pushed.
 #[derive(Debug, Clone)]
@@ -42,10 +44,8 @@ pub(crate) enum Provenance {
     Client,
     /// Its content is fetched later, and it may be evicted.
     Cache,
-    /// It does not replace a tag that was pushed after `tag_time`, in Unix milliseconds.
-    Replica {
-        tag_time: u64,
-    },
+    /// It does not replace a tag that was pushed later.
+    Replica(TagTimes),
 }
 
 fn reference_unknown(reference: &Reference) -> RegistryError {
@@ -191,13 +191,22 @@ impl Registry {
                     content.is_required = false;
                 }
             }
-            Provenance::Replica { tag_time } => {
+            Provenance::Replica(times) => {
                 let level = self
                     .metadata
                     .feature_level()
                     .map_err(RegistryError::metadata)?;
-                put.replica_unix_ms = (level >= events::LEVEL).then_some(tag_time);
+                put.replica_unix_ms = (level >= events::LEVEL).then_some(times.tag);
+                if level >= PUSH_TIME_LEVEL {
+                    put.origin_unix_ms = times.push.unwrap_or(0);
+                }
             }
+        }
+        if !put.is_cached && put.contents.iter().any(|content| !content.is_required) {
+            self.metadata
+                .read(|view| removed::require_pushed(view, &mut put))
+                .await
+                .map_err(RegistryError::metadata)?;
         }
         let response = self.repositories.put_manifest(repository, put).await?;
         match outcome(response) {
@@ -290,6 +299,7 @@ pub(crate) fn manifest_command(
         tags: Vec::new(),
         is_cached: false,
         replica_unix_ms: None,
+        origin_unix_ms: 0,
     }
 }
 

@@ -10,13 +10,10 @@ use serde_json::{Value, json};
 use uuid::Uuid;
 
 use super::response::{body, header};
+use super::sites::{EXPIRED, PULLED, PUSH_TIME, STATE, State, TAG_TIME, TagTimes};
 use super::transport::Call;
 use super::{Client, Error, optional};
 use crate::error::limits::MANIFEST_BYTES_MAX;
-
-/// When a tag was first pushed to any site, in Unix milliseconds. Roadstead returns this header
-/// from a `HEAD` that has it, and ignores a `PUT` whose value is older than that of the tag.
-pub(crate) const TAG_TIME: &str = "roadstead-tag-time";
 
 /// What a reference resolves to.
 #[derive(Debug, Clone)]
@@ -26,6 +23,8 @@ pub(crate) struct Head {
     pub(crate) is_image: bool,
     /// See [`TAG_TIME`].
     pub(crate) tag_time: Option<u64>,
+    /// Absent unless the registry is Roadstead and the client is replication.
+    pub(crate) state: Option<Box<State>>,
 }
 
 impl Head {
@@ -34,6 +33,7 @@ impl Head {
             digest,
             is_image: matches!(media_type, OCI_IMAGE_MANIFEST | DOCKER_MANIFEST),
             tag_time,
+            state: None,
         }
     }
 }
@@ -58,6 +58,14 @@ impl Document {
             body,
             manifest,
         })
+    }
+
+    /// The same image manifest with other layers.
+    pub(crate) fn with_layers(&self, layers: Vec<Value>) -> Result<Self, Error> {
+        let mut fields: Value = serde_json::from_slice(&self.body).map_err(Error::invalid)?;
+        fields["layers"] = layers.into();
+        let media_type = Some(&self.manifest.media_type);
+        Self::parse(fields.to_string().into(), Algorithm::Sha256, media_type)
     }
 
     /// An OCI index with the given fields.
@@ -96,11 +104,37 @@ impl Client {
             None => self.manifest(name, reference).await?.digest,
         };
         let tag_time = header(&response, TAG_TIME).and_then(|text| text.parse().ok());
-        Ok(Head::new(
-            digest,
-            header(&response, "content-type").unwrap_or_default(),
-            tag_time,
-        ))
+        let media_type = header(&response, "content-type").unwrap_or_default();
+        Ok(Head {
+            state: header(&response, STATE).and_then(|text| serde_json::from_str(text).ok()),
+            ..Head::new(digest, media_type, tag_time)
+        })
+    }
+
+    /// Makes a Roadstead site count a tag as pulled.
+    pub(crate) async fn report_pull(&self, name: &RepositoryName, tag: &Tag) -> Result<(), Error> {
+        let mut call = self.manifest_call(Method::HEAD, name, &Reference::Tag(tag.clone()));
+        call.headers.push((PULLED, "true".to_owned()));
+        optional(self.send(&call).await).map(drop)
+    }
+
+    /// Whether the retention of a Roadstead site removed this push of a tag.
+    pub(crate) async fn has_expired(
+        &self,
+        name: &RepositoryName,
+        tag: &Tag,
+        digest: &Digest,
+        push_time: Option<u64>,
+    ) -> Result<bool, Error> {
+        let mut call = self.manifest_call(Method::HEAD, name, &Reference::Tag(tag.clone()));
+        call.headers.push((EXPIRED, digest.to_string()));
+        call.headers
+            .push((PUSH_TIME, push_time.unwrap_or(0).to_string()));
+        match self.send(&call).await {
+            Ok(response) => Ok(header(&response, EXPIRED).is_some()),
+            Err(error) if error.is_outage() => Err(error),
+            Err(_) => Ok(false),
+        }
     }
 
     pub(crate) async fn manifest(
@@ -155,6 +189,21 @@ impl Client {
         document: &Document,
         tag_time: u64,
     ) -> Result<(), Error> {
+        let times = TagTimes {
+            tag: tag_time,
+            push: None,
+        };
+        self.put_copy(name, reference, document, Some(times)).await
+    }
+
+    /// Without `times`, a Roadstead site treats the manifest as a client's push.
+    pub(crate) async fn put_copy(
+        &self,
+        name: &RepositoryName,
+        reference: &Reference,
+        document: &Document,
+        times: Option<TagTimes>,
+    ) -> Result<(), Error> {
         let mut call = match reference {
             // A push by tag would store the manifest under its SHA-256 digest.
             Reference::Tag(tag) if document.digest.algorithm() != Algorithm::Sha256 => {
@@ -170,7 +219,11 @@ impl Client {
         };
         call.headers
             .push(("content-type", document.manifest.media_type.to_string()));
-        call.headers.push((TAG_TIME, tag_time.to_string()));
+        if let Some(TagTimes { tag, push }) = times {
+            call.headers.push((TAG_TIME, tag.to_string()));
+            call.headers
+                .push((PUSH_TIME, push.unwrap_or(0).to_string()));
+        }
         call.body = document.body.clone();
         let response = self.send(&call).await?;
         if call.url.query().is_some() && header(&response, "oci-tag").is_none() {

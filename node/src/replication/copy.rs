@@ -2,61 +2,127 @@
 //!
 //! The tag is written last, so it never names an image that is incomplete or not yet signed.
 
-use std::collections::{BTreeMap, HashSet};
+mod content;
+mod merge;
 
-use futures::future::BoxFuture;
-use futures::stream::FuturesUnordered;
-use futures::{FutureExt, TryStreamExt};
+use std::collections::HashSet;
+
+use futures::FutureExt;
 use roadstead_proto::{Digest, Reference, Tag};
 
 use super::Error;
-use super::limits::{DEPTH_MAX, TRANSFERS_MAX};
+use super::delete::Item;
 use super::rule::{Outcome, Pair, Pass, Rule};
-use super::site::{Site, absent_if_denied};
+use super::site::absent_if_denied;
 use crate::config::Direction;
 use crate::error::RegistryError;
-use crate::remote::{Document, Head, cosign_subject, cosign_tags};
+use crate::remote::sites::TagTimes;
+use crate::remote::{Document, Head, cosign_subject};
 use crate::runtime::lock;
 
-/// The tag time of a write that replaces any other.
-const FORCED: u64 = u64::MAX;
+/// What to copy.
+pub(super) struct Request<'a> {
+    pub(super) reference: &'a Reference,
+    /// Digests that the tag has had. They are copied even if it has moved on.
+    pub(super) earlier: &'a [Digest],
+    /// Whether to look for new referrers of an unchanged tag where that takes more requests.
+    pub(super) is_thorough: bool,
+}
+
+impl<'a> Request<'a> {
+    pub(super) fn new(reference: &'a Reference) -> Self {
+        Self {
+            reference,
+            earlier: &[],
+            is_thorough: true,
+        }
+    }
+}
 
 impl Pass<'_> {
     /// Copies a tag or an untagged manifest, if the rule selects it.
-    pub(super) async fn copy(&mut self, pair: &Pair, reference: &Reference) -> Result<(), Error> {
-        let copy = ImageCopy {
-            rule: self.rule,
-            pair,
-            is_dry_run: self.is_dry_run,
-            visited: HashSet::new(),
-            bytes: 0,
-            has_changes: false,
-            has_conflict: false,
+    pub(super) async fn copy(&mut self, pair: &Pair, request: Request<'_>) -> Result<(), Error> {
+        let image = pair.describe(request.reference);
+        let (result, stale) = loop {
+            let mut copy = ImageCopy {
+                rule: self.rule,
+                pair,
+                is_dry_run: self.is_dry_run,
+                is_thorough: request.is_thorough,
+                visited: HashSet::new(),
+                completed: HashSet::new(),
+                stale: Vec::new(),
+                bytes: 0,
+                has_changes: false,
+                has_conflict: false,
+            };
+            // One image can take more requests than a rate limit allows at a time.
+            let partial = lock(&self.rule.partial).take_if(|(name, _)| *name == image);
+            if let Some((_, completed)) = partial.filter(|_| !self.is_dry_run) {
+                copy.visited.clone_from(&completed);
+                copy.completed = completed;
+            }
+            let result = copy.run(&request).boxed().await;
+            if result.as_ref().is_err_and(|it| it.retry_after().is_some()) && !self.is_dry_run {
+                *lock(&self.rule.partial) = Some((image.clone(), copy.completed));
+            }
+            if !self.waits_out(&result).await {
+                break (result, copy.stale);
+            }
         };
-        let result = copy.run(reference).boxed().await;
-        self.note(pair.describe(reference), result).await
+        self.note(image, result).await?;
+        self.delete(pair, stale.into_iter().map(Item::manifest).collect())
+            .await
     }
+}
+
+/// The manifest that a tag of the form `sha256-<hex>` is named after.
+fn named_digest(tag: &Tag) -> Option<Digest> {
+    tag.as_str().replacen('-', ":", 1).parse().ok()
+}
+
+/// Whether a tag belongs to a manifest that another tag usually names.
+pub(super) fn is_attached(tag: &Tag) -> bool {
+    named_digest(tag).is_some() || cosign_subject(tag.as_str()).is_some()
 }
 
 struct ImageCopy<'a> {
     rule: &'a Rule,
     pair: &'a Pair,
     is_dry_run: bool,
+    is_thorough: bool,
     visited: HashSet<Digest>,
+    /// The manifests that are at the target with all their attachments.
+    completed: HashSet<Digest>,
+    /// Referrers at the target that the source does not list.
+    stale: Vec<Digest>,
     bytes: u64,
     has_changes: bool,
     has_conflict: bool,
 }
 
 impl ImageCopy<'_> {
-    async fn run(mut self, reference: &Reference) -> Result<Outcome, Error> {
+    async fn run(&mut self, request: &Request<'_>) -> Result<Outcome, Error> {
         let rule = self.rule;
         let _turn = rule.turn.lock().await;
-        if self.is_selected(reference).await? {
-            match reference {
-                Reference::Tag(tag) => self.tag(tag, 0).await?,
-                Reference::Digest(digest) => drop(self.manifest(digest, 0).await?),
+        let is_selected = self.is_selected(request.reference).await?;
+        match request.reference {
+            Reference::Digest(digest) if is_selected => drop(self.manifest(digest, 0).await?),
+            Reference::Tag(tag) if is_attached(tag) => {
+                let is_index = self.fallback_index(tag).await?;
+                if is_selected && !is_index {
+                    self.tag(tag, 0).await?;
+                }
             }
+            Reference::Tag(tag) if is_selected => {
+                self.tag(tag, 0).await?;
+                for digest in request.earlier {
+                    if !self.visited.contains(digest) {
+                        self.manifest(digest, 0).await?;
+                    }
+                }
+            }
+            _ => {}
         }
         Ok(match (self.has_changes, self.has_conflict) {
             (true, _) => Outcome::Copied { bytes: self.bytes },
@@ -78,81 +144,152 @@ impl ImageCopy<'_> {
                 .await?
                 .and_then(|it| Some(it.manifest.subject?.digest)),
         };
-        let Some(subject) = subject else {
-            return Ok(false);
-        };
-        match self
-            .rule
-            .target()
-            .resolve(&self.pair.target, &Reference::Digest(subject))
-            .await
-        {
-            // The target may refuse the subject until it has this signature.
-            Err(Error::Remote(error)) if error.is_forbidden() => Ok(true),
-            found => Ok(absent_if_denied(found)?.is_some()),
+        match subject {
+            Some(subject) => self.rule.target_has(self.pair, &subject).await,
+            None => Ok(false),
         }
+    }
+
+    async fn at_source(&self, reference: &Reference) -> Result<Option<Head>, Error> {
+        let source = self.rule.source();
+        source.resolve(&self.pair.source, reference).await
     }
 
     async fn at_target(&self, reference: &Reference) -> Result<Option<Head>, Error> {
-        absent_if_denied(
-            self.rule
-                .target()
-                .resolve(&self.pair.target, reference)
-                .await,
-        )
-    }
-
-    /// Prefers the local copy, because downloads count against rate limits.
-    async fn document(&self, digest: &Digest) -> Result<Option<Document>, Error> {
-        if self.rule.config.direction == Direction::Pull {
-            let local = self.rule.local.manifest(&self.pair.target, digest).await?;
-            if local.is_some() {
-                return Ok(local);
-            }
-        }
-        self.rule.source().manifest(&self.pair.source, digest).await
+        let target = self.rule.target();
+        absent_if_denied(target.resolve(&self.pair.target, reference).await)
     }
 
     async fn tag(&mut self, tag: &Tag, depth: usize) -> Result<(), Error> {
         let reference = Reference::Tag(tag.clone());
-        let Some(source) = self
-            .rule
-            .source()
-            .resolve(&self.pair.source, &reference)
-            .await?
-        else {
+        let source = self.at_source(&reference).await?;
+        let Some(source) = source.filter(|it| !it.is_fallback_index(tag)) else {
             return Ok(());
         };
-        // Each site maintains its own fallback tags.
-        if source.is_fallback_index(tag) {
-            return Ok(());
+        let time = source.tag_time.filter(|_| !self.rule.config.forces);
+        let times = TagTimes {
+            tag: time.unwrap_or(TagTimes::FORCED.tag),
+            push: source.state.as_ref().and_then(|it| it.push_time),
+        };
+        match self.at_target(&reference).await? {
+            Some(target) if target.digest == source.digest => {
+                if !self.refresh(tag, &source, &target, depth).await? {
+                    return Ok(());
+                }
+            }
+            Some(target) => {
+                let is_newer =
+                    (target.tag_time, &target.digest) > (Some(times.tag), &source.digest);
+                if self.merge(tag, &source, &target, is_newer, depth).await? {
+                    return Ok(());
+                } else if is_newer {
+                    self.has_conflict = true;
+                    // Deployments may pin the digest that lost.
+                    if self.rule.config.direction == Direction::Push {
+                        self.manifest(&source.digest, depth).await?;
+                    }
+                    return Ok(());
+                }
+            }
+            None if depth == 0 && self.is_unwanted(tag, &source, times).await? => {
+                self.visited.insert(source.digest);
+                return Ok(());
+            }
+            None => {}
         }
-        let time = source
-            .tag_time
-            .filter(|_| !self.rule.config.forces)
-            .unwrap_or(FORCED);
-        let target = self.at_target(&reference).await?;
-        let is_current = target.as_ref().is_some_and(|it| it.digest == source.digest);
-        if !is_current
-            && target.is_some_and(|it| (it.tag_time, &it.digest) > (Some(time), &source.digest))
-        {
-            self.has_conflict = true;
-            return Ok(());
-        }
-        let document = self.manifest(&source.digest, depth).await?;
-        let document =
-            document.ok_or_else(|| RegistryError::ManifestUnknown(source.digest.to_string()))?;
-        if !is_current {
-            self.put(&reference, &document, time).await?;
-        }
-        Ok(())
+        let document = self.required(&source.digest, depth).await?;
+        self.put(&reference, &document, Some(times)).await
     }
 
+    /// Copies a manifest that a tag of the source points to.
+    async fn required(&mut self, digest: &Digest, depth: usize) -> Result<Document, Error> {
+        let document = self.manifest(digest, depth).await?;
+        Ok(document.ok_or_else(|| RegistryError::ManifestUnknown(digest.to_string()))?)
+    }
+
+    /// Whether the target's retention removed this tag, or lacks the image that it is attached to.
+    /// An attachment is copied with its image.
+    async fn is_unwanted(&self, tag: &Tag, source: &Head, times: TagTimes) -> Result<bool, Error> {
+        let (rule, pair) = (self.rule, self.pair);
+        if let Some(subject) = cosign_subject(tag.as_str()) {
+            // Signatures can be stored in another repository than their image.
+            return Ok(!rule.target_has(pair, &subject).await?
+                && self.at_source(&Reference::Digest(subject)).await?.is_some());
+        }
+        // `cosign copy` names each manifest after its digest, and tags the image as well.
+        // Reconciliation has already handled that other tag.
+        if pair.tags.is_some()
+            && named_digest(tag).as_ref() == Some(&source.digest)
+            && source.state.as_ref().is_some_and(|it| it.is_needed)
+        {
+            return Ok(!rule.target_has(pair, &source.digest).await?);
+        }
+        rule.target()
+            .has_expired(&pair.target, tag, &source.digest, times.push)
+            .await
+    }
+
+    /// Updates the image of a tag that has not moved. Returns whether the tag must be written again,
+    /// because the source has a later push time.
+    async fn refresh(
+        &mut self,
+        tag: &Tag,
+        source: &Head,
+        target: &Head,
+        depth: usize,
+    ) -> Result<bool, Error> {
+        let (config, states) = (&self.rule.config, (&source.state, &target.state));
+        let (Some(ours), Some(theirs)) = states else {
+            if self.is_thorough {
+                self.required(&source.digest, depth).await?;
+            }
+            return Ok(false);
+        };
+        if ours.members == theirs.members {
+            self.visited.insert(source.digest.clone());
+        } else {
+            self.required(&source.digest, depth).await?;
+        }
+        // Otherwise the source's retention would remove what is pulled only here. Pulls travel only
+        // from a copy to its origin, so that two sites do not keep each other's images forever.
+        if config.direction == Direction::Pull
+            && config.deletes
+            && !self.is_dry_run
+            && theirs.is_replica == Some(true)
+            && theirs.pulled > ours.pulled_until
+        {
+            self.rule.remote.report_pull(&self.pair.source, tag).await?;
+        }
+        Ok(theirs.stores_push_time && ours.push_time > theirs.push_time)
+    }
+
+    /// Returns whether `tag` lists referrers. Each site maintains its own such tags, so only the
+    /// referrers are copied.
+    async fn fallback_index(&mut self, tag: &Tag) -> Result<bool, Error> {
+        let Some(subject) = named_digest(tag) else {
+            return Ok(false);
+        };
+        let source = self.at_source(&Reference::Tag(tag.clone())).await?;
+        let Some(source) = source.filter(|it| it.is_fallback_index(tag)) else {
+            return Ok(false);
+        };
+        let key = (self.pair.target.to_string(), source.digest);
+        let is_known = lock(&self.rule.fallback_indexes).get(&key).is_some();
+        if !is_known && self.rule.target_has(self.pair, &subject).await? {
+            self.attachments(&subject, 1).boxed().await?;
+            if !self.is_dry_run {
+                lock(&self.rule.fallback_indexes).put(key, ());
+            }
+        }
+        Ok(true)
+    }
+
+    /// Without `times`, the manifest counts as pushed at the target.
     async fn put(
         &mut self,
         reference: &Reference,
         document: &Document,
-        time: u64,
+        times: Option<TagTimes>,
     ) -> Result<(), Error> {
         self.has_changes = true;
         if self.is_dry_run {
@@ -160,123 +297,7 @@ impl ImageCopy<'_> {
         }
         self.rule
             .target()
-            .put_manifest(&self.pair.target, reference, document, time)
+            .put_manifest(&self.pair.target, reference, document, times)
             .await
-    }
-
-    /// Returns `None` if the source lacks the manifest. The target decides whether it accepts an
-    /// index without it.
-    fn manifest<'a>(
-        &'a mut self,
-        digest: &'a Digest,
-        depth: usize,
-    ) -> BoxFuture<'a, Result<Option<Document>, Error>> {
-        Box::pin(async move {
-            if depth > DEPTH_MAX {
-                return Err(Error::TooDeep);
-            }
-            let Some(document) = self.document(digest).await? else {
-                return Ok(None);
-            };
-            if self.visited.insert(digest.clone()) {
-                self.store(&document, depth).await?;
-            }
-            Ok(Some(document))
-        })
-    }
-
-    async fn store(&mut self, document: &Document, depth: usize) -> Result<(), Error> {
-        let mut blobs = BTreeMap::new();
-        for content in document.manifest.requirements() {
-            if content.is_manifest {
-                self.manifest(content.digest, depth + 1).await?;
-            } else {
-                blobs.insert(content.digest.clone(), content.is_optional);
-            }
-        }
-        let reference = Reference::Digest(document.digest.clone());
-        if self.at_target(&reference).await?.is_none() {
-            self.bytes = self.bytes.saturating_add(self.blobs(&blobs).await?);
-            self.put(&reference, document, FORCED).await?;
-        }
-        if !self.is_dry_run {
-            for digest in blobs.into_keys() {
-                lock(&self.rule.locations).put(digest, self.pair.target.clone());
-            }
-            self.rule
-                .target()
-                .list_referrer(&self.pair.target, document)
-                .await?;
-        }
-        self.attachments(&document.digest, depth + 1).await
-    }
-
-    async fn attachments(&mut self, subject: &Digest, depth: usize) -> Result<(), Error> {
-        let referrers = self
-            .rule
-            .source()
-            .referrers(&self.pair.source, subject)
-            .await?;
-        for referrer in &referrers {
-            self.manifest(referrer, depth).await?;
-        }
-        for tag in cosign_tags(subject) {
-            if self
-                .pair
-                .tags
-                .as_ref()
-                .is_none_or(|tags| tags.contains(&tag))
-            {
-                self.tag(&tag, depth).await?;
-            }
-        }
-        Ok(())
-    }
-
-    async fn blobs(&self, blobs: &BTreeMap<Digest, bool>) -> Result<u64, Error> {
-        let (mut running, mut bytes) = (FuturesUnordered::new(), 0_u64);
-        for (digest, is_optional) in blobs {
-            running.push(self.blob(digest, *is_optional));
-            if running.len() == TRANSFERS_MAX {
-                bytes = bytes.saturating_add(running.try_next().await?.unwrap_or(0));
-            }
-        }
-        while !running.is_empty() {
-            bytes = bytes.saturating_add(running.try_next().await?.unwrap_or(0));
-        }
-        Ok(bytes)
-    }
-
-    async fn blob(&self, digest: &Digest, is_optional: bool) -> Result<u64, Error> {
-        let (rule, Pair { source, target, .. }) = (self.rule, self.pair);
-        if absent_if_denied(rule.target().blob_size(target, digest).await)?.is_some() {
-            return Ok(0);
-        }
-        let from = lock(&rule.locations)
-            .get(digest)
-            .filter(|from| *from != target)
-            .cloned();
-        // Checked before a mount, so that a digest gives no access to another repository.
-        if from.is_some() || is_optional || self.is_dry_run {
-            match rule.source().blob_size(source, digest).await? {
-                None if is_optional => return Ok(0),
-                None => return Err(RegistryError::BlobUnknown(digest.clone()).into()),
-                Some(size) if self.is_dry_run => return Ok(size),
-                Some(_) => {}
-            }
-        }
-        let content = async move {
-            let (size, chunks) = rule.source().read_blob(source, digest).await?;
-            Ok::<_, Error>(match rule.bandwidth.clone() {
-                Some(bandwidth) => (size, bandwidth.limit(chunks)),
-                None => (size, chunks),
-            })
-        };
-        let bytes = rule
-            .target()
-            .put_blob(target, digest, from.as_ref(), content.boxed())
-            .await?;
-        rule.counters.bytes.inc_by(bytes);
-        Ok(bytes)
     }
 }

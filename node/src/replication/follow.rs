@@ -1,26 +1,38 @@
 //! Pushes the changes in a batch of events.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use roadstead_proto::rpc::state::Event;
 use roadstead_proto::rpc::state::event::Kind;
 use roadstead_proto::{Digest, Reference};
 
+use super::copy::Request;
+use super::delete::{Cause, Item};
 use super::rule::Pass;
 use super::{AGENT, Error};
 
+/// The repository, and the tag or else the digest.
+fn subject(event: &Event) -> (&str, &str) {
+    let name = if event.tag.is_empty() {
+        &event.digest
+    } else {
+        &event.tag
+    };
+    (&event.repository, name)
+}
+
 impl Pass<'_> {
     pub(super) async fn follow(&mut self, events: &[Event]) -> Result<(), Error> {
-        let mut copied = BTreeSet::new();
-        let mut deleted = BTreeMap::<&str, BTreeSet<Digest>>::new();
+        let mut pushed = BTreeMap::<_, Vec<Digest>>::new();
+        for event in events.iter().filter(|it| it.kind() == Kind::ManifestPush) {
+            let digests = pushed.entry(subject(event)).or_default();
+            digests.extend(event.digest.parse::<Digest>());
+        }
+        let mut deleted = BTreeMap::<&str, Vec<Item>>::new();
         for event in events {
-            let name = if event.tag.is_empty() {
-                &event.digest
-            } else {
-                &event.tag
-            };
+            let (repository, name) = subject(event);
             let (Ok(Some(pair)), Ok(reference)) =
-                (self.rule.pair(&event.repository), name.parse::<Reference>())
+                (self.rule.pair(repository), name.parse::<Reference>())
             else {
                 // Reconciliation reports names that cannot be mapped.
                 continue;
@@ -30,33 +42,34 @@ impl Pass<'_> {
                 .caller
                 .as_ref()
                 .is_some_and(|it| it.user_agent.starts_with(AGENT));
-            let deletes = self.rule.config.deletes && !is_replicated;
-            match (event.kind(), &reference) {
-                (Kind::ManifestPush, _) if copied.insert((&event.repository, name)) => {
-                    self.copy(&pair, &reference).await?;
+            match event.kind() {
+                Kind::ManifestPush => {
+                    if let Some(earlier) = &pushed.remove(&(repository, name)) {
+                        let request = Request {
+                            earlier,
+                            ..Request::new(&reference)
+                        };
+                        self.copy(&pair, request).await?;
+                    }
                 }
-                (Kind::TagDelete, Reference::Tag(tag)) if deletes => {
-                    let result = self
-                        .rule
-                        .push_tag_deletion(&pair, tag, event.at_unix_ms)
-                        .await;
-                    self.note(pair.describe(&reference), result).await?;
-                }
-                (Kind::ManifestDelete, Reference::Digest(digest)) if deletes => {
-                    deleted
-                        .entry(&event.repository)
-                        .or_default()
-                        .insert(digest.clone());
+                Kind::TagDelete | Kind::ManifestDelete
+                    if self.rule.config.deletes && !is_replicated =>
+                {
+                    let cause = match event.caller {
+                        Some(_) => Cause::Deleted,
+                        None => Cause::Expired,
+                    };
+                    let items = deleted.entry(repository).or_default();
+                    items.push(Item { reference, cause });
                 }
                 _ => {}
             }
         }
         // Last, because the events for a manifest's tags follow its own.
-        for (repository, digests) in deleted {
-            let Some(pair) = self.rule.pair(repository)? else {
-                continue;
-            };
-            self.push_manifest_deletions(&pair, digests).await?;
+        for (repository, items) in deleted {
+            if let Some(pair) = self.rule.pair(repository)? {
+                self.delete(&pair, items).await?;
+            }
         }
         Ok(())
     }

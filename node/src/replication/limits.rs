@@ -38,3 +38,12 @@ pub(super) const SKIP_INTERVAL: Duration = Duration::from_secs(600);
 
 /// Delay before a failed reconciliation is repeated. It doubles up to the rule's interval.
 pub(super) const RETRY_MIN: Duration = Duration::from_secs(2);
+
+/// Changes of a tag that are searched for the digests that it has had.
+pub(super) const HISTORY_MAX: usize = 256;
+
+/// Each reconciliation asks another product for the referrers of one in this many unchanged tags.
+pub(super) const THOROUGH_SHARE: usize = 10;
+
+/// It asks for those of at least this many tags in each repository.
+pub(super) const THOROUGH_MIN: usize = 3;

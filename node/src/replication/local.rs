@@ -5,18 +5,21 @@ use std::slice;
 
 use async_trait::async_trait;
 use futures::{StreamExt, TryStreamExt};
-use roadstead_cluster::read;
+use roadstead_cluster::metadata::keys;
+use roadstead_cluster::metadata::view::ViewExt;
 use roadstead_proto::{Digest, Manifest, Reference, RepositoryName, Tag};
 use tokio::task::yield_now;
 
 use super::Error;
 use super::limits::PAGE_ROWS;
+use super::rule::{Pair, Rule};
 use super::site::{Chunks, LazyBlob, Site};
 use crate::error::RegistryError;
-use crate::registry::{Provenance, Transfers};
+use crate::registry::{Provenance, Transfers, replicas};
+use crate::remote::sites::TagTimes;
 use crate::remote::{Document, Head};
 
-pub(super) fn optional<T>(result: Result<T, RegistryError>) -> Result<Option<T>, Error> {
+fn optional<T>(result: Result<T, RegistryError>) -> Result<Option<T>, Error> {
     use RegistryError as E;
     match result {
         Err(E::NameUnknown(_) | E::ManifestUnknown(_) | E::TagUnknown(_) | E::BlobUnknown(_)) => {
@@ -24,6 +27,36 @@ pub(super) fn optional<T>(result: Result<T, RegistryError>) -> Result<Option<T>,
         }
         result => Ok(Some(result?)),
     }
+}
+
+/// One page of the source's untagged images that arrived since a time, and the manifest after
+/// which the next page begins.
+pub(super) fn untagged(
+    rule: &Rule,
+    pair: &Pair,
+    after: &str,
+    since_unix_ms: u64,
+) -> Result<(Vec<Digest>, Option<String>), Error> {
+    let prefix = keys::manifests(pair.source.as_str());
+    let metadata = rule.local.metadata();
+    let rows = metadata.read_local(|view| view.rows(&prefix, &prefix.behind(after), PAGE_ROWS))?;
+    // Referrers are copied with their subject.
+    let digests = rows
+        .iter()
+        .filter(|(_, row)| row.unheld_since_ms.is_some() && row.subject.is_empty())
+        .filter(|(_, row)| !row.is_cached && row.pushed_at_unix_ms >= since_unix_ms)
+        .filter_map(|(key, _)| keys::last_part(key).parse().ok());
+    let last = rows.last().map(|(key, _)| keys::last_part(key));
+    Ok((digests.collect(), last))
+}
+
+async fn delete(
+    local: &Transfers,
+    name: &RepositoryName,
+    reference: Reference,
+) -> Result<(), Error> {
+    local.registry.policy().check_write()?;
+    optional(local.registry.delete_manifest(name, &reference).await).map(drop)
 }
 
 #[async_trait]
@@ -66,25 +99,10 @@ impl Site for Transfers {
         name: &RepositoryName,
         reference: &Reference,
     ) -> Result<Option<Head>, Error> {
-        match reference {
-            Reference::Digest(digest) => {
-                let found = optional(self.registry.manifest(name, reference, 0).await)?;
-                Ok(found.map(|it| Head::new(digest.clone(), &it.media_type, None)))
-            }
-            Reference::Tag(tag) => {
-                let row = self
-                    .metadata()
-                    .read(|view| read::tag(view, name.as_str(), tag.as_str()))
-                    .await?;
-                let Some(row) = row else { return Ok(None) };
-                let digest = row.digest.parse().map_err(RegistryError::DigestInvalid)?;
-                Ok(Some(Head::new(
-                    digest,
-                    &row.media_type,
-                    Some(row.updated_at_unix_ms),
-                )))
-            }
-        }
+        let head = self
+            .metadata()
+            .read(|view| replicas::head(view, name.as_str(), reference));
+        Ok(head.await?)
     }
 
     async fn manifest(
@@ -172,7 +190,7 @@ impl Site for Transfers {
         name: &RepositoryName,
         reference: &Reference,
         document: &Document,
-        tag_time: u64,
+        times: Option<TagTimes>,
     ) -> Result<(), Error> {
         self.registry.check_push()?;
         let tags = match reference {
@@ -184,7 +202,7 @@ impl Site for Transfers {
             body,
             manifest,
         } = document;
-        let provenance = Provenance::Replica { tag_time };
+        let provenance = times.map_or(Provenance::Client, Provenance::Replica);
         self.registry
             .put_manifest_from(
                 provenance,
@@ -196,6 +214,31 @@ impl Site for Transfers {
             )
             .await?;
         Ok(())
+    }
+
+    async fn has_expired(
+        &self,
+        name: &RepositoryName,
+        tag: &Tag,
+        digest: &Digest,
+        push_time: Option<u64>,
+    ) -> Result<bool, Error> {
+        Ok(self
+            .registry
+            .has_expired(name, tag, digest, push_time)
+            .await?)
+    }
+
+    async fn lacks(&self, name: &RepositoryName, reference: &Reference) -> Result<bool, Error> {
+        Ok(self.resolve(name, reference).await?.is_none())
+    }
+
+    async fn delete_tag(&self, name: &RepositoryName, tag: &Tag) -> Result<(), Error> {
+        delete(self, name, Reference::Tag(tag.clone())).await
+    }
+
+    async fn delete_manifest(&self, name: &RepositoryName, digest: &Digest) -> Result<(), Error> {
+        delete(self, name, Reference::Digest(digest.clone())).await
     }
 
     /// Storing the manifest has indexed it.

@@ -1,19 +1,21 @@
 //! A rule at run time, and the bookkeeping of one pass over it.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, HashSet};
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex};
 
 use lru::LruCache;
+use roadstead_cluster::events;
 use roadstead_proto::rpc::replication::Change;
 use roadstead_proto::{Digest, Reference, RepositoryName, Tag};
 use tokio::sync::mpsc;
 
 use super::Error;
 use super::bandwidth::Bandwidth;
-use super::limits::{LOCATIONS_MAX, PREFIX_REPEATS_MAX};
+use super::limits::{HISTORY_MAX, LOCATIONS_MAX, PREFIX_REPEATS_MAX};
 use super::metrics::Counters;
-use super::site::Site;
+use super::reconcile::Progress;
+use super::site::{Site, absent_if_denied};
 use crate::config::{Direction, Proxy, ReplicationRule};
 use crate::error::RegistryError;
 use crate::registry::Transfers;
@@ -28,10 +30,21 @@ pub(crate) struct Rule {
     pub(super) counters: Counters,
     /// A repository at the target that has each blob.
     pub(super) locations: Mutex<LruCache<Digest, RepositoryName>>,
+    /// The source's referrer indexes whose entries are in each repository at the target.
+    pub(super) fallback_indexes: Mutex<LruCache<(String, Digest), ()>>,
+    /// The image that a rate limit interrupted, and its manifests that are complete.
+    pub(super) partial: Mutex<Option<(String, HashSet<Digest>)>>,
+    pub(super) progress: Mutex<Progress>,
     /// Held from reading a tag to writing it, so that an older value cannot overtake a newer one.
     pub(super) turn: tokio::sync::Mutex<()>,
     /// Set when something failed that the next reconciliation must repair.
     pub(super) needs_repair: AtomicBool,
+}
+
+/// The recent past of a local tag.
+pub(super) struct History {
+    pub(super) changed_at_unix_ms: Option<u64>,
+    pub(super) digests: Vec<Digest>,
 }
 
 /// A source repository and its counterpart.
@@ -66,6 +79,9 @@ impl Rule {
             bandwidth: config.bandwidth.map(Bandwidth::new),
             counters: Counters::default(),
             locations: Mutex::new(LruCache::new(LOCATIONS_MAX)),
+            fallback_indexes: Mutex::new(LruCache::new(LOCATIONS_MAX)),
+            partial: Mutex::default(),
+            progress: Mutex::default(),
             turn: tokio::sync::Mutex::new(()),
             needs_repair: AtomicBool::new(false),
         }
@@ -109,6 +125,29 @@ impl Rule {
         }
     }
 
+    pub(super) async fn target_has(&self, pair: &Pair, digest: &Digest) -> Result<bool, Error> {
+        let reference = Reference::Digest(digest.clone());
+        match self.target().resolve(&pair.target, &reference).await {
+            // The target may refuse a manifest until it has its signature.
+            Err(Error::Remote(error)) if error.is_forbidden() => Ok(true),
+            found => Ok(absent_if_denied(found)?.is_some()),
+        }
+    }
+
+    pub(super) fn history(&self, name: &RepositoryName, tag: &Tag) -> Result<History, Error> {
+        let changes = self.local.metadata().read_local(|view| {
+            events::tag_history(view, name.as_str(), tag.as_str(), u64::MAX, HISTORY_MAX)
+        })?;
+        let digests = changes
+            .iter()
+            .flat_map(|it| [&it.digest, &it.previous_digest])
+            .filter_map(|it| it.parse().ok());
+        Ok(History {
+            changed_at_unix_ms: changes.first().map(|it| it.at_unix_ms),
+            digests: Vec::from_iter(digests.collect::<BTreeSet<Digest>>()),
+        })
+    }
+
     /// Whether other images would fail too.
     async fn is_outage(&self, error: &Error) -> bool {
         match error {
@@ -125,7 +164,7 @@ pub(super) enum Outcome {
         bytes: u64,
     },
     Deleted,
-    /// The target's tag is newer.
+    /// The target's tag is newer, or the target still needs what the source deleted.
     Kept,
 }
 
@@ -133,6 +172,8 @@ pub(super) enum Outcome {
 pub(super) struct Pass<'a> {
     pub(super) rule: &'a Rule,
     pub(super) is_dry_run: bool,
+    /// Whether to wait for the end of a rate limit instead of failing.
+    pub(super) is_patient: bool,
     pub(super) listener: Option<mpsc::Sender<Change>>,
     /// The first failure.
     pub(super) error: Option<String>,
@@ -145,10 +186,40 @@ impl<'a> Pass<'a> {
         Self {
             rule,
             is_dry_run: false,
+            is_patient: false,
             listener: None,
             error: None,
             retryable: Vec::new(),
         }
+    }
+
+    /// Returns `true` after waiting for the end of a rate limit.
+    pub(super) async fn waits_out(&self, result: &Result<Outcome, Error>) -> bool {
+        let delay = result.as_ref().err().and_then(Error::retry_after);
+        let Some(delay) = delay.filter(|_| self.is_patient) else {
+            return false;
+        };
+        tracing::warn!(
+            rule = self.rule.config.name,
+            ?delay,
+            "replication is rate limited"
+        );
+        tokio::time::sleep(delay).await;
+        true
+    }
+
+    /// Reports that the rule has nothing to copy, which is probably a mistake.
+    pub(super) async fn warn(&mut self, reason: &str) {
+        tracing::warn!(
+            rule = self.rule.config.name,
+            reason,
+            "replication rule matches nothing"
+        );
+        let change = Change {
+            error: reason.to_owned(),
+            ..Change::default()
+        };
+        self.report("warn", change).await;
     }
 
     /// Records a result. Fails only for an outage, so that one bad image does not block the rest.

@@ -10,6 +10,7 @@ use futures::{StreamExt, TryStreamExt};
 use roadstead_proto::{Digest, Reference, RepositoryName, Tag};
 
 use super::Error;
+use crate::remote::sites::TagTimes;
 use crate::remote::{Client, Document, Head, optional};
 
 pub(super) type Chunks = BoxStream<'static, Result<Bytes, Error>>;
@@ -53,14 +54,29 @@ pub(super) trait Site: Send + Sync {
         content: LazyBlob<'_>,
     ) -> Result<u64, Error>;
 
-    /// A Roadstead site keeps a tag that was pushed after `tag_time`.
+    /// A Roadstead site keeps a tag that was pushed later. Without `times`, the write counts as a
+    /// client's push.
     async fn put_manifest(
         &self,
         name: &RepositoryName,
         reference: &Reference,
         document: &Document,
-        tag_time: u64,
+        times: Option<TagTimes>,
     ) -> Result<(), Error>;
+
+    /// Whether the site's retention removed this push of a tag.
+    async fn has_expired(
+        &self,
+        name: &RepositoryName,
+        tag: &Tag,
+        digest: &Digest,
+        push_time: Option<u64>,
+    ) -> Result<bool, Error>;
+
+    /// Whether the site certainly does not have a tag or manifest.
+    async fn lacks(&self, name: &RepositoryName, reference: &Reference) -> Result<bool, Error>;
+    async fn delete_tag(&self, name: &RepositoryName, tag: &Tag) -> Result<(), Error>;
+    async fn delete_manifest(&self, name: &RepositoryName, digest: &Digest) -> Result<(), Error>;
 
     /// Ensures that a stored manifest is among the referrers of its subject, if it has one.
     async fn list_referrer(&self, name: &RepositoryName, document: &Document) -> Result<(), Error>;
@@ -144,9 +160,31 @@ impl Site for Client {
         name: &RepositoryName,
         reference: &Reference,
         document: &Document,
-        tag_time: u64,
+        times: Option<TagTimes>,
     ) -> Result<(), Error> {
-        Ok(Client::put_manifest(self, name, reference, document, tag_time).await?)
+        Ok(self.put_copy(name, reference, document, times).await?)
+    }
+
+    async fn has_expired(
+        &self,
+        name: &RepositoryName,
+        tag: &Tag,
+        digest: &Digest,
+        push_time: Option<u64>,
+    ) -> Result<bool, Error> {
+        Ok(Client::has_expired(self, name, tag, digest, push_time).await?)
+    }
+
+    async fn lacks(&self, name: &RepositoryName, reference: &Reference) -> Result<bool, Error> {
+        Ok(self.confirms_absence(name, reference).await?)
+    }
+
+    async fn delete_tag(&self, name: &RepositoryName, tag: &Tag) -> Result<(), Error> {
+        Ok(Client::delete_tag(self, name, tag).await?)
+    }
+
+    async fn delete_manifest(&self, name: &RepositoryName, digest: &Digest) -> Result<(), Error> {
+        Ok(Client::delete_manifest(self, name, digest).await?)
     }
 
     async fn list_referrer(&self, name: &RepositoryName, document: &Document) -> Result<(), Error> {

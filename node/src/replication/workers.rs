@@ -21,6 +21,7 @@ use super::rule::{Pass, Rule};
 use super::{AGENT, Error, cursor_name};
 use crate::error::{Source, outcome};
 use crate::runtime::leader::LeaderWorker;
+use crate::runtime::lock;
 
 impl Rule {
     /// Compares both sites and repairs the target. Failures to copy are reported as changes.
@@ -185,7 +186,11 @@ impl LeaderWorker for Follower {
         if batch.len() == BATCH_EVENTS {
             keep_deletions_whole(&mut batch);
         }
-        let mut pass = Pass::new(rule);
+        // Repeating the batch would spend each allowance on the same events.
+        let mut pass = Pass {
+            is_patient: true,
+            ..Pass::new(rule)
+        };
         let result = rule.while_leading(pass.follow(&batch).boxed()).await?;
         if let Err(error) = result {
             pass.fail(String::new(), error).await;
@@ -238,14 +243,17 @@ impl LeaderWorker for Reconciler {
 
     async fn step(&mut self) -> Result<Duration, Source> {
         let (interval, needs_repair) = (self.rule.config.interval, &self.rule.needs_repair);
-        let delay = if needs_repair.load(Ordering::Relaxed) {
+        let retry_after = lock(&self.rule.progress).retry_after;
+        let delay = if let Some(delay) = retry_after {
+            delay
+        } else if needs_repair.load(Ordering::Relaxed) {
             self.retry.min(interval)
         } else {
             interval
         };
         if self.finished.is_none_or(|at| at.elapsed() >= delay) {
             let is_retry = needs_repair.swap(false, Ordering::Relaxed);
-            self.retry = if is_retry {
+            self.retry = if is_retry && retry_after.is_none() {
                 delay.saturating_mul(2)
             } else {
                 RETRY_MIN

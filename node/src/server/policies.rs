@@ -9,6 +9,8 @@ use crate::policies::Policies;
 use crate::policies::file;
 use crate::policies::retention::Scheduler;
 use crate::policies::usage::Backfill;
+use crate::registry::Registry;
+use crate::replication::Replicator;
 use crate::runtime::leader;
 
 /// Applies `policy.file` if the cluster has no policy yet, so that no request is served without it.
@@ -41,9 +43,15 @@ pub(super) async fn apply_first(config: &Config, metadata: &Metadata) -> Result<
     }
 }
 
-pub(super) fn start(environment: &Environment<'_>, metadata: &Metadata) -> Policies {
+pub(super) fn start(
+    environment: &Environment<'_>,
+    metadata: &Metadata,
+    registry: Registry,
+    replicator: Replicator,
+) -> Policies {
     let (config, runtime) = (&environment.config, environment.runtime);
-    let policies = Policies::new(metadata.clone(), config.policies.file.clone());
+    let policies = Policies::new(metadata.clone(), config.policies.file.clone())
+        .with_images(registry, replicator);
     policies.export_metrics(&environment.metrics);
     runtime.spawn(leader::run(metadata.clone(), Backfill(metadata.clone())));
     if let Some(path) = &config.policies.file {

@@ -153,6 +153,8 @@ impl Serving {
             arbiters,
         };
         let (cache, replicator) = super::remotes::start(environment, transfers);
+        let policies =
+            super::policies::start(environment, &metadata, registry.clone(), replicator.clone());
         let pulls = Arc::clone(registry.pulls());
         runtime.spawn(Arc::clone(&pulls).run(metadata.clone()));
         let access_log =
@@ -173,7 +175,7 @@ impl Serving {
             tools,
             admin::Features {
                 notifier: events.notifier.clone(),
-                policies: super::policies::start(environment, &metadata),
+                policies,
                 replicator: replicator.clone(),
                 importer: Some(importer.clone()),
                 browser: Some(Arc::clone(&browser)),

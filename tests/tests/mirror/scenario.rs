@@ -2,7 +2,7 @@
 
 use std::fmt::Display;
 
-use roadstead_tests::asked::ask_json;
+use roadstead_tests::asked::{ask, ask_events, ask_json};
 use roadstead_tests::client::Image;
 use roadstead_tests::fixture::{self, Document, digest};
 use roadstead_tests::wait::{LONG, until};
@@ -129,4 +129,36 @@ pub(super) fn caught_up(registry: &Registry) {
     status(registry, |it| {
         it["backlog"] == 0 && it["last_success_unix_ms"] != 0 && it["last_error"] == ""
     });
+}
+
+#[track_caller]
+pub(super) fn apply_policy(registry: &Registry, policy: &str) {
+    let file = registry.folder().join("policy.yml");
+    std::fs::write(&file, policy).expect("a writable directory");
+    ask(registry, &["policy", "apply", &file.to_string_lossy()]).ended(0);
+}
+
+/// Reconciles now, and returns each change as `action target`.
+#[track_caller]
+pub(super) fn changes(registry: &Registry) -> Vec<String> {
+    ask_events(registry, &["replication", "run"])
+        .iter()
+        .map(|it| format!("{} {}", it["action"], it["target"]).replace('"', ""))
+        .collect()
+}
+
+/// Gives each site a rule for the other.
+pub(super) fn connect(sites: &mut [Registry; 2], direction: &str, rule: &Value) {
+    for own in [0, 1] {
+        let rules = rules(direction, &url(&sites[1 - own]), rule.clone());
+        sites[own].variable(RULES, &rules);
+        sites[own].restart();
+    }
+}
+
+#[track_caller]
+pub(super) fn settle(sites: &[Registry; 2]) {
+    for site in [0, 1, 0] {
+        caught_up(&sites[site]);
+    }
 }

@@ -15,6 +15,7 @@ pub(crate) fn to_json(policy: &Policy) -> Value {
     let retention = policy.retention.iter().map(|rule| {
         let keep = json!({
             "last": (rule.keep_last > 0).then_some(rule.keep_last),
+            "undated": rule.uses_creation_time.then_some("created"),
             "pushedwithin": window(rule.keep_pushed_within_ms),
             "pulledwithin": window(rule.keep_pulled_within_ms),
             "tags": rule.keep_tags,

@@ -104,6 +104,7 @@ pub(super) fn keep(rule: &RetentionRule) -> Checked {
              pulledwithin or tags, or confirm with `keep: { nothing: true }`"
         }
         (true, true) => "`nothing: true` cannot be combined with other conditions",
+        _ if rule.uses_creation_time && rule.keep_last == 0 => "`undated` applies only to `last`",
         _ => return Ok(()),
     };
     Err(reason.to_owned())

@@ -8,7 +8,7 @@ use actix_web::http::header::{
 use actix_web::{HttpRequest, HttpResponse, HttpResponseBuilder};
 use roadstead_proto::{MediaType, Reference, RepositoryName, Tag};
 
-use super::tag_time;
+use super::sites;
 use crate::error::RegistryError;
 use crate::error::limits::TAGS_PER_PUT_MAX;
 use crate::http::Shared;
@@ -44,10 +44,10 @@ async fn admit(
         is_head: request.method() == Method::HEAD,
     };
     let has_rules = shared.signatures.check(&pull).await?;
-    shared
-        .registry
-        .pulls()
-        .record(repository.as_str(), &found.digest);
+    if sites::is_pull(request) {
+        let pulls = shared.registry.pulls();
+        pulls.record(repository.as_str(), &found.digest);
+    }
     // A shared cache must not reuse a decision for another client or a later policy.
     Ok(match reference {
         Reference::Digest(_) if !has_rules => IMMUTABLE,
@@ -80,15 +80,21 @@ pub(crate) async fn head(
     name: &RepositoryName,
     reference: &Reference,
 ) -> Result<HttpResponse, RegistryError> {
+    if let Some(response) = sites::expiry(shared, request, name, reference).await? {
+        return Ok(response);
+    }
     let found = shared.registry.stat_manifest(name, reference).await?;
     let caching = admit(shared, request, name, reference, &found).await?;
     if etag_matches(request.headers().get(IF_NONE_MATCH), &found.digest) {
         return Ok(with_headers(HttpResponse::NotModified(), reference, &found, caching).finish());
     }
     let mut response = with_headers(HttpResponse::Ok(), reference, &found, caching);
-    if let Some(header) = tag_time::header(shared, request, name, reference, &found.digest)? {
-        response.insert_header(header);
-    }
+    sites::describe(
+        shared,
+        request,
+        (name, reference, &found.digest),
+        &mut response,
+    )?;
     Ok(response.body(LengthOnly(found.size)))
 }
 
@@ -152,7 +158,7 @@ pub(crate) async fn put(
         }
         Reference::Digest(digest) => Some(digest),
     };
-    let provenance = tag_time::provenance(request)?;
+    let provenance = sites::provenance(request)?;
     let declared = declared_type(request)?;
     let room = &shared.manifest_room;
     let (body, coming) = read_manifest(payload, content_length(request), room).await?;

@@ -1,0 +1,94 @@
+//! The server's side of the headers in [`crate::remote::sites`].
+
+use actix_web::http::header::{CACHE_CONTROL, USER_AGENT};
+use actix_web::{HttpRequest, HttpResponse, HttpResponseBuilder};
+use roadstead_proto::{Digest, Reference, RepositoryName};
+
+use crate::error::RegistryError;
+use crate::http::Shared;
+use crate::http::response::NO_CACHE;
+use crate::registry::{Provenance, replicas};
+use crate::remote::sites::{AGENT, EXPIRED, PULLED, PUSH_TIME, STATE, TAG_TIME, TagTimes};
+
+pub(in crate::http) fn is_replication(request: &HttpRequest) -> bool {
+    let agent = request.headers().get(USER_AGENT);
+    agent.is_some_and(|it| it.as_bytes().starts_with(AGENT.as_bytes()))
+}
+
+/// Whether a read means that a client uses the image.
+pub(super) fn is_pull(request: &HttpRequest) -> bool {
+    !is_replication(request) || request.headers().contains_key(PULLED)
+}
+
+fn time(request: &HttpRequest, name: &str) -> Result<Option<u64>, RegistryError> {
+    let Some(value) = request.headers().get(name) else {
+        return Ok(None);
+    };
+    match value.to_str().map(str::parse) {
+        Ok(Ok(time)) => Ok(Some(time)),
+        _ => Err(RegistryError::ManifestForbidden(format!(
+            "{name} must be a Unix time in milliseconds"
+        ))),
+    }
+}
+
+pub(super) fn provenance(request: &HttpRequest) -> Result<Provenance, RegistryError> {
+    let Some(tag) = time(request, TAG_TIME)? else {
+        return Ok(Provenance::Client);
+    };
+    // Release 0.2.0 sends no push time, and its tag time may be that of an earlier copy.
+    let claimed = (!is_replication(request) && tag != TagTimes::FORCED.tag).then_some(tag);
+    let push = time(request, PUSH_TIME)?.or(claimed);
+    Ok(Provenance::Replica(TagTimes { tag, push }))
+}
+
+/// The response to a `HEAD` that asks whether retention removed a tag.
+pub(super) async fn expiry(
+    shared: &Shared,
+    request: &HttpRequest,
+    name: &RepositoryName,
+    reference: &Reference,
+) -> Result<Option<HttpResponse>, RegistryError> {
+    let digest = request.headers().get(EXPIRED);
+    let digest = digest.and_then(|it| it.to_str().ok()?.parse::<Digest>().ok());
+    let (Reference::Tag(tag), Some(digest)) = (reference, digest) else {
+        return Ok(None);
+    };
+    let push_time = time(request, PUSH_TIME)?.filter(|time| *time > 0);
+    let has_expired = shared.registry.has_expired(name, tag, &digest, push_time);
+    Ok(has_expired.await?.then(|| {
+        HttpResponse::NoContent()
+            .insert_header((EXPIRED, digest.as_str()))
+            .insert_header((CACHE_CONTROL, NO_CACHE))
+            .finish()
+    }))
+}
+
+/// Adds what a `HEAD` that has resolved `reference` to `digest` asks about it.
+pub(super) fn describe(
+    shared: &Shared,
+    request: &HttpRequest,
+    (name, reference, digest): (&RepositoryName, &Reference, &str),
+    response: &mut HttpResponseBuilder,
+) -> Result<(), RegistryError> {
+    if !request.headers().contains_key(TAG_TIME) {
+        return Ok(());
+    }
+    let registry = &shared.registry;
+    if let Reference::Tag(tag) = reference
+        && let Some(time) = registry.tag_time(name, tag, digest)?
+    {
+        response.insert_header((TAG_TIME, time));
+    }
+    if is_replication(request) {
+        let head = registry.read_local(|view| replicas::head(view, name.as_str(), reference))?;
+        let state = head
+            .filter(|head| head.digest.as_str() == digest)
+            .and_then(|head| serde_json::to_string(&head.state?).ok());
+        if let Some(state) = state {
+            response.insert_header((STATE, state));
+            response.insert_header((CACHE_CONTROL, NO_CACHE));
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,59 @@
+//! The headers with which Roadstead sites coordinate replication. Other registries ignore them.
+
+use serde::{Deserialize, Serialize};
+
+/// How the user agent of replication begins. Its reads are not pulls.
+pub(crate) const AGENT: &str = "roadstead-replication";
+
+/// The time that resolves conflicts over a tag, in Unix milliseconds. Roadstead returns this header
+/// from a `HEAD` that has it, and ignores a `PUT` whose value is older than that of the tag.
+pub(crate) const TAG_TIME: &str = "roadstead-tag-time";
+
+/// When a tag was pushed to its first registry, in Unix milliseconds, or 0 if that is unknown.
+pub(crate) const PUSH_TIME: &str = "roadstead-push-time";
+
+/// A [`State`] as JSON, in the response to a `HEAD` from replication.
+pub(crate) const STATE: &str = "roadstead-state";
+
+/// Makes a `HEAD` from replication count as a pull, which a client made at the other site.
+pub(crate) const PULLED: &str = "roadstead-pulled";
+
+/// In a `HEAD`, asks whether retention removed the tag while it had this digest. The response has
+/// the same header if it did.
+pub(crate) const EXPIRED: &str = "roadstead-expired";
+
+/// The times that travel with a copied tag.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct TagTimes {
+    /// See [`TAG_TIME`].
+    pub(crate) tag: u64,
+    /// See [`PUSH_TIME`].
+    pub(crate) push: Option<u64>,
+}
+
+impl TagTimes {
+    /// For a write that replaces any other, and whose push time is unknown.
+    pub(crate) const FORCED: Self = Self {
+        tag: u64::MAX,
+        push: None,
+    };
+}
+
+/// What a Roadstead site knows of a tag or manifest. Times are Unix milliseconds.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct State {
+    pub(crate) push_time: Option<u64>,
+    /// Whether the site's feature level lets it store the push time of a copy.
+    pub(crate) stores_push_time: bool,
+    /// The last recorded pull of the image; 0 if there is none.
+    pub(crate) pulled: u64,
+    /// Pulls until this time may have gone unrecorded, because they followed `pulled` closely.
+    pub(crate) pulled_until: u64,
+    /// Whether replication wrote it. Unknown for manifests below feature level 3.
+    pub(crate) is_replica: Option<bool>,
+    /// Whether a tag or another image needs the manifest.
+    pub(crate) is_needed: bool,
+    /// A digest of the image's manifests and referrers. Sites agree on it if they have the same.
+    pub(crate) members: String,
+}

@@ -1,0 +1,163 @@
+//! Copies a manifest by digest, after its blobs and children and before its attachments.
+
+use std::collections::BTreeMap;
+
+use futures::future::BoxFuture;
+use futures::stream::FuturesUnordered;
+use futures::{FutureExt, TryStreamExt};
+use roadstead_proto::{Digest, Reference};
+
+use super::ImageCopy;
+use crate::config::Direction;
+use crate::error::RegistryError;
+use crate::remote::sites::TagTimes;
+use crate::remote::{Document, cosign_tags};
+use crate::replication::Error;
+use crate::replication::limits::{DEPTH_MAX, TRANSFERS_MAX};
+use crate::replication::rule::Pair;
+use crate::replication::site::{Site, absent_if_denied};
+use crate::runtime::lock;
+
+impl ImageCopy<'_> {
+    /// Prefers the local copy, because downloads count against rate limits.
+    pub(super) async fn document(&self, digest: &Digest) -> Result<Option<Document>, Error> {
+        if self.rule.config.direction == Direction::Pull {
+            let local = self.rule.local.manifest(&self.pair.target, digest).await?;
+            if local.is_some() {
+                return Ok(local);
+            }
+        }
+        self.rule.source().manifest(&self.pair.source, digest).await
+    }
+
+    /// Returns `None` if the source lacks the manifest. The target decides whether it accepts an
+    /// index without it.
+    pub(super) fn manifest<'a>(
+        &'a mut self,
+        digest: &'a Digest,
+        depth: usize,
+    ) -> BoxFuture<'a, Result<Option<Document>, Error>> {
+        Box::pin(async move {
+            if depth > DEPTH_MAX {
+                return Err(Error::TooDeep);
+            }
+            let Some(document) = self.document(digest).await? else {
+                return Ok(None);
+            };
+            if self.visited.insert(digest.clone()) {
+                self.store(&document, depth).await?;
+                self.completed.insert(digest.clone());
+            }
+            Ok(Some(document))
+        })
+    }
+
+    async fn store(&mut self, document: &Document, depth: usize) -> Result<(), Error> {
+        let mut blobs = BTreeMap::new();
+        for content in document.manifest.requirements() {
+            if content.is_manifest {
+                self.manifest(content.digest, depth + 1).await?;
+            } else {
+                blobs.insert(content.digest.clone(), content.is_optional);
+            }
+        }
+        let reference = Reference::Digest(document.digest.clone());
+        if self.at_target(&reference).await?.is_none() {
+            self.bytes = self.bytes.saturating_add(self.blobs(&blobs).await?);
+            self.put(&reference, document, Some(TagTimes::FORCED))
+                .await?;
+        }
+        if !self.is_dry_run {
+            for digest in blobs.into_keys() {
+                lock(&self.rule.locations).put(digest, self.pair.target.clone());
+            }
+            self.rule
+                .target()
+                .list_referrer(&self.pair.target, document)
+                .await?;
+        }
+        self.attachments(&document.digest, depth + 1).await
+    }
+
+    pub(super) async fn attachments(
+        &mut self,
+        subject: &Digest,
+        depth: usize,
+    ) -> Result<(), Error> {
+        let referrers = self
+            .rule
+            .source()
+            .referrers(&self.pair.source, subject)
+            .await?;
+        for referrer in &referrers {
+            self.manifest(referrer, depth).await?;
+        }
+        if self.rule.config.direction == Direction::Pull && self.rule.config.deletes {
+            let local = self
+                .rule
+                .local
+                .referrers(&self.pair.target, subject)
+                .await?;
+            self.stale
+                .extend(local.into_iter().filter(|it| !referrers.contains(it)));
+        }
+        for tag in cosign_tags(subject) {
+            if self
+                .pair
+                .tags
+                .as_ref()
+                .is_none_or(|tags| tags.contains(&tag))
+            {
+                self.tag(&tag, depth).await?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn blobs(&self, blobs: &BTreeMap<Digest, bool>) -> Result<u64, Error> {
+        let (mut running, mut bytes) = (FuturesUnordered::new(), 0_u64);
+        for (digest, is_optional) in blobs {
+            running.push(self.blob(digest, *is_optional));
+            if running.len() == TRANSFERS_MAX {
+                bytes = bytes.saturating_add(running.try_next().await?.unwrap_or(0));
+            }
+        }
+        while !running.is_empty() {
+            bytes = bytes.saturating_add(running.try_next().await?.unwrap_or(0));
+        }
+        Ok(bytes)
+    }
+
+    async fn blob(&self, digest: &Digest, is_optional: bool) -> Result<u64, Error> {
+        let (rule, Pair { source, target, .. }) = (self.rule, self.pair);
+        if absent_if_denied(rule.target().blob_size(target, digest).await)?.is_some() {
+            return Ok(0);
+        }
+        let from = lock(&rule.locations)
+            .get(digest)
+            .filter(|from| *from != target)
+            .cloned();
+        // Checked before a mount, so that a digest gives no access to another repository.
+        if from.is_some() || is_optional || self.is_dry_run {
+            match rule.source().blob_size(source, digest).await? {
+                None if is_optional => return Ok(0),
+                None => return Err(RegistryError::BlobUnknown(digest.clone()).into()),
+                Some(size) if self.is_dry_run => return Ok(size),
+                Some(_) => {}
+            }
+        }
+        let content = async move {
+            let (size, chunks) = rule.source().read_blob(source, digest).await?;
+            Ok::<_, Error>(match rule.bandwidth.clone() {
+                Some(bandwidth) => (size, bandwidth.limit(chunks)),
+                None => (size, chunks),
+            })
+        };
+        let bytes = rule
+            .target()
+            .put_blob(target, digest, from.as_ref(), content.boxed())
+            .await?;
+        rule.counters.bytes.inc_by(bytes);
+        Ok(bytes)
+    }
+}

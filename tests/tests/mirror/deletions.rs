@@ -1,0 +1,153 @@
+//! Replicated deletions: an image is removed as a unit.
+
+use roadstead_tests::asked::ask;
+use roadstead_tests::client::Image;
+use roadstead_tests::fixture::{self, Document};
+use roadstead_tests::{Registry, Repository, Setup};
+use serde_json::json;
+
+use super::scenario::{
+    apply_policy, attach, caught_up, changes, has, note, pull, push_index, put, replicating,
+    signature_tag, site, status, tags, url,
+};
+
+/// Pushes an index with a signature tag, whose first platform has a referrer with a referrer.
+fn push_signed(app: &Repository) -> (Document, [Image; 5]) {
+    let (index, [first, second]) = push_index(app, "v1");
+    let sbom = attach(app, &first.manifest, 1);
+    let nested = attach(app, &sbom.manifest, 2);
+    let signature = app.push_image(&signature_tag(&index), 3);
+    (index, [first, second, sbom, nested, signature])
+}
+
+fn expire_v1(source: &Registry) {
+    source.repository("app").push_image("v2", 9);
+    apply_policy(
+        source,
+        "retention: [{repositories: [app], keep: {last: 1}}]",
+    );
+    ask(source, &["retention", "run"]).ended(0);
+    assert_eq!(tags(&source.repository("app")), json!(["v2"]));
+}
+
+/// Release 0.2.0 and other products do not report what they need; neither does feature level 1.
+fn targets() -> [Registry; 2] {
+    let silent = Setup::default().variable("ROADSTEAD_FEATURE_LEVEL", "1");
+    [site(), Registry::start(silent)]
+}
+
+#[test]
+fn an_image_that_the_target_keeps_stays_signed() {
+    for direction in ["push", "pull"] {
+        let (source, target) = if direction == "push" {
+            let target = site();
+            let rule = json!({ "delete": true });
+            (replicating("push", &url(&target), rule), target)
+        } else {
+            let (source, rule) = (site(), json!({ "delete": true, "manual": true }));
+            let target = replicating("pull", &url(&source), rule);
+            (source, target)
+        };
+        let synchronize = || match direction {
+            "push" => drop(status(&source, |it| it["backlog"] == 0)),
+            _ => drop(ask(&target, &["replication", "run"])),
+        };
+        apply_policy(&target, "immutability: [{repositories: [app], tags: [v1]}]");
+        let (index, parts) = push_signed(&source.repository("app"));
+        synchronize();
+        expire_v1(&source);
+        synchronize();
+        let copy = target.repository("app");
+        assert_eq!(tags(&copy), json!([signature_tag(&index), "v1", "v2"]));
+        for part in &parts {
+            pull(&copy, part);
+        }
+    }
+}
+
+#[test]
+fn retention_removes_the_whole_image_at_the_target() {
+    for target in targets() {
+        let source = replicating("push", &url(&target), json!({ "delete": true }));
+        let (index, parts) = push_signed(&source.repository("app"));
+        caught_up(&source);
+        expire_v1(&source);
+        caught_up(&source);
+        let copy = target.repository("app");
+        assert_eq!(tags(&copy), json!(["v2"]));
+        for manifest in parts.iter().map(|it| &it.manifest).chain([&index]) {
+            copy.head_manifest(manifest.digest()).expect(404);
+        }
+    }
+}
+
+#[test]
+fn a_repository_deletion_removes_copies_and_spares_the_targets_own() {
+    for target in targets() {
+        let source = replicating("push", &url(&target), json!({ "delete": true }));
+        let (app, copy) = (source.repository("app"), target.repository("app"));
+        let (index, [first, second, sbom, nested, signature]) = push_signed(&app);
+        let [old, new] = ["old", "new"].map(|text| put(&app, "main", note(text)));
+        put(&app, "taken", note("ours"));
+        caught_up(&source);
+        put(&copy, "taken", note("theirs"));
+        put(
+            &copy,
+            "own",
+            fixture::index(&[second.manifest.descriptor()]),
+        );
+        let untagged = put(&copy, note("pinned").digest().as_str(), note("pinned"));
+        ask(&source, &["repository", "delete", "app", "--yes"]).ended(0);
+        caught_up(&source);
+
+        assert_eq!(tags(&copy), json!(["own", "taken"]));
+        pull(&copy, &second);
+        has(&copy, untagged.digest(), &untagged);
+        let parts = [first, sbom, nested, signature].map(|it| it.manifest);
+        for manifest in parts.iter().chain([&index, &old, &new]) {
+            copy.head_manifest(manifest.digest()).expect(404);
+        }
+    }
+}
+
+#[test]
+fn an_untagged_index_of_the_target_keeps_its_platforms() {
+    let target = site();
+    let source = replicating("push", &url(&target), json!({ "delete": true }));
+    let (app, copy) = (source.repository("app"), target.repository("app"));
+    let image = app.push_image("v1", 1);
+    caught_up(&source);
+    let own = fixture::index(&[image.manifest.descriptor()]);
+    put(&copy, own.digest().as_str(), own.clone());
+    app.delete_manifest(image.manifest.digest()).expect(202);
+    caught_up(&source);
+    copy.head_manifest("v1").expect(404);
+    pull(&copy, &image);
+}
+
+#[test]
+fn removed_signatures_go_while_their_image_stays() {
+    let (source, mirror) = (site(), site());
+    let rule = json!({ "delete": true, "manual": true });
+    let target = replicating("pull", &url(&source), rule);
+    let pusher = replicating("push", &url(&mirror), json!({ "delete": true }));
+    for (source, target) in [(&source, &target), (&pusher, &mirror)] {
+        let synchronize = || match std::ptr::eq(source, &pusher) {
+            true => caught_up(source),
+            false => drop(changes(target)),
+        };
+        let (app, copy) = (source.repository("app"), target.repository("app"));
+        let (index, [first, _, sbom, nested, _]) = push_signed(&app);
+        synchronize();
+        let own = attach(&copy, &first.manifest, 4);
+        app.delete_manifest(signature_tag(&index)).expect(202);
+        for removed in [&nested, &sbom] {
+            app.delete_manifest(removed.manifest.digest()).expect(202);
+        }
+        synchronize();
+        assert_eq!(tags(&copy), json!(["v1"]));
+        copy.head_manifest(sbom.manifest.digest()).expect(404);
+        copy.head_manifest(nested.manifest.digest()).expect(404);
+        pull(&copy, &own);
+    }
+}

@@ -1,0 +1,179 @@
+//! What reconciliation copies, and how many requests it takes.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use roadstead_tests::asked::{ask, ask_events};
+use roadstead_tests::fixture::{self, CONFIG, Document, LAYER};
+use roadstead_tests::proxy::Fault;
+use roadstead_tests::{Proxy, Registry, Repository, Setup};
+use serde_json::{Value, json};
+
+use super::scenario::{
+    RULES, attach, caught_up, changes, connect, eventually, has, note, pull, put, replicating,
+    rules, settle, signature_tag, site, status, tags, url,
+};
+use super::scripted::{Reply, Scripted};
+
+#[test]
+fn every_digest_of_a_moving_tag_arrives() {
+    for rule in [json!({}), json!({ "tags": ["main"] })] {
+        let target = Registry::start(Setup::default().with("http", "relativeurls: true"));
+        let link = Proxy::before(&target.address());
+        let source = replicating("push", &format!("http://{}", link.address()), rule);
+        caught_up(&source);
+        link.spoil(|_| Some(Fault::Reset));
+        let images = [1, 2].map(|seed| source.repository("app").push_image("main", seed));
+        link.heal();
+        caught_up(&source);
+        has(&target.repository("app"), "main", &images[1].manifest);
+        pull(&target.repository("app"), &images[0]);
+    }
+}
+
+#[test]
+fn untagged_images_from_before_the_rule_arrive() {
+    let (mut source, target) = (site(), site());
+    let app = source.repository("app");
+    let [old, _] = [1, 2].map(|seed| app.push_image("main", seed));
+    let signature = attach(&app, &old.manifest, 3);
+    source.variable(RULES, &rules("push", &url(&target), json!({})));
+    source.restart();
+    caught_up(&source);
+    pull(&target.repository("app"), &old);
+    pull(&target.repository("app"), &signature);
+}
+
+/// Sets the signatures of an image, as cosign stores them.
+fn sign(app: &Repository, subject: &Document, signers: &[&str]) {
+    let layer = |signer: &&str| {
+        let mut layer = fixture::descriptor(LAYER, b"payload");
+        layer["annotations"] = json!({ "dev.cosignproject.cosign/signature": signer });
+        layer
+    };
+    let config = signers.concat();
+    app.push_blob(b"payload");
+    app.push_blob(config.as_bytes());
+    let config = fixture::descriptor(CONFIG, config.as_bytes());
+    let manifest = fixture::image(&config, &Vec::from_iter(signers.iter().map(layer)));
+    put(app, &signature_tag(subject), manifest);
+}
+
+fn signers(site: &Registry, subject: &Document) -> Vec<Value> {
+    let manifest = site.repository("app").get_manifest(signature_tag(subject));
+    let manifest = manifest.expect(200).json();
+    let layers = manifest["layers"].as_array().expect("layers").iter();
+    layers
+        .map(|it| it["annotations"]["dev.cosignproject.cosign/signature"].clone())
+        .collect()
+}
+
+#[test]
+fn two_sites_that_sign_one_image_keep_both_signatures() {
+    let (mut sites, image) = ([site(), site()], note("image"));
+    for (site, signer) in sites.iter().zip(["east", "west"]) {
+        put(&site.repository("app"), "v1", image.clone());
+        sign(&site.repository("app"), &image, &[signer]);
+    }
+    connect(&mut sites, "push", &json!({ "delete": true }));
+    settle(&sites);
+    for site in &sites {
+        assert_eq!(signers(site, &image), ["east", "west"]);
+        assert!(changes(site).is_empty());
+    }
+    sign(&sites[0].repository("app"), &image, &["west", "north"]);
+    settle(&sites);
+    for site in &sites {
+        assert!(changes(site).is_empty());
+        assert_eq!(signers(site, &image), ["west", "north"]);
+    }
+}
+
+#[test]
+fn a_pull_rule_adds_to_local_signatures() {
+    let (source, image) = (site(), note("image"));
+    let target = replicating("pull", &url(&source), json!({ "manual": true }));
+    put(&source.repository("app"), "v1", image.clone());
+    sign(&source.repository("app"), &image, &["vendor"]);
+    sign(&target.repository("app"), &image, &["us"]);
+    changes(&target);
+    assert_eq!(signers(&target, &image), ["us", "vendor"]);
+    assert!(changes(&target).is_empty());
+}
+
+/// A source with 20 tags and a referrers API, which serves as many requests as `allowance` has left.
+fn limited_source(allowance: &Arc<AtomicUsize>) -> Scripted {
+    let names: Vec<_> = (10..30).map(|it| it.to_string()).collect();
+    let (source, allowance) = (Scripted::start(Reply::status(404)), Arc::clone(allowance));
+    source.script(move |request| {
+        let spend = |left: usize| left.checked_sub(1);
+        let spent = allowance.fetch_update(Ordering::Relaxed, Ordering::Relaxed, spend);
+        let last = request.line.rsplit('/').next().unwrap_or_default();
+        let is_named = |it: &&String| *it == last || note(it).digest().as_str() == last;
+        match names.iter().find(is_named) {
+            _ if spent.is_err() => Reply::status(429).with("retry-after", 1),
+            _ if request.line.contains("/referrers/") => Reply::manifest(&fixture::index(&[])),
+            Some(name) => Reply::manifest(&note(name)),
+            None => Reply::ok(json!({ "tags": names }).to_string()),
+        }
+    });
+    source
+}
+
+#[test]
+fn a_rate_limited_rule_continues_where_it_stopped() {
+    let allowance = Arc::new(AtomicUsize::new(30));
+    let source = limited_source(&allowance);
+    let target = replicating("pull", &source.url(), json!({ "repositories": ["app"] }));
+    status(&target, |it| it["last_error"] != "");
+    // Each window is too short for a second look at the tags that have already arrived.
+    eventually("all tags arrive", || {
+        let _ = allowance.compare_exchange(0, 9, Ordering::Relaxed, Ordering::Relaxed);
+        tags(&target.repository("app")).as_array().map(Vec::len) == Some(20)
+    });
+    allowance.store(usize::MAX, Ordering::Relaxed);
+    caught_up(&target);
+    allowance.store(30, Ordering::Relaxed);
+    assert!(changes(&target).is_empty());
+}
+
+#[test]
+fn an_unchanged_image_at_a_roadstead_site_costs_one_request() {
+    let source = Registry::start(Setup::default().with("http", "relativeurls: true"));
+    let (link, app) = (Proxy::before(&source.address()), source.repository("app"));
+    let images = [1, 2, 3, 4, 5].map(|seed| app.push_image(&format!("v{seed}"), seed));
+    let rule = json!({ "repositories": ["app"], "manual": true });
+    let target = replicating("pull", &format!("http://{}", link.address()), rule);
+    changes(&target);
+    link.forget();
+    assert!(changes(&target).is_empty());
+    assert_eq!(link.seen().len(), 1 + images.len());
+    for image in &images {
+        attach(&app, &image.manifest, 6);
+    }
+    assert_eq!(changes(&target).len(), images.len());
+}
+
+#[test]
+fn a_rule_that_matches_nothing_warns() {
+    let source = site();
+    put(&source.repository("app"), "v1", note("one"));
+    for (mut rule, key) in [
+        (json!({ "repositories": ["org/*"] }), "`repositories`"),
+        (json!({ "tags": ["1.*"] }), "`tags`"),
+    ] {
+        rule["manual"] = json!(true);
+        let target = replicating("pull", &url(&source), rule);
+        assert_eq!(
+            ask_events(&target, &["replication", "run"])[0]["action"],
+            "warn"
+        );
+        assert!(
+            ask(&target, &["replication", "run"])
+                .ended(0)
+                .out
+                .contains(key)
+        );
+        target.says(&["replication rule matches nothing"]);
+    }
+}
