@@ -6,27 +6,37 @@
 mod auth;
 mod blobs;
 mod credentials;
+mod diagnosis;
+mod fallbacks;
 mod limits;
 mod lists;
 mod manifests;
 mod referrers;
 mod response;
 pub(crate) mod sites;
+mod tokens;
 mod transport;
+mod uploads;
 
-use std::sync::Mutex;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use lru::LruCache;
 use reqwest::StatusCode;
+use roadstead_proto::{Digest, RepositoryName, Tag};
 use tokio::time::Instant;
 use url::Url;
 
 use self::auth::Authorizer;
+pub(crate) use self::diagnosis::{Step, Subject, Verdict};
+use self::limits::{INTERRUPTED_UPLOADS_MAX, RESOLVED_TAGS_MAX};
 pub(crate) use self::manifests::{Document, Head};
 pub(crate) use self::referrers::{cosign_subject, cosign_tags};
 use crate::config::Remote;
 use crate::error::with_causes;
 use crate::net::outbound;
+
+const TIMED_OUT: &str = "timed out";
 
 /// Why a request to another registry failed. The text never contains credentials or signed URLs.
 #[derive(Debug, Clone, thiserror::Error)]
@@ -42,6 +52,9 @@ pub(crate) enum Error {
     Status { status: StatusCode, detail: String },
     #[error("invalid response from the remote registry: {0}")]
     Invalid(String),
+    /// A gateway or web interface responded in place of the endpoint.
+    #[error("invalid response from the remote registry: expected a JSON list")]
+    NotAList,
 }
 
 impl Error {
@@ -77,8 +90,18 @@ impl Error {
         self.is_outage() || self.has_status(&[408, 500, 507])
     }
 
+    /// Whether a 403 reports expired credentials, as ECR's does.
+    fn is_expiry(&self) -> bool {
+        matches!(self, Self::Status { status, detail }
+            if *status == StatusCode::FORBIDDEN && detail.contains("token has expired"))
+    }
+
     fn timeout() -> Self {
-        Self::Network("timed out".to_owned())
+        Self::Network(TIMED_OUT.to_owned())
+    }
+
+    fn is_timeout(&self) -> bool {
+        matches!(self, Self::Network(reason) if reason == TIMED_OUT)
     }
 
     fn invalid(reason: impl ToString) -> Self {
@@ -100,14 +123,24 @@ pub(crate) fn optional<T>(result: Result<T, Error>) -> Result<Option<T>, Error> 
     }
 }
 
-/// The client for one registry.
+/// The client for one registry. Clones share its state.
+#[derive(Clone)]
 pub(crate) struct Client {
     http: reqwest::Client,
     base: Url,
-    authorizer: Authorizer,
+    authorizer: Arc<Authorizer>,
+    memory: Arc<Memory>,
+}
+
+/// What earlier responses revealed about a registry.
+struct Memory {
     /// The end of the last `Retry-After`. Docker Hub limits manifests but keeps serving blobs.
     manifests_resume: Mutex<Instant>,
     others_resume: Mutex<Instant>,
+    /// A tag that resolved to each manifest, for registries that serve manifests by tag only.
+    resolved_tags: Mutex<LruCache<(RepositoryName, Digest), Tag>>,
+    /// The chunk size for the next attempt at each blob whose upload was interrupted.
+    chunk_sizes: Mutex<LruCache<Digest, usize>>,
 }
 
 impl Client {
@@ -120,11 +153,15 @@ impl Client {
         });
         let http = http.map_err(|error| format!("{}: {}", remote.url, with_causes(&error)))?;
         Ok(Self {
-            authorizer: Authorizer::new(remote.clone(), http.clone()),
+            authorizer: Arc::new(Authorizer::new(remote.clone(), http.clone())),
             http,
             base: remote.url.clone(),
-            manifests_resume: Mutex::new(Instant::now()),
-            others_resume: Mutex::new(Instant::now()),
+            memory: Arc::new(Memory {
+                manifests_resume: Mutex::new(Instant::now()),
+                others_resume: Mutex::new(Instant::now()),
+                resolved_tags: Mutex::new(LruCache::sparse(RESOLVED_TAGS_MAX)),
+                chunk_sizes: Mutex::new(LruCache::sparse(INTERRUPTED_UPLOADS_MAX)),
+            }),
         })
     }
 }

@@ -1,37 +1,30 @@
 //! Answers Basic and Bearer challenges, and caches tokens by scope.
+//!
+//! `since` is always the start of a request. A token or a helper's result from before that time is
+//! renewed when it is refused; a newer one is not, so concurrent requests share one renewal.
 
-use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
 
-use http_auth::{ChallengeParser, ChallengeRef};
 use lru::LruCache;
-use reqwest::header::{AUTHORIZATION, HeaderMap, HeaderValue, WWW_AUTHENTICATE};
-use serde_json::Value;
+use reqwest::header::{HeaderMap, HeaderValue};
 use tokio::time::Instant;
 use url::Url;
 
 use super::Error;
-use super::credentials::{Credentials, secret_header};
-use super::limits::{SMALL_BYTES_MAX, TOKENS_MAX};
-use super::response::{body, printable, successful};
-use crate::config::Remote;
+use super::credentials::Credentials;
+use super::limits::TOKENS_MAX;
+use super::tokens::{Token, challenge, endpoint, is_trusted, parameter, untrusted};
+use crate::config::{Login, Remote};
 use crate::runtime::lock;
 
-/// The token specification's default for `expires_in`.
-const TOKEN_SECONDS: u64 = 60;
-
 #[derive(Clone)]
-enum Scheme {
+pub(super) enum Scheme {
+    Unknown,
+    /// `/v2/` sent no challenge.
+    Open,
     Basic,
     /// The token endpoint, including the `service` parameter.
     Bearer(Url),
-}
-
-struct Token {
-    header: HeaderValue,
-    requested: Instant,
-    usable_for: Duration,
 }
 
 #[derive(Default)]
@@ -41,12 +34,24 @@ struct Slot {
     demanded: String,
 }
 
+impl Slot {
+    /// The demanded scopes come first, because some token servers read only the first.
+    fn scopes(&self, standard: &str) -> String {
+        let mut scopes: Vec<_> = self.demanded.split_whitespace().collect();
+        for scope in standard.split_whitespace() {
+            if !scopes.contains(&scope) {
+                scopes.push(scope);
+            }
+        }
+        scopes.join(" ")
+    }
+}
+
 pub(super) struct Authorizer {
     remote: Remote,
     http: reqwest::Client,
     credentials: Credentials,
-    /// `None` until the registry sends a challenge.
-    scheme: Mutex<Option<Scheme>>,
+    scheme: Mutex<Scheme>,
     slots: Mutex<LruCache<String, Arc<tokio::sync::Mutex<Slot>>>>,
 }
 
@@ -56,212 +61,190 @@ impl Authorizer {
             credentials: Credentials::new(remote.login.clone()),
             remote,
             http,
-            scheme: Mutex::new(None),
+            scheme: Mutex::new(Scheme::Unknown),
             slots: Mutex::new(LruCache::new(TOKENS_MAX)),
         }
     }
 
-    pub(super) fn uses_tokens(&self) -> bool {
-        matches!(*lock(&self.scheme), Some(Scheme::Bearer(_)))
+    pub(super) fn has_login(&self) -> bool {
+        self.remote.login != Login::Anonymous
     }
 
-    fn slot(&self, scope: &str) -> Arc<tokio::sync::Mutex<Slot>> {
-        Arc::clone(lock(&self.slots).get_or_insert(scope.to_owned(), Arc::default))
+    pub(super) fn scheme(&self) -> Scheme {
+        lock(&self.scheme).clone()
+    }
+
+    fn slot(&self, key: &str) -> Arc<tokio::sync::Mutex<Slot>> {
+        Arc::clone(lock(&self.slots).get_or_insert(key.to_owned(), Arc::default))
+    }
+
+    pub(super) async fn basic(&self) -> Result<Option<HeaderValue>, Error> {
+        self.credentials.header(self.remote.url.authority()).await
+    }
+
+    /// As [`Self::basic`], after a refusal.
+    pub(super) async fn renewed_basic(&self, since: Instant) -> Result<Option<HeaderValue>, Error> {
+        self.credentials.discard(since).await;
+        self.basic().await
     }
 
     /// The `Authorization` header for a request. Concurrent callers share one token request.
-    pub(super) async fn header(&self, scope: &str) -> Result<Option<HeaderValue>, Error> {
-        let scheme = lock(&self.scheme).clone();
-        let mut endpoint = match scheme {
-            None => return Ok(None),
-            Some(Scheme::Basic) => {
-                return self.credentials.header(self.remote.url.authority()).await;
-            }
-            Some(Scheme::Bearer(endpoint)) => endpoint,
+    pub(super) async fn header(
+        &self,
+        scope: &str,
+        since: Instant,
+    ) -> Result<Option<HeaderValue>, Error> {
+        let endpoint = match self.scheme() {
+            Scheme::Unknown | Scheme::Open => return Ok(None),
+            Scheme::Basic => return self.basic().await,
+            Scheme::Bearer(endpoint) => endpoint,
         };
         let mut slot = self.slot(scope).lock_owned().await;
-        if slot
-            .token
-            .as_ref()
-            .is_none_or(|it| it.requested.elapsed() >= it.usable_for)
-        {
-            for scope in
-                BTreeSet::from_iter(scope.split(' ').chain(slot.demanded.split_whitespace()))
-            {
-                endpoint.query_pairs_mut().append_pair("scope", scope);
-            }
-            let token = self.request_token(endpoint).await;
+        if !slot.token.as_ref().is_some_and(Token::is_usable) {
+            let token = Box::pin(self.negotiate(&endpoint, &slot, scope, since)).await;
             if token.as_ref().is_err_and(Error::is_outage) {
                 // The token server may have moved; the next challenge will name it.
-                *lock(&self.scheme) = None;
+                *lock(&self.scheme) = Scheme::Unknown;
             }
-            slot.token = Some(token?);
+            slot.token = token?;
         }
         Ok(slot.token.as_ref().map(|token| token.header.clone()))
     }
 
-    /// Records a challenge, and discards the header that was rejected.
-    pub(super) async fn challenged(
+    /// Requests a token for the standard scope or, if that is refused, for the demanded one alone.
+    /// `None` means that the request must be sent without a token, to obtain a challenge.
+    async fn negotiate(
         &self,
-        scope: &str,
-        sent: Option<&HeaderValue>,
-        headers: &HeaderMap,
-    ) -> Result<(), Error> {
-        let scheme = if let Some(bearer) = challenge(headers, "bearer") {
-            let endpoint = self.token_endpoint(&bearer)?;
-            let mut slot = self.slot(scope).lock_owned().await;
-            slot.demanded = parameter(&bearer, "scope").unwrap_or_default();
-            slot.token.take_if(|token| Some(&token.header) == sent);
-            Scheme::Bearer(endpoint)
-        } else if challenge(headers, "basic").is_some() {
-            if sent.is_some() {
-                self.credentials.rejected().await;
+        endpoint: &Url,
+        slot: &Slot,
+        standard: &str,
+        since: Instant,
+    ) -> Result<Option<Token>, Error> {
+        let scopes = slot.scopes(standard);
+        let mut result = self.token(endpoint, &scopes, since).await;
+        let is_refused = |error: &Error| error.has_status(&[400, 401, 403]);
+        if result.as_ref().is_err_and(is_refused) && scopes != slot.demanded {
+            result = self.token(endpoint, &slot.demanded, since).await;
+        }
+        match result {
+            Ok(token) => Ok(Some(token)),
+            Err(error) if is_refused(&error) && slot.demanded.is_empty() => Ok(None),
+            // Some token servers refuse a scope instead of issuing a token without it.
+            Err(error) if error.is_denied() => Err(error),
+            Err(error) if error.has_status(&[400]) => Err(Error::invalid(format!(
+                "the token server refused the scope {}",
+                slot.demanded
+            ))),
+            Err(Error::Status { status, .. }) if !status.is_server_error() => {
+                Err(Error::Login(format!("the token server returned {status}")))
             }
-            Scheme::Basic
-        } else {
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Requests a token. A denial is of the scopes; rejected credentials are [`Error::Login`].
+    async fn token(&self, endpoint: &Url, scopes: &str, since: Instant) -> Result<Token, Error> {
+        let sent = self.credentials.header(endpoint.authority()).await?;
+        let mut result = self.request(endpoint, scopes, sent.as_ref()).await;
+        let is_denied =
+            |result: &Result<Token, Error>| result.as_ref().is_err_and(Error::is_denied);
+        if is_denied(&result) {
+            self.credentials.discard(since).await;
+            let renewed = self.credentials.header(endpoint.authority()).await?;
+            if renewed != sent {
+                result = self.request(endpoint, scopes, renewed.as_ref()).await;
+            }
+            if is_denied(&result) {
+                self.check_login(endpoint).await?;
+            }
+        }
+        result
+    }
+
+    async fn request(
+        &self,
+        endpoint: &Url,
+        scopes: &str,
+        credentials: Option<&HeaderValue>,
+    ) -> Result<Token, Error> {
+        let (http, remote) = (&self.http, &self.remote);
+        let token = Token::request(http, remote, endpoint.clone(), scopes, credentials);
+        Box::pin(token).await
+    }
+
+    /// Checks the credentials as `docker login` does, by requesting a token without a scope.
+    pub(super) async fn check_login(&self, endpoint: &Url) -> Result<(), Error> {
+        let Some(credentials) = self.credentials.header(endpoint.authority()).await? else {
             return Ok(());
         };
-        *lock(&self.scheme) = Some(scheme);
+        match self.request(endpoint, "", Some(&credentials)).await {
+            Err(Error::Status { status, .. }) if matches!(status.as_u16(), 401 | 403) => {
+                Err(Error::Login(format!(
+                    "the token server rejected the credentials with {status}"
+                )))
+            }
+            Err(error) if error.is_transient() => Err(error),
+            _ => Ok(()),
+        }
+    }
+
+    /// Records the challenge in a response, if it has one. A Basic challenge does not replace a
+    /// token server, because Harbor sends one whenever a token lacks access.
+    pub(super) fn discovered(&self, headers: &HeaderMap) -> Result<(), Error> {
+        let mut scheme = lock(&self.scheme);
+        if let Some(bearer) = challenge(headers, "bearer") {
+            let endpoint = endpoint(&self.remote.url, &bearer)?;
+            if self.has_login() && !is_trusted(&self.remote, &endpoint) {
+                return Err(untrusted(&endpoint));
+            }
+            *scheme = Scheme::Bearer(endpoint);
+        } else if matches!(*scheme, Scheme::Unknown | Scheme::Open) {
+            *scheme = challenge(headers, "basic").map_or(Scheme::Open, |_| Scheme::Basic);
+        }
         Ok(())
     }
 
-    fn token_endpoint(&self, bearer: &ChallengeRef<'_>) -> Result<Url, Error> {
-        let realm = parameter(bearer, "realm").and_then(|realm| self.remote.url.join(&realm).ok());
-        let mut realm =
-            realm.ok_or_else(|| Error::Login("the challenge has no valid realm".to_owned()))?;
-        if !is_trusted(&self.remote, &realm) {
-            let origin = printable(&realm.origin().ascii_serialization());
-            return Err(Error::Login(format!(
-                "token server {origin} is not trusted; add it to `trustedrealms`"
-            )));
+    /// Records a 401 or 403, and discards what may have expired.
+    pub(super) async fn refused(
+        &self,
+        scope: &str,
+        headers: &HeaderMap,
+        since: Instant,
+    ) -> Result<(), Error> {
+        let was_basic = matches!(self.scheme(), Scheme::Basic);
+        self.discovered(headers)?;
+        if was_basic {
+            self.credentials.discard(since).await;
         }
-        if let Some(service) = parameter(bearer, "service") {
-            realm.query_pairs_mut().append_pair("service", &service);
+        let demanded = challenge(headers, "bearer").and_then(|it| parameter(&it, "scope"));
+        let mut slot = self.slot(scope).lock_owned().await;
+        let requested = slot.scopes(scope);
+        if let Some(demanded) = demanded {
+            slot.demanded = demanded;
         }
-        Ok(realm)
+        let has_new_scope = slot.scopes(scope) != requested;
+        slot.token
+            .take_if(|token| has_new_scope || token.requested < since);
+        Ok(())
     }
 
-    async fn request_token(&self, endpoint: Url) -> Result<Token, Error> {
-        let credentials = self.credentials.header(endpoint.authority()).await?;
-        let has_credentials = credentials.is_some();
-        let headers = HeaderMap::from_iter(credentials.map(|value| (AUTHORIZATION, value)));
-        let requested = Instant::now();
-        let response =
-            match successful(self.http.get(endpoint).headers(headers).send().await?).await {
-                // Some token servers refuse a scope instead of issuing a token without it.
-                Err(error) if error.is_forbidden() || error.is_denied() && !has_credentials => {
-                    return Err(error);
-                }
-                Err(Error::Status { status, .. }) if !status.is_server_error() => {
-                    self.credentials.rejected().await;
-                    return Err(Error::Login(format!("the token server returned {status}")));
-                }
-                response => response?,
-            };
-        let document: Value =
-            serde_json::from_slice(&body(response, SMALL_BYTES_MAX).await?).unwrap_or_default();
-        let field = |name: &str| document[name].as_str().filter(|token| !token.is_empty());
-        let token = field("token").or_else(|| field("access_token"));
-        let token =
-            token.ok_or_else(|| Error::Login("the token server returned no token".to_owned()))?;
-        let seconds = document["expires_in"]
-            .as_u64()
-            .filter(|seconds| *seconds > 0);
-        Ok(Token {
-            header: secret_header(format!("Bearer {token}"))?,
-            requested,
-            // Renewed early, because an upload cannot be replayed after a 401.
-            usable_for: Duration::from_secs(seconds.unwrap_or(TOKEN_SECONDS)) / 4 * 3,
-        })
-    }
-}
-
-fn challenge<'a>(headers: &'a HeaderMap, scheme: &str) -> Option<ChallengeRef<'a>> {
-    let values = headers
-        .get_all(WWW_AUTHENTICATE)
-        .into_iter()
-        .filter_map(|value| value.to_str().ok());
-    values
-        .flat_map(|value| ChallengeParser::new(value).map_while(Result::ok))
-        .find(|challenge| challenge.scheme.eq_ignore_ascii_case(scheme))
-}
-
-fn parameter(challenge: &ChallengeRef<'_>, name: &str) -> Option<String> {
-    let found = challenge
-        .params
-        .iter()
-        .find(|(key, _)| key.eq_ignore_ascii_case(name));
-    found.map(|(_, value)| value.to_unescaped())
-}
-
-/// A token server is trusted if it is configured, or in the registry's registrable domain.
-fn is_trusted(remote: &Remote, realm: &Url) -> bool {
-    if realm.origin() == remote.url.origin() || remote.trusted_realms.contains(&realm.origin()) {
-        return true;
-    }
-    let own = if remote.is_docker_hub() {
-        Some("docker.io")
-    } else {
-        remote.url.domain().and_then(psl::domain_str)
-    };
-    let keeps_tls = realm.scheme() == "https" || realm.scheme() == remote.url.scheme();
-    keeps_tls && own.is_some() && own == realm.domain().and_then(psl::domain_str)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::config::Login;
-
-    #[test]
-    fn only_realms_of_the_same_owner_are_trusted() {
-        for (registry, realm, expected) in [
-            (
-                "https://registry-1.docker.io",
-                "https://auth.docker.io/token",
-                true,
-            ),
-            (
-                "https://registry.hub.docker.com",
-                "https://auth.docker.io/token",
-                true,
-            ),
-            (
-                "https://r.example.com:5050",
-                "https://example.com/jwt/auth",
-                true,
-            ),
-            ("https://r.example.com", "https://listed.test/token", true),
-            ("http://127.0.0.1:1", "http://127.0.0.1:1/token", true),
-            ("https://r.example.com", "http://r.example.com/token", false),
-            ("https://r.example.com", "http://listed.test/token", false),
-            (
-                "https://r.example.com",
-                "https://r.example.com.other.test",
-                false,
-            ),
-            (
-                "https://r.example.com",
-                "https://r.example.com@other.test",
-                false,
-            ),
-            ("https://one.co.uk", "https://two.co.uk", false),
-            ("https://one.github.io", "https://two.github.io", false),
-            ("http://127.0.0.1:1", "http://127.0.0.1:2", false),
-            ("http://127.0.0.1", "http://127.1.0.1", false),
-            ("http://registry", "http://auth", false),
-        ] {
-            let remote = Remote {
-                url: registry.parse().unwrap(),
-                login: Login::Anonymous,
-                ca: None,
-                trusted_realms: vec![Url::parse("https://listed.test").unwrap().origin()],
-            };
-            assert_eq!(
-                is_trusted(&remote, &realm.parse().unwrap()),
-                expected,
-                "{registry} {realm}"
-            );
+    /// An anonymous token for the challenge in a response from `url`, which is another registry.
+    pub(super) async fn foreign_header(
+        &self,
+        url: &Url,
+        headers: &HeaderMap,
+        is_rejected: bool,
+    ) -> Result<Option<HeaderValue>, Error> {
+        let Some(bearer) = challenge(headers, "bearer") else {
+            return Ok(None);
+        };
+        let endpoint = endpoint(url, &bearer)?;
+        let scope = parameter(&bearer, "scope").unwrap_or_default();
+        let key = format!("{} {endpoint} {scope}", url.origin().ascii_serialization());
+        let mut slot = self.slot(&key).lock_owned().await;
+        if is_rejected || !slot.token.as_ref().is_some_and(Token::is_usable) {
+            slot.token = Some(self.request(&endpoint, &scope, None).await?);
         }
+        Ok(slot.token.as_ref().map(|token| token.header.clone()))
     }
 }

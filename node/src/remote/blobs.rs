@@ -1,21 +1,18 @@
-//! Blob downloads, mounts and uploads.
+//! Blob downloads, which resume when a connection ends early.
 
-use std::sync::Arc;
+use std::ops::Range;
 
-use bytes::Bytes;
+use bytes::{Buf, Bytes};
 use futures::StreamExt;
 use futures::stream::{self, BoxStream};
-use reqwest::header::{CONTENT_LENGTH, CONTENT_TYPE};
-use reqwest::{Body, Method, Response, StatusCode};
-use roadstead_proto::{Algorithm, Digest, RepositoryName};
-use tokio::sync::Notify;
-use tokio::time::timeout;
-use url::Url;
+use reqwest::{Method, Response, StatusCode};
+use roadstead_proto::{Digest, RepositoryName};
+use tokio::time::{sleep, timeout};
 
-use super::limits::{RESPONSE_TIMEOUT, UPLOAD_TIMEOUT};
-use super::response::{header, location, successful};
+use super::limits::{RESPONSE_TIMEOUT, RESUMES_MAX, RETRIES, RETRY_DELAY};
+use super::response::header;
+use super::transport::Call;
 use super::{Client, Error};
-use crate::error::Source;
 
 /// The content of a blob, not yet checked against its digest.
 pub(crate) struct Download {
@@ -24,17 +21,50 @@ pub(crate) struct Download {
     pub(crate) chunks: BoxStream<'static, Result<Bytes, Error>>,
 }
 
+/// The size of the whole blob, according to a complete or partial response.
+fn total_size(response: &Response) -> Option<u64> {
+    match response.status() {
+        StatusCode::PARTIAL_CONTENT => header(response, "content-range")?.rsplit('/').next(),
+        _ => header(response, "content-length"),
+    }?
+    .parse()
+    .ok()
+}
+
+/// The offset in the blob at which the body of a response starts.
+fn first_offset(response: &Response) -> Option<u64> {
+    if response.status() != StatusCode::PARTIAL_CONTENT {
+        return Some(0);
+    }
+    let range = header(response, "content-range")?.strip_prefix("bytes ")?;
+    range.split_once('-')?.0.parse().ok()
+}
+
 impl Client {
+    fn blob_call(&self, method: Method, name: &RepositoryName, digest: &Digest) -> Call {
+        self.call(method, name, &format!("blobs/{digest}"))
+    }
+
+    /// Falls back to `GET`, because some registries refuse `HEAD` for a blob that they serve.
     pub(crate) async fn blob_size(
         &self,
         name: &RepositoryName,
         digest: &Digest,
     ) -> Result<u64, Error> {
-        let response = self
-            .send(&self.call(Method::HEAD, name, &format!("blobs/{digest}")))
-            .await?;
-        let size = header(&response, "content-length").and_then(|text| text.parse().ok());
-        size.ok_or_else(|| Error::invalid("the blob has no Content-Length"))
+        let head = self.send(&self.blob_call(Method::HEAD, name, digest)).await;
+        match head.map(|response| total_size(&response)) {
+            Ok(Some(size)) => return Ok(size),
+            Err(error) if error.is_outage() => return Err(error),
+            Ok(None) | Err(_) => {}
+        }
+        let mut call = self.blob_call(Method::GET, name, digest);
+        call.headers.push(("range", "bytes=0-0".to_owned()));
+        match self.send(&call).await {
+            // Only an empty blob has no first byte.
+            Err(error) if error.has_status(&[416]) => Ok(0),
+            response => total_size(&response?)
+                .ok_or_else(|| Error::invalid("the blob has no Content-Length")),
+        }
     }
 
     pub(crate) async fn blob(
@@ -42,100 +72,115 @@ impl Client {
         name: &RepositoryName,
         digest: &Digest,
     ) -> Result<Download, Error> {
-        let response = self
-            .send(&self.call(Method::GET, name, &format!("blobs/{digest}")))
-            .await?;
+        let call = self.blob_call(Method::GET, name, digest);
+        let response = self.send(&call).await?;
         let size = match response.content_length() {
             Some(size) => size,
             None => self.blob_size(name, digest).await?,
         };
-        Ok(Download {
-            size,
-            chunks: stream::try_unfold((response, size), next_chunk).boxed(),
-        })
+        Ok(self.download(call, response, 0..size))
     }
 
-    /// Returns the URL to upload to, or `None` if the blob was mounted from `from`.
-    pub(crate) async fn begin_upload(
+    /// A part of a blob, which must not be empty. `None` if the registry ignores `Range`.
+    pub(crate) async fn blob_range(
         &self,
         name: &RepositoryName,
         digest: &Digest,
-        from: Option<&RepositoryName>,
-    ) -> Result<Option<Url>, Error> {
-        let mut call = self.call(Method::POST, name, "blobs/uploads/");
-        if let Some(from) = from {
-            call.url
-                .query_pairs_mut()
-                .append_pair("mount", digest.as_str())
-                .append_pair("from", from.as_str());
-            call.scope += &format!(" repository:{from}:pull");
-        }
-        if digest.algorithm() != Algorithm::Sha256 {
-            call.url
-                .query_pairs_mut()
-                .append_pair("digest-algorithm", digest.algorithm().name());
-        }
+        range: Range<u64>,
+    ) -> Result<Option<Download>, Error> {
+        let mut call = self.blob_call(Method::GET, name, digest);
+        call.headers = range_header(&range);
         let response = self.send(&call).await?;
-        (response.status() != StatusCode::CREATED)
-            .then(|| location(&response))
-            .transpose()
+        let is_partial = response.status() == StatusCode::PARTIAL_CONTENT
+            && first_offset(&response) == Some(range.start);
+        Ok(is_partial.then(|| self.download(call, response, range)))
     }
 
-    /// Sends a whole blob in one request, which is not retried.
-    pub(crate) async fn upload<E: Into<Source> + 'static>(
-        &self,
-        name: &RepositoryName,
-        mut url: Url,
-        digest: &Digest,
-        size: u64,
-        chunks: BoxStream<'static, Result<Bytes, E>>,
-    ) -> Result<(), Error> {
-        url.query_pairs_mut().append_pair("digest", digest.as_str());
-        let call = self.call(Method::PUT, name, "blobs/uploads/");
-        let progress = Arc::new(Notify::new());
-        let body = reporting(chunks, Arc::clone(&progress));
-        let sent = Box::pin(async {
-            let authorization = self.authorizer.header(&call.scope).await?;
-            let request = self.request(&call, url, authorization.as_ref())?;
-            let request = request
-                .header(CONTENT_TYPE, "application/octet-stream")
-                .header(CONTENT_LENGTH, size);
-            let response = request.body(body).send().await?;
-            if response.status() == StatusCode::UNAUTHORIZED {
-                self.authorizer
-                    .challenged(&call.scope, authorization.as_ref(), response.headers())
-                    .await?;
-                return Err(Error::Login(
-                    "the upload URL rejected the credentials".to_owned(),
-                ));
+    /// `response` must start at the start of `range`.
+    fn download(&self, call: Call, response: Response, range: Range<u64>) -> Download {
+        let size = range.end - range.start;
+        let transfer = Transfer {
+            client: self.clone(),
+            call,
+            response,
+            position: range.start,
+            left: range,
+            failures: 0,
+            resumes: 0,
+        };
+        Download {
+            size,
+            chunks: stream::try_unfold(Box::new(transfer), Transfer::next).boxed(),
+        }
+    }
+}
+
+fn range_header(range: &Range<u64>) -> Vec<(&'static str, String)> {
+    vec![("range", format!("bytes={}-{}", range.start, range.end - 1))]
+}
+
+struct Transfer {
+    client: Client,
+    /// Addressed to the registry, because a signed URL that it redirected to may have expired.
+    call: Call,
+    response: Response,
+    /// The offset of the response's next byte. It is behind `left` if `Range` was ignored.
+    position: u64,
+    /// The bytes that were not delivered yet.
+    left: Range<u64>,
+    /// Interruptions since the last delivered byte.
+    failures: u32,
+    resumes: u32,
+}
+
+impl Transfer {
+    async fn next(mut self: Box<Self>) -> Result<Option<(Bytes, Box<Self>)>, Error> {
+        loop {
+            let chunk = match timeout(RESPONSE_TIMEOUT, self.response.chunk()).await {
+                Ok(chunk) => chunk.map_err(Error::from),
+                Err(_) => Err(Error::timeout()),
+            };
+            let mut data = match chunk {
+                Ok(Some(data)) => data,
+                _ if self.left.is_empty() => return Ok(None),
+                Ok(None) => {
+                    let error = Error::Network("the response ended early".to_owned());
+                    self.resume(error).await?;
+                    continue;
+                }
+                Err(error) => {
+                    self.resume(error).await?;
+                    continue;
+                }
+            };
+            let repeated = (self.left.start - self.position).min(data.len() as u64);
+            self.position = self.position.saturating_add(data.len() as u64);
+            if self.position > self.left.end {
+                return Err(Error::invalid("the blob does not have its announced size"));
             }
-            successful(response).await.map(drop)
-        });
-        let stalled = async { while timeout(UPLOAD_TIMEOUT, progress.notified()).await.is_ok() {} };
-        tokio::select! {
-            result = sent => result.inspect_err(|error| self.note_pause(&call, error)),
-            () = stalled => Err(Error::timeout()),
+            data.advance(repeated as usize);
+            if !data.is_empty() {
+                (self.left.start, self.failures) = (self.position, 0);
+                return Ok(Some((data, self)));
+            }
         }
     }
-}
 
-fn reporting<E: Into<Source> + 'static>(
-    chunks: BoxStream<'static, Result<Bytes, E>>,
-    progress: Arc<Notify>,
-) -> Body {
-    Body::wrap_stream(chunks.inspect(move |_| progress.notify_one()))
-}
-
-async fn next_chunk(
-    (mut response, left): (Response, u64),
-) -> Result<Option<(Bytes, (Response, u64))>, Error> {
-    let chunk = timeout(RESPONSE_TIMEOUT, response.chunk()).await;
-    match chunk.map_err(|_| Error::timeout())?? {
-        None if left == 0 => Ok(None),
-        Some(chunk) if chunk.len() as u64 <= left => {
-            let left = left - chunk.len() as u64;
-            Ok(Some((chunk, (response, left))))
+    /// Requests the remaining bytes, or returns `error` if that makes no progress.
+    async fn resume(&mut self, error: Error) -> Result<(), Error> {
+        if self.failures > RETRIES || self.resumes == RESUMES_MAX {
+            return Err(error);
         }
-        _ => Err(Error::invalid("the blob does not have its announced size")),
+        sleep(RETRY_DELAY * self.failures).await;
+        (self.failures, self.resumes) = (self.failures + 1, self.resumes + 1);
+        self.call.headers = range_header(&self.left);
+        self.response = match self.client.send(&self.call).await {
+            // The blob exists, so a refusal must not be reported as its absence.
+            Err(refusal) if !refusal.is_outage() => return Err(error),
+            response => response?,
+        };
+        let offset = first_offset(&self.response).filter(|offset| *offset <= self.left.start);
+        self.position = offset.ok_or_else(|| Error::invalid("it returned the wrong range"))?;
+        Ok(())
     }
 }

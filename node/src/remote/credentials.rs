@@ -68,9 +68,11 @@ impl Credentials {
         Ok(header)
     }
 
-    /// Runs the helper again on the next request.
-    pub(super) async fn rejected(&self) {
-        *self.from_helper.lock().await = None;
+    /// Discards a helper's result from before `since`, so that concurrent requests that were
+    /// refused share one new run.
+    pub(super) async fn discard(&self, since: Instant) {
+        let mut cached = self.from_helper.lock().await;
+        cached.take_if(|(at, _)| *at < since);
     }
 }
 

@@ -44,3 +44,19 @@ pub(super) const PAGES_MAX: usize = 5_000;
 
 /// Characters of a remote error that are quoted.
 pub(super) const QUOTED_MAX: usize = 300;
+
+/// Times that one request is repeated with new credentials or a new token.
+pub(super) const RENEWALS_MAX: usize = 2;
+
+/// Times that one transfer is resumed.
+pub(super) const RESUMES_MAX: u32 = 10_000;
+
+/// Bounds of a chunk, which is kept in memory, when an interrupted upload is repeated.
+pub(super) const CHUNK_BYTES_MIN: usize = 64 << 10;
+pub(super) const CHUNK_BYTES_MAX: usize = 8 << 20;
+
+/// Blobs whose interrupted upload is remembered.
+pub(super) const INTERRUPTED_UPLOADS_MAX: NonZeroUsize = NonZeroUsize::new(256).expect("not zero");
+
+/// Manifests whose tag is remembered.
+pub(super) const RESOLVED_TAGS_MAX: NonZeroUsize = NonZeroUsize::new(1_024).expect("not zero");

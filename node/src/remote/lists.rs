@@ -50,10 +50,11 @@ impl Client {
             let next = next_link(&response).map(|link| response.url().join(link));
             let page = body(response, bytes_left).await?;
             bytes_left -= page.len();
-            items.extend(
-                items_of(serde_json::from_slice(&page).map_err(Error::invalid)?)
-                    .unwrap_or_default(),
-            );
+            let page = match serde_json::from_slice(&page) {
+                Err(error) if number == 0 && error.is_syntax() => return Err(Error::NotAList),
+                page => page.map_err(Error::invalid)?,
+            };
+            items.extend(items_of(page).unwrap_or_default());
             match next.transpose().map_err(Error::invalid)? {
                 None => return Ok(items),
                 Some(next) if next == call.url => break,

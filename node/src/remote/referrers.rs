@@ -62,15 +62,16 @@ impl Client {
             .collect())
     }
 
-    /// `None` if the registry has no referrers API.
-    async fn referrers_api(
+    /// `None` if the registry has no referrers API, or refuses it.
+    pub(super) async fn referrers_api(
         &self,
         name: &RepositoryName,
         subject: &Digest,
     ) -> Result<Option<Vec<Descriptor>>, Error> {
         let call = self.call(Method::GET, name, &format!("referrers/{subject}"));
         match self.list(call, |page| page.manifests).await {
-            Err(error) if error.has_status(&[400, 404, 405, 406, 501]) => Ok(None),
+            Err(error) if error.has_status(&[400, 401, 403, 404, 405, 406, 501]) => Ok(None),
+            Err(Error::NotAList) => Ok(None),
             result => result.map(Some),
         }
     }
@@ -81,8 +82,16 @@ impl Client {
         name: &RepositoryName,
         subject: &Digest,
     ) -> Result<Option<Vec<Value>>, Error> {
-        let Some(document) = optional(self.manifest(name, &fallback_tag(subject)?).await)? else {
-            return Ok(Some(Vec::new()));
+        let document = match self.manifest(name, &fallback_tag(subject)?).await {
+            Ok(document) => document,
+            Err(error) if error.is_not_found() => return Ok(Some(Vec::new())),
+            // Artifactory denies a missing tag. That means absence only if the repository is readable.
+            Err(error) if error.is_denied() => {
+                let subject = Reference::Digest(subject.clone());
+                optional(Box::pin(self.resolve(name, &subject)).await)?;
+                return Ok(Some(Vec::new()));
+            }
+            Err(error) => return Err(error),
         };
         let index: Value = serde_json::from_slice(&document.body).map_err(Error::invalid)?;
         Ok(index["manifests"]

@@ -16,6 +16,10 @@ pub(super) fn header<'a>(response: &'a Response, name: &str) -> Option<&'a str> 
     response.headers().get(name)?.to_str().ok()
 }
 
+pub(super) fn is_denial(response: &Response) -> bool {
+    matches!(response.status().as_u16(), 401 | 403)
+}
+
 pub(super) fn location(response: &Response) -> Result<Url, Error> {
     let location =
         header(response, "location").ok_or_else(|| Error::invalid("no Location header"))?;

@@ -1,0 +1,157 @@
+//! `roadstead upstream`: test the connection to a registry that the configuration names.
+
+use std::path::PathBuf;
+
+use clap::{Args, Subcommand};
+use roadstead_proto::{Reference, RepositoryName};
+use serde_json::json;
+
+use super::remote::{Failure, Output, print_either};
+use super::table::{Table, left};
+use crate::config::{Config, Direction, ReplicationRule, Upstream};
+use crate::remote::{Client, Step, Subject, Verdict};
+
+const AGENT: &str = "roadstead-test";
+
+#[derive(Debug, Args)]
+pub(super) struct Arguments {
+    #[command(subcommand)]
+    command: Command,
+}
+
+#[derive(Debug, Subcommand)]
+enum Command {
+    /// Test each step of a pull from an upstream or a rule's remote registry, and show what to
+    /// change. Needs no running node, and writes nothing.
+    #[command(
+        after_help = "Exit codes: 0 success; 1 a step failed; 2 invalid usage; 3 invalid configuration."
+    )]
+    Test {
+        /// Rule name, upstream prefix, or `proxy` for `proxy.remoteurl`.
+        name: String,
+        /// Configuration file of the node.
+        config: Option<PathBuf>,
+        /// Image to pull, by its name at the remote registry. By default, the first that is listed.
+        #[arg(long, value_name = "REPOSITORY[:TAG|@DIGEST]", value_parser = image)]
+        image: Option<Image>,
+        /// Output format.
+        #[arg(long, value_enum, default_value_t = Output::Table)]
+        output: Output,
+    },
+}
+
+#[derive(Debug, Clone)]
+struct Image(RepositoryName, Option<Reference>);
+
+fn image(text: &str) -> Result<Image, String> {
+    let (name, reference) = match text.split_once(['@', ':']) {
+        Some((name, reference)) => (name, Some(reference.parse::<Reference>())),
+        None => (text, None),
+    };
+    let name = name.parse::<RepositoryName>();
+    Ok(Image(
+        name.map_err(|error| error.to_string())?,
+        reference.transpose().map_err(|error| error.to_string())?,
+    ))
+}
+
+#[derive(Clone, Copy)]
+enum Target<'a> {
+    Upstream(&'a Upstream),
+    Rule(&'a ReplicationRule),
+}
+
+fn targets(config: &Config) -> Vec<(&str, Target<'_>)> {
+    let upstreams = config.proxy.upstreams.iter().map(|upstream| {
+        let name = upstream.prefix.strip_suffix('/').unwrap_or("proxy");
+        (name, Target::Upstream(upstream))
+    });
+    let rules = config.replication.rules.iter();
+    upstreams
+        .chain(rules.map(|rule| (rule.name.as_str(), Target::Rule(rule))))
+        .collect()
+}
+
+pub(super) async fn run(Arguments { command }: Arguments) -> Result<(), Failure> {
+    let Command::Test {
+        name,
+        config,
+        image,
+        output,
+    } = command;
+    let loaded = super::load(config).map_err(|error| Failure::config(error.to_string()))?;
+    let targets = targets(&loaded.config);
+    let mut steps = Vec::new();
+    // An upstream and a rule may have the same name.
+    for (_, target) in targets.iter().filter(|(known, _)| *known == name) {
+        steps.extend(Box::pin(test(*target, image.clone())).await?);
+    }
+    if steps.is_empty() {
+        let known: Vec<_> = targets.iter().map(|(name, _)| *name).collect();
+        return Err(Failure::usage(if known.is_empty() {
+            "no upstream or rule is configured; pass the node's configuration file".to_owned()
+        } else {
+            format!(
+                "no upstream or rule is named `{name}`; use one of: {}",
+                known.join(", ")
+            )
+        }));
+    }
+    print(&name, &steps, output)?;
+    match steps.iter().find(|step| step.verdict == Verdict::Failed) {
+        Some(step) => Err(Failure::here(format!("the {} step failed", step.name))),
+        None => Ok(()),
+    }
+}
+
+async fn test(target: Target<'_>, image: Option<Image>) -> Result<Vec<Step>, Failure> {
+    let (remote, rule) = match target {
+        Target::Upstream(upstream) => (&upstream.remote, None),
+        Target::Rule(rule) => (&rule.remote, Some(rule)),
+    };
+    let pull_rule = rule.filter(|rule| rule.direction == Direction::Pull);
+    let globs = rule.into_iter().flat_map(|rule| &rule.repositories);
+    let (patterns, names): (Vec<_>, Vec<_>) = globs
+        .map(|glob| glob.as_str())
+        .partition(|glob| glob.contains(['*', '?']));
+    let named = names.first().and_then(|name| match rule?.direction {
+        Direction::Pull => name.parse::<RepositoryName>().ok(),
+        Direction::Push => rule?.target_of(name)?.parse().ok(),
+    });
+    let (repository, reference) = image.map_or((named, None), |it| (Some(it.0), it.1));
+    let subject = Subject {
+        repository,
+        reference,
+        selects: &|name| pull_rule.is_none_or(|rule| rule.target_of(name).is_some()),
+        needs_catalog: pull_rule.is_some() && !patterns.is_empty(),
+        is_target: rule.is_some() && pull_rule.is_none(),
+    };
+    let client = Client::new(remote, AGENT).map_err(Failure::config)?;
+    Ok(client.diagnose(subject).await)
+}
+
+fn print(name: &str, steps: &[Step], output: Output) -> Result<(), Failure> {
+    let mut table = Table::new(&[left("STEP"), left("RESULT"), left("DETAIL")]);
+    let mut documents = Vec::new();
+    for step in steps {
+        let result = match step.verdict {
+            Verdict::Ok => "ok",
+            Verdict::Skipped => "skipped",
+            Verdict::Warning => "warning",
+            Verdict::Failed => "failed",
+        };
+        table.row([step.name, result, step.detail.as_str()].map(str::to_owned));
+        if !step.advice.is_empty() {
+            table.row([
+                String::new(),
+                String::new(),
+                format!("fix: {}", step.advice),
+            ]);
+        }
+        documents.push(json!({
+            "step": step.name, "result": result, "detail": step.detail, "advice": step.advice,
+        }));
+    }
+    let document = json!({ "name": name, "steps": documents });
+    print_either(output, &document, &table.to_string())
+}
