@@ -9,13 +9,17 @@ mod flights;
 mod limits;
 mod manifests;
 pub(crate) mod metrics;
+mod quota;
+mod referrers;
 mod spool;
+mod tags;
 
 use std::fmt;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
 
 use lru::LruCache;
+use roadstead_cluster::RequestContext;
 use roadstead_proto::RepositoryName;
 use tokio::runtime::Handle;
 use tokio::time::Instant;
@@ -23,14 +27,18 @@ use tokio::time::Instant;
 use self::blobs::Progress;
 use self::eviction::Evictor;
 use self::flights::Flights;
-use self::limits::{BLOB_FETCHES_MAX, FRESH_TAGS_MAX, MANIFEST_FETCHES_MAX, TAG_LISTS_MAX};
-pub(crate) use self::manifests::Lookup;
-use self::manifests::TagList;
+use self::limits::{
+    BLOB_FETCHES_MAX, COMPLETIONS_MAX, FRESH_TAGS_MAX, MANIFEST_FETCHES_MAX, STALE_AFTER,
+    TAG_LISTS_MAX,
+};
+pub(crate) use self::manifests::{Lookup, Resolution};
 use self::metrics::Counters;
+use self::referrers::EmptyLists;
 use self::spool::Spools;
+use self::tags::{PendingTags, TagList};
 use crate::config::{Proxy, Upstream};
 use crate::error::{RegistryError, with_causes};
-use crate::registry::Transfers;
+use crate::registry::{Registry, Transfers};
 use crate::remote::{self, Client};
 use crate::runtime::leader;
 
@@ -92,15 +100,38 @@ pub(crate) fn clients(config: &Proxy) -> Result<Vec<Arc<Client>>, String> {
         .collect()
 }
 
+/// The client and the fetches of one upstream, so that a silent upstream delays no other.
+struct Link {
+    client: Arc<Client>,
+    blobs: Flights<Progress>,
+    manifests: Flights<Option<Result<Resolution, Failure>>>,
+    tag_lists: Flights<Option<Result<TagList, Failure>>>,
+    /// Fetches of the remaining platforms of a moved tag.
+    completions: Flights<()>,
+    pending_tags: PendingTags,
+}
+
+impl Link {
+    fn new(client: Arc<Client>, runtime: &Handle, context: &RequestContext) -> Self {
+        Self {
+            client,
+            blobs: Flights::new(BLOB_FETCHES_MAX, runtime, context),
+            manifests: Flights::new(MANIFEST_FETCHES_MAX, runtime, context),
+            tag_lists: Flights::new(TAG_LISTS_MAX, runtime, context),
+            completions: Flights::new(COMPLETIONS_MAX, runtime, context),
+            pending_tags: PendingTags::new(),
+        }
+    }
+}
+
 struct State {
     config: Proxy,
-    clients: Vec<Arc<Client>>,
+    /// One for each upstream in `config`.
+    links: Vec<Link>,
     transfers: Transfers,
     counters: Counters,
     spools: Spools,
-    blobs: Flights<Progress>,
-    manifests: Flights<Option<Result<Lookup, Failure>>>,
-    tag_lists: Flights<Option<Result<TagList, Failure>>>,
+    empty_lists: EmptyLists,
     /// When this node last revalidated each tag, for `tagttl`.
     fresh_tags: Mutex<LruCache<String, Instant>>,
 }
@@ -120,23 +151,25 @@ impl Cache {
     pub(crate) fn start(
         config: Proxy,
         clients: Vec<Arc<Client>>,
-        transfers: Transfers,
+        mut transfers: Transfers,
         directory: PathBuf,
         runtime: &Handle,
     ) -> Self {
         let context = transfers.context(AGENT);
+        // Read-only mode stops garbage collection, so eviction would free nothing.
+        let evicts = transfers.registry.policy().check_write().is_ok();
+        transfers.registry = transfers.registry.writable();
+        let link = |client| Link::new(client, runtime, &context);
         let state = Arc::new(State {
+            links: clients.into_iter().map(link).collect(),
+            empty_lists: EmptyLists::new(&directory),
             spools: Spools::new(directory, config.spool_bytes),
-            blobs: Flights::new(BLOB_FETCHES_MAX, runtime, &context),
-            manifests: Flights::new(MANIFEST_FETCHES_MAX, runtime, &context),
-            tag_lists: Flights::new(TAG_LISTS_MAX, runtime, &context),
             fresh_tags: Mutex::new(LruCache::new(FRESH_TAGS_MAX)),
             counters: Counters::default(),
             config,
-            clients,
             transfers,
         });
-        if state.transfers.registry.policy().check_write().is_ok() {
+        if evicts {
             let metadata = state.transfers.metadata().clone();
             runtime.spawn(context.scope(leader::run(metadata, Evictor::new(Arc::clone(&state)))));
         }
@@ -172,16 +205,18 @@ impl Cache {
             state: Arc::clone(&self.0),
             index,
             name: name.clone(),
+            deadline: Instant::now() + STALE_AFTER,
         })
     }
 }
 
-/// A repository that caches one of an upstream.
+/// A repository that caches one of an upstream, for the duration of one request.
 #[derive(Clone)]
 pub(crate) struct CachedRepository {
     state: Arc<State>,
     index: usize,
     name: RepositoryName,
+    deadline: Instant,
 }
 
 impl CachedRepository {
@@ -191,6 +226,19 @@ impl CachedRepository {
 
     pub(crate) fn counters(&self) -> &Counters {
         &self.state.counters
+    }
+
+    /// When the request stops waiting for the upstream, if cached content can answer it.
+    pub(crate) fn deadline(&self) -> Instant {
+        self.deadline
+    }
+
+    fn registry(&self) -> &Registry {
+        &self.state.transfers.registry
+    }
+
+    fn link(&self) -> &Link {
+        &self.state.links[self.index]
     }
 
     fn upstream(&self) -> &Upstream {
@@ -208,10 +256,7 @@ impl CachedRepository {
         } else {
             ""
         };
-        Ok((
-            &self.state.clients[self.index],
-            format!("{library}{name}").parse()?,
-        ))
+        Ok((&self.link().client, format!("{library}{name}").parse()?))
     }
 
     /// Logs and counts a failed fetch once, however many requests waited for it.

@@ -1,25 +1,32 @@
 //! Fetches blobs, and streams them to clients meanwhile.
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use futures::stream::{self, BoxStream};
-use futures::{StreamExt, TryStreamExt};
+use futures::{FutureExt, StreamExt, TryStreamExt};
 use roadstead_cluster::read;
 use roadstead_proto::Digest;
 use tokio::sync::watch;
+use tokio::time::timeout_at;
 
 use super::flights::Flight;
-use super::limits::{HOLDERS_MAX, READ_BYTES, WITHHELD_BYTES};
+use super::limits::{HOLDERS_MAX, RANGE_AHEAD_BYTES, RANGE_DELAY, READ_BYTES, WITHHELD_BYTES};
 use super::metrics::BLOB;
 use super::spool::Spool;
 use super::{CachedRepository, Failure};
 use crate::error::RegistryError;
 
+type Chunks = BoxStream<'static, Result<Bytes, Failure>>;
+
 #[derive(Clone, Default)]
 pub(super) enum Progress {
     #[default]
     Waiting,
+    /// A blob of this size is being fetched without a spool.
+    Fetching(u64),
     /// This many bytes have been written to the spool.
     Spooling(Arc<Spool>, u64),
     /// The blob matched its digest and is committed.
@@ -27,11 +34,54 @@ pub(super) enum Progress {
     Failed(Failure),
 }
 
+impl Progress {
+    fn is_final(&self) -> bool {
+        matches!(self, Self::Stored | Self::Failed(_))
+    }
+}
+
 /// A blob that is still being fetched.
 pub(crate) struct Incoming {
     pub(crate) size: u64,
-    /// Fails before its end unless the blob matches its digest.
-    pub(crate) chunks: BoxStream<'static, Result<Bytes, Failure>>,
+    repository: CachedRepository,
+    digest: Digest,
+    flight: Flight<Progress>,
+}
+
+impl Incoming {
+    /// Streams the blob, or a range of it that is not empty. `None` means that the blob is stored
+    /// by now. A stream of the whole blob fails before its end unless the blob matches its digest.
+    pub(crate) async fn read(mut self, range: Range<u64>) -> Result<Option<Chunks>, RegistryError> {
+        let is_ahead = match self.flight.current() {
+            Progress::Spooling(spool, written) => {
+                let is_withheld = range.start >= spool.size - WITHHELD_BYTES;
+                is_withheld || range.start > written.saturating_add(RANGE_AHEAD_BYTES)
+            }
+            Progress::Fetching(size) => range != (0..size),
+            _ => false,
+        };
+        if is_ahead {
+            let (client, name) = self.repository.origin()?;
+            // After a failure, the fetch of the whole blob can still provide the range.
+            let part = Box::pin(client.blob_range(&name, &self.digest, range.clone()));
+            if let Ok(Some(part)) = part.await {
+                return Ok(Some(part.chunks.map_err(Failure::from).boxed()));
+            }
+        }
+        let is_readable = |it: &Progress| it.is_final() || matches!(it, Progress::Spooling(..));
+        match self.flight.wait_for(is_readable).await {
+            Ok(Progress::Spooling(spool, _)) => {
+                let reader = Reader {
+                    flight: self.flight,
+                    spool,
+                    left: range,
+                };
+                Ok(Some(stream::try_unfold(reader, Reader::next).boxed()))
+            }
+            Ok(Progress::Failed(failure)) | Err(failure) => Err(error(&self.digest)(failure)),
+            Ok(_) => Ok(None),
+        }
+    }
 }
 
 fn error(digest: &Digest) -> impl Fn(Failure) -> RegistryError {
@@ -42,61 +92,69 @@ impl CachedRepository {
     /// The size of a blob at the upstream. Does not fetch it.
     pub(crate) async fn upstream_blob_size(&self, digest: &Digest) -> Result<u64, RegistryError> {
         let (client, name) = self.origin()?;
-        client
-            .blob_size(&name, digest)
+        Box::pin(client.blob_size(&name, digest))
             .await
             .map_err(Failure::from)
+            .inspect_err(|failure| self.report(failure))
             .map_err(error(digest))
     }
 
     /// Waits until a blob is stored, fetching it if necessary.
     pub(crate) async fn store_blob(&self, digest: &Digest) -> Result<(), RegistryError> {
-        self.follow(digest, false)
-            .await
-            .map(drop)
-            .map_err(error(digest))
+        let mut flight = self.join(digest).map_err(error(digest))?;
+        match flight.wait_for(Progress::is_final).await {
+            Ok(Progress::Failed(failure)) | Err(failure) => Err(error(digest)(failure)),
+            Ok(_) => Ok(()),
+        }
     }
 
     /// Fetches a blob. Returns `None` if it is stored by now, and must be read from the store.
-    pub(crate) async fn stream_blob(
+    pub(crate) async fn begin_blob(
         &self,
         digest: &Digest,
+        is_for_range: bool,
     ) -> Result<Option<Incoming>, RegistryError> {
-        self.follow(digest, true).await.map_err(error(digest))
+        let mut flight = self.join(digest).map_err(error(digest))?;
+        if is_for_range {
+            // A range cannot be verified by itself, so a quick fetch is worth waiting for.
+            let deadline = flight.started + RANGE_DELAY;
+            let _ = timeout_at(deadline, flight.wait_for(Progress::is_final)).await;
+        }
+        let size = match flight.wait_for(|it| !matches!(it, Progress::Waiting)).await {
+            Ok(Progress::Failed(failure)) | Err(failure) => return Err(error(digest)(failure)),
+            Ok(Progress::Waiting | Progress::Stored) => return Ok(None),
+            Ok(Progress::Fetching(size)) => size,
+            Ok(Progress::Spooling(spool, _)) => spool.size,
+        };
+        Ok(Some(Incoming {
+            size,
+            repository: self.clone(),
+            digest: digest.clone(),
+            flight,
+        }))
     }
 
-    async fn follow(&self, digest: &Digest, streams: bool) -> Result<Option<Incoming>, Failure> {
-        let (this, digest) = (self.clone(), digest.clone());
-        let mut flight =
-            self.state
-                .blobs
-                .join(format!("{}@{digest}", self.name), |progress| async move {
-                    let result = this.fetch_blob(&digest, progress).await;
-                    result
-                        .inspect_err(|failure| this.report(failure))
-                        .map_or_else(Progress::Failed, |()| Progress::Stored)
-                })?;
-        let is_ready = |progress: &Progress| match progress {
-            Progress::Waiting => false,
-            Progress::Spooling(..) => streams,
-            Progress::Stored | Progress::Failed(_) => true,
-        };
-        match flight.wait_for(is_ready).await? {
-            Progress::Failed(failure) => Err(failure),
-            Progress::Spooling(spool, _) => Ok(Some(Incoming {
-                size: spool.size,
-                chunks: stream::try_unfold(
-                    Reader {
-                        flight,
-                        spool,
-                        offset: 0,
-                    },
-                    Reader::next,
-                )
-                .boxed(),
-            })),
-            Progress::Waiting | Progress::Stored => Ok(None),
+    fn join(&self, digest: &Digest) -> Result<Flight<Progress>, Failure> {
+        let key = format!("{}@{digest}", self.name);
+        let fetch = |progress| self.clone().fetch_and_settle(digest.clone(), progress);
+        self.link().blobs.join(key, fetch)
+    }
+
+    /// The future is boxed because settling a tag can start further fetches.
+    fn fetch_and_settle(
+        self,
+        digest: Digest,
+        progress: watch::Sender<Progress>,
+    ) -> BoxFuture<'static, Progress> {
+        async move {
+            if let Err(failure) = self.fetch_blob(&digest, progress).await {
+                self.report(&failure);
+                return Progress::Failed(failure);
+            }
+            self.settle_pending_tags().await;
+            Progress::Stored
         }
+        .boxed()
     }
 
     async fn fetch_blob(
@@ -115,10 +173,17 @@ impl CachedRepository {
         let (client, name) = self.origin()?;
         let download = client.blob(&name, digest).await?;
         let mut chunks = download.chunks.map_err(Failure::from).boxed();
-        if download.size > WITHHELD_BYTES
-            && let Some(spool) = self.state.spools.create(download.size).await?
-        {
-            chunks = spooled(chunks, spool, progress);
+        let may_stream = self.check_quotas(digest, download.size)?;
+        if download.size > WITHHELD_BYTES {
+            let spool = if may_stream {
+                self.state.spools.create(download.size).await?
+            } else {
+                None
+            };
+            match spool {
+                Some(spool) => chunks = spooled(chunks, spool, progress),
+                None => drop(progress.send_replace(Progress::Fetching(download.size))),
+            }
         }
         transfers
             .write(&self.name, digest, download.size, chunks)
@@ -151,11 +216,7 @@ impl CachedRepository {
 }
 
 /// Copies each chunk to the spool as it passes.
-fn spooled(
-    chunks: BoxStream<'static, Result<Bytes, Failure>>,
-    spool: Arc<Spool>,
-    progress: watch::Sender<Progress>,
-) -> BoxStream<'static, Result<Bytes, Failure>> {
+fn spooled(chunks: Chunks, spool: Arc<Spool>, progress: watch::Sender<Progress>) -> Chunks {
     let mut end = 0;
     let copy = move |data: Bytes| {
         let (spool, progress, offset) = (Arc::clone(&spool), progress.clone(), end);
@@ -173,17 +234,17 @@ fn spooled(
 struct Reader {
     flight: Flight<Progress>,
     spool: Arc<Spool>,
-    offset: u64,
+    left: Range<u64>,
 }
 
 impl Reader {
     async fn next(mut self) -> Result<Option<(Bytes, Self)>, Failure> {
-        let (offset, size) = (self.offset, self.spool.size);
-        if offset == size {
+        let (offset, size) = (self.left.start, self.spool.size);
+        if self.left.is_empty() {
             return Ok(None);
         }
         let released = |progress: &Progress| match progress {
-            Progress::Waiting => Ok(0),
+            Progress::Waiting | Progress::Fetching(_) => Ok(0),
             Progress::Spooling(_, written) => Ok((size - WITHHELD_BYTES).min(*written)),
             Progress::Stored => Ok(size),
             Progress::Failed(failure) => Err(failure.clone()),
@@ -192,8 +253,8 @@ impl Reader {
             .flight
             .wait_for(|it| !released(it).is_ok_and(|end| end <= offset))
             .await?;
-        let length = (released(&progress)? - offset).min(READ_BYTES);
-        self.offset += length;
+        let length = (released(&progress)?.min(self.left.end) - offset).min(READ_BYTES);
+        self.left.start += length;
         let data = Arc::clone(&self.spool)
             .read(offset, length as usize)
             .await?;

@@ -21,6 +21,10 @@ pub(super) struct Flight<T> {
 }
 
 impl<T: Clone> Flight<T> {
+    pub(super) fn current(&self) -> T {
+        self.state.borrow().clone()
+    }
+
     pub(super) async fn wait_for(
         &mut self,
         condition: impl FnMut(&T) -> bool,

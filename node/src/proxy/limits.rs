@@ -1,4 +1,4 @@
-//! Limits of the pull-through cache, per node.
+//! Limits of the pull-through cache, per node. Limits of fetches apply to each upstream.
 
 use std::num::NonZeroUsize;
 use std::time::Duration;
@@ -12,10 +12,25 @@ pub(super) const MANIFEST_FETCHES_MAX: usize = 64;
 /// Concurrent downloads of tag lists.
 pub(super) const TAG_LISTS_MAX: usize = 8;
 
+/// Moved tags whose remaining platforms are fetched concurrently.
+pub(super) const COMPLETIONS_MAX: usize = 4;
+
+/// Moved tags that wait for their new image to be complete.
+pub(super) const PENDING_TAGS_MAX: NonZeroUsize = NonZeroUsize::new(1_024).expect("not zero");
+
+/// Slots in the file of empty referrer lists.
+pub(super) const EMPTY_LISTS_MAX: u64 = 1 << 18;
+
+/// How long after the start of a fetch a range waits for the whole blob to be verified.
+pub(super) const RANGE_DELAY: Duration = Duration::from_secs(1);
+
+/// A range that starts further ahead of a fetch is requested from the upstream separately.
+pub(super) const RANGE_AHEAD_BYTES: u64 = 256 << 10;
+
 /// Running and queued fetches of each kind.
 pub(super) const FLIGHTS_MAX: usize = 4_096;
 
-/// How long a revalidation may take before cached content is served instead.
+/// How long a request waits for the upstream before cached content is served instead.
 pub(super) const STALE_AFTER: Duration = Duration::from_secs(5);
 
 /// Tags whose last revalidation is remembered.

@@ -1,9 +1,12 @@
 //! `Policy`: what the configuration allows clients to do.
 
+use std::sync::Arc;
+
 use regex::Regex;
 use roadstead_proto::manifest::{Content, Requirement};
 use roadstead_proto::{Manifest, MediaType};
 
+use super::Registry;
 use super::limits::QUOTED_PATH_MAX;
 use crate::config::{Config, Platforms, Reads, Validation};
 use crate::error::RegistryError;
@@ -155,6 +158,15 @@ impl Policy {
             }
         }
         Ok(())
+    }
+}
+
+impl Registry {
+    /// A handle that ignores read-only mode, which restricts clients but not the pull-through cache.
+    pub(crate) fn writable(&self) -> Self {
+        let mut registry = self.clone();
+        Arc::make_mut(&mut registry.policy).is_read_only = false;
+        registry
     }
 }
 

@@ -1,23 +1,31 @@
 //! Requests for cached repositories: fetch what is missing, then use the ordinary handlers.
 
+use std::pin::pin;
+
 use actix_web::body::{BodySize, MessageBody, SizedStream};
-use actix_web::http::Method;
-use actix_web::http::header::{CONTENT_TYPE, HeaderValue, RANGE, WARNING};
+use actix_web::http::header::{
+    CACHE_CONTROL, CONTENT_RANGE, CONTENT_TYPE, HeaderValue, IF_RANGE, RANGE, WARNING,
+};
+use actix_web::http::{Method, StatusCode};
 use actix_web::{HttpRequest, HttpResponse};
 use futures::StreamExt;
 use roadstead_proto::{Digest, Reference};
+use tokio::time::timeout_at;
 
-use super::{blobs, lists, manifests};
+use super::{blobs, lists, manifests, ranges};
 use crate::error::RegistryError;
 use crate::http::request::Query;
-use crate::http::response::LengthOnly;
+use crate::http::response::{LengthOnly, NO_CACHE, etag_of};
 use crate::http::routes::Endpoint;
 use crate::http::{Shared, room};
 use crate::proxy::metrics::{BLOB, MANIFEST};
-use crate::proxy::{CachedRepository, Lookup};
+use crate::proxy::{CachedRepository, Lookup, Resolution};
 
 const STALE: HeaderValue =
     HeaderValue::from_static("299 - \"the upstream did not confirm this tag; it may be stale\"");
+
+const STALE_LIST: HeaderValue =
+    HeaderValue::from_static("299 - \"the upstream did not confirm this list; it may be stale\"");
 
 /// Applies containerd's `ns` parameter. Access rules are checked against the resulting name.
 pub(in crate::http) fn apply_namespace(
@@ -82,17 +90,21 @@ pub(in crate::http) async fn serve(
             }
         }
         (Endpoint::Referrers(name, subject), _) => {
-            if Query::of(request).get("last").is_none() {
-                cached.refresh_referrers(subject).await?;
+            let is_stale = Query::of(request).get("last").is_none()
+                && cached.refresh_referrers(subject).await? == Lookup::Stale;
+            let mut response = lists::referrers(shared, request, name, subject).await?;
+            if is_stale {
+                response.headers_mut().append(WARNING, STALE_LIST);
             }
-            lists::referrers(shared, request, name, subject).await
+            Ok(response)
         }
-        (Endpoint::Tags(name), _) => match cached.upstream_tags().await {
-            Ok(tags) => lists::tags_from(shared, request, name, &tags),
-            Err(error) => match lists::tags(shared, request, name).await {
-                Err(RegistryError::NameUnknown(_)) => Err(error),
-                response => response,
-            },
+        (Endpoint::Tags(name), _) => match cached.upstream_tags().await? {
+            Some(tags) => lists::tags_from(shared, request, name, &tags),
+            None => {
+                let mut response = lists::tags(shared, request, name).await?;
+                response.headers_mut().append(WARNING, STALE_LIST);
+                Ok(response)
+            }
         },
         _ => Err(RegistryError::CacheReadOnly),
     }
@@ -107,19 +119,18 @@ async fn manifest(
     let is_head = request.method() == Method::HEAD;
     let mut may_retry = true;
     loop {
-        let lookup = cached.refresh_manifest(reference).await?;
-        let prefetched = Box::pin(shared.signatures.prefetch(cached, reference)).await;
-        let response = if is_head {
-            manifests::head(shared, request, cached.name(), reference).await
-        } else {
-            manifests::get(shared, request, cached.name(), reference).await
-        };
-        let mut response = match response {
-            Err(denial @ RegistryError::Denied(_)) => return prefetched.and(Err(denial)),
+        let Resolution { lookup, newer } = cached.refresh_manifest(reference).await?;
+        let newer = newer.map(Reference::Digest);
+        let served = newer.as_ref().unwrap_or(reference);
+        let mut response = match Box::pin(gated(shared, request, cached, served, lookup)).await {
             // It was evicted in between.
             Err(RegistryError::ManifestUnknown(_)) if std::mem::take(&mut may_retry) => continue,
             response => response?,
         };
+        if newer.is_some() {
+            let no_cache = HeaderValue::from_static(NO_CACHE);
+            response.headers_mut().insert(CACHE_CONTROL, no_cache);
+        }
         if lookup == Lookup::Stale {
             response.headers_mut().append(WARNING, STALE);
         }
@@ -129,6 +140,37 @@ async fn manifest(
             if is_head { 0 } else { length(&response) },
         );
         return Ok(response);
+    }
+}
+
+/// Serves a stored manifest, after fetching the signatures that its rules require.
+async fn gated(
+    shared: &Shared,
+    request: &HttpRequest,
+    cached: &CachedRepository,
+    reference: &Reference,
+    lookup: Lookup,
+) -> Result<HttpResponse, RegistryError> {
+    let respond = async || {
+        if request.method() == Method::HEAD {
+            manifests::head(shared, request, cached.name(), reference).await
+        } else {
+            manifests::get(shared, request, cached.name(), reference).await
+        }
+    };
+    let mut prefetch = pin!(shared.signatures.prefetch(cached, reference));
+    let prefetched = match timeout_at(cached.deadline(), &mut prefetch).await {
+        Ok(prefetched) => prefetched,
+        Err(_) if lookup == Lookup::Fetched => prefetch.await,
+        // Cached content waits longer only if it would be denied without the signatures.
+        Err(_) => match respond().await {
+            Err(RegistryError::Denied(_)) => prefetch.await,
+            response => return response,
+        },
+    };
+    match respond().await {
+        Err(denial @ RegistryError::Denied(_)) => prefetched.and(Err(denial)),
+        response => response,
     }
 }
 
@@ -155,22 +197,39 @@ async fn missing_blob(
     cached: &CachedRepository,
     digest: &Digest,
 ) -> Result<HttpResponse, RegistryError> {
-    if request
-        .headers()
-        .get(RANGE)
-        .is_some_and(|range| range != "bytes=0-")
-    {
-        // A part is known to be correct only when the whole has been checked.
-        cached.store_blob(digest).await?;
-    } else if let Some(incoming) = cached.stream_blob(digest).await? {
-        let slot = room::take(&shared.chunk_places, 1, "blobs that are read").await?;
-        let chunks = incoming.chunks.inspect(move |_| {
-            let _held = &slot;
-        });
-        return Ok(blob_response(
-            digest,
-            SizedStream::new(incoming.size, chunks),
-        ));
+    let headers = request.headers();
+    let is_current = headers
+        .get(IF_RANGE)
+        .is_none_or(|value| value.as_bytes() == etag_of(digest.as_str()).as_bytes());
+    let wanted = headers.get(RANGE).and_then(|value| value.to_str().ok());
+    let wanted = wanted.filter(|range| is_current && *range != "bytes=0-");
+    if let Some(incoming) = cached.begin_blob(digest, wanted.is_some()).await? {
+        let size = incoming.size;
+        // A request for several ranges gets the whole blob, as RFC 9110 allows.
+        let part = match ranges::parse(wanted.unwrap_or_default(), size)?.as_slice() {
+            [range] => Some(range.clone()),
+            _ => None,
+        };
+        let range = part.clone().unwrap_or(0..size);
+        let length = range.end - range.start;
+        if let Some(chunks) = incoming.read(range).await? {
+            let slot = room::take(&shared.chunk_places, 1, "blobs that are read").await?;
+            let chunks = chunks.inspect(move |_| {
+                let _held = &slot;
+            });
+            let mut response = blob_response(digest, SizedStream::new(length, chunks));
+            if let Some(part) = part {
+                let range = format!("bytes {}-{}/{size}", part.start, part.end - 1);
+                let range = HeaderValue::try_from(range)
+                    .map_err(|error| RegistryError::internal(error.to_string()))?;
+                *response.status_mut() = StatusCode::PARTIAL_CONTENT;
+                let headers = response.headers_mut();
+                headers.insert(CONTENT_RANGE, range);
+                // The bytes are not verified yet, so an HTTP cache must not keep them.
+                headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
+            }
+            return Ok(response);
+        }
     }
     blobs::get(shared, request, cached.name(), digest).await
 }
