@@ -66,6 +66,8 @@ class Handler(BaseHTTPRequestHandler):
         return self.server.layout.path(digest).read_bytes()
 
     def registry(self, url, authorization):
+        if url.path == "/v2/":
+            return 401, {"WWW-Authenticate": f'Bearer realm="https://{AUTH}/token",service="{SERVICE}"'}, b""
         name, kind, reference = re.fullmatch(r"/v2/(.+)/(manifests|blobs)/(.+)", url.path).groups()
         scope = f"repository:{name}:pull"
         # An unknown repository is indistinguishable from a private one.
@@ -87,7 +89,7 @@ class Handler(BaseHTTPRequestHandler):
         if authorization not in (None, credentials.BASIC) or query["service"] != [SERVICE]:
             return 401, {}, b""
         self.server.login = authorization
-        return 200, {}, json.dumps({"token": query["scope"][0], "expires_in": 300}).encode()
+        return 200, {}, json.dumps({"token": query.get("scope", ["login"])[0], "expires_in": 300}).encode()
 
     def cdn(self, url, authorization):
         if authorization or url.query != "verify=a%2Bb%3D":

@@ -5,12 +5,18 @@ mod mirror {
     mod config;
     mod credentials;
     mod deletions;
+    mod diagnosis;
+    mod distribution;
     mod eviction;
     mod faults;
+    mod interoperability;
+    mod offline;
+    mod profiles;
     mod pull;
     mod push;
     mod reconciliation;
     mod retention;
     mod scenario;
     mod scripted;
+    mod transfers;
 }

@@ -6,7 +6,8 @@ use std::os::unix::fs::PermissionsExt;
 use roadstead_tests::fixture::digest;
 use serde_json::json;
 
-use super::scenario::{cache_of, eventually, has, note};
+use super::profiles::{ARTIFACTORY, DOCKER_HUB, ECR, GHCR, HARBOR, NEXUS, QUAY, Simulation};
+use super::scenario::{cache_of, eventually, has, metric, note, put, site};
 use super::scripted::{Reply, Scripted};
 
 const LOGIN: &str = "username: user\npassword: hunter2";
@@ -106,7 +107,8 @@ fn redirect_targets_and_linked_pages_get_no_credentials() {
         .into_iter()
         .map(|it| it.authorization)
         .collect();
-    assert_eq!(sent, ["", "", ""]);
+    // The last is a request for an anonymous token.
+    assert_eq!(sent, ["", "", "", ""]);
     cdn.always(Reply::status(0));
     app.get_blob(&digest(b"other")).expect(503);
     cache.says(&["connection to the remote registry failed"]);
@@ -142,5 +144,75 @@ fn a_credential_helper_runs_as_often_as_its_lifetime_requires() {
         let cache = cache_of(&upstream.url(), lines);
         cache.repository("app").get_manifest("a").expect(503);
         cache.says(&[message]);
+    }
+}
+
+#[test]
+fn an_anonymous_client_signs_in_at_any_realm_and_after_a_redirect() {
+    let realm = Scripted::start(Reply::ok(r#"{"token":"t"}"#));
+    let (registry, unauthorized) = (Scripted::start(Reply::status(404)), challenge(&realm.url()));
+    registry.script(move |request| match request.authorization.as_str() {
+        "Bearer t" => Reply::manifest(&note("one")),
+        _ => unauthorized.clone(),
+    });
+    has(
+        &cache_of(&registry.url(), "").repository("app"),
+        "v1",
+        &note("one"),
+    );
+
+    let (front, target) = (Scripted::start(Reply::status(404)), registry.url());
+    front.script(move |request| match request.authorization.as_str() {
+        BASIC => Reply::status(307).with("location", format!("{target}{}", request.target())),
+        _ => Reply::status(401).with("www-authenticate", "Basic realm=\"test\""),
+    });
+    has(
+        &cache_of(&front.url(), LOGIN).repository("app"),
+        "v1",
+        &note("one"),
+    );
+    assert_eq!(realm.requests("").len(), 2, "each cache reuses its token");
+    let elsewhere = [realm.requests(""), registry.requests("")].concat();
+    assert!(elsewhere.iter().all(|it| it.authorization != BASIC));
+}
+
+#[test]
+fn expired_credentials_are_renewed_and_rejected_ones_are_reported() {
+    let store = site();
+    put(&store.repository("org/app"), "v1", note("one"));
+    let directory = tempfile::tempdir().unwrap();
+    let helper = directory.path().join("helper");
+    fs::write(&helper, "#!/bin/sh\ncat \"$0.json\"").unwrap();
+    fs::set_permissions(&helper, fs::Permissions::from_mode(0o755)).unwrap();
+    let issue = |secret: &str| {
+        let output = json!({ "Username": "user", "Secret": secret }).to_string();
+        fs::write(helper.with_extension("json"), output).unwrap();
+    };
+    let profiles = [DOCKER_HUB, ECR, GHCR, HARBOR, QUAY, NEXUS, ARTIFACTORY];
+    let remotes = profiles.map(|profile| Simulation::start(profile, &store.address()));
+    let upstreams = remotes.iter().enumerate().map(|(index, remote)| {
+        json!({ "prefix": format!("up{index}"), "remoteurl": remote.url(), "exec": { "command": helper } })
+    });
+    let cache = cache_of(
+        "''",
+        &format!("upstreams: {}", json!(Vec::from_iter(upstreams))),
+    );
+    for (index, remote) in remotes.iter().enumerate() {
+        let app = cache.repository(&format!("up{index}/org/app"));
+        for secret in ["hunter2", "second"] {
+            issue(secret);
+            remote.change_password(secret);
+            assert!(
+                !app.get_manifest("v1").expect(200).has("warning"),
+                "{index}"
+            );
+        }
+        remote.change_password("unknown to the helper");
+        app.get_manifest("v2").refused(503, "UNAVAILABLE");
+        app.head_blob(&digest(b"layer")).expect(503);
+        let upstream = remote.url().replace("http://", "");
+        cache.says(&["cannot authenticate", &upstream]);
+        let failures = format!("roadstead_proxy_failures_total{{upstream=\"{upstream}\"}}");
+        assert_eq!(metric(&cache, &failures), 2);
     }
 }

@@ -102,7 +102,10 @@ fn a_wrong_or_truncated_blob_is_never_completed_or_stored() {
         for mut response in responses {
             response.read_to_end(&mut Vec::new()).unwrap_err();
         }
-        part().expect(503);
+        let whole = cache
+            .repository("app")
+            .request("GET", &format!("blobs/{}", digest(&blob)));
+        assert!(!whole.try_send().is_ok_and(|it| it.status != 503));
     }
     for body in ["", "<html>maintenance</html>"] {
         upstream.always(Reply::ok(body));

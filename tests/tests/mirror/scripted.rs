@@ -1,7 +1,7 @@
 //! An HTTP server on loopback whose responses a test decides.
 
 use std::collections::BTreeMap;
-use std::io::{self, BufRead, BufReader, Write};
+use std::io::{self, BufRead, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -16,6 +16,20 @@ pub(super) struct Request {
     pub(super) line: String,
     pub(super) authorization: String,
     pub(super) host: String,
+    /// The names are in lower case.
+    pub(super) headers: BTreeMap<String, String>,
+    pub(super) body: Vec<u8>,
+}
+
+impl Request {
+    pub(super) fn method(&self) -> &str {
+        self.line.split_once(' ').unwrap_or_default().0
+    }
+
+    /// The path and the query.
+    pub(super) fn target(&self) -> &str {
+        self.line.split_once(' ').unwrap_or_default().1
+    }
 }
 
 #[derive(Clone, Default)]
@@ -128,7 +142,8 @@ impl Drop for Scripted {
 }
 
 fn serve(mut stream: TcpStream, script: &Script, state: &Mutex<State>) -> io::Result<()> {
-    let lines: Vec<_> = BufReader::new(&stream)
+    let mut reader = BufReader::new(&stream);
+    let lines: Vec<_> = (&mut reader)
         .lines()
         .map_while(Result::ok)
         .take_while(|it| !it.is_empty())
@@ -136,17 +151,20 @@ fn serve(mut stream: TcpStream, script: &Script, state: &Mutex<State>) -> io::Re
     let Some(line) = lines.first() else {
         return Ok(());
     };
-    let header = |name: &str| {
-        lines
-            .iter()
-            .find_map(|it| it.strip_prefix(name))
-            .unwrap_or_default()
-            .to_owned()
-    };
+    let headers: BTreeMap<_, _> = lines
+        .iter()
+        .filter_map(|it| it.split_once(": "))
+        .map(|(name, value)| (name.to_ascii_lowercase(), value.to_owned()))
+        .collect();
+    let header = |name: &str| headers.get(name).cloned().unwrap_or_default();
+    let mut body = vec![0; header("content-length").parse().unwrap_or(0)];
+    reader.read_exact(&mut body)?;
     let request = Request {
         line: line.replace(" HTTP/1.1", ""),
-        authorization: header("authorization: "),
-        host: header("host: "),
+        authorization: header("authorization"),
+        host: header("host"),
+        headers,
+        body,
     };
     lock(state).requests.push(request.clone());
     let reply = script(&request);
