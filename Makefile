@@ -193,6 +193,7 @@ clients: ## Push and pull with docker, podman, containerd, crane, oras and other
 mirror: ## Test the cache and replication with Docker, containerd, cosign and Distribution; requires root
 	@deploy/setup mirror
 	$(build_test)
+	$(if $(ONLY),,$(cargo_test) --test mirror -- --ignored)
 	tests/clients/mirror $(addprefix -k ,$(ONLY))
 
 supply-chain: ## Test signature policies and scan-on-push with cosign, notation, Trivy and Grype

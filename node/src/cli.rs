@@ -30,6 +30,7 @@ mod robots;
 mod table;
 mod tags;
 mod uploads;
+mod upstream;
 mod usage;
 mod users;
 mod verify;
@@ -97,6 +98,8 @@ enum Command {
     Notifications(notifications::Arguments),
     /// Inspect and run replication rules.
     Replication(replication::Arguments),
+    /// Test the connection to a cache upstream or a replication remote.
+    Upstream(upstream::Arguments),
     /// List and cancel uploads in progress.
     Upload(uploads::Arguments),
     /// Manage robot accounts.
@@ -171,6 +174,7 @@ pub fn run(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
         Command::Audit(arguments) => remote::run(audit::run(arguments)),
         Command::Notifications(arguments) => remote::run(notifications::run(arguments)),
         Command::Replication(arguments) => remote::run(replication::run(arguments)),
+        Command::Upstream(arguments) => remote::run(upstream::run(arguments)),
         Command::Upload(arguments) => remote::run(uploads::run(arguments)),
         Command::Import(arguments) => remote::run(import::run(arguments)),
         Command::Export(arguments) => remote::run(export::run(arguments)),

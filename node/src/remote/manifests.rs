@@ -98,11 +98,12 @@ impl Client {
     ) -> Result<Head, Error> {
         let mut call = self.manifest_call(Method::HEAD, name, reference);
         call.headers.push((TAG_TIME, "0".to_owned()));
-        let response = self.send(&call).await?;
+        let response = self.head_or_get(&call).await?;
         let digest = match digest_of(reference, &response) {
             Some(digest) => digest,
             None => self.manifest(name, reference).await?.digest,
         };
+        self.remember_tag(name, reference, &digest);
         let tag_time = header(&response, TAG_TIME).and_then(|text| text.parse().ok());
         let media_type = header(&response, "content-type").unwrap_or_default();
         Ok(Head {
@@ -142,9 +143,8 @@ impl Client {
         name: &RepositoryName,
         reference: &Reference,
     ) -> Result<Document, Error> {
-        let response = self
-            .send(&self.manifest_call(Method::GET, name, reference))
-            .await?;
+        let call = self.manifest_call(Method::GET, name, reference);
+        let response = self.get_or_by_tag(call, name, reference).await?;
         let expected = digest_of(reference, &response);
         // A CDN may serve a manifest with a generic type.
         let media_type =

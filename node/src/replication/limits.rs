@@ -47,3 +47,6 @@ pub(super) const THOROUGH_SHARE: usize = 10;
 
 /// It asks for those of at least this many tags in each repository.
 pub(super) const THOROUGH_MIN: usize = 3;
+
+/// Attempts to upload one blob in one pass.
+pub(super) const UPLOAD_ATTEMPTS_MAX: u32 = 4;

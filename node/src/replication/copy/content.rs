@@ -13,7 +13,7 @@ use crate::error::RegistryError;
 use crate::remote::sites::TagTimes;
 use crate::remote::{Document, cosign_tags};
 use crate::replication::Error;
-use crate::replication::limits::{DEPTH_MAX, TRANSFERS_MAX};
+use crate::replication::limits::{DEPTH_MAX, TRANSFERS_MAX, UPLOAD_ATTEMPTS_MAX};
 use crate::replication::rule::Pair;
 use crate::replication::site::{Site, absent_if_denied};
 use crate::runtime::lock;
@@ -146,17 +146,30 @@ impl ImageCopy<'_> {
                 Some(_) => {}
             }
         }
-        let content = async move {
-            let (size, chunks) = rule.source().read_blob(source, digest).await?;
-            Ok::<_, Error>(match rule.bandwidth.clone() {
-                Some(bandwidth) => (size, bandwidth.limit(chunks)),
-                None => (size, chunks),
-            })
+        let mut attempts = 1;
+        let bytes = loop {
+            let content = async move {
+                let (size, chunks) = rule.source().read_blob(source, digest).await?;
+                Ok::<_, Error>(match rule.bandwidth.clone() {
+                    Some(bandwidth) => (size, bandwidth.limit(chunks)),
+                    None => (size, chunks),
+                })
+            };
+            let put = rule
+                .target()
+                .put_blob(target, digest, from.as_ref(), content.boxed());
+            match put.await {
+                // The client sends the next attempt in smaller, resumable chunks.
+                Err(Error::Remote(error))
+                    if error.is_interruption()
+                        && rule.config.direction == Direction::Push
+                        && attempts < UPLOAD_ATTEMPTS_MAX =>
+                {
+                    attempts += 1;
+                }
+                result => break result?,
+            }
         };
-        let bytes = rule
-            .target()
-            .put_blob(target, digest, from.as_ref(), content.boxed())
-            .await?;
         rule.counters.bytes.inc_by(bytes);
         Ok(bytes)
     }
