@@ -16,6 +16,11 @@ def agreed(world):
     return world.ledger.books[world.successor.name].notes["migration"]
 
 
+def exported(world):
+    """The tags that an export may have written. A later change in Distribution may count as a conflict."""
+    return world.notes.setdefault("exported", set())
+
+
 def pairs(world):
     """Each tag, with its state in Roadstead and in Distribution."""
     for repository in world.repositories(world.successor):
@@ -31,7 +36,7 @@ def record_import(world):
     for repository, tag, ours, theirs in pairs(world):
         before = agreed(world).get((repository, tag), {None})
         if theirs.tags[tag] != before and not book.is_frozen(repository, tag):
-            if ours.permitted(tag) == before and repository == IMPORTED:
+            if ours.permitted(tag) == before and (repository, tag) not in exported(world):
                 ours.tags[tag] = set(theirs.tags[tag])
             elif ours.permitted(tag) & (before | {None}) or ours.digests(tag) & {it and it.digest for it in before}:
                 ours.tags[tag] |= theirs.tags[tag]
@@ -63,6 +68,8 @@ def export_back(world, rng):
     world.ledger.spread()
     for repository, tag, ours, theirs in pairs(world):
         values = ours.permitted(tag)
+        if values - {None} - theirs.tags[tag]:
+            exported(world).add((repository, tag))
         if None not in values and theirs.tags[tag] == {None} == agreed(world).get((repository, tag), {None}):
             theirs.tags[tag] = set(values)
         elif theirs.tags[tag] == agreed(world).get((repository, tag)):
