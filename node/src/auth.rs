@@ -21,6 +21,7 @@ mod ldap;
 pub(crate) mod limits;
 pub(crate) mod metrics;
 pub(crate) mod oidc;
+mod password_changes;
 mod passwords;
 mod principal;
 mod replicated;

@@ -148,7 +148,7 @@ impl Accounts {
         Some(format!("{}:{version}", self.metadata.identity().node))
     }
 
-    /// Whether the user's password has changed since the stamp was made.
+    /// Whether an htpasswd user's password has changed since the stamp was made.
     ///
     /// Nodes can have different hashes of one password. Another member's stamp is therefore
     /// outdated only if this node had the same entry; otherwise that member decides.
@@ -159,7 +159,9 @@ impl Accounts {
         if file.version(name).as_deref() == Some(version) {
             return false;
         }
-        let node = node.parse().unwrap_or_default();
+        let Ok(node) = node.parse() else {
+            return false;
+        };
         let is_removed = || {
             let member = self.metadata.read_rows(|view| read::member(view, node));
             member.is_ok_and(|member| member.is_some_and(|it| it.removed))
@@ -214,10 +216,13 @@ impl Accounts {
         let Some((credential, account)) = found else {
             return Ok(None);
         };
-        if matches!(kind, Kind::Session) && self.is_outdated(name, &credential.description) {
-            return Ok(None);
+        let mut user = self.users.by_account(name, account).await?;
+        if let Kind::Session = kind {
+            let stamp = &credential.description;
+            user = user.filter(|it| {
+                !self.is_outdated(name, stamp) && !it.has_changed_password_since(stamp)
+            });
         }
-        let user = self.users.by_account(name, account).await?;
         Ok(user.map(|user| Holder {
             user,
             credential_id: credential.id,
@@ -233,7 +238,10 @@ impl Accounts {
     /// Starts a session and returns its secret.
     pub(crate) async fn sign_in(&self, user: &User, login: Login) -> Result<String, AccountError> {
         let (subject, stamp) = match login {
-            Login::Password(stamp) => (String::new(), stamp.unwrap_or_default()),
+            Login::Password(stamp) => (
+                String::new(),
+                stamp.or_else(|| user.directory_stamp()).unwrap_or_default(),
+            ),
             Login::Oidc(subject) => (subject, String::new()),
         };
         let has_admission = !subject.is_empty() && self.has_level(PROVENANCE_LEVEL).await?;

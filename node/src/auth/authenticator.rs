@@ -214,6 +214,7 @@ impl Authenticator {
         }
         let stamp = accounts.password_stamp(name);
         let user = accounts.users.by_password(name, password, client).await?;
+        let stamp = stamp.or_else(|| user.directory_stamp());
         Ok(self.user(user, Proof::Password { stamp }))
     }
 
@@ -249,6 +250,7 @@ impl Authenticator {
             let user = Arc::new(User {
                 name: name.clone(),
                 groups: claims.groups.clone(),
+                ..User::default()
             });
             return Ok(self.user(
                 user,
@@ -260,7 +262,9 @@ impl Authenticator {
         }
         let user = accounts.users.by_name(name).await?;
         let user = user.ok_or(AuthError::InvalidToken("the user no longer exists"))?;
-        if stamp.is_some_and(|stamp| accounts.is_outdated(name, stamp)) {
+        if stamp
+            .is_some_and(|it| accounts.is_outdated(name, it) || user.has_changed_password_since(it))
+        {
             return Err(AuthError::InvalidToken("the password has changed"));
         }
         Ok(self.user(user, Proof::Password { stamp: None }))

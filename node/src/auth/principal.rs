@@ -11,11 +11,13 @@ use super::token::Claims;
 use crate::config::{Action, Rules};
 
 /// A person or machine that access rules can name.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct User {
     pub(crate) name: String,
     /// Groups asserted by the source of the identity, in addition to `access.groups`.
     pub(crate) groups: Vec<String>,
+    /// Grows when the password of an LDAP user changes.
+    pub(crate) password_version: u64,
 }
 
 impl User {
@@ -35,13 +37,14 @@ impl User {
                 .into_iter()
                 .filter_map(|group| qualify(group))
                 .collect(),
+            ..Self::default()
         }))
     }
 
     pub(super) fn named(name: &str) -> Arc<Self> {
         Arc::new(Self {
             name: name.to_owned(),
-            groups: Vec::new(),
+            ..Self::default()
         })
     }
 }
@@ -58,7 +61,7 @@ pub(super) enum Identity {
 pub(super) enum Proof {
     None,
     Password {
-        /// Set for htpasswd users.
+        /// Identifies the password, so that issued tokens end when it changes.
         stamp: Option<String>,
     },
     Certificate,

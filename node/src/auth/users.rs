@@ -138,6 +138,7 @@ impl Users {
                     Arc::new(User {
                         name: name.to_owned(),
                         groups: account.groups,
+                        ..User::default()
                     })
                 }))
             }
