@@ -416,6 +416,55 @@ fn account_changes_keep_their_encoding() {
         .assert_eq(&lines.join(" "));
 }
 
+#[test]
+fn provenance_keeps_its_encoding() {
+    use roadstead_proto::rpc::state::{Account, Admission, Caller, Robot, admission};
+    use rpc::change_account::{Change, SignIn};
+    let admission = Admission {
+        required_claims: vec![admission::Claim {
+            name: text("n"),
+            accepted: vec![text("a")],
+        }],
+        groups_claim: text("g"),
+    };
+    let empty = || Some(Admission::default());
+    let lines = [
+        encoded(&rpc::ChangeAccount {
+            user: String::new(),
+            change: Some(Change::Adopt(admission)),
+        }),
+        encoded(&SignIn {
+            admission: empty(),
+            ..Default::default()
+        }),
+        encoded(&Account {
+            admission: empty(),
+            ..Default::default()
+        }),
+        encoded(&rpc::CreateRobot {
+            created_by: text("c"),
+            ..Default::default()
+        }),
+        encoded(&rpc::RotateRobot {
+            rotated_by: text("r"),
+            ..Default::default()
+        }),
+        encoded(&Robot {
+            created_by: text("c"),
+            rotated_by: text("r"),
+            ..Default::default()
+        }),
+        encoded(&Caller {
+            credential: text("c"),
+            ..Default::default()
+        }),
+    ];
+    expect![
+        "820f0b0a060a016e120161120167 820f00 820f00 820f0163 820f0172 820f01638a0f0172 820f0163"
+    ]
+    .assert_eq(&lines.join(" "));
+}
+
 fn import_actions() -> Vec<Action> {
     let blob = rpc::AdoptedBlob {
         digest: text("b"),

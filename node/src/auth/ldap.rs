@@ -63,9 +63,7 @@ impl Directory {
             .look_up(name, None)
             .await?
             .map(|found| found.user);
-        self.users
-            .lock()
-            .put(name.to_owned(), (started, user.clone()));
+        self.remember(name, started, user.clone());
         Ok(user)
     }
 
@@ -114,8 +112,7 @@ impl Directory {
             self.by_address.check(&network, guess, started)?;
         }
         if let Some(found) = self.server.look_up(name, Some(password)).await? {
-            let entry = (started, Some(Arc::clone(&found.user)));
-            self.users.lock().put(name.to_owned(), entry);
+            self.remember(name, started, Some(Arc::clone(&found.user)));
             if found.is_authenticated {
                 self.accepted.lock().put(guess, started);
                 return Ok(found.user);
@@ -125,6 +122,16 @@ impl Directory {
         self.rejected.lock().put(guess, started);
         self.by_address.record(network, guess, Instant::now());
         Err(AuthError::InvalidCredentials)
+    }
+
+    fn remember(&self, name: &str, at: Instant, user: Option<Arc<User>>) {
+        let version = |user: Option<&Arc<User>>| user.map(|it| it.password_version);
+        let earlier = version(self.last_seen(name).as_ref());
+        if earlier.is_some() && earlier < version(user.as_ref()) {
+            // The old password must not start a session that counts as made with the new one.
+            self.accepted.lock().clear();
+        }
+        self.users.lock().put(name.to_owned(), (at, user));
     }
 
     fn cached_user(&self, name: &str) -> Option<Option<Arc<User>>> {

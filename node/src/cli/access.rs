@@ -66,6 +66,7 @@ pub(super) async fn run(arguments: Arguments) -> Result<(), Failure> {
             .iter()
             .map(|it| Namespace::canonical(it))
             .collect(),
+        ..User::default()
     };
     let Decision {
         is_allowed,

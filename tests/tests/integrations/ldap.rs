@@ -306,3 +306,21 @@ fn a_self_signed_certificate_is_trusted_as_the_ca() {
         exchange(&registry, "alice", PASSWORD).expect(200);
     }
 }
+
+#[test]
+fn password_change_ends_sessions_and_registry_tokens() {
+    let directory = Directory::start(TLS);
+    let registry = directory.registry(&json!({}));
+    let mut visitor = Visitor::of(&registry);
+    visitor.sign_in("alice", PASSWORD).expect(303);
+    let token = visitor.create_token("3600");
+    let issued = [PASSWORD, token.as_str()].map(|password| exchange(&registry, "alice", password));
+    let line = "ldappasswd -x -D cn=admin,dc=test -w service-secret -s changed -H";
+    run(command(&directory.ca, line).args([&directory.ldap, "cn=Alice (Ops),dc=test"]));
+    // The new password makes the node read the entry before its cache expires.
+    let mut owner = Visitor::of(&registry);
+    owner.sign_in("alice", "changed").expect(303);
+    assert!(owner.is_signed_in() && !visitor.is_signed_in());
+    assert_eq!(issued.map(|it| push_status(&registry, &it)), [401, 202]);
+    visitor.sign_in("alice", PASSWORD).expect(401);
+}

@@ -13,7 +13,7 @@ use tokio::time::timeout;
 
 use super::primary_group;
 use crate::auth::limits::{LDAP_CONNECTIONS_MAX, LDAP_ENTRIES_MAX, SOURCE_TIMEOUT};
-use crate::auth::{User, secret};
+use crate::auth::{User, password_changes, secret};
 use crate::config::sign_in::{self, Namespace};
 use crate::error::{RegistryError, Source};
 use crate::net::reload::Reloading;
@@ -116,6 +116,8 @@ impl Server {
             config.username_attribute.as_str(),
             primary_group::SID,
             primary_group::RID,
+            password_changes::ATTRIBUTES[0],
+            password_changes::ATTRIBUTES[1],
         ];
         let entries = search(connection, &config.user_base, &filter, &attributes).await?;
         let entry = match &entries[..] {
@@ -146,7 +148,10 @@ impl Server {
         };
         let user = User::qualified(&Namespace::Ldap.qualify(""), name, &groups);
         Ok(user.map(|user| Found {
-            user,
+            user: Arc::new(User {
+                password_version: password_changes::version(entry),
+                ..Arc::unwrap_or_clone(user)
+            }),
             is_authenticated,
         }))
     }
@@ -204,7 +209,9 @@ fn values(entry: &SearchEntry) -> impl Iterator<Item = &String> {
     entry
         .attrs
         .iter()
-        .filter(|(name, _)| !primary_group::is_attribute(name))
+        .filter(|(name, _)| {
+            !primary_group::is_attribute(name) && !password_changes::is_attribute(name)
+        })
         .flat_map(|(_, values)| values)
 }
 
