@@ -28,7 +28,7 @@ struct Entry {
 
 impl Htpasswd {
     /// Parses a file. As in Distribution, the last entry for a user wins, and a user whose
-    /// password is not hashed with bcrypt cannot log in.
+    /// hash is not bcrypt cannot log in.
     ///
     /// Errors start with the line number. They never quote the line, which may hold a password.
     pub(super) fn parse(contents: &[u8]) -> Result<Self, String> {
@@ -94,6 +94,19 @@ fn warn_about(lines_by_user: &BTreeMap<&str, usize>) {
     );
 }
 
+/// Whether `htpasswd` or `openssl passwd` could have written this without bcrypt. Anything else is
+/// a plain-text password or a damaged hash, which the operator should hear of as an error.
+fn is_other_hash(hash: &str) -> bool {
+    let prefixes = [
+        "$apr1$", "$1$", "$5$", "$6$", "$y$", "$argon2", "{SHA}", "{SSHA}",
+    ];
+    let is_crypt = hash.len() == 13
+        && hash
+            .bytes()
+            .all(|byte| byte.is_ascii_alphanumeric() || b"./".contains(&byte));
+    is_crypt || matches!(hash, "*" | "!") || prefixes.iter().any(|prefix| hash.starts_with(prefix))
+}
+
 /// The user name of a line, and its entry unless it uses another hash, such as MD5.
 fn entry(line: &str) -> Result<(&str, Option<Entry>), &'static str> {
     // A third field is a comment.
@@ -107,7 +120,7 @@ fn entry(line: &str) -> Result<(&str, Option<Entry>), &'static str> {
     if name.starts_with(ROBOT_PREFIX) {
         return Err("user names that start with `robot+` are reserved for robot accounts");
     }
-    if !hash.starts_with("$2") {
+    if is_other_hash(hash) {
         return Ok((name, None));
     }
     let parts: HashParts = hash

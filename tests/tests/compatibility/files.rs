@@ -128,7 +128,9 @@ fn an_md5_entry_disables_only_its_user() {
     let file = tempfile::NamedTempFile::new().unwrap();
     fs::write(
         &file,
-        format!("alice:{bcrypt}\nbob:{md5}\ncarol:secret\ndave:{bcrypt}\n"),
+        format!(
+            "alice:{bcrypt}\nbob:{md5}\ncarol:{{SHA}}5en6G6MezRroT3XKqkdPOmY/BfQ=\ndave:{bcrypt}\n"
+        ),
     )
     .unwrap();
     let registry = Registry::start(Setup::default().with("auth", &htpasswd(&file)));
