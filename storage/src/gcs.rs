@@ -263,7 +263,7 @@ impl Service for Gcs {
         Ok(Listing {
             objects: objects.collect::<Result<_>>()?,
             prefixes: page.prefixes,
-            token: page.next_page_token,
+            token: page.next_page_token.filter(|token| !token.is_empty()),
         })
     }
 

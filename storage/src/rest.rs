@@ -16,7 +16,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use url::Url;
 
-use crate::error::Result;
+use crate::error::{Error, Result};
 use crate::remote::Remote;
 use crate::store::BlobStore;
 
@@ -135,11 +135,22 @@ pub(crate) async fn open(
     Ok(Arc::new(store))
 }
 
+/// One page of a listing. A page may be short or empty; only the absence of a token ends the listing.
+async fn list_page(service: &impl Service, query: ListQuery<'_>) -> Result<Listing> {
+    let (prefix, sent) = (query.prefix, query.token.clone());
+    let page = service.list(query).await?;
+    if sent.is_some() && page.token == sent {
+        let subject = format!("list {prefix}");
+        return Err(Error::unavailable(subject, "the listing does not advance"));
+    }
+    Ok(page)
+}
+
 /// The paths of all objects under a prefix that is known to hold few.
 pub(crate) async fn paths_under(service: &impl Service, prefix: &str) -> Result<Vec<String>> {
     let (mut paths, mut token) = (Vec::new(), None);
     loop {
-        let page = service.list(ListQuery::new(prefix, token)).await?;
+        let page = list_page(service, ListQuery::new(prefix, token)).await?;
         paths.extend(page.objects.into_iter().map(|(path, _)| path));
         token = page.token;
         if token.is_none() {
@@ -151,7 +162,7 @@ pub(crate) async fn paths_under(service: &impl Service, prefix: &str) -> Result<
 /// Turns `NotFound` into `None`.
 pub(crate) fn found<T>(result: Result<T>) -> Result<Option<T>> {
     match result {
-        Err(crate::Error::NotFound { .. }) => Ok(None),
+        Err(Error::NotFound { .. }) => Ok(None),
         other => other.map(Some),
     }
 }

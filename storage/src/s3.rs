@@ -23,6 +23,7 @@ use crate::store::BlobStore;
 
 mod backend;
 mod bucket;
+mod checksum;
 mod client;
 mod connector;
 mod deletion;

@@ -208,9 +208,8 @@ impl Service for Swift {
             return Ok(listing);
         }
         let entries: Vec<Entry> = response.json()?;
-        if entries.len() >= query.limit
-            && let Some(Entry::Object { name, .. } | Entry::Directory { subdir: name }) =
-                entries.last()
+        // Only an empty page ends a listing: Ceph RGW returns short pages in the middle of one.
+        if let Some(Entry::Object { name, .. } | Entry::Directory { subdir: name }) = entries.last()
         {
             listing.token = Some(name.clone());
         }

@@ -9,10 +9,13 @@ mod stores {
     mod contract;
     mod damage;
     mod faults;
+    mod front;
     mod gcs;
     mod migration;
     mod minio;
     mod mock;
+    mod object_lock;
+    mod paging;
     mod seed;
     mod serving;
     mod stage;

@@ -6,6 +6,7 @@
 //!   _layers/<algorithm>/<hex>/link                     each link file contains a digest
 //!   _manifests/revisions/<algorithm>/<hex>/link
 //!   _manifests/tags/<tag>/current/link
+//!   _manifests/tags/<tag>/current/roadstead.json       written by an export; Distribution ignores it
 //!   _manifests/tags/<tag>/index/<algorithm>/<hex>/link
 //! ```
 
@@ -98,6 +99,12 @@ impl Layout {
     /// The link from a tag to its manifest.
     pub fn tag_link(&self, repository: &str, tag: &str) -> Result<ObjectKey> {
         format!("{}/{tag}/current/link", self.tags(repository)?).parse()
+    }
+
+    /// The file in which an export records the push time of a tag. Distribution deletes it with
+    /// the tag.
+    pub fn tag_record(&self, repository: &str, tag: &str) -> Result<ObjectKey> {
+        format!("{}/{tag}/current/roadstead.json", self.tags(repository)?).parse()
     }
 
     /// The link that records a current or former value of a tag.

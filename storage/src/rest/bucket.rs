@@ -10,7 +10,7 @@ use futures::{StreamExt, TryStreamExt, stream};
 use url::Url;
 
 use super::client::Body;
-use super::{ListQuery, Service, found, paths_under};
+use super::{ListQuery, Service, found, list_page, paths_under};
 use crate::error::{Error, Result};
 use crate::limits::STORE_DELETES_AT_ONCE;
 use crate::parts::{PartStore, parse, segment_owner};
@@ -162,7 +162,7 @@ impl<S: Service> Backend for Bucket<S> {
     async fn entries(&self, prefix: &str, cursor: Cursor) -> Result<Page<ObjectInfo>> {
         let prefix = self.path(prefix);
         let query = ListQuery::new(&prefix, cursor.into_token());
-        let listing = in_bucket(self.service.list(query).await)?;
+        let listing = in_bucket(list_page(&self.service, query).await)?;
         let (mut items, mut seen) = (Vec::new(), HashSet::new());
         for (path, size) in &listing.objects {
             let Some(name) = &self.name_of(path) else {
@@ -193,7 +193,7 @@ impl<S: Service> Backend for Bucket<S> {
         let prefix = self.path(prefix);
         let mut query = ListQuery::new(&prefix, cursor.into_token());
         query.delimiter = Some("/");
-        let listing = in_bucket(self.service.list(query).await)?;
+        let listing = in_bucket(list_page(&self.service, query).await)?;
         let prefixes = listing.prefixes.iter().map(String::as_str);
         Ok(Page::of_prefixes(&prefix, prefixes, listing.token))
     }

@@ -2,6 +2,7 @@
 
 use aws_sdk_s3::Client;
 
+use super::checksum::Checksums;
 use super::failure::{Failure, mapped};
 use super::options::Options;
 use super::presigner::Presigner;
@@ -17,6 +18,7 @@ pub(super) struct Bucket {
     pub(super) transport: Transport,
     pub(super) presigner: Presigner,
     pub(super) quirks: Quirks,
+    pub(super) checksums: Checksums,
     pub(super) options: Options,
     // Ends with a slash unless it is empty.
     root: String,
@@ -35,6 +37,7 @@ impl Bucket {
             transport,
             presigner,
             quirks: Quirks::of(&options),
+            checksums: Checksums::default(),
             options,
             root,
         })

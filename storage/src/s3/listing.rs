@@ -23,12 +23,25 @@ fn entry(name: &str, size: Option<i64>, is_upload: bool) -> Result<ObjectInfo> {
     })
 }
 
-/// A page says that more follow, but not where.
-fn cut_short(bucket: &Bucket, prefix: &str) -> Error {
-    Error::Unavailable {
-        subject: bucket.subject("list", prefix),
-        source: "incomplete response from S3".into(),
+/// Where a listing continues after the page that was requested at `sent`; `None` after the last
+/// page. A page may be short or empty. One that is truncated but names no new position is an error.
+pub(super) fn next_position<T: PartialEq>(
+    bucket: &Bucket,
+    prefix: &str,
+    is_truncated: bool,
+    sent: Option<T>,
+    next: Option<T>,
+) -> Result<Option<T>> {
+    if !is_truncated {
+        return Ok(None);
     }
+    if next.is_none() || next == sent {
+        return Err(Error::unavailable(
+            bucket.subject("list", prefix),
+            "incomplete response from S3: the listing is truncated but does not advance",
+        ));
+    }
+    Ok(next)
 }
 
 /// One page of objects, and the token of the next.
@@ -42,14 +55,13 @@ async fn objects_page(
     let list = list
         .prefix(bucket.key(prefix))
         .set_delimiter(delimiter.map(str::to_owned))
-        .set_continuation_token(token);
+        .set_continuation_token(token.clone());
     let page = list.send().await;
     let page = page.map_err(|error| bucket.failed("list", prefix, error))?;
-    let token = match (page.is_truncated(), page.next_continuation_token()) {
-        (Some(true), Some(token)) => Some(token.to_owned()),
-        (Some(true), None) => return Err(cut_short(bucket, prefix)),
-        _ => None,
-    };
+    let next = page.next_continuation_token.clone();
+    let next = next.filter(|token| !token.is_empty());
+    let is_truncated = page.is_truncated().unwrap_or(next.is_some());
+    let token = next_position(bucket, prefix, is_truncated, token, next)?;
     Ok((page, token))
 }
 
@@ -89,12 +101,12 @@ pub(super) async fn uploads(
     markers: Option<Markers>,
 ) -> Result<Page<ObjectInfo>> {
     let filter = (!bucket.quirks.lists_uploads_without_prefix).then_some(prefix);
-    let page = uploads_page(bucket, filter, markers).await?;
+    let page = uploads_page(bucket, filter, markers.clone()).await?;
     let items = page.uploads().iter().filter_map(|upload| {
         let name = bucket.name_of(upload.key()?)?;
         name.starts_with(prefix).then(|| entry(name, None, true))
     });
-    let next = after(bucket, prefix, &page)?.map(|markers| Cursor::Uploads(Some(markers)));
+    let next = after(bucket, prefix, markers, &page)?.map(|markers| Cursor::Uploads(Some(markers)));
     Ok(Page {
         items: items.collect(),
         next,
@@ -122,16 +134,19 @@ pub(super) async fn uploads_page(
 fn after(
     bucket: &Bucket,
     prefix: &str,
+    sent: Option<Markers>,
     page: &ListMultipartUploadsOutput,
 ) -> Result<Option<Markers>> {
-    match (page.is_truncated(), page.next_key_marker()) {
-        (Some(true), Some(key)) => {
-            let id = page.next_upload_id_marker().unwrap_or_default();
-            Ok(Some((key.to_owned(), id.to_owned())))
-        }
-        (Some(true), None) => Err(cut_short(bucket, prefix)),
-        _ => Ok(None),
-    }
+    let key = page.next_key_marker().filter(|key| !key.is_empty());
+    let id = page.next_upload_id_marker().unwrap_or_default();
+    let next = key.map(|key| (key.to_owned(), id.to_owned()));
+    next_position(
+        bucket,
+        prefix,
+        page.is_truncated() == Some(true),
+        sent,
+        next,
+    )
 }
 
 /// The names of the tails of `name`, and of its object if `with_object`.
@@ -165,11 +180,11 @@ pub(super) async fn uploads_of(bucket: &Bucket, name: &str) -> Result<Vec<String
     let mut ids = Vec::new();
     let mut markers = None;
     loop {
-        let page = uploads_page(bucket, Some(name), markers).await?;
+        let page = uploads_page(bucket, Some(name), markers.clone()).await?;
         let uploads = page.uploads().iter();
         let uploads = uploads.filter(|upload| upload.key() == Some(&key));
         ids.extend(uploads.filter_map(|upload| upload.upload_id().map(str::to_owned)));
-        markers = after(bucket, name, &page)?;
+        markers = after(bucket, name, markers, &page)?;
         if markers.is_none() {
             return Ok(ids);
         }

@@ -8,7 +8,7 @@ use uuid::Uuid;
 
 use super::bucket::Bucket;
 use super::failure::{Failure, code, status};
-use super::{presigner, quirks};
+use super::{listing, presigner, quirks};
 use crate::error::{Error, Result};
 use crate::limits::STORE_READ_TIME;
 use crate::parts::PartStore;
@@ -77,18 +77,9 @@ async fn exercise(bucket: &mut Bucket) -> Result<()> {
             "a range request returned the wrong bytes",
         ));
     }
-    let list = client
-        .list_objects_v2()
-        .bucket(bucket.name())
-        .prefix(&key)
-        .send()
-        .await;
-    let list = list.map_err(|error| asked(bucket, "s3:ListBucket", error))?;
-    if !list
-        .contents()
-        .iter()
-        .any(|object| object.key() == Some(&key))
-    {
+    let listed = listing::names_of(bucket, &name, true).await;
+    let listed = listed.map_err(|error| explained(bucket, "s3:ListBucket", error))?;
+    if !listed.contains(&name) {
         return Err(not_a_store(
             bucket,
             "the test object is missing from the listing",

@@ -83,7 +83,7 @@ async fn try_listing(bucket: &Bucket, path_style: bool) -> Reached {
 /// Whether the open multipart upload of `name` is only listed when the request has no prefix.
 pub(super) async fn lists_uploads_without_prefix(bucket: &Bucket, name: &str) -> Result<bool> {
     let by_prefix = uploads_page(bucket, Some(&name[..name.len() - 1]), None).await?;
-    if !by_prefix.uploads().is_empty() {
+    if !by_prefix.uploads().is_empty() || by_prefix.is_truncated() == Some(true) {
         return Ok(false);
     }
     // A policy may forbid listing the whole bucket.

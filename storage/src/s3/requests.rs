@@ -18,10 +18,12 @@ use aws_smithy_runtime_api::client::interceptors::{Intercept, dyn_dispatch_hint}
 use aws_smithy_runtime_api::client::runtime_components::RuntimeComponents;
 use aws_smithy_types::config_bag::ConfigBag;
 use bytes::Bytes;
+use futures::FutureExt;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::bucket::Bucket;
 use super::failure::status;
+use super::listing::next_position;
 use super::{deletion, quirks};
 use crate::error::{Cause, Error, Result};
 use crate::limits::{
@@ -99,26 +101,29 @@ impl Bucket {
     }
 
     pub(super) async fn put_object(&self, name: &str, bytes: Bytes) -> Result<()> {
-        let limit = Self::in_time_to_send(bytes.len());
-        let put = self
-            .client
-            .put_object()
-            .bucket(self.name())
-            .key(self.key(name))
-            .set_server_side_encryption(self.encryption())
-            .set_ssekms_key_id(self.key_id())
-            .set_storage_class(self.storage_class())
-            .set_acl(self.acl())
-            .content_length(length(&bytes))
-            .body(ByteStream::from(bytes))
-            .customize()
-            .config_override(limit);
-        let put = if self.is_encrypted() {
-            put.disable_payload_signing()
-        } else {
-            put
+        let put = |md5| {
+            let put = self
+                .client
+                .put_object()
+                .bucket(self.name())
+                .key(self.key(name))
+                .set_server_side_encryption(self.encryption())
+                .set_ssekms_key_id(self.key_id())
+                .set_storage_class(self.storage_class())
+                .set_acl(self.acl())
+                .set_content_md5(md5)
+                .content_length(length(&bytes))
+                .body(ByteStream::from(bytes.clone()))
+                .customize()
+                .config_override(Self::in_time_to_send(bytes.len()));
+            let put = if self.is_encrypted() {
+                put.disable_payload_signing()
+            } else {
+                put
+            };
+            put.send().boxed()
         };
-        let answer = put.send().await;
+        let answer = self.checksums.send(&bytes, put).await?;
         let answer = answer.map_err(|error| self.failed("write", name, error))?;
         // The status alone could come from a gateway's maintenance page.
         answer
@@ -164,9 +169,11 @@ impl Bucket {
     pub(super) async fn stored_parts(&self, name: &str, upload: &str) -> Result<Vec<(Part, u64)>> {
         let list = self.client.list_parts().bucket(self.name());
         let list = list.key(self.key(name)).upload_id(upload);
-        let mut pages = list.into_paginator().send();
-        let mut parts = Vec::new();
-        while let Some(page) = pages.next().await {
+        // The SDK's paginator ends silently at a truncated page that names no new marker.
+        let (mut parts, mut marker) = (Vec::new(), None::<String>);
+        loop {
+            let request = list.clone().set_part_number_marker(marker.clone());
+            let page = request.send().await;
             let page = page.map_err(|error| self.failed("list parts of", name, error))?;
             parts.extend(page.parts().iter().filter_map(|part| {
                 let number = part.part_number()?.try_into().ok()?;
@@ -176,8 +183,13 @@ impl Bucket {
                     part.size().unwrap_or(0).unsigned_abs(),
                 ))
             }));
+            let is_truncated = page.is_truncated() == Some(true);
+            let next = page.next_part_number_marker.filter(|next| !next.is_empty());
+            marker = next_position(self, name, is_truncated, marker, next)?;
+            if marker.is_none() {
+                return Ok(parts);
+            }
         }
-        Ok(parts)
     }
 
     async fn ask_to_complete(
@@ -332,24 +344,27 @@ impl PartStore for Bucket {
         number: u32,
         bytes: Bytes,
     ) -> Result<String> {
-        let limit = Self::in_time_to_send(bytes.len());
-        let put = self
-            .client
-            .upload_part()
-            .bucket(self.name())
-            .key(self.key(name))
-            .upload_id(upload)
-            .part_number(numbered(number))
-            .content_length(length(&bytes))
-            .body(ByteStream::from(bytes))
-            .customize()
-            .config_override(limit);
-        let put = if self.is_encrypted() {
-            put.disable_payload_signing()
-        } else {
-            put
+        let put = |md5| {
+            let put = self
+                .client
+                .upload_part()
+                .bucket(self.name())
+                .key(self.key(name))
+                .upload_id(upload)
+                .part_number(numbered(number))
+                .set_content_md5(md5)
+                .content_length(length(&bytes))
+                .body(ByteStream::from(bytes.clone()))
+                .customize()
+                .config_override(Self::in_time_to_send(bytes.len()));
+            let put = if self.is_encrypted() {
+                put.disable_payload_signing()
+            } else {
+                put
+            };
+            put.send().boxed()
         };
-        let answer = put.send().await;
+        let answer = self.checksums.send(&bytes, put).await?;
         let answer = answer.map_err(|error| self.failed("upload part of", name, error))?;
         answer
             .e_tag

@@ -1,0 +1,112 @@
+//! Buckets with Object Lock and a default retention period.
+//!
+//! MinIO verifies `Content-MD5` but does not require it, so the rule of Amazon S3 is added in front.
+
+mod minio {
+    use std::sync::Arc;
+    use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
+
+    use roadstead_tests::asked::ask;
+    use roadstead_tests::fixture::{digest, random};
+    use roadstead_tests::tree::assert_serves;
+    use roadstead_tests::{Place, Registry};
+
+    use super::super::front::{Request, behind, response};
+    use super::super::stage::{PART_BYTES, Stage};
+
+    const RETENTION: &str = "<ObjectLockConfiguration><ObjectLockEnabled>Enabled</ObjectLockEnabled>\
+        <Rule><DefaultRetention><Mode>COMPLIANCE</Mode><Days>1</Days></DefaultRetention></Rule>\
+        </ObjectLockConfiguration>";
+    const RETENTION_MD5: &str = "bAtV4GhRHjlhyrqo+OfhYg==";
+
+    /// A place in a new bucket that supports Object Lock.
+    fn lockable(name: &str) -> Place {
+        let mut place = Place::fresh();
+        place.bucket.name = format!("{name}-{}", std::process::id());
+        put_with(&place, "x-amz-bucket-object-lock-enabled: true", &[], "");
+        place
+    }
+
+    fn lock(place: &Place) {
+        let header = format!("Content-MD5: {RETENTION_MD5}");
+        put_with(place, &header, &[("object-lock", "")], RETENTION);
+    }
+
+    fn put_with(place: &Place, header: &str, query: &[(&str, &str)], body: &str) {
+        let header = format!("\r\n{header}");
+        let front = behind(place, move |mut request| {
+            request.head += &header;
+            request.forward()
+        });
+        front
+            .bucket
+            .ask("PUT", "", query, body.as_bytes())
+            .expect(200);
+    }
+
+    fn as_amazon(request: &Request) -> Vec<u8> {
+        let is_upload =
+            request.head.starts_with("PUT ") && request.header("x-amz-copy-source").is_none();
+        if is_upload && request.header("content-md5").is_none() {
+            let body = "<Error><Code>InvalidRequest</Code><Message>Content-MD5 OR x-amz-checksum- \
+                        HTTP header is required for Put Object requests with Object Lock \
+                        parameters</Message></Error>";
+            return response("400 Bad Request", body);
+        }
+        request.forward()
+    }
+
+    #[test]
+    fn a_registry_runs_on_a_locked_bucket() {
+        let place = lockable("locked");
+        lock(&place);
+        let mut registry = Registry::start(behind(&place, |request| as_amazon(&request)).setup());
+        let image = registry.repository("app").push_image("v1", 1);
+        let content = random(2, 2 * PART_BYTES + 1);
+        let large = registry.repository("app").push_blob(&content);
+        registry.restart();
+        let app = registry.repository("app");
+        assert_serves(&app, "v1", &image);
+        assert!(app.get_blob(&large).expect(200).body == content);
+        ask(&registry, &["verify", "--hash"]).ended(0);
+        for object in place.objects() {
+            let retention = place
+                .bucket
+                .ask("GET", &object.key, &[("retention", "")], b"");
+            assert!(String::from_utf8_lossy(&retention.body).contains("COMPLIANCE"));
+        }
+        assert_eq!(place.objects().len(), 3);
+    }
+
+    /// Release 0.2.0 sent no checksums, like this one before the bucket is locked.
+    #[test]
+    fn an_upload_begun_without_checksums_continues_after_locking() {
+        let place = lockable("locked-later");
+        let (is_locked, early) = (
+            Arc::new(AtomicBool::new(false)),
+            Arc::new(AtomicU32::new(0)),
+        );
+        let front = behind(&place, {
+            let (is_locked, early) = (Arc::clone(&is_locked), Arc::clone(&early));
+            move |request| {
+                if is_locked.load(Ordering::SeqCst) {
+                    return as_amazon(&request);
+                }
+                let has_checksum = request.header("content-md5").is_some();
+                early.fetch_add(has_checksum.into(), Ordering::SeqCst);
+                request.forward()
+            }
+        });
+        let registry = Registry::start(front.setup());
+        let (app, content) = (registry.repository("app"), random(1, 3 * PART_BYTES));
+        let (first, rest) = content.split_at(PART_BYTES + 1000);
+        let mut upload = app.start_upload();
+        upload.patch(first).expect(202);
+        assert_eq!(early.load(Ordering::SeqCst), 0);
+        lock(&place);
+        is_locked.store(true, Ordering::SeqCst);
+        upload.patch(rest).expect(202);
+        upload.put(digest(&content).as_str(), b"").expect(201);
+        assert!(app.get_blob(&digest(&content)).expect(200).body == content);
+    }
+}
