@@ -3,6 +3,7 @@
 //! A node lists the content and the command line writes it, so the admin API cannot be used to
 //! create files as the node's user.
 
+mod conflict;
 mod destination;
 mod listing;
 

@@ -1,10 +1,15 @@
 //! Adopts the data of CNCF Distribution in place.
 //!
 //! `tree` reads Distribution's files, `plan` compares one link file with the metadata, and `scan`
-//! commits the differences. `worker` completes an automatic or interrupted import.
+//! commits the differences. `worker` completes an automatic or interrupted import. `push_time`
+//! orders tags for retention, and `cross_check` guards finalizing against incomplete listings.
 
+mod cross_check;
+mod exported;
 mod limits;
 mod plan;
+mod push_time;
+mod record;
 mod report;
 mod scan;
 mod tree;
@@ -24,7 +29,10 @@ use roadstead_storage::path::distribution::Layout;
 use roadstead_storage::{BlobStore, Error as StoreError};
 use tokio::sync::Mutex;
 
+use self::cross_check::cross_check;
+pub(crate) use self::exported::mark_exported;
 use self::limits::BATCH_ENTRIES_MAX;
+pub(crate) use self::record::{StoredTag, encode_record};
 pub(crate) use self::report::Reporter;
 use self::scan::Scan;
 pub(crate) use self::tree::Tree;
@@ -144,6 +152,13 @@ impl Importer {
             Phase::Images | Phase::Links | Phase::Imported => {
                 self.run(false, reporter).await?;
                 check_final(reporter, discard_skipped)?;
+                let scan = Scan {
+                    importer: self,
+                    tree: self.tree(&import),
+                    reporter,
+                    dry_run: true,
+                };
+                cross_check(&scan).await?;
                 self.advance(&import, Phase::Finalizing).await?;
             }
             Phase::Finalizing => {}

@@ -6,5 +6,7 @@ mod migration {
     mod finalize;
     mod fixture;
     mod import;
+    mod push_time;
+    mod rollback;
     mod startup;
 }

@@ -26,6 +26,9 @@ use super::{hold, keys, manifest, read, retention};
 /// The feature level that importing requires.
 pub const LEVEL: u64 = 2;
 
+/// The feature level at which an imported tag has a push time apart from the time of its link.
+pub const PUSH_TIME_LEVEL: u64 = 3;
+
 /// The state of the import; its phase is `None` before the first.
 pub fn state<V: View + ?Sized>(view: &V) -> Result<Import, Fault> {
     Ok(view.row(&keys::import::state())?.unwrap_or_default())
@@ -76,16 +79,7 @@ pub(super) fn entries<V: View + ?Sized>(
     }
     if !read::is_deleting(transaction, &batch.repository)? {
         for entry in &batch.entries {
-            let unix_ms = match entry.modified_unix_ms {
-                0 => moment.unix_ms,
-                modified => modified.min(moment.unix_ms),
-            };
-            import_entry(
-                transaction,
-                Moment { unix_ms, ..moment },
-                &batch.repository,
-                entry,
-            )?;
+            import_entry(transaction, moment, &batch.repository, entry)?;
         }
     }
     // Distribution has already announced these pushes.
@@ -99,6 +93,12 @@ fn import_entry<V: View + ?Sized>(
     repository: &str,
     entry: &ImportEntry,
 ) -> Result<(), Fault> {
+    let now_unix_ms = moment.unix_ms;
+    let unix_ms = match entry.modified_unix_ms {
+        0 => now_unix_ms,
+        modified => modified.min(now_unix_ms),
+    };
+    let moment = Moment { unix_ms, ..moment };
     let key = keys::import::mark(repository, entry.kind(), &entry.name);
     let mark = transaction.row(&key)?;
     if mark.as_ref().map_or("", |mark| &mark.digest) != entry.previous {
@@ -133,8 +133,26 @@ fn import_entry<V: View + ?Sized>(
         };
         if is_done(&manifest::tag_existing(transaction, moment, &set)?) {
             retention::note_imported(transaction, moment, &set.repository, &set.tag)?;
+            if let Some(origin) = entry.origin_unix_ms {
+                set_origin(transaction, &set, origin.min(now_unix_ms))?;
+            }
             transaction.put(&key, &mark_of(&entry.digest, Some(moment.unix_ms)));
         }
+    }
+    Ok(())
+}
+
+fn set_origin<V: View + ?Sized>(
+    transaction: &mut Transaction<'_, V>,
+    set: &SetTag,
+    origin_unix_ms: u64,
+) -> Result<(), Fault> {
+    let key = keys::tag(&set.repository, &set.tag);
+    if read::feature_level(transaction)? >= PUSH_TIME_LEVEL
+        && let Some(mut row) = transaction.row(&key)?
+    {
+        row.origin_unix_ms = Some(origin_unix_ms);
+        transaction.put(&key, &row);
     }
     Ok(())
 }

@@ -131,3 +131,38 @@ fn stale_entries_change_nothing() {
     assert_eq!(retag(&mut machine, "m", "n").digest, "m");
     assert_eq!(retag(&mut machine, "m", "").digest, "m");
 }
+
+fn tag_entry() -> ImportEntry {
+    ImportEntry {
+        kind: Kind::Tag.into(),
+        name: "t".to_owned(),
+        digest: "m".to_owned(),
+        ..ImportEntry::default()
+    }
+}
+
+#[test]
+fn level_2_stores_no_origin() {
+    let mut machine = imported();
+    machine.given("put m in r");
+    let entry = ImportEntry {
+        origin_unix_ms: Some(3),
+        ..tag_entry()
+    };
+    import(&mut machine, "r", entry);
+    let tag = read::tag(&machine.state, "r", "t").unwrap().unwrap();
+    assert_eq!(tag.origin_unix_ms, None);
+}
+
+/// An export relies on this when a tag is deleted while it is being marked.
+#[test]
+fn an_entry_with_an_unadoptable_blob_creates_no_tag() {
+    let mut machine = imported();
+    machine.given("put m in r");
+    let entry = ImportEntry {
+        blobs: vec![AdoptedBlob::default()],
+        ..tag_entry()
+    };
+    import(&mut machine, "r", entry);
+    assert_eq!(read::tag(&machine.state, "r", "t").unwrap(), None);
+}

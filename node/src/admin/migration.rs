@@ -1,6 +1,6 @@
 //! The gRPC service for import and export.
 
-use futures::TryStreamExt;
+use futures::{StreamExt, TryStreamExt};
 use roadstead_cluster::garbage;
 use roadstead_cluster::metadata::import::state;
 use roadstead_proto::rpc::admin::import_event::Event;
@@ -19,7 +19,7 @@ use super::limits::{EVENTS_WAITING, PROGRESS_TOLD};
 use super::{Answer, Tools, audit, status};
 use crate::error::with_causes;
 use crate::export;
-use crate::import::{Error, Importer, Reporter};
+use crate::import::{Error, Importer, Reporter, mark_exported};
 
 #[derive(Debug)]
 pub(super) struct Service {
@@ -76,10 +76,15 @@ impl Migration for Service {
         Ok(self.start(Job::Finalize { discard_skipped }))
     }
 
-    async fn export(&self, _: Request<ExportRequest>) -> Answer<Self::ExportStream> {
+    async fn export(&self, request: Request<ExportRequest>) -> Answer<Self::ExportStream> {
         check_no_unfinished_import(&self.tools).await?;
         let items = export::list(self.tools.metadata.clone());
-        Ok(Response::new(Box::pin(items.map_err(status::of_metadata))))
+        let mut items = items.map_err(Error::from).boxed();
+        let import = self.importer.state().await.map_err(import_status)?;
+        if request.into_inner().is_imported_tree && import.phase() == Phase::Imported {
+            items = mark_exported(self.importer.clone(), items);
+        }
+        Ok(Response::new(Box::pin(items.map_err(import_status))))
     }
 
     async fn get_blob(&self, request: Request<GetBlobRequest>) -> Answer<Self::GetBlobStream> {

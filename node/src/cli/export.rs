@@ -28,7 +28,7 @@ use crate::server::open_store;
 
 const EXIT_CODES: &str = "\
 Exit codes: 0 success; 1 failure; 2 invalid usage; 3 invalid configuration; 6 node unreachable;
-7 refused; 8 complete, but damaged blobs were skipped.";
+7 refused; 8 complete, but damaged blobs or conflicting tags were skipped.";
 
 #[derive(Debug, Args)]
 #[command(after_help = EXIT_CODES)]
@@ -44,6 +44,9 @@ pub(super) struct Arguments {
     /// Start Azure blob names with a slash, as Distribution 2.x expects.
     #[arg(long)]
     azure_v2: bool,
+    /// Write tags even if the destination has changed or deleted them more recently.
+    #[arg(long)]
+    overwrite: bool,
 }
 
 enum Written {
@@ -53,6 +56,7 @@ enum Written {
         copied: u64,
     },
     Damaged(ImportFinding),
+    Conflict(ImportFinding),
     /// The blob was collected after it was listed.
     Nothing,
 }
@@ -64,17 +68,19 @@ struct Report {
     links: u64,
     copied_bytes: u64,
     skipped: u64,
+    conflicts: u64,
 }
 
 impl Report {
     fn summary(&self) -> String {
         format!(
-            "{}, {}, {}; {} copied, {} skipped",
+            "{}, {}, {}; {} copied, {} skipped, {}",
             count(self.manifests, "manifest"),
             count(self.tags, "tag"),
             count(self.links, "blob link"),
             size(self.copied_bytes),
-            self.skipped
+            self.skipped,
+            count(self.conflicts, "conflict")
         )
     }
 }
@@ -95,9 +101,10 @@ pub(super) async fn run(arguments: Arguments) -> Result<(), Failure> {
         .get_import_status(GetImportStatusRequest {})
         .await
         .map_err(failed)?;
-    let destination = Box::pin(open(driver, arguments.azure_v2, status.get_ref())).await?;
+    let destination = Box::pin(open(driver, &arguments, status.get_ref())).await?;
+    let is_imported_tree = destination.is_imported_tree;
     let items = client
-        .export(ExportRequest {})
+        .export(ExportRequest { is_imported_tree })
         .await
         .map_err(failed)?
         .into_inner();
@@ -120,6 +127,10 @@ pub(super) async fn run(arguments: Arguments) -> Result<(), Failure> {
                 report.skipped += 1;
                 spinner.suspend(|| print_finding(output, &finding))?;
             }
+            Written::Conflict(finding) => {
+                report.conflicts += 1;
+                spinner.suspend(|| print_finding(output, &finding))?;
+            }
             Written::Nothing => {}
         }
         spinner.set_message(report.summary());
@@ -129,7 +140,7 @@ pub(super) async fn run(arguments: Arguments) -> Result<(), Failure> {
         Output::Json => print_event(&json!({ "report": report }))?,
         Output::Table => print(&format!("exported {}", report.summary()))?,
     }
-    if report.skipped > 0 {
+    if report.skipped + report.conflicts > 0 {
         Err(Failure::found())
     } else {
         Ok(())
@@ -163,16 +174,18 @@ fn driver(arguments: &Arguments) -> Result<Driver, Failure> {
 
 async fn open(
     driver: Driver,
-    azure_v2: bool,
+    arguments: &Arguments,
     source: &ImportStatus,
 ) -> Result<Destination, Failure> {
     let store = open_store(driver).await.map_err(cannot_write)?;
+    let azure_v2 = arguments.azure_v2;
     let mut layout = if azure_v2 {
         Layout::azure_v2()
     } else {
         Layout::default()
     };
-    if let Some(marker) = store.read_marker().await.map_err(cannot_write)? {
+    let marker = store.read_marker().await.map_err(cannot_write)?;
+    if let Some(marker) = &marker {
         if source.is_finalized || marker.cluster_id.to_string() != source.cluster_id {
             return Err(Failure::usage(
                 "the destination belongs to another Roadstead cluster or to a finalized import, \
@@ -183,7 +196,13 @@ async fn open(
             layout = Layout::at(&source.prefix);
         }
     }
-    Ok(Destination::new(store, layout))
+    let is_imported_tree = marker.is_some() && layout.prefix() == source.prefix;
+    Ok(Destination::new(
+        store,
+        layout,
+        is_imported_tree,
+        arguments.overwrite,
+    ))
 }
 
 async fn write(
@@ -195,6 +214,7 @@ async fn write(
         repository,
         digest,
         item,
+        tag_details,
     } = item;
     let (Ok(digest), Some(item)) = (digest.parse::<Digest>(), item) else {
         return Err(Failure::here(
@@ -203,9 +223,17 @@ async fn write(
     };
     let written = match item {
         Item::Tag(tag) => destination
-            .tag(&repository, &tag, &digest)
+            .tag(&repository, &tag, &digest, tag_details.as_ref())
             .await
-            .map(|()| Written::Tag),
+            .map(|conflict| match conflict {
+                None => Written::Tag,
+                Some(change) => Written::Conflict(ImportFinding {
+                    repository,
+                    entry: format!("tag {tag}"),
+                    reason: format!("{change}; that change is kept unless you pass --overwrite"),
+                    is_conflict: true,
+                }),
+            }),
         Item::Manifest(body) => destination
             .manifest(&repository, &digest, body)
             .await

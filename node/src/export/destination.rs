@@ -6,9 +6,13 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures::{Stream, StreamExt};
+use roadstead_proto::rpc::admin::ExportedTag;
 use roadstead_proto::{Digest, Hasher};
 use roadstead_storage::path::distribution::Layout;
 use roadstead_storage::{BlobStore, Error as StoreError, ObjectKey};
+
+use super::conflict;
+use crate::import::{StoredTag, Tree, encode_record};
 
 /// Why an item was not written. `E` is the error of the source.
 #[derive(Debug)]
@@ -27,33 +31,81 @@ impl<E> From<StoreError> for Error<E> {
 pub(crate) struct Destination {
     store: Arc<dyn BlobStore>,
     layout: Layout,
+    /// Whether this is the tree that the exporting registry imported.
+    pub(crate) is_imported_tree: bool,
+    /// Whether tags are written even if the destination has changed them.
+    overwrites: bool,
     /// Blobs being copied. A key may have only one writer, but repositories share blobs.
     copying: RefCell<HashSet<Digest>>,
 }
 
 impl Destination {
-    pub(crate) fn new(store: Arc<dyn BlobStore>, layout: Layout) -> Self {
+    pub(crate) fn new(
+        store: Arc<dyn BlobStore>,
+        layout: Layout,
+        is_imported_tree: bool,
+        overwrites: bool,
+    ) -> Self {
         Self {
             store,
             layout,
+            is_imported_tree,
+            overwrites,
             copying: RefCell::default(),
         }
     }
 
+    /// Writes a tag and its push time. Returns a description of the conflict instead if the
+    /// destination has a newer change. Nodes of release 0.2.0 send no `details`.
     pub(crate) async fn tag(
         &self,
         repository: &str,
         tag: &str,
         digest: &Digest,
-    ) -> Result<(), StoreError> {
-        self.link(
-            self.layout
-                .tag_index_link(repository, tag, digest.as_str())?,
-            digest,
-        )
-        .await?;
-        self.link(self.layout.tag_link(repository, tag)?, digest)
-            .await
+        details: Option<&ExportedTag>,
+    ) -> Result<Option<String>, StoreError> {
+        let tree = Tree::new(&*self.store, self.layout.clone());
+        let stored = tree.tag(repository, tag).await?;
+        if let Some(details) = details
+            && !self.overwrites
+            && let Some(reason) =
+                conflict::find(digest, details, stored.as_ref(), self.is_imported_tree)
+        {
+            return Ok(Some(reason));
+        }
+        let index_link = self
+            .layout
+            .tag_index_link(repository, tag, digest.as_str())?;
+        self.link(index_link, digest).await?;
+        let current = stored.filter(|stored| stored.digest == *digest);
+        if current.is_none() {
+            let link = self.layout.tag_link(repository, tag)?;
+            self.store.put(&link, digest.to_string().into()).await?;
+        }
+        // After the link, because a record that is much older than its link is ignored.
+        if let Some(details) = details
+            && !current.is_some_and(|stored| self.has_push_time(&stored, details))
+        {
+            let pushed = details.pushed_unix_ms;
+            let record = self.layout.tag_record(repository, tag)?;
+            self.store
+                .put(&record, encode_record(digest, pushed))
+                .await?;
+        }
+        Ok(None)
+    }
+
+    /// Whether a tag that needs no new link already has the right push time.
+    fn has_push_time(&self, stored: &StoredTag, ours: &ExportedTag) -> bool {
+        match stored.recorded_unix_ms {
+            Some(recorded) => recorded == ours.pushed_unix_ms,
+            // A client pushed the same image to Distribution again after the import.
+            None => {
+                self.is_imported_tree
+                    && ours.is_imported
+                    && stored.modified_unix_ms > ours.updated_unix_ms
+            }
+        }
     }
 
     pub(crate) async fn manifest(

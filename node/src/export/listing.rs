@@ -3,14 +3,17 @@
 use bytes::Bytes;
 use futures::stream::{self, BoxStream};
 use futures::{StreamExt, TryStreamExt};
+use roadstead_cluster::metadata::import::owns_tag;
 use roadstead_cluster::metadata::keys::{self, Prefix};
 use roadstead_cluster::metadata::view::ViewExt;
 use roadstead_cluster::metadata::{Fault, View};
+use roadstead_cluster::retention::push_time;
 use roadstead_cluster::{Error, Metadata, read};
 use roadstead_proto::Algorithm;
 use roadstead_proto::media_type::OCI_IMAGE_INDEX;
-use roadstead_proto::rpc::admin::ExportItem;
 use roadstead_proto::rpc::admin::export_item::Item;
+use roadstead_proto::rpc::admin::{ExportItem, ExportedTag};
+use roadstead_proto::rpc::metadata::import_entry::Kind;
 use serde_json::json;
 
 use crate::error::limits::MANIFEST_BYTES_MAX;
@@ -20,8 +23,8 @@ const PAGE_LENGTH: usize = 256;
 
 type Listing<T> = BoxStream<'static, Result<T, Error>>;
 
-/// Digests and items for one name. Empty if it was deleted after it was listed.
-type Found = Result<Vec<(String, Item)>, Fault>;
+/// The items for one name. Empty if it was deleted after it was listed.
+type Found = Result<Vec<ExportItem>, Fault>;
 
 /// Lists tags, then manifests, then blobs. A push writes them in the opposite order, so every
 /// listed tag is complete even while clients push.
@@ -58,17 +61,20 @@ fn items<R: 'static>(
 ) -> Listing<ExportItem> {
     let (metadata, repository) = (metadata.clone(), repository.to_owned());
     let found = names(metadata.clone(), prefix).map(move |name| {
-        let (repository, name) = (repository.clone(), name?);
+        let name = name?;
         let found = metadata.read_local(|view| find(view, &repository, &name))?;
-        Ok::<_, Error>(stream::iter(found).map(move |(digest, item)| {
-            Ok(ExportItem {
-                repository: repository.clone(),
-                digest,
-                item: Some(item),
-            })
-        }))
+        Ok::<_, Error>(stream::iter(found).map(Ok))
     });
     found.try_flatten().boxed()
+}
+
+fn item(repository: &str, digest: &str, item: Item) -> ExportItem {
+    ExportItem {
+        repository: repository.to_owned(),
+        digest: digest.to_owned(),
+        item: Some(item),
+        tag_details: None,
+    }
 }
 
 fn tag(view: &dyn View, repository: &str, tag: &str) -> Found {
@@ -79,16 +85,27 @@ fn tag(view: &dyn View, repository: &str, tag: &str) -> Found {
         // It is outdated, and is written with its subject.
         return Ok(Vec::new());
     }
-    let row = read::tag(view, repository, tag)?;
-    Ok(Vec::from_iter(
-        row.map(|row| (row.digest, Item::Tag(tag.to_owned()))),
-    ))
+    let Some(row) = read::tag(view, repository, tag)? else {
+        return Ok(Vec::new());
+    };
+    let mark = view.row(&keys::import::mark(repository, Kind::Tag, tag))?;
+    let details = ExportedTag {
+        pushed_unix_ms: push_time(&row).unwrap_or_default(),
+        updated_unix_ms: row.updated_at_unix_ms,
+        is_imported: owns_tag(mark.as_ref(), Some(&row)),
+        imported_digest: mark.unwrap_or_default().digest,
+        is_generated: false,
+    };
+    Ok(vec![ExportItem {
+        tag_details: Some(details),
+        ..item(repository, &row.digest, Item::Tag(tag.to_owned()))
+    }])
 }
 
 fn blob(view: &dyn View, repository: &str, digest: &str) -> Found {
     let row = read::blob(view, repository, digest)?;
     Ok(Vec::from_iter(row.map(|row| {
-        (digest.to_owned(), Item::BlobSize(row.blob.size))
+        item(repository, digest, Item::BlobSize(row.blob.size))
     })))
 }
 
@@ -97,11 +114,22 @@ fn manifest(view: &dyn View, repository: &str, digest: &str) -> Found {
         return Ok(Vec::new());
     }
     let body = read::manifest_body(view, repository, digest)?;
-    let mut found = vec![(digest.to_owned(), Item::Manifest(body))];
-    if let Some(index) = referrers_index(view, repository, digest)? {
+    let mut found = vec![item(repository, digest, Item::Manifest(body))];
+    if let Some((index, updated_unix_ms)) = referrers_index(view, repository, digest)? {
         let index_digest = Algorithm::Sha256.digest(&index).to_string();
-        found.push((index_digest.clone(), Item::Manifest(index)));
-        found.push((index_digest, Item::Tag(referrers_tag(digest))));
+        let tag = referrers_tag(digest);
+        let mark = view.row(&keys::import::mark(repository, Kind::Tag, &tag))?;
+        let details = ExportedTag {
+            updated_unix_ms,
+            imported_digest: mark.unwrap_or_default().digest,
+            is_generated: true,
+            ..ExportedTag::default()
+        };
+        found.push(item(repository, &index_digest, Item::Manifest(index)));
+        found.push(ExportItem {
+            tag_details: Some(details),
+            ..item(repository, &index_digest, Item::Tag(tag))
+        });
     }
     Ok(found)
 }
@@ -112,13 +140,13 @@ fn referrers_tag(subject: &str) -> String {
     format!("{algorithm}-{hex:.64}")
 }
 
-/// The index for a manifest's referrers tag, with as many referrers as fit. `None` if the tag is
-/// unnecessary, up to date, or used for something else.
+/// The index for a manifest's referrers tag, with as many referrers as fit, and the time of its
+/// last change. `None` if the tag is unnecessary, up to date, or used for something else.
 fn referrers_index(
     view: &dyn View,
     repository: &str,
     subject: &str,
-) -> Result<Option<Bytes>, Fault> {
+) -> Result<Option<(Bytes, u64)>, Fault> {
     let existing = read::tag(view, repository, &referrers_tag(subject))?;
     if existing
         .as_ref()
@@ -126,7 +154,8 @@ fn referrers_index(
     {
         return Ok(None);
     }
-    let existing = existing.unwrap_or_default().digest;
+    let existing = existing.unwrap_or_default();
+    let (existing, mut updated_unix_ms) = (existing.digest, existing.updated_at_unix_ms);
     let mut index = json!({ "schemaVersion": 2, "mediaType": OCI_IMAGE_INDEX, "manifests": [] });
     let (mut descriptors, mut bytes) = (Vec::new(), index.to_string().len());
     let (mut last, mut is_current) = (None::<String>, true);
@@ -148,9 +177,10 @@ fn referrers_index(
             break;
         }
         descriptors.push(descriptor);
+        updated_unix_ms = updated_unix_ms.max(row.pushed_at_unix_ms);
         is_current &= view.has(&keys::reference(repository, &digest, &existing))?;
         last = Some(digest);
     }
     index["manifests"] = descriptors.into();
-    Ok((!is_current).then(|| index.to_string().into()))
+    Ok((!is_current).then(|| (index.to_string().into(), updated_unix_ms)))
 }

@@ -5,7 +5,7 @@ use std::collections::{HashMap, HashSet};
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use prost::Message;
-use roadstead_cluster::metadata::import::owns_tag;
+use roadstead_cluster::metadata::import::{PUSH_TIME_LEVEL, owns_tag};
 use roadstead_cluster::metadata::keys::{self, Key};
 use roadstead_cluster::metadata::view::ViewExt;
 use roadstead_proto::manifest::Content;
@@ -15,6 +15,7 @@ use roadstead_proto::{Descriptor, Digest, Manifest, Tag};
 
 use super::Error;
 use super::limits::{ENTRY_BYTES_MAX, NESTING_MAX};
+use super::record::is_referrers_tag;
 use super::scan::Scan;
 use super::tree::missing;
 use crate::registry::manifest_command;
@@ -84,10 +85,20 @@ impl<'a> Planner<'a> {
             Kind::Manifest => self.add_manifest(digest, 0).await?,
             Kind::Tag => {
                 self.entry.previous = mark.clone().unwrap_or_default().digest;
-                if self.entry.previous == self.entry.digest {
-                    return Ok(Plan::Unchanged);
-                }
                 let tag = self.row(&keys::tag(self.repository, &name))?;
+                if self.entry.previous == self.entry.digest {
+                    let lacks_push_time = owns_tag(mark.as_ref(), tag.as_ref())
+                        && tag.is_some_and(|tag| tag.origin_unix_ms.is_none())
+                        && self.scan.importer.metadata().feature_level()? >= PUSH_TIME_LEVEL;
+                    return Ok(if lacks_push_time && !self.scan.dry_run {
+                        Plan::Apply(self.entry)
+                    } else {
+                        Plan::Unchanged
+                    });
+                }
+                if self.is_generated_by_export(&name, digest).await? {
+                    return Ok(Plan::Nothing);
+                }
                 if !owns_tag(mark.as_ref(), tag.as_ref())
                     && tag.is_none_or(|tag| tag.digest != self.entry.digest)
                 {
@@ -112,6 +123,20 @@ impl<'a> Planner<'a> {
             Ok(_) | Err(Error::Damaged(_)) => Ok(Plan::Nothing),
             Err(error) => Err(error),
         }
+    }
+
+    /// Whether this registry exported the tag to list referrers. Importing its index would bring
+    /// back referrers that were deleted since.
+    async fn is_generated_by_export(&self, tag: &str, digest: &Digest) -> Result<bool, Error> {
+        let mark = keys::import::mark(self.repository, Kind::Manifest, digest.as_str());
+        if !is_referrers_tag(tag)
+            || self.row(&mark)?.is_none()
+            || self.is_present(Kind::Manifest, digest)?
+        {
+            return Ok(false);
+        }
+        let stored = self.scan.tree.tag(self.repository, tag).await?;
+        Ok(stored.is_some_and(|stored| stored.recorded_unix_ms.is_some()))
     }
 
     fn row<R: Message + Default>(&self, key: &Key<R>) -> Result<Option<R>, Error> {

@@ -1,8 +1,10 @@
-//! Walks the tree and commits its changes in batches. Only repository names are held in memory.
+//! Walks the tree and commits its changes in batches. Only repository names, and the tags of
+//! the repositories being scanned, are held in memory.
 
 use futures::future::BoxFuture;
 use futures::{FutureExt, StreamExt, TryStreamExt, stream};
 use prost::Message;
+use roadstead_cluster::metadata::import::PUSH_TIME_LEVEL;
 use roadstead_cluster::metadata::view::ViewExt;
 use roadstead_cluster::metadata::{View, keys};
 use roadstead_proto::RepositoryName;
@@ -16,6 +18,7 @@ use super::limits::{
     BATCH_BYTES, BATCH_ENTRIES_MAX, DIRECTORIES_MAX, READS_CONCURRENT, REPOSITORIES_CONCURRENT,
 };
 use super::plan::{Plan, Planner, label};
+use super::push_time::PushTimes;
 use super::tree::Names;
 use super::{Error, Importer, Reporter, Tree};
 
@@ -144,10 +147,14 @@ impl Scan<'_> {
             (label(kind, &name), plan)
         });
         let mut plans = plans.buffer_unordered(READS_CONCURRENT).boxed();
-        let (mut batch, mut bytes) = (Vec::new(), 0);
+        let (mut batch, mut bytes, mut times) = (Vec::new(), 0, None);
         while let Some((label, plan)) = plans.next().await {
             match plan {
-                Ok(Plan::Apply(entry)) => {
+                Ok(Plan::Apply(mut entry)) => {
+                    if matches!(step, Step::Add(Kind::Tag)) && !self.dry_run {
+                        self.set_push_time(repository, &mut times, &mut entry)
+                            .await?;
+                    }
                     bytes += entry.encoded_len();
                     batch.push(entry);
                 }
@@ -166,6 +173,22 @@ impl Scan<'_> {
             }
         }
         self.commit(repository, batch).await
+    }
+
+    /// Reads the repository's push times into `times` on first use.
+    async fn set_push_time(
+        &self,
+        repository: &str,
+        times: &mut Option<PushTimes>,
+        entry: &mut ImportEntry,
+    ) -> Result<(), Error> {
+        let times = match times {
+            Some(times) => times,
+            None => times.insert(PushTimes::read(&self.tree, repository).await?),
+        };
+        let level = self.importer.metadata().feature_level()?;
+        times.apply_to(entry, level >= PUSH_TIME_LEVEL);
+        Ok(())
     }
 
     fn imported_tags<'b>(&'b self, repository: &'b str) -> Names<'b> {
@@ -238,5 +261,6 @@ fn count_change(report: &mut ImportReport, entry: &ImportEntry) {
     }
     *total(report, entry.kind()) += 1;
     report.manifests_added += u64::from(entry.kind() == Kind::Manifest);
-    report.tags_updated += u64::from(entry.kind() == Kind::Tag);
+    // An entry that only corrects a push time moves no tag.
+    report.tags_updated += u64::from(entry.kind() == Kind::Tag && entry.previous != entry.digest);
 }

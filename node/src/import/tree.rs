@@ -10,6 +10,7 @@ use roadstead_storage::{BlobReader, BlobStore, Error as StoreError, ObjectKey};
 
 use super::Error;
 use super::limits::LINK_BYTES_MAX;
+use super::record::StoredTag;
 use crate::error::limits::MANIFEST_BYTES_MAX;
 use crate::error::with_causes;
 
@@ -28,7 +29,7 @@ pub(crate) struct Tree<'a> {
 }
 
 impl<'a> Tree<'a> {
-    pub(super) fn new(store: &'a dyn BlobStore, layout: Layout) -> Self {
+    pub(crate) fn new(store: &'a dyn BlobStore, layout: Layout) -> Self {
         Self { store, layout }
     }
 
@@ -102,14 +103,10 @@ impl<'a> Tree<'a> {
         kind: Kind,
         name: &str,
     ) -> Result<Option<Link>, Error> {
-        let key = self
-            .link_key(repository, kind, name)
-            .map_err(|error| self.classify(error))?;
-        let Some(reader) = self.found(self.store.read(&key, None).await)? else {
+        let key = self.link_key(repository, kind, name);
+        let Some((content, modified_unix_ms)) = self.file(key, LINK_BYTES_MAX).await? else {
             return Ok(None);
         };
-        let modified_unix_ms = reader.modified_unix_ms().unwrap_or_default();
-        let content = collect(reader, LINK_BYTES_MAX).await?;
         let text = String::from_utf8_lossy(&content);
         let reason = match text.trim_start_matches('\u{feff}').trim().parse::<Digest>() {
             Ok(digest) if kind == Kind::Tag || digest.as_str() == name => {
@@ -123,6 +120,47 @@ impl<'a> Tree<'a> {
             Err(_) => "the link file does not contain a digest".to_owned(),
         };
         Err(Error::Damaged(reason))
+    }
+
+    /// A tag with its record. `None` if the link is missing or damaged.
+    pub(crate) async fn tag(
+        &self,
+        repository: &str,
+        tag: &str,
+    ) -> Result<Option<StoredTag>, StoreError> {
+        let Some(link) = unless_damaged(self.link(repository, Kind::Tag, tag).await)? else {
+            return Ok(None);
+        };
+        let mut stored = StoredTag {
+            digest: link.digest,
+            modified_unix_ms: link.modified_unix_ms,
+            recorded_unix_ms: None,
+        };
+        let record = self.file(self.layout.tag_record(repository, tag), LINK_BYTES_MAX);
+        if let Some((content, written_unix_ms)) = unless_damaged(record.await)? {
+            stored.read_record(&content, written_unix_ms);
+        }
+        Ok(Some(stored))
+    }
+
+    /// When a manifest's data file was written. `None` if it is missing or damaged.
+    pub(super) async fn manifest_time(&self, digest: &Digest) -> Result<Option<u64>, StoreError> {
+        let file = self.file(self.layout.data(digest.as_str()), MANIFEST_BYTES_MAX as u64);
+        Ok(unless_damaged(file.await)?.map(|(_, written_unix_ms)| written_unix_ms))
+    }
+
+    /// The content of a small file, and its modification time or 0.
+    async fn file(
+        &self,
+        key: Result<ObjectKey, StoreError>,
+        bytes_max: u64,
+    ) -> Result<Option<(Bytes, u64)>, Error> {
+        let key = key.map_err(|error| self.classify(error))?;
+        let Some(reader) = self.found(self.store.read(&key, None).await)? else {
+            return Ok(None);
+        };
+        let modified_unix_ms = reader.modified_unix_ms().unwrap_or_default();
+        Ok(Some((collect(reader, bytes_max).await?, modified_unix_ms)))
     }
 
     pub(super) async fn size(&self, digest: &Digest) -> Result<Option<u64>, Error> {
@@ -164,7 +202,7 @@ impl<'a> Tree<'a> {
         }
     }
 
-    fn classify(&self, error: StoreError) -> Error {
+    pub(super) fn classify(&self, error: StoreError) -> Error {
         let is_damage = match error {
             StoreError::Corrupt { .. } | StoreError::InvalidKey { .. } => true,
             // On an object store, the credentials may have expired.
@@ -187,6 +225,14 @@ async fn collect(reader: BlobReader, bytes_max: u64) -> Result<Bytes, Error> {
             StoreError::Corrupt { .. } => Error::Damaged(with_causes(&error)),
             error => error.into(),
         })
+}
+
+/// Treats a damaged file as absent. Reading a file fails only with damage or an error of the store.
+fn unless_damaged<T>(result: Result<Option<T>, Error>) -> Result<Option<T>, StoreError> {
+    match result {
+        Err(Error::Store(error)) => Err(error),
+        result => Ok(result.ok().flatten()),
+    }
 }
 
 pub(super) fn missing(file: &str) -> Error {

@@ -74,8 +74,8 @@ fn files_belong_to_the_owner_of_the_destination() {
     Asked::from(command.output().unwrap()).ended(0);
     let files = folder::files(&directory);
     let owners = files.iter().map(|file| file.metadata().unwrap().uid());
-    // Three data files and five links.
-    assert_eq!(Vec::from_iter(owners), [owner; 8]);
+    // Three data files, five links, and the tag's record.
+    assert_eq!(Vec::from_iter(owners), [owner; 9]);
 }
 
 #[test]

@@ -1,5 +1,9 @@
 //! A registry on a Distribution tree, and its reports.
 
+use std::fs::File;
+use std::path::Path;
+use std::time::{Duration, SystemTime};
+
 use roadstead_proto::Digest;
 use roadstead_tests::asked::{ask, ask_json};
 use roadstead_tests::client::Image;
@@ -12,6 +16,21 @@ pub(super) fn start(setup: Setup) -> (Registry, Tree) {
     let registry = Registry::start(setup);
     let tree = Tree::under(&registry.data());
     (registry, tree)
+}
+
+/// A registry at each feature level that can import.
+pub(super) fn at_each_level() -> impl Iterator<Item = (Registry, Tree)> {
+    let setup = |level| Setup::default().variable("ROADSTEAD_FEATURE_LEVEL", level);
+    ["2", "3"].into_iter().map(setup).map(start)
+}
+
+pub(super) fn hours_ago(hours: u64) -> SystemTime {
+    SystemTime::now() - Duration::from_hours(hours)
+}
+
+pub(super) fn set_modified(path: &Path, time: SystemTime) {
+    let file = File::open(path).expect("an existing file");
+    file.set_modified(time).expect("a settable time");
 }
 
 pub(super) fn layer(image: &Image) -> Digest {

@@ -1,6 +1,7 @@
 //! Import and export on object stores.
 
 use std::fs;
+use std::path::Path;
 use std::time::UNIX_EPOCH;
 
 use roadstead_tests::asked::ask;
@@ -9,6 +10,17 @@ use roadstead_tests::wait::{LONG, until};
 use roadstead_tests::{Place, Registry, fixture};
 
 use super::stage::Stage;
+
+/// Writes a configuration of Distribution for a place, and returns its path.
+fn write_config(place: &Place, directory: &Path) -> String {
+    let (path, storage) = (
+        directory.join("distribution.yml"),
+        place.storage().replace('\n', "\n  "),
+    );
+    let text = format!("version: 0.1\nhttp: {{addr: ':5000'}}\nstorage:\n  {storage}");
+    fs::write(&path, text).expect("a writable file");
+    path.display().to_string()
+}
 
 /// `prefix` is where Distribution keeps its tree when it is configured like `place`.
 fn import_export_and_finalize(place: &Place, prefix: &str) {
@@ -28,15 +40,9 @@ fn import_export_and_finalize(place: &Place, prefix: &str) {
     assert_serves(&app, "v1", &image);
 
     app.push_image("v2", 2);
-    let config = directory.path().join("config.yml");
-    let storage = place.storage().replace('\n', "\n  ");
-    fs::write(
-        &config,
-        format!("version: 0.1\nhttp: {{addr: ':5000'}}\nstorage:\n  {storage}"),
-    )
-    .expect("a writable file");
+    let config = write_config(place, directory.path());
     ask(&registry, &["import"]).ended(0);
-    ask(&registry, &["export", "--to", &config.to_string_lossy()]).ended(0);
+    ask(&registry, &["export", "--to", &config]).ended(0);
     let pushed = tree.image("team/app", "v2", 2);
     for (path, content) in tree.files() {
         assert_eq!(
@@ -59,6 +65,54 @@ fn import_export_and_finalize(place: &Place, prefix: &str) {
 fn a_tree_is_found_under_the_root_directory() {
     let place = Place::fresh();
     import_export_and_finalize(&place, &format!("{}/docker/registry/v2/", place.root));
+}
+
+#[test]
+fn push_time_travels_through_the_store() {
+    let (source, place) = (Registry::start(Place::fresh().setup()), Place::fresh());
+    for number in 7..13 {
+        source
+            .repository("app")
+            .push_image(&format!("v{number}"), number);
+    }
+    let config = write_config(&place, source.folder());
+    ask(&source, &["export", "--to", &config]).ended(0);
+    let target = Registry::start(place.setup().with("import", "mode: manual"));
+    ask(&target, &["import"]).ended(0);
+    let policy = target.folder().join("policy.yml");
+    fs::write(
+        &policy,
+        "retention: [{repositories: [app], keep: {last: 3}}]",
+    )
+    .unwrap();
+    ask(&target, &["policy", "apply", policy.to_str().unwrap()]).ended(0);
+    ask(&target, &["retention", "run"]).ended(0);
+    let tags = target.repository("app").tags("").json();
+    assert_eq!(tags["tags"], serde_json::json!(["v10", "v11", "v12"]));
+}
+
+#[test]
+fn an_export_keeps_a_tag_that_distribution_moved() {
+    let (place, directory) = (Place::fresh(), tempfile::tempdir().unwrap());
+    let (tree, prefix) = (
+        Tree::under(directory.path()),
+        format!("{}/docker/registry/v2", place.root),
+    );
+    let push = |seed| {
+        let digest = tree.image("app", "latest", seed).manifest.digest();
+        for (path, content) in tree.files() {
+            place.bucket.put(&format!("{prefix}/{path}"), &content);
+        }
+        digest
+    };
+    push(1);
+    let registry = Registry::start(place.setup());
+    ask(&registry, &["import"]).ended(0);
+    let newer = push(2);
+    let config = write_config(&place, directory.path());
+    ask(&registry, &["export", "--to", &config]).ended(8);
+    let link = format!("{prefix}/repositories/app/_manifests/tags/latest/current/link");
+    assert_eq!(place.bucket.get(&link), newer.as_str().as_bytes());
 }
 
 #[tokio::test(flavor = "multi_thread")]
