@@ -479,6 +479,7 @@ fn import_actions() -> Vec<Action> {
         modified_unix_ms: 3,
         blobs: vec![blob],
         manifests: vec![Default::default()],
+        origin_unix_ms: None,
     };
     vec![
         Action::AdvanceImport(rpc::AdvanceImport {
