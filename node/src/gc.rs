@@ -34,7 +34,7 @@ pub(crate) use policy::Policy;
 pub use progress::{Counts, Phase, Progress, Swept, Waits};
 pub use scanner::{Pass, Run, Tools};
 pub use settings::settle_ages;
-pub(crate) use sweeper::orphans;
+pub(crate) use sweeper::Orphans;
 pub use throttle::Throttle;
 
 pub use crate::compat::moved::{Factor, Pace};

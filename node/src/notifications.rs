@@ -23,6 +23,7 @@ use self::delivery::{LogDelivery, deliver_pulls, open_cursor};
 use self::endpoint::Endpoint;
 use self::envelope::Encoder;
 use crate::config;
+use crate::integrity::ownership;
 use crate::net::outbound;
 use crate::runtime::leader;
 
@@ -147,6 +148,7 @@ impl Notifier {
             if !endpoint.ignores_action("pull") {
                 let (sender, receiver) = mpsc::channel(PULL_QUEUE);
                 runtime.spawn(deliver_pulls(
+                    metadata.clone(),
                     Arc::clone(endpoint),
                     encoder.clone(),
                     receiver,
@@ -203,6 +205,8 @@ impl Notifier {
             .endpoints
             .find(name)
             .ok_or_else(|| Error::Unknown(name.to_owned()))?;
+        let allowed = ownership::check(&self.metadata).await;
+        allowed.map_err(|refusal| Error::Delivery(refusal.to_string()))?;
         endpoint
             .send(envelope::test())
             .await

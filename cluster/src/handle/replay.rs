@@ -9,9 +9,9 @@ use roadstead_proto::rpc::admin::BackupPiece;
 use roadstead_proto::rpc::raft;
 use roadstead_proto::rpc::state::Settings;
 
-use super::{SENDING, backup};
+use super::{Metadata, SCRATCH, SENDING, backup};
 use crate::consensus::{SnapshotMeta, entry_of};
-use crate::metadata::read;
+use crate::metadata::{Fault, View, read};
 use crate::network::{Kept, received};
 use crate::store::machine::StateMachine;
 
@@ -21,6 +21,13 @@ pub struct Replay {
     directory: PathBuf,
     machine: StateMachine,
     index: u64,
+}
+
+impl Metadata {
+    /// A directory for the replays of a running node. It may not exist, and every start removes it.
+    pub fn scratch_directory(&self) -> PathBuf {
+        self.shared.datadir.join(SCRATCH)
+    }
 }
 
 impl Replay {
@@ -83,8 +90,15 @@ impl Replay {
     /// # Errors
     /// If the state cannot be read.
     pub fn settings(&self) -> io::Result<Settings> {
-        let settings = self.machine.state().view(|view| read::settings(view));
-        Ok(settings.map_err(io::Error::other)?.unwrap_or_default())
+        Ok(self.read(|view| read::settings(view))?.unwrap_or_default())
+    }
+
+    /// Reads the state at [`Self::index`].
+    ///
+    /// # Errors
+    /// If `query` fails.
+    pub fn read<T>(&self, query: impl FnOnce(&dyn View) -> Result<T, Fault>) -> io::Result<T> {
+        self.machine.state().view(query).map_err(io::Error::other)
     }
 
     /// The state as a backup, header included.

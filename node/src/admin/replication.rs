@@ -1,10 +1,13 @@
 //! The `Replication` service.
 
+use std::sync::Arc;
+
 use roadstead_cluster::Metadata;
 use roadstead_proto::rpc::replication::replication_server::Replication;
 use roadstead_proto::rpc::replication::{
     Change, ForgetReplicationRuleRequest, ForgetReplicationRuleResponse,
-    ListReplicationRulesRequest, ListReplicationRulesResponse, RunReplicationRequest,
+    ListReplicationRulesRequest, ListReplicationRulesResponse, ResumeReplicationRequest,
+    ResumeReplicationResponse, RunReplicationRequest,
 };
 use tokio::sync::{mpsc, watch};
 use tonic::{Request, Response, Status};
@@ -13,6 +16,7 @@ use super::audit::arguments;
 use super::events::{Events, Teller, events};
 use super::{Answer, status};
 use crate::error::with_causes;
+use crate::integrity::ownership;
 use crate::replication::{Replicator, Rule};
 
 #[derive(Debug)]
@@ -22,17 +26,52 @@ pub(super) struct Service {
     pub(super) stopped: watch::Receiver<bool>,
 }
 
+impl Service {
+    fn rules(&self, name: &str) -> Result<Vec<Arc<Rule>>, Status> {
+        let rules = self.replicator.rules(name);
+        if rules.is_empty() {
+            return Err(Status::not_found(
+                "no matching rule in this node's `replication.rules`",
+            ));
+        }
+        Ok(rules)
+    }
+
+    /// The matching rules that wait to be resumed.
+    async fn held_rules(&self, name: &str) -> Result<Vec<Arc<Rule>>, Status> {
+        let settings = self.metadata.settings().await;
+        if ownership::is_rehearsal(settings.map_err(status::of_metadata)?.incarnation) {
+            let reason = ownership::Refusal::Rehearsal.to_string();
+            return Err(Status::failed_precondition(reason));
+        }
+        let mut held = Vec::new();
+        for rule in self.rules(name)? {
+            if rule.awaits_resume().map_err(status::of_metadata)? {
+                held.push(rule);
+            }
+        }
+        Ok(held)
+    }
+}
+
 #[tonic::async_trait]
 impl Replication for Service {
     async fn list_replication_rules(
         &self,
         _request: Request<ListReplicationRulesRequest>,
     ) -> Answer<ListReplicationRulesResponse> {
-        let rules = self
+        let mut rules = self
             .replicator
             .status()
             .await
             .map_err(status::of_metadata)?;
+        for entry in &mut rules {
+            for rule in self.replicator.rules(&entry.name) {
+                let obstacle = rule.obstacle().await.map_err(status::of_metadata)?;
+                entry.waiting = obstacle.unwrap_or_default();
+                entry.awaits_resume = rule.awaits_resume().map_err(status::of_metadata)?;
+            }
+        }
         Ok(Response::new(ListReplicationRulesResponse { rules }))
     }
 
@@ -44,22 +83,54 @@ impl Replication for Service {
     ) -> Answer<Events<Change>> {
         let RunReplicationRequest { rule, dry_run } = request.into_inner();
         arguments(format!("rule={rule} dry_run={dry_run}"));
-        let rules = self.replicator.rules(&rule);
-        if rules.is_empty() {
-            return Err(Status::not_found(
-                "no matching rule in this node's `replication.rules`",
-            ));
-        } else if !dry_run && !self.metadata.status().is_leader {
+        let rules = self.rules(&rule)?;
+        if !dry_run && !self.metadata.status().is_leader {
             return Err(Status::failed_precondition(
                 "replication runs on the leader; find it with `roadstead cluster status` and pass \
                  its address to --address",
             ));
+        }
+        for rule in &rules {
+            if !dry_run && let Some(reason) = rule.obstacle().await.map_err(status::of_metadata)? {
+                let name = rule.name();
+                return Err(Status::failed_precondition(format!(
+                    "rule {name}: {reason}"
+                )));
+            }
         }
         Ok(Response::new(events(&self.stopped, |client| async move {
             for rule in rules {
                 run(&rule, dry_run, &client).await;
             }
         })))
+    }
+
+    type ExplainReplicationResumeStream = Events<Change>;
+
+    async fn explain_replication_resume(
+        &self,
+        request: Request<ResumeReplicationRequest>,
+    ) -> Answer<Events<Change>> {
+        let rules = self.held_rules(&request.into_inner().rule).await?;
+        Ok(Response::new(events(&self.stopped, |client| async move {
+            for rule in rules {
+                preview(&rule, &client).await;
+            }
+        })))
+    }
+
+    async fn resume_replication(
+        &self,
+        request: Request<ResumeReplicationRequest>,
+    ) -> Answer<ResumeReplicationResponse> {
+        let name = request.into_inner().rule;
+        arguments(format!("rule={name}"));
+        let mut rules = Vec::new();
+        for rule in self.held_rules(&name).await? {
+            rule.resume().await.map_err(status::of_metadata)?;
+            rules.push(rule.name().to_owned());
+        }
+        Ok(Response::new(ResumeReplicationResponse { rules }))
     }
 
     async fn forget_replication_rule(
@@ -83,6 +154,30 @@ impl Replication for Service {
             )));
         }
         Ok(Response::new(ForgetReplicationRuleResponse {}))
+    }
+}
+
+/// Sends the changes that a rule would make, with the digests that they would replace.
+async fn preview(rule: &Rule, client: &Teller<Change>) {
+    let (listener, mut changes) = mpsc::channel::<Change>(1);
+    let forward = async move {
+        while let Some(mut change) = changes.recv().await {
+            change.current_digest = rule
+                .current_digest(&change.target)
+                .await
+                .unwrap_or_default();
+            if client.send(Ok(change)).await.is_err() {
+                break;
+            }
+        }
+    };
+    let compare = async move {
+        rule.reconcile(true, Some(listener.clone())).await?;
+        rule.preview_deletions(&listener).await
+    };
+    if let (Err(error), ()) = tokio::join!(Box::pin(compare), forward) {
+        let status = Status::unavailable(with_causes(&*error));
+        let _ = client.send(Err(status)).await;
     }
 }
 

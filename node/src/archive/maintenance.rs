@@ -1,12 +1,11 @@
 //! Keeps the archive small and quick to restore: prunes old objects and writes new bases.
 
-use roadstead_cluster::{read, unix_ms};
 use roadstead_storage::{BlobStore, ObjectInfo};
 
 use super::catalog::{Catalog, list};
 use super::layout::{Base, SHARD_ENTRIES, Segment, Timeline};
 use super::limits::{PRUNED_PER_CALL, base_after_bytes};
-use super::{Context, Error, base};
+use super::{Context, Error, base, retained};
 
 /// Whether a restore would use the timeline that this node is writing.
 #[derive(Debug)]
@@ -29,12 +28,9 @@ pub(super) async fn run(
         return Ok(Outcome::Superseded);
     };
     let settings = context.metadata.settings().await?;
-    // Restore points last as long as the blobs that they need.
-    let pruned = match read::reading_delay_ms(&settings) {
-        Some(retention_ms) if !settings.verify_due && !settings.collection_paused => {
-            prune(store, &catalog, unix_ms().saturating_sub(retention_ms)).await
-        }
-        _ => Ok(()),
+    let pruned = match retained::horizon_ms(&context.metadata, &settings).await {
+        Some(horizon_ms) => prune(store, &catalog, horizon_ms).await,
+        None => Ok(()),
     };
     let has_gap = chain.contiguous_end() < index;
     if has_gap {
@@ -55,11 +51,7 @@ pub(super) async fn run(
 /// Deletes what no restore to `horizon_ms` or later needs. Bases go last, because they are how
 /// the next run finds the segments that an interrupted one left.
 async fn prune(store: &dyn BlobStore, catalog: &Catalog, horizon_ms: u64) -> Result<(), Error> {
-    let Some(kept) = catalog
-        .bases
-        .iter()
-        .rfind(|base| base.unix_ms <= horizon_ms)
-    else {
+    let Some(kept) = catalog.base_at(horizon_ms) else {
         return Ok(());
     };
     let (mut expired, mut timelines, mut from) = (Vec::new(), Vec::new(), kept.index);

@@ -1,6 +1,7 @@
 //! Rebuilds the state at a point in time from a base and the segments after it.
 
 use std::collections::BTreeMap;
+use std::io;
 use std::path::Path;
 
 use futures::stream::BoxStream;
@@ -13,9 +14,9 @@ use roadstead_storage::{BlobStore, Marker};
 use uuid::Uuid;
 
 use super::catalog::{Catalog, Chain};
-use super::layout::{Segment, Timeline};
+use super::layout::{Base, Segment, Timeline};
 use super::limits::SEGMENTS_PREFETCHED;
-use super::{Error, base, segment};
+use super::{Error, Position, base, segment};
 use crate::integrity::divergence;
 
 /// A request to read the archive. It changes nothing in the store.
@@ -31,12 +32,31 @@ pub(crate) struct Recovery<'a> {
     pub(crate) progress: &'a (dyn Fn(u64, u64) + Sync),
 }
 
+/// A state of the metadata that can be read or installed.
+pub(crate) struct Rebuilt {
+    pub(crate) replay: Replay,
+    pub(crate) position: Position,
+    /// Damage that other objects of the archive made up for.
+    pub(crate) warnings: Vec<String>,
+}
+
+impl Rebuilt {
+    /// The state as a backup: its header and the remaining pieces.
+    pub(crate) async fn into_backup(
+        self,
+    ) -> io::Result<(BackupHead, BoxStream<'static, BackupPiece>)> {
+        let mut pieces = self.replay.into_backup()?.boxed();
+        let mut head = base::header(&mut pieces).await?;
+        head.taken_at_unix_ms = self.position.unix_ms;
+        Ok((head, pieces))
+    }
+}
+
 /// The rebuilt state, as a backup.
 pub(crate) struct Recovered {
     pub(crate) timeline: Timeline,
     pub(crate) head: BackupHead,
     pub(crate) pieces: BoxStream<'static, BackupPiece>,
-    /// Damage that other objects of the archive made up for.
     pub(crate) warnings: Vec<String>,
 }
 
@@ -48,6 +68,20 @@ struct State {
     damage: Vec<String>,
 }
 
+impl State {
+    fn finish(self, timeline: Timeline) -> Rebuilt {
+        Rebuilt {
+            position: Position {
+                incarnation: timeline.incarnation,
+                index: self.replay.index(),
+                unix_ms: self.unix_ms,
+            },
+            replay: self.replay,
+            warnings: self.damage,
+        }
+    }
+}
+
 /// Why a replay ended.
 enum End {
     RequestedTime,
@@ -56,11 +90,25 @@ enum End {
 }
 
 impl Recovery<'_> {
+    /// As [`Self::rebuild`], for a caller that only installs the state.
     pub(crate) async fn run(&self) -> Result<Recovered, Error> {
+        let (timeline, state) = self.rebuild().await?;
+        let warnings = state.warnings.clone();
+        let (head, pieces) = state.into_backup().await?;
+        Ok(Recovered {
+            timeline,
+            head,
+            pieces,
+            warnings,
+        })
+    }
+
+    /// The requested state and its timeline. Fails if changes before that time are lost.
+    pub(crate) async fn rebuild(&self) -> Result<(Timeline, Rebuilt), Error> {
         // Before the catalog, because a heartbeat is archived before it appears in the store.
         let heartbeat = divergence::last_heartbeat(self.store, &self.marker).await?;
         let catalog = Catalog::load(self.store, self.marker.cluster_id).await?;
-        let (chain, mut state) = self.load_base(&catalog).await?;
+        let (chain, mut state) = self.load_base(&catalog.bases).await?;
         let timeline = chain.base.timeline;
         let loss = match self.replay(&chain, &mut state).await? {
             End::RequestedTime => None,
@@ -79,15 +127,19 @@ impl Recovery<'_> {
                 unix_ms: state.unix_ms,
             });
         }
-        let mut pieces = state.replay.into_backup()?.boxed();
-        let mut head = base::header(&mut pieces).await?;
-        head.taken_at_unix_ms = state.unix_ms;
-        Ok(Recovered {
-            timeline,
-            head,
-            pieces,
-            warnings: state.damage,
-        })
+        Ok((timeline, state.finish(timeline)))
+    }
+
+    /// The last restorable state, even if later changes are lost.
+    pub(crate) async fn last_state(&self, catalog: &Catalog) -> Result<Rebuilt, Error> {
+        self.last_state_of(&catalog.bases).await
+    }
+
+    /// The last state that can be restored from one of `bases`.
+    pub(super) async fn last_state_of(&self, bases: &[Base]) -> Result<Rebuilt, Error> {
+        let (chain, mut state) = self.load_base(bases).await?;
+        self.replay(&chain, &mut state).await?;
+        Ok(state.finish(chain.base.timeline))
     }
 
     fn includes(&self, unix_ms: u64) -> bool {
@@ -95,9 +147,9 @@ impl Recovery<'_> {
     }
 
     /// Loads the last intact base at or before the requested time.
-    async fn load_base(&self, catalog: &Catalog) -> Result<(Chain, State), Error> {
+    async fn load_base(&self, bases: &[Base]) -> Result<(Chain, State), Error> {
         let mut damage = Vec::new();
-        for base in catalog.bases.iter().rev() {
+        for base in bases.iter().rev() {
             if !self.includes(base.unix_ms) {
                 continue;
             }
@@ -128,7 +180,7 @@ impl Recovery<'_> {
                 Err(error) => return Err(error),
             }
         }
-        Err(match catalog.bases.first() {
+        Err(match bases.first() {
             None => Error::Empty,
             Some(first) if damage.is_empty() => Error::TooEarly(first.unix_ms),
             Some(_) => Error::Damaged(format!(

@@ -2,6 +2,7 @@
 
 mod backup;
 mod certs;
+mod marker;
 mod restore;
 mod status;
 
@@ -39,6 +40,8 @@ enum Command {
     Asking(Asking),
     /// Restore the metadata from a backup file or the object store (offline).
     Restore(restore::Arguments),
+    /// Write the object store's marker again after it was lost or corrupted (offline).
+    RepairMarker(marker::Arguments),
     /// Generate a CA and certificates for nodes and operators (offline).
     Certs(certs::Arguments),
 }
@@ -149,6 +152,7 @@ pub(super) fn run(arguments: Arguments) -> ExitCode {
     match command {
         Command::Certs(arguments) => remote::ended(certs::run(&arguments)),
         Command::Restore(arguments) => remote::ended(restore::run(options.output, &arguments)),
+        Command::RepairMarker(arguments) => remote::ended(marker::run(options.output, &arguments)),
         Command::Asking(Asking::Backup {
             file,
             config: Some(config),

@@ -3,13 +3,14 @@
 use clap::{Args, Subcommand};
 use roadstead_proto::rpc::replication::replication_client::ReplicationClient;
 use roadstead_proto::rpc::replication::{
-    Change, ForgetReplicationRuleRequest, ListReplicationRulesRequest, RuleStatus,
-    RunReplicationRequest,
+    Change, ForgetReplicationRuleRequest, ListReplicationRulesRequest, ResumeReplicationRequest,
+    RuleStatus, RunReplicationRequest,
 };
 use serde_json::{Value, json};
 use tonic::Streaming;
 
 use super::format::{age, count, size, time};
+use super::prompt;
 use super::remote::{EXIT_CODES, Failure, Node, Options, Output, print, print_either, print_event};
 use super::table::{Table, left, right};
 
@@ -33,6 +34,17 @@ enum Command {
         /// Print the changes without making them.
         #[arg(long)]
         dry_run: bool,
+    },
+    /// Preview the changes of push rules that wait after a restore, then let them run.
+    Resume {
+        /// Rule name. If omitted, every waiting rule is resumed.
+        rule: Option<String>,
+        /// Print the changes without resuming.
+        #[arg(long)]
+        dry_run: bool,
+        /// Do not ask for confirmation, and resume even if the preview fails.
+        #[arg(long, short, conflicts_with = "dry_run")]
+        yes: bool,
     },
     /// Discard the backlog of a rule that is no longer configured.
     Forget {
@@ -70,6 +82,24 @@ pub(super) async fn run(Arguments { options, command }: Arguments) -> Result<(),
                 .into_inner();
             print_changes(&node, changes, options.output, dry_run).await
         }
+        Command::Resume { rule, dry_run, yes } => {
+            let request = ResumeReplicationRequest {
+                rule: rule.unwrap_or_default(),
+            };
+            let changes = client.explain_replication_resume(request.clone()).await;
+            let changes = changes.map_err(failed)?.into_inner();
+            let previewed = print_changes(&node, changes, options.output, true).await;
+            if dry_run {
+                return previewed;
+            } else if !yes {
+                confirm_resume(previewed.is_ok())?;
+            }
+            let response = client.resume_replication(request).await;
+            print_resumed(
+                options.output,
+                &response.map_err(failed)?.into_inner().rules,
+            )
+        }
         Command::Forget { rule } => {
             let request = ForgetReplicationRuleRequest { rule: rule.clone() };
             client
@@ -82,6 +112,30 @@ pub(super) async fn run(Arguments { options, command }: Arguments) -> Result<(),
                 &format!("removed rule {rule}"),
             )
         }
+    }
+}
+
+fn confirm_resume(is_previewed: bool) -> Result<(), Failure> {
+    if !is_previewed {
+        Err(Failure::here(
+            "the preview failed, so nothing was resumed; check the target with `roadstead \
+             replication resume --dry-run`, or pass `--yes` to resume anyway",
+        ))
+    } else if prompt::is_interactive() && !prompt::confirm("Resume and make these changes?") {
+        Err(Failure::here("nothing was resumed"))
+    } else {
+        Ok(())
+    }
+}
+
+fn print_resumed(output: Output, rules: &[String]) -> Result<(), Failure> {
+    match output {
+        Output::Json => print_event(&json!({ "resumed": rules })),
+        Output::Table if rules.is_empty() => print("no rule was waiting to be resumed"),
+        Output::Table => print(&format!(
+            "resumed {}; rules run once `roadstead verify` has confirmed the restore",
+            rules.join(", ")
+        )),
     }
 }
 
@@ -103,10 +157,14 @@ async fn print_changes(
             target,
             bytes,
             error,
+            current_digest,
         } = change;
         made += u64::from(matches!(action.as_str(), "copy" | "delete"));
         failures += u64::from(action == "fail");
         let detail = match action.as_str() {
+            "copy" if !current_digest.is_empty() => {
+                format!("({}; the target has {current_digest})", size(bytes))
+            }
             "copy" => format!("({})", size(bytes)),
             "keep" => "(newer at the target)".to_owned(),
             _ => error.clone(),
@@ -115,6 +173,7 @@ async fn print_changes(
             Output::Table => print(&format!("{rule}: {action} {target} {detail}"))?,
             Output::Json => print_event(&json!({
                 "rule": rule, "action": action, "target": target, "bytes": bytes, "error": error,
+                "current_digest": current_digest,
             }))?,
         }
     }
@@ -141,6 +200,8 @@ fn document(rule: &RuleStatus) -> Value {
         "lag_ms": rule.lag_ms,
         "last_success_unix_ms": rule.last_success_unix_ms,
         "last_error": rule.last_error,
+        "waiting": rule.waiting,
+        "awaits_resume": rule.awaits_resume,
     })
 }
 
@@ -167,7 +228,11 @@ fn table(rules: Vec<RuleStatus>) -> String {
             rule.backlog.to_string(),
             age(rule.lag_ms),
             time(rule.last_success_unix_ms),
-            rule.last_error,
+            if rule.waiting.is_empty() {
+                rule.last_error
+            } else {
+                rule.waiting
+            },
         ]);
     }
     table.to_string()

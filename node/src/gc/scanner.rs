@@ -28,6 +28,7 @@ use super::untagged::Selection;
 use super::{CollectionError, sweeper};
 use crate::error::outcome;
 use crate::integrity::marker::StoreGuard;
+use crate::integrity::ownership;
 
 /// What a pass works with.
 #[derive(Debug, Clone)]
@@ -62,6 +63,7 @@ pub struct Pass {
     pub(super) tools: Tools,
     pub(super) throttle: Throttle,
     pub(super) deletes: Deletes,
+    pub(super) orphans: sweeper::Orphans,
     places: Places,
     is_stopping: Arc<AtomicBool>,
 }
@@ -119,6 +121,7 @@ impl Pass {
             tools,
             throttle,
             deletes: Deletes::default(),
+            orphans: sweeper::Orphans::default(),
             places: Places::default(),
             is_stopping: Arc::default(),
         }
@@ -222,9 +225,7 @@ impl Pass {
         if settings.collection_paused {
             return Err(CollectionError::Paused);
         }
-        if settings.verify_due {
-            return Err(CollectionError::Unverified);
-        }
+        ownership::check_settings(&settings)?;
         if self.tools.guard.alarm().is_some() {
             // It may be over by now.
             self.tools.guard.look().await?;

@@ -11,6 +11,8 @@
 //! nobody writes it any more; it stays live or is reclaimed. So what is unfinished there is needed
 //! by nobody, and when it was finished since it was listed there is nothing to discard. A store
 //! that cannot tell it from what the object is made of keeps it.
+//!
+//! An object without a row also stays while a retained restore point needs it.
 
 use futures::{StreamExt, stream};
 use roadstead_cluster::metadata::View;
@@ -25,6 +27,7 @@ use super::deleter::{Fate, Removal};
 use super::limits::{COLLECTED_PER_STEP, VERIFIED_AT_ONCE};
 use super::progress::{Counts, Progress, Swept};
 use super::scanner::{Pass, Run, Tools};
+use crate::archive::{self, Retained};
 use crate::error::with_causes;
 
 /// Looks at every object that uploads have written, and deletes those that nothing names. Returns
@@ -41,6 +44,7 @@ pub(super) async fn sweep(
     let started = Instant::now();
     progress.note_sweep(&swept);
     let ended = look_at_all(pass, run, progress, &mut swept, started).await;
+    pass.orphans = Orphans::default();
     swept.duration = started.elapsed();
     let deleted = swept.check();
     // A node that does not lead any more has nothing to mend.
@@ -59,6 +63,7 @@ async fn look_at_all(
     started: Instant,
 ) -> Result<(), CollectionError> {
     pass.tools.guard.look().await?;
+    pass.orphans = Orphans::default();
     let store = std::sync::Arc::clone(&pass.tools.store);
     // What was listed does not wait for the store to list more: it may be gone in its turn by then.
     let listed = store.list(path::OBJECTS_PREFIX);
@@ -93,6 +98,7 @@ pub(super) async fn look_up(
     swept: &mut Swept,
 ) -> Result<(), CollectionError> {
     let Unnamed { orphans, leftovers } = unnamed(&pass.tools, listed).await?;
+    let orphans = pass.orphans.unretained(&pass.tools, orphans).await?;
     swept.orphans += orphans.len() as u64;
     swept.leftovers += leftovers.len() as u64;
     swept.refused += remove(pass, run, progress, &orphans, Removal::Everything).await?;
@@ -190,11 +196,47 @@ async fn unnamed<'a>(
     Ok(unnamed)
 }
 
-/// Those of the listed keys that are there and have no row, by a state that holds all that was
-/// acknowledged before this call.
-pub(crate) async fn orphans<'a>(
-    tools: &Tools,
-    listed: &'a [ObjectInfo],
-) -> Result<Vec<&'a ObjectInfo>, roadstead_cluster::Error> {
-    Ok(unnamed(tools, listed).await?.orphans)
+/// Finds orphans during one listing of the store. It reads the archive when it meets the first one.
+#[derive(Debug, Default)]
+pub(crate) struct Orphans {
+    retained: Option<Retained>,
+}
+
+impl Orphans {
+    /// The listed objects that neither the metadata nor a retained restore point references.
+    pub(crate) async fn among<'a>(
+        &mut self,
+        tools: &Tools,
+        listed: &'a [ObjectInfo],
+    ) -> Result<Vec<&'a ObjectInfo>, CollectionError> {
+        let unnamed = unnamed(tools, listed).await?;
+        self.unretained(tools, unnamed.orphans).await
+    }
+
+    async fn unretained<'a>(
+        &mut self,
+        tools: &Tools,
+        mut objects: Vec<&'a ObjectInfo>,
+    ) -> Result<Vec<&'a ObjectInfo>, CollectionError> {
+        if self.retained.is_none() && !objects.is_empty() {
+            let loaded = Box::pin(Retained::load(&tools.metadata, tools.store.as_ref())).await;
+            self.retained = Some(loaded.map_err(|error| match error {
+                archive::Error::Store(error) => CollectionError::Store(error),
+                archive::Error::Metadata(error) => CollectionError::Metadata(error),
+                error => CollectionError::Alarm(format!(
+                    "cannot tell which objects the restore points need: {}",
+                    with_causes(&error)
+                )),
+            })?);
+        }
+        if let Some(retained) = &self.retained {
+            let found = objects.len();
+            objects.retain(|object| !retained.contains(object.key.as_str()));
+            let kept = found - objects.len();
+            if kept > 0 {
+                tracing::info!(kept, "keeping objects for restore points");
+            }
+        }
+        Ok(objects)
+    }
 }

@@ -9,15 +9,14 @@ use roadstead_storage::{BlobStore, Marker};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep};
 
+use super::bootstrap;
 use super::limits::{OWNER_POLL_INTERVAL, TAKEOVER_ATTEMPTS};
-use super::restore::{self, BlobCheck, Destination, Plan, RestoreError};
+use super::restore::{self, BlobCheck, Carried, Plan, RestoreError};
 use super::scratch::Scratch;
-use super::{bootstrap, open_store};
 use crate::archive::limits::owner_timeout;
-use crate::archive::{self, Catalog, Head, Recovery};
+use crate::archive::{self, Catalog, Head, Recovery, Timeline};
 use crate::config::Config;
 use crate::integrity::divergence;
-use crate::verify::{Event, Report};
 
 /// Why nothing was restored from the archive.
 #[derive(Debug, thiserror::Error)]
@@ -31,8 +30,9 @@ pub(crate) enum RecoveryError {
     #[error("cannot write the restored metadata: {0}")]
     Io(#[from] std::io::Error),
     #[error(
-        "{0} blobs that existed at that time are missing or unreadable; nothing was restored. \
-         Choose a later time, or pass `--allow-missing` and push the affected images again"
+        "{0} blobs that images needed at that time are missing or unreadable; nothing was restored. \
+         `--dry-run` lists the tags. Choose a later time, or pass `--allow-missing` and push the \
+         affected images again"
     )]
     MissingBlobs(u64),
     #[error(
@@ -49,24 +49,11 @@ pub(crate) enum RecoveryError {
     NeedsOperator,
 }
 
-/// How to restore.
-pub(crate) struct Request<'a> {
-    pub(crate) config: &'a Config,
-    /// `None` for the latest state.
-    pub(crate) at_unix_ms: Option<u64>,
-    pub(crate) takes_over: bool,
-    pub(crate) blobs: BlobCheck,
-    pub(crate) events: &'a mpsc::Sender<Event>,
-    /// Receives the bytes of the archive processed, and their total.
-    pub(crate) progress: &'a (dyn Fn(u64, u64) + Sync),
-}
-
-/// The result of a restore.
+/// The result of [`recover`].
 #[derive(Debug)]
-pub(crate) struct Restored {
-    pub(crate) head: BackupHead,
-    pub(crate) incarnation: u64,
-    pub(crate) warnings: Vec<String>,
+pub(super) struct Restored {
+    pub(super) head: BackupHead,
+    pub(super) warnings: Vec<String>,
 }
 
 /// What the store reveals about the registry that last used it.
@@ -134,78 +121,60 @@ pub(super) async fn find_owner(
     Ok(if_silent)
 }
 
-/// Runs `roadstead cluster restore --from-store`.
-pub(crate) async fn restore_from_store(
-    mut request: Request<'_>,
-) -> Result<Restored, RecoveryError> {
-    let destination = Destination::of(request.config)?;
-    let store = open_store(request.config.storage.driver.clone()).await?;
-    let marker = store.read_marker().await?.ok_or(RestoreError::NoMarker)?;
-    if !request.takes_over {
-        let waiting = Event::Progress("for running nodes", Report::default());
-        let _ = request.events.send(waiting).await;
-        match find_owner(store.as_ref(), marker).await? {
-            Owner::Running => return Err(RestoreError::StillAlive.into()),
-            Owner::Gone => request.takes_over = true,
-            Owner::NeverServed | Owner::Unknown => {}
-        }
-    }
-    let restored = recover(&request, &store, marker, &destination.datadir).await?;
-    destination.finish(request.config, store).await?;
-    Ok(restored)
-}
-
-/// Creates `datadir` and replaces `marker`, which fences the former owner.
+/// Restores the latest state into `datadir` at the start of a node without a data directory, and
+/// replaces `marker`, which fences the former owner.
 pub(super) async fn recover(
-    request: &Request<'_>,
+    config: &Config,
     store: &Arc<dyn BlobStore>,
     mut marker: Marker,
     datadir: &Path,
 ) -> Result<Restored, RecoveryError> {
-    let group = request.config.cluster.group.as_ref();
-    let feature_level_max = bootstrap::feature_level(group.and_then(|group| group.feature_level));
-    for attempt in 0..TAKEOVER_ATTEMPTS {
+    let events = mpsc::channel(1).0;
+    for _ in 0..TAKEOVER_ATTEMPTS {
         let scratch = Scratch::new(datadir.parent().unwrap_or(datadir))?;
         let recovery = Recovery {
             store: store.as_ref(),
             marker,
-            at_unix_ms: request.at_unix_ms,
+            at_unix_ms: None,
             scratch: scratch.path(),
-            feature_level_max,
-            progress: request.progress,
+            feature_level_max: bootstrap::feature_level(None),
+            progress: &|_, _| {},
         };
         let recovered = Box::pin(recovery.run()).await?;
+        let (head, warnings) = (recovered.head, recovered.warnings);
         let plan = Plan {
-            config: request.config,
+            config,
             datadir,
             store,
             marker,
-            takes_over: request.takes_over || attempt > 0,
-            blobs: request.blobs,
-            events: request.events,
+            takes_over: true,
+            blobs: BlobCheck::Skip,
+            carried: Carried::default(),
+            events: &events,
         };
-        let pieces = recovered.pieces.map(Ok).boxed();
-        let installed = Box::pin(restore::install(&plan, &recovered.head, pieces)).await?;
-        marker.incarnation = installed.map_err(|missing| RecoveryError::MissingBlobs(missing.0))?;
-        // The former owner could acknowledge writes until the marker changed.
-        let is_complete = async {
-            if request.at_unix_ms.is_some() {
-                return Ok(true);
-            }
-            let catalog = Catalog::load(store.as_ref(), marker.cluster_id).await?;
-            let end = catalog.end(store.as_ref()).await?;
-            Ok::<_, archive::Error>(end == Some((recovered.timeline, recovered.head.index)))
+        let pieces = recovered.pieces.map(Ok);
+        marker.incarnation = Box::pin(restore::install(&plan, &head, pieces)).await?;
+        if keep_if_latest(store.as_ref(), (recovered.timeline, head.index), datadir).await? {
+            return Ok(Restored { head, warnings });
         }
-        .await;
-        if matches!(is_complete, Ok(true)) {
-            return Ok(Restored {
-                head: recovered.head,
-                incarnation: marker.incarnation,
-                warnings: recovered.warnings,
-            });
-        }
-        std::fs::remove_dir_all(datadir)?;
-        is_complete?;
     }
     Err(RestoreError::Overtaken.into())
+}
+
+/// Removes the restored `datadir` unless the archive still ends at `restored`. The former owner
+/// could acknowledge writes until the marker changed.
+pub(super) async fn keep_if_latest(
+    store: &dyn BlobStore,
+    restored: (Timeline, u64),
+    datadir: &Path,
+) -> Result<bool, RecoveryError> {
+    let end = async {
+        let catalog = Catalog::load(store, restored.0.marker().cluster_id).await?;
+        catalog.end(store).await
+    };
+    let is_latest = end.await.map(|end| end == Some(restored));
+    if !matches!(is_latest, Ok(true)) {
+        std::fs::remove_dir_all(datadir)?;
+    }
+    Ok(is_latest?)
 }

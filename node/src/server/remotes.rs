@@ -41,6 +41,7 @@ pub(super) async fn register(config: &Config, metadata: &Metadata) -> Result<(),
     loop {
         let registered = async {
             metadata.require_feature_level(events::LEVEL).await?;
+            replication::resume::hold_new(config, metadata).await?;
             replication::register(&config.replication, metadata).await
         };
         match registered.await {

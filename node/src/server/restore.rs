@@ -4,6 +4,11 @@
 //! The marker is written when everything else is done, and the folder gets its name after it: what
 //! was interrupted before has changed nothing, and can be done again.
 
+pub(crate) mod explicit;
+mod limits;
+pub(crate) mod marker;
+pub(crate) mod preview;
+
 use std::fs::{self, TryLockError};
 use std::io;
 use std::path::{Path, PathBuf};
@@ -14,7 +19,7 @@ use futures::Stream;
 use roadstead_cluster::{Metadata, OpenError, Options, Restore, create_folder};
 use roadstead_proto::rpc::admin::{BackupHead, BackupPiece};
 use roadstead_proto::rpc::metadata::command::Action;
-use roadstead_proto::rpc::metadata::{ConfirmMarker, RestoreCluster};
+use roadstead_proto::rpc::metadata::{ChangeSettings, ConfirmMarker, RestoreCluster};
 use roadstead_storage::{BlobStore, Marker};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep_until};
@@ -23,13 +28,15 @@ use uuid::Uuid;
 use super::bootstrap;
 use super::limits::{LOG_ENTRIES_KEPT, SNAPSHOT_AFTER_ENTRIES};
 use super::scratch::Scratch;
-use super::{open_store, stateless};
+use super::stateless;
 use crate::config::limits::PROPOSAL_TIMEOUT;
 use crate::config::{Config, DataFolder};
 use crate::error::{Refused, outcome, with_causes};
 use crate::gc;
 use crate::integrity::divergence;
 use crate::integrity::marker::StoreGuard;
+use crate::integrity::ownership;
+use crate::replication::resume;
 use crate::verify::{Event, Report, Verifier, VerifyError, Wanted};
 
 /// Why nothing was restored.
@@ -59,7 +66,8 @@ pub enum RestoreError {
     /// The store is none of a cluster.
     #[error(
         "the object store has no marker; it is the wrong store, empty, or not mounted. Configure \
-         the store that the backup belongs to, or a copy of it"
+         the store that the backup belongs to, or a copy of it. If only the marker was lost, run \
+         `roadstead cluster repair-marker --config FILE`"
     )]
     NoMarker,
     /// The store is another cluster's.
@@ -125,28 +133,31 @@ pub async fn restore(
     events: &mpsc::Sender<Event>,
     takes_over: bool,
 ) -> Result<u64, RestoreError> {
-    let destination = Destination::of(config)?;
-    let store = open_store(config.storage.driver.clone()).await?;
-    let marker = store.read_marker().await?.ok_or(RestoreError::NoMarker)?;
-    if marker.cluster_id.to_string() != head.cluster_id {
-        return Err(RestoreError::StoreOfAnother {
-            found: marker.cluster_id,
-            own: head.cluster_id.clone(),
-        });
-    }
-    let plan = Plan {
+    let request = explicit::Request {
         config,
-        datadir: &destination.datadir,
-        store: &store,
-        marker,
         takes_over,
-        blobs: BlobCheck::Report,
+        is_rehearsal: false,
+        is_dry_run: false,
         events,
+        progress: &|_, _| {},
     };
-    let installed = Box::pin(install(&plan, head, pieces)).await?;
-    let incarnation = installed.expect("missing blobs are only reported");
-    destination.finish(config, store).await?;
-    Ok(incarnation)
+    let outcome = Box::pin(explicit::from_backup(&request, head, pieces, |_| true)).await?;
+    let outcome = outcome.expect("the restore was confirmed");
+    let blobs = &outcome.preview.blobs;
+    // Otherwise the verifier has already sent its findings and its report.
+    if blobs.missing == 0 {
+        let report = Report {
+            blobs: blobs.total,
+            unreadable: blobs.unreadable,
+            ..Report::default()
+        };
+        let _ = events.send(Event::Report(report)).await;
+    }
+    Ok(outcome.incarnation.expect("this is not a dry run"))
+}
+
+async fn read_marker(store: &dyn BlobStore) -> Result<Marker, RestoreError> {
+    store.read_marker().await?.ok_or(RestoreError::NoMarker)
 }
 
 /// Where the restored metadata is written.
@@ -207,14 +218,17 @@ impl Destination {
 pub(crate) enum BlobCheck {
     /// Leaves them to a later verification.
     Skip,
-    Report,
-    /// Reports them and restores nothing.
-    Require,
+    /// Marks them as damaged, so that the next push repairs them.
+    Mark,
 }
 
-/// The number of blobs that failed [`BlobCheck::Require`].
-#[derive(Debug)]
-pub(super) struct MissingBlobs(pub(super) u64);
+/// What an explicit restore adds to the restored state.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Carried<'a> {
+    is_rehearsal: bool,
+    is_paused: bool,
+    held_rules: &'a [String],
+}
 
 /// The parameters of [`install`].
 #[derive(Clone, Copy, Debug)]
@@ -226,6 +240,7 @@ pub(super) struct Plan<'a> {
     pub(super) marker: Marker,
     pub(super) takes_over: bool,
     pub(super) blobs: BlobCheck,
+    pub(super) carried: Carried<'a>,
     pub(super) events: &'a mpsc::Sender<Event>,
 }
 
@@ -234,7 +249,7 @@ pub(super) async fn install(
     plan: &Plan<'_>,
     head: &BackupHead,
     pieces: impl Stream<Item = io::Result<BackupPiece>> + Send + Unpin,
-) -> Result<Result<u64, MissingBlobs>, RestoreError> {
+) -> Result<u64, RestoreError> {
     let Plan {
         config,
         store,
@@ -282,22 +297,16 @@ pub(super) async fn install(
     };
     roadstead_cluster::restore(&restored, pieces).await?;
     let metadata = open_offline(config, partial).await?;
-    // Two that restore at the same moment would not tell each other's marker from their own if both
-    // went on by one.
-    let step = 1 + u64::from(Uuid::new_v4().as_fields().0 >> 8);
-    let incarnation = marker.incarnation.max(head.incarnation) + step;
+    let is_rehearsal = plan.carried.is_rehearsal || ownership::is_rehearsal(head.incarnation);
+    let last = marker.incarnation.max(head.incarnation);
+    let incarnation = ownership::next_incarnation(last, is_rehearsal);
     let fresh = Marker {
         cluster_id: marker.cluster_id,
         incarnation,
     };
     let begun = begin(&metadata, plan, &fresh, restored.address).await;
     metadata.close().await?;
-    let report = begun?;
-    let missing = report.marked_now + report.unreadable;
-    if plan.blobs == BlobCheck::Require && missing > 0 {
-        fs::remove_dir_all(partial).map_err(system(partial))?;
-        return Ok(Err(MissingBlobs(missing)));
-    }
+    begun?;
     if !takes_over {
         let waits = Event::Progress("for running nodes", Report::default());
         // Who has gone does not see it.
@@ -317,7 +326,7 @@ pub(super) async fn install(
     store.write_marker(&fresh).await?;
     fs::rename(partial, datadir).map_err(system(datadir))?;
     locked.sync_all().map_err(system(parent))?;
-    Ok(Ok(incarnation))
+    Ok(incarnation)
 }
 
 async fn open_offline(config: &Config, datadir: &Path) -> Result<Metadata, OpenError> {
@@ -354,13 +363,13 @@ fn named(datadir: &Path) -> Result<(PathBuf, PathBuf), RestoreError> {
     Ok((whole, partial))
 }
 
-/// The cluster's new life, in the metadata alone, and what of them the store lacks.
+/// Starts the new incarnation in the restored metadata. Writes nothing to the store.
 async fn begin(
     metadata: &Metadata,
     plan: &Plan<'_>,
     marker: &Marker,
     address: String,
-) -> Result<Report, RestoreError> {
+) -> Result<(), RestoreError> {
     let store = plan.store;
     let (cluster_id, incarnation) = (marker.cluster_id.to_string(), marker.incarnation);
     let restore = RestoreCluster {
@@ -380,20 +389,26 @@ async fn begin(
         hash: false,
         bytes_per_second: 0,
     };
-    let report = match plan.blobs {
-        BlobCheck::Skip => Report::default(),
-        _ => {
-            Verifier::for_restore(tools)
-                .report(wanted, plan.events)
-                .await?
-        }
-    };
+    if plan.blobs == BlobCheck::Mark {
+        Verifier::for_restore(tools)
+            .run(wanted, plan.events)
+            .await?;
+    }
+    if plan.carried.is_paused {
+        let pause = ChangeSettings {
+            collection_paused: Some(true),
+            ..ChangeSettings::default()
+        };
+        propose(metadata, Action::ChangeSettings(pause)).await?;
+    }
+    for rule in plan.carried.held_rules {
+        resume::hold(metadata, rule).await?;
+    }
     let confirm = ConfirmMarker {
         cluster_id,
         incarnation,
     };
-    propose(metadata, Action::ConfirmMarker(confirm)).await?;
-    Ok(report)
+    propose(metadata, Action::ConfirmMarker(confirm)).await
 }
 
 async fn propose(metadata: &Metadata, action: Action) -> Result<(), RestoreError> {

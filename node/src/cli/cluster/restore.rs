@@ -1,31 +1,30 @@
 //! `roadstead cluster restore`: rebuilds the metadata from a backup file or from the archive.
 
+mod report;
+
 use std::path::{Path, PathBuf};
 
 use clap::Args;
 use indicatif::ProgressBar;
-use roadstead_cluster::{milliseconds, unix_ms};
-use serde_json::json;
+use roadstead_cluster::unix_ms;
 use tokio::runtime::Builder;
 use tokio::sync::mpsc;
 
-use super::backup::{RETENTION_SOURCE, facts, unreadable};
+use super::backup::unreadable;
 use crate::admin::limits::EVENTS_WAITING;
 use crate::archive::backup_file::Backup;
-use crate::cli::format::age;
 use crate::cli::limits::MISSING_SHOWN;
-use crate::cli::remote::{Failure, Output, print, print_json};
-use crate::cli::{audit, load, progress};
-use crate::config::Config;
+use crate::cli::remote::{Failure, Output};
+use crate::cli::{audit, complain, load, progress, prompt};
 use crate::error::with_causes;
-use crate::server::recovery::{self, Request, Restored};
-use crate::server::restore::{self, BlobCheck};
-use crate::verify::{Event, Finding, Kind, Report};
+use crate::server::restore::explicit::{self, Outcome, Request};
+use crate::server::restore::preview::Preview;
+use crate::verify::{Event, Report};
 
 #[derive(Debug, Args)]
 pub(super) struct Arguments {
     /// Backup file.
-    #[arg(required_unless_present_any = ["from_store", "at"], conflicts_with_all = ["from_store", "at", "allow_missing"])]
+    #[arg(required_unless_present_any = ["from_store", "at", "list"], conflicts_with_all = ["from_store", "at", "allow_missing"])]
     file: Option<PathBuf>,
     /// Restore from the metadata archive in the object store.
     #[arg(long)]
@@ -33,16 +32,29 @@ pub(super) struct Arguments {
     /// Restore the state at this time, such as 2026-01-31T12:00:00Z, or this long ago, such as 15m.
     #[arg(long, value_name = "TIME", value_parser = parse_past, requires = "from_store")]
     at: Option<u64>,
-    /// With --at, restore even if blobs have been deleted since then.
+    /// With --at, restore even if blobs that images need have been deleted since then.
     #[arg(long, requires = "at")]
     allow_missing: bool,
     /// Configuration file of the node to restore.
     #[arg(long)]
     config: Option<PathBuf>,
     /// Restore even if nodes are still running. Pushes they accept in the next five seconds are
-    /// lost; after that they refuse pushes.
+    /// lost; after that they refuse all requests.
     #[arg(long)]
     take_over: bool,
+    /// List the restore points in the archive, and restore nothing.
+    #[arg(long, conflicts_with_all = ["file", "at", "take_over", "dry_run", "rehearsal"])]
+    list: bool,
+    /// Show which tags would be lost, rewound or incomplete, and change nothing.
+    #[arg(long)]
+    dry_run: bool,
+    /// Turn off replication, webhooks, retention, cache eviction and garbage collection
+    /// permanently. Use this to test a restore on a copy of the store.
+    #[arg(long)]
+    rehearsal: bool,
+    /// Do not ask for confirmation if the archive is newer than the backup.
+    #[arg(long, short)]
+    yes: bool,
 }
 
 fn parse_past(text: &str) -> Result<u64, &'static str> {
@@ -60,148 +72,91 @@ pub(super) fn run(output: Output, arguments: &Arguments) -> Result<(), Failure> 
         .config;
     let runtime = Builder::new_multi_thread().enable_all().build();
     let runtime = runtime.map_err(|error| Failure::here(format!("cannot start: {error}")))?;
+    if arguments.list {
+        let spans = runtime.block_on(Box::pin(explicit::list(config)));
+        return report::points(output, &spans.map_err(failure)?);
+    }
     let bar = &progress::spinner(output);
-    bar.set_message("restoring the metadata");
+    bar.set_message("reading the metadata");
     let (sender, events) = mpsc::channel(EVENTS_WAITING);
     let restoring = Box::pin(async move {
+        let request = Request {
+            config,
+            takes_over: arguments.take_over,
+            is_rehearsal: arguments.rehearsal,
+            is_dry_run: arguments.dry_run,
+            events: &sender,
+            progress: &|done, total| {
+                bar.set_message("replaying the archive");
+                progress::show_share(bar, done, total);
+            },
+        };
         match &arguments.file {
-            Some(path) => from_file(config, path, arguments.take_over, &sender).await,
-            None => from_store(config, arguments, &sender, bar).await,
+            Some(path) => from_file(&request, path, arguments.yes, bar).await,
+            None => explicit::from_archive(&request, arguments.at, arguments.allow_missing)
+                .await
+                .map_err(failure),
         }
     });
-    let (restored, (report, missing)) =
-        runtime.block_on(async { tokio::join!(restoring, follow(events, bar)) });
+    let (outcome, ()) = runtime.block_on(async { tokio::join!(restoring, follow(events, bar)) });
     bar.finish_and_clear();
-    show(output, config, &restored?, &report, &missing)
-}
-
-async fn from_file(
-    config: &Config,
-    path: &Path,
-    takes_over: bool,
-    events: &mpsc::Sender<Event>,
-) -> Result<Restored, Failure> {
-    let mut reader = Backup::open(path).map_err(|error| unreadable(path, &error))?;
-    let head = reader.head().map_err(|error| unreadable(path, &error))?;
-    let pieces = Box::pin(reader.pieces());
-    let restored = restore::restore(config, &head, pieces, events, takes_over).await;
-    let incarnation = restored.map_err(|error| Failure::here(restore::sentence(&error)))?;
-    let too_old = restore::is_too_old(&head, unix_ms()).map(|kept| {
-        format!(
-            "The backup is older than the object retention of {} ({RETENTION_SOURCE}). Blobs \
-             collected since then are missing until they are pushed again.",
-            age(milliseconds(kept))
-        )
-    });
-    Ok(Restored {
-        head,
-        incarnation,
-        warnings: Vec::from_iter(too_old),
-    })
-}
-
-async fn from_store(
-    config: &Config,
-    arguments: &Arguments,
-    events: &mpsc::Sender<Event>,
-    bar: &ProgressBar,
-) -> Result<Restored, Failure> {
-    let is_strict = arguments.at.is_some() && !arguments.allow_missing;
-    let request = Request {
+    let outcome = outcome?;
+    let context = report::Context {
         config,
-        at_unix_ms: arguments.at,
-        takes_over: arguments.take_over,
-        blobs: if is_strict {
-            BlobCheck::Require
-        } else {
-            BlobCheck::Report
-        },
-        events,
-        progress: &|done, total| {
-            bar.set_message("replaying the archive");
-            progress::show_share(bar, done, total);
-        },
+        is_file: arguments.file.is_some(),
+        is_rehearsal: arguments.rehearsal,
     };
-    let restored = recovery::restore_from_store(request).await;
-    restored.map_err(|error| Failure::here(with_causes(&error)))
-}
-
-/// Shows progress. Returns the final report and the first missing blobs.
-async fn follow(mut events: mpsc::Receiver<Event>, bar: &ProgressBar) -> (Report, Vec<Finding>) {
-    let (mut result, mut missing) = (Default::default(), Vec::new());
-    while let Some(event) = events.recv().await {
-        match event {
-            Event::Finding(finding) => {
-                if matches!(finding.kind, Kind::Missing | Kind::WrongSize)
-                    && missing.len() < MISSING_SHOWN
-                {
-                    missing.push(finding);
-                }
-            }
-            Event::Report(report) => result = (report, std::mem::take(&mut missing)),
-            Event::Progress(phase, Report { blobs: 0, .. }) => {
-                bar.set_message(format!("checking {phase}"))
-            }
-            Event::Progress(phase, Report { blobs, .. }) => {
-                bar.set_message(format!("checking {phase} ({blobs} so far)"))
-            }
-        }
-    }
-    result
-}
-
-fn show(
-    output: Output,
-    config: &Config,
-    restored: &Restored,
-    report: &Report,
-    missing: &[Finding],
-) -> Result<(), Failure> {
-    let Restored {
-        head,
-        incarnation,
-        warnings,
-    } = restored;
-    let lost = report.missing + report.wrong_size;
-    let digests: Vec<_> = missing.iter().map(|finding| &finding.digest).collect();
-    if output == Output::Json {
-        print_json(&json!({
-            "cluster_id": head.cluster_id,
-            "incarnation": incarnation,
-            "index": head.index,
-            "taken_at_unix_ms": head.taken_at_unix_ms,
-            "blobs": report.blobs,
-            "missing": lost,
-            "unreadable": report.unreadable,
-            "first_missing": digests,
-            "warnings": warnings,
-        }))?;
-    } else {
-        let mut table = facts(head);
-        table.fact("incarnation", incarnation.to_string());
-        table.fact(
-            "blobs",
-            format!("{}, of which {lost} are missing", report.blobs),
-        );
-        print(&table.to_string())?;
-        for finding in missing {
-            let repositories = finding.repositories.join(", ");
-            print(&format!("missing: {} in {repositories}", finding.digest))?;
-        }
-        for warning in warnings {
-            print(&format!("warning: {warning}"))?;
-        }
-        print(if config.archive.is_only_copy {
-            "The restored state is in the archive. Start the node."
-        } else {
-            "Stop any nodes of the old cluster; they refuse pushes within five seconds. Start \
-             this node, then join the others with empty data directories. Garbage collection is \
-             suspended until you run `roadstead verify`."
-        })?;
-    }
-    if lost + report.unreadable > 0 {
-        // What was missing was named.
+    report::show(output, &context, &outcome)?;
+    let blobs = &outcome.preview.blobs;
+    // An earlier state is expected to list garbage that has been collected since.
+    let expected = arguments.at.map_or(0, |_| blobs.unneeded);
+    if blobs.unavailable() > expected {
         return Err(Failure::found());
     }
     Ok(())
+}
+
+fn failure(error: impl std::error::Error) -> Failure {
+    Failure::here(with_causes(&error))
+}
+
+async fn from_file(
+    request: &Request<'_>,
+    path: &Path,
+    is_confirmed: bool,
+    bar: &ProgressBar,
+) -> Result<Outcome, Failure> {
+    let mut reader = Backup::open(path).map_err(|error| unreadable(path, &error))?;
+    let head = reader.head().map_err(|error| unreadable(path, &error))?;
+    let pieces = Box::pin(reader.pieces());
+    let confirm = |preview: &Preview| bar.suspend(|| confirm_older(preview, is_confirmed));
+    let outcome = Box::pin(explicit::from_backup(request, &head, pieces, confirm)).await;
+    let declined = || Failure::here("nothing was restored");
+    outcome.map_err(failure)?.ok_or_else(declined)
+}
+
+/// Warns that the archive is newer. A script continues; an operator at a terminal decides.
+fn confirm_older(preview: &Preview, is_confirmed: bool) -> bool {
+    let warning = report::newer_archive(preview).unwrap_or_default();
+    complain(&format!("warning: {warning}"));
+    if is_confirmed || !prompt::is_interactive() {
+        return true;
+    }
+    let mut lines = report::tag_lines(preview, MISSING_SHOWN);
+    lines.push("Restore the older backup anyway?".to_owned());
+    prompt::confirm(&lines.join("\n"))
+}
+
+async fn follow(mut events: mpsc::Receiver<Event>, bar: &ProgressBar) {
+    while let Some(event) = events.recv().await {
+        match event {
+            Event::Progress(phase, Report { blobs: 0, .. }) => {
+                bar.set_message(format!("checking {phase}"));
+            }
+            Event::Progress(phase, Report { blobs, .. }) => {
+                bar.set_message(format!("checking {phase} ({blobs} so far)"));
+            }
+            Event::Finding(_) | Event::Report(_) => {}
+        }
+    }
 }

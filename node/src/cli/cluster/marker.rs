@@ -1,0 +1,48 @@
+//! `roadstead cluster repair-marker`: writes a lost store marker again.
+
+use std::path::PathBuf;
+
+use clap::Args;
+use serde_json::json;
+use tokio::runtime::Builder;
+
+use crate::cli::load;
+use crate::cli::remote::{Failure, Output, print_either};
+use crate::error::with_causes;
+use crate::server::restore::marker;
+
+#[derive(Debug, Args)]
+pub(super) struct Arguments {
+    /// Configuration file of a node.
+    #[arg(long)]
+    config: Option<PathBuf>,
+    /// Identify the cluster by this backup file instead of the node's data directory.
+    #[arg(long, value_name = "FILE")]
+    backup: Option<PathBuf>,
+}
+
+pub(super) fn run(output: Output, arguments: &Arguments) -> Result<(), Failure> {
+    let loaded = load(arguments.config.clone());
+    let loaded = loaded.map_err(|error| Failure::config(error.to_string()))?;
+    let runtime = Builder::new_multi_thread().enable_all().build();
+    let runtime = runtime.map_err(|error| Failure::here(format!("cannot start: {error}")))?;
+    let repair = Box::pin(marker::repair(&loaded.config, arguments.backup.as_deref()));
+    let repaired = runtime.block_on(repair);
+    let (marker, is_written) = repaired.map_err(|error| Failure::here(with_causes(&error)))?;
+    let (cluster_id, incarnation) = (marker.cluster_id.to_string(), marker.incarnation);
+    let owner = format!("cluster {cluster_id} (incarnation {incarnation})");
+    let words = if is_written {
+        format!(
+            "wrote the marker of {owner}. Start or restore the registry, then run `roadstead \
+             verify` to check for other lost objects"
+        )
+    } else {
+        format!("the marker of {owner} is intact; nothing was changed")
+    };
+    let document = json!({
+        "cluster_id": cluster_id,
+        "incarnation": incarnation,
+        "repaired": is_written,
+    });
+    print_either(output, &document, &words)
+}

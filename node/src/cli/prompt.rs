@@ -1,0 +1,16 @@
+//! Yes-or-no questions for an operator at a terminal.
+
+use std::io::{self, BufRead, IsTerminal, Write};
+
+/// Whether somebody can see and answer a question.
+pub(super) fn is_interactive() -> bool {
+    io::stdin().is_terminal() && io::stderr().is_terminal()
+}
+
+/// Asks on standard error. Anything but `y` or `yes` declines, and so does a terminal error.
+pub(super) fn confirm(question: &str) -> bool {
+    let (mut error, mut answer) = (io::stderr(), String::new());
+    let asked = write!(error, "{question} [y/N] ").and_then(|()| error.flush());
+    let answered = asked.and_then(|()| io::stdin().lock().read_line(&mut answer));
+    answered.is_ok() && matches!(answer.trim().to_lowercase().as_str(), "y" | "yes")
+}

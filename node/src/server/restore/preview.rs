@@ -1,0 +1,253 @@
+//! Works out what a restore would lose. It only reads the store.
+
+use std::collections::{BTreeSet, HashSet};
+use std::io;
+
+use futures::{StreamExt, stream};
+use roadstead_cluster::metadata::view::ViewExt;
+use roadstead_cluster::metadata::{Fault, View, keys};
+use roadstead_cluster::{Replay, garbage, read};
+use roadstead_proto::rpc::state::Blob;
+use roadstead_storage::{BlobStore, Error as StoreError, ObjectKey};
+use tokio::sync::mpsc;
+
+use super::limits::{BLOBS_NAMED, REPOSITORIES_NAMED, ROWS_PER_STEP, TAGS_NAMED};
+use crate::archive::{self, Catalog, Position, Rebuilt, Recovery};
+use crate::error::with_causes;
+use crate::verify::limits::RESTORED_AT_ONCE;
+use crate::verify::{Event, Report};
+
+/// The consequences of restoring one state.
+#[derive(Debug)]
+pub(crate) struct Preview {
+    pub(crate) position: Position,
+    /// The last archived state, if it is later than the restored one.
+    pub(crate) newer: Option<Position>,
+    /// Tags of the newer state that the restored one lacks.
+    pub(crate) lost_tags: Tags,
+    /// Tags of the newer state that have another digest in the restored one.
+    pub(crate) rewound_tags: Tags,
+    pub(crate) blobs: Blobs,
+    /// Whether garbage collection is paused in either state.
+    pub(crate) is_paused: bool,
+    pub(crate) warnings: Vec<String>,
+}
+
+/// Names of the form `repository:tag`.
+#[derive(Debug, Default)]
+pub(crate) struct Tags {
+    pub(crate) names: BTreeSet<String>,
+    /// Whether there are more than were named.
+    pub(crate) is_truncated: bool,
+}
+
+impl Tags {
+    fn add(&mut self, repository: &str, tag: &str) {
+        self.names.insert(format!("{repository}:{tag}"));
+        if self.names.len() > TAGS_NAMED {
+            self.names.pop_last();
+            self.is_truncated = true;
+        }
+    }
+}
+
+/// How the blobs of a state compare with the store.
+#[derive(Debug, Default)]
+pub(crate) struct Blobs {
+    pub(crate) total: u64,
+    /// Absent from the store, or of the wrong size.
+    pub(crate) missing: u64,
+    pub(crate) unreadable: u64,
+    /// Missing or unreadable, and referenced by no manifest.
+    pub(crate) unneeded: u64,
+    /// Missing or unreadable, referenced by a manifest, and not marked as damaged at that time.
+    pub(crate) lost_since: u64,
+    /// The first missing digests, with their repositories.
+    pub(crate) first_missing: Vec<(String, Vec<String>)>,
+    /// Tags whose image needs a missing or unreadable blob.
+    pub(crate) incomplete_tags: Tags,
+}
+
+impl Preview {
+    /// Compares `state` with the store and with the last state that `latest` can rebuild.
+    pub(crate) async fn of(
+        state: &Rebuilt,
+        store: &dyn BlobStore,
+        latest: Option<Recovery<'_>>,
+        events: &mpsc::Sender<Event>,
+    ) -> io::Result<Self> {
+        let mut preview = Self {
+            position: state.position,
+            newer: None,
+            lost_tags: Tags::default(),
+            rewound_tags: Tags::default(),
+            blobs: Blobs::check(&state.replay, store, events).await?,
+            is_paused: state.replay.settings()?.collection_paused,
+            warnings: state.warnings.clone(),
+        };
+        let Some(recovery) = latest else {
+            return Ok(preview);
+        };
+        match Box::pin(last_state(&recovery)).await {
+            Ok(last) => preview.compare(state, &last)?,
+            Err(archive::Error::Empty) => {}
+            // A backup must stay restorable when the archive is not.
+            Err(error) => preview.warnings.push(format!(
+                "cannot read the latest archived state, which may be newer and may have garbage \
+                 collection paused: {}",
+                with_causes(&error)
+            )),
+        }
+        Ok(preview)
+    }
+
+    fn compare(&mut self, state: &Rebuilt, last: &Rebuilt) -> io::Result<()> {
+        let (own, archived) = (state.position, last.position);
+        // The time also counts, because a rolled-back node continues from a lower index.
+        let is_later = (archived.incarnation, archived.index) > (own.incarnation, own.index)
+            || archived.incarnation == own.incarnation
+                && archived.index != own.index
+                && archived.unix_ms > own.unix_ms;
+        if !is_later {
+            return Ok(());
+        }
+        self.newer = Some(archived);
+        self.is_paused |= last.replay.settings()?.collection_paused;
+        state.replay.read(|restored| {
+            let compared = last.replay.read(|newer| self.compare_tags(restored, newer));
+            compared.map_err(|error| Fault::Read(error.into()))
+        })
+    }
+
+    fn compare_tags(&mut self, restored: &dyn View, newer: &dyn View) -> Result<(), Fault> {
+        each_name(newer, &keys::repositories(), |repository| {
+            each_name(newer, &keys::tags(repository), |tag| {
+                let Some(later) = read::tag(newer, repository, tag)? else {
+                    return Ok(());
+                };
+                match read::tag(restored, repository, tag)? {
+                    None => self.lost_tags.add(repository, tag),
+                    Some(row) if row.digest != later.digest => {
+                        self.rewound_tags.add(repository, tag);
+                    }
+                    Some(_) => {}
+                }
+                Ok(())
+            })
+        })
+    }
+}
+
+async fn last_state(recovery: &Recovery<'_>) -> Result<Rebuilt, archive::Error> {
+    let catalog = Catalog::load(recovery.store, recovery.marker.cluster_id).await?;
+    recovery.last_state(&catalog).await
+}
+
+impl Blobs {
+    /// Checks that every blob of a state is in the store with its size.
+    pub(super) async fn check(
+        state: &Replay,
+        store: &dyn BlobStore,
+        events: &mpsc::Sender<Event>,
+    ) -> io::Result<Self> {
+        let (mut blobs, mut next) = (Self::default(), Some(Vec::new()));
+        while let Some(from) = next {
+            let page = state.read(|view| garbage::blobs(view, &from, ROWS_PER_STEP))?;
+            next = page.next;
+            let mut checks = stream::iter(page.items)
+                .map(|(digest, blob)| async move { (is_stored(store, &blob).await, digest, blob) })
+                .buffered(RESTORED_AT_ONCE);
+            while let Some((is_stored, digest, blob)) = checks.next().await {
+                blobs.total += 1;
+                if !matches!(is_stored, Ok(true)) {
+                    state.read(|view| blobs.add(view, digest, &blob, is_stored.is_ok()))?;
+                }
+            }
+            let progress = Report {
+                blobs: blobs.total,
+                ..Report::default()
+            };
+            // Progress is optional, so a closed channel is no failure.
+            let _ = events.send(Event::Progress("blobs", progress)).await;
+        }
+        Ok(blobs)
+    }
+
+    /// The number of blobs that are missing or unreadable.
+    pub(crate) fn unavailable(&self) -> u64 {
+        self.missing + self.unreadable
+    }
+
+    fn add(
+        &mut self,
+        view: &dyn View,
+        digest: String,
+        blob: &Blob,
+        is_missing: bool,
+    ) -> Result<(), Fault> {
+        let mut is_needed = false;
+        each_name(view, &keys::holders_of_blob(&digest), |repository| {
+            is_needed |= self.add_images(view, repository, &digest)?;
+            Ok(())
+        })?;
+        self.unneeded += u64::from(!is_needed);
+        self.lost_since += u64::from(is_needed && !blob.damaged);
+        self.missing += u64::from(is_missing);
+        self.unreadable += u64::from(!is_missing);
+        if is_missing && self.first_missing.len() < BLOBS_NAMED {
+            let repositories = read::holders_of_blob(view, &digest, REPOSITORIES_NAMED)?;
+            self.first_missing.push((digest, repositories));
+        }
+        Ok(())
+    }
+
+    /// Records the tags that lead to a blob. Returns whether any manifest references it.
+    fn add_images(&mut self, view: &dyn View, repository: &str, blob: &str) -> Result<bool, Fault> {
+        let (mut manifests, mut pending) = (HashSet::new(), vec![blob.to_owned()]);
+        while let Some(content) = pending.pop() {
+            each_name(view, &keys::references(repository, &content), |manifest| {
+                if read::manifest(view, repository, manifest)?.is_none()
+                    || !manifests.insert(manifest.to_owned())
+                {
+                    return Ok(());
+                }
+                pending.push(manifest.to_owned());
+                each_name(view, &keys::tags_of(repository, manifest), |tag| {
+                    self.incomplete_tags.add(repository, tag);
+                    Ok(())
+                })
+            })?;
+        }
+        Ok(!manifests.is_empty())
+    }
+}
+
+async fn is_stored(store: &dyn BlobStore, blob: &Blob) -> Result<bool, StoreError> {
+    let Ok(key) = ObjectKey::parse(&blob.object_key) else {
+        return Ok(false);
+    };
+    match store.size(&key).await {
+        Ok(size) => Ok(size == blob.size),
+        Err(StoreError::NotFound { .. } | StoreError::Corrupt { .. }) => Ok(false),
+        Err(error) => Err(error),
+    }
+}
+
+/// Calls `visit` with the last part of every key under `prefix`.
+fn each_name<R>(
+    view: &dyn View,
+    prefix: &keys::Prefix<R>,
+    mut visit: impl FnMut(&str) -> Result<(), Fault>,
+) -> Result<(), Fault> {
+    let mut from = Vec::new();
+    loop {
+        let page = view.keys(prefix, &from, ROWS_PER_STEP)?;
+        for key in &page {
+            visit(&keys::last_part(key))?;
+        }
+        match page.last() {
+            Some(last) if page.len() == ROWS_PER_STEP => from = keys::after(last),
+            _ => return Ok(()),
+        }
+    }
+}

@@ -1,0 +1,102 @@
+//! `cluster repair-marker`.
+
+use std::fs;
+use std::path::PathBuf;
+
+use roadstead_tests::archive::{assert_pulls, wait_until_archived};
+use roadstead_tests::release::back_up;
+use roadstead_tests::{Registry, Setup, fixture, folder};
+
+use super::scenario::{lose_metadata, offline, offline_json};
+
+const REPAIR: &str = "roadstead cluster repair-marker";
+
+fn marker(registry: &Registry) -> PathBuf {
+    registry.data().join("roadstead/v1/cluster")
+}
+
+#[test]
+fn lost_or_corrupt_marker_is_repaired_for_a_start() {
+    let mut registry = Registry::start(Setup::default());
+    let image = registry.repository("app").push_image("v1", 1);
+    lose_metadata(&mut registry);
+    // Until the node starts, only its data directory knows the new incarnation.
+    offline(&registry, &["restore", "--from-store"]).ended(0);
+    let original = fs::read(marker(&registry)).unwrap();
+    assert_eq!(
+        offline_json(&registry, &["repair-marker"], 0)["repaired"],
+        false
+    );
+    for content in [None, Some("corrupt")] {
+        match content {
+            None => fs::remove_file(marker(&registry)).unwrap(),
+            Some(content) => fs::write(marker(&registry), content).unwrap(),
+        }
+        registry.run_to_end().failed_saying(&[REPAIR]);
+        assert_eq!(
+            offline_json(&registry, &["repair-marker"], 0)["repaired"],
+            true
+        );
+        assert_eq!(fs::read(marker(&registry)).unwrap(), original);
+    }
+    registry.run();
+    assert_pulls(&registry.repository("app"), "v1", &image);
+
+    wait_until_archived(&registry);
+    fs::remove_file(marker(&registry)).unwrap();
+    registry.says(&[REPAIR]);
+    offline(&registry, &["repair-marker"]).ended(0);
+    registry.says(&["store marker restored"]);
+    registry.repository("app").push_image("v2", 2);
+}
+
+#[test]
+fn lost_marker_is_repaired_for_a_restore() {
+    let mut registry = Registry::start(Setup::default());
+    // Without blobs, only the archive shows that the store is in use.
+    let app = registry.repository("app");
+    app.put_manifest("v1", &fixture::index(&[])).expect(201);
+    back_up(&registry);
+    lose_metadata(&mut registry);
+    fs::remove_file(marker(&registry)).unwrap();
+    registry.run_to_end().failed_saying(&[REPAIR]);
+    for source in ["backup", "--from-store"] {
+        offline(&registry, &["restore", source]).failed(1, &[REPAIR]);
+    }
+    offline(&registry, &["repair-marker"]).ended(0);
+    offline(&registry, &["restore", "--from-store"]).ended(0);
+    registry.run();
+    app.get_manifest("v1").expect(200);
+}
+
+#[test]
+fn only_a_store_with_the_registrys_own_content_is_marked() {
+    let [mut own, mut other] = [1, 2].map(|seed| {
+        let registry = Registry::start(Setup::default());
+        registry.repository("app").push_image("v1", seed);
+        back_up(&registry);
+        registry
+    });
+    let backup = own.folder().join("backup").display().to_string();
+    let with_backup = ["repair-marker", "--backup", &backup];
+    let empty = Registry::prepare(Setup::default());
+    offline(&empty, &with_backup).failed(1, &["wrong store"]);
+
+    lose_metadata(&mut other);
+    fs::write(marker(&other), "roadstead-marker 2\n").unwrap();
+    offline(&other, &["repair-marker"]).failed(1, &["unsupported marker version"]);
+    fs::remove_file(marker(&other)).unwrap();
+    let store = folder::snapshot(&other.data());
+    offline(&other, &with_backup).failed(1, &["was used by cluster"]);
+    assert_eq!(folder::snapshot(&other.data()), store);
+
+    // A copy of nothing but the blobs is recognized by the backup's object keys.
+    lose_metadata(&mut own);
+    fs::remove_file(marker(&own)).unwrap();
+    for directory in ["archive", "heartbeats"] {
+        fs::remove_dir_all(own.data().join("roadstead/v1").join(directory)).unwrap();
+    }
+    offline(&own, &["repair-marker"]).failed(1, &["--backup"]);
+    offline(&own, &with_backup).ended(0);
+    offline(&own, &["restore", "backup"]).ended(0);
+}
