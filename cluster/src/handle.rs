@@ -10,6 +10,7 @@ mod group;
 mod leader;
 mod level;
 mod members;
+mod ownership;
 mod replay;
 mod requests;
 mod snapshot;
@@ -40,6 +41,7 @@ pub use self::archive::ArchiveProgress;
 pub use self::backup::{BACKUP_FORMAT, Restore, restore, salvage};
 use self::group::until;
 pub use self::members::{MemberStatus, Members};
+pub use self::ownership::StoreCheck;
 pub use self::replay::Replay;
 use self::requests::Rounds;
 pub use self::requests::Seen;
@@ -179,6 +181,7 @@ struct Shared {
     archive: ArchiveProgress,
     changes: tokio::sync::Mutex<unarchived::Changes>,
     fence: fence::Fence,
+    store_check: tokio::sync::watch::Sender<StoreCheck>,
     served: Option<Served>,
     release: Mutex<Option<Release>>,
     is_draining: AtomicBool,
@@ -297,6 +300,7 @@ impl Metadata {
             archive: ArchiveProgress::default(),
             changes: tokio::sync::Mutex::default(),
             fence: fence::Fence::default(),
+            store_check: tokio::sync::watch::Sender::default(),
             served,
             release: Mutex::default(),
             is_draining: AtomicBool::new(false),

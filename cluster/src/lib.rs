@@ -32,7 +32,7 @@ mod store;
 pub use clock::{milliseconds, unix_ms};
 pub use context::RequestContext;
 pub use error::{Error, OpenError};
-pub use handle::{ArchiveProgress, BACKUP_FORMAT, Replay, Restore, restore, salvage};
+pub use handle::{ArchiveProgress, BACKUP_FORMAT, Replay, Restore, StoreCheck, restore, salvage};
 pub use handle::{Cluster, MemberStatus, Members, Metadata, Options, Seen, Status, Timing};
 pub use identity::Identity;
 pub use metadata::{FEATURE_LEVEL, activity, events, garbage, policy, read, usage};

@@ -20,6 +20,7 @@ pub(crate) mod limits;
 mod notifications;
 mod policy;
 mod progress;
+mod prompt;
 #[cfg(test)]
 mod reference;
 mod remote;

@@ -4,3 +4,4 @@ pub mod disk_space;
 pub mod divergence;
 pub(crate) mod limits;
 pub mod marker;
+pub(crate) mod ownership;

@@ -14,7 +14,6 @@ pub mod admin;
 pub mod http;
 
 // Features
-mod archive;
 mod audit;
 mod browse;
 mod export;
@@ -28,6 +27,7 @@ pub mod verify;
 mod vulnerabilities;
 
 // Core
+mod archive;
 pub mod gc;
 pub mod registry;
 

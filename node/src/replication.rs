@@ -11,6 +11,7 @@ mod limits;
 mod local;
 pub(crate) mod metrics;
 mod reconcile;
+pub(crate) mod resume;
 mod rule;
 mod site;
 mod usage;
@@ -235,6 +236,7 @@ impl Replicator {
                 } else {
                     cursor.error
                 },
+                ..RuleStatus::default()
             });
         }
         Ok(rules)

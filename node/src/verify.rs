@@ -481,6 +481,7 @@ impl Verifier {
         events: &mpsc::Sender<Event>,
     ) -> Result<(), VerifyError> {
         let mut listed = self.tools.store.list(path::OBJECTS_PREFIX);
+        let mut orphans = gc::Orphans::default();
         let mut step: Vec<ObjectInfo> = Vec::with_capacity(VERIFIED_PER_STEP);
         loop {
             let entry = listed.next().await;
@@ -508,7 +509,7 @@ impl Verifier {
                 continue;
             }
             report.objects += step.len() as u64;
-            for orphan in gc::orphans(&self.tools, &step).await? {
+            for orphan in orphans.among(&self.tools, &step).await? {
                 report.count(Kind::Orphan);
                 let is_whole = if orphan.unfinished {
                     "unfinished, "

@@ -41,7 +41,10 @@ impl Marker {
     ///
     /// [`Error::Corrupt`] for anything else, a marker of a newer version included.
     pub fn decode(encoded: &[u8]) -> Result<Self> {
-        let damaged = |reason: &str| Error::corrupt(MARKER_KEY, reason);
+        let damaged = |reason: &str| {
+            let repair = "run `roadstead cluster repair-marker --config FILE`";
+            Error::corrupt(MARKER_KEY, format!("{reason}; {repair}"))
+        };
         let text = std::str::from_utf8(encoded).map_err(|_| damaged("not valid UTF-8"))?;
         let mut lines = text.lines();
         let mut field = |name: &str| {
@@ -54,7 +57,8 @@ impl Marker {
             .parse()
             .map_err(|_| damaged("the version is not a number"))?;
         if version != VERSION {
-            return Err(damaged(&format!("unsupported marker version {version}")));
+            let reason = format!("unsupported marker version {version}");
+            return Err(Error::corrupt(MARKER_KEY, reason));
         }
         let cluster_id = Uuid::try_parse(field("cluster")?)
             .map_err(|_| damaged("the cluster id is not a UUID"))?;

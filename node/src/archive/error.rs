@@ -81,7 +81,7 @@ impl Error {
 }
 
 /// A time in the form that `--at` accepts.
-pub(super) fn timestamp(unix_ms: u64) -> String {
+pub(crate) fn timestamp(unix_ms: u64) -> String {
     let time = DateTime::from_timestamp_millis(unix_ms.cast_signed()).unwrap_or_default();
     time.to_rfc3339_opts(SecondsFormat::Millis, true)
 }

@@ -55,6 +55,15 @@ pub(super) const HEAD_BYTES_MAX: u64 = 4 << 10;
 /// Objects pruned in one call to the store.
 pub(super) const PRUNED_PER_CALL: usize = 256;
 
+/// Objects that a sweep remembers for restore points. With more, it deletes no orphans.
+pub(super) const RETAINED_KEYS_MAX: usize = 4 << 20;
+
+/// Rows in one read of a restore point's objects.
+pub(super) const RETAINED_ROWS_PER_STEP: usize = 1_000;
+
+/// Free disk space that a running node requires for a replay, as a multiple of the base's size.
+pub(super) const REPLAY_SPACE_FACTOR: u64 = 4;
+
 /// Weight of segments below which no new base is written, however small the last one is.
 pub(super) fn base_after_bytes() -> u64 {
     bound("ROADSTEAD_ARCHIVE_BASE_BYTES", 16 << 20)

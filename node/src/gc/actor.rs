@@ -29,6 +29,7 @@ use super::{
 use crate::config;
 use crate::error::{RegistryError, with_causes};
 use crate::integrity::marker::StoreGuard;
+use crate::integrity::ownership;
 use crate::runtime::Arbiters;
 use crate::runtime::mailbox::{Mailbox, Undelivered};
 
@@ -225,8 +226,8 @@ impl Collector {
     pub async fn status(&self) -> Result<Status, RegistryError> {
         let shared = &self.shared;
         let (waits, settings) = shared.waits().await.map_err(RegistryError::metadata)?;
-        let unverified = waits.is_verify_due;
-        let unverified = unverified.then(|| CollectionError::Unverified.to_string());
+        let refusal = ownership::check_settings(&settings).err();
+        let unverified = refusal.map(|refusal| CollectionError::from(refusal).to_string());
         Ok(Status {
             is_leader: shared.metadata.status().is_leader,
             is_read_only: shared.options.is_read_only,
@@ -341,7 +342,10 @@ impl Shared {
     }
 
     fn may_not_collect(&self) -> bool {
-        self.options.is_read_only || !self.metadata.status().is_leader
+        let settings = self.metadata.read_local(|view| read::settings(view));
+        let is_rehearsal =
+            matches!(settings, Ok(Some(it)) if ownership::is_rehearsal(it.incarnation));
+        is_rehearsal || self.options.is_read_only || !self.metadata.status().is_leader
     }
 
     async fn collect(&self, collect: Collect) -> Result<(), CollectionError> {
@@ -376,7 +380,12 @@ impl Shared {
             collection_paused: Some(is_paused),
             ..ChangeSettings::default()
         };
-        change_settings(&self.metadata, change).await
+        change_settings(&self.metadata, change).await?;
+        // A restore takes the pause from the archive. A failed flush is retried in the background.
+        if self.metadata.status().is_leader {
+            let _ = self.metadata.archived().await;
+        }
+        Ok(())
     }
 
     /// What waits now, and the settings by which it does.

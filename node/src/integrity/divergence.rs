@@ -112,10 +112,7 @@ pub(crate) async fn last_heartbeat(
 /// [`CollectionError`] where it may not.
 pub async fn allow_delete(guard: &StoreGuard) -> Result<(), CollectionError> {
     let (settings, _keys) = compare(guard).await?;
-    if settings.verify_due {
-        return Err(CollectionError::Unverified);
-    }
-    Ok(())
+    Ok(super::ownership::check_settings(&settings)?)
 }
 
 /// The time between two. After three of them, whoever leaves others has been noticed.

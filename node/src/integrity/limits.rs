@@ -15,6 +15,12 @@ pub const HEARTBEAT: Duration = Duration::from_secs(60);
 /// reserve of a large one in that time; where it takes more, the write itself fails.
 pub const SPACE_LOOK: Duration = Duration::from_millis(200);
 
+/// How long an operation with an outside effect waits for the first check of the store.
+pub(crate) const FIRST_CHECK_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// How often the marker alarm is passed on, and a waiting task checks again.
+pub(crate) const OWNERSHIP_POLL: Duration = Duration::from_millis(250);
+
 /// Old heartbeats deleted in one call to the store.
 pub(crate) const HEARTBEATS_DELETED_MAX: usize = 64;
 

@@ -139,7 +139,8 @@ impl StoreGuard {
                 look,
                 format!(
                     "the marker of cluster {} is missing from the object store; the store was \
-                     unmounted, emptied or swapped",
+                     unmounted, emptied or swapped. If only the marker was lost, run `roadstead \
+                     cluster repair-marker --config FILE`",
                     settings.cluster_id
                 ),
             )),

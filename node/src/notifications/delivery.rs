@@ -15,6 +15,7 @@ use super::endpoint::Endpoint;
 use super::envelope::Encoder;
 use super::{Error, cursor_name};
 use crate::error::{Source, outcome};
+use crate::integrity::ownership;
 use crate::runtime::leader::LeaderWorker;
 
 /// The cursor is saved after this many events or this much time. Both limit how many events a new
@@ -85,7 +86,9 @@ impl LeaderWorker for LogDelivery {
         let state =
             |view: &dyn View| Ok((events::cursor(view, &name)?, events::bounds(view)?.last));
         let (cursor, last) = self.metadata.read_local(state)?;
-        if cursor.is_some_and(|cursor| cursor.position == last) {
+        if cursor.is_some_and(|cursor| cursor.position == last)
+            || ownership::check(&self.metadata).await.is_err()
+        {
             return Ok(POLL_INTERVAL);
         }
         // The barrier keeps a leader without a quorum from sending the same batch repeatedly.
@@ -132,12 +135,14 @@ impl LeaderWorker for LogDelivery {
 
 /// Sends pull events. While the endpoint is down, each gets one attempt and is then dropped.
 pub(super) async fn deliver_pulls(
+    metadata: Metadata,
     endpoint: Arc<Endpoint>,
     encoder: Encoder,
     mut queue: mpsc::Receiver<Arc<Event>>,
 ) {
     let mut failures = 0_u32;
     while let Some(event) = queue.recv().await {
+        ownership::wait(&metadata).await;
         let body = encoder.encode(&event);
         loop {
             if let Ok(body) = &body

@@ -18,6 +18,7 @@ use tokio::time::{Instant, sleep};
 use super::limits::{COMMAND_PAUSE, POLL_INTERVAL, REMOVALS_PER_COMMAND, REPOSITORIES_PER_PAGE};
 use super::{Policies, acting_as, creation};
 use crate::error::{Refused, RegistryError, Source, outcome};
+use crate::integrity::ownership;
 use crate::registry::limits::PULLS_FLUSH_INTERVAL;
 use crate::replication::Windows;
 use crate::runtime::leader::LeaderWorker;
@@ -222,8 +223,8 @@ impl Policies {
         let (settings, current, import) = state.await.map_err(RegistryError::metadata)?;
         let reason = if settings.collection_paused {
             "retention does not run while garbage collection is paused; run `roadstead gc resume`"
-        } else if settings.verify_due {
-            "retention does not run until the store is verified; run `roadstead verify`"
+        } else if let Err(refusal) = ownership::check(&self.metadata).await {
+            &format!("retention does not run: {refusal}")
         } else if (Phase::Images..Phase::Imported).contains(&import) {
             "retention does not run until the first import has finished"
         } else if current != revision {

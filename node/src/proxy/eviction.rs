@@ -18,6 +18,7 @@ use tokio::time::Instant;
 use super::State;
 use super::limits::{EVICTIONS_MAX, SCAN_INTERVAL_MAX, SCAN_INTERVAL_MIN, SCAN_ROWS};
 use crate::error::{RegistryError, Source};
+use crate::integrity::ownership;
 use crate::remote::cosign_subject;
 use crate::runtime::leader::LeaderWorker;
 
@@ -221,6 +222,7 @@ impl LeaderWorker for Evictor {
             let fits = config.bytes_max.is_none_or(|max| total <= max);
             if candidate.is_unexpired && fits && !candidate.is_part
                 || transfers.metadata().settings().await?.collection_paused
+                || ownership::check(transfers.metadata()).await.is_err()
             {
                 break;
             }

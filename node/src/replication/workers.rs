@@ -67,13 +67,15 @@ impl Rule {
         work: BoxFuture<'_, Result<(), Error>>,
     ) -> Result<Result<(), Error>, Source> {
         let deposed = async {
-            while self.local.metadata().status().is_leader {
+            while self.local.metadata().status().is_leader
+                && matches!(self.obstacle().await, Ok(None))
+            {
                 sleep(POLL_INTERVAL).await;
             }
         };
         tokio::select! {
             result = self.local.context(AGENT).scope(work) => Ok(result),
-            () = deposed => Err("this node is no longer the leader".into()),
+            () = deposed => Err("this node is no longer the leader, or no longer owns the store".into()),
         }
     }
 
@@ -178,6 +180,8 @@ impl LeaderWorker for Follower {
         } else if !rule.follows_events() {
             rule.advance(last, String::new()).await?;
             return Ok(SKIP_INTERVAL);
+        } else if rule.obstacle().await?.is_some() {
+            return Ok(POLL_INTERVAL);
         }
         let cursor = rule.cursor().await?;
         let mut batch =
@@ -242,6 +246,10 @@ impl LeaderWorker for Reconciler {
     }
 
     async fn step(&mut self) -> Result<Duration, Source> {
+        if self.rule.obstacle().await?.is_some() {
+            self.finished = None;
+            return Ok(POLL_INTERVAL);
+        }
         let (interval, needs_repair) = (self.rule.config.interval, &self.rule.needs_repair);
         let retry_after = lock(&self.rule.progress).retry_after;
         let delay = if let Some(delay) = retry_after {

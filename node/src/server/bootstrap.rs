@@ -43,8 +43,8 @@ pub enum FoundingError {
     /// Metadata that are empty, beside a store without a marker that holds something.
     #[error(
         "the object store contains objects but no marker, and this node has no metadata; a new \
-         cluster would delete them as garbage. Restore the metadata from a backup, or use an \
-         empty store"
+         cluster would delete them as garbage. If only the marker was lost, run `roadstead cluster \
+         repair-marker --config FILE` and then restore the metadata. Otherwise use an empty store"
     )]
     StoreUnmarked,
     /// A store of another cluster, or of another life of this one.
@@ -67,7 +67,8 @@ pub enum FoundingError {
     /// A store without the marker that was written to it.
     #[error(
         "the marker of cluster {own} is missing from the object store; it is the wrong store, \
-         was emptied, or is not mounted. Check `storage`. The `inmemory` driver loses blobs at \
+         was emptied, or is not mounted. Check `storage`. If only the marker was lost, run \
+         `roadstead cluster repair-marker --config FILE`. The `inmemory` driver loses blobs at \
          exit, so with it remove the metadata directory too"
     )]
     StoreEmptied {
@@ -97,7 +98,10 @@ pub enum FoundingError {
 /// [`FoundingError::StoreInUse`] and [`FoundingError::StoreUnmarked`].
 pub async fn check_fresh(store: &dyn BlobStore) -> Result<(), FoundingError> {
     check_unmarked(store).await?;
-    match store.list(path::OBJECTS_PREFIX).next().await {
+    // A registry that has only imported content or manifests has an archive, but no objects.
+    let prefixes = [path::OBJECTS_PREFIX, path::ARCHIVE_LOG_PREFIX];
+    let listings = prefixes.map(|prefix| store.list(prefix));
+    match futures::stream::iter(listings).flatten().next().await {
         None => return Ok(()),
         // Something that is no object lies there.
         Some(Ok(_) | Err(roadstead_storage::Error::InvalidKey { .. })) => {}

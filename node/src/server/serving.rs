@@ -26,6 +26,7 @@ use crate::import::{Importer, Resumer};
 use crate::integrity::disk_space::Space;
 use crate::integrity::divergence::Heartbeats;
 use crate::integrity::marker::StoreGuard;
+use crate::integrity::ownership;
 use crate::registry::Repositories;
 use crate::registry::limits::PULLS_FLUSH_INTERVAL;
 use crate::registry::repositories::DeletionResumer;
@@ -80,6 +81,7 @@ impl Serving {
         let space = watch_space(config, folders, &metadata)?;
         // Before the workers that wait for it.
         let archiver = start_archiver(environment, &metadata, &store, &space);
+        runtime.spawn(ownership::watch(guard.clone()));
         let tools = Tools {
             metadata: metadata.clone(),
             store: Arc::clone(&store),

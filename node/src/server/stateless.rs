@@ -12,8 +12,8 @@ use uuid::Uuid;
 
 use super::limits::VERIFY_RETRY_INTERVAL;
 use super::open_store;
-use super::recovery::{self, Owner, RecoveryError, Request};
-use super::restore::{BlobCheck, RestoreError};
+use super::recovery::{self, Owner, RecoveryError};
+use super::restore::RestoreError;
 use crate::archive::{self, Catalog, Context, Writer};
 use crate::config::Config;
 use crate::error::with_causes;
@@ -36,16 +36,7 @@ pub(super) async fn restore(config: &Config, datadir: &Path) -> Result<(), Recov
         Owner::NeverServed => return reset(store.as_ref()).await,
     }
     tracing::info!("restoring metadata from the object store");
-    let events = mpsc::channel(1).0;
-    let request = Request {
-        config,
-        at_unix_ms: None,
-        takes_over: true,
-        blobs: BlobCheck::Skip,
-        events: &events,
-        progress: &|_, _| {},
-    };
-    let restored = match recovery::recover(&request, &store, marker, datadir).await {
+    let restored = match recovery::recover(config, &store, marker, datadir).await {
         Err(RecoveryError::Restore(RestoreError::Overtaken)) => Err(RecoveryError::SecondReplica),
         result => result,
     }?;

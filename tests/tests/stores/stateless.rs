@@ -97,6 +97,33 @@ fn garbage_collect_on_a_stopped_node_waits_for_verification() {
 }
 
 #[test]
+fn push_rules_wait_only_after_an_explicit_restore() {
+    let mirror = Registry::start(Setup::default());
+    let rules = format!(
+        "[{{name: mirror, direction: push, url: 'http://{}', repositories: ['**']}}]",
+        mirror.address()
+    );
+    let setup = setup(&Place::fresh()).variable("REGISTRY_REPLICATION_RULES", &rules);
+    let mut registry = Registry::start(setup);
+    let replicates = |registry: &Registry, tag: &str| {
+        registry.repository("app").push_image(tag, 1);
+        until("the mirror has the tag", LONG, || {
+            (mirror.repository("app").get_manifest(tag).status == 200).then_some(())
+        });
+    };
+    registry.restart();
+    replicates(&registry, "automatic");
+    registry.stop();
+    restore(&registry, &[]).ended(0);
+    registry.run();
+    registry.restart();
+    registry.says(&["resuming garbage collection"]);
+    ask(&registry, &["replication", "run"]).failed(7, &["replication resume"]);
+    ask(&registry, &["replication", "resume"]).ended(0);
+    replicates(&registry, "resumed");
+}
+
+#[test]
 fn second_replica_is_refused() {
     let place = Place::fresh();
     let first = Registry::start(setup(&place));
