@@ -146,9 +146,9 @@ fn rolling_upgrade_and_rollback_fail_no_request() {
     ask(&group.nodes[0], &RAISE).failed(7, &[&format!("node {}", group.id(2))]);
     load.during(&mut group, send_snapshot_to_old_node);
     load.replace(&mut group, 2, CURRENT);
-    assert_eq!(release::levels(&group.nodes[0]), [1, 2]);
+    assert_eq!(release::levels(&group.nodes[0]), [1, 3]);
 
-    for (binary, levels) in [(previous(), [1, 1]), (CURRENT, [1, 2])] {
+    for (binary, levels) in [(previous(), [1, 1]), (CURRENT, [1, 3])] {
         for node in 0..3 {
             load.replace(&mut group, node, binary.clone());
         }
@@ -158,7 +158,7 @@ fn rolling_upgrade_and_rollback_fail_no_request() {
     load.during(&mut group, |group| {
         ask(&group.nodes[0], &RAISE).ended(0);
     });
-    assert_eq!(release::levels(&group.nodes[1]), [2, 2]);
+    assert_eq!(release::levels(&group.nodes[1]), [2, 3]);
     load.during(&mut group, |group| {
         let node = &mut group.nodes[1];
         node.stop();

@@ -8,7 +8,7 @@ fn the_data_directory_opens_and_its_raised_level_survives_a_restore() {
     let mut registry = release::unpack();
     registry.run();
     release::check(&registry);
-    assert_eq!(release::levels(&registry), [1, 2]);
+    assert_eq!(release::levels(&registry), [1, 3]);
     let status = ask(&registry, &["cluster", "status"]).ended(0);
     assert!(status.out.contains("raise-feature-level"), "{status:?}");
 
@@ -18,7 +18,7 @@ fn the_data_directory_opens_and_its_raised_level_survives_a_restore() {
     registry.stop();
     release::restore(&registry).ended(0);
     registry.run();
-    assert_eq!(release::levels(&registry), [2, 2]);
+    assert_eq!(release::levels(&registry), [2, 3]);
     release::check(&registry);
 }
 
@@ -27,7 +27,7 @@ fn the_backup_restores_at_level_1() {
     let mut registry = release::unpack();
     release::restore(&registry).ended(0);
     registry.run();
-    assert_eq!(release::levels(&registry), [1, 2]);
+    assert_eq!(release::levels(&registry), [1, 3]);
     release::check(&registry);
     release::finish_upload(&registry);
 }
