@@ -16,6 +16,7 @@ use tonic::{Request, Response, Status};
 
 use super::{Answer, audit, page_length, status};
 use crate::auth::accounts::is_expired;
+use crate::config::sign_in::Namespace;
 use crate::error::outcome;
 
 /// A page of the largest accounts still fits in a 4 MiB gRPC message.
@@ -44,7 +45,7 @@ impl Users for Service {
     }
 
     async fn get_user(&self, request: Request<GetUserRequest>) -> Answer<User> {
-        let name = request.into_inner().name;
+        let name = Namespace::canonical(&request.into_inner().name);
         let row = self.0.read(|view| accounts::get(view, &name)).await;
         let row = row
             .map_err(status::of_metadata)?
@@ -75,6 +76,7 @@ impl Users for Service {
 
 impl Service {
     async fn change(&self, user: String, change: Change, unknown: &str) -> Result<(), Status> {
+        let user = Namespace::canonical(&user);
         audit::arguments(match &change {
             Change::RevokeToken(id) => format!("user={user} token={id}"),
             _ => format!("user={user}"),

@@ -13,6 +13,7 @@ use super::format::time;
 use super::remote::{EXIT_CODES, Failure, Node, Options, Output, print_either};
 use super::robots;
 use super::table::{Table, left};
+use crate::config::sign_in::Namespace;
 
 #[derive(Debug, Args)]
 #[command(after_help = EXIT_CODES)]
@@ -89,7 +90,7 @@ pub(super) async fn run(Arguments { options, command }: Arguments) -> Result<(),
                 token_id: None,
             };
             let revoked = client.revoke_user_credentials(request).await;
-            let robots = robots_of(&node, |user| user == name).await?;
+            let robots = robots_of(&node, |user| user == Namespace::canonical(&name)).await?;
             match revoked {
                 // A password alone can create robots, without a sign-in and so without an account.
                 Err(status) if status.code() != Code::NotFound || robots.is_empty() => {
@@ -107,7 +108,7 @@ pub(super) async fn run(Arguments { options, command }: Arguments) -> Result<(),
         Command::Forget { name } => {
             let request = ForgetUserRequest { name: name.clone() };
             client.forget_user(request).await.map_err(failed)?;
-            let robots = robots_of(&node, |user| user == name).await?;
+            let robots = robots_of(&node, |user| user == Namespace::canonical(&name)).await?;
             let document = json!({ "name": name, "is_forgotten": true });
             print_with_robots(
                 options.output,
@@ -138,6 +139,7 @@ async fn list(node: &Node) -> Result<Vec<User>, Failure> {
 
 /// Revokes user by user, so it can be repeated after an interruption.
 async fn revoke_many(node: &Node, output: Output, prefix: &str) -> Result<(), Failure> {
+    let prefix = &Namespace::canonical(prefix);
     let mut client = UsersClient::new(node.channel.clone());
     let mut names = Vec::new();
     for user in list(node).await? {
