@@ -98,3 +98,25 @@ fn has_signed(authority: &X509Certificate<'_>, certificate: &X509Certificate<'_>
                 .any(|algorithm| key.verify_signature(*algorithm, message, signature).is_ok())
         })
 }
+
+/// Whether a trusted certificate may vouch for others. webpki ignores the constraints of an anchor,
+/// so the holder of a trusted leaf could otherwise issue any identity.
+pub(crate) fn may_issue(der: &CertificateDer<'_>) -> bool {
+    parse(der).is_ok_and(|certificate| match certificate.basic_constraints() {
+        Ok(Some(constraints)) => constraints.value.ca,
+        Ok(None) => certificate.subject() == certificate.issuer(),
+        Err(_) => false,
+    })
+}
+
+/// The trust anchors among `trusted`. Fails if any certificate is malformed.
+pub(crate) fn anchors(trusted: &[CertificateDer<'_>]) -> Result<rustls::RootCertStore, Error> {
+    let mut roots = rustls::RootCertStore::empty();
+    for certificate in trusted {
+        roots.add(certificate.clone())?;
+        if !may_issue(certificate) {
+            roots.roots.pop();
+        }
+    }
+    Ok(roots)
+}

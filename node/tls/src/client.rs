@@ -9,13 +9,17 @@ use rustls::server::WebPkiClientVerifier;
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::{DigitallySignedStruct, DistinguishedName, Error, RootCertStore, SignatureScheme};
 
-use crate::certificate::{is_version_1, parse, verify_trusted, verify_version_1};
+use crate::certificate::{
+    anchors, is_version_1, may_issue, parse, verify_trusted, verify_version_1,
+};
 use crate::handshake;
 
 /// Accepts a client whose certificate chains to a trusted certificate, or is one.
 #[derive(Debug)]
 pub struct ClientVerifier {
-    chains: Arc<dyn ClientCertVerifier>,
+    /// Absent if no trusted certificate is a CA.
+    chains: Option<Arc<dyn ClientCertVerifier>>,
+    hints: Vec<DistinguishedName>,
     trusted: Vec<CertificateDer<'static>>,
     is_required: bool,
     is_verified: bool,
@@ -31,12 +35,15 @@ impl ClientVerifier {
         for certificate in &trusted {
             roots.add(certificate.clone())?;
         }
-        let chains =
+        let verifier = |roots: RootCertStore| {
             WebPkiClientVerifier::builder_with_provider(roots.into(), default_provider().into())
                 .build()
-                .map_err(|error| Error::General(error.to_string()))?;
+                .map_err(|error| Error::General(error.to_string()))
+        };
+        let anchors = Some(anchors(&trusted)?).filter(|anchors| !anchors.is_empty());
         Ok(Self {
-            chains,
+            hints: verifier(roots)?.root_hint_subjects().to_vec(),
+            chains: anchors.map(verifier).transpose()?,
             trusted,
             is_required: true,
             is_verified: true,
@@ -68,7 +75,7 @@ impl ClientCertVerifier for ClientVerifier {
     }
 
     fn root_hint_subjects(&self) -> &[DistinguishedName] {
-        self.chains.root_hint_subjects()
+        &self.hints
     }
 
     fn verify_client_cert(
@@ -77,13 +84,18 @@ impl ClientCertVerifier for ClientVerifier {
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
+        let verify_chain = || match &self.chains {
+            Some(chains) => chains.verify_client_cert(leaf, intermediates, now),
+            None => Err(rustls::CertificateError::UnknownIssuer.into()),
+        };
         if self.is_verified
-            && let Err(error) = self.chains.verify_client_cert(leaf, intermediates, now)
+            && let Err(error) = verify_chain()
         {
             if self.trusted.iter().any(|it| it.as_ref() == leaf.as_ref()) {
                 verify_trusted(&parse(leaf)?, now, |usage| usage.client_auth)?;
             } else if is_version_1(leaf) {
-                verify_version_1(leaf, &self.trusted, now)?;
+                let issuers = self.trusted.iter().filter(|it| may_issue(it)).cloned();
+                verify_version_1(leaf, &Vec::from_iter(issuers), now)?;
             } else {
                 return Err(error);
             }

@@ -18,7 +18,7 @@ use rustls::{
 use sha2::{Digest, Sha256};
 use x509_parser::prelude::X509Certificate;
 
-use crate::certificate::{is_version_1, parse, refusal, verify_trusted};
+use crate::certificate::{anchors, is_version_1, parse, refusal, verify_trusted};
 use crate::handshake;
 
 /// Accepts a server whose certificate chains to a trusted certificate, or is one.
@@ -34,10 +34,7 @@ impl ServerVerifier {
     /// # Errors
     /// If a certificate is malformed.
     pub fn only(trusted: &[CertificateDer<'_>]) -> Result<Self, Error> {
-        let mut roots = RootCertStore::empty();
-        for certificate in trusted {
-            roots.add(certificate.clone())?;
-        }
+        let roots = anchors(trusted)?;
         let fingerprints = trusted.iter().map(fingerprint).collect();
         Ok(Self {
             roots,
@@ -96,7 +93,7 @@ impl ServerVerifier {
 
     /// Replaces webpki's error where it does not say what to do.
     fn explain(&self, leaf: &CertificateDer<'_>, error: Error) -> Error {
-        if self.roots.is_empty() {
+        if self.fingerprints.is_empty() {
             refusal("no certificate is trusted; install ca-certificates or set SSL_CERT_FILE")
         } else if is_version_1(leaf) {
             refusal(

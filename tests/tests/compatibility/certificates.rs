@@ -273,8 +273,14 @@ fn version_1_and_self_signed_client_certificates_identify_users() {
         files.path("ca.crt"),
         files.self_signed("bob", "-subj /CN=bob"),
         files.path("alice.crt"),
+        files.self_signed(
+            "leaf",
+            "-subj /CN=leaf -config /dev/null -addext basicConstraints=CA:FALSE"
+        ),
         server.path()
     ]);
+    let issued = "-CA leaf.crt -CAkey leaf.key -config /dev/null -addext basicConstraints=CA:FALSE";
+    files.self_signed("forged", &format!("-subj /CN=bob {issued}"));
     let rules = "rules: [{repositories: [app], actions: [pull], users: ['cert:alice', 'cert:bob', 'cert:carol']}]";
     files.version_1("carol", "ca");
     files.version_1("dave", "ca");
@@ -291,6 +297,8 @@ fn version_1_and_self_signed_client_certificates_identify_users() {
             ("bob", "404"),
             ("carol", "404"),
             ("dave", "403"),
+            ("leaf", "403"),
+            ("forged", "000"),
             ("mallory", "000"),
             ("eve", "000"),
         ] {

@@ -32,9 +32,23 @@ const SENSITIVE: [&str; 21] = [
 ];
 
 /// Parts of a name that suggest a protection, as in `basic_auth` or `tlscertificate`.
-const SENSITIVE_PARTS: [&str; 12] = [
-    "auth", "cert", "clientca", "encrypt", "https", "immutab", "kms", "passw", "readonly", "secur",
-    "ssl", "tls",
+const SENSITIVE_PARTS: [&str; 16] = [
+    "auth",
+    "cert",
+    "clientca",
+    "encrypt",
+    "https",
+    "immutab",
+    "kms",
+    "passw",
+    "polic",
+    "quota",
+    "readonly",
+    "retention",
+    "secur",
+    "signat",
+    "ssl",
+    "tls",
 ];
 
 /// Removes, with a warning, each unknown key that is neither a likely typo nor a protection.
