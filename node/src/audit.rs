@@ -168,9 +168,20 @@ pub(crate) async fn previous_digest(
     let changes = tag_history(metadata, repository, tag, None, SEARCH_WINDOW as usize)
         .await?
         .events;
-    let current = changes.first().map(|event| event.digest.clone());
-    let mut digests = changes.into_iter().map(|event| event.previous_digest);
-    Ok(digests.find(|digest| !digest.is_empty() && Some(digest) != current.as_ref()))
+    let row = metadata.read_local(|view| read::tag(view, repository.as_str(), tag.as_str()))?;
+    let current = row.unwrap_or_default().digest;
+    let mut expected = current.clone();
+    for event in changes {
+        // A later change was evicted or imported, so this entry does not show the previous value.
+        if event.digest != expected {
+            break;
+        }
+        expected = event.previous_digest;
+        if !expected.is_empty() && expected != current {
+            return Ok(Some(expected));
+        }
+    }
+    Ok(None)
 }
 
 /// A manifest that the index `digest` lists and the repository does not contain.
