@@ -89,12 +89,32 @@ fn remove_manifests<V: View + ?Sized>(
         // Its own deletion may have begun before that of the repository.
         transaction.delete(&keys::deletion(repository, last));
         removed::note(transaction, moment, repository, last)?;
+        announce_untagged(transaction, moment, repository, last)?;
         contents += remove(transaction, moment, repository, last)?;
         if contents >= CONTENTS_PER_DELETION_STEP {
             break;
         }
     }
     transaction.any_behind(&manifests, last)
+}
+
+/// From feature level 3, reports an untagged image, which no event for a tag leads replication to.
+fn announce_untagged<V: View + ?Sized>(
+    transaction: &mut Transaction<'_, V>,
+    moment: Moment,
+    repository: &str,
+    digest: &str,
+) -> Result<(), Fault> {
+    let row = transaction.row(&keys::manifest(repository, digest))?;
+    let row = row.unwrap_or_default();
+    if row.unheld_since_ms.is_some_and(|it| it < moment.now_ms)
+        && row.subject.is_empty()
+        && !row.deleting
+        && super::read::feature_level(transaction)? >= super::manifest::ORIGIN_LEVEL
+    {
+        transaction.emit(event(Kind::ManifestDelete, repository, digest));
+    }
+    Ok(())
 }
 
 /// The same for links, which no manifest references any more.

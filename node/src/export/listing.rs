@@ -88,6 +88,9 @@ fn tag(view: &dyn View, repository: &str, tag: &str) -> Found {
     let Some(row) = read::tag(view, repository, tag)? else {
         return Ok(Vec::new());
     };
+    if is_partly_cached(view, repository, &row.digest)? {
+        return Ok(Vec::new());
+    }
     let mark = view.row(&keys::import::mark(repository, Kind::Tag, tag))?;
     let details = ExportedTag {
         pushed_unix_ms: push_time(&row).unwrap_or_default(),
@@ -100,6 +103,23 @@ fn tag(view: &dyn View, repository: &str, tag: &str) -> Found {
         tag_details: Some(details),
         ..item(repository, &row.digest, Item::Tag(tag.to_owned()))
     }])
+}
+
+/// Whether the cache has yet to fetch part of an image. Its tag would not pull from the export.
+fn is_partly_cached(view: &dyn View, repository: &str, digest: &str) -> Result<bool, Fault> {
+    let (mut pending, mut visited) = (vec![digest.to_owned()], std::collections::HashSet::new());
+    while let Some(digest) = pending.pop() {
+        match read::manifest(view, repository, &digest)? {
+            Some(row) if row.is_cached => {
+                let contents = view.row(&keys::contents(repository, &digest))?;
+                let digests = contents.unwrap_or_default().digests.into_iter();
+                pending.extend(digests.filter(|it| visited.insert(it.clone())));
+            }
+            None if !view.has(&keys::link(repository, &digest))? => return Ok(true),
+            _ => {}
+        }
+    }
+    Ok(false)
 }
 
 fn blob(view: &dyn View, repository: &str, digest: &str) -> Found {

@@ -38,11 +38,14 @@ impl PendingTags {
     }
 }
 
+/// The operating system, the architecture, and the position among the index's entries with both.
+/// The position tells variants such as `arm/v6` and `arm/v7` apart.
+type Platform = (String, String, usize);
+
 /// An image manifest, by itself or in an index.
 struct Variant {
     digest: Digest,
-    /// The operating system and the architecture.
-    platform: Option<(String, String)>,
+    platform: Option<Platform>,
     is_complete: bool,
 }
 
@@ -146,7 +149,7 @@ impl CachedRepository {
         // The signature gate reads cosign's tags from the registry, so those must be current.
         let is_attachment = tag.as_str().starts_with("sha256-");
         if let (Some(old), Some(new), false) = (old, new, is_attachment) {
-            let complete = |variants: &[Variant]| -> BTreeSet<Option<(String, String)>> {
+            let complete = |variants: &[Variant]| -> BTreeSet<Option<Platform>> {
                 let variants = variants.iter().filter(|it| it.is_complete);
                 variants.map(|it| it.platform.clone()).collect()
             };
@@ -243,7 +246,7 @@ impl CachedRepository {
                 is_complete: self.has_contents(&manifest)?,
             }]));
         }
-        let mut variants = Vec::new();
+        let mut variants = Vec::<Variant>::new();
         for child in contents {
             // BuildKit lists attestations under this platform.
             if child.platform.is_some_and(|it| it.os == "unknown") {
@@ -254,10 +257,14 @@ impl CachedRepository {
                 Some((_, manifest)) => self.has_contents(&manifest)?,
                 None => false,
             };
-            let platform = child.platform;
+            let platform = child.platform.map(|it| {
+                let earlier = variants.iter().filter_map(|it| it.platform.as_ref());
+                let same = earlier.filter(|other| other.0 == it.os && other.1 == it.architecture);
+                (it.os.clone(), it.architecture.clone(), same.count())
+            });
             variants.push(Variant {
                 digest,
-                platform: platform.map(|it| (it.os.clone(), it.architecture.clone())),
+                platform,
                 is_complete,
             });
         }

@@ -1,8 +1,10 @@
 //! What replication asks about this site's images.
 
+use roadstead_cluster::metadata::limits::REMOVED_EVENTS_SEARCHED;
 use roadstead_cluster::metadata::{Fault, View};
 use roadstead_cluster::retention::{self, PUSH_TIME_LEVEL};
 use roadstead_cluster::{activity, events, image, read};
+use roadstead_proto::rpc::state::event::Kind;
 use roadstead_proto::{Algorithm, Digest, Reference, RepositoryName, Tag};
 
 use super::Registry;
@@ -56,6 +58,34 @@ pub(crate) fn head(
         head.state = Some(Box::new(state));
     }
     Ok(Some(head))
+}
+
+/// Whether this registry can vouch that an absent tag or manifest was deleted. After a restore it
+/// may have been lost instead, so that another site has the only copy.
+pub(crate) fn confirms_absence(
+    view: &dyn View,
+    repository: &str,
+    reference: &Reference,
+) -> Result<bool, Fault> {
+    // Each restore raises the incarnation.
+    if read::settings(view)?.unwrap_or_default().incarnation <= 1 {
+        return Ok(true);
+    }
+    Ok(match reference {
+        Reference::Tag(tag) => events::tag_history(view, repository, tag.as_str(), u64::MAX, 1)?
+            .iter()
+            .any(|event| event.kind() == Kind::TagDelete),
+        Reference::Digest(digest) => {
+            let last = events::bounds(view)?.last;
+            let position = last.saturating_sub(REMOVED_EVENTS_SEARCHED as u64);
+            let recent = events::after(view, position, REMOVED_EVENTS_SEARCHED)?;
+            recent.iter().any(|event| {
+                event.kind() == Kind::ManifestDelete
+                    && event.repository == repository
+                    && event.digest == digest.as_str()
+            })
+        }
+    })
 }
 
 impl Registry {

@@ -3,7 +3,7 @@
 //! The tag is written last, so it never names an image that is incomplete or not yet signed.
 
 mod content;
-mod merge;
+pub(super) mod merge;
 
 use std::collections::HashSet;
 

@@ -9,8 +9,10 @@ use roadstead_cluster::{read, unix_ms};
 use roadstead_proto::{Digest, Reference, Tag};
 
 use super::Error;
+use super::copy::merge::layers;
 use super::rule::{Outcome, Pair, Pass, Rule};
 use crate::config::Direction;
+use crate::error::RegistryError;
 use crate::remote::{Head, cosign_subject, cosign_tags};
 
 /// Why something may have to be deleted.
@@ -90,7 +92,8 @@ impl Pass<'_> {
             };
             has_progressed |= matches!(result, Ok(Outcome::Deleted));
             match result {
-                Ok(Outcome::Kept) => kept.push(item),
+                // A local immutable tag is kept on purpose, and would fail in every reconciliation.
+                Ok(Outcome::Kept) | Err(Error::Local(RegistryError::Denied(_))) => kept.push(item),
                 // The parts of an image are not reported on their own.
                 Ok(_) if matches!(item.cause, Cause::Part | Cause::Referrer) => {}
                 result => self.note(pair.describe(&item.reference), result).await?,
@@ -131,7 +134,7 @@ impl Deletions<'_> {
         };
         let is_replica = head.state.as_ref().and_then(|it| it.is_replica);
         let is_own = if is_push {
-            item.cause == Cause::Referrer && is_replica == Some(false)
+            matches!(item.cause, Cause::Referrer | Cause::Expired) && is_replica == Some(false)
         } else {
             is_replica != Some(true) || !self.source_lacks(&item.reference).await?
         };
@@ -178,6 +181,9 @@ impl Deletions<'_> {
                     Some(subject) => !rule.target_has(pair, subject).await?,
                     None => false,
                 };
+            if !rule.config.forces && !is_ours && subject.is_some() {
+                return self.withdraw(tag, &head, &history.digests).await;
+            }
             if !rule.config.forces && (head.tag_time > Some(deleted_at) || !is_ours) {
                 return Ok(Outcome::Kept);
             }
@@ -196,6 +202,34 @@ impl Deletions<'_> {
             }
             let parts = digests.into_iter().map(|it| Item::because(Cause::Part, it));
             self.pending.extend(parts);
+        }
+        Ok(Outcome::Deleted)
+    }
+
+    /// Removes the source's former signatures from a tag that also holds the target's own.
+    async fn withdraw(&self, tag: &Tag, head: &Head, former: &[Digest]) -> Result<Outcome, Error> {
+        let (rule, pair) = (self.rule, self.pair);
+        let Some(document) = rule.target().manifest(&pair.target, &head.digest).await? else {
+            return Ok(Outcome::Unchanged);
+        };
+        let mut remaining = layers(&document);
+        let count = remaining.len();
+        for digest in former {
+            if let Some(removed) = rule.source().manifest(&pair.source, digest).await? {
+                let removed = layers(&removed);
+                remaining.retain(|layer, _| !removed.contains_key(layer));
+            }
+        }
+        if remaining.len() == count {
+            return Ok(Outcome::Kept);
+        } else if remaining.is_empty() {
+            rule.target().delete_tag(&pair.target, tag).await?;
+        } else {
+            let document = document.with_layers(remaining.into_values().collect())?;
+            let reference = Reference::Tag(tag.clone());
+            rule.target()
+                .put_manifest(&pair.target, &reference, &document, None)
+                .await?;
         }
         Ok(Outcome::Deleted)
     }

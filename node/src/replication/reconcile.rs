@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use roadstead_cluster::unix_ms;
+use roadstead_cluster::{read, retention, unix_ms};
 use roadstead_proto::{Reference, Tag};
 
 use super::Error;
@@ -15,8 +15,9 @@ use super::site::Site;
 use crate::config::Direction;
 use crate::runtime::lock;
 
-/// A repository, and the tag that is being copied from it. Attached tags come last.
-type Position = (String, Option<(bool, Tag)>);
+/// A repository, and the tag that is being copied from it. Tags are ordered by time, and attached
+/// tags come last.
+type Position = (String, Option<(bool, u64, Tag)>);
 
 /// What a rule remembers between reconciliations.
 #[derive(Default)]
@@ -156,8 +157,12 @@ impl Pass<'_> {
         let thorough: BTreeSet<&Tag> = (skipped..skipped + share)
             .filter_map(|index| selected.get(index % selected.len().max(1)).copied())
             .collect();
-        for (is_attached, tag) in BTreeSet::from_iter(tags.iter().map(|it| (is_attached(it), it))) {
-            let position = (name.to_owned(), Some((is_attached, tag.clone())));
+        let mut ordered = BTreeSet::new();
+        for tag in &tags {
+            ordered.insert((is_attached(tag), self.order(&pair, tag)?, tag));
+        }
+        for (is_attached, time, tag) in ordered {
+            let position = (name.to_owned(), Some((is_attached, time, tag.clone())));
             if sweep.has_ended(&position) {
                 return Ok(());
             } else if position >= sweep.position {
@@ -180,6 +185,18 @@ impl Pass<'_> {
             }
             Direction::Pull => Ok(()),
         }
+    }
+
+    /// A push rule sends the oldest tag first, because a target that cannot store push times orders
+    /// tags by their arrival.
+    fn order(&self, pair: &Pair, tag: &Tag) -> Result<u64, Error> {
+        if self.rule.config.direction == Direction::Pull {
+            return Ok(0);
+        }
+        let metadata = self.rule.local.metadata();
+        let row = metadata.read_rows(|view| read::tag(view, pair.source.as_str(), tag.as_str()))?;
+        let row = row.unwrap_or_default();
+        Ok(retention::push_time(&row).unwrap_or(row.updated_at_unix_ms))
     }
 
     async fn untagged(&mut self, pair: &Pair, since_unix_ms: u64) -> Result<(), Error> {

@@ -226,6 +226,8 @@ pub(super) struct Reconciler {
     rule: Arc<Rule>,
     finished: Option<Instant>,
     retry: Duration,
+    /// The events that had left the log unprocessed at the previous step.
+    dropped: u64,
 }
 
 impl Reconciler {
@@ -234,6 +236,7 @@ impl Reconciler {
             rule,
             finished: None,
             retry: RETRY_MIN,
+            dropped: 0,
         }
     }
 }
@@ -251,6 +254,15 @@ impl LeaderWorker for Reconciler {
             return Ok(POLL_INTERVAL);
         }
         let (interval, needs_repair) = (self.rule.config.interval, &self.rule.needs_repair);
+        let (metadata, name) = (
+            self.rule.local.metadata(),
+            cursor_name(&self.rule.config.name),
+        );
+        let cursor = metadata.read_local(|view| events::cursor(view, &name))?;
+        let dropped = cursor.unwrap_or_default().dropped;
+        if self.rule.follows_events() && std::mem::replace(&mut self.dropped, dropped) < dropped {
+            needs_repair.store(true, Ordering::Relaxed);
+        }
         let retry_after = lock(&self.rule.progress).retry_after;
         let delay = if let Some(delay) = retry_after {
             delay

@@ -3,12 +3,12 @@
 use roadstead_tests::asked::ask;
 use roadstead_tests::client::Image;
 use roadstead_tests::fixture::{self, Document};
-use roadstead_tests::{Registry, Repository, Setup};
+use roadstead_tests::{Registry, Repository, Setup, release};
 use serde_json::json;
 
 use super::scenario::{
-    apply_policy, attach, caught_up, changes, has, note, pull, push_index, put, replicating,
-    signature_tag, site, status, tags, url,
+    apply_policy, attach, cache_of, caught_up, changes, has, note, pull, push_index, put,
+    replicating, signature_tag, site, status, tags, url,
 };
 
 /// Pushes an index with a signature tag, whose first platform has a referrer with a referrer.
@@ -50,7 +50,7 @@ fn an_image_that_the_target_keeps_stays_signed() {
         };
         let synchronize = || match direction {
             "push" => drop(status(&source, |it| it["backlog"] == 0)),
-            _ => drop(ask(&target, &["replication", "run"])),
+            _ => drop(changes(&target)),
         };
         apply_policy(&target, "immutability: [{repositories: [app], tags: [v1]}]");
         let (index, parts) = push_signed(&source.repository("app"));
@@ -89,6 +89,7 @@ fn a_repository_deletion_removes_copies_and_spares_the_targets_own() {
         let (index, [first, second, sbom, nested, signature]) = push_signed(&app);
         let [old, new] = ["old", "new"].map(|text| put(&app, "main", note(text)));
         put(&app, "taken", note("ours"));
+        let by_digest = put(&app, note("digest").digest().as_str(), note("digest"));
         caught_up(&source);
         put(&copy, "taken", note("theirs"));
         put(
@@ -104,7 +105,7 @@ fn a_repository_deletion_removes_copies_and_spares_the_targets_own() {
         pull(&copy, &second);
         has(&copy, untagged.digest(), &untagged);
         let parts = [first, sbom, nested, signature].map(|it| it.manifest);
-        for manifest in parts.iter().chain([&index, &old, &new]) {
+        for manifest in parts.iter().chain([&index, &old, &new, &by_digest]) {
             copy.head_manifest(manifest.digest()).expect(404);
         }
     }
@@ -150,4 +151,43 @@ fn removed_signatures_go_while_their_image_stays() {
         copy.head_manifest(nested.manifest.digest()).expect(404);
         pull(&copy, &own);
     }
+}
+
+#[test]
+fn a_pull_rule_keeps_what_its_source_lost_in_a_restore() {
+    let mut source = site();
+    let rule = json!({ "delete": true, "manual": true });
+    let target = replicating("pull", &url(&source), rule);
+    let old = source.repository("app").push_image("old", 1);
+    put(&source.repository("app"), "deleted", note("deleted"));
+    release::back_up(&source);
+    let signature = attach(&source.repository("app"), &old.manifest, 2);
+    let new = source.repository("app").push_image("new", 3);
+    changes(&target);
+    source.stop();
+    release::restore(&source).ended(0);
+    source.run();
+    source
+        .repository("app")
+        .delete_manifest("deleted")
+        .expect(202);
+    assert_eq!(changes(&target), ["delete app:deleted"]);
+    pull(&target.repository("app"), &new);
+    pull(&target.repository("app"), &signature);
+}
+
+#[test]
+fn a_cache_confirms_no_deletion() {
+    let upstream = site();
+    let cache = cache_of(&url(&upstream), "");
+    let client = reqwest::blocking::Client::builder()
+        .user_agent("roadstead-replication/0.2.0")
+        .no_proxy();
+    let request = client
+        .build()
+        .unwrap()
+        .get(url(&cache) + "/v2/app/manifests/v1");
+    let response = request.send().unwrap();
+    assert_eq!(response.status(), 404);
+    assert_eq!(response.text().unwrap(), "");
 }

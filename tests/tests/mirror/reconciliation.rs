@@ -177,3 +177,26 @@ fn a_rule_that_matches_nothing_warns() {
         target.says(&["replication rule matches nothing"]);
     }
 }
+
+#[test]
+fn a_revoked_signature_leaves_a_target_that_has_signed_too() {
+    let (target, image) = (site(), note("image"));
+    let source = replicating("push", &url(&target), json!({ "delete": true }));
+    let app = source.repository("app");
+    put(&app, "v1", image.clone());
+    sign(&app, &image, &["vendor"]);
+    caught_up(&source);
+    sign(&target.repository("app"), &image, &["vendor", "us"]);
+    app.delete_manifest(signature_tag(&image)).expect(202);
+    caught_up(&source);
+    assert_eq!(signers(&target, &image), ["us"]);
+}
+
+#[test]
+fn a_push_rule_sends_the_oldest_tag_first() {
+    let target = site();
+    let source = replicating("push", &url(&target), json!({ "manual": true }));
+    source.repository("app").push_image("1.9", 1);
+    source.repository("app").push_image("1.10", 2);
+    assert_eq!(changes(&source), ["copy app:1.9", "copy app:1.10"]);
+}

@@ -77,7 +77,13 @@ pub(in crate::http) async fn serve(
 ) -> Result<HttpResponse, RegistryError> {
     match (endpoint, request.method().as_str()) {
         (Endpoint::Manifest(_, reference), "GET" | "HEAD") => {
-            manifest(shared, request, cached, reference).await
+            match manifest(shared, request, cached, reference).await {
+                // An upstream that denies access looks the same as one that deleted the image.
+                Err(RegistryError::ManifestUnknown(_)) if super::sites::checks_absence(request) => {
+                    Ok(super::sites::unconfirmed_absence())
+                }
+                response => response,
+            }
         }
         (Endpoint::Blob(_, digest), "GET") => blob(shared, request, cached, digest).await,
         (Endpoint::Blob(name, digest), "HEAD") => {

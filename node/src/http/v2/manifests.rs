@@ -21,7 +21,7 @@ use crate::http::response::{
     etag_matches, etag_of,
 };
 use crate::http::room;
-use crate::registry::StoredManifest;
+use crate::registry::{StoredManifest, replicas};
 use crate::signatures::Pull;
 
 /// Applies the signature rules, records the pull, and returns the response's `Cache-Control` value.
@@ -107,7 +107,15 @@ pub(crate) async fn get(
 ) -> Result<HttpResponse, RegistryError> {
     const SMALL: u64 = ANSWER_PIECE_BYTES as u64;
     let registry = &shared.registry;
-    let found = registry.manifest(name, reference, SMALL).await?;
+    let found = registry.manifest(name, reference, SMALL).await;
+    if matches!(found, Err(RegistryError::ManifestUnknown(_)))
+        && sites::checks_absence(request)
+        && !registry
+            .read_local(|view| replicas::confirms_absence(view, name.as_str(), reference))?
+    {
+        return Ok(sites::unconfirmed_absence());
+    }
+    let found = found?;
     let caching = admit(shared, request, name, reference, &found).await?;
     if etag_matches(request.headers().get(IF_NONE_MATCH), &found.digest) {
         return Ok(with_headers(HttpResponse::NotModified(), reference, &found, caching).finish());

@@ -20,6 +20,16 @@ pub(super) fn is_pull(request: &HttpRequest) -> bool {
     !is_replication(request) || request.headers().contains_key(PULLED)
 }
 
+/// Whether a pull rule is checking that something is gone, before it deletes its copy.
+pub(super) fn checks_absence(request: &HttpRequest) -> bool {
+    is_replication(request) && !request.headers().contains_key(TAG_TIME)
+}
+
+/// A 404 without an error document, for which no release of replication deletes a copy.
+pub(super) fn unconfirmed_absence() -> HttpResponse {
+    HttpResponse::NotFound().finish()
+}
+
 fn time(request: &HttpRequest, name: &str) -> Result<Option<u64>, RegistryError> {
     let Some(value) = request.headers().get(name) else {
         return Ok(None);

@@ -14,7 +14,7 @@ use crate::remote::{Document, Head, cosign_subject};
 use crate::replication::Error;
 
 /// A manifest's layers by their JSON text, which includes the signature.
-fn layers(document: &Document) -> BTreeMap<String, Value> {
+pub(in crate::replication) fn layers(document: &Document) -> BTreeMap<String, Value> {
     let manifest: Value = serde_json::from_slice(&document.body).unwrap_or_default();
     let layers = manifest["layers"].as_array().into_iter().flatten();
     layers.map(|it| (it.to_string(), it.clone())).collect()

@@ -108,7 +108,14 @@ impl Preview {
             || archived.incarnation == own.incarnation
                 && archived.index != own.index
                 && archived.unix_ms > own.unix_ms;
-        if !is_later {
+        // Refused starts add log entries to an outdated directory, but no events.
+        let changes = |it: &Rebuilt| {
+            it.replay
+                .read(|view| Ok(roadstead_cluster::events::bounds(view)?.last))
+        };
+        let has_more_changes =
+            archived.incarnation == own.incarnation && changes(last)? > changes(state)?;
+        if !is_later && !has_more_changes {
             return Ok(());
         }
         self.newer = Some(archived);
