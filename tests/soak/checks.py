@@ -122,9 +122,9 @@ def unpaid(world, flow):
                 return f"did not copy a digest: {error}"
             theirs.kept.add(push.digest)
     for repository, tag, when in flow.owed_deletions:
-        if ledger.state(flow.source, repository).permitted(tag) == {None} and not book.is_immutable(repository, tag):
-            if not signed_by(tag) and all(
-                it and it.ended < when for it in ledger.state(flow.target, repository).permitted(tag)
-            ):
+        ours, theirs = ledger.state(flow.source, repository), ledger.state(flow.target, repository)
+        if ours.permitted(tag) == {None} and not book.is_immutable(repository, tag) and not signed_by(tag):
+            # The target keeps a tag that was pushed later, or whose digest it never had at the source.
+            if all(it and it.ended < when and (tag, it.digest) in ours.history for it in theirs.permitted(tag)):
                 return f"did not delete {repository}:{tag} at {target.name}"
     return None

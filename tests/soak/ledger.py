@@ -42,6 +42,8 @@ class Repository:
     released: set = field(default_factory=set)
     # Writes without a response, as (tag, value, expiry).
     doubts: list = field(default_factory=list)
+    # The values that tags have certainly had, as (tag, digest).
+    history: set = field(default_factory=set)
 
     def permitted(self, tag):
         return self.tags[tag] | {value for name, value, _ in self.doubts if name == tag}
@@ -161,6 +163,7 @@ class Ledger:
                 state.doubts.append((tag, push, push.ended))
         if is_acknowledged:
             state.kept.add(push.digest)
+            state.history.add((tag, push.digest))
             for flow in self.flows_from(site, repository):
                 if tag or flow.direction == "push":
                     flow.owed.append((repository, tag, push))

@@ -2,6 +2,7 @@
 
 import json
 
+from failure import require
 from operations import operation
 from operations.collection import refusals
 from operations.content import push_releases
@@ -55,6 +56,7 @@ def run_retention(world, rng):
         repository: [tag for tag in book.repositories[repository].named() if book.may_expire(repository, tag)]
         for repository in world.repositories(site)
     }
+    before = {(name, tag): book.repositories[name].digests(tag) for name, tags in expired.items() for tag in tags}
     if rng.random() < 0.2:
         site.admin("retention", "preview")
     site.admin("retention", "run", allow=refusals(world, site))
@@ -64,3 +66,25 @@ def run_retention(world, rng):
         digests = {digest for tag in tags for digest in book.repositories[repository].digests(tag) if digest}
         ledger.removed(site.name, repository, tags, digests)
     world.settle()
+    for flow in incoming:
+        check_not_copied_again(world, flow, before)
+
+
+def check_not_copied_again(world, flow, before):
+    """A reconciliation must not bring back a tag that the target's retention has just removed."""
+    target = world.registries[flow.target]
+    removed = {
+        (repository, tag): digests
+        for (repository, tag), digests in before.items()
+        if flow.covers(repository) and len(digests) == 1 and tag not in target.client.tags(repository)
+    }
+    if not flow.is_active or not removed:
+        return
+    world.registries[flow.owner].admin("replication", "run", flow.name, allow=(1,))
+    for (repository, tag), digests in removed.items():
+        world.ledger.changed.add(repository)
+        response = target.client.manifest(repository, tag, "HEAD")
+        require(
+            not response.ok or response.headers["docker-content-digest"] not in digests,
+            f"rule {flow.name} copied {repository}:{tag} again after retention removed it at {target.name}",
+        )
