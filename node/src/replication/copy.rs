@@ -173,7 +173,8 @@ impl ImageCopy<'_> {
         };
         match self.at_target(&reference).await? {
             Some(target) if target.digest == source.digest => {
-                if !self.refresh(tag, &source, &target, depth).await? {
+                let is_outdated = self.refresh(tag, &source, &target, depth).await?;
+                if !is_outdated {
                     return Ok(());
                 }
             }

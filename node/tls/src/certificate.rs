@@ -101,7 +101,7 @@ fn has_signed(authority: &X509Certificate<'_>, certificate: &X509Certificate<'_>
 
 /// Whether a trusted certificate may vouch for others. webpki ignores the constraints of an anchor,
 /// so the holder of a trusted leaf could otherwise issue any identity.
-pub(crate) fn may_issue(der: &CertificateDer<'_>) -> bool {
+pub(crate) fn is_authority(der: &CertificateDer<'_>) -> bool {
     parse(der).is_ok_and(|certificate| match certificate.basic_constraints() {
         Ok(Some(constraints)) => constraints.value.ca,
         Ok(None) => certificate.subject() == certificate.issuer(),
@@ -114,7 +114,7 @@ pub(crate) fn anchors(trusted: &[CertificateDer<'_>]) -> Result<rustls::RootCert
     let mut roots = rustls::RootCertStore::empty();
     for certificate in trusted {
         roots.add(certificate.clone())?;
-        if !may_issue(certificate) {
+        if !is_authority(certificate) {
             roots.roots.pop();
         }
     }

@@ -10,7 +10,7 @@ use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::{DigitallySignedStruct, DistinguishedName, Error, RootCertStore, SignatureScheme};
 
 use crate::certificate::{
-    anchors, is_version_1, may_issue, parse, verify_trusted, verify_version_1,
+    anchors, is_authority, is_version_1, parse, verify_trusted, verify_version_1,
 };
 use crate::handshake;
 
@@ -94,7 +94,7 @@ impl ClientCertVerifier for ClientVerifier {
             if self.trusted.iter().any(|it| it.as_ref() == leaf.as_ref()) {
                 verify_trusted(&parse(leaf)?, now, |usage| usage.client_auth)?;
             } else if is_version_1(leaf) {
-                let issuers = self.trusted.iter().filter(|it| may_issue(it)).cloned();
+                let issuers = self.trusted.iter().filter(|it| is_authority(it)).cloned();
                 verify_version_1(leaf, &Vec::from_iter(issuers), now)?;
             } else {
                 return Err(error);

@@ -108,7 +108,7 @@ fn survives_damage(setup: impl Fn() -> Setup, repair: impl Fn(&mut Registry)) {
     let damages: [fn(Vec<PathBuf>, Vec<PathBuf>); 3] = [
         |_, segments| corrupt(&segments[2]),
         |bases, _| corrupt(&bases[0]),
-        |bases, _| fs::remove_file(&bases[0]).unwrap(),
+        |bases, _| fs::remove_file(&bases[0]).expect("a snapshot"),
     ];
     for damage in damages {
         let mut registry = Registry::start(setup());

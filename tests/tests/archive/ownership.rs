@@ -29,7 +29,7 @@ fn rolled_back(setup: Setup) -> (Registry, Image) {
     let image = app.push_image("newer", 2);
     registry.stop();
     wipe(&mut registry);
-    fs::rename(copy, registry.metadata()).unwrap();
+    fs::rename(copy, registry.metadata()).expect("a writable directory");
     (registry, image)
 }
 
@@ -41,7 +41,7 @@ fn offline(registry: &Registry, arguments: &[&str]) -> Asked {
         .args(arguments)
         .arg("--config")
         .arg(registry.config());
-    command.output().unwrap().into()
+    command.output().expect("the binary starts").into()
 }
 
 #[test]

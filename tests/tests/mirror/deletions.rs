@@ -119,7 +119,7 @@ fn an_untagged_index_of_the_target_keeps_its_platforms() {
     let image = app.push_image("v1", 1);
     caught_up(&source);
     let own = fixture::index(&[image.manifest.descriptor()]);
-    put(&copy, own.digest().as_str(), own.clone());
+    put(&copy, own.digest().as_str(), own);
     app.delete_manifest(image.manifest.digest()).expect(202);
     caught_up(&source);
     copy.head_manifest("v1").expect(404);

@@ -31,7 +31,7 @@ fn a_manifest_is_refused_if_collection_removed_its_content() {
 
         let app = registry.repository("app");
         for manifest in [manifest(1), fixture::index(&[child.descriptor()])] {
-            app.put_manifest("v1", &manifest).expect(400);
+            app.put_manifest("v1", &manifest).expect(404);
         }
         push(&app, "v1", 1);
         app.put_manifest("sparse", &manifest(3)).expect(201);
@@ -48,5 +48,5 @@ fn a_manifest_is_refused_if_its_repository_was_deleted_during_the_push() {
     let app = registry.repository("app");
     upload(&app, 1).expect(201);
     ask(&registry, &["repository", "delete", "app", "--yes"]).ended(0);
-    app.put_manifest("v1", &manifest(1)).expect(400);
+    app.put_manifest("v1", &manifest(1)).expect(404);
 }
