@@ -94,7 +94,7 @@ fn push_rule_waits_for_verify_and_resume() {
             .map(|it| json!([it["action"], it["target"], it["current_digest"]]))
             .collect();
         let newer = tree::image(2).manifest.digest().to_string();
-        let expected = json!([["copy", "app:after", ""], ["copy", "app:latest", newer]]);
+        let expected = json!([["copy", "app:latest", newer], ["copy", "app:after", ""]]);
         assert_eq!(json!(changes), expected);
         stays("nothing is sent", || {
             has(&mirror, "latest", 2) && !has(&mirror, "after", 3)
