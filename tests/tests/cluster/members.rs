@@ -203,7 +203,7 @@ fn log_level_and_feature_level_are_set_or_refused_with_the_reason() {
     ask(node, &["cluster", "log-level", "debug"]).ended(0);
     ask(node, &["cluster", "log-level", "=="]).failed(2, &["invalid log filter"]);
     ask(node, &["cluster", "log-level", " ,"]).failed(2, &["is empty"]);
-    ask(node, &["cluster", "raise-feature-level", "2"]).ended(0);
+    ask(node, &["cluster", "raise-feature-level", "3"]).ended(0);
     let refused = ask(node, &["cluster", "raise-feature-level", "9"]);
     refused.failed(7, &["not every member", "node 1, node 2"]);
     let lower = ask(node, &["cluster", "raise-feature-level", "0"]);

@@ -174,7 +174,7 @@ fn objects_without_a_marker_are_not_taken_over() {
     for _ in 0..2 {
         registry
             .run_to_end()
-            .failed_saying(&["contains objects", "backup"]);
+            .failed_saying(&["contains objects", "repair-marker"]);
         registry.holds_objects(1);
     }
 }
