@@ -27,7 +27,7 @@ fn setup(place: &Place) -> Setup {
 
 /// Runs `garbage-collect` with the node's configuration file, but without its environment.
 fn collect(registry: &Registry, flags: &[&str]) -> Asked {
-    fs::create_dir_all(registry.folder().join("tmp")).unwrap();
+    fs::create_dir_all(registry.folder().join("tmp")).expect("a writable directory");
     let mut command = process::command();
     command
         .arg("garbage-collect")
@@ -36,7 +36,7 @@ fn collect(registry: &Registry, flags: &[&str]) -> Asked {
     command
         .env("REGISTRY_CLUSTER_ADMIN_ADDR", "127.0.0.1:0")
         .env("TMPDIR", registry.folder().join("tmp"));
-    command.output().unwrap().into()
+    command.output().expect("the binary starts").into()
 }
 
 #[test]
