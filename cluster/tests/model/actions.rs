@@ -311,13 +311,26 @@ impl Naive {
         }
     }
 
+    fn note_removal(&mut self, at: &Name) {
+        if self
+            .settings
+            .as_ref()
+            .is_some_and(|it| it.feature_level >= 3)
+        {
+            self.removed.insert(at.clone(), self.now_ms);
+        }
+    }
+
     fn put(&mut self, put: &rpc::PutManifest) -> Response {
         let at = name(&put.repository, &put.digest);
         let is_doomed = self.manifests.get(&at).is_some_and(|it| it.is_doomed);
         if is_doomed || self.doomed.contains(&put.repository) {
             return no(Reason::Deleting);
         }
-        let required = put.contents.iter().filter(|content| content.is_required);
+        let required = put.contents.iter().filter(|content| {
+            let removed_ms = self.removed.get(&name(&put.repository, &content.digest));
+            content.is_required || removed_ms.is_some_and(|it| self.now_ms - it < 86_400_000)
+        });
         let missing: Vec<String> = required
             .filter(|content| !self.is_usable(&put.repository, content))
             .map(|content| content.digest.clone())
@@ -401,6 +414,10 @@ impl Naive {
             }
         }
         if is_finished && self.doomed.remove(repository) {
+            let contents = self.manifests.keys().chain(self.links.keys());
+            for at in Vec::from_iter(contents.filter(|at| at.0 == repository).cloned()) {
+                self.note_removal(&at);
+            }
             self.manifests.retain(|at, _| at.0 != repository);
             self.links.retain(|at, _| at.0 != repository);
             self.repositories.remove(repository);
@@ -449,6 +466,7 @@ impl Naive {
             self.manifests.get_mut(at).expect("a manifest").is_parked = true;
             return false;
         }
+        self.note_removal(at);
         self.delete(&at.0, &at.1);
         true
     }
@@ -473,6 +491,7 @@ impl Naive {
                 .is_some_and(|until| *until <= self.now_ms);
             if is_due && !self.is_referenced(&link) {
                 self.links.remove(&link);
+                self.note_removal(&link);
                 counts.links += 1;
                 let is_last = !self.links.keys().any(|(_, digest)| *digest == link.1);
                 counts.objects += u64::from(is_last);

@@ -28,6 +28,7 @@ pub(crate) fn check(before: &Facts, emitted: &[Event], after: &Facts) -> Result<
     }
     let (mut tags, mut manifests) = (before.tags.clone(), visible(before));
     let mut links: BTreeSet<_> = before.links.keys().cloned().collect();
+    let mut doomed = BTreeSet::from_iter(&before.doomed);
     for event in emitted {
         let content = (event.repository.clone(), event.digest.clone());
         let tag = (event.repository.clone(), event.tag.clone());
@@ -42,9 +43,16 @@ pub(crate) fn check(before: &Facts, emitted: &[Event], after: &Facts) -> Result<
                     tags.insert(tag, event.digest.clone());
                 }
             }
+            // A deleted repository reports its untagged images, which are already invisible.
+            Kind::ManifestDelete if doomed.contains(&event.repository) => {
+                prop_assert!(before.manifests.contains_key(&content));
+            }
             Kind::ManifestDelete => prop_assert!(manifests.remove(&content)),
             Kind::TagDelete => prop_assert!(tags.remove(&tag).is_some()),
-            Kind::RepositoryDelete => manifests.retain(|name| name.0 != event.repository),
+            Kind::RepositoryDelete => {
+                doomed.insert(&event.repository);
+                manifests.retain(|name| name.0 != event.repository);
+            }
             Kind::BlobPush | Kind::BlobMount => {
                 prop_assert!(after.links.contains_key(&content));
                 links.insert(content);

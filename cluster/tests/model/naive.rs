@@ -79,6 +79,8 @@ pub(crate) struct Naive {
     pub(crate) uploads: BTreeMap<String, Upload>,
     /// Where and when an upload became a digest.
     pub(crate) commits: BTreeMap<Name, (String, u64)>,
+    /// When the registry last removed a link or manifest, from feature level 3.
+    pub(crate) removed: BTreeMap<Name, u64>,
 }
 
 pub(crate) fn yes() -> Response {
