@@ -191,7 +191,10 @@ class Site(Registry):
         """Runs a command. An exit code other than 0 and those in `allow` fails the seed."""
         command = [self._world.binary, *map(str, arguments)]
         options = {"stdin": subprocess.DEVNULL, "capture_output": True, "text": True, "timeout": DEADLINE}
-        result = subprocess.run(command, env=self.environment, check=False, **options)
+        try:
+            result = subprocess.run(command, env=self.environment, check=False, **options)
+        except subprocess.TimeoutExpired:
+            raise Failure(f"{self.name}: `{' '.join(command[1:])}` timed out after {DEADLINE} s") from None
         result.output = (result.stdout + result.stderr).strip()
         summary = f"`{' '.join(command[1:])}` exited with {result.returncode}"
         with open(self._world.directory / "commands.log", "a") as log:
