@@ -209,7 +209,9 @@ class Site(Registry):
             node = self.leader()
             result = self.run(*arguments, "--address", text(node.admin), allow=range(1, 9))
             is_transient = result.returncode == UNREACHABLE or (result.returncode and "leader" in result.stderr)
-            return not is_transient and result
+            # A node without a data directory verifies the store in the background after each start.
+            is_verifying = result.returncode == REFUSED and "`roadstead verify`" in result.stderr
+            return not is_transient and not (is_verifying and self is self._world.single) and result
 
         result = until(f"{self.name} accepts `{' '.join(map(str, arguments))}`", attempt)
         require(
