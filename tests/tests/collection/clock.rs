@@ -66,7 +66,7 @@ fn stays(registry: &Registry, left: &Left) {
     let failed = poll(HOLD.saturating_sub(left.since.elapsed()), || {
         let found = [
             repository.get_blob(&left.blob).status,
-            repository.get_manifest(left.manifest.digest()).status,
+            status_without_pull(&repository, left.manifest.digest().as_str()),
             left.upload.request("GET").send().status,
         ];
         // What was answered later does not count.
@@ -87,7 +87,7 @@ fn goes(registry: &Registry, left: &Left) {
     let repository = registry.repository("clock/left");
     until("it is collected when its time is over", LONG, || {
         let is_gone = repository.get_blob(&left.blob).status == 404
-            && repository.get_manifest(left.manifest.digest()).status == 404
+            && status_without_pull(&repository, left.manifest.digest().as_str()) == 404
             && registry.objects().partial == 0;
         is_gone.then_some(())
     });
@@ -144,4 +144,13 @@ fn time_between_restarts_counts() {
         gone.is_some()
     });
     assert!(is_gone);
+}
+
+/// A client's `GET` would keep an untagged manifest, but a read by replication does not.
+fn status_without_pull(repository: &roadstead_tests::Repository, digest: &str) -> u16 {
+    let request = repository.request("GET", &format!("manifests/{digest}"));
+    request
+        .header("user-agent", "roadstead-replication")
+        .send()
+        .status
 }

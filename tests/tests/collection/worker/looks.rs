@@ -281,8 +281,9 @@ impl Worker<'_> {
     /// known from now on.
     fn is_settled(&mut self, which: usize, manifest: &Arc<Manifest>) -> Result<bool, Cut> {
         let digest = &manifest.digest;
-        // Not `HEAD`, which would let it stay.
+        // A `HEAD` or a client's `GET` would keep the manifest, but a read by replication does not.
         let request = self.request(which, "GET", &format!("manifests/{digest}"));
+        let request = request.header("user-agent", "roadstead-replication");
         let about = (digest, Vec::new());
         let seen = self.ask(which, "GET of the manifest", about, request)?;
         let record = &mut self.records[which];
