@@ -47,6 +47,8 @@ pub(super) struct Record {
     manifests: BTreeMap<Digest, Held>,
     /// Manifests that may be there or not: an answer did not come, or their age is over.
     pub(super) unsure: BTreeMap<Digest, Arc<Manifest>>,
+    /// Indexes that stay after the run, because they have a referrer and a tagged child.
+    pub(super) signed: BTreeSet<Digest>,
     pub(super) gone: VecDeque<Arc<Manifest>>,
     // Until when a blob stays that no manifest needs.
     promised: BTreeMap<Digest, Instant>,
@@ -61,6 +63,7 @@ impl Record {
             unsure_tags: BTreeSet::new(),
             manifests: BTreeMap::new(),
             unsure: BTreeMap::new(),
+            signed: BTreeSet::new(),
             gone: VecDeque::new(),
             promised: BTreeMap::new(),
         }
@@ -71,7 +74,7 @@ impl Record {
         let Some(held) = self.manifests.get(digest) else {
             return self.for_ever - FOR_EVER;
         };
-        if self.tags.values().any(|tagged| tagged == digest) {
+        if self.signed.contains(digest) || self.tags.values().any(|tagged| tagged == digest) {
             return self.for_ever;
         }
         let mut until = held.since + AGE;
@@ -143,6 +146,16 @@ impl Record {
     pub(super) fn manifest(&self, digest: &Digest) -> Option<Arc<Manifest>> {
         let held = self.manifests.get(digest).map(|held| &held.manifest);
         held.or_else(|| self.unsure.get(digest)).map(Arc::clone)
+    }
+
+    /// Whether a child of the manifest, at any depth, has a tag.
+    pub(super) fn has_tagged_child(&self, manifest: &Manifest) -> bool {
+        manifest.children.iter().any(|child| {
+            self.tags_of(child).next().is_some()
+                || self
+                    .manifest(child)
+                    .is_some_and(|it| self.has_tagged_child(&it))
+        })
     }
 
     /// Whether an index that is there, or may be, contains it.

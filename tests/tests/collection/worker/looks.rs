@@ -286,6 +286,12 @@ impl Worker<'_> {
         let request = request.header("user-agent", "roadstead-replication");
         let about = (digest, Vec::new());
         let seen = self.ask(which, "GET of the manifest", about, request)?;
+        if seen.status() == 200 && self.records[which].has_tagged_child(manifest) {
+            let referrers = self.request(which, "GET", &format!("referrers/{digest}"));
+            if referrers.send().expect(200).json()["manifests"][0].is_object() {
+                self.records[which].signed.insert(digest.clone());
+            }
+        }
         let record = &mut self.records[which];
         match seen.status() {
             404 => {
@@ -295,7 +301,8 @@ impl Worker<'_> {
             200 => {
                 let for_ever = Instant::now() + LONG;
                 let subject = manifest.subject.as_ref();
-                let is_held = subject.is_some_and(|of| record.lives_until(of) > for_ever)
+                let is_held = record.signed.contains(digest)
+                    || subject.is_some_and(|of| record.lives_until(of) > for_ever)
                     || record
                         .present(for_ever)
                         .iter()
