@@ -1,15 +1,16 @@
-//! Garbage collection: what nobody needs leaves the store, while everything runs.
+//! Online garbage collection.
 //!
-//! It stops nothing and marks nothing: its work is in proportion to the garbage. In order: links
-//! whose hold is over are condemned, and with the last link of a blob its object is reclaimed;
-//! after the reading delay reclaimed objects are deleted, and then forgotten. Beside that abandoned
-//! uploads are expired and, by policy, untagged manifests; and a sweep looks for what lies in the
-//! store and is named by nothing. `docs/garbage-collection.md` has the whole protocol.
+//! Collection takes no locks and has no mark phase, so its work is proportional to the amount of
+//! garbage. The scanner condemns links whose hold has expired, and removing the last link of a blob
+//! reclaims its object. The scanner also expires abandoned uploads and, if a policy is set,
+//! untagged manifests. After the reading delay, the deleter deletes reclaimed objects from the
+//! store and then removes their records. The sweeper deletes objects that the metadata does not
+//! refer to. `docs/gc-design.md` describes the protocol.
 //!
-//! Architecture invariant: nothing here decides. What this module saw may be outdated when its
-//! command arrives, since it may have slept or been replaced; `apply` checks again. A key that is
-//! deleted was reclaimed or never named, and is never used again: a delete that comes late is
-//! harmless.
+//! Architecture invariant: this module only proposes removals, and `apply` checks each one again. A
+//! worker may have been suspended or its node deposed, so what it read may be stale when its
+//! command is applied. A deleted key was either reclaimed or never recorded, and keys are never
+//! reused, so a late delete is harmless.
 
 mod actor;
 mod deleter;
@@ -41,5 +42,6 @@ pub use crate::compat::moved::{Factor, Pace};
 pub use crate::error::CollectionError;
 pub use crate::integrity::divergence::change_settings;
 
-/// The fraction of `gc.rate` in effect, which the API and metrics report. The rate is never lowered.
+/// The fraction of `gc.rate` in effect, as reported by the API and metrics. The rate is never
+/// lowered.
 pub(crate) const RATE_FACTOR: f64 = 1.0;

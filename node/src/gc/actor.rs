@@ -1,7 +1,7 @@
-//! `GarbageCollector`: one on every node, at work on the one that leads.
+//! The `GarbageCollector` actor. Every node runs one, but only the leader's collects.
 //!
-//! It decides when to look; what a look does is in `crate::gc`. At most one look is under
-//! way, and beside it at most one turn of deletes and one sweep, whoever asked for them.
+//! The actor decides when the workers run. At most one scan, one delete turn and one sweep run at a
+//! time, whether they were scheduled or requested.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -33,22 +33,22 @@ use crate::integrity::ownership;
 use crate::runtime::Arbiters;
 use crate::runtime::mailbox::{Mailbox, Undelivered};
 
-/// How collection goes on this node.
+/// The garbage collection settings of this node.
 #[derive(Debug, Clone)]
 pub struct Options {
     /// `gc.rate`, in objects per second.
     pub rate: u32,
-    /// `gc.sweep`.
+    /// The interval between sweeps (`gc.sweep`).
     pub sweep: Duration,
-    /// How often untagged manifests are looked for.
+    /// The interval between scans for untagged manifests.
     pub untagged_look: Duration,
     /// `storage.maintenance.uploadpurging`.
     pub purging: config::UploadPurging,
-    /// `storage.maintenance.readonly`: nothing is collected.
+    /// Whether `storage.maintenance.readonly` is set, which disables collection.
     pub is_read_only: bool,
 }
 
-/// The collector of this node, wherever its actor lives. Clones share it.
+/// A handle to this node's garbage collector. Clones refer to the same collector.
 #[derive(Debug, Clone)]
 pub struct Collector {
     mailbox: Mailbox<GarbageCollector>,
@@ -60,7 +60,8 @@ struct Shared {
     metadata: Metadata,
     guard: StoreGuard,
     options: Options,
-    // Not at work itself: each dry run has one beside it, and waits for nobody.
+    // Never runs. Each dry run gets its own worker derived from this one, so it waits for no other
+    // work.
     model: Pass,
     pass: Mutex<Pass>,
     deleter: Mutex<Pass>,
@@ -70,41 +71,41 @@ struct Shared {
     runtime: runtime::Handle,
 }
 
-/// Whether collection goes on, and how far it is.
+/// The state of garbage collection, as seen by one node.
 #[derive(Debug, Clone)]
 pub struct Status {
-    /// Whether this node is the one that collects.
+    /// Whether this node is the leader, and therefore the one that collects.
     pub is_leader: bool,
-    /// Whether the configuration has.
+    /// Whether this node is configured as read-only.
     pub is_read_only: bool,
-    /// Why it stands still though nobody stopped it.
+    /// The reason why a safety check has suspended collection, if one has.
     pub alarm: Option<String>,
-    /// What it is at.
+    /// A description of the current phase.
     pub phase: &'static str,
-    /// `gc.rate`.
+    /// The configured `gc.rate`, in objects per second.
     pub rate: u32,
     /// The fraction of `gc.rate` in effect.
     pub factor: f64,
-    /// What waits.
+    /// The backlog of garbage.
     pub waits: Waits,
-    /// What was collected since the node has started.
+    /// The totals since this node started.
     pub counts: Counts,
-    /// The last sweep of this node.
+    /// The report of this node's latest sweep.
     pub swept: Option<Swept>,
-    /// What the cluster has settled: the times and the policies by which it collects.
+    /// The cluster settings, which include the ages and policies that collection uses.
     pub settings: Settings,
 }
 
-/// A look that somebody asked for, with its sweep.
+/// A collection run that an operator requested.
 #[derive(Debug)]
 pub struct Running {
-    /// How far it is, and what it has done.
+    /// The phase and counts of this run.
     pub progress: Arc<Progress>,
-    /// Its end.
+    /// The task that yields the result of the run.
     pub ended: tokio::task::JoinHandle<Result<(), RegistryError>>,
 }
 
-/// Look now.
+/// Requests a collection run.
 #[derive(Debug, Message)]
 #[rtype(result = "Result<(), CollectionError>")]
 struct Collect {
@@ -112,12 +113,12 @@ struct Collect {
     progress: Arc<Progress>,
 }
 
-/// Look whether there is something to do.
+/// Starts the background work that is due.
 #[derive(Debug, Message)]
 #[rtype(result = "()")]
 struct Look;
 
-/// The actor.
+/// Schedules the scanner, the deleter and the sweeper.
 #[derive(Debug)]
 pub(super) struct GarbageCollector {
     shared: Arc<Shared>,
@@ -128,12 +129,12 @@ pub(super) struct GarbageCollector {
     manifests_due: Instant,
     sweep_due: Instant,
     sweeps_failed: u32,
-    // What was last complained about, and when.
+    // The last error that was logged, and when.
     complaint: Option<(String, Instant)>,
 }
 
 impl Collector {
-    /// Starts the actor on one of the arbiters; its work is done on `runtime`.
+    /// Starts the actor on one of the arbiters. The workers run on `runtime`.
     pub fn spawn(
         tools: Tools,
         options: Options,
@@ -174,7 +175,8 @@ impl Collector {
         }
     }
 
-    /// Looks for garbage now, after a look that is under way, and sweeps likewise.
+    /// Starts a run: a scan, deletes and, if requested, a sweep. Each stage first waits for earlier
+    /// work of the same kind. A dry run does not wait.
     pub fn collect(&self, run: Run) -> Running {
         let progress = self.shared.progress_of_run(run.is_dry);
         let mailbox = self.mailbox.clone();
@@ -189,7 +191,7 @@ impl Collector {
         }
     }
 
-    /// Starts a forced collection. It takes the deleter's turn, so runs do not overlap.
+    /// Starts a forced collection. It occupies the deleter, so forced runs do not overlap.
     pub(crate) fn force(&self, request: FreeSpaceRequest) -> Running {
         let progress = self.shared.progress_of_run(request.dry_run);
         let (shared, counted) = (Arc::clone(&self.shared), Arc::clone(&progress));
@@ -205,24 +207,24 @@ impl Collector {
         }
     }
 
-    /// Stops collection in the whole cluster, or lets it go on. It waits for no look: they ask
-    /// before each step.
+    /// Pauses or resumes collection in the whole cluster. Does not wait for the workers, which
+    /// check the setting before each step.
     ///
     /// # Errors
-    /// [`RegistryError`].
+    /// [`RegistryError`] if the setting cannot be changed.
     pub async fn set_paused(&self, is_paused: bool) -> Result<(), RegistryError> {
         answered(Ok(self.shared.set_paused(is_paused).await))
     }
 
-    /// The node is about to stop: no further step is taken.
+    /// Prevents the workers from starting another step. Called when the node shuts down.
     pub fn stop(&self) {
         self.shared.is_stopping.store(true, Ordering::Relaxed);
     }
 
-    /// How collection goes. It does not wait for a look that is under way.
+    /// Returns the state of collection without waiting for work in progress.
     ///
     /// # Errors
-    /// [`RegistryError::Unavailable`].
+    /// [`RegistryError::Unavailable`] if the metadata cannot be read.
     pub async fn status(&self) -> Result<Status, RegistryError> {
         let shared = &self.shared;
         let (waits, settings) = shared.waits().await.map_err(RegistryError::metadata)?;
@@ -242,23 +244,23 @@ impl Collector {
         })
     }
 
-    /// What was done so far, for whoever counts.
+    /// Returns the progress of all collection on this node since it started.
     pub fn progress(&self) -> &Progress {
         &self.shared.progress
     }
 
-    /// Whether the store is not the cluster's any more.
+    /// Returns whether the store was found not to belong to this cluster.
     pub fn is_alarmed(&self) -> bool {
         self.shared.guard.alarm().is_some()
     }
 
-    /// The fraction of `gc.rate` in effect.
+    /// Returns the fraction of `gc.rate` in effect.
     pub fn factor(&self) -> f64 {
         RATE_FACTOR
     }
 }
 
-/// What a person hears of it.
+/// Converts the actor's response to the result that an operator sees.
 fn answered<T>(
     answer: Result<Result<T, CollectionError>, Undelivered>,
 ) -> Result<T, RegistryError> {
@@ -273,7 +275,8 @@ fn answered<T>(
 }
 
 impl Shared {
-    /// A dry run does not count towards the node's totals.
+    /// Returns the progress tracker for a new run. A dry run does not count towards the node's
+    /// totals.
     fn progress_of_run(&self, is_dry: bool) -> Arc<Progress> {
         Arc::new(if is_dry {
             Progress::default()
@@ -282,7 +285,8 @@ impl Shared {
         })
     }
 
-    /// What nobody asked for: only where and while it may be. `None` where it may not.
+    /// Runs a scheduled scan. Returns `None` if this node may not collect or the scan was
+    /// interrupted.
     async fn look(&self, run: Run) -> Result<Option<Counts>, CollectionError> {
         if self.may_not_collect() {
             return Ok(None);
@@ -290,14 +294,14 @@ impl Shared {
         let progress = Progress::of_run(Arc::clone(&self.progress));
         let mut pass = self.pass.lock().await;
         let mut ended = pass.look(run, &progress).await;
-        // After the look, so that they are listed once for each time that uploads are due.
+        // Listing only after a successful scan logs the uploads once per purge interval.
         if ended.is_ok() && run.uploads && self.options.purging.is_dry_run {
             ended = pass.list_abandoned(self.options.purging.age).await;
         }
         Ok(unless_cut_short(ended)?.map(|()| progress.counts()))
     }
 
-    /// A turn of deletes, likewise.
+    /// Runs a scheduled delete turn. Returns `None` if it was skipped or interrupted.
     async fn delete(&self) -> Result<Option<Counts>, CollectionError> {
         if self.may_not_collect() {
             return Ok(None);
@@ -308,7 +312,7 @@ impl Shared {
         Ok(unless_cut_short(ended)?.map(|()| progress.counts()))
     }
 
-    /// A sweep that nobody asked for, likewise.
+    /// Runs a scheduled sweep. Returns `None` if it was skipped or interrupted.
     async fn sweep(&self, run: Run) -> Result<Option<()>, CollectionError> {
         if self.may_not_collect() {
             return Ok(None);
@@ -316,7 +320,7 @@ impl Shared {
         match unless_cut_short(self.was_restored_recently().await)? {
             Some(true) => {
                 tracing::info!("postponing the orphan sweep after a restore");
-                // As if it was done: the next one is due after `gc.sweep`.
+                // Report success, so that the next sweep is due after a full `gc.sweep`.
                 return Ok(Some(()));
             }
             Some(false) => {}
@@ -327,8 +331,9 @@ impl Shared {
         unless_cut_short(swept.and_then(|swept| swept.check()))
     }
 
-    /// After a restore or a rollback, the operator has one `gc.sweep` to decide about orphans.
-    /// The lossless restore at each start of a node without a data directory does not count.
+    /// Returns whether the last restore or rollback is less than one `gc.sweep` old. The operator
+    /// has that long to decide about orphans. The lossless restore at each start of a node without
+    /// a data directory does not count.
     async fn was_restored_recently(&self) -> Result<bool, CollectionError> {
         let settings = self.metadata.settings().await?;
         if settings.verify_due {
@@ -381,14 +386,15 @@ impl Shared {
             ..ChangeSettings::default()
         };
         change_settings(&self.metadata, change).await?;
-        // A restore takes the pause from the archive. A failed flush is retried in the background.
+        // A restore reads the pause setting from the archive. A failed flush is retried in the
+        // background.
         if self.metadata.status().is_leader {
             let _ = self.metadata.archived().await;
         }
         Ok(())
     }
 
-    /// What waits now, and the settings by which it does.
+    /// Reads the current backlog and the cluster settings.
     async fn waits(&self) -> Result<(Waits, Settings), roadstead_cluster::Error> {
         let look = |view: &dyn View| {
             let settings = read::settings(view)?.unwrap_or_default();
@@ -402,7 +408,8 @@ impl Shared {
             Ok((waits, settings))
         };
         let (mut waits, settings) = self.metadata.read(look).await?;
-        // The last command may be long ago. Only the leader knows better.
+        // The stored time is that of the last command, which may be old. Only the leader has the
+        // current cluster time.
         if let Ok(now_ms) = self.metadata.cluster_time().await {
             waits.now_ms = waits.now_ms.max(now_ms);
         }
@@ -410,7 +417,7 @@ impl Shared {
     }
 }
 
-/// A worker, when its turn has come. Whoever waits for that hears what for.
+/// Waits for a worker, and reports the phase `waiting` in the meantime.
 async fn turn<'a>(
     worker: &'a Mutex<Pass>,
     progress: &Progress,
@@ -422,7 +429,7 @@ async fn turn<'a>(
     worker
 }
 
-/// `None` where it was cut short by what is no error that anybody has to hear of.
+/// Maps an expected interruption, such as a pause or a lost leadership, to `None`.
 fn unless_cut_short<T>(ended: Result<T, CollectionError>) -> Result<Option<T>, CollectionError> {
     match ended {
         Ok(answer) => Ok(Some(answer)),
@@ -442,7 +449,7 @@ impl GarbageCollector {
         self.shared.runtime.spawn(counting);
     }
 
-    /// What a look has to look for, by this node's clock.
+    /// Returns the optional parts of a scan that are due by this node's clock.
     fn due(&self) -> Run {
         let now = Instant::now();
         Run {
@@ -452,7 +459,7 @@ impl GarbageCollector {
         }
     }
 
-    /// Begins a sweep. Looks go on meanwhile.
+    /// Starts a sweep, which runs concurrently with scans.
     fn begin_sweep(&mut self, context: &mut Context<Self>) {
         self.is_sweeping = true;
         let run = Run {
@@ -466,7 +473,8 @@ impl GarbageCollector {
         });
     }
 
-    /// Begins a look. One that finds something is followed by the next: there may be more by then.
+    /// Starts a scan. If it removes anything, another follows immediately, because more may be due
+    /// by then.
     fn begin_look(&mut self, context: &mut Context<Self>) {
         self.is_looking = true;
         let (run, shared) = (self.due(), Arc::clone(&self.shared));
@@ -477,7 +485,7 @@ impl GarbageCollector {
         });
     }
 
-    /// Begins a turn of deletes, likewise. Looks go on meanwhile, however long the store takes.
+    /// Starts a delete turn. Scans continue meanwhile, however slow the store is.
     fn begin_deletes(&mut self, context: &mut Context<Self>) {
         self.is_deleting = true;
         let shared = Arc::clone(&self.shared);
@@ -488,7 +496,7 @@ impl GarbageCollector {
         });
     }
 
-    /// Has `work` done elsewhere, takes in how it has ended, and goes on with `then`.
+    /// Runs `work` in a task, records its result and then calls `then`.
     fn begin<T: Send + 'static>(
         &self,
         context: &mut Context<Self>,
@@ -504,7 +512,7 @@ impl GarbageCollector {
         context.spawn(ended);
     }
 
-    /// Takes in how what was due has ended; its answer, if it was done.
+    /// Records the result of scheduled work. Returns its output if it completed.
     fn note_end<T>(
         &mut self,
         run: Run,
@@ -521,16 +529,15 @@ impl GarbageCollector {
                 self.set_due(run, Some(&error));
                 self.complain(&error);
             }
-            // With the node, which has cut it short.
+            // The runtime cancels its tasks when the node shuts down.
             Err(error) if error.is_cancelled() => {}
             Err(error) => tracing::error!(%error, "garbage collection task failed"),
         }
         None
     }
 
-    /// Sets when what was due is due again: after its interval if it was done, soon if it failed.
-    /// A sweep lists the whole store: each time that the store fails one, the next is twice as far
-    /// away.
+    /// Reschedules the parts of `run`: after their interval on success, and sooner on failure. A
+    /// sweep lists the whole store, so its retry delay doubles each time that the store fails it.
     fn set_due(&mut self, run: Run, error: Option<&CollectionError>) {
         let (now, options) = (Instant::now(), &self.shared.options);
         let again = |interval: Duration, soon: Duration| {
@@ -555,7 +562,7 @@ impl GarbageCollector {
         }
     }
 
-    /// Says what is wrong when that is new, and again after a while.
+    /// Logs an error, unless the same error was logged recently.
     fn complain(&mut self, error: &CollectionError) {
         let (text, now) = (with_causes(error), Instant::now());
         let is_known = self.complaint.as_ref().is_some_and(|(known, at)| {
@@ -568,7 +575,7 @@ impl GarbageCollector {
     }
 }
 
-/// At once, if anything was taken away.
+/// Triggers the next cycle immediately if this one removed anything.
 fn look_again(counts: Option<Counts>, context: &mut Context<GarbageCollector>) {
     if counts.is_some_and(|counts| counts.is_any()) {
         context.notify(Look);

@@ -1,9 +1,9 @@
-//! Deletes from the store what was reclaimed, and forgets what is gone.
+//! The deleter: deletes reclaimed objects from the store, then removes their records.
 //!
-//! What has become due since the last turn goes first. Everything else, which is what an earlier
-//! life or another node has left, and what the store has refused, is gone through in rounds, which
-//! come less often the longer the store refuses something. So refused deletes hold up nothing, and
-//! nobody has to remember them, however many there are.
+//! Each turn first deletes the *new* objects, which became due since the previous turn. A *round*
+//! goes through the whole queue, and so covers objects that an earlier process or another node left
+//! and objects that the store refused to delete. Rounds back off while the store keeps refusing.
+//! Failed deletes therefore block nothing and need not be remembered, however many there are.
 
 use std::ops::RangeInclusive;
 use std::time::Duration;
@@ -24,27 +24,29 @@ use super::throttle::Step;
 use crate::error::with_causes;
 use crate::integrity::divergence;
 
-/// How far a worker has gone through the queue of reclaimed objects.
+/// The deleter's position in the queue of reclaimed objects, and the timing of its rounds.
 #[derive(Debug)]
 pub(super) struct Deletes {
-    // What was reclaimed then or later has not been tried yet. `None` until the first turn.
+    // Objects reclaimed at or after this time have not been tried yet. `None` before the first
+    // turn.
     new_from_ms: Option<u64>,
-    // When the first step of such turns looked, all that was reclaimed before that time was there.
+    // Every object reclaimed before this time was visible when the current pass over new objects
+    // began.
     complete_ms: u64,
-    // Where the next turn goes on behind that, if the last one did not come to its end.
+    // Where the pass over new objects resumes, if the last turn did not finish it.
     new: Option<Place>,
-    // The same for the round that is under way, and when the next one begins.
+    // Where the current round resumes, and when the next one starts.
     round: Option<Place>,
     round_at: Instant,
-    // Between two rounds; nothing as long as the store refuses nothing.
+    // The delay between rounds. Zero while the store refuses nothing.
     backoff: Duration,
-    // Since the last round has ended.
+    // Whether a delete has failed since the last round ended.
     is_refused: bool,
     has_gone_round: bool,
     batches: BatchDeleter,
-    // Until then no round goes on, since the store did not answer a step of one.
+    // Rounds are suspended until this time, because the store did not respond to a step of one.
     rests_until: Instant,
-    // When it was last said that deletes fail.
+    // When failed deletes were last logged.
     said: Option<Instant>,
 }
 
@@ -68,17 +70,19 @@ impl Default for Deletes {
 }
 
 impl Deletes {
-    /// Whether all that was due has been tried.
+    /// Returns whether every object that was due has been tried.
     pub(super) fn is_through(&self) -> bool {
         self.has_gone_round && self.new.is_none()
     }
 
-    /// Whether the store did not answer, and is asked for nothing but what is new for a while.
+    /// Returns whether rounds are suspended because the store did not respond. New objects are
+    /// still deleted.
     fn is_round_resting(&self) -> bool {
         Instant::now() < self.rests_until
     }
 
-    /// Where the next step of what is new begins. The first turn leaves all to a round.
+    /// Returns the cursor for the next step over new objects. The first turn treats nothing as new
+    /// and leaves the whole queue to a round.
     fn next_new(&mut self, due_ms: u64) -> Place {
         let new_from_ms = *self.new_from_ms.get_or_insert(due_ms + 1);
         let first = Place {
@@ -88,13 +92,13 @@ impl Deletes {
         Place::next(self.new.clone().or(Some(first)), due_ms)
     }
 
-    /// All that is new was tried, up to that time. A command gets its time before it is applied:
-    /// what it reclaims may come to lie before what was looked at by then, and is still new.
+    /// Records that all new objects up to `until_ms` were tried. A command is timestamped before it
+    /// is applied, so it may still insert objects behind the cursor. Those must remain new.
     fn end_new(&mut self, until_ms: u64) {
         self.new_from_ms = Some(self.complete_ms.min(until_ms + 1));
     }
 
-    /// The store has refused something new, of which the next round will be.
+    /// Schedules an early round after the store refused to delete a new object.
     fn note_refusal(&mut self) {
         if self.backoff.is_zero() {
             self.backoff = DELETE_BACKOFF_MIN;
@@ -106,12 +110,12 @@ impl Deletes {
         self.round.is_some() || Instant::now() >= self.round_at
     }
 
-    /// Takes in what a step of a round came to.
+    /// Records the result of one step of a round.
     fn go_on(&mut self, tried: Tried) {
         self.is_refused |= tried.failures > 0;
         if let Some(took) = tried.silence {
-            // The store may be slow, and is waited for longer the next time. Or just these objects
-            // are stuck, and so what is new has the time in between.
+            // If the store is slow, the next attempt has a longer timeout. If only these objects
+            // are stuck, the pause leaves time for new objects.
             self.rests_until = Instant::now() + took.max(DELETE_BACKOFF_MIN);
         }
         if tried.next.is_none() {
@@ -120,8 +124,8 @@ impl Deletes {
         self.round = tried.next;
     }
 
-    /// There is a round now and then though nothing was refused: what waits does not depend on what
-    /// this worker remembers.
+    /// Schedules the next round. Rounds recur even without failures, so that no deletion depends on
+    /// this worker's memory.
     fn end_round(&mut self) {
         self.has_gone_round = true;
         let rest;
@@ -134,7 +138,7 @@ impl Deletes {
         self.round_at = Instant::now() + rest;
     }
 
-    /// Whether it is time to say that deletes fail, which is said from time to time.
+    /// Returns whether failed deletes should be logged now, which is at most once per interval.
     fn is_to_be_said(&mut self) -> bool {
         let now = Instant::now();
         let is_due = |said: Instant| now.duration_since(said) >= COLLECTION_REPEAT;
@@ -146,47 +150,47 @@ impl Deletes {
     }
 }
 
-/// What a step came to.
+/// The result of one delete step.
 #[derive(Debug)]
 struct Tried {
-    // All that was reclaimed before that time was there when it looked.
+    // Every object reclaimed before this time was visible to the step.
     complete_ms: u64,
     next: Option<Place>,
     failures: usize,
-    // How long the store took, if it answered for none of the objects.
+    // How long the request took, if the store responded for none of the objects.
     silence: Option<Duration>,
 }
 
-/// What became of a key that was to be removed.
+/// The result of removing one key from the store.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Fate {
     Gone,
     Refused,
-    /// The store did not say.
+    /// The store did not respond, so the key may or may not exist.
     Unknown,
 }
 
-/// What goes of a key.
+/// The data to remove under a key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Removal {
     /// The object and any unfinished write.
     Everything,
-    /// Any unfinished write. An object stays.
+    /// Only an unfinished write. An object under the same key is kept.
     Unfinished,
 }
 
 impl Pass {
-    /// Goes through all that waits, in as many turns as that takes. It ends early where the store
-    /// does not answer, and the next one goes on behind that.
+    /// Deletes every object that is due, in as many turns as needed. Ends early if the store does
+    /// not respond; the next call resumes after the objects that timed out.
     ///
     /// # Errors
-    /// [`CollectionError`].
+    /// [`CollectionError`] if collection is interrupted or fails.
     pub async fn run_deletes(
         &mut self,
         run: Run,
         progress: &Progress,
     ) -> Result<(), CollectionError> {
-        // Whoever asks for a run has mended what failed, or wants to hear of it.
+        // An operator who requests a run has fixed the failure or wants to see it, so retry now.
         self.deletes.rests_until = Instant::now();
         if self.deletes.round.is_some() {
             self.go_round(run, progress).await?;
@@ -223,7 +227,7 @@ impl Pass {
         Ok(())
     }
 
-    /// Takes turns until a round has ended, or rests.
+    /// Runs turns until a round ends or is suspended.
     async fn go_round(&mut self, run: Run, progress: &Progress) -> Result<(), CollectionError> {
         self.deletes.has_gone_round = false;
         while !(self.deletes.is_through() || self.deletes.is_round_resting()) {
@@ -232,12 +236,12 @@ impl Pass {
         Ok(())
     }
 
-    /// Deletes reclaimed objects after the reading delay, and forgets those that are gone: a turn
-    /// of what is new, and one of a round. What was done is counted in `progress`, also when it
-    /// ends early.
+    /// Runs one turn: deletes objects whose reading delay has passed and removes their records,
+    /// first for new objects and then for a round if one is due. `progress` counts the completed
+    /// work even if the turn fails.
     ///
     /// # Errors
-    /// [`CollectionError`]; what was begun goes on with the next turn.
+    /// [`CollectionError`]. The next turn resumes the unfinished work.
     pub async fn delete(&mut self, run: Run, progress: &Progress) -> Result<(), CollectionError> {
         progress.set_beside(Phase::Delete, true);
         let ended = self.turns(run, progress).await;
@@ -249,7 +253,7 @@ impl Pass {
         let turn = Turn::begin(run);
         loop {
             let Some(due_ms) = self.due_ms(run).await? else {
-                // Nothing is old enough.
+                // No object is old enough yet.
                 self.deletes.has_gone_round = true;
                 self.deletes.new = None;
                 return Ok(());
@@ -288,8 +292,9 @@ impl Pass {
         Ok(())
     }
 
-    /// What was reclaimed by then may be deleted now. It is asked each time: a delay that was made
-    /// longer counts from now. Until some node has set one, nothing is deleted.
+    /// Returns the latest reclaim time of objects that may be deleted now. The delay is read for
+    /// each step, so an increase takes effect immediately. Nothing is deleted until a node has set
+    /// the delay.
     async fn due_ms(&self, run: Run) -> Result<Option<u64>, CollectionError> {
         let Some(delay_ms) = read::reading_delay_ms(&self.check(run).await?) else {
             return Ok(None);
@@ -301,7 +306,7 @@ impl Pass {
         self.throttle.batch(DELETED_PER_STEP)
     }
 
-    /// Deletes what comes next.
+    /// Deletes the next batch of reclaimed objects and removes their records.
     async fn delete_step(
         &mut self,
         run: Run,
@@ -350,7 +355,7 @@ impl Pass {
         let count = object_keys.len();
         tried.failures = tried_count - count;
         if count > 0 {
-            // Until this is applied they are deleted again, which does no harm.
+            // If this command is lost, the objects are deleted again, which is harmless.
             self.propose(Action::Forget(Forget { object_keys })).await?;
         }
         progress.count(|counts| {
@@ -361,8 +366,8 @@ impl Pass {
         Ok(tried)
     }
 
-    /// Removes in this step what nothing names from the store, if that is still the cluster's and
-    /// nobody else's.
+    /// Removes unreferenced keys from the store, after checking that this cluster is still the
+    /// store's only owner. `_step` proves that the throttle allowed the work.
     pub(super) async fn remove(
         &mut self,
         _step: &Step,
@@ -389,7 +394,8 @@ impl Pass {
         let mut results = results.into_iter();
         let (mut fates, mut refused) = (Vec::with_capacity(keys.len()), None);
         for key in keys {
-            // A key that no driver takes was never deleted, and stays for somebody to look at.
+            // An invalid key was not sent to the store. Its record stays for an operator to
+            // investigate.
             let result = key.and_then(|_key| results.next());
             fates.push(match &result {
                 Some(Ok(())) => Fate::Gone,
@@ -419,7 +425,7 @@ mod tests {
 
     use super::*;
 
-    /// A round of one step, in which the store has refused `failures` objects.
+    /// Completes a round of one step in which the store refused `failures` objects.
     fn go_round(deletes: &mut Deletes, failures: usize) {
         let tried = Tried {
             complete_ms: 0,

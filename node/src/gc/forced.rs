@@ -48,7 +48,7 @@ impl Pass {
         self.force_links(run, before_ms, is_estimated, progress)
             .await?;
         progress.enter(Phase::Delete);
-        // What was reclaimed long enough ago, then what this run has reclaimed.
+        // Delete the objects reclaimed before the cutoff, then those that this run reclaimed.
         let this_run = started_ms.max(before_ms + 1)..=self.now_ms().await?;
         self.delete_reclaimed(run, 0..=before_ms, progress).await?;
         if self.backups_may_need_blobs(request).await? {
@@ -58,9 +58,9 @@ impl Pass {
         self.delete_reclaimed(run, this_run, progress).await
     }
 
-    /// Whether a blob whose remaining links are all old may have been referenced both within
-    /// `gc.backupretention` and within the requested age. Deleting a repository or a blob removes
-    /// links without a hold, and only the event log remembers that.
+    /// Returns whether a blob whose remaining links are all old may have been referenced both
+    /// within `gc.backupretention` and within the requested age. Deleting a repository or a blob
+    /// removes links without a hold, and only the event log records that.
     async fn backups_may_need_blobs(
         &self,
         request: FreeSpaceRequest,
@@ -89,7 +89,7 @@ impl Pass {
             end = start;
             tokio::task::yield_now().await;
         }
-        // The log does not reach back far enough to rule it out.
+        // The event log does not reach back far enough to rule out a recent deletion.
         Ok(true)
     }
 
@@ -136,7 +136,8 @@ impl Pass {
         let limit = self.throttle.batch(CONDEMNED_PER_STEP);
         let mut next = Some(Vec::new());
         while let Some(from) = next {
-            // Candidates are ordered by the end of their hold, which says nothing about its start.
+            // Links are ordered by the end of their hold, which does not reveal its start, so read
+            // all of them.
             let read = |view: &dyn View| {
                 let page = garbage::due_links(view, &from, u64::MAX, limit)?;
                 let (mut links, mut estimated) = (Vec::new(), Vec::new());

@@ -1,66 +1,69 @@
-//! Limits of garbage collection: batch sizes, intervals and back-off.
+//! Limits of garbage collection: batch sizes, intervals and backoff.
 //!
-//! Not the ages at which things become garbage, which are settings of the cluster.
+//! The ages at which content becomes garbage are cluster settings and are not defined here.
 
 use std::time::Duration;
 
 use roadstead_cluster::milliseconds;
 use roadstead_crash::bound;
 
-/// Objects that a sweep looks up at once, and abandoned uploads that are read for the log.
+/// Objects that a sweep looks up in one read, and abandoned uploads that a dry run lists in one
+/// read.
 pub const COLLECTED_PER_STEP: usize = 256;
 
-/// Links that one step of collection condemns. While that command is applied others wait
-/// (`make bench-gc` says what that comes to).
+/// Links condemned in one step. Other commands wait while the step is applied; `make bench-gc`
+/// measures the effect.
 pub const CONDEMNED_PER_STEP: usize = 32;
 
-/// Objects that one step of collection deletes, in one call of the store: files keep a disk busy
-/// meanwhile (`make bench-gc` says what that comes to), and in S3 these are one request.
+/// Objects deleted in one step, with one call to the store. On S3 this is one request. On a
+/// filesystem it keeps the disk busy; `make bench-gc` measures the effect.
 pub const DELETED_PER_STEP: usize = 64;
 
-/// Uploads or untagged manifests that one step of collection ends: each may let go of many blobs.
+/// Uploads or untagged manifests expired in one step. Each may release many blobs.
 pub const EXPIRED_PER_STEP: usize = 32;
 
-/// How long a look ends uploads, then removes links, then untagged manifests, before the next kind
-/// has its turn. The next look goes on from there. Deletes have turns of their own beside that.
+/// Time that a scan spends on one queue (uploads, links or untagged manifests) before it moves to
+/// the next. The next scan resumes where it stopped. The deleter's turns have the same length and
+/// run concurrently.
 pub const COLLECTION_TURN: Duration = Duration::from_secs(1);
 
-/// How often the collector looks for something to do.
+/// Interval at which the collector checks for work.
 pub const COLLECTION_LOOK: Duration = Duration::from_secs(1);
 
-/// How often untagged manifests are looked for: those that no pattern is for are passed over.
+/// Interval between scans for untagged manifests. Each scan also reads past the manifests that no
+/// pattern matches.
 pub const UNTAGGED_LOOK: Duration = Duration::from_secs(60);
 
-/// How long after the start of a node the first sweep begins, or sooner where `gc.sweep` is less.
+/// Delay between the start of a node and its first sweep, unless `gc.sweep` is shorter.
 pub const FIRST_SWEEP: Duration = Duration::from_secs(600);
 
-/// [`FIRST_SWEEP`], unless a test overrides it.
+/// Returns [`FIRST_SWEEP`], unless a test overrides it.
 pub(crate) fn first_sweep() -> Duration {
     Duration::from_millis(bound("ROADSTEAD_FIRST_SWEEP_MS", milliseconds(FIRST_SWEEP)))
 }
 
-/// How often the collector counts what waits, how soon it tries again what failed and is due
-/// seldom, and after how long it repeats a complaint.
+/// Interval for measuring the backlog, retrying infrequent work that failed, and repeating a
+/// warning.
 pub const COLLECTION_REPEAT: Duration = Duration::from_secs(30);
 
-/// Requests to the collector that may wait; each is a person's.
+/// Requested runs that may be queued or in progress. Only operators request runs.
 pub const COLLECTOR_MAILBOX: usize = 16;
 
-/// How long after a refused delete the first round of second tries begins.
+/// Delay between a refused delete and the first retry round.
 pub const DELETE_BACKOFF_MIN: Duration = Duration::from_secs(1);
 
-/// The longest time between two of them.
+/// Longest delay between two retry rounds.
 pub const DELETE_BACKOFF_MAX: Duration = Duration::from_secs(300);
 
 /// Longest delay that the duty cycle adds after a step, so that a stalled step does not suspend its
 /// worker for minutes.
 pub(crate) const STEP_DELAY_MAX: Duration = Duration::from_secs(5);
 
-/// What waits for collection is counted up to here: the count is taken in place. No test reaches
-/// it: it would have to make so much garbage, and counting is tested with a smaller bound.
+/// Items counted per backlog queue. The count runs inline, so it must be bounded. Tests cover
+/// counting with a smaller bound, because reaching this one needs too much garbage.
 pub const BACKLOG_COUNTED: usize = 10_000;
 
-/// Blobs that `verify` asks the store for at once, and orphans, as a sweep does too.
+/// Concurrent store requests when `verify` checks blobs, and when it or a sweep checks orphans.
 pub const VERIFIED_AT_ONCE: usize = 4;
 
 /// Levels of nested indexes and referrers that one forced run deletes.

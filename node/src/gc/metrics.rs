@@ -1,5 +1,5 @@
-//! The metrics of garbage collection. What was done is counted by the node that did it, mostly the
-//! leader; what waits is the cluster's, and every node shows it.
+//! Garbage collection metrics. Each node counts the work that it did, which is mostly the leader.
+//! The backlog belongs to the cluster, and every node reports it.
 
 use std::fmt;
 use std::sync::atomic::AtomicU64;
@@ -12,22 +12,22 @@ use prometheus_client::metrics::gauge::{ConstGauge, Gauge};
 use super::{Counts, Swept, Waits};
 use crate::telemetry::metrics::{KindLabels, Metrics, Scrape};
 
-/// How collection goes on a node, as numbers.
+/// The values that a node's garbage collection metrics report.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct CollectionState {
-    /// What was collected since the node has started.
+    /// The totals since the node started.
     pub counts: Counts,
-    /// What waited when it was last counted; `None` before.
+    /// The most recently measured backlog, or `None` before the first measurement.
     pub waits: Option<Waits>,
-    /// The last sweep of this node.
+    /// The report of this node's latest sweep.
     pub swept: Option<Swept>,
     /// The fraction of `gc.rate` in effect.
     pub factor: f64,
-    /// Whether the store is not the cluster's any more.
+    /// Whether the store was found not to belong to this cluster.
     pub is_alarmed: bool,
 }
 
-/// A number for each kind, which has parts of a second.
+/// A gauge of fractional seconds, labelled by kind.
 type Seconds = Family<KindLabels, Gauge<f64, AtomicU64>>;
 
 impl Metrics {
@@ -170,7 +170,7 @@ mod tests {
             },
             waits: Some(Waits {
                 backlog: Backlog {
-                    // Still held.
+                    // The hold has not expired yet.
                     links: waiting(9, Some(12_000)),
                     objects: waiting(10, Some(500)),
                     manifests: waiting(0, None),
@@ -199,7 +199,7 @@ mod tests {
         let shown = ["roadstead_gc", "roadstead_deletions"];
         let is_shown = |line: &&str| shown.iter().any(|name| line.starts_with(name));
         let lines = text.lines().filter(is_shown);
-        // Those of one metric come in any order.
+        // The samples of one metric are encoded in arbitrary order.
         let mut lines: Vec<_> = lines.collect();
         lines.sort_unstable();
         expect![[r#"

@@ -1,8 +1,8 @@
-//! `Policy`: which manifests that nothing holds are expired, and when.
+//! The expiry policy for untagged manifests.
 //!
-//! It is `gc.untagged` of the configuration, as the cluster knows it. `apply` judges the age again;
-//! the patterns are looked at here alone, where a regular expression may change its meaning with
-//! its library.
+//! The policy is the cluster's replicated copy of `gc.untagged`. `apply` checks the age again. The
+//! repository patterns are evaluated only here, because the meaning of a regular expression may
+//! change between library versions and `apply` must be deterministic.
 
 use regex::RegexSet;
 use roadstead_cluster::metadata::untagged_age_ms;
@@ -10,19 +10,19 @@ use roadstead_proto::rpc::state::Settings;
 
 use crate::config::for_whole_names;
 
-/// Which are expired, and when.
+/// Determines which untagged manifests expire, and when.
 #[derive(Debug)]
 pub(crate) struct Policy {
-    /// How long they stay, in milliseconds.
+    /// How long an untagged manifest is kept, in milliseconds.
     pub(crate) age_ms: u64,
     patterns: RegexSet,
 }
 
 impl Policy {
-    /// `None` where they stay for ever.
+    /// Returns the policy in `settings`, or `None` if untagged manifests never expire.
     ///
     /// # Errors
-    /// A pattern that this version does not understand.
+    /// Fails if this version cannot parse a pattern.
     pub(crate) fn of(settings: &Settings) -> Result<Option<Self>, regex::Error> {
         let Some(age_ms) = untagged_age_ms(settings) else {
             return Ok(None);
@@ -33,14 +33,14 @@ impl Policy {
         Ok(Some(Self { age_ms, patterns }))
     }
 
-    /// From when on a manifest of this repository is expired that nothing has held since
-    /// `unheld_since_ms`, in cluster time; `None`: never.
+    /// Returns the cluster time at which a manifest expires that has been unreferenced since
+    /// `unheld_since_ms`, or `None` if the policy does not apply to its repository.
     pub(crate) fn due_ms(&self, repository: &str, unheld_since_ms: u64) -> Option<u64> {
         let due_ms = unheld_since_ms.saturating_add(self.age_ms);
         self.is_for(repository).then_some(due_ms)
     }
 
-    /// Whether it is for this repository: for all of them where no pattern is given.
+    /// Returns whether the policy applies to a repository. Without patterns, it applies to all.
     pub(crate) fn is_for(&self, repository: &str) -> bool {
         self.patterns.is_empty() || self.patterns.is_match(repository)
     }
@@ -80,7 +80,7 @@ mod tests {
         }
         let all = policy(100, &[]).expect("a policy");
         assert_eq!(all.due_ms("prod", 7), Some(107));
-        // No sooner than a hold.
+        // The age is at least the length of a hold.
         let short = policy(1, &[]).expect("a policy");
         assert_eq!(short.due_ms("prod", 7), Some(27));
         assert_eq!(short.due_ms("prod", u64::MAX), Some(u64::MAX));

@@ -1,4 +1,4 @@
-//! What collection has done, and what it is at.
+//! Progress reporting: the current phase, the totals and the backlog.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -8,10 +8,10 @@ use roadstead_cluster::garbage::Backlog;
 
 use super::CollectionError;
 
-/// What was collected.
+/// Totals of collected garbage.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Counts {
-    /// Abandoned uploads that were ended.
+    /// Abandoned uploads that were expired.
     pub uploads: u64,
     /// Untagged manifests that were deleted.
     pub manifests: u64,
@@ -19,26 +19,26 @@ pub struct Counts {
     pub links: u64,
     /// Objects that were deleted from the store.
     pub objects: u64,
-    /// Their bytes, as far as they are known.
+    /// The size of the deleted objects in bytes, where it is known.
     pub bytes: u64,
-    /// Objects that nothing named, deleted as well. One that was deleted in its turn while a sweep
-    /// looked is among them.
+    /// Orphaned objects that were deleted. May include an object that the deleter removed during
+    /// the sweep.
     pub orphans: u64,
-    /// Unfinished writes that were discarded beside an object. One that was finished while a sweep
-    /// looked is among them.
+    /// Unfinished writes that were discarded under the key of a live object. May include a write
+    /// that finished during the sweep.
     pub leftovers: u64,
     /// Deletes that the store refused.
     pub failures: u64,
 }
 
 impl Counts {
-    /// Whether anything was taken away, so that it is worth looking again at once.
+    /// Returns whether anything was removed, in which case another cycle may find more.
     pub fn is_any(&self) -> bool {
         self.uploads + self.manifests + self.links + self.objects > 0
     }
 }
 
-/// What collection is at.
+/// The current activity of garbage collection.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 #[allow(missing_docs, reason = "each name says it")]
 pub enum Phase {
@@ -55,7 +55,7 @@ pub enum Phase {
 }
 
 impl Phase {
-    /// In words, for people.
+    /// Returns the description that is shown to operators.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Idle => "idle",
@@ -71,32 +71,32 @@ impl Phase {
     }
 }
 
-/// What a sweep came to.
+/// The report of a sweep.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Swept {
-    /// When it began, for people.
+    /// The wall-clock start time, for display only.
     pub started_at_unix_ms: u64,
-    /// How long it took, or has taken so far.
+    /// The duration of the sweep, or the time elapsed if it is still running.
     pub duration: Duration,
-    /// Objects and unfinished writes that were looked at.
+    /// Objects and unfinished writes that were examined.
     pub objects: u64,
-    /// Of these, those that nothing names.
+    /// Examined entries that the metadata does not refer to.
     pub orphans: u64,
-    /// Of these, unfinished writes under the key of a blob's object.
+    /// Examined entries that are unfinished writes under the key of a live object.
     pub leftovers: u64,
-    /// Of both, those that the store refused to delete.
+    /// Orphans and leftovers that the store refused to delete.
     pub refused: u64,
-    /// Entries of the store that are no objects; they stay.
+    /// Entries that the registry did not write. They are kept.
     pub foreign: u64,
-    /// Why it failed, or did not delete everything.
+    /// The reason why the sweep failed or left garbage behind.
     pub error: Option<String>,
 }
 
 impl Swept {
-    /// Whether everything went that nothing names.
+    /// Checks that the store deleted every orphan and leftover.
     ///
     /// # Errors
-    /// [`CollectionError::Undeleted`].
+    /// [`CollectionError::Undeleted`] if it refused any.
     pub fn check(&self) -> Result<(), CollectionError> {
         match self.refused {
             0 => Ok(()),
@@ -105,33 +105,33 @@ impl Swept {
     }
 }
 
-/// What waited at one moment, and whether it may go.
+/// A snapshot of the backlog, and of the settings that suspend its collection.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Waits {
-    /// What waited.
+    /// The queued links, objects and manifests.
     pub backlog: Backlog,
-    /// Deletions of repositories and manifests that had begun and not ended.
+    /// Repository and manifest deletions in progress.
     pub deletions: u64,
-    /// The moment, in cluster time.
+    /// The cluster time of the snapshot.
     pub now_ms: u64,
-    /// Whether an operator had stopped collection.
+    /// Whether an operator has paused collection.
     pub is_paused: bool,
-    /// Whether collection waits for `roadstead verify`.
+    /// Whether collection is suspended until `roadstead verify` runs.
     pub is_verify_due: bool,
 }
 
-/// What collection has done and is at, shared between who works and who asks.
+/// The phase and totals of a run or a node. Workers update it, and status requests read it.
 #[derive(Debug, Default)]
 pub struct Progress {
     state: Mutex<State>,
-    // All that counts here counts there too.
+    // The node's tracker, which receives every update of this run as well.
     node: Option<Arc<Progress>>,
 }
 
 #[derive(Debug, Default, Clone)]
 struct State {
     phase: Phase,
-    // What goes on beside that.
+    // The phases that run concurrently with `phase`.
     beside: BTreeSet<Phase>,
     counts: Counts,
     swept: Option<Swept>,
@@ -139,7 +139,7 @@ struct State {
 }
 
 impl Progress {
-    /// That of one run, which is part of what the node does.
+    /// Returns a tracker for one run, whose updates also count towards `node`.
     pub fn of_run(node: Arc<Progress>) -> Self {
         Self {
             state: Mutex::default(),
@@ -151,7 +151,8 @@ impl Progress {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// What it is at. Deletes and a sweep go on beside the rest, and show when there is no other.
+    /// Returns the current phase. Deletes and sweeps run concurrently with scans, and are reported
+    /// only when no other phase is active.
     pub fn phase(&self) -> Phase {
         let state = self.state();
         match state.phase {
@@ -160,17 +161,17 @@ impl Progress {
         }
     }
 
-    /// What was done.
+    /// Returns the totals so far.
     pub fn counts(&self) -> Counts {
         self.state().counts
     }
 
-    /// The last sweep, or the one that is under way.
+    /// Returns the report of the latest sweep, which may still be running.
     pub fn swept(&self) -> Option<Swept> {
         self.state().swept.clone()
     }
 
-    /// What waited when it was last counted.
+    /// Returns the most recently measured backlog.
     pub fn waits(&self) -> Option<Waits> {
         self.state().waits
     }
@@ -179,7 +180,8 @@ impl Progress {
         self.state().waits = Some(waits);
     }
 
-    /// Another's turn comes first. The node is at something else meanwhile.
+    /// Sets the phase of this run only. While a run waits for a worker, the node reports the phase
+    /// of the work in progress.
     pub(crate) fn wait(&self, phase: Phase) {
         self.state().phase = phase;
     }

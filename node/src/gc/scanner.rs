@@ -1,7 +1,8 @@
-//! `Pass`: a worker that looks for garbage, from the oldest to the youngest, in bounded steps.
+//! The scanner: finds expired uploads, links and manifests, oldest first, and proposes their
+//! removal in bounded steps.
 //!
-//! It may be cut off between any two steps, sleep, or run beside a pass of another node: each
-//! command is checked again when it is applied, and a delete hits a key that is not used again.
+//! A scan may be cancelled or suspended between any two steps, or overlap with a scan on another
+//! node. This is safe because `apply` checks each command again and deleted keys are never reused.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -30,34 +31,35 @@ use crate::error::outcome;
 use crate::integrity::marker::StoreGuard;
 use crate::integrity::ownership;
 
-/// What a pass works with.
+/// The dependencies of garbage collection.
 #[derive(Debug, Clone)]
 pub struct Tools {
-    /// The metadata.
+    /// The replicated metadata.
     pub metadata: Metadata,
     /// The object store.
     pub store: Arc<dyn BlobStore>,
-    /// Whether the store is still the cluster's.
+    /// Checks that the store still belongs to this cluster.
     pub guard: StoreGuard,
 }
 
-/// What to look for.
+/// The options of a collection run.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Run {
-    /// Only count: change nothing. Manifests are counted that a living subject may hold.
+    /// Whether to count garbage without removing it. The count may include manifests that an
+    /// existing subject still holds.
     pub is_dry: bool,
-    /// Abandoned uploads.
+    /// Whether to expire abandoned uploads.
     pub uploads: bool,
-    /// Untagged manifests.
+    /// Whether to expire untagged manifests.
     pub manifests: bool,
-    /// Objects that nothing names: a [`Pass::sweep`] of its own.
+    /// Whether to delete orphans, which takes a separate call to [`Pass::sweep`].
     pub sweep: bool,
     /// Whether an operator requested the run. The same throttle applies either way.
     pub is_awaited: bool,
 }
 
-/// A worker of the collector. A node has three: one looks, one deletes, and one sweeps. The first
-/// does not wait for the store.
+/// A collection worker. A node has three: one scans, one deletes and one sweeps. Scans therefore
+/// never wait for the store.
 #[derive(Debug)]
 pub struct Pass {
     pub(super) tools: Tools,
@@ -68,8 +70,8 @@ pub struct Pass {
     is_stopping: Arc<AtomicBool>,
 }
 
-/// Where the next turn of each queue goes on, if the last one did not come to the end. A turn that
-/// fails is taken once more from where it began.
+/// Where each queue resumes, if its last turn did not reach the end. A failed turn is repeated from
+/// its starting point.
 #[derive(Debug, Default)]
 struct Places {
     uploads: Option<Place>,
@@ -77,8 +79,9 @@ struct Places {
     manifests: Option<Place>,
 }
 
-/// A place in a queue, whose end stays where the first turn found it: else one that grows faster
-/// than it is worked off would never be gone through, and its beginning never seen again.
+/// A position in a time-ordered queue. The upper bound is fixed by the first turn. Otherwise a
+/// queue that grows faster than it is processed would never end, and its start would never be
+/// revisited.
 #[derive(Debug, Clone)]
 pub(super) struct Place {
     pub(super) from: Vec<u8>,
@@ -86,8 +89,8 @@ pub(super) struct Place {
 }
 
 impl Place {
-    /// Where this turn begins: there, or at the first. What is too young by now, since a delay was
-    /// made longer, is left alone.
+    /// Returns the cursor for the next step: the saved one, or the start of the queue. The upper
+    /// bound is lowered to `until_ms`, which spares items that an increased delay now protects.
     pub(super) fn next(place: Option<Self>, until_ms: u64) -> Self {
         let from = Vec::new();
         place.map_or(Self { from, until_ms }, |place| Self {
@@ -97,7 +100,7 @@ impl Place {
     }
 }
 
-/// How long one queue is worked off before the next has its turn. A dry run has no end.
+/// The time slice that a worker spends on one queue. A dry run has no time limit.
 #[derive(Debug)]
 pub(super) struct Turn {
     ends: Option<Instant>,
@@ -115,7 +118,7 @@ impl Turn {
 }
 
 impl Pass {
-    /// A collector that has done nothing yet.
+    /// Creates a worker that starts at the beginning of every queue.
     pub fn new(tools: Tools, throttle: Throttle) -> Self {
         Self {
             tools,
@@ -127,7 +130,7 @@ impl Pass {
         }
     }
 
-    /// Another worker, which keeps to the same throttle and stops with this one.
+    /// Returns a new worker that shares this one's rate limit and stop flag.
     pub fn beside(&self) -> Self {
         Self {
             is_stopping: Arc::clone(&self.is_stopping),
@@ -135,16 +138,17 @@ impl Pass {
         }
     }
 
-    /// Where to say that the node is about to stop: then no further step is taken.
+    /// Returns the stop flag. Once it is set, no further step starts.
     pub fn stopping(&self) -> Arc<AtomicBool> {
         Arc::clone(&self.is_stopping)
     }
 
-    /// Looks until each queue has been gone through. Nobody else looks meanwhile, so that each look
-    /// is for everything. A dry run, which is one look, needs a pass of its own.
+    /// Scans until it has reached the end of every queue. No other scan runs meanwhile, so each
+    /// iteration covers all queues, including those already finished. A dry run takes one iteration
+    /// and needs its own worker.
     ///
     /// # Errors
-    /// [`CollectionError`]; what was begun goes on with the next pass.
+    /// [`CollectionError`]. The next scan resumes the unfinished work.
     pub async fn run(&mut self, run: Run, progress: &Progress) -> Result<(), CollectionError> {
         self.places = Places::default();
         let (mut links_ended, mut expired) = (false, false);
@@ -158,25 +162,25 @@ impl Pass {
         }
     }
 
-    /// Looks for condemnable links, and what `run` names but for a sweep. Each kind has its turn.
-    /// Uploads and untagged manifests get theirs until none is left. What was done is counted in
-    /// `progress`, also when it ends early.
+    /// Gives one turn to the queue of expired links, and to the uploads and untagged manifests if
+    /// `run` selects them or an earlier scan left them unfinished. `progress` counts the completed
+    /// work even if the scan fails.
     ///
     /// # Errors
-    /// [`CollectionError`]; what was begun goes on with the next look.
+    /// [`CollectionError`]. The next scan resumes the unfinished work.
     pub async fn look(&mut self, run: Run, progress: &Progress) -> Result<(), CollectionError> {
         let ended = self.steps(run, progress).await;
         progress.enter(Phase::Idle);
         ended
     }
 
-    /// Looks at everything in the store, and deletes what nothing names. It takes as long as the
-    /// store takes to list it all, which is why nothing else waits for it.
+    /// Lists the whole store and deletes the orphans. This takes as long as the listing, so no
+    /// other work waits for it.
     ///
     /// # Errors
-    /// [`CollectionError`]; the next one begins anew.
+    /// [`CollectionError`]. The next sweep starts from the beginning.
     pub async fn sweep(&mut self, run: Run, progress: &Progress) -> Result<Swept, CollectionError> {
-        // A store is not listed for nothing.
+        // Do not list the store if nothing may be deleted.
         self.check(run).await?;
         progress.set_beside(Phase::Sweep, true);
         let ended = sweeper::sweep(self, run, progress).await;
@@ -201,7 +205,8 @@ impl Pass {
         Ok(())
     }
 
-    /// Cluster time; only the leader has it, and only the leader collects.
+    /// Returns the cluster time. Fails on a follower: only the leader has the time, and only the
+    /// leader collects.
     pub(super) async fn now_ms(&self) -> Result<u64, CollectionError> {
         if !self.tools.metadata.status().is_leader {
             return Err(CollectionError::NotLeader);
@@ -209,8 +214,8 @@ impl Pass {
         Ok(self.tools.metadata.cluster_time().await?)
     }
 
-    /// Whether the next step may be taken: much may have changed since the last one. Returns the
-    /// settings by which it is taken.
+    /// Checks that collection may take another step, and returns the current settings. Leadership,
+    /// settings and store ownership can all change between steps.
     pub(super) async fn check(&self, run: Run) -> Result<Settings, CollectionError> {
         let settings = self.tools.metadata.settings().await?;
         if run.is_dry {
@@ -227,14 +232,14 @@ impl Pass {
         }
         ownership::check_settings(&settings)?;
         if self.tools.guard.alarm().is_some() {
-            // It may be over by now.
+            // Read the marker again, because the alarm may have cleared.
             self.tools.guard.look().await?;
         }
         Ok(settings)
     }
 
-    /// Waits until the throttle allows a step, as [`Throttle::take`]. Looks after that whether it may be
-    /// taken, since an operator may have paused collection meanwhile.
+    /// Waits until the throttle allows a step of `count` items. The checks come after the wait,
+    /// because an operator may have paused collection during it.
     pub(super) async fn step(&self, run: Run, count: usize) -> Result<Step, CollectionError> {
         let step = self.throttle.take(count).await;
         self.check(run).await?;
@@ -246,7 +251,7 @@ impl Pass {
         outcome(response).map_err(|refused| CollectionError::Refused(format!("{refused:?}")))
     }
 
-    /// Ends uploads that nobody went on with. Returns where the next turn goes on.
+    /// Expires abandoned uploads for one turn. Returns the cursor at which the next turn resumes.
     async fn expire_uploads(
         &mut self,
         run: Run,
@@ -279,11 +284,10 @@ impl Pass {
         }
     }
 
-    /// Says in the log which uploads would be ended, where the configuration wants no more than
-    /// that (`uploadpurging.dryrun`).
+    /// Logs the uploads that would be expired, for `uploadpurging.dryrun`.
     ///
     /// # Errors
-    /// [`CollectionError`].
+    /// [`CollectionError`] if this node is not the leader or cannot read the metadata.
     pub async fn list_abandoned(&self, age: Duration) -> Result<(), CollectionError> {
         let Some(until_ms) = self.now_ms().await?.checked_sub(milliseconds(age)) else {
             return Ok(());
@@ -303,8 +307,8 @@ impl Pass {
         }
     }
 
-    /// Deletes manifests that nothing has held for as long as the policy says. Returns where the
-    /// next turn goes on.
+    /// Deletes manifests that have been unreferenced for the policy's age, for one turn. Returns
+    /// the cursor at which the next turn resumes.
     async fn expire_manifests(
         &mut self,
         run: Run,
@@ -313,7 +317,7 @@ impl Pass {
     ) -> Result<Option<Place>, CollectionError> {
         let turn = Turn::begin(run);
         loop {
-            // Each time, since the policy may spare by now what it did not before.
+            // Read the policy for each step, because it may have changed to spare more manifests.
             let settings = self.check(run).await?;
             let Some(policy) = Policy::of(&settings)? else {
                 return Ok(None);
@@ -350,7 +354,8 @@ impl Pass {
         }
     }
 
-    /// Those with many referrers need further steps; for the others this is one short look.
+    /// Completes the deletion of manifests with many referrers, which takes several commands. Any
+    /// other manifest costs one read.
     pub(super) async fn finish_deletions(
         &self,
         run: Run,
@@ -375,7 +380,8 @@ impl Pass {
         Ok(())
     }
 
-    /// Removes links whose hold is over, likewise.
+    /// Removes links whose hold has expired, for one turn. Returns the cursor at which the next
+    /// turn resumes.
     async fn condemn(
         &mut self,
         run: Run,

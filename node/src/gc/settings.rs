@@ -1,8 +1,8 @@
-//! The ages that collection goes by: from the node's configuration into the cluster's settings.
+//! Copies the garbage collection ages from a node's configuration to the cluster settings.
 //!
-//! What the configuration says becomes the cluster's setting when the node starts; where it says
-//! nothing, the cluster's setting stays. So a change arrives with the first node that is restarted
-//! with it, and a node without a word of it changes nothing.
+//! When a node starts, each value that its configuration specifies replaces the cluster's setting.
+//! An omitted value leaves the setting unchanged. A change therefore takes effect when the first
+//! node restarts with it, and nodes that omit the key do not revert it.
 
 use std::time::Duration;
 
@@ -14,10 +14,11 @@ use super::{CollectionError, change_settings};
 use crate::config::{Collection, Untagged, UploadPurging};
 use crate::registry::limits::READING_DELAY;
 
-/// Makes the cluster's settings what the configuration says, and fills in what nobody has set yet.
+/// Applies the configured values to the cluster settings, and the defaults to settings that were
+/// never set.
 ///
 /// # Errors
-/// [`CollectionError`].
+/// [`CollectionError`] if the settings cannot be read or changed.
 pub async fn settle_ages(
     metadata: &Metadata,
     collection: &Collection,
@@ -31,7 +32,7 @@ pub async fn settle_ages(
     change_settings(metadata, change).await
 }
 
-/// What differs from the settings and is written, or is not set yet.
+/// Returns the change for the settings that differ from a configured value or are not set yet.
 fn wanted(settings: &Settings, collection: &Collection, purging: &UploadPurging) -> ChangeSettings {
     let differs = |found: Option<u64>, written: Option<Duration>, default: Duration| {
         let wanted = match (found, written) {
@@ -41,7 +42,7 @@ fn wanted(settings: &Settings, collection: &Collection, purging: &UploadPurging)
         };
         (found != Some(wanted)).then_some(wanted)
     };
-    // Whoever only wants to see what would be removed wants nothing removed.
+    // A dry run must remove nothing, so it disables expiry with an age of zero.
     let purges = purging.is_enabled && !purging.is_dry_run;
     let age = if purges { purging.age } else { Duration::ZERO };
     let untagged = collection.untagged.as_ref().map(|untagged| match untagged {

@@ -1,18 +1,17 @@
-//! The sweep: what lies in the store and is named by nothing.
+//! The sweeper: deletes objects that the metadata does not refer to.
 //!
-//! It lists first, then waits until everything that was acknowledged before is applied here, and
-//! only then looks the keys up. No object is created before the command that names its key was
-//! applied, so a key that was listed and has no row by then will never have one again. Whatever has
-//! a row stays: an unfinished write whether a checkpoint names it or not, a reclaimed object until
-//! its own time comes.
+//! It lists the store, then passes a read barrier, and only then looks up the keys. An object is
+//! created only after the command that records its key was applied, so a listed key without a row
+//! will never have one. Every key with a row is kept: an unfinished write whether or not it has a
+//! checkpoint, and a reclaimed object until the deleter removes it.
 //!
-//! One thing goes that has a row: an unfinished write under the key of a blob's object, which a
-//! crash has left there. A key becomes live by a commit, after its object was finished, and then
-//! nobody writes it any more; it stays live or is reclaimed. So what is unfinished there is needed
-//! by nobody, and when it was finished since it was listed there is nothing to discard. A store
-//! that cannot tell it from what the object is made of keeps it.
+//! The one exception is a *leftover*: an unfinished write that a crash left under the key of a live
+//! object. A key becomes live by a commit, after its object is finished. It is never written again,
+//! and either stays live or is reclaimed. An unfinished write under it is therefore unused, and if
+//! the write finished after the listing, there is nothing to discard. A store that cannot
+//! distinguish the write from the object's own data keeps it.
 //!
-//! An object without a row also stays while a retained restore point needs it.
+//! An object without a row is also kept while a retained restore point needs it.
 
 use futures::{StreamExt, stream};
 use roadstead_cluster::metadata::View;
@@ -30,8 +29,7 @@ use super::scanner::{Pass, Run, Tools};
 use crate::archive::{self, Retained};
 use crate::error::with_causes;
 
-/// Looks at every object that uploads have written, and deletes those that nothing names. Returns
-/// what came of it.
+/// Examines every object that uploads have written, deletes the orphans and returns a report.
 pub(super) async fn sweep(
     pass: &mut Pass,
     run: Run,
@@ -47,7 +45,7 @@ pub(super) async fn sweep(
     pass.orphans = Orphans::default();
     swept.duration = started.elapsed();
     let deleted = swept.check();
-    // A node that does not lead any more has nothing to mend.
+    // An interruption, such as a lost leadership, is not a failure that an operator must fix.
     let ended_early = ended.as_ref().err().filter(|error| !error.is_pause());
     let error = ended_early.or(deleted.as_ref().err());
     swept.error = error.map(|error| with_causes(error));
@@ -65,7 +63,8 @@ async fn look_at_all(
     pass.tools.guard.look().await?;
     pass.orphans = Orphans::default();
     let store = std::sync::Arc::clone(&pass.tools.store);
-    // What was listed does not wait for the store to list more: it may be gone in its turn by then.
+    // Process the available entries without waiting for a full batch. The deleter may remove them
+    // in the meantime.
     let listed = store.list(path::OBJECTS_PREFIX);
     let mut steps = listed.ready_chunks(COLLECTED_PER_STEP);
     let mut failed = None;
@@ -74,9 +73,9 @@ async fn look_at_all(
         for entry in entries {
             match entry {
                 Ok(info) if info.key.is_of_upload() => step.push(info),
-                // Somebody else's, whatever it is.
+                // The registry did not write this entry.
                 Ok(_) | Err(StoreError::InvalidKey { .. }) => swept.foreign += 1,
-                // A folder that cannot be read keeps none of the others from being swept.
+                // An unreadable directory must not keep the others from being swept.
                 Err(error) => failed = Some(error),
             }
         }
@@ -89,7 +88,7 @@ async fn look_at_all(
     failed.map_or(Ok(()), |error| Err(error.into()))
 }
 
-/// Looks up what was listed before, and removes of it what nothing names.
+/// Looks up a batch of listed entries, and removes the orphans and leftovers among them.
 pub(super) async fn look_up(
     pass: &mut Pass,
     run: Run,
@@ -106,8 +105,8 @@ pub(super) async fn look_up(
     Ok(())
 }
 
-/// Removes what was found, or counts what would be. Each step counts when it is done, so that what
-/// is gone is counted when the next one is not taken. Returns how many the store refused to delete.
+/// Removes the entries, or counts them in a dry run. Progress is updated after each step, so that
+/// an interruption loses no counts. Returns the number of entries that the store did not delete.
 async fn remove(
     pass: &mut Pass,
     run: Run,
@@ -128,7 +127,8 @@ async fn remove(
     };
     tracing::info!(found = found.len(), first = %first.key, "{what}");
     let mut refused = 0;
-    // No more at once than other steps take, which may have to wait for it.
+    // Use the deleter's batch size, because other workers share the rate limit and may wait for
+    // this step.
     for objects in found.chunks(pass.deletes_per_step()) {
         let step = pass.step(run, objects.len()).await?;
         let keys = objects.iter().map(|info| info.key.as_str());
@@ -144,7 +144,7 @@ async fn remove(
     Ok(refused)
 }
 
-/// Where what was removed is counted.
+/// Returns the counter for a kind of removal.
 fn of(counts: &mut Counts, removal: Removal) -> &mut u64 {
     match removal {
         Removal::Everything => &mut counts.orphans,
@@ -152,16 +152,17 @@ fn of(counts: &mut Counts, removal: Removal) -> &mut u64 {
     }
 }
 
-/// What of a listing nothing names.
+/// The entries of a listing that the metadata does not refer to.
 #[derive(Debug, Default)]
 struct Unnamed<'a> {
     /// Objects and unfinished writes whose key has no row.
     orphans: Vec<&'a ObjectInfo>,
-    /// Unfinished writes whose key is that of a blob's object.
+    /// Unfinished writes under the key of a live object.
     leftovers: Vec<&'a ObjectInfo>,
 }
 
-/// Looks the listed keys up in a state that holds all that was acknowledged before this call.
+/// Looks up the listed keys after a read barrier, so that every command acknowledged before this
+/// call is visible.
 async fn unnamed<'a>(
     tools: &Tools,
     listed: &'a [ObjectInfo],
@@ -172,19 +173,22 @@ async fn unnamed<'a>(
             match garbage::object(view, info.key.as_str())?.map(|row| row.state) {
                 None => unnamed.orphans.push(info),
                 Some(Some(State::Live(_))) if info.unfinished => unnamed.leftovers.push(info),
-                // An upload under way, reclaimed and waiting, or of a kind that is not known here.
+                // An upload in progress, a reclaimed object, or a state that this version does not
+                // know.
                 Some(_) => {}
             }
         }
         Ok(unnamed)
     };
     let mut unnamed = tools.metadata.read(look).await?;
-    // Since they were listed the collector may have deleted and forgotten some in their turn.
+    // The deleter may have removed some objects and their rows since the listing. Those are not
+    // orphans.
     let sizes = unnamed
         .orphans
         .iter()
         .map(|info| tools.store.size(&info.key));
-    // The compiler does not see that the closure may be held while others work.
+    // Collect first: the compiler cannot prove the future `Send` if the closure is held across an
+    // await.
     let sizes: Vec<_> = sizes.collect();
     let sizes = stream::iter(sizes).buffered(VERIFIED_AT_ONCE);
     let sizes: Vec<_> = sizes.collect().await;
@@ -196,14 +200,16 @@ async fn unnamed<'a>(
     Ok(unnamed)
 }
 
-/// Finds orphans during one listing of the store. It reads the archive when it meets the first one.
+/// Finds orphans during one listing of the store. The archive is read when the first candidate
+/// appears.
 #[derive(Debug, Default)]
 pub(crate) struct Orphans {
     retained: Option<Retained>,
 }
 
 impl Orphans {
-    /// The listed objects that neither the metadata nor a retained restore point references.
+    /// Returns the listed objects that neither the metadata nor a retained restore point
+    /// references.
     pub(crate) async fn among<'a>(
         &mut self,
         tools: &Tools,

@@ -1,6 +1,7 @@
-//! The collector against real metadata and a store in memory whose deletes fail or wait on demand.
+//! Tests the collector against real metadata and an in-memory store whose deletes can fail or
+//! block.
 //!
-//! Graces are milliseconds here; every wait is for a condition, with a deadline.
+//! Grace periods are milliseconds long. Tests wait for conditions, with a deadline.
 
 use std::cell::Cell;
 use std::collections::BTreeSet;
@@ -84,7 +85,7 @@ async fn node() -> Node {
     node
 }
 
-/// A node that collects five things in a second: a turn is over before nine are gone.
+/// Returns a node that collects five items per second, so that one turn cannot remove nine.
 async fn slow_node() -> Node {
     let mut node = node().await;
     let pace = Throttle::with_limits(5, 100);
@@ -160,7 +161,7 @@ impl Node {
         reader.collect(1 << 20).await.expect("it can be read")
     }
 
-    /// Removes the link, as a client would, so that the object is reclaimed at once.
+    /// Deletes the link as a client would, which reclaims the object immediately.
     async fn drop_blob(&self, digest: &Digest) {
         let delete = DeleteBlob {
             repository: repository().to_string(),
@@ -170,7 +171,7 @@ impl Node {
         deleted.expect("the link goes");
     }
 
-    /// Pushes a blob and drops it; returns the key that its bytes lie under until they are deleted.
+    /// Pushes a blob and deletes its link. Returns the key of the reclaimed object.
     async fn push_garbage(&self, data: &'static [u8]) -> ObjectKey {
         let blob = self.push(data).await;
         let key = self.key(&blob).await.expect("it is linked");
@@ -178,7 +179,7 @@ impl Node {
         key
     }
 
-    /// Waits until the hold of all that was pushed is over.
+    /// Waits until the holds of all pushed blobs have expired.
     async fn outlive_holds(&self) {
         let pushed_ms = self.metadata.cluster_time().await.expect("a leader");
         until("all holds are over", async || {
@@ -205,7 +206,7 @@ impl Node {
         Ok(progress.counts())
     }
 
-    /// Looks until `is_done`.
+    /// Runs collection cycles until `is_done` returns true.
     async fn look_until(&mut self, what: &str, is_done: impl Fn(&Counts, &Shim) -> bool) {
         until(what, async || {
             let is_done = is_done(&self.progress.counts(), &self.store);
@@ -262,7 +263,7 @@ async fn a_delete_that_arrives_after_the_digest_was_pushed_again_leaves_the_new_
         (ended, progress.counts())
     });
     node.store.wait_for_deletes(1).await;
-    // The delete is on its way; now the same bytes come again.
+    // Push the same content again while the delete is in flight.
     assert_eq!(node.push(b"again").await, blob);
     let fresh = node.key(&blob).await.expect("a key");
     assert_ne!(former, fresh);
@@ -302,8 +303,8 @@ async fn a_changed_marker_stops_collection_and_pushes_until_it_is_back() {
     guard.check().expect("pushes are taken again");
 }
 
-/// Another cluster may have been restored there from a backup that knows the upload.
-/// Whoever was told that the store is the cluster's deletes from what is mounted there now.
+/// A caller that is told that the store belongs to the cluster deletes from whatever is mounted
+/// now, so a stale result must not be returned.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_slow_look_at_the_marker_allows_nothing_that_a_later_one_forbids() {
     let node = node().await;
@@ -321,6 +322,7 @@ async fn a_slow_look_at_the_marker_allows_nothing_that_a_later_one_forbids() {
     slow.await.expect("it ends").expect_err("it is outdated");
 }
 
+/// Another cluster may have been restored into the store from a backup that includes the upload.
 #[tokio::test(flavor = "multi_thread")]
 async fn bytes_of_a_cancelled_upload_stay_in_a_store_that_is_another_clusters() {
     let node = node().await;
@@ -345,7 +347,7 @@ async fn a_sweep_takes_what_nothing_names_and_leaves_the_rest() {
     let live = node.push(b"live").await;
     let reclaimed = node.push(b"reclaimed").await;
     node.drop_blob(&reclaimed).await;
-    // Its bytes are there, and no checkpoint names them yet.
+    // The upload has written data but has no checkpoint yet.
     let uploading = node.begin(b"uploading").await;
     let expected = node.stored().await;
     assert_eq!(expected.len(), 3);
@@ -362,7 +364,7 @@ async fn a_sweep_takes_what_nothing_names_and_leaves_the_rest() {
             writer.checkpoint().await.expect("a checkpoint");
         }
     }
-    // Somebody's note; no upload has such a key.
+    // A foreign file: no upload has a key of this form.
     let note = format!("{}ab/note.txt", roadstead_storage::path::OBJECTS_PREFIX);
     let writer = node.store.create(&note.parse().expect("a key")).await;
     writer.expect("a writer").finish().await.expect("an object");
@@ -432,7 +434,8 @@ async fn a_look_condemns_all_that_is_due_in_as_many_steps_as_it_takes() {
     assert_eq!(node.look().await.expect("a look").links, count);
 }
 
-/// With a delay that is shorter than a command takes: what a turn overlooks waits for a round.
+/// The reading delay is shorter than a command takes, so an object can appear behind the cursor. If
+/// the next turn missed it, it would have to wait for a round.
 #[tokio::test(flavor = "multi_thread")]
 async fn what_is_reclaimed_while_a_turn_looks_goes_in_the_next() {
     let node = node().await;
@@ -450,7 +453,7 @@ async fn what_is_reclaimed_while_a_turn_looks_goes_in_the_next() {
         while !is_pushed.get() {
             let ended = deleter.delete(Run::default(), &progress).await;
             ended.expect("a turn");
-            // Where it waits for nothing the other one would never have its turn.
+            // A turn that finds nothing never yields, which would starve the pushes.
             yield_now().await;
         }
     };
@@ -460,7 +463,7 @@ async fn what_is_reclaimed_while_a_turn_looks_goes_in_the_next() {
     assert_eq!(progress.counts().objects, count);
 }
 
-/// So many objects may wait that it takes hours to delete them.
+/// A backlog can take hours to delete, so a turn must end before the backlog does.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_backlog_of_deletes_leaves_their_turn_to_others() {
     let mut node = slow_node().await;
@@ -469,7 +472,7 @@ async fn a_backlog_of_deletes_leaves_their_turn_to_others() {
     }
     let first = node.look().await.expect("a look").objects;
     assert!((1..=7).contains(&first), "{first} in the first turn");
-    // It holds for those too that were due when the turns began.
+    // A longer delay also protects objects that were due when the first turn began.
     let delay = |delay_ms| ChangeSettings {
         reading_delay_ms: Some(delay_ms),
         ..ChangeSettings::default()
@@ -477,12 +480,12 @@ async fn a_backlog_of_deletes_leaves_their_turn_to_others() {
     node.change(delay(3_600_000)).await;
     assert_eq!(node.look().await.expect("a look").objects, 0);
     node.change(delay(0)).await;
-    // The next turn goes on behind them, and whoever asks has all of it done.
+    // A requested run resumes at the cursor and deletes all the rest.
     let rest = node.run(Run::default()).await.expect("looks").objects;
     assert_eq!(first + rest, 9);
 }
 
-/// Nobody else looks for them as long as a run lasts, which may be hours.
+/// A run can last for hours, and no scheduled scan expires uploads during that time.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_run_ends_uploads_that_become_due_meanwhile() {
     let mut node = slow_node().await;

@@ -15,9 +15,9 @@ use super::limits::STEP_DELAY_MAX;
 pub struct Throttle {
     rate: u32,
     duty_cycle: u32,
-    /// When the items taken so far fit within the rate.
+    /// The time at which the items taken so far fit within the rate.
     rate_until: Arc<Mutex<Instant>>,
-    /// When the delay after this worker's last step ends.
+    /// The end of the delay after this worker's last step.
     idle_until: Arc<Mutex<Instant>>,
 }
 
@@ -41,7 +41,7 @@ impl Throttle {
         }
     }
 
-    /// Items in one step: what the rate allows in 100 ms, from 1 to `max`.
+    /// Returns the items per step: as many as the rate allows in 100 ms, from 1 to `max`.
     pub(super) fn batch(&self, max: usize) -> usize {
         (self.rate as usize / 10).clamp(1, max)
     }

@@ -13,14 +13,15 @@ use super::{CollectionError, Pass, Run};
 #[derive(Default)]
 pub(super) struct Selection {
     pub(super) expired: Vec<ManifestName>,
-    /// The digests that stay, by repository.
+    /// The digests of the manifests that are kept, by repository.
     kept: BTreeMap<String, Vec<String>>,
     /// The tags attached to the expired manifests, by repository.
     attached: BTreeMap<String, Vec<Removal>>,
 }
 
 impl Selection {
-    /// Keeps what was pulled after the cluster time `pulled_ms`, and what a tagged image needs.
+    /// Divides the manifests, keeping those that were pulled after the cluster time `pulled_ms` or
+    /// that a tagged image needs.
     pub(super) fn new(
         view: &dyn View,
         manifests: Vec<ManifestName>,
@@ -45,7 +46,8 @@ impl Selection {
         Ok(selection)
     }
 
-    /// As [`Self::new`], allowing for pulls that followed a recorded one too closely to be recorded.
+    /// Like [`Self::new`], but allows for pulls that followed a recorded one too closely to be
+    /// recorded.
     pub(super) fn cautious(
         view: &dyn View,
         manifests: Vec<ManifestName>,
@@ -60,7 +62,7 @@ impl Selection {
 }
 
 impl Pass {
-    /// Restarts the age of the manifests that stay, so that each scan does not find them again.
+    /// Resets the age of the kept manifests, so that later scans do not find them again.
     pub(super) async fn renew_kept(
         &self,
         run: Run,

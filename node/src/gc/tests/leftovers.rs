@@ -1,4 +1,4 @@
-//! The sweep and unfinished writes beside objects, which a crash leaves in some stores.
+//! Tests the sweep of unfinished writes that a crash leaves under an object's key in some stores.
 
 use roadstead_storage::ObjectInfo;
 
@@ -14,7 +14,7 @@ const SWEEP: Run = Run {
 };
 
 impl Node {
-    /// A node where nothing else is collected meanwhile.
+    /// Returns a node whose delays are so long that only a sweep removes anything.
     async fn unhurried() -> Self {
         let node = node().await;
         node.change(ChangeSettings {
@@ -89,7 +89,7 @@ async fn leftovers_stay_while_the_store_is_anothers_or_refuses() {
     let own = node.store.read_marker().await.unwrap().expect("a marker");
     let mut swept = Swept::default();
     node.store.put_marker(None);
-    // The listing came before the store was changed; the look comes after.
+    // The marker changes between the listing and the lookup.
     let looked = look_up(&mut node.pass, SWEEP, &node.progress, &listed, &mut swept).await;
     let failure = looked.expect_err("the store is another's");
     assert!(matches!(failure, CollectionError::Alarm(_)), "{failure}");

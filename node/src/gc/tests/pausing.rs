@@ -1,4 +1,4 @@
-//! What a pause stops, and when.
+//! Tests what a pause stops, and when it takes effect.
 
 use super::*;
 use crate::gc::Phase;
@@ -29,13 +29,13 @@ async fn a_paused_collector_stops_and_a_dry_run_changes_nothing() {
     assert_eq!(counts.objects, 1);
 }
 
-/// Beside clients a step waits for up to a second, and an operator has seen the pause begin.
+/// A step can wait for the throttle while an operator's pause is acknowledged.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_step_that_waits_for_its_time_is_not_taken_after_a_pause() {
     let mut node = node().await;
     let blob = node.push(b"waiting").await;
     node.drop_blob(&blob).await;
-    // One in a second: that long the first has to wait.
+    // At one item per second, the first step waits for a second.
     let pace = Throttle::with_limits(1, 100);
     node.pass = Pass::new(node.pass.tools.clone(), pace);
     let (metadata, progress) = (&node.metadata, &node.progress);

@@ -1,11 +1,12 @@
-//! A store that refuses deletes: others go on, and nothing is forgotten.
+//! Tests a store that refuses deletes: other objects are still deleted, and no record is lost.
 
 use roadstead_storage::batch_delete::TIMEOUT;
 
 use super::*;
 use crate::gc::limits::{COLLECTION_TURN, DELETE_BACKOFF_MIN, DELETED_PER_STEP};
 
-/// Pushes garbage that a later command follows: what the last one has reclaimed stays new.
+/// Pushes garbage and then commits another command, because objects reclaimed by the latest command
+/// still count as new.
 async fn push_old_garbage(node: &Node, data: &'static [u8]) -> ObjectKey {
     let key = node.push_garbage(data).await;
     node.outlive_holds().await;
@@ -23,7 +24,7 @@ async fn keys_that_cannot_be_deleted_hold_up_no_others_and_are_tried_again() {
         .await;
     assert_eq!(node.stored().await, [key.as_str().to_owned()].into());
     assert_eq!(node.rows_of_reclaimed().await, 1, "its row stays");
-    // It waits longer each time, so that a store that refuses is not asked all the time.
+    // Retries back off, so that a failing store is not flooded with requests.
     let asked = node.store.deletes_of(key.as_str());
     for _ in 0..50 {
         node.look().await.expect("a look");
@@ -48,12 +49,12 @@ async fn a_store_that_refuses_every_delete_loses_no_row() {
         .await;
     assert_eq!(node.stored().await, all);
     assert_eq!(node.rows_of_reclaimed().await, 3);
-    // Others are served meanwhile.
+    // Pushes and pulls still work.
     let blob = node.push(b"new").await;
     assert_eq!(node.read(&blob).await, "new");
 }
 
-/// Whoever asks again is not told that all is well, since the keys wait for another try.
+/// A repeated run must not report success while the keys are still waiting for a retry.
 #[tokio::test(flavor = "multi_thread")]
 async fn each_run_tries_what_the_store_refused() {
     let mut node = node().await;
@@ -68,7 +69,7 @@ async fn each_run_tries_what_the_store_refused() {
     assert_eq!((counts.objects, counts.failures), (1, 0));
 }
 
-/// However many there are: what waits is passed over, and the next ones are asked for at once.
+/// The deleter skips any number of refused objects and continues with the next ones immediately.
 #[tokio::test(flavor = "multi_thread")]
 async fn refused_deletes_leave_the_turn_to_those_behind_them() {
     let mut node = node().await;
@@ -115,7 +116,7 @@ async fn what_the_store_did_not_answer_waits_as_long_as_that_took_and_new_garbag
         .await;
 }
 
-/// Some stores fail a whole call for one key that they cannot delete, or never end it.
+/// Some stores fail or hang a whole batch because of one key that they cannot delete.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_key_that_spoils_each_call_keeps_no_other_from_going() {
     let mut node = node().await;
@@ -136,10 +137,10 @@ async fn a_key_that_spoils_each_call_keeps_no_other_from_going() {
     assert_eq!(node.stored().await, [stuck.as_str().to_owned()].into());
 }
 
-/// Else one who asks again and again would keep everything behind them from going.
+/// If each run restarted at the stuck object, repeated runs would starve the objects after it.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_run_goes_on_behind_what_the_store_did_not_answer() {
-    // A step is one object there.
+    // At this rate, each step deletes one object.
     let mut node = slow_node().await;
     let stuck = push_old_garbage(&node, b"stuck").await;
     node.store.spoil_deletes(&stuck);
@@ -150,7 +151,8 @@ async fn a_run_goes_on_behind_what_the_store_did_not_answer() {
     }
 }
 
-/// Else hundreds of them in a row would keep what is behind them for many minutes.
+/// With the longer timeout, hundreds of hanging keys would delay the objects after them for many
+/// minutes.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_new_key_that_hangs_does_not_get_the_patience_of_a_round() {
     let mut node = node().await;
@@ -159,7 +161,7 @@ async fn a_new_key_that_hangs_does_not_get_the_patience_of_a_round() {
     assert_eq!(node.look().await.expect("a look").failures, 1);
     node.store.hang_delete(&node.push_garbage(b"hanging").await);
     let store = Arc::clone(&node.store);
-    // The round that follows asks for the first key again.
+    // The following round retries the first key.
     let asked_again = until("a round begins", async || {
         store.deletes_of(stuck.as_str()) > 1
     });

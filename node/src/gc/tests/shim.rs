@@ -1,5 +1,5 @@
-//! A store in memory between which and the collector a test stands: deletes wait or are refused,
-//! and unfinished writes lie beside objects.
+//! An in-memory store with fault injection: deletes can block or fail, and unfinished writes can
+//! share a key with an object.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -19,32 +19,32 @@ use roadstead_storage::{
 use tokio::sync::{Notify, Semaphore, oneshot};
 use url::Url;
 
-/// The store.
+/// Wraps the memory driver and injects the faults.
 #[derive(Debug)]
 pub(super) struct Shim {
     inner: Memory,
     marker: Mutex<Option<Option<Marker>>>,
-    // What the next answer about the marker waits for.
+    // The signal that the next marker read waits for before it returns.
     answer: Mutex<Option<oneshot::Receiver<()>>>,
-    // Whether the store is unmounted as soon as somebody asks for a size.
+    // Whether the next size request finds the store unmounted.
     is_about_to_go: AtomicBool,
     refused: Mutex<BTreeSet<String>>,
-    // Calls that name it delete nothing and fail, or never end where it is alone.
+    // A batch with this key fails and deletes nothing. A delete of this key alone can also hang.
     spoiler: Mutex<Option<ObjectKey>>,
     is_spoiler_hanging: AtomicBool,
-    // What is found under a key instead of its object.
+    // Content that reads return instead of the stored object.
     spoiled: Mutex<BTreeMap<String, Bytes>>,
     deletes: Mutex<BTreeMap<String, u64>>,
-    // Keys with an unfinished write beside whatever is stored there.
+    // Keys that have an unfinished write in addition to any stored object.
     leftovers: Mutex<BTreeSet<ObjectKey>>,
     asked: Notify,
     gate: Arc<Semaphore>,
-    // Whether a listing never comes to its end.
+    // Whether listings never end.
     is_listing_for_ever: AtomicBool,
     listings: AtomicU64,
 }
 
-/// Holds deletes back until it is released.
+/// Blocks deletes until it is released.
 pub(super) struct Gate(Arc<Semaphore>);
 
 impl Gate {
@@ -79,44 +79,44 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 impl Shim {
-    /// From now on deletes wait.
+    /// Blocks all further deletes until the gate is released.
     pub(super) fn hold_deletes(&self) -> Gate {
         self.gate.forget_permits(Semaphore::MAX_PERMITS);
         Gate(Arc::clone(&self.gate))
     }
 
-    /// How often it was listed.
+    /// Returns the number of object listings so far.
     pub(super) fn listings(&self) -> u64 {
         self.listings.load(Ordering::Relaxed)
     }
 
-    /// From now on nobody sees the end of a listing.
+    /// Makes all further listings hang after their last entry.
     pub(super) fn list_for_ever(&self) {
         self.is_listing_for_ever.store(true, Ordering::Relaxed);
     }
 
-    /// From now on exactly these keys cannot be deleted.
+    /// Replaces the set of keys that cannot be deleted.
     pub(super) fn refuse(&self, keys: impl IntoIterator<Item = String>) {
         *lock(&self.refused) = keys.into_iter().collect();
     }
 
-    /// From now on the store answers no delete in which this key is named.
+    /// Makes every delete batch that contains this key fail with a transient error.
     pub(super) fn spoil_deletes(&self, key: &ObjectKey) {
         *lock(&self.spoiler) = Some(key.clone());
     }
 
-    /// From now on a delete of that key alone never comes to its end.
+    /// Also makes a delete of this key alone hang forever.
     pub(super) fn hang_delete(&self, key: &ObjectKey) {
         self.spoil_deletes(key);
         self.is_spoiler_hanging.store(true, Ordering::Relaxed);
     }
 
-    /// From now on other bytes are found under the key.
+    /// Makes reads of the key return `bytes`.
     pub(super) fn spoil(&self, key: &ObjectKey, bytes: &'static [u8]) {
         lock(&self.spoiled).insert(key.as_str().to_owned(), Bytes::from_static(bytes));
     }
 
-    /// The object is found under the key again.
+    /// Makes reads of the key return the stored object again.
     pub(super) fn restore(&self, key: &ObjectKey) {
         lock(&self.spoiled).remove(key.as_str());
     }
@@ -125,44 +125,44 @@ impl Shim {
         lock(&self.spoiled).get(key.as_str()).cloned()
     }
 
-    /// Puts another marker in place, or none.
+    /// Replaces or removes the marker.
     pub(super) fn put_marker(&self, marker: Option<&Marker>) {
         *lock(&self.marker) = Some(marker.copied());
     }
 
-    /// The next answer about the marker is on its way until something is sent there.
+    /// Delays the response to the next marker read until the returned sender fires.
     pub(super) fn hold_answer(&self) -> oneshot::Sender<()> {
         let (release, released) = oneshot::channel();
         *lock(&self.answer) = Some(released);
         release
     }
 
-    /// Whether it is.
+    /// Returns whether the delayed marker read has started.
     pub(super) fn is_answer_held(&self) -> bool {
         lock(&self.answer).is_none()
     }
 
-    /// The next question for a size finds the store unmounted.
+    /// Makes the next size request find the store unmounted.
     pub(super) fn unmount_when_asked(&self) {
         self.is_about_to_go.store(true, Ordering::Relaxed);
     }
 
-    /// Leaves an unfinished write beside what is stored under the key.
+    /// Adds an unfinished write under the key, in addition to any stored object.
     pub(super) fn leave_beside(&self, key: &ObjectKey) {
         lock(&self.leftovers).insert(key.clone());
     }
 
-    /// The keys that have an unfinished write beside what is stored.
+    /// Returns the keys that have such an additional unfinished write.
     pub(super) fn leftovers(&self) -> BTreeSet<ObjectKey> {
         lock(&self.leftovers).clone()
     }
 
-    /// How often the delete of a key was asked for.
+    /// Returns the number of delete requests for a key.
     pub(super) fn deletes_of(&self, key: &str) -> u64 {
         lock(&self.deletes).get(key).copied().unwrap_or_default()
     }
 
-    /// Waits until as many deletes were asked for.
+    /// Waits until deletes of `count` keys have been requested.
     pub(super) async fn wait_for_deletes(&self, count: u64) {
         let all = async {
             loop {
@@ -252,7 +252,7 @@ impl BlobStore for Shim {
         let mut results = Vec::new();
         for key in keys {
             if refused.contains(key.as_str()) {
-                // Any error serves: that of a key which is not there is at hand.
+                // Any permanent error will do, and a missing key provides one.
                 let missing = self.inner.size(&super::fresh_key()).await;
                 results.push(missing.map(drop));
             } else {

@@ -1,4 +1,4 @@
-//! The collector as an actor, whose workers do not wait for each other; and what a sweep takes.
+//! Tests that the actor's workers do not wait for each other, and what a sweep deletes.
 
 use actix_rt::{Arbiter, System};
 use roadstead_proto::rpc::metadata::ConfirmVerified;
@@ -10,10 +10,11 @@ use crate::gc::limits::COLLECTED_PER_STEP;
 use crate::gc::{Collector, CollectorOptions};
 use crate::runtime::Arbiters;
 
-/// Of what is not to come about here.
+/// An interval that never elapses during a test.
 const NEVER: Duration = Duration::from_secs(1_000_000);
 
-/// Has a collector work beside `test` as it does in a node. `prepare` comes before it begins.
+/// Runs `test` while a collector runs as it does in a node. `prepare` is called before the
+/// collector starts.
 fn beside_collector(
     sweep: Duration,
     prepare: impl FnOnce(&Node),
@@ -73,7 +74,7 @@ fn a_sweep_that_comes_to_no_end_holds_nothing_up() {
             assert_eq!(node.rows_of_reclaimed().await, 0);
             assert_eq!(node.store.listings(), listings, "it goes on");
 
-            // Whoever wants another sweep waits for the end of this one, and is told so.
+            // A requested sweep waits for the running one, and reports that it is waiting.
             let another = collector.collect(Run {
                 sweep: true,
                 ..Run::default()
@@ -143,7 +144,7 @@ async fn a_sweep_takes_more_orphans_than_one_step_looks_up() {
     assert!(node.stored().await.is_empty());
 }
 
-/// The next one then comes soon, and not after `gc.sweep`.
+/// The error makes the actor retry soon instead of after `gc.sweep`.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_sweep_says_what_the_store_refused_to_delete() {
     let mut node = node().await;
@@ -164,7 +165,7 @@ async fn a_sweep_says_what_the_store_refused_to_delete() {
     assert!(node.stored().await.is_empty());
 }
 
-/// As in a copy of the metadata, or in such as were rolled back.
+/// This happens when the metadata was copied or rolled back.
 #[tokio::test(flavor = "multi_thread")]
 async fn what_later_metadata_may_name_is_not_swept() {
     let mut node = node().await;
@@ -191,7 +192,7 @@ async fn what_later_metadata_may_name_is_not_swept() {
             matches!(ended, Err(CollectionError::Unverified)),
             "{ended:?}"
         );
-        // The other one still lives.
+        // The node with the newer metadata is still running.
         divergence::leave(&node.pass.tools.guard)
             .await
             .expect("a heartbeat");

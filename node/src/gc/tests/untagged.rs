@@ -1,4 +1,4 @@
-//! Manifests that nothing holds: only those that the policy is for go.
+//! Tests that untagged manifests expire only where the policy applies.
 
 use roadstead_cluster::metadata::view::ViewExt;
 use roadstead_cluster::metadata::{View, keys};
@@ -61,7 +61,7 @@ async fn only_repositories_that_a_pattern_names_lose_untagged_manifests() {
         node.manifests_of("ci/app").await == 0
     })
     .await;
-    // They are older.
+    // These manifests are older than the expired one, so only the pattern spared them.
     assert_eq!(node.manifests_of("ci-not/app").await, 1);
     assert_eq!(node.manifests_of("prod/ci/app").await, 1);
     assert_eq!(node.progress.counts().manifests, 1);
@@ -72,7 +72,7 @@ async fn only_repositories_that_a_pattern_names_lose_untagged_manifests() {
     assert_eq!(node.manifests_of("prod/ci/app").await, 1);
 }
 
-/// A policy that is new may find years of them.
+/// A newly enabled policy may find years of untagged manifests.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_backlog_of_untagged_manifests_leaves_their_turn_to_others() {
     let mut node = slow_node().await;
@@ -97,7 +97,7 @@ async fn a_backlog_of_untagged_manifests_leaves_their_turn_to_others() {
     looked.expect("a look");
     let first = node.progress.counts().manifests;
     assert!((1..=7).contains(&first), "{first} in the first turn");
-    // The next look goes on with them, though they are not due again.
+    // The next scan resumes the queue, although it does not select manifests.
     let second = node.look().await.expect("a look").manifests;
     assert!(second > 0);
     let rest = node.run(MANIFESTS).await.expect("looks").manifests;

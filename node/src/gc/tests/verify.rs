@@ -1,4 +1,5 @@
-//! `verify` on the same node: what is missing, wrong or left over is found, marked and healed.
+//! Tests that `verify` finds missing, corrupt and orphaned objects and marks damage, which a push
+//! then repairs.
 
 use crate::verify::limits::VERIFIED_PER_STEP;
 use crate::verify::{Event, Finding, Kind, Report, Verifier, VerifyError, Wanted};
@@ -45,7 +46,7 @@ impl Node {
         blob.expect("a record").damaged
     }
 
-    /// Removes the object behind the metadata's back.
+    /// Deletes the object from the store without updating the metadata.
     async fn lose(&self, digest: &Digest) {
         let key = self.key(digest).await.expect("a key");
         for deleted in self.store.delete(&[key]).await {
@@ -85,7 +86,7 @@ async fn damage_is_named_marked_and_healed_by_the_next_push() {
     let writer = node.store.create(&orphan).await.expect("a writer");
     writer.finish().await.expect("an object");
 
-    // Without reading, an altered object of the right size is not seen.
+    // Without hashing, a corrupt object of the right size goes unnoticed.
     let (ended, findings, report) = node.verify(Wanted::default()).await;
     ended.expect("it comes to its end");
     assert_eq!(findings.len(), 3, "{findings:?}");
@@ -116,7 +117,7 @@ async fn damage_is_named_marked_and_healed_by_the_next_push() {
         "it deletes nothing"
     );
 
-    // What comes back by itself stays marked until `verify` has read it.
+    // An object that becomes intact again stays marked until `verify` has hashed it.
     node.store.restore(keys[1].as_ref().expect("a key"));
     let (ended, _, report) = node.verify(Wanted::default()).await;
     ended.expect("it comes to its end");
@@ -147,7 +148,7 @@ async fn damage_is_named_marked_and_healed_by_the_next_push() {
 async fn an_unmounted_store_marks_nothing() {
     let node = node().await;
     let blob = node.push(b"kept").await;
-    // Not before the first look at the marker.
+    // The store is unmounted only after the first marker check has passed.
     node.store.unmount_when_asked();
     let (ended, findings, _) = node.verify(HASHED).await;
     assert!(matches!(ended, Err(VerifyError::Alarm(_))), "{ended:?}");
