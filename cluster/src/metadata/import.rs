@@ -29,6 +29,9 @@ pub const LEVEL: u64 = 2;
 /// The feature level at which an imported tag has a push time apart from the time of its link.
 pub const PUSH_TIME_LEVEL: u64 = 3;
 
+/// The feature level at which an export can leave marks before the first import.
+const EARLY_MARKS_LEVEL: u64 = 3;
+
 /// The state of the import; its phase is `None` before the first.
 pub fn state<V: View + ?Sized>(view: &V) -> Result<Import, Fault> {
     Ok(view.row(&keys::import::state())?.unwrap_or_default())
@@ -42,6 +45,21 @@ pub fn owns_tag(mark: Option<&ImportMark>, tag: Option<&Tag>) -> bool {
 
 fn is_open(import: &Import) -> bool {
     (Phase::Images..=Phase::Imported).contains(&import.phase())
+}
+
+/// Whether an export into the registry's own store can mark what it writes.
+pub fn accepts_export_marks<V: View + ?Sized>(view: &V) -> Result<bool, Fault> {
+    Ok(match state(view)?.phase() {
+        Phase::None => read::feature_level(view)? >= EARLY_MARKS_LEVEL,
+        phase => phase == Phase::Imported,
+    })
+}
+
+/// Whether an entry can do no more than leave a mark. A tag entry also needs a blob that cannot be
+/// adopted, which prevents the tag from being created.
+fn is_only_a_mark(entry: &ImportEntry) -> bool {
+    let blobs = Vec::from_iter((entry.kind() == Kind::Tag).then(AdoptedBlob::default));
+    !entry.digest.is_empty() && entry.manifests.is_empty() && entry.blobs == blobs
 }
 
 /// Whether an object still belongs to Distribution and must not be deleted.
@@ -74,7 +92,9 @@ pub(super) fn entries<V: View + ?Sized>(
     moment: Moment,
     batch: &ImportEntries,
 ) -> Result<Response, Fault> {
-    if !is_open(&state(transaction)?) {
+    let is_accepted = is_open(&state(transaction)?)
+        || (accepts_export_marks(transaction)? && batch.entries.iter().all(is_only_a_mark));
+    if !is_accepted {
         return Ok(refuse(Reason::Invalid));
     }
     if !read::is_deleting(transaction, &batch.repository)? {

@@ -166,3 +166,18 @@ fn an_entry_with_an_unadoptable_blob_creates_no_tag() {
     import(&mut machine, "r", entry);
     assert_eq!(read::tag(&machine.state, "r", "t").unwrap(), None);
 }
+
+#[test]
+fn only_marks_are_accepted_before_the_first_import_and_only_at_level_3() {
+    let mark = ImportEntry {
+        blobs: vec![],
+        ..blob()
+    };
+    for level in [2, 3] {
+        let script = format!("start 1 instance1 3\nstart 2 instance2 3\nlevel {level}");
+        let mut machine = Machine::after(&script);
+        assert!(!import(&mut machine, "a", blob()));
+        assert!(!import(&mut machine, "a", tag_entry()));
+        assert_eq!(import(&mut machine, "a", mark.clone()), level == 3);
+    }
+}

@@ -2,7 +2,7 @@
 
 use futures::{StreamExt, TryStreamExt};
 use roadstead_cluster::garbage;
-use roadstead_cluster::metadata::import::state;
+use roadstead_cluster::metadata::import::{accepts_export_marks, state};
 use roadstead_proto::rpc::admin::import_event::Event;
 use roadstead_proto::rpc::admin::migration_server::Migration;
 use roadstead_proto::rpc::admin::{
@@ -80,8 +80,8 @@ impl Migration for Service {
         check_no_unfinished_import(&self.tools).await?;
         let items = export::list(self.tools.metadata.clone());
         let mut items = items.map_err(Error::from).boxed();
-        let import = self.importer.state().await.map_err(import_status)?;
-        if request.into_inner().is_imported_tree && import.phase() == Phase::Imported {
+        let can_mark = self.tools.metadata.read(|view| accepts_export_marks(view));
+        if request.into_inner().is_imported_tree && can_mark.await.map_err(status::of_metadata)? {
             items = mark_exported(self.importer.clone(), items);
         }
         Ok(Response::new(Box::pin(items.map_err(import_status))))

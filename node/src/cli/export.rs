@@ -196,7 +196,9 @@ async fn open(
             layout = Layout::at(&source.prefix);
         }
     }
-    let is_imported_tree = marker.is_some() && layout.prefix() == source.prefix;
+    // Before the first import, the prefix is not known, and any tree in this store may be imported.
+    let is_imported_tree =
+        marker.is_some() && (source.prefix.is_empty() || layout.prefix() == source.prefix);
     Ok(Destination::new(
         store,
         layout,

@@ -98,6 +98,26 @@ fn a_repeated_export_moves_only_tags_that_are_older() {
 }
 
 #[test]
+fn an_export_before_the_first_import_revives_nothing() {
+    let (registry, tree) = start(Setup::default());
+    let theirs = tree.image("app", "theirs", 1);
+    let app = registry.repository("app");
+    let deleted = app.push_image("deleted", 2);
+    let ours = app.push_image("ours", 3);
+    export_back(&registry, 0, 0);
+    assert_link(&tree, "deleted", 2);
+
+    app.delete_manifest(deleted.manifest.digest()).expect(202);
+    import(&registry, &[("conflicts", 0)]);
+    run(&registry, &["import", "finalize"], 0, &[]);
+
+    assert_eq!(app.tags("").json()["tags"], json!(["ours", "theirs"]));
+    app.get_manifest(deleted.manifest.digest()).expect(404);
+    assert_serves(&app, "ours", &ours);
+    assert_serves(&app, "theirs", &theirs);
+}
+
+#[test]
 fn finalizing_after_an_export_revives_nothing() {
     for (registry, tree) in at_each_level() {
         let kept = tree.image("app", "kept", 1);
