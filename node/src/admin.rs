@@ -1,10 +1,11 @@
-//! The administration service: gRPC for operators, whose client is this very program.
+//! The gRPC admin API, whose client is the `roadstead` CLI.
 //!
-//! It asks the collector, the metadata and the uploads; nothing is decided here. Health and
-//! reflection stand beside it, for load balancers and for `grpcurl`.
+//! Handlers delegate to the collector, the metadata and the upload manager and make no decisions of
+//! their own. The health and reflection services are also served, for load balancers and `grpcurl`.
 //!
-//! Not here: who may ask. Whoever can connect may administer, so that the configuration allows
-//! loopback addresses only; where other nodes reach this one it is served by the same TLS as they.
+//! This module does no authorization. Any client that can connect has full access, so the
+//! configuration allows only loopback addresses. On the cluster port, the API is protected by the
+//! same TLS as peer traffic.
 
 mod audit;
 mod browse;
@@ -85,22 +86,22 @@ use events::Events;
 /// The service's name in health checks.
 const SERVICE: &str = <AdministrationServer<Service> as NamedService>::NAME;
 
-/// What the service works with.
+/// The dependencies of the admin API.
 #[derive(Debug, Clone)]
 pub struct Tools {
-    /// What is known.
+    /// The replicated metadata.
     pub metadata: Metadata,
-    /// What collects on this node.
+    /// This node's garbage collector.
     pub collector: Collector,
-    /// Uploads of this node's clients.
+    /// This node's upload manager.
     pub uploads: Uploads,
-    /// What compares the store with the metadata.
+    /// The verifier that compares the store with the metadata.
     pub verifier: Verifier,
     /// `storage.maintenance.readonly`: nothing is deleted.
     pub is_read_only: bool,
-    /// What is shown to who watches the node.
+    /// This node's metrics.
     pub metrics: Arc<Metrics>,
-    /// What the node logs.
+    /// This node's log filter.
     pub log_filter: logs::Filter,
 }
 
@@ -113,7 +114,7 @@ impl Tools {
         }
     }
 
-    /// Cluster time, by which ages are told.
+    /// Returns the current cluster time, against which ages are measured.
     async fn now_ms(&self) -> Result<u64, Status> {
         let now_ms = self.metadata.cluster_time().await;
         now_ms.map_err(status::of_metadata)
@@ -129,7 +130,7 @@ pub(crate) struct Features {
     pub(crate) browser: Option<Arc<Browser>>,
 }
 
-/// How many rows a page has, by what was asked for: 0 is as many as it may have.
+/// Returns the page length for a requested limit. A limit of 0 selects the maximum.
 fn page_length(limit: u32) -> usize {
     match usize::try_from(limit) {
         Ok(limit) if (1..ADMINISTRATION_PAGE).contains(&limit) => limit,
@@ -137,17 +138,18 @@ fn page_length(limit: u32) -> usize {
     }
 }
 
-/// The page of `found`, of which one more than `length` was asked for, and whether more follow.
+/// Truncates `found` to `length` rows and returns whether more rows follow. The caller must have
+/// queried for `length + 1` rows.
 fn cut<T>(mut found: Vec<T>, length: usize) -> (Vec<T>, bool) {
     let has_more = found.len() > length;
     found.truncate(length);
     (found, has_more)
 }
 
-/// The service while it is served.
+/// A handle to the running admin API.
 #[derive(Debug)]
 pub struct Administration {
-    /// For calls within this process.
+    /// The routes for in-process calls.
     pub(crate) services: Routes,
     health: HealthReporter,
     stopping: watch::Sender<bool>,
@@ -155,10 +157,11 @@ pub struct Administration {
 }
 
 impl Administration {
-    /// Serves it on `runtime`: at `bound`, and where other nodes reach this one.
+    /// Starts the admin API on `runtime`. It is served on `bound`, if given, and on the cluster
+    /// port.
     ///
     /// # Errors
-    /// When the listener cannot be used.
+    /// Fails if the listener cannot be used.
     pub fn start(bound: Option<Bound>, tools: Tools, runtime: &Handle) -> io::Result<Self> {
         let features = Features {
             notifier: Notifier::idle(tools.metadata.clone()),
@@ -170,7 +173,7 @@ impl Administration {
         Self::start_with(bound, tools, features, runtime)
     }
 
-    /// As [`Self::start`], with the features of a complete node.
+    /// Like [`Self::start`], but with the features of a complete node.
     pub(crate) fn start_with(
         bound: Option<Bound>,
         tools: Tools,
@@ -244,7 +247,7 @@ impl Administration {
         let address = bound.address;
         let listener = bound.into_listener();
         listener.set_nonblocking(true)?;
-        // A listener belongs to the runtime that it is made in.
+        // A Tokio listener is registered with the runtime in which it is created.
         let _entered = runtime.enter();
         let incoming = TcpIncoming::from(tokio::net::TcpListener::from_std(listener)?);
         let incoming = connections::bounded(incoming.with_nodelay(Some(true)));
@@ -262,7 +265,7 @@ impl Administration {
                 .add_service(reflection().build_v1().map_err(io::Error::other)?)
                 .add_service(reflection().build_v1alpha().map_err(io::Error::other)?)
                 .serve_with_incoming_shutdown(incoming, async move {
-                    // Its end means the same.
+                    // A dropped sender also signals shutdown.
                     let _ = signal.wait_for(|is_stopping| *is_stopping).await;
                 });
             served.await.map_err(io::Error::other)
@@ -281,12 +284,12 @@ impl Administration {
         })
     }
 
-    /// Ends it. What it was asked for and takes long goes on where it is done, or is taken up in
-    /// the next life of the node.
+    /// Stops the admin API. Long-running operations that it started continue in their own tasks, or
+    /// resume after the node restarts.
     pub async fn stop(mut self) {
         self.stopping.send_replace(true);
         for name in ["", SERVICE] {
-            // Whoever watches the health hears nothing more.
+            // Clearing the status ends the health watch streams.
             self.health.clear_service_status(name).await;
         }
         if timeout(ADMINISTRATION_STOP, &mut self.ended).await.is_err() {
@@ -296,8 +299,8 @@ impl Administration {
     }
 }
 
-/// Of the services that this port has: the description contains those that nodes offer each other,
-/// since it shares messages with them.
+/// Returns a reflection builder that lists only the services on this port. The descriptor also
+/// contains the peer services, because they share messages with these.
 fn reflection() -> tonic_reflection::server::Builder<'static> {
     tonic_reflection::server::Builder::configure()
         .with_service_name(SERVICE)
@@ -314,16 +317,16 @@ fn reflection() -> tonic_reflection::server::Builder<'static> {
         .with_service_name(reflection_v1alpha::server_reflection_server::SERVICE_NAME)
         .register_encoded_file_descriptor_set(DESCRIPTOR)
         .register_encoded_file_descriptor_set(tonic_health::pb::FILE_DESCRIPTOR_SET)
-        // Each version brings its own alone, and names both.
+        // Each reflection version registers only its own descriptor, but lists both services.
         .register_encoded_file_descriptor_set(reflection_v1::FILE_DESCRIPTOR_SET)
         .register_encoded_file_descriptor_set(reflection_v1alpha::FILE_DESCRIPTOR_SET)
 }
 
-/// Each call goes to the file of what it is about.
+/// The `Administration` service, which dispatches each call to the module for its topic.
 #[derive(Debug)]
 struct Service {
     tools: Tools,
-    // Whether the node is about to stop.
+    // Becomes true when the node starts to shut down.
     stopped: watch::Receiver<bool>,
 }
 

@@ -1,4 +1,4 @@
-//! Calls about the cluster itself: who is there, who leads, who leaves.
+//! Admin calls for cluster status, membership, leadership and backups.
 
 use futures::StreamExt;
 use futures::stream::BoxStream;
@@ -55,7 +55,7 @@ pub(super) async fn add(tools: &Tools, address: &str) -> Result<AddNodeResponse,
     Ok(AddNodeResponse { node })
 }
 
-/// Has the leader change the members.
+/// Requests a membership change from the leader.
 pub(super) async fn change(tools: &Tools, change: Change) -> Result<(), Status> {
     tracing::info!(?change, "membership change requested");
     tools.metadata.change(change).await
@@ -66,7 +66,7 @@ pub(super) async fn transfer(
     node: u64,
 ) -> Result<TransferLeadershipResponse, Status> {
     change(tools, Change::Transfer(node)).await?;
-    // The new leader has a term of its own as soon as it answers.
+    // A successful read proves that the new leader has established its term.
     tools.now_ms().await?;
     let members = tools.metadata.members().await;
     let members = members.map_err(|fault| status::of_metadata(fault.into()))?;
@@ -85,7 +85,7 @@ pub(super) async fn take_snapshot(tools: &Tools) -> Result<TakeSnapshotResponse,
     Ok(TakeSnapshotResponse { index })
 }
 
-/// Raises the level for ever. It is refused when a member cannot apply it.
+/// Raises the feature level irreversibly. Fails if any member does not support the level.
 pub(super) async fn raise_level(tools: &Tools, level: u64) -> Result<(), Status> {
     let raise = Action::RaiseFeatureLevel(RaiseFeatureLevel { level });
     let response = tools.metadata.propose(raise).await;
@@ -115,7 +115,7 @@ pub(super) async fn raise_level(tools: &Tools, level: u64) -> Result<(), Status>
 
 pub(super) fn set_log_level(tools: &Tools, filter: &str) -> Result<(), Status> {
     if filter.split(',').all(|part| part.trim().is_empty()) {
-        // It would parse, and silence all but errors.
+        // An empty filter would parse, and would suppress everything except errors.
         return Err(Status::invalid_argument(
             "the filter is empty; use `off` to disable logging or `info` for the default",
         ));
@@ -141,7 +141,7 @@ pub(super) async fn hash_state(tools: &Tools) -> Result<StateHash, Status> {
     Ok(StateHash { index, hash })
 }
 
-/// The pieces of a backup, as fast as they are taken.
+/// A stream of backup chunks, produced as fast as the client reads them.
 pub(super) type Backup = BoxStream<'static, Result<BackupPiece, Status>>;
 
 pub(super) async fn back_up(tools: &Tools) -> Result<Backup, Status> {

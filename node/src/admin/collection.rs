@@ -1,4 +1,4 @@
-//! Calls about collection: how it goes, look now, stop, go on, and why something is kept.
+//! Admin calls for garbage collection: status, run, pause, resume and explain.
 
 use roadstead_cluster::metadata::{View, untagged_age_ms};
 use roadstead_cluster::{garbage, milliseconds, read};
@@ -80,7 +80,7 @@ fn sweep(swept: &Swept) -> Sweep {
     }
 }
 
-/// Begins a look at once. It goes on when the client has gone.
+/// Starts a GC cycle immediately. The cycle continues if the client disconnects.
 pub(super) fn run(
     tools: &Tools,
     stopped: &watch::Receiver<bool>,
@@ -97,7 +97,7 @@ pub(super) fn run(
     events(stopped, move |teller| tell(running, teller))
 }
 
-/// Tells how far a look is until it ends or nobody listens.
+/// Streams the progress of a GC cycle until it ends or the client disconnects.
 pub(super) async fn tell(mut running: Running, teller: Teller<CollectionProgress>) {
     let mut ticks = interval(PROGRESS_TOLD);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -112,10 +112,10 @@ pub(super) async fn tell(mut running: Running, teller: Teller<CollectionProgress
         }
     };
     let ended = ended.unwrap_or(Err(RegistryError::Draining));
-    // What was done before it failed is told too.
+    // Report the final progress even if the cycle failed.
     let told = teller.send(Ok(progress(&running, ended.is_ok()))).await;
     if let (Ok(()), Err(error)) = (told, ended) {
-        // Nobody has to listen.
+        // The client may have disconnected.
         let _ = teller.send(Err(status::of(&error))).await;
     }
 }
@@ -155,7 +155,7 @@ pub(super) async fn explain(tools: &Tools, digest: &str) -> Result<Explanation, 
         )));
     }
     let now_ms = tools.now_ms().await?;
-    // One that is not understood expires nothing.
+    // An expiry policy that cannot be parsed expires nothing.
     let policy = Policy::of(&settings).ok().flatten();
     let expires_in_ms = |kept: &garbage::Kept| {
         let due_ms = policy
@@ -216,7 +216,7 @@ mod tests {
         while let Some(event) = told.recv().await {
             ends.push(event.expect("progress").is_finished);
         }
-        // At once, then every quarter of a second.
+        // One event immediately, then one every 250 ms.
         assert_eq!(ends, [false, false, false, false, true]);
     }
 }

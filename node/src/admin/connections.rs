@@ -1,8 +1,9 @@
-//! Connections of the administration service: so many at once, and none that says nothing.
+//! Limits the number of admin API connections and closes idle ones.
 //!
-//! Each holds a file of the process, which the registry needs for its own clients. One too many is
-//! closed at once; one from which nothing comes is closed after a while. A client that only listens
-//! is not silent: it answers the pings of HTTP/2.
+//! Each connection uses a file descriptor, which the registry needs for its own clients.
+//! Connections over the limit are closed immediately, and a connection that sends nothing is closed
+//! after a timeout. A client that only reads a stream is not idle, because it responds to HTTP/2
+//! pings.
 
 use std::io;
 use std::pin::Pin;
@@ -18,14 +19,14 @@ use tonic::transport::server::{Connected, TcpConnectInfo, TcpIncoming};
 
 use super::limits::{ADMINISTRATION_CONNECTIONS, ADMINISTRATION_SILENCE};
 
-/// A connection that has its place.
+/// A connection that holds a permit and has an idle timeout.
 pub(super) struct Connection {
     stream: TcpStream,
     silence: Pin<Box<Sleep>>,
     _place: OwnedSemaphorePermit,
 }
 
-/// The connections that come in and find a place.
+/// Returns the incoming connections, dropping those that exceed the limit.
 pub(super) fn bounded(incoming: TcpIncoming) -> impl Stream<Item = io::Result<Connection>> {
     let places = Arc::new(Semaphore::new(ADMINISTRATION_CONNECTIONS));
     incoming.filter_map(move |accepted| {

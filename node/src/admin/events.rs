@@ -1,4 +1,4 @@
-//! Streams of events: from a task that works, to a client that reads as fast as it likes.
+//! Event streams from a background task to a client that reads at its own rate.
 
 use std::pin::Pin;
 
@@ -9,14 +9,16 @@ use tonic::Status;
 use super::limits::EVENTS_WAITING;
 use crate::error::RegistryError;
 
-/// What a client of a streaming call gets.
+/// The response stream of a streaming call.
 pub(super) type Events<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
 
-/// Where the task says what it is at. It fails when the client has gone.
+/// The channel on which a task sends its events. Sending fails once the client has disconnected.
 pub(super) type Teller<T> = mpsc::Sender<Result<T, Status>>;
 
-/// A stream of what `work` tells. The work goes on when the client has gone, unless it looks; and
-/// the stream ends when the node stops, whatever the work is at.
+/// Spawns `work` and returns a stream of the events that it sends.
+///
+/// If the client disconnects, the work continues unless it checks for that itself. The stream ends
+/// when the node stops, even if the work is unfinished.
 pub(super) fn events<T, F>(
     stopped: &watch::Receiver<bool>,
     work: impl FnOnce(Teller<T>) -> F,

@@ -1,35 +1,35 @@
-//! Limits of the administration service.
+//! Limits of the admin API.
 
 use std::time::Duration;
 
-/// How long a snapshot that an operator asks for may take: tens of gigabytes are linked and not
-/// copied, but what is not written out has to be. No test reaches it: one would have to take so
-/// long.
+/// Timeout for a snapshot that an operator requests. Tens of gigabytes are hard-linked rather than
+/// copied, but unflushed data must be written first. No test reaches this limit, because it would
+/// need a snapshot that takes this long.
 pub const SNAPSHOT_TIME: Duration = Duration::from_secs(60);
 
-/// Repositories or uploads on a page of the administration service.
+/// Maximum number of repositories or uploads on one page.
 pub const ADMINISTRATION_PAGE: usize = 1_000;
 
-/// Repositories that an explanation names, and as many tags and manifests in each.
+/// Maximum number of repositories in a digest explanation, and of tags and manifests in each.
 pub const EXPLAINED: usize = 20;
 
-/// How often the administration service tells how far something is.
+/// Interval between progress events.
 pub const PROGRESS_TOLD: Duration = Duration::from_millis(250);
 
-/// Events that may wait for a client of the administration service.
+/// Maximum number of events buffered for one client.
 pub const EVENTS_WAITING: usize = 4;
 
-/// Calls on one connection of the administration service that are at work at once. Clients are
-/// told, and keep to it.
+/// Maximum number of concurrent calls on one connection. The limit is advertised to clients, which
+/// observe it.
 pub const ADMINISTRATION_CALLS: u32 = 32;
 
-/// Connections of the administration service at once; further ones are closed.
+/// Maximum number of concurrent connections. Further connections are closed.
 pub const ADMINISTRATION_CONNECTIONS: usize = 64;
 
-/// How long nothing may come from one of them.
+/// Idle timeout of a connection.
 pub const ADMINISTRATION_SILENCE: Duration = Duration::from_secs(90);
 
-/// How long a stopping node waits for what the administration service is at.
+/// How long a stopping node waits for admin calls in progress.
 pub const ADMINISTRATION_STOP: Duration = Duration::from_secs(2);
 
 /// Size at which a message of a retention preview is sent.

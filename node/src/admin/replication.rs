@@ -37,7 +37,7 @@ impl Service {
         Ok(rules)
     }
 
-    /// The matching rules that wait to be resumed.
+    /// Returns the matching rules that are waiting to be resumed.
     async fn held_rules(&self, name: &str) -> Result<Vec<Arc<Rule>>, Status> {
         let settings = self.metadata.settings().await;
         if ownership::is_rehearsal(settings.map_err(status::of_metadata)?.incarnation) {

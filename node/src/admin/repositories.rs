@@ -1,4 +1,4 @@
-//! Calls about repositories: which there are, and delete one with all that is in it.
+//! Admin calls that list repositories and delete a repository with all its content.
 
 use roadstead_cluster::RequestContext;
 use roadstead_proto::RepositoryName;
@@ -35,7 +35,8 @@ pub(super) async fn list(
     })
 }
 
-/// Begins the deletion, or takes one up that has begun. It goes on when the client has gone.
+/// Starts deleting a repository, or resumes a deletion in progress. The deletion continues if the
+/// client disconnects.
 pub(super) async fn delete(
     tools: &Tools,
     stopped: &watch::Receiver<bool>,

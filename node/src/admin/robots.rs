@@ -149,7 +149,8 @@ impl Robots for Service {
 }
 
 impl Service {
-    /// The user of the current call, if the feature level can record it.
+    /// Returns the user of the current call, or an empty string if the feature level cannot record
+    /// it.
     async fn caller(&self) -> Result<String, Status> {
         let is_recorded = has_level(&self.0, PROVENANCE_LEVEL).await;
         let is_recorded = is_recorded.map_err(status::of_metadata)?;

@@ -1,18 +1,18 @@
-//! Errors as answers of the administration service: the one file that decides the code of gRPC.
+//! Maps errors to gRPC statuses. This is the one file that decides the status code.
 //!
-//! Operators see causes, unlike clients of the registry.
+//! Unlike registry clients, operators see the causes of an error.
 
 use roadstead_cluster::Error;
 use tonic::{Code, Status};
 
 use crate::error::{RegistryError, with_causes};
 
-/// The answer to a call that failed so.
+/// Converts a registry error to a gRPC status.
 pub(super) fn of(error: &RegistryError) -> Status {
     Status::new(code(error), with_causes(error))
 }
 
-/// The metadata did not answer.
+/// Converts a metadata error to a gRPC status.
 pub(super) fn of_metadata(error: Error) -> Status {
     match error {
         Error::FeatureLevel { .. } => Status::failed_precondition(error.to_string()),

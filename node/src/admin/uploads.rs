@@ -1,4 +1,4 @@
-//! Calls about uploads: which are in progress, and end one.
+//! Admin calls that list and cancel uploads in progress.
 
 use roadstead_cluster::garbage;
 use roadstead_proto::UploadId;
@@ -41,7 +41,7 @@ pub(super) async fn cancel(tools: &Tools, id: &str) -> Result<(), Status> {
             "upload `{id}` not found; see `roadstead upload list`"
         ))
     };
-    // What is no id is the id of nothing.
+    // A malformed ID is reported as not found.
     let parsed: UploadId = id.parse().map_err(|_| unknown())?;
     match tools.uploads.cancel_any(parsed).await {
         Ok(()) => {

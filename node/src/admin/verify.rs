@@ -1,4 +1,4 @@
-//! `Verify`: compares the object store with the metadata, and tells what it finds.
+//! The `Verify` call: compares the object store with the metadata and streams the findings.
 
 use std::sync::Arc;
 
@@ -36,7 +36,7 @@ pub(super) fn verify(
     })
 }
 
-/// Runs until the end, or until nobody listens.
+/// Runs the verification until it finishes or the client disconnects.
 async fn run(
     verifier: Verifier,
     metrics: Arc<Metrics>,
@@ -45,11 +45,11 @@ async fn run(
 ) {
     let ended = tokio::select! {
         ended = check_all(&verifier, &metrics, wanted, &teller) => ended,
-        // Reading on would cost the store something and tell nobody.
+        // Without a client, further reads would load the store for nothing.
         () = teller.closed() => return,
     };
     if let Err(error) = ended {
-        // Nobody has to listen.
+        // The client may have disconnected.
         let _ = teller.send(Err(status(error))).await;
     }
 }
@@ -127,7 +127,8 @@ fn status(error: VerifyError) -> Status {
     }
 }
 
-/// `None` for the report, which later checks add to.
+/// Converts a verifier event to its gRPC form. Returns `None` for the report, which is sent only
+/// after later checks have added to it.
 fn told(event: Event) -> Option<Told> {
     Some(match event {
         Event::Progress(phase, report) => Told::Progress(VerifyProgress {
