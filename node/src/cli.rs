@@ -1,9 +1,8 @@
-//! The command line: what a user types.
+//! The command-line interface.
 //!
-//! Exit codes: 0 it worked; 1 it failed while running; 2 the command line is wrong; 3 the
-//! configuration is wrong; 4 the node could not start. Commands that ask a running node have more:
-//! 5 nothing is there under that name; 6 the node cannot be reached; 7 it refuses; 8 `verify` found
-//! something wrong.
+//! Exit codes: 0 success; 1 runtime failure; 2 invalid command line; 3 invalid configuration; 4 the
+//! node could not start. Commands that contact a running node also use: 5 not found; 6 the node is
+//! unreachable; 7 the node refused the request; 8 `verify` found a problem.
 
 mod access;
 mod audit;
@@ -52,7 +51,7 @@ use crate::notifications::Endpoints;
 use crate::registry::Policy;
 use crate::server::{self, Stopped};
 
-/// The variable that names the configuration file where no argument does.
+/// The environment variable that names the configuration file if no argument does.
 const CONFIGURATION_PATH: &str = "REGISTRY_CONFIGURATION_PATH";
 
 /// A container registry that runs as a cluster.
@@ -143,14 +142,14 @@ enum ConfigCommand {
     },
 }
 
-/// Runs the program with these arguments, the program's name first.
+/// Runs the program with the given arguments, of which the first is the program name.
 pub fn run(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
     let arguments = match Arguments::try_parse_from(arguments) {
         Ok(arguments) => arguments,
         Err(error) => {
-            // Help and version come this way too, and are no failure.
+            // clap also returns `--help` and `--version` as errors, but they are not failures.
             let code = if error.use_stderr() { 2 } else { 0 };
-            // A closed terminal is no reason to fail differently.
+            // A closed terminal must not change the exit code.
             let _ = error.print();
             return ExitCode::from(code);
         }
@@ -200,7 +199,7 @@ fn load(path: Option<PathBuf>) -> Result<Loaded, ConfigError> {
 
 fn load_with(unknown: UnknownKeys, path: Option<PathBuf>) -> Result<Loaded, ConfigError> {
     let path = path.or_else(|| std::env::var_os(CONFIGURATION_PATH).map(PathBuf::from));
-    // What is not text cannot be a setting of ours.
+    // Variables that are not valid UTF-8 cannot be registry settings.
     let variables = std::env::vars_os();
     let variables = variables
         .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)));
@@ -208,7 +207,7 @@ fn load_with(unknown: UnknownKeys, path: Option<PathBuf>) -> Result<Loaded, Conf
 }
 
 fn serve(path: Option<PathBuf>) -> ExitCode {
-    // First, while there is one thread.
+    // This must run first, while the process has only one thread.
     roadstead_malloc::keep_little(LARGE_BUFFER_BYTES, FREED_BYTES_KEPT);
     let loaded = match load(path) {
         Ok(loaded) => loaded,
@@ -280,7 +279,7 @@ fn config_error(error: &ConfigError) -> ExitCode {
     ExitCode::from(3)
 }
 
-/// Writes for people; a closed pipe is not worth a panic.
+/// Writes a line. Unlike `println!`, it does not panic on a closed pipe.
 fn say(mut out: impl Write, text: &str) -> ExitCode {
     match writeln!(out, "{text}") {
         Ok(()) => ExitCode::SUCCESS,

@@ -1,4 +1,4 @@
-//! `roadstead cluster`: who is there and how each is, and what an operator wants of them.
+//! `roadstead cluster`: shows cluster status and manages members, backups and certificates.
 
 mod backup;
 mod certs;
@@ -46,7 +46,7 @@ enum Command {
     Certs(certs::Arguments),
 }
 
-/// Commands for which a node is asked.
+/// Commands that contact a running node.
 #[derive(Debug, Subcommand)]
 enum Asking {
     /// Show the members, the leader and replication lag.
@@ -146,7 +146,7 @@ impl Asking {
     }
 }
 
-/// Runs those that ask no node here, and the others by a node.
+/// Runs an offline command locally, or sends the command to a node.
 pub(super) fn run(arguments: Arguments) -> ExitCode {
     let Arguments { options, command } = arguments;
     match command {
@@ -251,8 +251,10 @@ async fn ask(node: &mut Node) -> Result<ClusterStatus, Failure> {
     Ok(status.into_inner())
 }
 
-/// The id of a member by its id or its address. An id that is no member's may be one that was
-/// removed half: whoever is asked to change it says so.
+/// Resolves a member's ID or address to its ID.
+///
+/// An ID that matches no member is accepted, because it may belong to a partially removed node. The
+/// node that handles the change validates it.
 fn find(status: &ClusterStatus, name: &str) -> Result<u64, Failure> {
     let mut members = status.members.iter();
     if let Some(member) = members.find(|member| member.address == name) {
@@ -302,7 +304,8 @@ async fn drain(mut node: Node, output: Output, name: &str, no_wait: bool) -> Res
     let deadline = Instant::now() + DRAIN_WAITED;
     let ended = loop {
         match ask(&mut node).await {
-            // The node that is asked is the one that is drained: its end is its answer.
+            // The CLI is connected to the draining node, so a failed call means that it has
+            // stopped.
             Err(_) if is_itself => break Ok(()),
             Err(failure) => break Err(failure),
             Ok(status) => {
@@ -311,7 +314,7 @@ async fn drain(mut node: Node, output: Output, name: &str, no_wait: bool) -> Res
                 silent = if is_silent { silent + 1 } else { 0 };
             }
         }
-        // One answer may get lost.
+        // Require consecutive failed polls, because a single response may be lost.
         if silent >= SILENT_LOOKS {
             break Ok(());
         }

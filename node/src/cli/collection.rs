@@ -1,4 +1,4 @@
-//! `roadstead gc`: how collection goes, and what an operator wants of it.
+//! `roadstead gc`: inspects and controls garbage collection.
 
 pub(super) mod run;
 
@@ -118,7 +118,7 @@ fn sweep_json(sweep: &Sweep) -> Value {
     })
 }
 
-/// Whether it goes on, in one line.
+/// Describes the collector's state in one line.
 fn state_of(status: &CollectionStatus) -> String {
     if !status.alarm.is_empty() {
         return format!("stopped: {}", status.alarm);
@@ -158,7 +158,7 @@ fn status_table(status: &CollectionStatus) -> String {
     table.to_string()
 }
 
-/// When something goes that nobody holds, and in which repositories.
+/// Describes when unreferenced content expires, and in which repositories.
 fn expiry(age_ms: u64, repositories: &[String]) -> String {
     if age_ms == 0 {
         return "never".to_owned();
@@ -170,7 +170,7 @@ fn expiry(age_ms: u64, repositories: &[String]) -> String {
     format!("{after}, in {}", repositories.join(" and "))
 }
 
-/// Counting may have stopped.
+/// Formats a backlog count, adding "or more" if counting stopped at the limit.
 fn up_to(number: u64, backlog: &Backlog) -> String {
     if number > 0 && number >= backlog.counted_up_to {
         format!("{number} or more")
@@ -198,7 +198,7 @@ fn objects_waiting(backlog: &Backlog) -> String {
     }
 }
 
-/// What is shown while it grows.
+/// Formats the objects and bytes freed, as shown in progress output.
 fn collected_words(collected: &Collected) -> String {
     format!(
         "{} ({})",
@@ -207,7 +207,7 @@ fn collected_words(collected: &Collected) -> String {
     )
 }
 
-/// What was collected, of each kind.
+/// Adds the collected totals of each kind to the table.
 fn collected_facts(table: &mut Table, collected: &Collected) {
     table.fact("freed", collected_words(collected));
     let removed = [
@@ -361,7 +361,7 @@ fn explanation_words(explanation: &Explanation) -> String {
     words
 }
 
-/// Why it is kept in one repository, a line for each reason.
+/// Returns one line for each reason why one repository keeps the digest.
 fn reasons(kept: &Kept, is_manifest: bool) -> Vec<String> {
     if kept.is_deleting {
         return vec!["being deleted".to_owned()];

@@ -48,7 +48,8 @@ pub(super) struct Arguments {
     older_than: Option<Duration>,
 }
 
-/// Go's flag parser also accepts `--flag=true` and `--flag=false`.
+/// Lets a flag take an optional value, because Go's flag parser also accepts `--flag=true` and
+/// `--flag=false`.
 fn with_optional_value(argument: Arg) -> Arg {
     if !matches!(argument.get_action(), ArgAction::SetTrue) {
         return argument;
@@ -109,7 +110,7 @@ pub(super) async fn run(arguments: Arguments) -> Result<(), Failure> {
     }
 }
 
-/// Whether Distribution's files are still protected. A failed query does not fail the run.
+/// Returns whether Distribution's files are still protected. A failed query does not fail the run.
 async fn awaits_finalizing(node: &Node) -> bool {
     let status = MigrationClient::new(node.channel.clone())
         .get_import_status(GetImportStatusRequest {})
@@ -125,7 +126,8 @@ async fn collection_status(node: &mut Node) -> Result<CollectionStatus, Failure>
     Ok(status.map_err(|error| node.failed(&error))?.into_inner())
 }
 
-/// A node without a data directory verifies the store after each start, and cannot collect sooner.
+/// Waits until the store is verified. A node without a data directory verifies it after each start,
+/// and cannot collect before that.
 async fn wait_for_verification(node: &mut Node) -> Result<(), Failure> {
     let started = Instant::now();
     while started.elapsed() < VERIFICATION_WAIT {
@@ -141,7 +143,7 @@ fn failure(error: impl std::error::Error) -> Failure {
     Failure::here(with_causes(&error))
 }
 
-/// The cluster that the configured store belongs to.
+/// Returns the ID of the cluster that owns the configured store.
 async fn cluster_id(config: &Config) -> Result<Option<String>, Failure> {
     let store = server::open_store(config.storage.driver.clone())
         .await
@@ -238,13 +240,14 @@ async fn with_private_node(
     while !server.is_finished() {
         if let Ok((node, _)) = connect(address.clone(), None, cluster_id).await {
             result = work(node).await;
-            // The node handles this signal, and shuts down in order.
+            // The node handles this signal and shuts down gracefully.
             kill_process(getpid(), Signal::TERM).map_err(failure)?;
             break;
         }
         tokio::time::sleep(STARTUP_POLL).await;
     }
-    // Not on this thread, which must close the connection that the node waits for.
+    // Join on another thread, because this one must close the connection that the node is waiting
+    // for.
     match tokio::task::spawn_blocking(|| server.join()).await {
         Ok(Ok(Err(Stopped::Config(reason) | Stopped::Failed(reason)))) => {
             Err(Failure::here(reason))

@@ -14,7 +14,8 @@ use crate::error::with_causes;
 /// Longer than the node waits for a quorum, and shorter than the image's health check timeout.
 const TIMEOUT: Duration = Duration::from_secs(8);
 
-/// Every failure exits with status 1, the only status that Docker defines as unhealthy.
+/// Runs the check. Every failure exits with status 1, the only status that Docker defines as
+/// unhealthy.
 pub(super) async fn run(path: Option<PathBuf>) -> Result<(), Failure> {
     let loaded = super::load(path).map_err(|error| Failure::here(error.to_string()))?;
     let reason = match tokio::time::timeout(TIMEOUT, check(&loaded.config)).await {
@@ -37,7 +38,7 @@ async fn check(config: &Config) -> Result<(), Box<dyn Error>> {
     }
 }
 
-/// Whether a handshake succeeds without a server name or a client certificate.
+/// Returns whether a handshake succeeds without a server name or a client certificate.
 fn accepts_probes(tls: &HttpTls) -> bool {
     !matches!(tls.certificate, CertificateSource::Acme(_))
         && (tls.client_cas.is_empty() || !tls.client_auth.is_required)

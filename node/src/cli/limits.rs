@@ -1,50 +1,49 @@
-//! Limits of the command line.
+//! Limits of the CLI.
 
 use std::time::Duration;
 
-/// Buffers from this size on go back to the system when they are freed, in bytes: manifests are,
-/// chunks of blobs are not.
+/// Size in bytes from which a freed buffer is returned to the operating system. Manifest buffers
+/// reach this size; blob chunks do not.
 pub const LARGE_BUFFER_BYTES: i32 = 1 << 20;
 
-/// What each arena of the allocator keeps of the rest, in bytes: enough for the chunks of some
-/// uploads to be used again.
+/// Bytes of smaller freed buffers that each allocator arena retains, enough to reuse the chunks of
+/// a few uploads.
 pub const FREED_BYTES_KEPT: i32 = 16 << 20;
 
-/// Blobs that a restore names that the store lacks; the rest are counted.
+/// Maximum number of missing blobs that a restore lists. The rest are only counted.
 pub const MISSING_SHOWN: usize = 20;
 
-/// For how many days the certificates of nodes are valid that `roadstead cluster certs` makes,
-/// unless it is told otherwise.
+/// Default validity in days of the node certificates that `roadstead cluster certs` issues.
 pub const CERTIFICATE_DAYS: u32 = 365;
 
-/// The same of its CA, and the longest of any: ten years.
+/// Validity in days of the generated CA, and the maximum for any certificate: ten years.
 pub const CA_DAYS: u32 = 3_650;
 
-/// How often `roadstead cluster drain` looks whether the node has stopped.
+/// How often `roadstead cluster drain` checks whether the node has stopped.
 pub const STATUS_LOOK: Duration = Duration::from_millis(500);
 
-/// Looks in a row in which a node does not answer, after which it has stopped.
+/// Number of consecutive failed polls after which a draining node is considered stopped.
 pub const SILENT_LOOKS: u32 = 3;
 
-/// How long it looks: what a node may take by default to say that it leaves and to finish what it
-/// is at, twice. No test reaches it: it would wait for so long.
+/// How long `roadstead cluster drain` waits: twice the default time that a node may take to
+/// announce its shutdown and finish its requests. No test reaches this limit, because it would have
+/// to wait this long.
 pub const DRAIN_WAITED: Duration = Duration::from_secs(150);
 
-/// How long a command waits until a node takes its connection.
+/// Timeout for connecting to a node.
 pub const CONNECT_TIME: Duration = Duration::from_secs(5);
 
-/// How long a command waits until a node begins to answer: longer than a node takes for anything,
-/// which is a snapshot. No test reaches it: the node gives up before.
+/// Timeout for the start of a response. It exceeds the node's limit for its slowest operation, a
+/// snapshot. No test reaches it, because the node times out first.
 pub const ANSWER_TIME: Duration = Duration::from_secs(90);
 
-/// How often a command looks whether the node that it waits for is still there, and how long it
-/// waits for a sign of that.
+/// Interval and timeout of the HTTP/2 keepalive pings that a command sends to the node.
 pub const SIGN_OF_LIFE: Duration = Duration::from_secs(10);
 
-/// Size of one item of an export: the largest manifest with its name.
+/// Maximum size of one export item: the largest manifest with its name.
 pub(super) const EXPORT_ITEM_BYTES_MAX: usize = 5 << 20;
 
-/// Items that an export writes concurrently.
+/// Number of items that an export writes concurrently.
 pub(super) const EXPORT_WRITES_CONCURRENT: usize = 8;
 
 /// How often `garbage-collect` checks whether the node that it started is ready.

@@ -1,6 +1,6 @@
-//! Bars and spinners on the standard error, where that is a terminal; elsewhere nothing.
+//! Progress bars and spinners, drawn on standard error only if it is a terminal.
 //!
-//! What counts is printed in the end, so that nothing is lost with them.
+//! Commands print their results at the end, so nothing is lost when the bars are hidden.
 
 use std::time::Duration;
 
@@ -8,10 +8,10 @@ use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 
 use super::remote::Output;
 
-/// How often a spinner turns.
+/// Interval between spinner frames.
 const TURN: Duration = Duration::from_millis(120);
 
-/// Work whose end cannot be foreseen.
+/// Returns a spinner for work of unknown size.
 pub(super) fn spinner(output: Output) -> ProgressBar {
     let bar = ProgressBar::with_draw_target(None, target(output));
     if let Ok(style) = ProgressStyle::with_template("{spinner} {elapsed} {msg}") {
@@ -23,7 +23,7 @@ pub(super) fn spinner(output: Output) -> ProgressBar {
     bar
 }
 
-/// Work of which so much is left.
+/// Returns a progress bar for `total` units of work.
 pub(super) fn bar(output: Output, total: u64) -> ProgressBar {
     let bar = ProgressBar::with_draw_target(Some(total), target(output));
     if let Ok(style) = ProgressStyle::with_template("{wide_bar} {pos}/{len} {msg}") {
@@ -46,7 +46,7 @@ pub(super) fn show_share(bar: &ProgressBar, done: u64, total: u64) {
 
 fn target(output: Output) -> ProgressDrawTarget {
     match output {
-        // It hides itself where there is no terminal.
+        // indicatif hides this target if standard error is not a terminal.
         Output::Table => ProgressDrawTarget::stderr(),
         Output::Json => ProgressDrawTarget::hidden(),
     }

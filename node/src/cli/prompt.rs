@@ -2,12 +2,13 @@
 
 use std::io::{self, BufRead, IsTerminal, Write};
 
-/// Whether somebody can see and answer a question.
+/// Returns whether standard input and standard error are both terminals.
 pub(super) fn is_interactive() -> bool {
     io::stdin().is_terminal() && io::stderr().is_terminal()
 }
 
-/// Asks on standard error. Anything but `y` or `yes` declines, and so does a terminal error.
+/// Prompts on standard error. Any input other than `y` or `yes` declines, and so does a terminal
+/// error.
 pub(super) fn confirm(question: &str) -> bool {
     let (mut error, mut answer) = (io::stderr(), String::new());
     let asked = write!(error, "{question} [y/N] ").and_then(|()| error.flush());

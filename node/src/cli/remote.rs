@@ -1,4 +1,4 @@
-//! Commands that ask a running node: how it is reached, what they print, and how they end.
+//! Support for commands that contact a running node: connection, output and exit codes.
 
 use std::error::Error;
 use std::io;
@@ -18,12 +18,12 @@ use super::{complain, say};
 use crate::config::{ADMINISTRATION_PORT, Address};
 use crate::error::with_causes;
 
-/// What help says about the end of such a command.
+/// The exit code summary in the help of these commands.
 pub(super) const EXIT_CODES: &str = "\
 Exit codes: 0 success; 1 failure; 2 invalid usage; 5 not found; 6 node unreachable;
 7 refused (paused, read-only or not the leader).";
 
-/// What every command that asks a node takes.
+/// Options of every command that connects to a node.
 #[derive(Debug, Args)]
 pub(super) struct Options {
     /// Admin address of the node: `cluster.admin.addr`, or its peer address.
@@ -50,7 +50,7 @@ pub(super) struct Options {
     pub(super) output: Output,
 }
 
-/// How answers are printed.
+/// The output format.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(super) enum Output {
     Table,
@@ -58,7 +58,7 @@ pub(super) enum Output {
 }
 
 impl Options {
-    /// Options for an address and certificates from a node's configuration.
+    /// Builds options from an address and the certificates in a node's configuration.
     pub(super) fn of(address: Address, tls: Option<&crate::config::Tls>) -> Self {
         Self {
             address,
@@ -89,16 +89,16 @@ fn address(text: &str) -> Result<Address, String> {
     found.ok_or_else(|| "expected a host and port, such as `127.0.0.1:5055`".to_owned())
 }
 
-/// Why a command did not do what it was to.
+/// A command's error message and exit code.
 #[derive(Debug)]
 pub(super) struct Failure {
-    // Empty when there is nobody to tell.
+    // Empty if there is nothing to print.
     message: String,
     code: u8,
 }
 
 impl Failure {
-    /// The command line lacks something.
+    /// Creates an error for invalid usage.
     pub(super) fn usage(message: impl Into<String>) -> Self {
         Self {
             message: message.into(),
@@ -106,7 +106,7 @@ impl Failure {
         }
     }
 
-    /// The configuration is wrong.
+    /// Creates an error for an invalid configuration.
     pub(super) fn config(message: impl Into<String>) -> Self {
         Self {
             message: message.into(),
@@ -114,7 +114,7 @@ impl Failure {
         }
     }
 
-    /// It failed on this side.
+    /// Creates a general error, for a failure in the CLI itself.
     pub(super) fn here(message: impl Into<String>) -> Self {
         Self {
             message: message.into(),
@@ -122,7 +122,8 @@ impl Failure {
         }
     }
 
-    /// What was asked for was found, and said: the exit code is the answer.
+    /// Creates the result of a command that completed and printed findings. Only the exit code is
+    /// left to report.
     pub(super) fn found() -> Self {
         Self {
             message: String::new(),
@@ -141,7 +142,7 @@ impl Failure {
     }
 }
 
-/// A node that was reached.
+/// A connection to a node.
 #[derive(Debug)]
 pub(super) struct Node {
     pub(super) client: AdministrationClient<Channel>,
@@ -174,7 +175,8 @@ impl Node {
         })
     }
 
-    /// A TLS port drops a plaintext or untrusted client only after the connection has opened.
+    /// Returns advice for a broken connection. A TLS port drops a plaintext or untrusted client
+    /// only after the connection has opened.
     fn connection_hint(&self) -> &'static str {
         if self.uses_tls {
             "check that the node is running and that --certificate is valid for the cluster's CA"
@@ -184,10 +186,10 @@ impl Node {
         }
     }
 
-    /// What a call that failed means for the command.
+    /// Converts the status of a failed call to an error message and exit code.
     pub(super) fn failed(&self, status: &Status) -> Failure {
         let said = status.message();
-        // A node that answers sends no cause; what the connection says has one.
+        // Only transport errors have a source; a status sent by the node has none.
         let is_broken = status.source().is_some();
         let (code, message) = match status.code() {
             Code::InvalidArgument => (2, said.to_owned()),
@@ -226,7 +228,7 @@ impl Node {
     }
 }
 
-/// Runs a command to its end.
+/// Runs an asynchronous command to completion and returns its exit code.
 pub(super) fn run(command: impl Future<Output = Result<(), Failure>>) -> ExitCode {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
@@ -238,7 +240,7 @@ pub(super) fn run(command: impl Future<Output = Result<(), Failure>>) -> ExitCod
     self::ended(ended)
 }
 
-/// Says why a command failed, if it did.
+/// Prints the command's error, if any, and returns its exit code.
 pub(super) fn ended(ended: Result<(), Failure>) -> ExitCode {
     match ended {
         Ok(()) => ExitCode::SUCCESS,
@@ -251,16 +253,16 @@ pub(super) fn ended(ended: Result<(), Failure>) -> ExitCode {
     }
 }
 
-/// Prints lines for people, or for programs.
+/// Prints text to standard output.
 pub(super) fn print(text: &str) -> Result<(), Failure> {
     if text.is_empty() || say(io::stdout(), text.trim_end()) == ExitCode::SUCCESS {
         return Ok(());
     }
-    // Whoever read it has gone, and wants to hear nothing more.
+    // The reader has closed standard output, so exit without a message.
     Err(Failure::here(""))
 }
 
-/// Prints the document for programs, or the words for people.
+/// Prints the JSON document or the text, depending on the output format.
 pub(super) fn print_either(output: Output, document: &Value, words: &str) -> Result<(), Failure> {
     match output {
         Output::Json => print_json(document),
@@ -268,12 +270,12 @@ pub(super) fn print_either(output: Output, document: &Value, words: &str) -> Res
     }
 }
 
-/// Prints a document for programs, over several lines.
+/// Prints an indented JSON document.
 pub(super) fn print_json(document: &Value) -> Result<(), Failure> {
     print(&format!("{document:#}"))
 }
 
-/// Prints one event of many for programs, on one line.
+/// Prints one event of a stream as a single line of JSON.
 pub(super) fn print_event(event: &Value) -> Result<(), Failure> {
     print(&event.to_string())
 }

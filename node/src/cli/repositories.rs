@@ -1,4 +1,4 @@
-//! `roadstead repository`: which there are, and delete one.
+//! `roadstead repository`: lists and deletes repositories.
 
 use std::io::{self, BufRead, IsTerminal, Write};
 
@@ -24,7 +24,7 @@ pub(super) struct Arguments {
     command: Command,
 }
 
-/// Which part of a list is wanted.
+/// Pagination options.
 #[derive(Debug, Args)]
 pub(super) struct Page {
     /// List entries after this one.
@@ -72,7 +72,7 @@ pub(super) async fn run(arguments: Arguments) -> Result<(), Failure> {
     }
 }
 
-/// Asks whoever sits at the terminal.
+/// Prompts the operator to confirm the deletion by typing the repository name.
 fn confirm(name: &str) -> Result<(), Failure> {
     if !(io::stdin().is_terminal() && io::stderr().is_terminal()) {
         return Err(Failure::usage(
@@ -104,7 +104,8 @@ async fn list(mut node: Node, output: Output, page: Page) -> Result<(), Failure>
     print_page(output, &page_json(&page), &page_table(&page), last)
 }
 
-/// Prints a page, and where more follows how to go on, which does not end up in the table.
+/// Prints a page. If more results follow, the hint on how to continue goes to standard error, so
+/// that it is not part of the table.
 pub(super) fn print_page(
     output: Output,
     document: &Value,

@@ -9,20 +9,20 @@ pub(super) struct Table {
     rows: Vec<Vec<String>>,
 }
 
-/// A column: what stands above it, and on which side its cells are.
+/// A column's title and alignment.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Column {
     title: &'static str,
     is_right: bool,
 }
 
-/// A column of words.
+/// Returns a left-aligned column, for text.
 pub(super) fn left(title: &'static str) -> Column {
     let is_right = false;
     Column { title, is_right }
 }
 
-/// A column of numbers.
+/// Returns a right-aligned column, for numbers.
 pub(super) fn right(title: &'static str) -> Column {
     let is_right = true;
     Column { title, is_right }
@@ -31,7 +31,7 @@ pub(super) fn right(title: &'static str) -> Column {
 const GAP: &str = "  ";
 
 impl Table {
-    /// An empty table with these columns.
+    /// Creates an empty table with these columns.
     pub(super) fn new(columns: &[Column]) -> Self {
         Self {
             columns: columns.to_vec(),
@@ -39,7 +39,7 @@ impl Table {
         }
     }
 
-    /// Names and values, without a header.
+    /// Creates a table of names and values, without a header.
     pub(super) fn of_facts() -> Self {
         Self::new(&[left(""), left("")])
     }

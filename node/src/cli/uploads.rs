@@ -1,4 +1,4 @@
-//! `roadstead upload`: which uploads are in progress, and cancel one.
+//! `roadstead upload`: lists and cancels uploads in progress.
 
 use clap::{Args, Subcommand};
 use roadstead_proto::rpc::admin::{CancelUploadRequest, ListUploadsRequest, UploadPage};

@@ -137,7 +137,7 @@ async fn list(node: &Node) -> Result<Vec<User>, Failure> {
     }
 }
 
-/// Revokes user by user, so it can be repeated after an interruption.
+/// Revokes the credentials of one user at a time, so it can be repeated after an interruption.
 async fn revoke_many(node: &Node, output: Output, prefix: &str) -> Result<(), Failure> {
     let prefix = &Namespace::canonical(prefix);
     let mut client = UsersClient::new(node.channel.clone());
@@ -168,7 +168,7 @@ async fn revoke_many(node: &Node, output: Output, prefix: &str) -> Result<(), Fa
     )
 }
 
-/// The robots that a matching user created, or whose current secret one received.
+/// Returns the robots that a matching user created or last rotated.
 async fn robots_of(node: &Node, matches: impl Fn(&str) -> bool) -> Result<Vec<String>, Failure> {
     let matches = |user: &str| !user.is_empty() && matches(user);
     let mut robots = robots::list(node).await?;

@@ -1,4 +1,4 @@
-//! `roadstead verify`: whether the object store holds what the metadata say.
+//! `roadstead verify`: checks that the object store matches the metadata.
 
 use clap::Args;
 use roadstead_proto::rpc::admin::verify_event::Event;
@@ -10,7 +10,7 @@ use super::progress;
 use super::remote::{Failure, Node, Options, Output, print, print_event};
 use super::table::Table;
 
-/// What help says about the end of the command.
+/// The exit code summary in the command's help.
 const EXIT_CODES: &str = "\
 Exit codes: 0 no problems found; 1 failure; 2 invalid usage; 6 node unreachable; 7 refused;
 8 problems found. Incomplete images count as problems only with --require-complete.";

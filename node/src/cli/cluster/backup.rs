@@ -1,4 +1,5 @@
-//! `roadstead cluster backup`: the metadata as one file, which gets its name once it is durable.
+//! `roadstead cluster backup`: writes the metadata to one file, which is renamed into place once it
+//! is durable.
 
 use std::fs::{self, File};
 use std::io::{self, Write};
@@ -26,7 +27,7 @@ use crate::server::bootstrap;
 pub(super) const RETENTION_SOURCE: &str =
     "the longer of `gc.readingdelay` and `gc.backupretention`";
 
-/// Has a node send its state, and writes it.
+/// Streams a backup from a running node into a file.
 pub(super) async fn back_up(mut node: Node, output: Output, path: &Path) -> Result<(), Failure> {
     let answer = node.client.backup(BackupRequest {}).await;
     let pieces = answer.map_err(|error| node.failed(&error))?.into_inner();
@@ -34,7 +35,7 @@ pub(super) async fn back_up(mut node: Node, output: Output, path: &Path) -> Resu
     keep(pieces, output, path).await
 }
 
-/// Writes what a node knows that does not run. Asks no node.
+/// Backs up the data directory of a stopped node, without contacting any node.
 pub(super) fn salvage(output: Output, path: &Path, config: PathBuf) -> Result<(), Failure> {
     let loaded = super::super::load(Some(config));
     let loaded = loaded.map_err(|error| Failure::config(error.to_string()))?;
@@ -55,7 +56,7 @@ pub(super) fn salvage(output: Output, path: &Path, config: PathBuf) -> Result<()
     })
 }
 
-/// Writes a backup, which gets its name when it is whole.
+/// Writes a backup to a temporary file and renames it once it is complete.
 async fn keep(
     pieces: impl Stream<Item = Result<BackupPiece, Failure>> + Unpin,
     output: Output,
@@ -65,7 +66,7 @@ async fn keep(
         let reason = "exists and is not a regular file";
         return Err(Failure::usage(format!("{}: {reason}", path.display())));
     }
-    // Another one may be written under the same name.
+    // The name is unique because another backup may be writing to the same path.
     let mut partial = path.as_os_str().to_owned();
     partial.push(format!(".{}.partial", Uuid::new_v4()));
     let partial = PathBuf::from(partial);
@@ -76,7 +77,7 @@ async fn keep(
         Ok(written)
     });
     let (head, bytes) = named.inspect_err(|_failure| {
-        // Nobody restores what has another name; it is only in the way.
+        // Cleanup is best effort: a file with the temporary name is never mistaken for a backup.
         let _ = fs::remove_file(&partial);
     })?;
     let document = json!({
@@ -100,7 +101,7 @@ fn sync_folder(path: &Path) -> io::Result<()> {
     File::open(folder.unwrap_or(Path::new(".")))?.sync_all()
 }
 
-/// Writes all pieces, to disk. Answers their head, and how many bytes they are.
+/// Writes all chunks and syncs the file. Returns the backup header and the file size.
 async fn write(
     mut pieces: impl Stream<Item = Result<BackupPiece, Failure>> + Unpin,
     output: Output,
@@ -142,7 +143,7 @@ pub(super) fn facts(head: &BackupHead) -> Table {
     table
 }
 
-/// A node alone has no name for its cluster.
+/// Formats the cluster's name and ID. A standalone node has no cluster name.
 fn cluster(head: &BackupHead) -> String {
     if head.name.is_empty() {
         return head.cluster_id.clone();

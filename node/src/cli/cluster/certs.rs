@@ -1,7 +1,7 @@
-//! `roadstead cluster certs`: a CA, and certificates of it for nodes and operators.
+//! `roadstead cluster certs`: generates a CA and issues certificates for nodes and operators.
 //!
-//! The CA is made once, in the folder that is named, and used again. Its key is all that is needed
-//! to take part in the cluster, and belongs where the backups are, not on the nodes.
+//! The CA is created once in the output directory and then reused. Its key is all that is needed to
+//! join the cluster, so it belongs with the backups and not on the nodes.
 
 use std::fs;
 use std::io::{self, Write};
@@ -79,7 +79,7 @@ fn make(arguments: &Arguments) -> Result<(), Box<dyn std::error::Error>> {
     Ok(())
 }
 
-/// A name that stays within its folder.
+/// Returns whether `name` is a file name that cannot escape its directory.
 fn is_plain(name: &str) -> bool {
     !name.is_empty() && !name.starts_with('.') && !name.contains(['/', '\\', '\0'])
 }
@@ -91,14 +91,14 @@ fn files(folder: &Path, name: &str) -> (PathBuf, PathBuf) {
     )
 }
 
-/// A day back, so that skewed clocks do no harm.
+/// Sets the validity period. It starts one day in the past to tolerate clock skew.
 fn valid_for(params: &mut CertificateParams, days: u32) {
     let now = SystemTime::now();
     params.not_before = (now - DAY).into();
     params.not_after = (now + DAY * days).into();
 }
 
-/// The CA of the folder, which is made if there is none.
+/// Loads the CA from the directory, or creates one if there is none.
 fn authority(folder: &Path) -> Result<Issuer<'static, KeyPair>, Box<dyn std::error::Error>> {
     let files = files(folder, "ca");
     let (path, key_path) = &files;
@@ -130,7 +130,7 @@ fn authority(folder: &Path) -> Result<Issuer<'static, KeyPair>, Box<dyn std::err
     Ok(Issuer::new(params, key))
 }
 
-/// Keeps a certificate and its key in these files, and says so.
+/// Saves a certificate and its key, and prints their paths.
 fn save(
     (path, key_path): &(PathBuf, PathBuf),
     certificate: &Certificate,
@@ -143,7 +143,7 @@ fn save(
     Ok(())
 }
 
-/// Puts a file in its place as a whole: a node may be reading the former one.
+/// Replaces a file atomically, because a node may be reading the previous version.
 fn write(path: &Path, text: &str, mode: u32) -> Result<(), Box<dyn std::error::Error>> {
     let partial = path.with_extension("partial");
     let named = |error: io::Error| format!("{}: {error}", path.display());

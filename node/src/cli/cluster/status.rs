@@ -1,4 +1,4 @@
-//! The members of a cluster as a table, and as JSON.
+//! Renders the cluster status as a table or as JSON.
 
 use std::io::{self, IsTerminal};
 
@@ -11,14 +11,14 @@ use crate::cli::remote::{Failure, Output, print, print_either, print_event};
 use crate::cli::table::{Table, left, right};
 use crate::telemetry::warnings::{authentication_name, member_warnings};
 
-/// Clears a terminal and begins in its corner.
+/// The escape sequence that clears the terminal and moves the cursor to the top left.
 const CLEAR: &str = "\x1b[2J\x1b[H";
 
 pub(super) fn show(status: &ClusterStatus, output: Output) -> Result<(), Failure> {
     print_either(output, &document(status), &words(status))
 }
 
-/// Shows it in the place of what was shown before.
+/// Prints the status in watch mode. On a terminal, the table replaces the previous one.
 pub(super) fn show_again(status: &ClusterStatus, output: Output) -> Result<(), Failure> {
     match output {
         Output::Json => print_event(&document(status)),
@@ -149,7 +149,7 @@ fn words(status: &ClusterStatus) -> String {
     format!("{facts}\n{table}")
 }
 
-/// The number of reachable voters, and of all voters.
+/// Returns the number of reachable voters and the total number of voters.
 fn voters(status: &ClusterStatus) -> (usize, usize) {
     let voters = status.members.iter().filter(|member| member.is_voter);
     let reachable = voters.clone().filter(|member| member.status.is_some());

@@ -1,4 +1,4 @@
-//! `roadstead gc run`: one collection cycle, regular or forced, and what is left afterwards.
+//! `roadstead gc run`: runs one regular or forced GC cycle and reports the remaining garbage.
 
 use std::io;
 use std::time::Duration;
@@ -72,7 +72,7 @@ pub(super) async fn run(
     force(&node, request, Some(output)).await
 }
 
-/// What a forced run may cost.
+/// Returns a warning that lists the side effects of a forced run.
 pub(in crate::cli) fn consequences(request: FreeSpaceRequest) -> String {
     let (limit, now) = (age(request.older_than_ms), time(unix_ms()));
     let untagged = if request.delete_untagged {

@@ -1,4 +1,4 @@
-//! What people read of collection, from what a node answers.
+//! Tests of how GC responses are rendered.
 
 use expect_test::{Expect, expect};
 use roadstead_proto::rpc::admin::BlobRecord;

@@ -99,7 +99,7 @@ fn row(family: &str, label: &Regex) -> String {
     format!("| `{name}{suffix}` | {kind} | {labels} | {help} |\n")
 }
 
-/// The source of every file under `path` that uses the metrics library, without its tests.
+/// Returns the source, without tests, of every file under `path` that uses the metrics library.
 fn metric_sources(path: &Path) -> String {
     if path.file_stem().is_some_and(|stem| stem == "tests") {
         return String::new();

@@ -55,7 +55,7 @@ fn position(position: Position) -> Value {
     })
 }
 
-/// States both positions and both choices, if the archive is newer.
+/// Returns a warning that states both positions and both choices, if the archive is newer.
 pub(super) fn newer_archive(preview: &Preview) -> Option<String> {
     let newer = preview.newer?;
     let describe = |it: Position| {
@@ -88,7 +88,7 @@ fn tag_lists(preview: &Preview) -> [(&'static str, &Tags); 3] {
     ]
 }
 
-/// One line for each affected tag, up to `limit` of each kind.
+/// Returns one line for each affected tag, up to `limit` of each kind.
 pub(super) fn tag_lines(preview: &Preview, limit: usize) -> Vec<String> {
     let mut lines = Vec::new();
     for (kind, tags) in tag_lists(preview) {
