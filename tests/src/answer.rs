@@ -1,6 +1,7 @@
-//! `Answer`: what the registry answered, and what must hold for every answer whatever was asked.
+//! Registry responses, and the invariants that every response must satisfy.
 //!
-//! The checks that panic name the request, so that a failure can be read without the test.
+//! Failed assertions print the request, so that a failure can be understood without reading the
+//! test.
 
 use std::fmt;
 
@@ -10,17 +11,17 @@ use reqwest::header::HeaderMap;
 use roadstead_proto::Digest;
 use serde_json::Value;
 
-/// Most bytes of a body that a failure shows.
+/// The maximum number of body bytes shown in a failure message.
 const SHOWN_BYTES_MAX: usize = 2000;
 
-/// A whole answer to one request.
+/// A complete HTTP response.
 #[derive(Debug, Clone)]
 pub struct Answer {
-    /// The request, as failures name it.
+    /// A description of the request, for failure messages.
     pub request: String,
-    /// The status.
+    /// The status code.
     pub status: u16,
-    /// The version of HTTP that it came in.
+    /// The HTTP version of the response.
     pub version: Version,
     /// The headers.
     pub headers: HeaderMap,
@@ -31,25 +32,25 @@ pub struct Answer {
 /// The first error of an OCI error body.
 #[derive(Debug, Clone)]
 pub struct Refusal {
-    /// The request that was refused.
+    /// A description of the rejected request.
     pub request: String,
-    /// The code.
+    /// The OCI error code.
     pub code: String,
-    /// What it says to people.
+    /// The human-readable message.
     pub message: String,
-    /// What it says to programs.
+    /// The machine-readable detail.
     pub detail: Value,
 }
 
 impl Answer {
-    /// Panics unless the status is this one.
+    /// Asserts that the response has this status.
     #[track_caller]
     pub fn expect(self, status: u16) -> Self {
         assert_eq!(self.status, status, "{self}");
         self
     }
 
-    /// Panics unless it is this status with an OCI error body of this code.
+    /// Asserts that the response has this status and an OCI error body with this code.
     #[track_caller]
     pub fn refused(self, status: u16, code: &str) -> Refusal {
         let refusal = self.refused_somehow(status);
@@ -57,7 +58,7 @@ impl Answer {
         refusal
     }
 
-    /// Panics unless it is this status with an OCI error body, whatever its code.
+    /// Asserts that the response has this status and an OCI error body with any code.
     #[track_caller]
     pub fn refused_somehow(self, status: u16) -> Refusal {
         let answer = self.expect(status);
@@ -84,7 +85,7 @@ impl Answer {
         }
     }
 
-    /// The value of a header that must be there, and be there once.
+    /// Returns the value of a header that must occur exactly once.
     #[track_caller]
     pub fn header(&self, name: &str) -> &str {
         let values: Vec<_> = self.headers.get_all(name).iter().collect();
@@ -97,7 +98,7 @@ impl Answer {
         }
     }
 
-    /// The values of a header that may come several times or as a list.
+    /// Returns the values of a header that may be repeated or comma-separated.
     pub fn list(&self, name: &str) -> Vec<String> {
         let values = self.headers.get_all(name).iter();
         values
@@ -108,12 +109,12 @@ impl Answer {
             .collect()
     }
 
-    /// Whether the header is there.
+    /// Returns whether the header is present.
     pub fn has(&self, name: &str) -> bool {
         self.headers.contains_key(name)
     }
 
-    /// The body as JSON.
+    /// Parses the body as JSON.
     #[track_caller]
     pub fn json(&self) -> Value {
         match serde_json::from_slice(&self.body) {
@@ -122,7 +123,7 @@ impl Answer {
         }
     }
 
-    /// The target of the `Link` with `rel="next"`, if there is one.
+    /// Returns the target of the `Link` header with `rel="next"`, if there is one.
     #[track_caller]
     pub fn next_page(&self) -> Option<String> {
         if !self.has("link") {
@@ -138,11 +139,13 @@ impl Answer {
         }
     }
 
-    /// Panics unless it is what every answer of the registry must be.
+    /// Asserts the invariants of every registry response:
     ///
-    /// Every answer carries the API version and a request id; every error of a request that has
-    /// a body is an OCI error; a 405 says what is allowed; a 429 or 503 says when to come back; a
-    /// digest is one; warnings have the form that the specification wants.
+    /// - It has the API version header and a request ID, and its status is not 500.
+    /// - An error response has an OCI error body, unless the request was a `HEAD`.
+    /// - A 405 has `Allow`, and a 429 or 503 has a numeric `Retry-After`.
+    /// - `Docker-Content-Digest` is a valid digest.
+    /// - Warnings have the format that the specification requires.
     #[track_caller]
     pub(crate) fn check_promises(&self) {
         assert_eq!(
@@ -174,7 +177,7 @@ impl Answer {
 }
 
 impl Refusal {
-    /// Panics unless the message or the detail contains this.
+    /// Asserts that the message or the detail contains `what`.
     #[track_caller]
     pub fn names(&self, what: &str) -> &Self {
         let is_named = self.message.contains(what) || self.detail.to_string().contains(what);

@@ -54,7 +54,7 @@ pub fn churn(registry: &mut Registry) {
 #[derive(Debug, Default)]
 pub struct Workload {
     next: AtomicU64,
-    /// By image: when its final operation was acknowledged.
+    /// The time at which each image's final operation was acknowledged.
     acknowledged: Mutex<BTreeMap<u64, Instant>>,
 }
 

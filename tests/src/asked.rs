@@ -1,4 +1,4 @@
-//! What the built program's commands say when they are asked of a running node.
+//! Runs CLI commands against a running node and captures their output.
 
 use std::process::Output;
 
@@ -6,14 +6,14 @@ use serde_json::Value;
 
 use crate::{Registry, process};
 
-/// What a command of the program came to.
+/// The result of a CLI command.
 #[derive(Debug)]
 pub struct Asked {
-    /// How it ended; `None` when it was killed.
+    /// The exit code, or `None` if the process was killed by a signal.
     pub code: Option<i32>,
-    /// What it printed.
+    /// The standard output.
     pub out: String,
-    /// What it complained of.
+    /// The standard error.
     pub error: String,
 }
 
@@ -29,7 +29,7 @@ impl From<Output> for Asked {
 }
 
 impl Asked {
-    /// Panics unless it ended so.
+    /// Asserts that the command exited with `code` and did not panic.
     #[track_caller]
     pub fn ended(self, code: i32) -> Self {
         assert_eq!(self.code, Some(code), "{self:?}");
@@ -37,7 +37,8 @@ impl Asked {
         self
     }
 
-    /// Panics unless it ended so, and said all of this to the user.
+    /// Asserts that the command exited with `code`, wrote all of `words` to standard error, and
+    /// wrote nothing to standard output.
     #[track_caller]
     pub fn failed(self, code: i32, words: &[&str]) {
         let asked = self.ended(code);
@@ -48,7 +49,7 @@ impl Asked {
     }
 }
 
-/// Runs the program against a node.
+/// Runs a CLI command against a node's admin API.
 pub fn ask(registry: &Registry, arguments: &[&str]) -> Asked {
     let mut command = process::clean(registry.program(&registry.binary()));
     command.args(arguments);
@@ -57,7 +58,7 @@ pub fn ask(registry: &Registry, arguments: &[&str]) -> Asked {
     output.into()
 }
 
-/// Runs the program against a node; the document that it prints.
+/// Runs a CLI command that must succeed, and parses its JSON output.
 #[track_caller]
 pub fn ask_json(registry: &Registry, arguments: &[&str]) -> Value {
     let arguments = [arguments, &["--output", "json"]].concat();
@@ -65,7 +66,7 @@ pub fn ask_json(registry: &Registry, arguments: &[&str]) -> Value {
     serde_json::from_str(&asked.out).expect("one document")
 }
 
-/// Runs the program against a node; the events that it prints, one on each line.
+/// Runs a CLI command that must succeed, and parses its output as one JSON event per line.
 #[track_caller]
 pub fn ask_events(registry: &Registry, arguments: &[&str]) -> Vec<Value> {
     let arguments = [arguments, &["--output", "json"]].concat();

@@ -1,4 +1,4 @@
-//! `Balancer`: haproxy before several nodes, with the settings of `tests/haproxy.cfg`.
+//! An haproxy load balancer in front of several nodes, configured by `tests/haproxy.cfg`.
 
 use std::fmt::Write;
 use std::fs;
@@ -19,11 +19,11 @@ pub struct Balancer {
     port: u16,
     statistics_port: u16,
     nodes: usize,
-    // It reads its configuration from there.
+    // Holds haproxy's configuration file.
     _folder: TempDir,
 }
 
-/// What it is told, but for the nodes and its own address.
+/// The haproxy configuration, without the backend servers and the listen addresses.
 const SETTINGS: &str = include_str!("../haproxy.cfg");
 
 /// `inter` also limits the TLS handshake of a check, so a short one fails on a busy machine.
@@ -41,7 +41,8 @@ backend nodes
 ";
 
 impl Balancer {
-    /// Starts one before nodes at these addresses, and waits until it reaches one of them.
+    /// Starts haproxy in front of the nodes at these addresses, and waits until it reaches one of
+    /// them.
     #[track_caller]
     pub fn start(nodes: &[String]) -> Self {
         let balancer = Self::spawn(SETTINGS, nodes);
@@ -51,7 +52,7 @@ impl Balancer {
         balancer
     }
 
-    /// Starts one that forwards TLS connections unchanged, and so cannot retry a request.
+    /// Starts an haproxy that forwards TLS connections unchanged, and so cannot retry a request.
     #[track_caller]
     pub fn passthrough(nodes: &[String]) -> Self {
         let balancer = Self::spawn(PASSTHROUGH, nodes);
@@ -77,10 +78,10 @@ impl Balancer {
         text.push_str("    mode http\n    stats enable\n    stats uri /\n");
         let path = folder.path().join("haproxy.cfg");
         fs::write(&path, text).expect("it can be written");
-        // Where a user's own PATH need not lead.
+        // haproxy is in an sbin directory, which may not be in the user's `PATH`.
         let mut command = command("haproxy");
         command.arg("-db").arg("-f").arg(&path);
-        // It complains of nodes that go, which is what a test has them do.
+        // haproxy logs every node that goes down, and tests stop nodes on purpose.
         command.stdout(Stdio::null()).stderr(Stdio::null());
         let process = command.spawn().expect("haproxy can be started");
         Self {
@@ -92,7 +93,7 @@ impl Balancer {
         }
     }
 
-    /// Waits until it sends requests to every node.
+    /// Waits until haproxy reports every node as up.
     #[track_caller]
     pub fn sees_all(&self) {
         let statistics = Client::new(&format!("127.0.0.1:{}", self.statistics_port));
@@ -105,12 +106,12 @@ impl Balancer {
         });
     }
 
-    /// Where it serves, as `host:port`.
+    /// Returns the listen address as `host:port`.
     pub fn address(&self) -> String {
         format!("127.0.0.1:{}", self.port)
     }
 
-    /// A client of whatever is behind it.
+    /// Returns a client that connects through the load balancer.
     pub fn client(&self) -> Client {
         Client::new(&self.address())
     }
@@ -118,7 +119,7 @@ impl Balancer {
 
 impl Drop for Balancer {
     fn drop(&mut self) {
-        // It may have ended by itself.
+        // The process may have exited already.
         let _ = self.process.kill();
         let _ = self.process.wait();
     }

@@ -1,7 +1,7 @@
-//! `Bucket`: the bucket that `tests/stores/run` has made, asked by requests signed by hand.
+//! A minimal client for the bucket that `tests/stores/run` creates.
 //!
-//! It shares no code with the driver under test, so that no mistake of that is repeated here. It
-//! knows what tests look for: which objects and unfinished uploads there are, and what they hold.
+//! It signs its own requests and shares no code with the driver under test, so that it cannot
+//! repeat the driver's bugs. Tests use it to list and read objects and unfinished uploads.
 
 use std::env;
 use std::fmt::Write;
@@ -22,46 +22,46 @@ static HTTP: LazyLock<reqwest::blocking::Client> = LazyLock::new(|| {
     builder.build().expect("a client without TLS can be made")
 });
 
-/// A bucket, and who may use it.
+/// A bucket and its credentials.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Bucket {
     /// The name of the server in `tests/stores/run`.
     pub server: String,
-    /// Where it is, as `http://host:port`.
+    /// The endpoint, as `http://host:port`.
     pub endpoint: String,
     /// The region that requests are signed for.
     pub region: String,
-    /// Its name.
+    /// The bucket name.
     pub name: String,
-    /// The key.
+    /// The access key ID.
     pub access_key: String,
-    /// Its secret.
+    /// The secret access key.
     pub secret_key: String,
 }
 
 /// A stored object.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Object {
-    /// Its key.
+    /// The object key.
     pub key: String,
-    /// Its size.
+    /// The size in bytes.
     pub size: u64,
 }
 
-/// An answer of the store.
+/// A response from the object store.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Told {
-    /// The status.
+    /// The status code.
     pub status: u16,
     /// The body.
     pub body: Vec<u8>,
 }
 
 impl Bucket {
-    /// The one that the environment names.
+    /// Returns the bucket specified by the `ROADSTEAD_STORE_*` environment variables.
     ///
     /// # Panics
-    /// When it names none: these tests are nothing without a store.
+    /// If they are not set, because these tests are meaningless without a store.
     #[track_caller]
     pub fn given() -> Self {
         Self {
@@ -74,14 +74,14 @@ impl Bucket {
         }
     }
 
-    /// Where it is, as `host:port`.
+    /// Returns the endpoint as `host:port`.
     #[track_caller]
     pub fn address(&self) -> &str {
         let address = self.endpoint.strip_prefix("http://");
         address.expect("the store is asked by plain HTTP")
     }
 
-    /// The same by another way, such as a proxy at `host:port`.
+    /// Returns the same bucket, reached through another `host:port` such as a proxy.
     pub fn by(&self, address: &str) -> Self {
         Self {
             endpoint: format!("http://{address}"),
@@ -89,7 +89,7 @@ impl Bucket {
         }
     }
 
-    /// The lines of a configuration's section `storage`, for a registry with this root.
+    /// Returns the `storage` configuration section for a registry with this root.
     pub fn storage(&self, root: &str) -> String {
         variable("CONFIG")
             .replace("<endpoint>", &self.endpoint)
@@ -101,7 +101,7 @@ impl Bucket {
             .replace("<root>", root.trim_end_matches("/files"))
     }
 
-    /// The storage driver for this server.
+    /// Returns the name of the storage driver for this server.
     pub fn driver(&self) -> &str {
         match self.server.as_str() {
             name @ ("gcs" | "azure" | "swift") => name,
@@ -109,7 +109,7 @@ impl Bucket {
         }
     }
 
-    /// Every object whose key begins with this, by their keys.
+    /// Lists the objects whose keys start with `prefix`, sorted by key.
     #[track_caller]
     pub fn objects(&self, prefix: &str) -> Vec<Object> {
         if self.driver() != "s3" {
@@ -137,11 +137,12 @@ impl Bucket {
         }
     }
 
-    /// The keys of the unfinished uploads that begin with this. There are few.
+    /// Lists the keys of the unfinished multipart uploads under `prefix`. The bucket's uploads must
+    /// fit in one page.
     #[track_caller]
     pub fn uploads(&self, prefix: &str) -> Vec<String> {
         if self.driver() != "s3" {
-            // Their unfinished uploads are listed as objects.
+            // The other stores list unfinished uploads as objects.
             return Vec::new();
         }
         // MinIO does not filter by prefix.
@@ -153,7 +154,7 @@ impl Bucket {
         keys.filter(|key| key.starts_with(prefix)).collect()
     }
 
-    /// Begins an upload in parts, and answers its id.
+    /// Starts a multipart upload and returns its ID.
     #[track_caller]
     pub fn begin_upload(&self, key: &str) -> String {
         element(
@@ -162,27 +163,27 @@ impl Bucket {
         )
     }
 
-    /// What an object holds.
+    /// Returns the content of an object.
     #[track_caller]
     pub fn get(&self, key: &str) -> Vec<u8> {
         self.ask("GET", key, &[], b"").expect(200).body
     }
 
-    /// Writes an object, whatever was there.
+    /// Creates or overwrites an object.
     #[track_caller]
     pub fn put(&self, key: &str, content: &[u8]) {
         let told = self.ask("PUT", key, &[], content);
         assert!(matches!(told.status, 200 | 201), "{told:?}");
     }
 
-    /// Removes an object.
+    /// Deletes an object.
     #[track_caller]
     pub fn delete(&self, key: &str) {
         let told = self.ask("DELETE", key, &[], b"");
         assert!(matches!(told.status, 200 | 202 | 204), "{told:?}");
     }
 
-    /// One request, for an object or for the bucket itself.
+    /// Sends a request for an object, or for the bucket if `key` is empty.
     #[track_caller]
     pub fn ask(&self, method: &str, key: &str, query: &[(&str, &str)], body: &[u8]) -> Told {
         let mut query: Vec<_> = query
@@ -218,7 +219,7 @@ impl Bucket {
         }
     }
 
-    /// The value of `Authorization`: version 4 of the signature.
+    /// Computes the `Authorization` header for AWS Signature Version 4.
     fn signature(
         &self,
         method: &reqwest::Method,
@@ -250,7 +251,7 @@ impl Bucket {
 }
 
 impl Told {
-    /// Panics unless the status is this one.
+    /// Asserts that the response has this status.
     #[track_caller]
     pub fn expect(self, status: u16) -> Self {
         let text = String::from_utf8_lossy(&self.body[..self.body.len().min(2000)]);
@@ -270,7 +271,7 @@ fn variable(name: &str) -> String {
     env::var(&name).unwrap_or_else(|_| panic!("{name} is not set: `make stores` runs these tests"))
 }
 
-/// What stands between the tags, for each element of this name.
+/// Returns the content of every XML element with this name.
 fn elements<'a>(text: &'a str, name: &str) -> Vec<&'a str> {
     let (open, close) = (format!("<{name}>"), format!("</{name}>"));
     let pieces = text.split(&open).skip(1);
@@ -279,13 +280,13 @@ fn elements<'a>(text: &'a str, name: &str) -> Vec<&'a str> {
         .collect()
 }
 
-/// What the first element of this name holds, or nothing.
+/// Returns the content of the first XML element with this name, or an empty string.
 fn element(text: &str, name: &str) -> String {
     let found = elements(text, name);
     found.first().copied().unwrap_or_default().to_owned()
 }
 
-/// Percent-encoded but for what the signature leaves, and for these.
+/// Percent-encodes everything except unreserved characters and those in `kept`.
 fn quoted(text: &str, kept: &str) -> String {
     let mut quoted = String::new();
     for byte in text.bytes() {
@@ -299,7 +300,7 @@ fn quoted(text: &str, kept: &str) -> String {
     quoted
 }
 
-/// A time in seconds since 1970 as `20261122T201623Z`.
+/// Formats a Unix time in seconds like `20261122T201623Z`.
 fn stamp(seconds: u64) -> String {
     let (days, second) = (seconds / 86_400, seconds % 86_400);
     // Counted from 1 March of the year 0, so that leap days come last.
@@ -315,7 +316,7 @@ fn stamp(seconds: u64) -> String {
     format!("{year:04}{month:02}{date:02}T{hour:02}{minute:02}{second:02}Z")
 }
 
-/// HMAC with SHA-256.
+/// Computes HMAC-SHA256.
 fn authenticated(key: &[u8], text: &[u8]) -> Vec<u8> {
     const BLOCK: usize = 64;
     let mut padded = if key.len() > BLOCK {
@@ -364,7 +365,7 @@ mod tests {
         }
     }
 
-    /// The example of AWS's documentation of the signature in version 4.
+    /// Uses the example from the AWS documentation of Signature Version 4.
     #[test]
     fn keys_are_derived_as_documented() {
         let mut key = b"AWS4wJalrXUtnFEMI/K7MDENG+bPxRfiCYEXAMPLEKEY".to_vec();

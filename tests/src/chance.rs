@@ -1,16 +1,16 @@
-//! Random choices from a seed, so that a failure can be repeated as far as the seed decides.
+//! A seeded random number generator, so that the random choices of a failed run can be reproduced.
 
-/// A sequence of choices, the same for the same seed.
+/// A deterministic pseudorandom number generator.
 #[derive(Debug, Clone)]
 pub struct Chance(u64);
 
 impl Chance {
-    /// The choices of a seed.
+    /// Creates a generator from a seed.
     pub fn new(seed: u64) -> Self {
         Self(seed)
     }
 
-    /// Any number.
+    /// Returns the next random number.
     pub fn number(&mut self) -> u64 {
         // splitmix64
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
@@ -20,17 +20,17 @@ impl Chance {
         word ^ (word >> 31)
     }
 
-    /// A number below `end`, which is not 0.
+    /// Returns a random number below `end`, which must not be 0.
     pub fn below(&mut self, end: usize) -> usize {
         usize::try_from(self.number() % end as u64).unwrap_or_default()
     }
 
-    /// Yes, in so many of a hundred cases.
+    /// Returns `true` with a probability of `percent` percent.
     pub fn percent(&mut self, percent: usize) -> bool {
         self.below(100) < percent
     }
 
-    /// One of them, if there is one.
+    /// Returns a random element, or `None` if the slice is empty.
     pub fn pick<'a, T>(&mut self, from: &'a [T]) -> Option<&'a T> {
         match from.len() {
             0 => None,

@@ -1,4 +1,4 @@
-//! Clients as tests want them: one request a method, and nothing is retried, followed or hidden.
+//! HTTP clients for tests. They never retry a request, follow a redirect or hide an error.
 
 use std::fmt;
 use std::sync::LazyLock;
@@ -16,22 +16,22 @@ static HTTP1: LazyLock<reqwest::blocking::Client> = LazyLock::new(|| build(false
 static HTTP2: LazyLock<reqwest::blocking::Client> = LazyLock::new(|| build(true, 0, LONG));
 static KEPT: LazyLock<reqwest::blocking::Client> = LazyLock::new(|| build(false, KEPT_IDLE, LONG));
 
-/// Connections without a request that are kept where a test wants them kept.
+/// The maximum number of idle connections per host for clients that reuse connections.
 const KEPT_IDLE: usize = 16;
 
 /// A client of one registry.
 #[derive(Debug, Clone)]
 pub struct Client {
-    /// `http://host:port` and the prefix, without a slash at the end.
+    /// `http://host:port` plus the path prefix, without a trailing slash.
     base: String,
     http: reqwest::blocking::Client,
 }
 
-/// A request in the making.
+/// A request builder.
 #[derive(Debug)]
 pub struct Request {
     line: String,
-    // Under this path every answer must keep the promises of the registry.
+    // Whether the path is in the registry API, whose response invariants are then checked.
     is_of_registry: bool,
     builder: RequestBuilder,
 }
@@ -43,27 +43,27 @@ pub struct Repository {
     name: String,
 }
 
-/// An open upload, which follows the `Location` of each answer as a client must.
+/// An upload session. It follows the `Location` of each response, as a client must.
 #[derive(Debug, Clone)]
 pub struct Upload {
     client: Client,
-    /// Where the next request goes, as the registry wrote it.
+    /// The URL for the next request, exactly as the registry returned it.
     pub location: String,
 }
 
 /// An image that was pushed.
 #[derive(Debug, Clone)]
 pub struct Image {
-    /// Its manifest.
+    /// The manifest.
     pub manifest: Document,
-    /// The content of its configuration.
+    /// The content of the config blob.
     pub config: Vec<u8>,
-    /// The content of its layers.
+    /// The content of each layer.
     pub layers: Vec<Vec<u8>>,
 }
 
-/// Connections that are used once, made by the network of the thread that calls this, and given up
-/// when an answer takes longer than this.
+/// Builds an HTTP client that times out after `limit` and does not reuse connections. It connects
+/// from the network namespace of the calling thread.
 pub(crate) fn patient_for(limit: Duration) -> reqwest::blocking::Client {
     build(false, 0, limit)
 }
@@ -75,7 +75,7 @@ fn build(is_http2: bool, kept: usize, limit: Duration) -> reqwest::blocking::Cli
         .redirect(redirect::Policy::none())
         .no_proxy()
         .timeout(limit)
-        // A connection that outlived a restart of its registry would fail for no fault of it.
+        // A pooled connection that outlived a registry restart would cause a spurious failure.
         .pool_max_idle_per_host(kept);
     let builder = if is_http2 {
         builder.http2_prior_knowledge()
@@ -86,7 +86,7 @@ fn build(is_http2: bool, kept: usize, limit: Duration) -> reqwest::blocking::Cli
 }
 
 impl Client {
-    /// An HTTPS client of the registry at `host:port`.
+    /// Creates an HTTPS client for the registry at `host:port`.
     pub fn https(address: &str, settings: reqwest::blocking::ClientBuilder) -> Self {
         Self {
             base: format!("https://{address}"),
@@ -94,7 +94,7 @@ impl Client {
         }
     }
 
-    /// A client of the registry at `host:port`.
+    /// Creates a client for the registry at `host:port`.
     pub fn new(address: &str) -> Self {
         Self {
             base: format!("http://{address}"),
@@ -102,7 +102,7 @@ impl Client {
         }
     }
 
-    /// The same by connections of another kind, such as those of another network.
+    /// Creates a client that uses the given HTTP client, such as one in another network namespace.
     pub fn with(address: &str, http: &reqwest::blocking::Client) -> Self {
         Self {
             base: format!("http://{address}"),
@@ -110,7 +110,7 @@ impl Client {
         }
     }
 
-    /// The same below a path, such as `/registry`.
+    /// Returns a client that adds a path prefix, such as `/registry`.
     pub fn below(&self, prefix: &str) -> Self {
         Self {
             base: format!("{}{prefix}", self.base),
@@ -118,7 +118,7 @@ impl Client {
         }
     }
 
-    /// The same by HTTP/2 from the first byte.
+    /// Returns a client that uses HTTP/2 with prior knowledge.
     pub fn by_http2(&self) -> Self {
         Self {
             base: self.base.clone(),
@@ -126,7 +126,7 @@ impl Client {
         }
     }
 
-    /// The same with connections that are used again, which is faster where requests are many.
+    /// Returns a client that reuses connections, which is faster for many requests.
     pub fn keeping_connections(&self) -> Self {
         Self {
             base: self.base.clone(),
@@ -134,7 +134,7 @@ impl Client {
         }
     }
 
-    /// A client of one of the registry's repositories.
+    /// Returns a client for one repository.
     pub fn repository(&self, name: &str) -> Repository {
         Repository {
             client: self.clone(),
@@ -142,7 +142,7 @@ impl Client {
         }
     }
 
-    /// Where a path, or a `Location`, leads.
+    /// Resolves a path or a `Location` against the base URL.
     #[track_caller]
     fn resolve(&self, target: &str) -> Url {
         let base = Url::parse(&self.base).expect("the base is a URL");
@@ -150,13 +150,13 @@ impl Client {
         url.unwrap_or_else(|error| panic!("{target} is no address: {error}"))
     }
 
-    /// A request for a path below the client's base.
+    /// Builds a request for a path under the base URL.
     #[track_caller]
     pub fn request(&self, method: &str, path: &str) -> Request {
         self.request_to(method, &format!("{}{path}", self.base))
     }
 
-    /// A request for what a `Location` or `Link` says.
+    /// Builds a request for the target of a `Location` or `Link` header.
     #[track_caller]
     pub fn request_to(&self, method: &str, target: &str) -> Request {
         let url = self.resolve(target);
@@ -168,13 +168,13 @@ impl Client {
         }
     }
 
-    /// `GET` of a path.
+    /// Sends a `GET` request for a path.
     #[track_caller]
     pub fn get(&self, path: &str) -> Answer {
         self.request("GET", path).send()
     }
 
-    /// Whether the registry says that it is ready.
+    /// Returns whether `/readyz` responds with 200.
     pub fn is_ready(&self) -> bool {
         let answer = self.request("GET", "/readyz").builder.send();
         answer.is_ok_and(|answer| answer.status() == 200)
@@ -189,7 +189,7 @@ impl Request {
         self
     }
 
-    /// Sends a body with its length.
+    /// Sets a body that is sent with `Content-Length`.
     pub fn body(mut self, bytes: impl Into<Vec<u8>>) -> Self {
         let bytes = bytes.into();
         self.line.push_str(&format!("  ({} bytes)", bytes.len()));
@@ -197,7 +197,7 @@ impl Request {
         self
     }
 
-    /// Sends a body in pieces, without its length.
+    /// Sets a body that is streamed without `Content-Length`.
     pub fn stream(mut self, bytes: impl Into<Vec<u8>>) -> Self {
         let bytes = bytes.into();
         self.line
@@ -206,7 +206,7 @@ impl Request {
         self
     }
 
-    /// Sends the request and reads the whole answer.
+    /// Sends the request and reads the complete response.
     #[track_caller]
     pub fn send(self) -> Answer {
         match self.try_send() {
@@ -215,7 +215,7 @@ impl Request {
         }
     }
 
-    /// As `send`, where it may be that there is no answer.
+    /// Like `send`, but returns an error instead of panicking if there is no complete response.
     #[track_caller]
     pub fn try_send(self) -> Result<Answer, String> {
         let Self {
@@ -240,26 +240,26 @@ impl Request {
 }
 
 impl Repository {
-    /// Its name.
+    /// Returns the repository name.
     pub fn name(&self) -> &str {
         &self.name
     }
 
-    /// A request for a path below the repository.
+    /// Builds a request for a path under the repository.
     #[track_caller]
     pub fn request(&self, method: &str, path: &str) -> Request {
         let name = &self.name;
         self.client.request(method, &format!("/v2/{name}/{path}"))
     }
 
-    /// end-4a: begins an upload.
+    /// Starts an upload (end-4a).
     #[track_caller]
     pub fn start_upload(&self) -> Upload {
         let answer = self.request("POST", "blobs/uploads/").send().expect(202);
         self.upload(&answer)
     }
 
-    /// The upload that an answer opened.
+    /// Returns the upload at the response's `Location`.
     #[track_caller]
     pub fn upload(&self, answer: &Answer) -> Upload {
         Upload {
@@ -268,7 +268,7 @@ impl Repository {
         }
     }
 
-    /// Pushes a blob as containerd does: a `POST`, and a `PUT` with all of it.
+    /// Pushes a blob as containerd does: a `POST`, then a `PUT` with the entire content.
     #[track_caller]
     pub fn push_blob(&self, content: &[u8]) -> Digest {
         let digest = fixture::digest(content);
@@ -278,25 +278,25 @@ impl Repository {
         digest
     }
 
-    /// end-2.
+    /// Pulls a blob (end-2).
     #[track_caller]
     pub fn get_blob(&self, digest: &Digest) -> Answer {
         self.request("GET", &format!("blobs/{digest}")).send()
     }
 
-    /// end-2.
+    /// Checks whether a blob exists (end-2).
     #[track_caller]
     pub fn head_blob(&self, digest: &Digest) -> Answer {
         self.request("HEAD", &format!("blobs/{digest}")).send()
     }
 
-    /// end-10.
+    /// Deletes a blob (end-10).
     #[track_caller]
     pub fn delete_blob(&self, digest: &Digest) -> Answer {
         self.request("DELETE", &format!("blobs/{digest}")).send()
     }
 
-    /// end-7: pushes a manifest with its type.
+    /// Pushes a manifest with its media type (end-7).
     #[track_caller]
     pub fn put_manifest(&self, reference: impl fmt::Display, manifest: &Document) -> Answer {
         self.request("PUT", &format!("manifests/{reference}"))
@@ -305,41 +305,41 @@ impl Repository {
             .send()
     }
 
-    /// end-3.
+    /// Pulls a manifest (end-3).
     #[track_caller]
     pub fn get_manifest(&self, reference: impl fmt::Display) -> Answer {
         self.request("GET", &format!("manifests/{reference}"))
             .send()
     }
 
-    /// end-3.
+    /// Checks whether a manifest exists (end-3).
     #[track_caller]
     pub fn head_manifest(&self, reference: impl fmt::Display) -> Answer {
         self.request("HEAD", &format!("manifests/{reference}"))
             .send()
     }
 
-    /// end-9.
+    /// Deletes a manifest or tag (end-9).
     #[track_caller]
     pub fn delete_manifest(&self, reference: impl fmt::Display) -> Answer {
         self.request("DELETE", &format!("manifests/{reference}"))
             .send()
     }
 
-    /// end-8: the list of tags; `query` begins with `?` unless it is empty.
+    /// Lists tags (end-8). `query` is empty or starts with `?`.
     #[track_caller]
     pub fn tags(&self, query: &str) -> Answer {
         self.request("GET", &format!("tags/list{query}")).send()
     }
 
-    /// end-12: the referrers; `query` begins with `?` unless it is empty.
+    /// Lists referrers (end-12). `query` is empty or starts with `?`.
     #[track_caller]
     pub fn referrers(&self, digest: &Digest, query: &str) -> Answer {
         self.request("GET", &format!("referrers/{digest}{query}"))
             .send()
     }
 
-    /// Pushes an image with one layer under a tag. The seed decides its content.
+    /// Pushes a single-layer image under a tag. The seed determines its content.
     #[track_caller]
     pub fn push_image(&self, tag: &str, seed: u64) -> Image {
         let image = self.push_content(seed);
@@ -347,7 +347,7 @@ impl Repository {
         image
     }
 
-    /// Pushes the blobs of an image, and not its manifest.
+    /// Pushes the blobs of an image without its manifest.
     #[track_caller]
     pub fn push_content(&self, seed: u64) -> Image {
         let config = format!(r#"{{"architecture":"amd64","os":"linux","seed":{seed}}}"#);
@@ -366,20 +366,20 @@ impl Repository {
 }
 
 impl Upload {
-    /// A request to the upload, after which nothing is learned.
+    /// Builds a request for the upload. Its response does not update `location`.
     #[track_caller]
     pub fn request(&self, method: &str) -> Request {
         self.client.request_to(method, &self.location)
     }
 
-    /// end-5: sends more bytes, as one piece without `Content-Range`.
+    /// Appends bytes without `Content-Range` (end-5).
     #[track_caller]
     pub fn patch(&mut self, bytes: &[u8]) -> Answer {
         let answer = self.request("PATCH").body(bytes).send();
         self.follow(answer)
     }
 
-    /// end-5: sends a chunk that says where it begins.
+    /// Sends a chunk with `Content-Range` (end-5).
     #[track_caller]
     pub fn chunk(&mut self, start: usize, bytes: &[u8]) -> Answer {
         let range = content_range(start, bytes);
@@ -388,7 +388,7 @@ impl Upload {
         self.follow(answer)
     }
 
-    /// The same upload, through another node.
+    /// Returns the same upload, accessed through another node.
     #[track_caller]
     pub fn through(&self, client: &Client) -> Self {
         let url = self.client.resolve(&self.location);
@@ -399,13 +399,13 @@ impl Upload {
         }
     }
 
-    /// end-6: closes the upload, with these last bytes.
+    /// Completes the upload with these final bytes (end-6).
     #[track_caller]
     pub fn put(&self, digest: &str, bytes: &[u8]) -> Answer {
         self.closing(digest).body(bytes).send()
     }
 
-    /// end-6: closes the upload with a chunk that says where it begins.
+    /// Completes the upload with a final chunk that has `Content-Range` (end-6).
     #[track_caller]
     pub fn put_chunk(&self, digest: &str, start: usize, bytes: &[u8]) -> Answer {
         let range = content_range(start, bytes);
@@ -413,7 +413,7 @@ impl Upload {
         request.body(bytes).send()
     }
 
-    /// The closing `PUT`, to be sent.
+    /// Builds the `PUT` request that completes the upload.
     #[track_caller]
     pub fn closing(&self, digest: &str) -> Request {
         let joint = if self.location.contains('?') {
@@ -425,25 +425,25 @@ impl Upload {
         self.client.request_to("PUT", &target)
     }
 
-    /// end-13: how far it is.
+    /// Queries the upload status (end-13).
     #[track_caller]
     pub fn status(&mut self) -> Answer {
         let answer = self.request("GET").send();
         self.follow(answer)
     }
 
-    /// The number of bytes that the registry says it has.
+    /// Returns the number of bytes that the registry reports as received.
     #[track_caller]
     pub fn offset(&mut self) -> usize {
         let answer = self.status().expect(204);
         let range = answer.header("range");
         let end = range.strip_prefix("0-").and_then(|end| end.parse().ok());
         let end: usize = end.unwrap_or_else(|| panic!("Range {range:?} in {answer}"));
-        // Nothing and one byte look the same: `0-0`.
+        // `0-0` is ambiguous: it means zero bytes or one byte.
         if end == 0 { 0 } else { end + 1 }
     }
 
-    /// end-14: gives it up.
+    /// Cancels the upload (end-14).
     #[track_caller]
     pub fn cancel(&self) -> Answer {
         self.request("DELETE").send()
@@ -456,7 +456,7 @@ impl Upload {
         answer
     }
 
-    /// Its path and query, for requests that are written by hand.
+    /// Returns the upload's path and query, for raw requests.
     #[track_caller]
     pub fn path(&self) -> String {
         let url = self.client.resolve(&self.location);

@@ -1,6 +1,6 @@
-//! Content to push: random bytes from a seed, descriptors, manifests and indexes.
+//! Test content: seeded random bytes, descriptors, manifests and indexes.
 //!
-//! Bytes depend on the seed alone, so that a failure can be repeated.
+//! The bytes depend only on the seed, so failures are reproducible.
 
 use roadstead_proto::media_type::{
     DOCKER_MANIFEST, DOCKER_MANIFEST_LIST, OCI_IMAGE_INDEX, OCI_IMAGE_MANIFEST,
@@ -8,16 +8,16 @@ use roadstead_proto::media_type::{
 use roadstead_proto::{Algorithm, Digest};
 use serde_json::{Value, json};
 
-/// The type of an image's configuration.
+/// The media type of an image config.
 pub const CONFIG: &str = "application/vnd.oci.image.config.v1+json";
-/// The type of a layer.
+/// The media type of a layer.
 pub const LAYER: &str = "application/vnd.oci.image.layer.v1.tar";
-/// The type of a layer that lies elsewhere.
+/// The media type of a non-distributable layer, which is stored outside the registry.
 pub const FOREIGN_LAYER: &str = "application/vnd.oci.image.layer.nondistributable.v1.tar+gzip";
-/// The digest of nothing.
+/// The digest of empty content.
 pub const EMPTY: &str = "sha256:e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855";
 
-/// A manifest in the making: JSON, and the type that it is pushed as.
+/// An editable manifest: its JSON and the media type that it is pushed with.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Document {
     /// The JSON.
@@ -26,7 +26,7 @@ pub struct Document {
     pub media_type: String,
 }
 
-/// Bytes that look random, the same for the same seed.
+/// Returns pseudorandom bytes determined by the seed.
 pub fn random(seed: u64, length: usize) -> Vec<u8> {
     // splitmix64
     let mut state = seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) ^ 0x5ee0_5ee0_5ee0_5ee0;
@@ -43,32 +43,32 @@ pub fn random(seed: u64, length: usize) -> Vec<u8> {
     bytes
 }
 
-/// The SHA-256 digest of the bytes.
+/// Returns the SHA-256 digest of the bytes.
 pub fn digest(bytes: &[u8]) -> Digest {
     Algorithm::Sha256.digest(bytes)
 }
 
-/// The SHA-512 digest of the bytes.
+/// Returns the SHA-512 digest of the bytes.
 pub fn sha512(bytes: &[u8]) -> Digest {
     Algorithm::Sha512.digest(bytes)
 }
 
-/// A digest that nothing has.
+/// Returns the digest of content that no test pushes.
 pub fn unknown(seed: u64) -> Digest {
     digest(&[b"nobody pushes this".as_slice(), &seed.to_be_bytes()].concat())
 }
 
-/// A descriptor of these bytes.
+/// Returns a descriptor for these bytes.
 pub fn descriptor(media_type: &str, bytes: &[u8]) -> Value {
     describe(media_type, &digest(bytes), bytes.len())
 }
 
-/// A descriptor of anything.
+/// Returns a descriptor with an arbitrary digest and size.
 pub fn describe(media_type: &str, digest: &Digest, size: usize) -> Value {
     json!({ "mediaType": media_type, "digest": digest.as_str(), "size": size })
 }
 
-/// An OCI image manifest with this configuration and these layers.
+/// Returns an OCI image manifest with this config and these layers.
 pub fn image(config: &Value, layers: &[Value]) -> Document {
     Document {
         value: json!({
@@ -81,7 +81,7 @@ pub fn image(config: &Value, layers: &[Value]) -> Document {
     }
 }
 
-/// An OCI image index over these manifests.
+/// Returns an OCI image index of these manifests.
 pub fn index(manifests: &[Value]) -> Document {
     Document {
         value: json!({
@@ -93,24 +93,24 @@ pub fn index(manifests: &[Value]) -> Document {
     }
 }
 
-/// A Docker manifest, schema 2.
+/// Returns a Docker schema 2 manifest.
 pub fn docker_manifest(config: &Value, layers: &[Value]) -> Document {
     image(config, layers).typed(DOCKER_MANIFEST)
 }
 
-/// A Docker manifest list.
+/// Returns a Docker manifest list.
 pub fn docker_list(manifests: &[Value]) -> Document {
     index(manifests).typed(DOCKER_MANIFEST_LIST)
 }
 
 impl Document {
-    /// The same with one more field, or another value for it.
+    /// Adds or replaces a field.
     pub fn with(mut self, key: &str, value: Value) -> Self {
         self.value[key] = value;
         self
     }
 
-    /// The same without a field.
+    /// Removes a field.
     pub fn without(mut self, key: &str) -> Self {
         if let Value::Object(fields) = &mut self.value {
             fields.remove(key);
@@ -118,23 +118,23 @@ impl Document {
         self
     }
 
-    /// The same as another type, inside and outside.
+    /// Sets both the `mediaType` field and the `Content-Type`.
     pub fn typed(mut self, media_type: &str) -> Self {
         media_type.clone_into(&mut self.media_type);
         self.with("mediaType", json!(media_type))
     }
 
-    /// The bytes to push.
+    /// Returns the serialized manifest.
     pub fn bytes(&self) -> Vec<u8> {
         self.value.to_string().into_bytes()
     }
 
-    /// Its SHA-256 digest.
+    /// Returns the manifest's SHA-256 digest.
     pub fn digest(&self) -> Digest {
         digest(&self.bytes())
     }
 
-    /// Its descriptor, as an index holds it.
+    /// Returns the manifest's descriptor, for use in an index.
     pub fn descriptor(&self) -> Value {
         descriptor(&self.media_type, &self.bytes())
     }

@@ -1,4 +1,4 @@
-//! Looking at a data folder from outside: which objects lie there, and whether anything changed.
+//! Inspects a data directory from outside the registry: lists its objects and detects changes.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -8,25 +8,25 @@ use std::process::Command;
 
 use roadstead_proto::{Algorithm, Digest};
 
-/// Below the root of a store: everything that uploads write.
+/// The directory that uploads write to, relative to the store's root.
 const OBJECTS: &str = "roadstead/v1/objects";
 
-/// Below the root of a store: whose it is.
+/// The path of the marker that identifies the store's owner, relative to the store's root.
 pub const MARKER: &str = "roadstead/v1/cluster";
 
-/// Ends the name of a write that is not finished.
+/// The file extension of an unfinished write.
 const PARTIAL: &str = "partial";
 
-/// How many objects lie in a store.
+/// The number of objects in a store.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Objects {
-    /// Whole ones.
+    /// The number of complete objects.
     pub finished: usize,
-    /// Writes that are not finished.
+    /// The number of unfinished writes.
     pub partial: usize,
 }
 
-/// Counts the objects of the store below `root`.
+/// Counts the objects in the store at `root`.
 pub fn objects(root: &Path) -> Objects {
     let mut objects = Objects::default();
     for path in files(&root.join(OBJECTS)) {
@@ -39,7 +39,7 @@ pub fn objects(root: &Path) -> Objects {
     objects
 }
 
-/// The digest of every whole object of the store below `root`, read and hashed.
+/// Reads every complete object in the store at `root`, and returns its path and digest.
 pub fn digests(root: &Path) -> Vec<(PathBuf, Digest)> {
     let paths = files(&root.join(OBJECTS)).into_iter();
     let whole = paths.filter(|path| path.extension().is_none_or(|ending| ending != PARTIAL));
@@ -50,10 +50,9 @@ pub fn digests(root: &Path) -> Vec<(PathBuf, Digest)> {
     hashed.collect()
 }
 
-/// The content of every file, by its path: two snapshots are equal when nothing changed.
+/// Returns the digest of every file by path. Two snapshots are equal if nothing changed.
 ///
-/// What a database writes about its own doings (`LOG`) is left out, and so are files that only
-/// serve as locks.
+/// RocksDB's `LOG` files and lock files are excluded.
 pub fn snapshot(root: &Path) -> BTreeMap<PathBuf, String> {
     let is_data = |path: &PathBuf| {
         let name = path.file_name().unwrap_or_default().to_string_lossy();
@@ -71,7 +70,7 @@ pub fn snapshot(root: &Path) -> BTreeMap<PathBuf, String> {
         .collect()
 }
 
-/// Every file below a folder. A file that goes while this looks is left out.
+/// Lists the files under a directory recursively. Files deleted during the scan may be omitted.
 pub fn files(folder: &Path) -> Vec<PathBuf> {
     let mut found = Vec::new();
     let mut folders = vec![folder.to_path_buf()];
@@ -94,7 +93,7 @@ pub fn files(folder: &Path) -> Vec<PathBuf> {
     found
 }
 
-/// Copies a folder with everything in it, to a place where nothing is.
+/// Copies a directory recursively. `to` must not exist.
 #[track_caller]
 pub fn copy(from: &Path, to: &Path) {
     let copied = Command::new("cp").arg("-a").args([from, to]).status();

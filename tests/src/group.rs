@@ -1,4 +1,4 @@
-//! `Group`: several nodes of one cluster, each a process of its own, with one folder for blobs.
+//! A test cluster: several node processes that share one blob store.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
@@ -14,20 +14,20 @@ use crate::process::free_port;
 use crate::wait::{self, LONG};
 use crate::{Client, Network, Place, Registry, Setup};
 
-/// Where a node with a host of its own is reached by the others.
+/// The peer port of a node that runs in its own network namespace.
 const PORT: u16 = 7400;
 
-/// Nodes that have nobody to tell that they stop do so at once.
+/// Disables the drain notice, since there is no load balancer to notify.
 const AT_ONCE: &str = "drain:\n  notice: 0s";
 
-/// Up to which entry a node has applied what, as a hash.
+/// A node's applied log index and the hash of its state at that index.
 #[derive(Debug)]
 struct State {
     index: u64,
     hash: String,
 }
 
-/// What a node says of its state, or why it does not.
+/// Returns the node's state hash, or the output of the failed command.
 fn state(node: &Registry) -> Result<State, Asked> {
     let asked = ask(node, &["cluster", "hash", "--output", "json"]);
     if asked.code != Some(0) {
@@ -43,18 +43,18 @@ fn state(node: &Registry) -> Result<State, Asked> {
 /// The nodes of a cluster.
 #[derive(Debug)]
 pub struct Group {
-    /// The nodes, running or not, in the order of their addresses' making.
+    /// The nodes, running or not, in creation order.
     pub nodes: Vec<Registry>,
     addresses: Vec<String>,
     blobs: TempDir,
-    // Where blobs are instead, if this run is to keep them in a bucket.
+    // Replaces the blob directory if this run stores blobs in a bucket.
     place: Option<Place>,
-    // Lines of the section `cluster` that every node has.
+    // Lines added to every node's `cluster` section.
     lines: String,
 }
 
 impl Group {
-    /// Starts so many fresh nodes at once, and waits until each is ready.
+    /// Starts `count` new nodes concurrently and waits until all are ready.
     #[track_caller]
     pub fn start(count: usize) -> Self {
         let mut group = Self::prepare(count);
@@ -65,20 +65,21 @@ impl Group {
         group
     }
 
-    /// Fresh nodes that are not running yet.
+    /// Creates `count` new nodes without starting them.
     pub fn prepare(count: usize) -> Self {
         Self::prepare_with(count, |_folder| AT_ONCE.to_owned())
     }
 
-    /// The same, with more lines in the section `cluster` of each, which may name files in a folder
-    /// that all of them see.
+    /// Like `prepare`, with extra lines for each node's `cluster` section. `lines` receives a
+    /// directory that all nodes share, so that the configuration can refer to files in it.
     pub fn prepare_with(count: usize, lines: impl FnOnce(&Path) -> String) -> Self {
         let addresses = (0..count).map(|_| format!("127.0.0.1:{}", free_port()));
         Self::of(addresses.collect(), count, lines, |_| Self::base())
     }
 
-    /// The same, each on a host of a network, with what its setup says of its data and times. Those
-    /// beyond the first `founders` are to join the first.
+    /// Like `prepare`, with each node on its own host of `network`. `setup` specifies a node's data
+    /// directory and timeouts. The first `founders` nodes bootstrap the cluster, and the rest join
+    /// through the first node.
     pub fn on(
         network: &Network,
         count: usize,
@@ -87,16 +88,16 @@ impl Group {
     ) -> Self {
         let hosts: Vec<_> = (0..count).map(|node| network.host(node)).collect();
         let addresses = hosts.iter().map(|host| format!("{}:{PORT}", host.address));
-        // The address is not one of loopback, although nobody else can reach it.
-        // What is read by digest in an outage may be as old as that, and then it cannot be told
-        // from what is wrong: no outage lasts so long here.
+        // `insecure` is needed because the addresses are not loopback, although the network is
+        // isolated. Local reads by digest during an outage may be stale, which a test cannot
+        // distinguish from a bug, so `local_after` is longer than any outage here.
         let reads = "reads:\n  local_after: 10m";
         let lines = |_: &Path| format!("{AT_ONCE}\ninsecure: true\n{reads}");
         let base = |node: usize| setup(node).on(hosts[node].clone());
         Self::of(addresses.collect(), founders, lines, base)
     }
 
-    /// Fresh nodes that serve HTTPS, with more lines in the section `cluster`.
+    /// Creates nodes that serve HTTPS, with extra lines in the `cluster` section.
     pub fn prepare_https(count: usize, authority: &crate::tls::Authority, lines: &str) -> Self {
         let addresses = (0..count).map(|_| format!("127.0.0.1:{}", free_port()));
         let base = |_| Self::base().with_tls(authority, "");
@@ -140,7 +141,7 @@ impl Group {
     fn setup(&self, base: Setup, address: &str, others: &str) -> Setup {
         let storage = match &self.place {
             None => format!("filesystem:\n  rootdirectory: {}", self.blobs().display()),
-            // The suites are about what the nodes themselves answer.
+            // The suites test the nodes' own responses, not the store's.
             Some(place) => place.storage() + "\nredirect:\n  disable: true",
         };
         base.with("http", "addr: {host}:{port}")
@@ -152,7 +153,7 @@ impl Group {
             .with("cluster", &self.lines)
     }
 
-    /// A fresh node that joins the cluster through its first, not running yet.
+    /// Adds a node that will join through the first node, without starting it.
     pub fn add(&mut self) -> &mut Registry {
         let address = format!("127.0.0.1:{}", free_port());
         let join = format!("join: {}", self.addresses[0]);
@@ -162,7 +163,7 @@ impl Group {
         self.nodes.last_mut().expect("it was just added")
     }
 
-    /// A fresh node whose configuration does not say what to join, not running yet.
+    /// Adds a node with no `join` or `members` setting, without starting it. Returns its index.
     pub fn add_untold(&mut self) -> usize {
         let address = format!("127.0.0.1:{}", free_port());
         let setup = self.setup(Self::base(), &address, "");
@@ -171,7 +172,7 @@ impl Group {
         self.nodes.len() - 1
     }
 
-    /// A fresh node in the place of one that was removed, under its address, not running yet.
+    /// Replaces a removed node with an empty one at the same peer address, without starting it.
     pub fn renew(&mut self, node: usize) -> &mut Registry {
         let other = (node + 1) % self.addresses.len();
         let join = format!("join: {}", self.addresses[other]);
@@ -180,7 +181,7 @@ impl Group {
         &mut self.nodes[node]
     }
 
-    /// Waits until every node that was started is ready.
+    /// Waits until every started node is ready.
     #[track_caller]
     pub fn are_ready(&mut self) {
         for node in self.nodes.iter_mut().filter(|node| node.is_started()) {
@@ -194,32 +195,32 @@ impl Group {
         }
     }
 
-    /// Where the others reach one of the nodes.
+    /// Returns a node's peer address.
     pub fn address(&self, node: usize) -> &str {
         &self.addresses[node]
     }
 
-    /// A folder that all nodes see.
+    /// Returns a directory that all nodes share.
     pub fn folder(&self) -> &Path {
         self.blobs.path()
     }
 
-    /// The id of one of the nodes, which says who it is.
+    /// Returns a node's ID, as reported by the node.
     #[track_caller]
     pub fn id(&self, node: usize) -> String {
         let status = ask_json(&self.nodes[node], &["cluster", "status"]);
         status["answered_by"].to_string()
     }
 
-    /// A client of one of the nodes.
+    /// Returns a client for one node.
     pub fn client(&self, node: usize) -> Client {
         self.nodes[node].client()
     }
 
-    /// Which node leads, by its metrics, once one does.
+    /// Waits until a node's metrics report that it is the leader, and returns its index.
     ///
     /// # Panics
-    /// When nobody does in time.
+    /// If no leader is elected in time.
     #[track_caller]
     pub fn leader(&self) -> usize {
         let found = wait::poll(LONG, || {
@@ -229,7 +230,7 @@ impl Group {
         found.expect("some node leads")
     }
 
-    /// Whether the node says that it leads, if it says anything.
+    /// Returns whether the node responds and reports that it is the leader.
     pub fn leads(&self, node: usize) -> bool {
         let client = self.nodes[node].debug_client();
         let metrics = client.request("GET", "/metrics").try_send();
@@ -238,11 +239,11 @@ impl Group {
         })
     }
 
-    /// Waits until every node has applied the same entries; what is wrong when they have not in
-    /// time, or when what they have made of them differs.
+    /// Waits until all nodes have applied the same log index, then compares their state hashes.
     ///
     /// # Errors
-    /// What each node says, for people.
+    /// If the nodes do not converge within `limit` or their hashes differ. The message includes
+    /// each node's state.
     pub fn have_one_state(&self, limit: Duration) -> Result<(), String> {
         let mut last = Vec::new();
         let settled = wait::poll(limit, || {
@@ -262,12 +263,12 @@ impl Group {
         }
     }
 
-    /// The folder that the nodes share.
+    /// Returns the root directory of the shared blob store.
     pub fn blobs(&self) -> PathBuf {
         self.blobs.path().join("blobs")
     }
 
-    /// How many objects lie in what the nodes share.
+    /// Counts the objects in the shared store.
     pub fn objects(&self) -> Objects {
         match &self.place {
             None => folder::objects(&self.blobs()),

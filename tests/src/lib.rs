@@ -1,10 +1,11 @@
-//! What the black-box tests share: a registry as a process of its own, clients, and content.
+//! The harness for the black-box tests: registry processes, clients and test content.
 //!
-//! Nothing here knows the registry's code. It starts the binary that was built beside the tests,
-//! speaks HTTP to it, and looks at its data folder from outside.
+//! The harness does not use the registry's internals. It starts the binary that was built with the
+//! tests, sends it HTTP requests, and inspects its data directory from outside.
 //!
-//! Invariant: a test owns its ports and folders, waits on conditions with a deadline, and ends
-//! what it started. So tests run in parallel, and none passes by luck.
+//! Invariant: each test owns its ports and directories, waits for conditions with a deadline, and
+//! stops the processes that it started. Tests can therefore run in parallel, and none passes
+//! because of lucky timing.
 
 use std::any::Any;
 
@@ -52,7 +53,7 @@ pub use recent::Recent;
 pub use setup::Setup;
 pub use volume::Volume;
 
-/// What a panic says: a client panics at an answer that no registry may give.
+/// Returns the message of a panic. Test clients panic when a response violates an invariant.
 pub fn told(panic: &(dyn Any + Send)) -> String {
     let text = panic.downcast_ref::<String>();
     text.map_or_else(|| "a client has panicked".to_owned(), String::clone)

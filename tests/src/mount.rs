@@ -1,7 +1,6 @@
-//! `Mount`: a small file system of a test's own, which can be full, or stand still.
+//! A small per-test file system that can be filled or frozen. Requires root.
 //!
-//! It needs root. Invariant: it is unmounted when the value goes, and thawed when its `Frozen`
-//! does.
+//! Invariant: dropping the `Mount` unmounts the file system, and dropping its `Frozen` thaws it.
 
 use std::env;
 use std::fs::File;
@@ -10,8 +9,8 @@ use std::process::Command;
 
 use tempfile::TempDir;
 
-/// Where programs for root lie, which need not be in the `PATH` of whoever runs the tests;
-/// `deploy/setup` looks there as well.
+/// Directories of administrative programs, which may not be in the user's `PATH`. `deploy/setup`
+/// searches them too.
 const FOLDERS_OF_ROOT: [&str; 2] = ["/usr/sbin", "/sbin"];
 
 /// A mounted file system.
@@ -20,22 +19,22 @@ pub struct Mount {
     folder: TempDir,
 }
 
-/// A file system that stands still until this goes.
+/// A guard that keeps a file system frozen until it is dropped.
 ///
-/// A process that writes to it cannot even be killed, so this has to go before whoever waits for
-/// such a process: declare it after the registry.
+/// A process that is blocked writing to it cannot be killed, so the guard must be dropped before
+/// anything waits for that process. Declare it after the registry.
 #[derive(Debug)]
 #[must_use = "it is thawed when this goes"]
 pub struct Frozen {
-    // `None` when it is thawed.
+    // `None` once thawed.
     path: Option<PathBuf>,
 }
 
 impl Mount {
-    /// In memory, of so many bytes.
+    /// Mounts a tmpfs of `bytes` bytes.
     ///
     /// # Panics
-    /// When this user may not mount.
+    /// If the user is not allowed to mount.
     #[track_caller]
     pub fn memory(bytes: u64) -> Self {
         let mount = Self::empty();
@@ -48,10 +47,10 @@ impl Mount {
         mount
     }
 
-    /// An ext4 in a file, of so many bytes, which can be frozen.
+    /// Mounts a file-backed ext4 file system of `bytes` bytes, which can be frozen.
     ///
     /// # Panics
-    /// When this user may not mount, or there are no loop devices.
+    /// If the user is not allowed to mount, or there are no loop devices.
     #[track_caller]
     pub fn ext4(bytes: u64) -> Self {
         let mount = Self::empty();
@@ -73,19 +72,19 @@ impl Mount {
         Self { folder }
     }
 
-    /// Where it is mounted.
+    /// Returns the mount point.
     pub fn path(&self) -> PathBuf {
         self.folder.path().join("mounted")
     }
 
-    /// Mounts it anew for reading alone, or for writing too. Nobody may be writing to it.
+    /// Remounts the file system read-only or read-write. No process may be writing to it.
     #[track_caller]
     pub fn set_read_only(&self, is_read_only: bool) {
         let mode = if is_read_only { "ro" } else { "rw" };
         run("mount", &["-o", &format!("remount,{mode}")], self.path());
     }
 
-    /// From now on whoever writes to it waits.
+    /// Freezes the file system, which blocks all writers.
     #[track_caller]
     pub fn freeze(&self) -> Frozen {
         run("fsfreeze", &["--freeze"], self.path());
@@ -94,14 +93,14 @@ impl Mount {
         }
     }
 
-    /// Fills it with a file until no byte more fits, and returns that file.
+    /// Fills all free space with one file, and returns its path.
     #[track_caller]
     pub fn fill(&self) -> PathBuf {
         let path = self.path().join("filler");
         let mut file = File::create(&path).expect("the filler can be made");
         let mut piece = vec![b'x'; 1 << 20];
         while !piece.is_empty() {
-            // A piece that does not fit any more may still do so by half.
+            // If the chunk does not fit, half of it still might.
             if std::io::Write::write_all(&mut file, &piece).is_err() {
                 piece.truncate(piece.len() / 2);
             }
@@ -111,7 +110,7 @@ impl Mount {
 }
 
 impl Frozen {
-    /// Lets writers go on.
+    /// Thaws the file system, which unblocks writers.
     #[track_caller]
     pub fn thaw(mut self) {
         if let Some(path) = self.path.take() {
@@ -130,12 +129,12 @@ impl Drop for Frozen {
 
 impl Drop for Mount {
     fn drop(&mut self) {
-        // Lazily: a process that the test leaves behind must not keep it.
+        // Unmount lazily, so that a leftover process cannot keep the file system mounted.
         let _ = command("umount").arg("--lazy").arg(self.path()).status();
     }
 }
 
-/// A program of the system, wherever it keeps those for root.
+/// Builds a command whose `PATH` includes the sbin directories.
 pub(crate) fn command(program: &str) -> Command {
     let path = env::var_os("PATH").unwrap_or_default();
     let of_root = FOLDERS_OF_ROOT.iter().map(PathBuf::from);

@@ -1,13 +1,13 @@
-//! `Network`: hosts of a test's own, between any two of which it can cut the way, in each direction
-//! by itself.
+//! An isolated test network in which traffic between any two hosts can be blocked, separately in
+//! each direction. Requires root.
 //!
-//! Each host is a network namespace with one link to a bridge, which lies in one more namespace;
-//! nothing is on the machine's own network. The test's clients run in the namespace of the bridge,
-//! so that they reach a host that no other host reaches. It needs root.
+//! Each host is a network namespace with one link to a bridge in a further namespace. Nothing is
+//! attached to the machine's own network. The test's clients run in the bridge's namespace, so they
+//! can reach a host that is partitioned from all others.
 //!
-//! Invariant: a namespace lives as long as a process that waits for the end of a pipe of this one,
-//! and the threads and processes that were started in it. So none is left over, whatever ends the
-//! test.
+//! Invariant: a namespace is kept alive only by a holder process, which exits when its pipe from
+//! the test process closes, and by the threads and processes started in it. No namespace leaks,
+//! however the test ends.
 
 use std::ffi::OsStr;
 use std::fs::File;
@@ -24,22 +24,22 @@ use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 use crate::client::patient_for;
 use crate::mount::command;
 
-/// Where the clients are.
+/// The address of the bridge, where the clients run.
 const HUB: Ipv4Addr = Ipv4Addr::new(10, 77, 0, 1);
 
-/// Hosts around a bridge.
+/// Hosts connected by a bridge.
 #[derive(Debug)]
 pub struct Network {
     hosts: Vec<Host>,
     spaces: Vec<Space>,
-    // Last, so that no link loses its other end first.
+    // Dropped last, so that no link loses its bridge end first.
     hub: Space,
 }
 
-/// Where a process of the network runs.
+/// A host in the test network.
 #[derive(Debug, Clone)]
 pub struct Host {
-    /// Its address.
+    /// The host's IP address.
     pub address: Ipv4Addr,
     space: String,
     pub(crate) http: reqwest::blocking::Client,
@@ -48,16 +48,16 @@ pub struct Host {
 /// A network namespace.
 #[derive(Debug)]
 struct Space {
-    // It has the namespace, and ends with its standard input.
+    // Keeps the namespace alive, and exits when its standard input closes.
     holder: Child,
 }
 
 impl Network {
-    /// Makes a network of so many hosts and has a test run beside them. Its clients do not wait
-    /// for an answer longer than `patience`.
+    /// Creates a network of `hosts` hosts and runs `test` in the bridge's namespace. Client
+    /// requests time out after `patience`.
     ///
     /// # Panics
-    /// When the test does, or this user may not make networks.
+    /// If the test panics, or the user is not allowed to create network namespaces.
     pub fn with<T: Send>(
         hosts: usize,
         patience: Duration,
@@ -115,19 +115,19 @@ impl Network {
         }
     }
 
-    /// One of the hosts.
+    /// Returns one host.
     pub fn host(&self, host: usize) -> Host {
         self.hosts[host].clone()
     }
 
-    /// From now on nothing that `from` sends comes to `to`. The other way stays open.
+    /// Drops all packets from host `from` to host `to`. The opposite direction is unaffected.
     #[track_caller]
     pub fn cut(&self, from: usize, to: usize) {
         let from = address(from);
         self.spaces[to].run(&format!("iptables -w -A INPUT -s {from} -j DROP"));
     }
 
-    /// Opens every way again.
+    /// Removes all partitions.
     #[track_caller]
     pub fn heal(&self) {
         for space in &self.spaces {
@@ -142,7 +142,7 @@ fn address(host: usize) -> Ipv4Addr {
 }
 
 impl Host {
-    /// A program on this host.
+    /// Builds a command that runs a program on this host.
     pub fn program(&self, program: &Path) -> Command {
         enter(&self.space, program)
     }
@@ -166,7 +166,7 @@ impl Space {
         let mut holder = unshare.spawn().expect("unshare can be run");
         let said = holder.stdout.take().expect("its output is a pipe");
         let mut line = String::new();
-        // It says so from inside.
+        // The holder prints this line once it is inside the new namespace.
         let read = BufReader::new(said).read_line(&mut line);
         let space = Self { holder };
         assert!(
@@ -180,7 +180,8 @@ impl Space {
         format!("/proc/{}/ns/net", self.holder.id())
     }
 
-    /// Has this thread, and what it starts from now on, be inside.
+    /// Moves this thread into the namespace. Threads and processes that it starts later inherit the
+    /// namespace.
     #[track_caller]
     fn enter(&self) {
         let link = File::open(self.path()).expect("the namespace is there");
@@ -188,7 +189,7 @@ impl Space {
         moved.expect("a thread can go into a network namespace (it needs root)");
     }
 
-    /// Runs lines of a shell inside.
+    /// Runs a shell script in the namespace.
     #[track_caller]
     fn run(&self, lines: &str) {
         let ran = enter(&self.path(), "sh").args(["-ec", lines]).output();
@@ -203,7 +204,7 @@ impl Space {
 
 impl Drop for Space {
     fn drop(&mut self) {
-        // It may have ended with this process's signals.
+        // A signal sent to the test's process group may have killed it already.
         let _ = self.holder.kill();
         let _ = self.holder.wait();
     }

@@ -1,7 +1,8 @@
-//! `Place`: a root of a test's own in the bucket, and what lies below it.
+//! A per-test root directory in the shared bucket.
 //!
-//! Suites that are not about object stores keep blobs in a folder. `ROADSTEAD_SUITE_STORE=bucket`
-//! puts blobs in the bucket that `tests/stores/run` has made, and promise the same.
+//! Suites that do not test object stores keep blobs in a local directory. With
+//! `ROADSTEAD_SUITE_STORE=bucket` they use the bucket that `tests/stores/run` creates instead, and
+//! must pass unchanged.
 
 use std::env;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -15,20 +16,20 @@ use crate::folder::Objects;
 
 const CHOICE: &str = "ROADSTEAD_SUITE_STORE";
 
-/// A place in the bucket that nobody else uses.
+/// A key prefix in the bucket that no other test uses.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Place {
     /// The bucket.
     pub bucket: Bucket,
-    /// What each key begins with, without slashes at its ends.
+    /// The key prefix, without leading or trailing slashes.
     pub root: String,
 }
 
 impl Place {
-    /// A new one in the bucket that the environment names.
+    /// Allocates a new root in the bucket that the environment specifies.
     ///
     /// # Panics
-    /// When it names none.
+    /// If no bucket is specified.
     #[track_caller]
     pub fn fresh() -> Self {
         static NEXT: AtomicU32 = AtomicU32::new(0);
@@ -41,15 +42,15 @@ impl Place {
         };
         Self {
             bucket,
-            // A name for each process: a bucket may serve several.
+            // Include the process ID, since several test processes may share a bucket.
             root: format!("tests/{}/{number}{suffix}", std::process::id()),
         }
     }
 
-    /// A new one if this run is to keep blobs in a bucket.
+    /// Allocates a new root if `ROADSTEAD_SUITE_STORE` selects the bucket.
     ///
     /// # Panics
-    /// When that cannot be understood, or no bucket is named.
+    /// If the variable has an invalid value, or no bucket is specified.
     #[track_caller]
     pub fn if_chosen() -> Option<Self> {
         match env::var(CHOICE) {
@@ -60,23 +61,23 @@ impl Place {
         }
     }
 
-    /// The lines of a configuration's section `storage`.
+    /// Returns the `storage` configuration section.
     pub fn storage(&self) -> String {
         self.bucket.storage(&self.root)
     }
 
-    /// Where the blobs of a registry lie.
+    /// Returns the key prefix of the registry's objects.
     pub fn prefix(&self) -> String {
         format!("{}/roadstead/v1/objects/", self.root)
     }
 
-    /// Every object there: blobs, and what uploads have not finished.
+    /// Lists the registry's objects: blobs and the data of unfinished uploads.
     #[track_caller]
     pub fn objects(&self) -> Vec<Object> {
         self.bucket.objects(&self.prefix())
     }
 
-    /// How many there are, and how many uploads the store has open.
+    /// Counts the objects and the open multipart uploads.
     #[track_caller]
     pub fn counted(&self) -> Objects {
         Objects {
@@ -85,12 +86,12 @@ impl Place {
         }
     }
 
-    /// The digest of each, read and hashed.
+    /// Reads every object, and returns its key and digest.
     #[track_caller]
     pub fn digests(&self) -> Vec<(String, Digest)> {
         let objects = self.objects().into_iter();
         let hashed = objects.filter_map(|Object { key, .. }| {
-            // It may have gone meanwhile.
+            // The object may have been deleted since the listing.
             let told = self.bucket.ask("GET", &key, &[], b"");
             let digest = (told.status == 200).then(|| fixture::digest(&told.body))?;
             Some((key, digest))

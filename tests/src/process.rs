@@ -1,6 +1,6 @@
-//! `Registry`: the real binary as a process of its own, in a folder and on a port of its own.
+//! Runs the registry binary as a child process with its own directory and ports.
 //!
-//! Invariant: what was started is ended: by `stop`, by `kill`, or when the value goes.
+//! Invariant: every started process is terminated, by `stop`, by `kill`, or on drop.
 
 use std::fs::{self, File};
 use std::net::TcpListener;
@@ -19,17 +19,17 @@ use crate::folder::{self, Objects};
 use crate::wait::{self, LONG};
 use crate::{Client, Repository, Setup};
 
-/// Below the ports that the kernel gives to outgoing connections, so that none of those takes
-/// the port between the look at it and the registry's own bind.
+/// Below the kernel's ephemeral port range, so that no outgoing connection can take a port between
+/// the availability check and the registry's bind.
 const PORTS: std::ops::Range<u16> = 20_000..32_000;
 
-/// The user who owns nothing.
+/// The ID of the user and group `nobody`.
 const NOBODY: u32 = 65_534;
 
-/// Most lines of a log that a failure shows.
+/// The maximum number of log lines shown on failure.
 const SHOWN_LINES: usize = 80;
 
-/// A registry with its folder and ports, running or not.
+/// A registry with its directory and ports, running or not.
 #[derive(Debug)]
 pub struct Registry {
     setup: Setup,
@@ -37,32 +37,32 @@ pub struct Registry {
     port: u16,
     debug_port: u16,
     process: Option<Child>,
-    // Counts the processes, each of which has log files of its own.
+    // The number of starts so far. Each process has its own log files.
     run: u32,
     // The binary of an earlier release to run instead of this build.
     release: Option<PathBuf>,
 }
 
-/// A process that ended by itself when it was to start.
+/// The result of a process that exited instead of serving.
 #[derive(Debug)]
 pub struct Ended {
-    /// How it ended.
+    /// The exit status.
     pub status: ExitStatus,
-    /// What it wrote to its standard output.
+    /// The standard output.
     pub stdout: String,
-    /// What it wrote to its standard error.
+    /// The standard error.
     pub stderr: String,
 }
 
-/// The registry under test: `$ROADSTEAD`, or the binary built with the tests.
+/// Returns the binary under test: `$ROADSTEAD`, or the one built with the tests.
 ///
 /// # Panics
-/// When it is not there.
+/// If `$ROADSTEAD` is not set and the binary has not been built.
 pub fn binary() -> PathBuf {
     std::env::var_os("ROADSTEAD").map_or_else(|| built("roadstead"), PathBuf::from)
 }
 
-/// A binary that was built beside the tests.
+/// Returns the path of a binary that was built with the tests.
 pub(crate) fn built(name: &str) -> PathBuf {
     // <build directory>/<profile>/deps/<this test> -> <target directory>/<profile>/<name>
     let test = std::env::current_exe().expect("the path of this test is known");
@@ -80,12 +80,13 @@ pub(crate) fn built(name: &str) -> PathBuf {
     binary
 }
 
-/// A command on the binary without the settings of whoever runs the tests.
+/// Builds a command for the registry binary that ignores the user's registry settings.
 pub fn command() -> Command {
     clean(Command::new(binary()))
 }
 
-/// The same without the settings of whoever runs the tests.
+/// Removes the user's registry and telemetry variables from the command's environment, and closes
+/// its standard input.
 pub(crate) fn clean(mut command: Command) -> Command {
     for (name, _) in std::env::vars_os() {
         let text = name.to_string_lossy();
@@ -100,7 +101,7 @@ pub(crate) fn clean(mut command: Command) -> Command {
     command
 }
 
-/// A port of the loopback address that nobody listens on, and that this process gives out once.
+/// Returns an unused loopback port that this process has not returned before.
 pub fn free_port() -> u16 {
     static NEXT: LazyLock<AtomicU16> = LazyLock::new(|| {
         let spread = std::process::id().wrapping_mul(7919) % u32::from(PORTS.end - PORTS.start);
@@ -117,7 +118,7 @@ pub fn free_port() -> u16 {
 }
 
 impl Registry {
-    /// Starts a registry with an empty folder and waits until it is ready.
+    /// Starts a registry in an empty directory and waits until it is ready.
     #[track_caller]
     pub fn start(setup: Setup) -> Self {
         let mut registry = Self::prepare(setup);
@@ -125,7 +126,8 @@ impl Registry {
         registry
     }
 
-    /// Starts one as somebody who owns its data: root may read and write everything.
+    /// Starts a registry as a non-root user with a writable data directory, because root bypasses
+    /// permission checks.
     #[track_caller]
     pub fn start_unprivileged(setup: Setup) -> Self {
         let mut registry = Self::prepare(setup.unprivileged());
@@ -135,7 +137,7 @@ impl Registry {
         registry
     }
 
-    /// A registry with an empty folder that is not running yet.
+    /// Creates a registry in an empty directory without starting it.
     pub fn prepare(setup: Setup) -> Self {
         let folder = tempfile::Builder::new()
             .prefix("roadstead-test-")
@@ -167,22 +169,22 @@ impl Registry {
         self.release = binary;
     }
 
-    /// The binary that this registry runs.
+    /// Returns the binary that this registry runs.
     pub fn binary(&self) -> PathBuf {
         self.release.clone().unwrap_or_else(binary)
     }
 
-    /// Writes the configuration file anew.
+    /// Overwrites the configuration file.
     pub fn write_config(&self, text: &str) {
         fs::write(self.config(), text).expect("the configuration can be written");
     }
 
-    /// The configuration file, which need not be there.
+    /// Returns the path of the configuration file, which may not exist.
     pub fn config(&self) -> PathBuf {
         self.folder().join("config.yml")
     }
 
-    /// The text with folder and ports in their places.
+    /// Replaces the `{folder}`, `{host}`, `{port}` and `{debug}` placeholders in `text`.
     pub fn fill_in(&self, text: &str) -> String {
         text.replace("{folder}", &self.folder().display().to_string())
             .replace("{host}", &self.host())
@@ -198,7 +200,8 @@ impl Registry {
         }
     }
 
-    /// As `run`, where it may be that it does not start; the reason holds its logs.
+    /// Like `run`, but returns an error that includes the logs if the registry does not become
+    /// ready.
     pub fn try_run(&mut self) -> Result<(), String> {
         self.spawn();
         let client = match &self.setup.authority {
@@ -214,7 +217,7 @@ impl Registry {
         come.map_err(|reason| format!("{reason}\n{}", self.logs()))
     }
 
-    /// Starts the process, which must end by itself.
+    /// Starts the process and waits for it to exit on its own.
     #[track_caller]
     pub fn run_to_end(&mut self) -> Ended {
         self.spawn();
@@ -227,7 +230,7 @@ impl Registry {
         }
     }
 
-    /// Starts the process and waits for nothing.
+    /// Starts the process without waiting.
     pub fn spawn(&mut self) {
         assert!(self.process.is_none(), "it runs already");
         self.run += 1;
@@ -266,7 +269,7 @@ impl Registry {
             command.arg(self.config());
         }
         if !self.setup.has_default_administration() {
-            // The default is one port for all.
+            // The default admin port would conflict between tests.
             command.env("REGISTRY_CLUSTER_ADMIN_ADDR", "127.0.0.1:0");
         }
         for (name, value) in self.setup.environment() {
@@ -275,7 +278,7 @@ impl Registry {
         command
     }
 
-    /// A program where this registry runs.
+    /// Builds a command that runs a program on this registry's host.
     pub fn program(&self, program: &Path) -> Command {
         match self.setup.host() {
             None => Command::new(program),
@@ -283,23 +286,23 @@ impl Registry {
         }
     }
 
-    /// Asks the process to end, and waits until it has.
+    /// Sends `SIGTERM` and waits for the process to exit.
     #[track_caller]
     pub fn stop(&mut self) -> ExitStatus {
         self.signal(Signal::TERM);
         self.ended()
     }
 
-    /// Ends the process at once, as a crash would.
+    /// Kills the process with `SIGKILL`, simulating a crash.
     pub fn kill(&mut self) {
         if let Some(mut process) = self.process.take() {
-            // It may have ended by itself.
+            // The process may have exited already.
             let _ = process.kill();
             let _ = process.wait();
         }
     }
 
-    /// Stops the process in order and starts it again on the same data.
+    /// Shuts the process down gracefully and restarts it on the same data.
     #[track_caller]
     pub fn restart(&mut self) {
         let status = self.stop();
@@ -314,12 +317,12 @@ impl Registry {
         kill_process(Pid::from_child(process), signal).expect("a child can be signalled");
     }
 
-    /// Whether it was started, and not ended by this.
+    /// Returns whether the process was started and has not since been stopped through this handle.
     pub fn is_started(&self) -> bool {
         self.process.is_some()
     }
 
-    /// Waits until the process has ended.
+    /// Waits for the process to exit.
     #[track_caller]
     pub fn wait(&mut self) -> ExitStatus {
         match wait::poll(LONG * 2, || self.try_wait()) {
@@ -328,7 +331,7 @@ impl Registry {
         }
     }
 
-    /// Waits until the process has ended by itself; then it can be started again.
+    /// Waits for the process to exit on its own, after which it can be started again.
     #[track_caller]
     pub fn ended(&mut self) -> ExitStatus {
         let status = self.wait();
@@ -336,40 +339,40 @@ impl Registry {
         status
     }
 
-    /// How the process ended, if it has.
+    /// Returns the exit status if the process has exited.
     pub fn try_wait(&mut self) -> Option<ExitStatus> {
         let process = self.process.as_mut().expect("it was started");
         process.try_wait().expect("a child can be waited for")
     }
 
-    /// The folder of this registry alone. It is also the process's working folder.
+    /// Returns this registry's private directory, which is also its working directory.
     pub fn folder(&self) -> &Path {
         self.folder.path()
     }
 
-    /// The root of the store, as the setups with a file have it.
+    /// Returns the store's root directory in file-based setups.
     pub fn data(&self) -> PathBuf {
         self.folder().join("data")
     }
 
-    /// The folder of the metadata, as the setups with a file have it.
+    /// Returns the metadata directory in file-based setups.
     pub fn metadata(&self) -> PathBuf {
         self.data().join("roadstead").join("metadata")
     }
 
-    /// The most memory that the process has had resident, in KiB, which the kernel writes as kB.
+    /// Returns the process's peak resident memory in KiB, which the kernel labels kB.
     ///
     /// # Panics
-    /// When it does not run.
+    /// If the process is not running.
     #[track_caller]
     pub fn peak_resident_kib(&self) -> u64 {
         self.memory_kib("VmHWM:")
     }
 
-    /// The memory that it has resident now, in KiB.
+    /// Returns the process's current resident memory in KiB.
     ///
     /// # Panics
-    /// When it does not run.
+    /// If the process is not running.
     #[track_caller]
     pub fn resident_kib(&self) -> u64 {
         self.memory_kib("VmRSS:")
@@ -387,20 +390,20 @@ impl Registry {
             .expect("a number of KiB")
     }
 
-    /// What the process has open.
+    /// Returns the targets of the process's open file descriptors.
     ///
     /// # Panics
-    /// When it does not run.
+    /// If the process is not running.
     #[track_caller]
     pub fn open_files(&self) -> Vec<PathBuf> {
         let process = self.process.as_ref().expect("it runs");
         let open = fs::read_dir(format!("/proc/{}/fd", process.id())).expect("the system tells");
-        // A file may be closed between the two looks.
+        // A descriptor may be closed between the listing and `read_link`.
         open.filter_map(|entry| fs::read_link(entry.ok()?.path()).ok())
             .collect()
     }
 
-    /// How many objects lie in the store.
+    /// Counts the objects in the store.
     pub fn objects(&self) -> Objects {
         match self.setup.place() {
             Some(place) => place.counted(),
@@ -408,7 +411,7 @@ impl Registry {
         }
     }
 
-    /// The digest of every whole object of the store, read and hashed, and where each lies.
+    /// Reads every complete object in the store, and returns its location and digest.
     pub fn digests(&self) -> Vec<(String, Digest)> {
         if let Some(place) = self.setup.place() {
             return place.digests();
@@ -418,7 +421,7 @@ impl Registry {
         found.collect()
     }
 
-    /// Waits until the store holds exactly these objects and no unfinished write.
+    /// Waits until the store has exactly `finished` objects and no unfinished writes.
     #[track_caller]
     pub fn holds_objects(&self, finished: usize) {
         let expected = Objects {
@@ -434,7 +437,7 @@ impl Registry {
         );
     }
 
-    /// Where it serves, as `host:port`.
+    /// Returns the registry address as `host:port`.
     pub fn address(&self) -> String {
         format!("{}:{}", self.host(), self.port)
     }
@@ -444,16 +447,16 @@ impl Registry {
         host.unwrap_or_else(|| "127.0.0.1".to_owned())
     }
 
-    /// Where it serves operators, if its setup says so.
+    /// Returns the debug address, which is served only if the setup enables it.
     pub fn debug_address(&self) -> String {
         format!("{}:{}", self.host(), self.debug_port)
     }
 
-    /// Where the running process is administered, as `host:port`.
+    /// Returns the running process's admin API address as `host:port`.
     #[track_caller]
     pub fn administration(&self) -> String {
         const WORDS: &str = "admin API available at ";
-        // Release ffbcb9b logs this, whatever this build does.
+        // Release ffbcb9b logs this older message.
         const RELEASED_WORDS: &str = "administration is served on ";
         let words = self.release.as_ref().map_or(WORDS, |_| RELEASED_WORDS);
         let line = self.says(&[words]);
@@ -462,7 +465,7 @@ impl Registry {
         rest.split(end).next().unwrap_or_default().to_owned()
     }
 
-    /// A client of this registry.
+    /// Returns a client for this registry.
     pub fn client(&self) -> Client {
         match &self.setup.authority {
             Some(authority) => authority.client(&self.address()),
@@ -470,7 +473,7 @@ impl Registry {
         }
     }
 
-    /// A client of what it serves to operators.
+    /// Returns a client for the debug listener.
     pub fn debug_client(&self) -> Client {
         self.client_of(&self.debug_address())
     }
@@ -482,12 +485,12 @@ impl Registry {
         }
     }
 
-    /// A client of one of its repositories.
+    /// Returns a client for one repository.
     pub fn repository(&self, name: &str) -> Repository {
         self.client().repository(name)
     }
 
-    /// Panics unless a blob can be pushed and pulled.
+    /// Asserts that a blob can be pushed, pulled and deleted.
     #[track_caller]
     pub fn serves(&self) {
         let repository = self.repository("still/serving");
@@ -517,12 +520,13 @@ impl Registry {
         scrape()
     }
 
-    /// Waits until a line of what the last process writes has all of these words.
+    /// Waits until the latest process logs a line that contains all of `words`, and returns that
+    /// line.
     #[track_caller]
     pub fn says(&self, words: &[&str]) -> String {
         let has_all = |line: &&str| words.iter().all(|word| line.contains(word));
         let found = wait::poll(LONG, || {
-            // The last line may not be whole yet.
+            // The last line may be incomplete.
             let whole = |text: String| text.rfind('\n').map(|end| text[..=end].to_owned());
             let said = [self.stderr(), self.stdout()].map(|text| whole(text).unwrap_or_default());
             let mut lines = said.iter().flat_map(|text| text.lines());
@@ -535,17 +539,17 @@ impl Registry {
         self.folder().join(format!("{name}.{}", self.run))
     }
 
-    /// What the last process has written to its standard output.
+    /// Returns the standard output of the latest process.
     pub fn stdout(&self) -> String {
         read_log(&self.log("stdout"))
     }
 
-    /// What the last process has written to its standard error.
+    /// Returns the standard error of the latest process.
     pub fn stderr(&self) -> String {
         read_log(&self.log("stderr"))
     }
 
-    /// The end of what the last process has written, for a failure to show.
+    /// Returns the tail of the latest process's output, for failure messages.
     pub fn logs(&self) -> String {
         let tail = |name: &str, text: &str| {
             let lines: Vec<_> = text.lines().collect();
@@ -579,7 +583,8 @@ impl Drop for Registry {
 }
 
 impl Ended {
-    /// Panics unless it failed with a status of its own, and said all of this.
+    /// Asserts that the process exited with an error, without a signal or panic, and wrote all of
+    /// `words` to standard error.
     #[track_caller]
     pub fn failed_saying(&self, words: &[&str]) {
         let Self {

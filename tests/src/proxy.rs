@@ -1,9 +1,9 @@
-//! `Proxy`: between a registry and its object store, to see every request and to spoil some.
+//! A fault-injecting proxy between a registry and its object store, which records every request.
 //!
-//! It speaks HTTP/1.1 with bodies of a length or in chunks, which is all that S3 needs. It changes
-//! nothing of what it passes on, the `Host` header included, because that is signed.
+//! It supports HTTP/1.1 with fixed-length and chunked bodies, which is all that S3 needs. It
+//! forwards requests unchanged, including the `Host` header, which is signed.
 //!
-//! Invariant: what is spoiled is decided by the plan alone, request by request.
+//! Invariant: only the plan decides which faults are injected, one request at a time.
 
 mod exchange;
 mod fault;
@@ -20,22 +20,22 @@ use tokio::runtime::Runtime;
 pub use fault::{Fault, Planned};
 pub use head::{Head, Kind};
 
-/// A request as the proxy saw it, and what became of it.
+/// A recorded request and its outcome.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Seen {
     /// The method.
     pub method: String,
-    /// The path, as it was sent.
+    /// The path, exactly as sent.
     pub path: String,
-    /// What stands behind the `?`.
+    /// The query string.
     pub query: String,
-    /// What it asks of the store.
+    /// The S3 operation.
     pub kind: Kind,
-    /// The length of the body, if the head says it.
+    /// The body length, unless the body is chunked.
     pub length: Option<u64>,
-    /// What was done to it.
+    /// The injected fault, if any.
     pub fault: Option<Fault>,
-    /// The status that the store answered, if it was asked and has answered.
+    /// The store's status code, if the request was forwarded and the store responded.
     pub status: Option<u16>,
 }
 
@@ -47,27 +47,28 @@ struct Shared {
     seen: Mutex<Log>,
 }
 
-/// Requests in the order in which they came.
+/// Requests in arrival order.
 #[derive(Default)]
 struct Log {
     all: Vec<Seen>,
-    // Those before this place are forgotten.
+    // Requests before this index have been cleared.
     from: usize,
 }
 
-/// A running proxy. It ends, and every connection with it, when the value goes.
+/// A running proxy. Dropping it closes the listener and all connections.
 pub struct Proxy {
     address: SocketAddr,
     shared: Arc<Shared>,
-    // `None` only while it is being dropped.
+    // `None` only during drop.
     runtime: Option<Runtime>,
 }
 
 impl Proxy {
-    /// Listens on a free port before the store at `host:port`, and spoils nothing yet.
+    /// Starts a proxy on a free port in front of the store at `host:port`. It injects no faults
+    /// yet.
     ///
     /// # Panics
-    /// When there is no such address, or no port.
+    /// If the address is invalid or no port is free.
     #[track_caller]
     pub fn before(store: &str) -> Self {
         let store = store.parse().expect("an address of the store");
@@ -92,34 +93,34 @@ impl Proxy {
         }
     }
 
-    /// Where it listens, as `host:port`.
+    /// Returns the listen address as `host:port`.
     pub fn address(&self) -> String {
         self.address.to_string()
     }
 
-    /// From now on every request is spoiled as this says, once it has come with its whole head.
+    /// Sets the plan that selects a fault for each later request, once its head has arrived.
     pub fn spoil(&self, plan: impl FnMut(&Seen) -> Option<Fault> + Send + 'static) {
         *lock(&self.shared.plan) = Box::new(plan);
     }
 
-    /// From now on nothing is spoiled.
+    /// Stops injecting faults.
     pub fn heal(&self) {
         self.spoil(|_| None);
     }
 
-    /// Every request since the start, or since they were last forgotten.
+    /// Returns the requests recorded since the start or the last `forget`.
     pub fn seen(&self) -> Vec<Seen> {
         let log = lock(&self.shared.seen);
         log.all[log.from..].to_vec()
     }
 
-    /// How many of those fit.
+    /// Counts the recorded requests that match a predicate.
     pub fn count(&self, fits: impl Fn(&Seen) -> bool) -> usize {
         let log = lock(&self.shared.seen);
         log.all[log.from..].iter().filter(|one| fits(one)).count()
     }
 
-    /// Forgets the requests until now, those that are under way as well.
+    /// Clears the recorded requests, including those in flight.
     pub fn forget(&self) {
         let mut log = lock(&self.shared.seen);
         log.from = log.all.len();
@@ -127,7 +128,7 @@ impl Proxy {
 }
 
 impl Shared {
-    /// Writes a request down with its fault. Returns the fault, and where it was written.
+    /// Selects a fault for a request and records both. Returns the fault and the index in the log.
     fn see(&self, head: &Head) -> (Option<Fault>, usize) {
         let mut one = head.seen();
         one.fault = (*lock(&self.plan))(&one).filter(|fault| fault.fits(&one));
@@ -142,21 +143,21 @@ impl Shared {
     }
 }
 
-/// What a test that panics leaves is as good as before.
+/// Locks a mutex and ignores poisoning, since a test's panic leaves the data consistent.
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 async fn accept(listener: TcpListener, shared: Arc<Shared>) {
     loop {
-        // Too many open files, as a rule: others end meanwhile.
+        // This usually means too many open files, which clears as other connections close.
         let Ok((client, _)) = listener.accept().await else {
             tokio::task::yield_now().await;
             continue;
         };
         let shared = Arc::clone(&shared);
         tokio::spawn(async move {
-            // A client that breaks off, or a store that does, is what is being tested.
+            // Errors are expected: aborted connections on either side are what is being tested.
             let _: io::Result<()> = serve(client, &shared).await;
         });
     }
@@ -201,7 +202,7 @@ impl fmt::Display for Seen {
 impl Drop for Proxy {
     fn drop(&mut self) {
         if let Some(runtime) = self.runtime.take() {
-            // Connections that stand still would be waited for otherwise.
+            // A normal shutdown would wait for stalled connections.
             runtime.shutdown_background();
         }
     }

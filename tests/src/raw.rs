@@ -1,4 +1,4 @@
-//! Requests written byte by byte: malformed, slow or broken off, as no client library sends them.
+//! A raw HTTP client for malformed, slow or aborted requests that no client library would send.
 
 use std::io::{self, BufRead, BufReader, Read, Write};
 use std::net::{Shutdown, TcpStream};
@@ -8,18 +8,18 @@ use serde_json::Value;
 
 use crate::wait::LONG;
 
-/// One connection.
+/// A raw TCP connection.
 #[derive(Debug)]
 pub struct Raw {
     stream: BufReader<TcpStream>,
 }
 
-/// An answer as it came.
+/// A response, as received.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RawAnswer {
-    /// The status.
+    /// The status code.
     pub status: u16,
-    /// The lines of the header.
+    /// The header lines.
     pub headers: Vec<String>,
     /// The body.
     pub body: Vec<u8>,
@@ -35,10 +35,10 @@ impl Raw {
         }
     }
 
-    /// Connects to `host:port`, if somebody listens there.
+    /// Connects to `host:port`.
     ///
     /// # Errors
-    /// When nobody does.
+    /// If the connection fails, for example because nothing is listening.
     pub fn try_connect(address: &str) -> io::Result<Self> {
         let stream = TcpStream::connect(address)?;
         stream.set_read_timeout(Some(LONG))?;
@@ -49,7 +49,7 @@ impl Raw {
         })
     }
 
-    /// Sends one request in one piece and reads the answer.
+    /// Sends one request on a new connection and reads the response.
     #[track_caller]
     pub fn ask(address: &str, request: impl AsRef<[u8]>) -> RawAnswer {
         let mut raw = Self::connect(address);
@@ -57,7 +57,8 @@ impl Raw {
         raw.answer()
     }
 
-    /// Writes bytes. The other side may have closed already; the answer will show it.
+    /// Writes bytes and returns whether that succeeded. It fails if the peer has closed the
+    /// connection.
     pub fn send(&mut self, bytes: impl AsRef<[u8]>) -> bool {
         let stream = self.stream.get_mut();
         stream
@@ -66,18 +67,18 @@ impl Raw {
             .is_ok()
     }
 
-    /// Says that nothing more will come, and goes on reading.
+    /// Shuts down the write half of the connection. Reading remains possible.
     pub fn end(&mut self) {
-        // It fails only when the other side has closed already.
+        // This fails only if the peer has already closed the connection.
         let _ = self.stream.get_ref().shutdown(Shutdown::Write);
     }
 
-    /// Breaks the connection off with an end, as a client that is stopped would.
+    /// Closes the connection with a FIN, like a client that is stopped.
     pub fn break_off(self) {
         let _ = self.stream.get_ref().shutdown(Shutdown::Both);
     }
 
-    /// Breaks the connection off with a reset, as a client that has crashed would.
+    /// Closes the connection with a reset, like a client that has crashed.
     #[track_caller]
     pub fn reset(self) {
         let at_once = Some(Duration::ZERO);
@@ -85,7 +86,7 @@ impl Raw {
             .expect("a socket can be told to reset");
     }
 
-    /// Reads an answer whole.
+    /// Reads a complete response.
     #[track_caller]
     pub fn answer(&mut self) -> RawAnswer {
         match self.try_answer() {
@@ -95,10 +96,10 @@ impl Raw {
         }
     }
 
-    /// Reads an answer; `None` when the connection is closed instead.
+    /// Reads a complete response, or returns `None` if the connection is closed instead.
     ///
     /// # Errors
-    /// When the answer is broken off, or nothing comes for a long time.
+    /// If the response is truncated or the read times out.
     pub fn try_answer(&mut self) -> io::Result<Option<RawAnswer>> {
         let Some(mut answer) = self.head()? else {
             return Ok(None);
@@ -119,10 +120,10 @@ impl Raw {
         Ok(Some(answer))
     }
 
-    /// Reads the head of an answer; `None` when the connection is closed instead.
+    /// Reads a response head, or returns `None` if the connection is closed instead.
     ///
     /// # Errors
-    /// When it is broken off or not HTTP.
+    /// If the head is truncated or is not HTTP.
     pub fn head(&mut self) -> io::Result<Option<RawAnswer>> {
         let mut lines = Vec::new();
         loop {
@@ -157,27 +158,28 @@ impl Raw {
         }))
     }
 
-    /// Reads that many bytes.
+    /// Reads exactly `length` bytes.
     ///
     /// # Errors
-    /// When they do not come.
+    /// If the connection closes or times out first.
     pub fn read(&mut self, length: usize) -> io::Result<Vec<u8>> {
         let mut bytes = vec![0; length];
         self.stream.read_exact(&mut bytes)?;
         Ok(bytes)
     }
 
-    /// Reads to the end. Returns what came, and whether the end came in time and in order.
+    /// Reads until the connection closes. Returns the bytes, and whether it closed cleanly before
+    /// the timeout.
     pub fn rest(&mut self) -> (Vec<u8>, bool) {
         let mut bytes = Vec::new();
         let ended = self.stream.read_to_end(&mut bytes);
         (bytes, ended.is_ok())
     }
 
-    /// How long to wait for bytes.
+    /// Sets the read timeout.
     ///
     /// # Panics
-    /// When the limit is zero.
+    /// If `limit` is zero.
     pub fn set_limit(&self, limit: Duration) {
         let set = self.stream.get_ref().set_read_timeout(Some(limit));
         set.expect("a limit above zero can be set");
@@ -199,7 +201,7 @@ impl Raw {
 }
 
 impl RawAnswer {
-    /// The value of a header.
+    /// Returns the value of a header.
     pub fn header(&self, name: &str) -> Option<&str> {
         self.headers.iter().find_map(|line| {
             let (key, value) = line.split_once(':')?;
@@ -207,7 +209,8 @@ impl RawAnswer {
         })
     }
 
-    /// Panics unless it is this status with an OCI error body. Returns the code and all of it.
+    /// Asserts that the response has this status and an OCI error body. Returns the error code and
+    /// the body.
     #[track_caller]
     pub fn refused(&self, status: u16) -> (String, String) {
         let text = String::from_utf8_lossy(&self.body).into_owned();

@@ -72,7 +72,7 @@ impl Receiver {
         Self { address, state }
     }
 
-    /// Its plain HTTP URL.
+    /// Returns the receiver's plain HTTP URL.
     pub fn url(&self) -> String {
         format!("http://{}/events", self.address)
     }
@@ -87,12 +87,12 @@ impl Receiver {
         lock(&self.state).location = url;
     }
 
-    /// All requests so far.
+    /// Returns all requests received so far.
     pub fn deliveries(&self) -> Vec<Delivery> {
         lock(&self.state).deliveries.clone()
     }
 
-    /// The events that were accepted, in order and without redeliveries.
+    /// Returns the accepted events, in order and without redeliveries.
     pub fn events(&self) -> Vec<Value> {
         let mut events = Vec::new();
         for delivery in self.deliveries() {

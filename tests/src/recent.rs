@@ -1,10 +1,10 @@
-//! `Recent`: the last events of a run, for a failure to show. What is older is forgotten.
+//! A bounded buffer of the most recent events of a run, for failure messages.
 
 use std::collections::VecDeque;
 use std::sync::{Mutex, PoisonError};
 use std::time::Instant;
 
-/// Events from the threads of a test, in the order in which they were noted.
+/// Events from a test's threads, in the order in which they were recorded.
 #[derive(Debug)]
 pub struct Recent<T> {
     began: Instant,
@@ -13,7 +13,7 @@ pub struct Recent<T> {
 }
 
 impl<T> Recent<T> {
-    /// Keeps the last so many.
+    /// Creates a buffer that keeps the last `kept` events.
     pub fn new(kept: usize) -> Self {
         Self {
             began: Instant::now(),
@@ -22,17 +22,17 @@ impl<T> Recent<T> {
         }
     }
 
-    /// Since when events are noted.
+    /// Returns the time at which recording started.
     pub fn began(&self) -> Instant {
         self.began
     }
 
-    /// How long after that a moment was.
+    /// Returns the milliseconds from the start of recording to `at`.
     pub fn milliseconds(&self, at: Instant) -> u128 {
         at.duration_since(self.began).as_millis()
     }
 
-    /// Notes an event.
+    /// Records an event.
     pub fn note(&self, event: T) {
         let mut events = self.events.lock().unwrap_or_else(PoisonError::into_inner);
         if events.len() == self.kept {
@@ -41,8 +41,8 @@ impl<T> Recent<T> {
         events.push_back(event);
     }
 
-    /// What `told` makes of the last events, at most `shown` of them, the earliest first; those of
-    /// which it makes nothing do not count.
+    /// Maps the most recent events with `told` and returns up to `shown` results, oldest first.
+    /// Events that map to `None` are skipped.
     pub fn last<R>(&self, shown: usize, told: impl FnMut(&T) -> Option<R>) -> Vec<R> {
         let events = self.events.lock().unwrap_or_else(PoisonError::into_inner);
         let mut last: Vec<_> = events.iter().rev().filter_map(told).take(shown).collect();

@@ -13,12 +13,12 @@ use crate::{Registry, Setup, process};
 /// The bytes of the interrupted upload that were sent before the fixture was saved.
 const UPLOADED: usize = 600;
 
-/// An archive of the files that release ffbcb9b wrote.
+/// Returns the path of an archive of the files that release ffbcb9b wrote.
 pub fn archive() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("upgrade/ffbcb9b.tar.gz")
 }
 
-/// A stopped registry whose directory contains the fixture.
+/// Returns a stopped registry whose directory contains the fixture.
 pub fn unpack() -> Registry {
     let registry = Registry::prepare(Setup::default());
     let mut tar = Command::new("tar");
@@ -52,7 +52,7 @@ fn blob(seed: u64) -> Vec<u8> {
     fixture::random(seed, 1_000)
 }
 
-/// The manifests of `team/app` with their tags. Together they reference blobs 0 to 3.
+/// Returns the manifests of `team/app` with their tags. Together they reference blobs 0 to 3.
 fn manifests() -> [(Document, &'static [&'static str]); 5] {
     let config = fixture::descriptor(CONFIG, &blob(0));
     let layers = |seed| [fixture::descriptor(LAYER, &blob(seed))];
@@ -157,7 +157,7 @@ pub fn finish_upload(registry: &Registry) {
     assert_eq!(other.get_blob(&digest).expect(200).body, blob(6));
 }
 
-/// The cluster's feature level, and the highest level that all its members support.
+/// Returns the cluster's feature level, and the highest level that all its members support.
 pub fn levels(registry: &Registry) -> [u64; 2] {
     let status = ask_json(registry, &["cluster", "status"]);
     ["feature_level", "feature_level_max"].map(|field| status[field].as_u64().expect("a level"))

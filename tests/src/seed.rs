@@ -1,23 +1,24 @@
-//! The seed of a suite that draws at random, told when it fails; and numbers from the environment.
+//! Seeds for randomized suites, and numeric settings from the environment.
 
 use std::env;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use crate::Chance;
 
-/// Tells how to repeat its choices when it goes in a panic.
+/// A random seed. If dropped during a panic, it prints the command that reproduces the run's
+/// choices.
 #[derive(Debug)]
 pub struct Seed {
     value: u64,
     variable: &'static str,
     target: &'static str,
-    // Other variables that have to be the same.
+    // Other variable assignments that are needed to reproduce the run.
     beside: String,
 }
 
 impl Seed {
-    /// The one that the environment's variable gives, or a new one; `make` runs the suite by
-    /// `target`.
+    /// Reads the seed from an environment variable, or generates one. `target` is the `make` target
+    /// that runs the suite.
     pub fn take(variable: &'static str, target: &'static str) -> Self {
         let since = SystemTime::now().duration_since(UNIX_EPOCH);
         let fresh = since.map_or(0, |since| u64::from(since.subsec_nanos()));
@@ -29,13 +30,13 @@ impl Seed {
         }
     }
 
-    /// Says that its choices depend on this variable, too.
+    /// Adds a variable that the random choices also depend on to the reproduction command.
     pub fn beside(mut self, variable: &str, value: u64) -> Self {
         self.beside.push_str(&format!(" {variable}={value}"));
         self
     }
 
-    /// The choices that follow from it.
+    /// Returns a random number generator initialized with this seed.
     pub fn chance(&self) -> Chance {
         Chance::new(self.value)
     }
@@ -59,7 +60,7 @@ impl Drop for Seed {
     }
 }
 
-/// The number in a variable of the environment, if it is set.
+/// Parses an environment variable as a number, if it is set.
 pub fn number(name: &str) -> Option<u64> {
     let text = env::var(name).ok()?;
     let number = text.parse();

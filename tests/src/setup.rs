@@ -1,8 +1,11 @@
-//! `Setup`: how a registry is configured: by a file with sections, or by the environment alone.
+//! Builds a registry's configuration, as a file with sections or as environment variables only.
 //!
-//! In every text `{folder}` stands for the registry's own folder, `{port}` for the port that it
-//! serves on, `{debug}` for its second port and `{host}` for where it listens: on loopback, unless
-//! it has a host of its own.
+//! All values may contain these placeholders:
+//!
+//! - `{folder}`: the registry's private directory.
+//! - `{port}`: the registry port.
+//! - `{debug}`: the debug port.
+//! - `{host}`: the listen address, which is loopback unless the registry runs on a test network.
 
 use std::collections::BTreeMap;
 use std::fmt::Write;
@@ -13,10 +16,10 @@ use crate::Place;
 use crate::network::Host;
 use crate::tls::Authority;
 
-/// A configuration in the making.
+/// A configuration builder.
 #[derive(Debug, Clone)]
 pub struct Setup {
-    // `None`: no file, the environment is all there is.
+    // `None` means that there is no file, only the environment.
     sections: Option<BTreeMap<&'static str, Vec<String>>>,
     environment: Vec<(String, String)>,
     descriptors_max: Option<u32>,
@@ -28,21 +31,21 @@ pub struct Setup {
 }
 
 impl Default for Setup {
-    /// A file with deletes enabled, which most tests want.
+    /// Returns a file-based setup with deletes enabled, which most tests need.
     fn default() -> Self {
         Self::plain().with("storage", "delete:\n  enabled: true")
     }
 }
 
 impl Setup {
-    /// A file that says no more than where to store and where to listen.
+    /// Returns a file-based setup with only a storage directory and a listen address.
     pub fn plain() -> Self {
         Self::empty()
             .with("storage", "filesystem:\n  rootdirectory: {folder}/data")
             .with("http", "addr: 127.0.0.1:{port}")
     }
 
-    /// A file with nothing in it but the version.
+    /// Returns a file-based setup with only the version.
     pub fn empty() -> Self {
         Self {
             sections: Some(BTreeMap::new()),
@@ -56,7 +59,8 @@ impl Setup {
         }
     }
 
-    /// No file. The port is given, because every test needs its own.
+    /// Returns a setup without a file. It sets the listen address, because each test needs its own
+    /// port.
     pub fn without_file() -> Self {
         Self {
             sections: None,
@@ -73,8 +77,8 @@ impl Setup {
         self
     }
 
-    /// Keeps everything below this folder; or metadata alone, and blobs in a bucket, where this run
-    /// is to do so.
+    /// Stores all data under `folder`. If this run uses a bucket, only the metadata is stored
+    /// there.
     pub fn with_data_in(self, folder: &str) -> Self {
         match Place::if_chosen() {
             None => self.with(
@@ -82,9 +86,9 @@ impl Setup {
                 &format!("filesystem:\n  rootdirectory: {folder}"),
             ),
             Some(place) => {
-                // Where the filesystem driver has it.
+                // The same path as with the filesystem driver.
                 let metadata = format!("datadir: {folder}/roadstead/metadata");
-                // The suite is about what the registry itself answers.
+                // The suites test the registry's own responses, not the store's.
                 self.with("cluster", &metadata)
                     .with("storage", "redirect:\n  disable: true")
                     .with_blobs_in(place)
@@ -92,7 +96,7 @@ impl Setup {
         }
     }
 
-    /// Keeps blobs in a bucket.
+    /// Stores blobs in a bucket.
     pub fn with_blobs_in(self, place: Place) -> Self {
         let mut setup = self.with("storage", &place.storage());
         setup.place = Some(place);
@@ -112,13 +116,13 @@ impl Setup {
         self.place.as_ref()
     }
 
-    /// Serves operators on a second port.
+    /// Enables the debug listener, with metrics, on a second port.
     pub fn with_debug(self) -> Self {
         let lines = "debug:\n  addr: {host}:{debug}\n  prometheus:\n    enabled: true";
         self.with("http", lines)
     }
 
-    /// Runs the process on a host of a test's own network, of which `{host}` is the address.
+    /// Runs the process on a host of a test network. `{host}` expands to its address.
     pub fn on(mut self, host: Host) -> Self {
         self.host = Some(host);
         self
@@ -134,31 +138,31 @@ impl Setup {
         self
     }
 
-    /// Has the process's wall clock go by what the file says, such as `-1d` for a day behind.
+    /// Offsets the process's wall clock by the content of `file`, such as `-1d` for one day behind.
     ///
-    /// By libfaketime, since the machine's own clock is not a test's to set.
+    /// Uses libfaketime, because a test must not set the system clock.
     pub fn with_clock(self, file: &Path) -> Self {
         self.variable("LD_PRELOAD", &faketime().display().to_string())
             .variable("FAKETIME_TIMESTAMP_FILE", &file.display().to_string())
             .variable("FAKETIME_NO_CACHE", "1")
-            // Timers run by the monotonic clock, which nobody sets.
+            // Timers use the monotonic clock, which cannot be set.
             .variable("FAKETIME_DONT_FAKE_MONOTONIC", "1")
     }
 
-    /// Lets the process have no more file descriptors than this.
+    /// Limits the number of file descriptors that the process may open.
     pub fn descriptors(mut self, max: u32) -> Self {
         self.descriptors_max = Some(max);
         self
     }
 
-    /// Runs the process as a user who may not write what others own.
+    /// Runs the process as a non-root user.
     pub fn unprivileged(mut self) -> Self {
         self.is_unprivileged = true;
         self
     }
 
-    /// Lets the process be administered where it is by default, which only one process can be.
-    /// Others get a free port.
+    /// Serves the admin API on its default address, which only one process can use at a time.
+    /// Otherwise it gets a free port.
     pub fn default_administration(mut self) -> Self {
         self.has_default_administration = true;
         self
@@ -180,7 +184,7 @@ impl Setup {
         self.is_unprivileged
     }
 
-    /// The text of the file, if there is to be one.
+    /// Returns the content of the configuration file, if this setup has one.
     pub(crate) fn file(&self) -> Option<String> {
         let mut text = String::from("version: 0.1\n");
         for (section, lines) in self.sections.as_ref()? {
@@ -193,7 +197,7 @@ impl Setup {
     }
 }
 
-/// Where `deploy/setup` looks too: in `/usr/lib*`, and in the folders below `/usr/lib`.
+/// Finds libfaketime in `/usr/lib*` and the subdirectories of `/usr/lib`, as `deploy/setup` does.
 fn faketime() -> PathBuf {
     let within = |folder: &str| {
         let entries = fs::read_dir(folder).into_iter().flatten();

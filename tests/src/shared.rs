@@ -1,8 +1,8 @@
-//! One registry for many tests: those that need no setup of their own, and only their own names.
+//! A registry shared by tests that need no special setup and use only their own repositories.
 //!
-//! It lives as long as some test holds it, so that it ends with the last of them.
-//! `ROADSTEAD_SUITE_NODES=3` makes it a cluster of so many nodes behind a load balancer, which has
-//! to answer the same; `ROADSTEAD_SUITE_STORE` says where blobs are (`Place`).
+//! It runs as long as a test holds a reference to it. With `ROADSTEAD_SUITE_NODES=3` it is a
+//! three-node cluster behind a load balancer, which must behave identically.
+//! `ROADSTEAD_SUITE_STORE` selects where blobs are stored (see `Place`).
 
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 
@@ -14,7 +14,7 @@ const NODES: &str = "ROADSTEAD_SUITE_NODES";
 
 static CURRENT: Mutex<Weak<Kind>> = Mutex::new(Weak::new());
 
-/// The registry that tests share, with deletes enabled and everything else by default.
+/// A handle to the shared registry, which has deletes enabled and default settings otherwise.
 #[derive(Debug)]
 pub struct Shared(Arc<Kind>);
 
@@ -47,10 +47,10 @@ impl Kind {
     }
 }
 
-/// The shared registry; started if no other test holds it now.
+/// Returns the shared registry, starting it if no other test holds it.
 #[track_caller]
 pub fn registry() -> Shared {
-    // A failure to start is a failure of the test that holds the lock, and of the next as well.
+    // Ignore poisoning: if startup fails, the next test tries again and reports the failure too.
     let mut current = CURRENT.lock().unwrap_or_else(PoisonError::into_inner);
     let registry = current.upgrade().unwrap_or_else(|| {
         let registry = Arc::new(Kind::start());
@@ -60,14 +60,15 @@ pub fn registry() -> Shared {
     Shared(registry)
 }
 
-/// A repository of the shared registry, which must be the test's own, and what keeps it running.
+/// Returns a repository in the shared registry, and the handle that keeps the registry running.
+/// `name` must be unique to the test.
 pub fn repository(name: &str) -> (Repository, Shared) {
     let registry = registry();
     (registry.repository(name), registry)
 }
 
 impl Shared {
-    /// Where it serves, as `host:port`.
+    /// Returns the registry address as `host:port`.
     pub fn address(&self) -> String {
         match &*self.0 {
             Kind::One(registry) => registry.address(),
@@ -75,12 +76,12 @@ impl Shared {
         }
     }
 
-    /// A client of it.
+    /// Returns a client for the registry.
     pub fn client(&self) -> Client {
         Client::new(&self.address())
     }
 
-    /// A client of one of its repositories.
+    /// Returns a client for one repository.
     pub fn repository(&self, name: &str) -> Repository {
         self.client().repository(name)
     }

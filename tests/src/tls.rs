@@ -54,12 +54,12 @@ impl Authority {
         authority
     }
 
-    /// The path of the CA certificate.
+    /// Returns the path of the CA certificate.
     pub fn path(&self) -> PathBuf {
         self.file("ca.crt")
     }
 
-    /// The path of a file in the CA's directory.
+    /// Returns the path of a file in the CA's directory.
     pub fn file(&self, name: &str) -> PathBuf {
         self.directory.path().join(name)
     }
@@ -99,17 +99,17 @@ impl Authority {
         }
     }
 
-    /// Settings of a client that trusts only this CA.
+    /// Returns a builder for a client that trusts only this CA.
     pub fn builder(&self) -> ClientBuilder {
         trusting(self.issuer.pem().as_bytes())
     }
 
-    /// A client without a certificate.
+    /// Returns a client without a certificate.
     pub fn client(&self, address: &str) -> Client {
         Client::https(address, self.builder())
     }
 
-    /// A client that presents a certificate.
+    /// Returns a client that presents a certificate.
     pub fn client_as(&self, address: &str, issued: &Issued) -> Client {
         let pem = format!("{}{}", issued.certificate, issued.key);
         let identity = reqwest::Identity::from_pem(pem.as_bytes()).expect("valid PEM");
@@ -117,7 +117,8 @@ impl Authority {
     }
 }
 
-/// Settings of a client that trusts one root, never retries, and connects for each request.
+/// Returns a builder for a client that trusts one root, never retries, and opens a connection per
+/// request.
 pub fn trusting(root: &[u8]) -> ClientBuilder {
     ClientBuilder::new()
         .tls_certs_only([reqwest::Certificate::from_pem(root).expect("valid PEM")])

@@ -35,8 +35,8 @@ pub(super) fn send(bucket: &Bucket, method: &str, key: &str, query: &str, body: 
     }
 }
 
-/// One page of 5,000 or more, which is enough for every test. Swift segments count as part of
-/// their object if that exists.
+/// Lists one page of objects. A page holds at least 5,000, which is enough for every test. Swift
+/// segments count as part of their object if that exists.
 pub(super) fn objects(bucket: &Bucket, prefix: &str) -> Vec<Object> {
     let list = |first, second| {
         bucket

@@ -1,6 +1,6 @@
-//! One connection of a client: its requests, each passed on over a connection of its own.
+//! Serves one client connection, forwarding each request over a new connection to the store.
 //!
-//! Not a cache and not a pool: a store's connection that went stale would look like a fault.
+//! Connections are deliberately not pooled, because a stale one would look like an injected fault.
 
 use std::future::pending;
 use std::io;
@@ -16,7 +16,7 @@ use super::Shared;
 use super::fault::Fault;
 use super::head::{Framing, Head};
 
-/// A line with the size of a chunk that is longer is none.
+/// The maximum length of a chunk size line.
 const CHUNK_LINE_BYTES_MAX: usize = 1 << 10;
 
 type Link = BufReader<TcpStream>;
@@ -25,7 +25,7 @@ pub(super) struct Client {
     link: Link,
 }
 
-/// What becomes of the client's connection.
+/// The next step for the client's connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Next {
     Request,
@@ -33,7 +33,7 @@ enum Next {
     Reset,
 }
 
-/// How much of a body is passed on.
+/// The portion of a body to forward.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Share {
     All,
@@ -108,7 +108,8 @@ impl Client {
             store.into_inner().set_zero_linger()?;
             return Ok(Next::Reset);
         }
-        // A store that refuses a request need not read all of it: its answer says why.
+        // A store may reject a request without reading all of it, so read its response even if
+        // sending failed.
         let Some(answer) = Head::read(&mut store).await? else {
             return Ok(Next::Reset);
         };
@@ -117,7 +118,7 @@ impl Client {
         Ok(if sent.is_ok() { next } else { Next::End })
     }
 
-    /// Passes an answer on, or what a fault leaves of it.
+    /// Forwards a response, applying the fault if there is one.
     async fn answer(
         &mut self,
         store: &mut Link,
@@ -163,7 +164,8 @@ impl Client {
         Ok(if is_last { Next::End } else { Next::Request })
     }
 
-    /// Answers in the store's place. The body is taken first: whoever sends it reads the answer.
+    /// Responds instead of the store. Drains the request body first, so that the client gets to
+    /// read the response.
     async fn refuse(&mut self, head: &Head, refusal: Refusal) -> io::Result<Next> {
         if head.wants_continue() {
             self.link
@@ -176,7 +178,7 @@ impl Client {
         Ok(Next::Request)
     }
 
-    /// Answers nothing until the client goes.
+    /// Sends nothing until the client disconnects.
     async fn hang(&mut self) -> io::Result<Next> {
         copy_buf(&mut self.link, &mut sink()).await?;
         Ok(Next::Reset)
@@ -189,12 +191,12 @@ async fn connect(store: SocketAddr) -> io::Result<Link> {
     Ok(BufReader::new(stream))
 }
 
-/// Lets the time pass.
+/// Sleeps for `limit`.
 async fn pause(limit: Duration) {
     let _ = tokio::time::timeout(limit, pending::<()>()).await;
 }
 
-/// Passes a body on with its framing.
+/// Forwards a body with its framing.
 async fn pass<W: AsyncWrite + Unpin>(
     from: &mut Link,
     to: &mut W,
@@ -208,7 +210,7 @@ async fn pass<W: AsyncWrite + Unpin>(
             copy_buf(from, to).await?;
             to.flush().await
         }
-        // How much there is, nobody knows.
+        // The length is unknown, so forward nothing.
         (Framing::UntilClose, Share::Half) => Ok(()),
         (Framing::Chunked, _) => chunks(from, to, share).await,
     }
@@ -241,7 +243,7 @@ async fn chunks<W: AsyncWrite + Unpin>(
             return copy(from, to, size / 2).await;
         }
         if size > 0 {
-            // The line end behind a chunk belongs to it.
+            // Include the CRLF after the chunk.
             copy(from, to, size + 2).await?;
             continue;
         }
@@ -249,7 +251,7 @@ async fn chunks<W: AsyncWrite + Unpin>(
     }
 }
 
-/// What stands behind the last chunk, up to an empty line.
+/// Forwards the trailers after the last chunk, up to the empty line.
 async fn trailers<W: AsyncWrite + Unpin>(from: &mut Link, to: &mut W) -> io::Result<()> {
     loop {
         let mut line = Vec::new();
@@ -261,11 +263,11 @@ async fn trailers<W: AsyncWrite + Unpin>(from: &mut Link, to: &mut W) -> io::Res
     }
 }
 
-/// An answer of the proxy's own.
+/// A response that the proxy generates itself.
 #[derive(Debug, Clone, Copy)]
 struct Refusal {
     status: &'static str,
-    // Empty where it is none.
+    // The S3 error code, or empty for a success.
     code: &'static str,
 }
 

@@ -1,4 +1,4 @@
-//! What can be done to a request or its answer, and plans that choose by a seed.
+//! Faults that can be injected into a request or its response, and seeded plans that select them.
 
 use std::time::Duration;
 
@@ -6,38 +6,40 @@ use super::Seen;
 use super::head::Kind;
 use crate::Chance;
 
-/// What is done to one request.
+/// A fault injected into one request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Fault {
-    /// Answered with 500 by the proxy; the store does not hear of it.
+    /// The proxy returns 500 without forwarding the request.
     Error,
-    /// Answered with 503 `SlowDown` by the proxy; the store does not hear of it.
+    /// The proxy returns 503 `SlowDown` without forwarding the request.
     SlowDown,
-    /// Answered with 409 by the proxy, as versitygw does while it removes the folder that an object
-    /// is written to; the store does not hear of it.
+    /// The proxy returns 409 without forwarding the request, as versitygw does while it removes the
+    /// directory that an object is being written to.
     Conflict,
-    /// The connection is reset when the head has come; the store does not hear of it.
+    /// The proxy resets the connection after the request head, without forwarding the request.
     Reset,
-    /// The connection is reset in the middle of the request's body, to the store as well.
+    /// The proxy resets the connections to the client and the store halfway through the request
+    /// body.
     ResetInBody,
-    /// Nothing happens for so long, and then all goes on.
+    /// The proxy delays the request for this long, then forwards it normally.
     Stall(Duration),
-    /// Nothing ever happens: until the client gives up, or the proxy ends.
+    /// The proxy never responds, until the client disconnects or the proxy is dropped.
     Hang,
-    /// The store has done what was asked, and the connection is reset before the answer.
+    /// The store executes the request, but the proxy resets the connection instead of responding.
     AnswerLost,
-    /// The store has done what was asked, and the answer is 500.
+    /// The store executes the request, but the proxy returns 500.
     AnswerError,
-    /// Half of the answer's body comes, and nothing more.
+    /// The proxy forwards half of the response body, then hangs.
     AnswerHangs,
-    /// Half of the answer's body comes, and then an orderly end.
+    /// The proxy forwards half of the response body, then closes the connection cleanly.
     AnswerTruncated,
-    /// The answer says half of its length, and has that half.
+    /// The proxy forwards half of the response body, with a `Content-Length` to match.
     AnswerShort,
-    /// A 200 whose body is an error, as S3 gives it where the work is long; it was not done.
+    /// The proxy returns 200 with an error body, as S3 does when a long operation fails. The
+    /// request is not executed.
     ErrorIn200,
-    /// A 200 as if parts had been put together, which they were not: versitygw says so to whoever
-    /// asks again while it is still at it.
+    /// The proxy reports a multipart upload as completed although it is not, as versitygw does for
+    /// a retry while the first request is still running.
     DoneIn200,
     /// 400 `InvalidPart`, as Ceph RGW and Cloudflare R2 return for part lists that S3 accepts.
     InvalidPart,
@@ -50,7 +52,7 @@ pub enum Fault {
 }
 
 impl Fault {
-    /// Whether it can be done to this request, and is something that stores do.
+    /// Returns whether the fault is possible and realistic for this request.
     pub(super) fn fits(self, seen: &Seen) -> bool {
         let has_answer = !matches!(seen.method.as_str(), "HEAD" | "DELETE");
         match self {
@@ -75,7 +77,7 @@ impl Fault {
     }
 }
 
-/// A plan: so many of a hundred requests get one of these, chosen by a seed.
+/// A seeded plan that injects one of its faults into a percentage of requests.
 #[derive(Debug, Clone)]
 pub struct Planned {
     chance: Chance,
@@ -84,7 +86,7 @@ pub struct Planned {
 }
 
 impl Planned {
-    /// Every kind of fault that ends by itself. A stall is shorter than any time-out.
+    /// Creates a plan with a mix of transient faults. `stall` must be shorter than every timeout.
     pub fn anything(chance: Chance, percent: usize, stall: Duration) -> Self {
         let faults = vec![
             Fault::Error,
@@ -102,7 +104,7 @@ impl Planned {
         Self::of(chance, percent, faults)
     }
 
-    /// These.
+    /// Creates a plan with the given faults.
     pub fn of(chance: Chance, percent: usize, faults: Vec<Fault>) -> Self {
         Self {
             chance,
@@ -111,7 +113,7 @@ impl Planned {
         }
     }
 
-    /// What this request gets. One that the choice does not fit gets nothing.
+    /// Selects the fault for a request, if any, among those that apply to it.
     pub fn choose(&mut self, seen: &Seen) -> Option<Fault> {
         if !self.chance.percent(self.percent) {
             return None;

@@ -1,4 +1,4 @@
-//! The heads of requests and answers: read whole, parsed for their framing, passed on untouched.
+//! Request and response heads, which are parsed for their framing and forwarded unchanged.
 
 use std::io;
 
@@ -6,10 +6,10 @@ use tokio::io::{AsyncBufRead, AsyncBufReadExt};
 
 use super::Seen;
 
-/// A head that is longer is none.
+/// The maximum size of a head.
 const HEAD_BYTES_MAX: usize = 64 << 10;
 
-/// What a request asks of an S3 store.
+/// The S3 operation of a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum Kind {
     /// `PutObject`.
@@ -24,7 +24,7 @@ pub enum Kind {
     Delete,
     /// `DeleteObjects`.
     DeleteMany,
-    /// `ListObjectsV2` or an older one.
+    /// `ListObjectsV2` or `ListObjects`.
     List,
     /// `CreateMultipartUpload`.
     Create,
@@ -40,11 +40,11 @@ pub enum Kind {
     ListParts,
     /// `ListMultipartUploads`.
     ListUploads,
-    /// Anything else.
+    /// Any other operation.
     Other,
 }
 
-/// How a body is framed.
+/// The framing of a message body.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Framing {
     Length(u64),
@@ -52,7 +52,7 @@ pub(super) enum Framing {
     UntilClose,
 }
 
-/// A head: of a request or of an answer.
+/// The start line and headers of a request or response.
 #[derive(Debug, Clone)]
 pub struct Head {
     pub(super) bytes: Vec<u8>,
@@ -61,7 +61,7 @@ pub struct Head {
 }
 
 impl Head {
-    /// Reads one; `None` when the connection ends before it.
+    /// Reads a head. Returns `None` if the connection closes before the head starts.
     pub(super) async fn read(stream: &mut (impl AsyncBufRead + Unpin)) -> io::Result<Option<Self>> {
         let mut bytes = Vec::new();
         while !bytes.ends_with(b"\r\n\r\n") {
@@ -114,12 +114,12 @@ impl Head {
         Some(Framing::Length(length))
     }
 
-    /// How the body of a request is framed.
+    /// Returns the framing of the request body.
     pub(super) fn of_request(&self) -> Framing {
         self.given().unwrap_or(Framing::Length(0))
     }
 
-    /// How the body of the answer to a request by this method is framed.
+    /// Returns the framing of the response body, given the request's method.
     pub(super) fn of_answer(&self, method: &str) -> Framing {
         if method == "HEAD" || matches!(self.status(), 100..200 | 204 | 304) {
             return Framing::Length(0);
@@ -137,7 +137,7 @@ impl Head {
         connection.is_some_and(|value| value.eq_ignore_ascii_case("close"))
     }
 
-    /// The same with another length.
+    /// Serializes the head with a different `Content-Length`.
     pub(super) fn with_length(&self, length: u64) -> Vec<u8> {
         let mut text = format!("{}\r\n", self.first);
         for (name, value) in &self.headers {
@@ -152,7 +152,7 @@ impl Head {
         text.into_bytes()
     }
 
-    /// The request, to be written down.
+    /// Converts the head to a record for the request log.
     pub(super) fn seen(&self) -> Seen {
         let target = self.word(1);
         let (path, query) = target.split_once('?').unwrap_or((target, ""));
@@ -178,7 +178,7 @@ impl Head {
             .collect();
         let has = |name: &str| names.contains(&name);
         let is_copy = self.header("x-amz-copy-source").is_some();
-        // `/bucket` and `/bucket/` are the bucket; what is longer is an object.
+        // `/bucket` and `/bucket/` refer to the bucket. Longer paths refer to objects.
         let is_object = path.trim_matches('/').contains('/');
         match self.method() {
             "PUT" if has("partNumber") && is_copy => Kind::CopyPart,

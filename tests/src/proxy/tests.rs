@@ -1,4 +1,5 @@
-//! The proxy before a store that answers `PUT` with nothing and `GET` with a thousand bytes.
+//! Tests the proxy against a stub store that returns an empty body for `PUT` and 1,000 bytes for
+//! `GET`.
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{TcpListener, TcpStream};
@@ -13,7 +14,7 @@ use crate::{Chance, wait};
 
 const BODY: usize = 1000;
 
-/// A store, and how many requests it has read whole.
+/// A stub store that counts the requests that it has read completely.
 struct Stub {
     address: String,
     heard: Arc<AtomicUsize>,
@@ -25,7 +26,7 @@ impl Stub {
         let address = listener.local_addr().unwrap().to_string();
         let heard = Arc::new(AtomicUsize::new(0));
         let counter = Arc::clone(&heard);
-        // It ends with the process.
+        // The thread runs until the process exits.
         thread::spawn(move || {
             for stream in listener.incoming().flatten() {
                 let counter = Arc::clone(&counter);
@@ -74,7 +75,8 @@ fn get(raw: &mut Raw) {
     raw.send("GET /b/key HTTP/1.1\r\nHost: h\r\n\r\n");
 }
 
-/// What a `PUT`, or a `GET`, comes to under a fault.
+/// Sends a `PUT` or `GET` with a fault injected. Returns the response, if any, and the number of
+/// requests that reached the store.
 fn ask(fault: Fault, is_get: bool) -> (Option<RawAnswer>, usize) {
     let stub = Stub::start();
     let proxy = Proxy::before(&stub.address);
@@ -115,11 +117,11 @@ fn requests_are_passed_on_and_written_down() {
     assert_eq!((*length, *status), (Some(100_000), Some(200)));
     proxy.forget();
     assert_eq!(proxy.seen(), []);
-    // A body in chunks.
+    // A chunked body.
     let body = "5\r\nhello\r\n0\r\n\r\n";
     let head = "PUT /b/key HTTP/1.1\r\nHost: h\r\nTransfer-Encoding: chunked\r\n\r\n";
     raw.send(format!("{head}{body}"));
-    // The stub knows no chunks, and answers at once.
+    // The stub does not parse chunks, so it responds immediately.
     assert_eq!(raw.answer().status, 200);
 }
 
