@@ -1,7 +1,8 @@
-//! `RegistryError`: what can go wrong, in sentences of the domain.
+//! Defines `RegistryError`, the domain errors of the registry.
 //!
-//! Which code and status each gets is decided in `http/error.rs`. There is no blanket conversion
-//! from the errors of storage and cluster: the call site knows what was sought, and says so.
+//! `http/error.rs` maps each error to its code and status. Storage and cluster errors deliberately
+//! have no blanket conversion: only the call site knows what it was looking for, so it chooses the
+//! variant.
 
 pub(crate) mod limits;
 
@@ -26,14 +27,14 @@ pub use self::collection::CollectionError;
 pub use self::free_space::Room;
 use self::limits::{MANIFEST_BYTES_MAX, TAGS_PER_PUT_MAX};
 
-/// What an operator can do about a full disk.
+/// Advice for an operator whose disk is full.
 pub(crate) const FREE_SPACE_HINT: &str =
     "to free space, delete unused images and run `roadstead gc run --older-than 0s --yes`";
 
-/// An error with its cause, which only the log sees.
+/// The underlying cause of an error. It is logged but not shown to clients.
 pub type Source = Box<dyn Error + Send + Sync>;
 
-/// Why a request was not answered as it wished.
+/// The reason a request failed.
 #[derive(Debug, thiserror::Error)]
 #[allow(missing_docs, reason = "each variant is the sentence that it prints")]
 pub enum RegistryError {
@@ -163,7 +164,7 @@ fn limited_resource(label: &str) -> &str {
 }
 
 impl RegistryError {
-    /// A reference is a tag or a digest.
+    /// Converts the error from parsing a reference, which is either a tag or a digest.
     pub fn reference(error: ReferenceError) -> Self {
         match error {
             ReferenceError::Tag(error) => Self::TagInvalid(error),
@@ -171,7 +172,7 @@ impl RegistryError {
         }
     }
 
-    /// The metadata did not answer.
+    /// Converts an error from a metadata read or proposal.
     pub fn metadata(error: roadstead_cluster::Error) -> Self {
         match error {
             roadstead_cluster::Error::TooLarge { .. } => Self::ManifestTooComplex,
@@ -186,13 +187,14 @@ impl RegistryError {
         }
     }
 
-    /// The object store failed where absence is no answer.
+    /// Converts an object store error, for operations in which a missing object is not a valid
+    /// result.
     pub fn store(error: roadstead_storage::Error) -> Self {
         use roadstead_storage::Error as E;
         match error {
             E::NoSpace { .. } => Self::NoSpace(error.into()),
-            // Keys that have expired, a clock that is off, a mount that has turned read-only:
-            // what operators mend while clients wait.
+            // Expired credentials, clock skew or a mount that became read-only. An operator can fix
+            // these while clients retry.
             E::PermissionDenied { .. } => Self::StoreRefuses(error.into()),
             E::NoMemory { .. } => Self::Crowded(error.into()),
             error if error.is_transient() => Self::Unavailable {
@@ -203,7 +205,8 @@ impl RegistryError {
         }
     }
 
-    /// Whether the client may still be sending: a body that broke off or stood still is over.
+    /// Returns whether the client may still be sending a request body. A body that was interrupted
+    /// or timed out has already ended.
     pub fn leaves_a_body(&self) -> bool {
         !matches!(
             self,
@@ -211,13 +214,13 @@ impl RegistryError {
         )
     }
 
-    /// A rule of our own was broken.
+    /// Creates an error for a violated internal invariant.
     pub fn internal(what: impl Into<String>) -> Self {
         Self::Internal(what.into().into())
     }
 }
 
-/// A sentence with all that led to it, each said once.
+/// Formats an error with its chain of causes, omitting causes that the message already contains.
 pub fn with_causes(error: &dyn Error) -> String {
     let mut message = error.to_string();
     let mut cause = error.source();
@@ -232,7 +235,7 @@ pub fn with_causes(error: &dyn Error) -> String {
     message
 }
 
-/// What a command came to: an outcome, or a refusal that the caller puts into words.
+/// Returns the outcome of a command, or a refusal for the caller to convert to an error.
 pub fn outcome(response: Response) -> Result<Outcome, Refused> {
     match response.outcome {
         Some(Outcome::Refusal(refusal)) => Err(Refused::from(refusal)),
@@ -247,9 +250,9 @@ pub fn outcome(response: Response) -> Result<Outcome, Refused> {
 /// A refusal by the state machine.
 #[derive(Debug)]
 pub struct Refused {
-    /// Why.
+    /// The reason for the refusal.
     pub reason: Reason,
-    /// Because of these.
+    /// The digests, or other details, that caused the refusal.
     pub digests: Vec<String>,
 }
 
@@ -263,7 +266,8 @@ impl From<Refusal> for Refused {
 }
 
 impl Refused {
-    /// The refusals that any command may get. The caller has put its own into words before.
+    /// Converts the refusals that any command can receive. The caller must first handle those that
+    /// are specific to its command.
     pub fn other(self) -> RegistryError {
         match self.reason {
             Reason::Deleting => RegistryError::Deleting,

@@ -1,8 +1,8 @@
-//! Whether what the node depends on works: checks that run by the clock, and what they found.
+//! Periodic health checks of the node's dependencies, and their results.
 //!
-//! It is not the readiness of the node itself, which depends on its cluster. It does not answer
-//! requests; it says whether they should be. Invariant: asking costs nothing, since checks run in
-//! tasks of their own, and a check that hangs counts as failed.
+//! Health is separate from readiness, which depends on the cluster. This module does not serve
+//! requests; it reports whether they should be served. Invariant: querying health is cheap, because
+//! checks run in their own tasks, and a check that hangs counts as failed.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -24,13 +24,13 @@ pub(crate) mod limits;
 #[cfg(test)]
 mod tests;
 
-/// The checks of a node, which end when this is dropped.
+/// The health checks of a node. Dropping this value stops them.
 pub struct Health {
     found: Arc<Found>,
     tasks: Vec<AbortHandle>,
 }
 
-/// What the checks found.
+/// The latest results of the checks.
 #[derive(Debug)]
 struct Found {
     is_healthy: AtomicBool,
@@ -40,8 +40,8 @@ struct Found {
 }
 
 impl Health {
-    /// Starts every check of the configuration on the runtime. Each is made at once for the first
-    /// time, and until it has failed often enough it counts as passed.
+    /// Starts every configured check on `runtime`. Each check first runs immediately, and counts as
+    /// passing until it reaches its failure threshold.
     pub fn start(config: &config::Health, store: Arc<dyn BlobStore>, runtime: &Handle) -> Self {
         let found = Arc::new(Found {
             is_healthy: AtomicBool::new(true),
@@ -62,25 +62,27 @@ impl Health {
         }
     }
 
-    /// Whether no configured check fails. Cheap enough to ask for every request.
+    /// Returns whether all checks pass, ignoring an advisory check. This is cheap enough to call
+    /// for every request.
     pub fn is_healthy(&self) -> bool {
         self.found.is_healthy.load(Ordering::Acquire)
     }
 
-    /// The checks that fail, by name, each with the reason of its latest failure.
+    /// Returns the name of each failing check, with the reason for its latest failure.
     pub fn failures(&self) -> Vec<(String, String)> {
         let failures = self.found.failures().clone();
         failures.into_iter().collect()
     }
 
-    /// What `/debug/health` shows: an object of names and reasons, empty when all is well.
+    /// Returns the body of `/debug/health`: a JSON object that maps the names of failing checks to
+    /// reasons. The object is empty if all checks pass.
     pub fn report_json(&self) -> String {
         let failures = self.failures().into_iter();
         let failures = failures.map(|(name, reason)| (name, Value::String(reason)));
         Value::Object(failures.collect()).to_string()
     }
 
-    /// Ends the checks. What they found last stays.
+    /// Stops the checks. Their last results remain available.
     pub fn stop(&self) {
         for task in &self.tasks {
             task.abort();
@@ -108,7 +110,7 @@ impl Found {
         self.failures.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Sets or clears what is wrong. Answers whether there was something before.
+    /// Sets or clears the failure of a check. Returns whether the check was failing before.
     fn set(&self, name: &str, reason: Option<String>) -> bool {
         let mut failures = self.failures();
         let before = match reason {
@@ -139,7 +141,7 @@ fn checks(config: &config::Health, store: Arc<dyn BlobStore>) -> Vec<(Check, Pac
     checks
 }
 
-/// Gives every check a name of its own; one that is configured twice gets a number.
+/// Assigns a unique name to every check. A duplicate name gets a numeric suffix.
 fn named(checks: Vec<(Check, Pace)>) -> BTreeMap<String, (Check, Pace)> {
     let mut named = BTreeMap::new();
     for (check, pace) in checks {
@@ -153,7 +155,7 @@ fn named(checks: Vec<(Check, Pace)>) -> BTreeMap<String, (Check, Pace)> {
     named
 }
 
-/// One check over time.
+/// The task that runs one check periodically and counts its consecutive failures.
 struct Watch {
     name: String,
     pace: Pace,
@@ -178,7 +180,8 @@ impl Watch {
         }
     }
 
-    /// Makes the check once and records what it found, also while it hangs.
+    /// Runs the check once and records the result. While the check hangs, each timeout is recorded
+    /// as a failure.
     async fn attempt(&mut self, check: &Check) {
         let limit = check.limit();
         let mut patience = limit;

@@ -1,6 +1,6 @@
-//! The HTTP API: requests in, answers out. Nothing outside this module names actix-web.
+//! The HTTP API. No code outside this module refers to actix-web.
 //!
-//! `routes` has the table of endpoints, `error` decides every status of a failure.
+//! `routes` defines the endpoints, and `error` maps every error to its status.
 
 mod api;
 mod body;

@@ -1,21 +1,21 @@
-//! How much of what was freed glibc keeps for the process, see decision 0016.
+//! Limits how much freed memory glibc retains for the process. See decision 0016.
 //!
-//! It is no allocator: Rust and RocksDB go on to use the system's. There is one call into C in it,
-//! which is unsafe code; `proto/sha256` has the only other.
+//! This crate is not an allocator: Rust and RocksDB still use the system allocator. Its only unsafe
+//! code is the call to `mallopt`. The only other unsafe code in the project is in `proto/sha256`.
 
-/// Has buffers of `large_bytes` and more come from the system, and go back to it when they are
-/// freed; of what else is freed each of glibc's arenas keeps `kept_bytes` at its end.
+/// Makes glibc map allocations of `large_bytes` or more directly and unmap them when they are
+/// freed. Of other freed memory, each arena retains up to `kept_bytes` at its end.
 ///
-/// Call it before there are other threads. Where the system has another allocator it does nothing.
+/// Call this before starting other threads. It does nothing on platforms that do not use glibc.
 #[cfg_attr(
     target_env = "gnu",
     allow(unsafe_code, reason = "glibc has no safe interface for it")
 )]
 pub fn keep_little(large_bytes: i32, kept_bytes: i32) {
     #[cfg(target_env = "gnu")]
-    // SAFETY: it takes numbers and keeps no pointer.
+    // SAFETY: `mallopt` takes only integers and retains no pointers.
     unsafe {
-        // Each refuses only what is out of its range, and then all is as it was.
+        // A call fails only if the value is out of range, which leaves the setting unchanged.
         libc::mallopt(libc::M_MMAP_THRESHOLD, large_bytes);
         libc::mallopt(libc::M_TRIM_THRESHOLD, kept_bytes);
     }

@@ -1,55 +1,55 @@
 //! Errors of garbage collection and of the divergence check that guards its deletes.
 
-/// Why a look for garbage did not come to its end. The next one begins anew.
+/// The reason a GC cycle did not complete. The next cycle starts from the beginning.
 #[derive(Debug, thiserror::Error)]
 pub enum CollectionError {
-    /// Another node leads: that one collects.
+    /// This node is not the leader, and only the leader runs GC.
     #[error(
         "garbage collection runs on the leader; find it with `roadstead cluster status` and pass \
          its `--address`"
     )]
     NotLeader,
-    /// An operator has stopped it.
+    /// An operator has paused GC.
     #[error("garbage collection is paused; run `roadstead gc resume` to continue")]
     Paused,
-    /// The configuration has stopped it.
+    /// The registry is configured as read-only.
     #[error(
         "garbage collection is disabled because the registry is read-only \
          (`storage.maintenance.readonly`)"
     )]
     ReadOnly,
-    /// It was cut off, since the node ends.
+    /// The cycle was interrupted because the node is shutting down.
     #[error("the node is stopping")]
     Stopping,
-    /// The cluster was restored.
+    /// The metadata was restored, rolled back or copied, and has not been verified since.
     #[error(
         "the metadata was restored from a backup, rolled back or copied; garbage collection is \
          suspended until you run `roadstead verify`, which discards any newer state. After a \
          rollback, recover that state with `roadstead cluster restore --from-store` instead"
     )]
     Unverified,
-    /// The store is not the cluster's.
+    /// The object store does not belong to this cluster.
     #[error("{0}")]
     Alarm(String),
-    /// The metadata did not answer.
+    /// A metadata read or proposal failed.
     #[error("metadata error: {0}")]
     Metadata(#[from] roadstead_cluster::Error),
-    /// The store did not delete so many objects that nothing names.
+    /// The store failed to delete this many orphans.
     #[error("the object store refused to delete {0} orphaned objects")]
     Undeleted(u64),
-    /// The store did not answer.
+    /// An object store request failed.
     #[error("object store error: {0}")]
     Store(#[from] roadstead_storage::Error),
-    /// A pattern of the policy for untagged manifests is no regular expression.
+    /// A pattern in the policy for untagged manifests is not a valid regular expression.
     #[error("gc.untagged.repositories: {0}")]
     Pattern(#[from] regex::Error),
-    /// The state machine refused what it never should.
+    /// The state machine unexpectedly refused a GC command.
     #[error("garbage collection command refused: {0}")]
     Refused(String),
 }
 
 impl CollectionError {
-    /// Whether it was cut short by what is no failure.
+    /// Returns whether the cycle was interrupted by an expected condition rather than a failure.
     pub fn is_pause(&self) -> bool {
         matches!(
             self,

@@ -3,7 +3,7 @@
 use std::fmt;
 use std::path::PathBuf;
 
-/// What is free on a file system, and how much of that is to be kept.
+/// The free space on a file system, and the amount that must stay free.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Room {
     pub(crate) folder: PathBuf,
@@ -13,7 +13,7 @@ pub struct Room {
 }
 
 impl fmt::Display for Room {
-    // Clients see this: it does not name the folder.
+    // Clients see this message, so it omits the directory.
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
             formatter,

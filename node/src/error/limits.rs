@@ -1,9 +1,11 @@
-//! Limits of requests that error messages quote.
+//! Request limits that appear in error messages.
 
-/// Largest manifest, in bytes: Distribution's limit, which clients know. More answers 413.
+/// Maximum size of a manifest, in bytes. This is Distribution's limit, which clients expect. A
+/// larger manifest gets 413.
 pub const MANIFEST_BYTES_MAX: usize = 4 * 1024 * 1024;
 
-/// Tags that one `PUT` of a manifest may set (end-7b demands at least 10). More answers 414. Each
-/// is a header of the answer, and hyper, which many clients are made with, reads no more than 100
-/// headers: this leaves a third of them to the rest of the answer and to `http.headers`.
+/// Maximum number of tags that one manifest `PUT` can set (end-7b requires at least 10). A request
+/// with more gets 414. Each tag becomes a response header, and hyper, which many clients use,
+/// accepts at most 100 headers. This limit leaves a third of them for the rest of the response and
+/// for `http.headers`.
 pub const TAGS_PER_PUT_MAX: usize = 64;

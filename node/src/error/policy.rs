@@ -4,7 +4,7 @@ use indicatif::HumanBytes;
 
 use super::RegistryError;
 
-/// `details` are those of `Reason::Immutable`.
+/// Builds the error for `Reason::Immutable` from the refusal's `details`.
 pub(super) fn immutable(details: &[String]) -> RegistryError {
     RegistryError::Denied(match details.first() {
         Some(tag) => format!(
@@ -17,7 +17,7 @@ pub(super) fn immutable(details: &[String]) -> RegistryError {
     })
 }
 
-/// `details` are those of `Reason::QuotaExceeded`.
+/// Builds the error for `Reason::QuotaExceeded` from the refusal's `details`.
 pub(super) fn quota_exceeded(details: &[String]) -> RegistryError {
     let [prefix, used, limit, added] = details else {
         return RegistryError::internal(format!("malformed quota refusal: {details:?}"));

@@ -1,6 +1,7 @@
-//! One look at one thing that the node depends on.
+//! Individual health checks of the node's dependencies.
 //!
-//! It does not remember earlier looks. Its answer is a sentence that an operator can act on.
+//! A check keeps no state between runs. It reports a failure as a message that an operator can act
+//! on.
 
 use std::error::Error;
 use std::fmt::{self, Write as _};
@@ -19,13 +20,13 @@ use super::limits::HEALTH_CHECK_TIME;
 use crate::config::{HttpCheck, TcpCheck};
 use crate::net::outbound;
 
-/// Something to look at.
+/// A condition that must hold for the node to be healthy.
 pub(super) enum Check {
-    /// The object store can be used.
+    /// The object store is usable.
     Store(Arc<dyn BlobStore>),
     /// The file does not exist.
     File(PathBuf),
-    /// The address answers with the right status.
+    /// The URL responds with the expected status.
     Http(Box<Http>),
     /// The port accepts connections.
     Tcp(Tcp),
@@ -35,7 +36,7 @@ pub(super) struct Http {
     uri: Url,
     status_code: u16,
     limit: Duration,
-    /// What to send and with what, or why that cannot be made.
+    /// The client and the request to send, or the reason they could not be built.
     prepared: Result<(Client, Request), String>,
 }
 
@@ -59,14 +60,14 @@ impl Check {
     pub(super) fn tcp(config: &TcpCheck) -> Self {
         Self::Tcp(Tcp {
             name: config.addr.to_string(),
-            // As Go does: no host is this machine.
+            // As in Go, an empty host means the local machine.
             host: config.addr.host().unwrap_or("localhost").to_owned(),
             port: config.addr.port(),
             limit: config.timeout,
         })
     }
 
-    /// The name that Distribution gives it, but without a password.
+    /// Returns the name that Distribution gives the check, with any password removed.
     pub(super) fn name(&self) -> String {
         match self {
             Self::Store(store) => format!("storagedriver_{}", store.name()),
@@ -76,7 +77,7 @@ impl Check {
         }
     }
 
-    /// How long it may take.
+    /// Returns the timeout of the check.
     pub(super) fn limit(&self) -> Duration {
         match self {
             Self::Store(_) | Self::File(_) => HEALTH_CHECK_TIME,
@@ -85,10 +86,10 @@ impl Check {
         }
     }
 
-    /// Whether one that hangs may be dropped and made anew.
+    /// Returns whether a hanging check can be cancelled and restarted.
     ///
-    /// A call that hangs in a file system holds a thread until it ends. Were it made again and
-    /// again, it would in time hold all of them.
+    /// A file system call that hangs occupies a thread until it returns. Restarting it repeatedly
+    /// would eventually exhaust the thread pool.
     pub(super) fn can_be_dropped(&self) -> bool {
         match self {
             Self::Store(_) | Self::File(_) => false,
@@ -96,10 +97,10 @@ impl Check {
         }
     }
 
-    /// Looks. The caller sets a limit to how long that takes.
+    /// Runs the check. The caller applies the timeout.
     ///
     /// # Errors
-    /// A sentence that says what is wrong.
+    /// Returns a message that describes the failure.
     pub(super) async fn run(&self) -> Result<(), String> {
         match self {
             Self::Store(store) => store.check().await.map_err(|error| sentence(&error)),
@@ -132,7 +133,7 @@ impl Http {
         let response = client
             .execute(request)
             .await
-            // The name says the address, and the address may hold a password.
+            // The name of the check already shows the URL, and the full URL may contain a password.
             .map_err(|error| format!("request failed: {}", sentence(&error.without_url())))?;
         let (found, expected) = (response.status().as_u16(), self.status_code);
         if found == expected {
@@ -142,9 +143,9 @@ impl Http {
     }
 }
 
-/// A `HEAD`, as Distribution sends it.
+/// Builds the client and a `HEAD` request, which is the method that Distribution uses.
 fn prepare(config: &HttpCheck) -> Result<(Client, Request), String> {
-    // A kept connection may be one that its other end has forgotten.
+    // Do not pool connections: the server may have dropped an idle one.
     let client = outbound::client(&config.uri, None, |builder| {
         builder
             .pool_max_idle_per_host(0)
@@ -159,7 +160,7 @@ fn prepare(config: &HttpCheck) -> Result<(Client, Request), String> {
 
 fn without_password(uri: &Url) -> String {
     let mut shown = uri.clone();
-    // It fails for an address that cannot have one.
+    // This fails only for a URL that cannot have a password.
     let _ = shown.set_password(None);
     shown.into()
 }
@@ -173,14 +174,14 @@ impl Tcp {
     }
 }
 
-/// An error with what lies beneath it, where that says more.
+/// Formats an error with those of its causes that add information.
 fn sentence(error: &dyn Error) -> String {
     let mut sentence = error.to_string();
     let mut beneath = error.source();
     while let Some(error) = beneath {
         let reason = error.to_string();
         if !sentence.ends_with(&reason) {
-            // Writing to a string does not fail.
+            // Writing to a string cannot fail.
             let _ = write!(sentence, ": {reason}");
         }
         beneath = error.source();

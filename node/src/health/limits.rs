@@ -2,5 +2,5 @@
 
 use std::time::Duration;
 
-/// How long a check of health may take that has no limit in the configuration.
+/// Timeout of the health checks that have no configurable timeout.
 pub const HEALTH_CHECK_TIME: Duration = Duration::from_secs(10);

@@ -1,4 +1,4 @@
-//! Checks against real files and ports, and their pace on a clock that only tests can wind.
+//! Tests health checks against real files and ports, and their scheduling on a paused clock.
 
 use std::net::Ipv4Addr;
 use std::path::Path;
@@ -25,7 +25,7 @@ fn pace(seconds: u64, threshold: u32) -> Pace {
     }
 }
 
-/// A configuration that checks the store, or nothing.
+/// Returns a configuration with only the store check, or with no checks if `store` is `None`.
 fn config(store: Option<Pace>) -> config::Health {
     config::Health {
         storage_driver: StorageDriver {
@@ -47,7 +47,7 @@ fn faulty(plan: Plan) -> Faulty {
     Faulty::new(Arc::new(Memory::new()), plan)
 }
 
-/// Lets the paused clock run to half a second past this second.
+/// Advances the paused clock to half a second past `second`, measured from `began`.
 async fn at(second: u64, began: tokio::time::Instant) {
     tokio::time::sleep_until(began + SECOND * u32::try_from(second).unwrap() + SECOND / 2).await;
 }
@@ -60,7 +60,7 @@ async fn a_store_fails_after_its_threshold_and_passes_again_at_once() {
     let store = faulty(plan.on(Action::Check, 6, FAILED));
     let began = tokio::time::Instant::now();
     let health = start(&config(Some(pace(10, 2))), &store);
-    // Looked at in seconds 0, 10, 20 and so on.
+    // The check runs at 0 s, 10 s, 20 s and so on.
     let table = [
         (0, true),
         (10, true),
@@ -93,7 +93,8 @@ async fn a_store_that_hangs_has_failed_and_is_not_asked_again_meanwhile() {
     let plan = Plan::none().on(Action::Check, 1, Fault::Delay(35 * SECOND));
     let store = faulty(plan);
     let began = tokio::time::Instant::now();
-    // The limit of 10 s passes, then each interval of 5 s counts: failures in 10, 15, 20 ...
+    // After the 10 s timeout, every 5 s interval counts as another failure: at 10 s, 15 s, 20 s and
+    // so on.
     let health = start(&config(Some(pace(5, 3))), &store);
     for (second, is_healthy) in [(10, true), (15, true), (20, false), (30, false), (35, true)] {
         at(second, began).await;
@@ -135,7 +136,7 @@ async fn a_node_without_checks_is_healthy() {
     assert_eq!(store.calls(Action::Check), 0);
 }
 
-/// Waits until the health is as wanted; fails when that takes longer than any machine needs.
+/// Waits until the node's health equals `is_healthy`. Panics after a generous timeout.
 async fn becomes(health: &Health, is_healthy: bool) {
     let what = format!("healthy: {is_healthy}");
     until(&what, async || health.is_healthy() == is_healthy).await;
@@ -190,7 +191,7 @@ fn tcp_check(addr: Address) -> Check {
     })
 }
 
-/// Only a configuration makes addresses, so one is loaded.
+/// Parses an address by loading a configuration, which is the only way to construct one.
 fn address(text: &str) -> Address {
     let variables = [("REGISTRY_HTTP_ADDR".to_owned(), text.to_owned())];
     let loaded = config::Config::load(None, variables.into_iter()).unwrap();
@@ -210,7 +211,7 @@ async fn a_port_must_accept_connections() {
     assert!(reason.starts_with("connection failed: "), "{reason}");
 }
 
-/// A server that answers one request in this way and returns what it was asked.
+/// Starts a server that sends `answer` in response to one request. Its task returns that request.
 async fn server(answer: &'static str) -> (Url, JoinHandle<String>) {
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
     let uri = format!("http://{}/health", listener.local_addr().unwrap());
@@ -222,7 +223,7 @@ async fn server(answer: &'static str) -> (Url, JoinHandle<String>) {
         }
         connection.write_all(answer.as_bytes()).await.unwrap();
         if answer.is_empty() {
-            // The client ends it.
+            // Wait for the client to close the connection.
             let _ = connection.read_buf(&mut Vec::new()).await;
         }
         String::from_utf8(request).unwrap()
@@ -260,7 +261,7 @@ async fn an_address_must_answer_with_the_right_status() {
         request.contains("x-probe: one\r\nx-probe: two\r\n"),
         "{request}"
     );
-    // Nobody listens there any more.
+    // The server is no longer listening.
     let reason = check.run().await.unwrap_err();
     assert!(reason.starts_with("request failed: "), "{reason}");
     assert!(reason.contains("refused"), "{reason}");

@@ -1,4 +1,4 @@
-//! Bodies of requests: pumped to an upload, read whole, or dropped politely.
+//! Request bodies: streaming to an upload, buffering a manifest, and draining after an error.
 
 use std::sync::Arc;
 
@@ -23,28 +23,28 @@ use crate::registry::upload::{Chunk, Piece};
 #[cfg(test)]
 mod tests;
 
-/// How a body ended.
+/// The reason that reading a body stopped.
 #[derive(Debug)]
 enum End {
-    /// It came whole.
+    /// The body was received completely.
     Whole,
-    /// The client went away, or broke the protocol.
+    /// The client disconnected or violated the protocol.
     Broken,
-    /// Nothing came for too long.
+    /// The client sent no data within the idle timeout.
     Slow,
-    /// Nobody wants the rest.
+    /// The receiver stopped reading.
     Unwanted,
-    /// There is no room for the rest.
+    /// There is not enough disk space for the rest of the body.
     Short(RegistryError),
 }
 
-/// Brings the bodies of a node to their uploads, as long as there is room on its disks.
+/// Streams request bodies to their uploads while the node has enough free disk space.
 #[derive(Debug)]
 pub(super) struct Pump {
     space: Space,
-    // Places for bodies of which more than one piece may wait.
+    // Permits for bodies that may queue more than one piece.
     ahead: Semaphore,
-    // Places for bodies that come over HTTP/2.
+    // Permits for bodies received over HTTP/2.
     windows: Semaphore,
 }
 
@@ -57,9 +57,9 @@ impl Pump {
         }
     }
 
-    /// Takes a place for a body that comes over HTTP/2, where a window of it waits in memory from
-    /// the start. Over HTTP/1 next to nothing does. A body that no request of its method has is
-    /// dropped.
+    /// Acquires a permit for an HTTP/2 request body, because the client can fill a flow-control
+    /// window in memory immediately. HTTP/1 buffers almost nothing and needs no permit. Over
+    /// HTTP/2, drops the body of any method other than `POST`, `PATCH` and `PUT`.
     pub(super) fn admit(
         &self,
         request: &HttpRequest,
@@ -81,9 +81,9 @@ impl Pump {
             .map_err(|_full| RegistryError::TooMany("requests with a body over HTTP/2"))
     }
 
-    /// Pumps a body into a chunk while `work` takes it in, and returns what the work came to.
+    /// Streams a body into a chunk that `work` consumes, and returns the result of `work`.
     ///
-    /// It ends early when there is no more room: what came until then is kept.
+    /// Stops early if disk space runs low. The data received up to that point is kept.
     pub(super) async fn run<T, F>(
         &self,
         payload: &mut Payload,
@@ -114,13 +114,13 @@ impl Pump {
 
     async fn pass_on(&self, payload: &mut Payload, sender: mpsc::Sender<Piece>) -> End {
         loop {
-            // There is room for a piece before it is taken, so that none waits beside the others.
+            // Reserve a channel slot before reading a piece, so that no piece is buffered outside
+            // the channel.
             let Ok(place) = sender.reserve().await else {
                 return End::Unwanted;
             };
             let next = tokio::select! {
-                // Whoever took the chunk in has its answer: do not wait for a client that stands
-                // still.
+                // The consumer has finished, so do not wait for a stalled client.
                 () = sender.closed() => return End::Unwanted,
                 next = timeout(BODY_IDLE, payload.next()) => next,
             };
@@ -145,7 +145,7 @@ impl Pump {
     }
 }
 
-/// Room for manifests, in bytes.
+/// Memory budgets, in bytes, for manifests that are being received and processed.
 #[derive(Debug)]
 pub(super) struct ManifestRoom {
     coming: Arc<Semaphore>,
@@ -161,12 +161,13 @@ impl ManifestRoom {
         }
     }
 
-    /// Room for a manifest of which `length` bytes were announced, once it turns out to be large.
+    /// Reserves memory to receive a manifest with the declared `length`, once it has proved to be
+    /// large.
     async fn coming(&self, length: usize) -> Result<OwnedSemaphorePermit, RegistryError> {
         room::take(&self.coming, length as u64, "manifests").await
     }
 
-    /// Room for one that has come whole.
+    /// Reserves memory to process a fully received manifest.
     pub(super) async fn at_work(
         &self,
         body: &Bytes,
@@ -175,17 +176,17 @@ impl ManifestRoom {
     }
 }
 
-/// Reads a manifest's body whole, of which `length` bytes were announced. A large one takes up room
-/// until there is room for work on it.
+/// Reads a whole manifest body with the declared `length`. For a large manifest, also returns a
+/// receive permit, which the caller holds until it has reserved memory for processing.
 pub(super) async fn read_manifest(
     payload: &mut Payload,
     length: Option<u64>,
     room: &ManifestRoom,
 ) -> Result<(Bytes, Option<OwnedSemaphorePermit>), RegistryError> {
-    // What is not announced may be the largest.
+    // Without a declared length, assume the maximum.
     let length = length.map_or(Ok(MANIFEST_BYTES_MAX), usize::try_from);
     let length = length.ok().filter(|length| *length <= MANIFEST_BYTES_MAX);
-    // What is announced as too large need not be read.
+    // Reject a body that is declared too large without reading it.
     let length = length.ok_or(RegistryError::ManifestTooLarge)?;
     let read = async {
         let (mut body, mut taken) = (BytesMut::new(), None);
@@ -205,8 +206,8 @@ pub(super) async fn read_manifest(
         .unwrap_or(Err(RegistryError::ManifestSlow))
 }
 
-/// Reads a little of what is left, so that the client gets to see the answer: a connection that
-/// is closed with unread bytes is reset.
+/// Reads and discards a bounded amount of the remaining body so that the client receives the
+/// response. Closing a connection with unread data resets it.
 pub(super) async fn drain(payload: &mut Payload) {
     let drained = async {
         let mut bytes = 0;
@@ -217,6 +218,6 @@ pub(super) async fn drain(payload: &mut Payload) {
             }
         }
     };
-    // Either way the answer is sent now.
+    // The response is sent whether or not draining finished.
     let _ = timeout(DRAINED_TIME, drained).await;
 }

@@ -1,4 +1,4 @@
-//! What operators look at (`http.debug`): metrics and the report of the health checks.
+//! The debug listener (`http.debug`), which serves metrics and the health report to operators.
 
 use actix_web::http::header::CONTENT_TYPE;
 use actix_web::web::Data;
@@ -11,14 +11,14 @@ use crate::error::RegistryError;
 use crate::registry::limits::QUOTED_PATH_MAX;
 use crate::telemetry::metrics::CONTENT_TYPE as METRICS_TYPE;
 
-/// Where things are on this listener.
+/// The configurable paths of the debug listener.
 #[derive(Debug)]
 pub(super) struct Paths {
-    /// Where metrics are, if they are turned on.
+    /// The metrics path, if metrics are enabled.
     pub(super) metrics: Option<String>,
 }
 
-/// Every request to the debug listener.
+/// Handles a request to the debug listener.
 pub(super) async fn serve(
     request: HttpRequest,
     paths: Data<Paths>,

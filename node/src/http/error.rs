@@ -1,6 +1,6 @@
-//! Errors as answers: the one file that decides code and status.
+//! Converts errors to HTTP responses. Only this file decides the error code and status.
 //!
-//! Clients never see a cause; the log does, once, here.
+//! Clients never see the cause of an error. It is logged once, here.
 
 use actix_web::body::BoxBody;
 use actix_web::http::StatusCode;
@@ -13,7 +13,7 @@ use super::limits::RETRY_AFTER_SECONDS;
 use super::response::range_of;
 use crate::error::RegistryError;
 
-/// The code of the specification.
+/// Returns the error code from the OCI distribution specification.
 fn code(error: &RegistryError) -> ErrorCode {
     use RegistryError as E;
     match error {
@@ -85,7 +85,7 @@ fn status(error: &RegistryError) -> StatusCode {
         | E::ManifestInvalid(_)
         | E::ManifestForbidden(_) => StatusCode::BAD_REQUEST,
         E::BodySlow | E::ManifestSlow => StatusCode::REQUEST_TIMEOUT,
-        // end-7: a manifest above the limit answers 413, too many tags 414.
+        // end-7: an oversized manifest gets 413, and too many tags get 414.
         E::ManifestTooLarge | E::ManifestTooComplex => StatusCode::PAYLOAD_TOO_LARGE,
         E::TooManyTags(_) => StatusCode::URI_TOO_LONG,
         E::RangeUnsatisfiable { .. } | E::RangeOutOfOrder { .. } => {
@@ -115,7 +115,7 @@ fn status(error: &RegistryError) -> StatusCode {
     }
 }
 
-/// What the error is about, for programs.
+/// Returns the machine-readable `detail` field of the error response.
 fn detail(error: &RegistryError) -> Value {
     use RegistryError as E;
     match error {
@@ -146,7 +146,7 @@ fn detail(error: &RegistryError) -> Value {
     }
 }
 
-/// The status of a report that says what is wrong.
+/// Returns the status of a health report.
 pub(super) fn status_of_health(is_healthy: bool) -> StatusCode {
     if is_healthy {
         StatusCode::OK
@@ -193,18 +193,19 @@ impl ResponseError for RegistryError {
     }
 }
 
-/// Once, where it is handled, under the request's id: what the client did wrong for information,
-/// what we did wrong loudly.
+/// Logs an error once, where it is handled, under the request ID. Client errors are logged at info
+/// level and server errors at error level.
 fn log(error: &RegistryError) {
     if matches!(error, RegistryError::Waiting) {
-        // The log says what the node waits for, and not who asks meanwhile.
+        // The log already reports what the node is waiting for, so skip the requests refused
+        // meanwhile.
         return;
     }
     let mut causes = String::new();
     let mut cause = std::error::Error::source(error);
     while let Some(source) = cause {
         let text = source.to_string();
-        // Some sentences already hold their cause.
+        // Some messages already include their cause.
         if !error.to_string().contains(&text) {
             causes.push_str(": ");
             causes.push_str(&text);

@@ -1,4 +1,4 @@
-//! What events record about an HTTP request.
+//! The details of an HTTP request that are recorded in events.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -28,7 +28,7 @@ pub(crate) struct EventSource {
     pub(crate) instance: String,
 }
 
-/// The context for a request's handler. `None` for reads that are not traced, which need none.
+/// Returns the context for a request's handler, or `None` for an untraced read, which needs none.
 pub(super) fn context(
     shared: &Shared,
     request: &HttpRequest,
@@ -73,7 +73,7 @@ fn caller(shared: &Shared, request: &HttpRequest, id: &str) -> Caller {
     }
 }
 
-/// Reports a successful read as a pull, if any endpoint receives those.
+/// Reports a successful read as a pull event, if any notification endpoint receives pulls.
 pub(super) fn pulled(
     shared: &Shared,
     request: &HttpRequest,

@@ -127,8 +127,8 @@ impl Guard {
     }
 }
 
-/// The access that each route needs; `None` if it is public. A route that is missing here is
-/// refused, so it cannot be served unchecked.
+/// Returns the access that a route requires, or `None` if it is public. A route that is missing
+/// here is refused, so it cannot be served unchecked.
 fn requirement<'a>(
     endpoint: &'a Endpoint,
     request: &HttpRequest,
@@ -140,7 +140,8 @@ fn requirement<'a>(
         (_, "OPTIONS")
         | (E::Alive | E::Live | E::Ready, "GET" | "HEAD")
         | (E::Token, "GET" | "POST") => return Ok(None),
-        // These also accept a session, and apply the rules to each row that they show.
+        // The UI and JSON API also accept a session, and apply the access rules to each row that
+        // they show.
         (E::Ui(_) | E::Api(_), "GET" | "HEAD") | (E::Ui(_), "POST") => return Ok(None),
         (E::Base, "GET" | "HEAD") => Requirement::Login,
         (E::Catalog, "GET" | "HEAD") => Requirement::Catalog,
@@ -172,7 +173,7 @@ pub(super) async fn check(
     request: &HttpRequest,
     endpoint: &Endpoint,
 ) -> Result<Option<HttpResponse>, RegistryError> {
-    // Restarting a closed node would not help, so it passes the probes that Kubernetes restarts on.
+    // Restarting a closed node would not help, so it still passes the Kubernetes liveness probes.
     if !matches!(endpoint, Endpoint::Alive | Endpoint::Live) {
         shared.guard.check_open()?;
     }
@@ -216,7 +217,7 @@ pub(super) fn challenge_or_deny(
     Err(denial)
 }
 
-/// The principal of a request that passed [`check`] on a route that is not public.
+/// Returns the principal of a request that passed [`check`] on a route that is not public.
 pub(super) fn principal(request: &HttpRequest) -> Result<Principal, RegistryError> {
     let principal = request.extensions().get::<Principal>().cloned();
     principal.ok_or_else(|| RegistryError::Internal("the request was not authenticated".into()))

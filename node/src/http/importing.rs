@@ -1,4 +1,4 @@
-//! Keeps the first import from reporting content as absent that it has not indexed yet.
+//! Prevents content that the first import has not indexed yet from being reported as missing.
 
 use roadstead_cluster::metadata::import::state;
 use roadstead_proto::Reference;
@@ -59,7 +59,8 @@ impl<'a> Importing<'a> {
         retry_if(self.tree().has_directory(repository.as_str()).await)
     }
 
-    /// Fails if `error` reports content as missing that the tree has.
+    /// Fails with a retryable error if `error` reports content as missing that exists in
+    /// Distribution's storage tree.
     pub(super) async fn confirm(
         &self,
         endpoint: &Endpoint,

@@ -1,4 +1,5 @@
-//! What is recorded of a request when the last byte of its answer is out, or the client has gone.
+//! Records the metrics, trace and access log entry of a request once its response is fully sent or
+//! the client disconnects.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -22,26 +23,27 @@ use crate::auth::Principal;
 use crate::telemetry::access_log::Entry;
 use crate::telemetry::metrics::{Completed, Method as CountedMethod, RequestInFlight};
 
-/// What is recorded when the last byte is out, or the client has gone.
+/// The request state needed to record it when the response ends.
 pub(super) struct Finished {
     pub(super) shared: Data<Shared>,
     pub(super) request: HttpRequest,
     pub(super) received_at: SystemTime,
-    // Taken when it is done.
+    // Taken when the request completes.
     pub(super) in_flight: Option<RequestInFlight>,
     pub(super) trace: Option<opentelemetry::Context>,
 }
 
 impl Finished {
-    /// Has a blob looked at that broke off in the middle of an answer: if it is damaged, the next
-    /// push is to heal it.
+    /// Starts a background check of a blob whose response failed midway. If the blob is damaged,
+    /// the next push repairs it.
     fn look_at_blob(&self) {
         let path = percent_decoded(self.request.path()).unwrap_or_default();
         let endpoint = Endpoint::parse(&path, self.shared.locations.prefix());
         let Ok(Endpoint::Blob(_, digest)) = endpoint else {
             return;
         };
-        // One at a time: it reads all of it. Whoever meets the same later asks again.
+        // Run one check at a time, because it reads the whole blob. If this one is skipped, the
+        // next failed read tries again.
         let Ok(place) = Arc::clone(&self.shared.look_place).try_acquire_owned() else {
             return;
         };
@@ -55,15 +57,15 @@ impl Finished {
     }
 }
 
-/// A body that counts what is sent of it.
+/// A response body that counts the bytes sent.
 pub(super) struct Observed {
     pub(super) body: BoxBody,
     pub(super) bytes: u64,
-    // What went out without passing through the body.
+    // Bytes that were sent directly, without passing through the body.
     pub(super) sent: Sent,
-    // Over HTTP/2.
+    // Present only over HTTP/2.
     pub(super) stream: Option<Stream>,
-    // Keeps the connection from being idle.
+    // Keeps the connection from counting as idle.
     pub(super) _open: Option<OpenRequest>,
     pub(super) status: u16,
     pub(super) finished: Finished,
@@ -81,7 +83,7 @@ impl MessageBody for Observed {
         context: &mut Context<'_>,
     ) -> Poll<Option<Result<Bytes, Self::Error>>> {
         if let Some(stream) = &mut self.stream {
-            // The one before is out, or nobody would ask for more.
+            // Being polled again means that the previous piece has been sent.
             stream.take();
         }
         let polled = Pin::new(&mut self.body).poll_next(context);

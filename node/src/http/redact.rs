@@ -26,7 +26,7 @@ const LOGGED: &[&str] = &[
     "tag",
 ];
 
-/// The path and query of a request, for logs.
+/// Returns the path and redacted query of a request, for logs.
 pub(super) fn target(request: &HttpRequest) -> Cow<'_, str> {
     url(request.uri().path_and_query().map_or("-", |it| it.as_str()))
 }
@@ -36,7 +36,7 @@ pub(super) fn url(url: &str) -> Cow<'_, str> {
         return url.into();
     };
     let pairs = query.split('&').map(|pair| match pair.split_once('=') {
-        // A second `=` is another parameter after a wrong separator.
+        // A second `=` indicates another parameter that follows a wrong separator.
         Some((name, value)) if LOGGED.contains(&name) && !value.contains('=') => pair,
         _ => "REDACTED",
     });

@@ -1,4 +1,4 @@
-//! What all requests have in common: an id, a route, an answer, and how a failure is told.
+//! Handling common to all requests: request IDs, routing, response headers and errors.
 
 use std::cell::Cell;
 use std::hash::{BuildHasher, RandomState};
@@ -31,7 +31,7 @@ use super::{Shared, api, events, guard, token, trace, ui};
 use crate::error::RegistryError;
 use crate::telemetry::metrics::Handler;
 
-/// The parameters of a request. Of one that is given twice the first counts.
+/// The query parameters of a request. If a parameter is repeated, `get` returns the first value.
 #[derive(Debug)]
 pub(super) struct Query(Vec<(String, String)>);
 
@@ -54,7 +54,7 @@ impl Query {
         self.all(name).next()
     }
 
-    /// As [`Self::get`], but an empty value counts as absent.
+    /// Like [`Self::get`], but treats an empty value as absent.
     pub(super) fn given(&self, name: &str) -> Option<&str> {
         self.get(name).filter(|value| !value.is_empty())
     }
@@ -96,7 +96,8 @@ fn without_extra_slashes(shared: &Shared, request: &HttpRequest) -> Option<HttpR
     )
 }
 
-/// Every request comes here: it is named, routed, answered, counted and logged.
+/// Handles every request: assigns an ID, routes it, and arranges for its metrics and access log
+/// entry.
 pub(super) async fn serve(
     request: HttpRequest,
     payload: web::Payload,
@@ -204,7 +205,7 @@ pub(super) async fn serve(
     })
 }
 
-/// The answer to a request that failed.
+/// Builds the response to a failed request.
 fn refuse(shared: &Shared, endpoint: Option<&Endpoint>, error: &RegistryError) -> HttpResponse {
     match error {
         RegistryError::TooMany(actor) => shared.metrics.mailbox_full(actor),
@@ -230,7 +231,7 @@ async fn route(
     let is_probe = matches!(endpoint, Endpoint::Alive | Endpoint::Live | Endpoint::Ready);
     // The UI stays available, so that an administrator can investigate.
     if !is_probe && !matches!(endpoint, Endpoint::Ui(_)) && !shared.health.is_healthy() {
-        // As Distribution: while a check fails, every request is refused.
+        // As in Distribution, requests are refused while a health check fails.
         return Err(RegistryError::Unhealthy);
     }
     if !is_probe {
@@ -268,7 +269,8 @@ async fn route(
     Ok(response)
 }
 
-/// Dispatches a request, and again for one platform if it names a list that the client cannot read.
+/// Dispatches a request. If a tag resolves to a manifest list that the client does not accept,
+/// dispatches it again for the default platform.
 async fn negotiate(
     shared: &Shared,
     request: &HttpRequest,
@@ -289,7 +291,7 @@ async fn negotiate(
         negotiation::default_platform(shared, name, list).await?,
     );
     let mut response = Box::pin(dispatch(shared, request, payload, &child)).await?;
-    // It is still the response for a tag.
+    // The response is still for a tag, so it must not be cached as immutable.
     let headers = response.headers_mut();
     headers.insert(header::CACHE_CONTROL, HeaderValue::from_static(NO_CACHE));
     if let Some(warning) = warning {
@@ -309,8 +311,8 @@ async fn dispatch(
         return Box::pin(cache::serve(shared, request, endpoint, &cached)).await;
     }
     let method = request.method();
-    // The future of a request has room for the largest of these, and is moved about: those that
-    // pulls do not need lie elsewhere.
+    // The request future is as large as its largest branch and is moved several times, so the
+    // branches that pulls do not need are boxed.
     let response = match (endpoint, method.as_str()) {
         (Endpoint::Alive, "GET" | "HEAD") => ui::refer(shared, request, base::alive()),
         (Endpoint::Live, "GET" | "HEAD") => base::alive(),
@@ -366,7 +368,8 @@ async fn dispatch(
         (Endpoint::Upload(name, id), "DELETE") => {
             Box::pin(uploads::cancel(shared, name, *id)).await?
         }
-        // What a browser asks before it sends what `http.headers` has to allow.
+        // A browser's CORS preflight. The headers that allow the request must come from
+        // `http.headers`.
         (endpoint, "OPTIONS") => HttpResponse::Ok()
             .insert_header((header::ALLOW, endpoint.allowed()))
             .finish(),
@@ -380,7 +383,7 @@ async fn dispatch(
     Ok(response)
 }
 
-/// The length of the body, if the request says so.
+/// Returns the `Content-Length` of the request, if it has one.
 pub(super) fn content_length(request: &HttpRequest) -> Option<u64> {
     request
         .headers()
@@ -391,7 +394,7 @@ pub(super) fn content_length(request: &HttpRequest) -> Option<u64> {
         .ok()
 }
 
-/// The client's own id, if it is one that can stand in a log; otherwise a fresh one.
+/// Returns the client's request ID if it is safe to log, and a new ID otherwise.
 pub(super) fn request_id(headers: &HeaderMap) -> String {
     let given = headers
         .get(REQUEST_ID)
@@ -406,8 +409,8 @@ pub(super) fn request_id(headers: &HeaderMap) -> String {
         .map_or_else(|| fresh_id().to_string(), str::to_owned)
 }
 
-/// An id that no other request has. It is no secret, so each thread asks the system for randomness
-/// once and not for every request: a keyed hash of a counter is as random.
+/// Generates a unique request ID. IDs are not secret, so each thread gets randomness from the OS
+/// once rather than per request: a keyed hash of a counter is random enough.
 fn fresh_id() -> Uuid {
     thread_local! {
         static SOURCE: (RandomState, Cell<u64>) = (RandomState::new(), Cell::new(0));
@@ -420,7 +423,8 @@ fn fresh_id() -> Uuid {
     uuid::Builder::from_random_bytes(random.to_be_bytes()).into_uuid()
 }
 
-/// The path as the client meant it: `sha256%3A…` is a digest too. `None` when it is not UTF-8.
+/// Percent-decodes a path, so that `sha256%3A…` is also a digest. Returns `None` if an escape is
+/// malformed or the result is not UTF-8.
 pub(super) fn percent_decoded(path: &str) -> Option<String> {
     let mut decoded = Vec::with_capacity(path.len());
     let mut bytes = path.bytes();
@@ -430,7 +434,7 @@ pub(super) fn percent_decoded(path: &str) -> Option<String> {
             continue;
         }
         let digits = [bytes.next()?, bytes.next()?];
-        // `from_str_radix` would take a sign for a digit.
+        // `from_str_radix` would accept a sign in place of a digit.
         if !digits.iter().all(u8::is_ascii_hexdigit) {
             return None;
         }

@@ -1,4 +1,4 @@
-//! Headers that several answers share, and bodies of a known length.
+//! Common response headers, and response bodies of known length.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -15,60 +15,61 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use super::limits::ANSWER_PIECE_BYTES;
 use crate::error::RegistryError;
 
-/// The digest of what is answered (end-2, end-3).
+/// The digest of the returned content (end-2, end-3).
 pub(super) const CONTENT_DIGEST: HeaderName = HeaderName::from_static("docker-content-digest");
-/// The id of an upload, as Docker's clients know it.
+/// The upload ID, in the header that Docker clients expect.
 pub(super) const UPLOAD_UUID: HeaderName = HeaderName::from_static("docker-upload-uuid");
 /// The digest of a pushed manifest's subject (end-7).
 pub(super) const OCI_SUBJECT: HeaderName = HeaderName::from_static("oci-subject");
 /// A tag that was set (end-7b).
 pub(super) const OCI_TAG: HeaderName = HeaderName::from_static("oci-tag");
-/// Which filters an answer about referrers has applied (end-12b).
+/// The filters that were applied to a referrers response (end-12b).
 pub(super) const OCI_FILTERS: HeaderName = HeaderName::from_static("oci-filters-applied");
-/// Which API this is.
+/// The version of the registry API.
 pub(super) const API_VERSION: (HeaderName, HeaderValue) = (
     HeaderName::from_static("docker-distribution-api-version"),
     HeaderValue::from_static("registry/2.0"),
 );
-/// The id that the log knows a request by.
+/// The ID that identifies the request in the log.
 pub(super) const REQUEST_ID: HeaderName = HeaderName::from_static("x-request-id");
 
-/// What is named by its digest never changes. It is not `public`: a proxy may let only some see it.
+/// `Cache-Control` for content addressed by digest, which never changes. It omits `public`, because
+/// a proxy may restrict access.
 pub(super) const IMMUTABLE: &str = "max-age=31536000, immutable";
-/// A tag may move at any time.
+/// `Cache-Control` for a tag, which can move at any time.
 pub(super) const NO_CACHE: &str = "no-cache";
 
-/// A tag that was read while nobody could decide (the specification's section "Warnings").
+/// The warning for a tag that was read without quorum (section "Warnings" of the specification).
 pub(super) const MAY_BE_OLD: (HeaderName, HeaderValue) = (
     WARNING,
     HeaderValue::from_static("299 - \"no quorum: the tag may be stale\""),
 );
 
-/// The `Range` of an upload: the bytes that are there, first and last. An empty one is `0-0` by
+/// Returns the `Range` of an upload: the first and last byte received. An empty upload is `0-0` by
 /// Docker's convention, which clients rely on.
 pub(super) fn range_of(offset: u64) -> String {
     format!("0-{}", offset.saturating_sub(1))
 }
 
-/// The entity tag of a digest.
+/// Returns the entity tag for a digest.
 pub(super) fn etag_of(digest: &str) -> String {
     format!("\"{digest}\"")
 }
 
-/// Whether an `If-None-Match` or `If-Range` names the digest.
+/// Returns whether an `If-None-Match` or `If-Range` header matches the digest.
 pub(super) fn etag_matches(header: Option<&HeaderValue>, digest: &str) -> bool {
     let Some(text) = header.and_then(|value| value.to_str().ok()) else {
         return false;
     };
     text.split(',').map(str::trim).any(|tag| {
-        // Weak comparison; Distribution also takes the digest without quotes.
+        // Use weak comparison. Distribution also accepts the digest without quotes.
         let tag = tag.strip_prefix("W/").unwrap_or(tag);
         tag == "*" || tag.trim_matches('"') == digest
     })
 }
 
-/// A body of a known length, out of the object store. An error in the middle breaks the
-/// connection, and so does an end that comes too early: the length was promised.
+/// A body of known length that is streamed from the object store. A read error or a premature end
+/// aborts the connection, because the length has already been sent.
 pub(super) struct StreamedBlob {
     length: u64,
     left: u64,
@@ -77,7 +78,8 @@ pub(super) struct StreamedBlob {
 }
 
 impl StreamedBlob {
-    /// `place` is taken until the client has the last chunk, or is gone.
+    /// Creates a body that holds `place` until the client has received the last chunk or
+    /// disconnected.
     pub(super) fn new(
         length: u64,
         chunks: BoxStream<'static, Result<Bytes, StorageError>>,
@@ -91,8 +93,8 @@ impl StreamedBlob {
         }
     }
 
-    /// Holds what came against what was promised. HTTP/2 would end such an answer as if it were
-    /// whole.
+    /// Checks the streamed bytes against the declared length. Otherwise HTTP/2 would end a
+    /// truncated response as if it were complete.
     fn checked(
         &mut self,
         found: Option<Result<Bytes, StorageError>>,
@@ -134,8 +136,8 @@ impl MessageBody for StreamedBlob {
     }
 }
 
-/// A larger answer from memory, which goes out in pieces. It takes up room until the client has
-/// taken all of them but the last.
+/// A large in-memory response body that is sent in pieces. It holds its memory permit until the
+/// client has read all pieces but the last.
 pub(super) struct LargeBody {
     length: u64,
     rest: Bytes,
@@ -143,7 +145,7 @@ pub(super) struct LargeBody {
 }
 
 impl LargeBody {
-    /// `room` is for as many bytes.
+    /// Creates a body. `room` must hold one permit for each byte of `body`.
     pub(super) fn new(body: Bytes, room: OwnedSemaphorePermit) -> Self {
         Self {
             length: body.len() as u64,
@@ -170,8 +172,8 @@ impl MessageBody for LargeBody {
     }
 }
 
-/// Has an answer that is there already go out in pieces if it is large, for which there has to be
-/// room.
+/// Converts a large in-memory response to one that is sent in pieces. Fails if the memory budget is
+/// exhausted.
 pub(super) fn in_pieces(
     response: HttpResponse,
     room: &Arc<Semaphore>,
@@ -188,13 +190,13 @@ pub(super) fn in_pieces(
             let room = room.map_err(|_full| RegistryError::TooMany("large answers"))?;
             BoxBody::new(LargeBody::new(bytes, room))
         }
-        // It comes in pieces, or is the length alone.
+        // The body is already streamed, or is only a length.
         Err(body) => body,
     };
     Ok(head.set_body(body))
 }
 
-/// No body, but the length that there would be: for `HEAD`.
+/// An empty body that reports the length of the content, for `HEAD` responses.
 pub(super) struct LengthOnly(pub(super) u64);
 
 impl MessageBody for LengthOnly {

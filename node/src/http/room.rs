@@ -1,4 +1,4 @@
-//! Room: what a node has so much of, and requests wait for.
+//! Acquires permits for a node's limited resources, with a timeout.
 
 use std::sync::Arc;
 
@@ -8,10 +8,10 @@ use tokio::time::timeout;
 use crate::error::RegistryError;
 use crate::registry::limits::ROOM_TIME;
 
-/// Waits for `amount` of the room, at most [`ROOM_TIME`].
+/// Acquires `amount` permits, waiting at most [`ROOM_TIME`].
 ///
 /// # Errors
-/// [`RegistryError::TooMany`], which names `what` there are too many of.
+/// Returns [`RegistryError::TooMany`] on timeout, with `what` as the name of the resource.
 pub(super) async fn take(
     room: &Arc<Semaphore>,
     amount: u64,

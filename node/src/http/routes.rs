@@ -1,4 +1,4 @@
-//! The table of endpoints. Names hold slashes, so paths are matched from their end.
+//! The routing table. Repository names contain slashes, so paths are matched from the end.
 
 use roadstead_proto::{Digest, Reference, RepositoryName, UploadId};
 
@@ -7,14 +7,14 @@ use crate::error::RegistryError;
 use crate::registry::limits::QUOTED_PATH_MAX;
 use crate::telemetry::metrics::Handler;
 
-/// What a path names, with its parts parsed.
+/// The endpoint that a path addresses, with its parsed parameters.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Endpoint {
-    /// `/`: the node answers.
+    /// `/`: reports that the node responds.
     Alive,
-    /// `/livez`: the process is there.
+    /// `/livez`: the liveness probe.
     Live,
-    /// `/readyz`: send requests here.
+    /// `/readyz`: the readiness probe.
     Ready,
     /// end-1.
     Base,
@@ -41,10 +41,11 @@ pub(super) enum Endpoint {
 }
 
 impl Endpoint {
-    /// Parses a decoded path, from which `prefix` (`/` or `/…/`) is taken off first.
+    /// Parses a decoded path after stripping `prefix` (`/` or `/…/`).
     ///
     /// # Errors
-    /// [`RegistryError::PathUnknown`], or what is wrong with a name, tag, digest or id.
+    /// Returns [`RegistryError::PathUnknown`], or the error for an invalid name, tag, digest or
+    /// upload ID.
     pub(super) fn parse(path: &str, prefix: &str) -> Result<Self, RegistryError> {
         match path {
             "/" => return Ok(Self::Alive),
@@ -71,7 +72,7 @@ impl Endpoint {
             return Ok(Self::Api(operation.to_owned()));
         }
         let rest = below.strip_prefix("v2/").ok_or_else(unknown)?;
-        // Distribution answers the collection with and without the last slash.
+        // Distribution serves a collection both with and without the trailing slash.
         let (head, last) = rest
             .trim_end_matches('/')
             .rsplit_once('/')
@@ -107,7 +108,7 @@ impl Endpoint {
         Err(unknown())
     }
 
-    /// The methods that the endpoint answers, as `Allow` lists them.
+    /// Returns the methods that the endpoint supports, formatted for the `Allow` header.
     pub(super) fn allowed(&self) -> &'static str {
         match self {
             Self::Alive | Self::Live | Self::Ready | Self::Base => "GET, HEAD",
@@ -122,7 +123,7 @@ impl Endpoint {
         }
     }
 
-    /// The methods that are left after an error has taken some away.
+    /// Returns the methods that remain allowed, if `error` rules some of them out.
     pub(super) fn allowed_after(&self, error: &RegistryError) -> Option<String> {
         let is_left = |method: &&str| match error {
             RegistryError::ReadOnly | RegistryError::CacheReadOnly => {
@@ -142,7 +143,7 @@ impl Endpoint {
         }
     }
 
-    /// What metrics tell it by.
+    /// Returns the handler label for metrics.
     pub(super) fn handler(&self) -> Handler {
         match self {
             Self::Alive | Self::Live | Self::Ready | Self::Token => Handler::Other,

@@ -1,4 +1,4 @@
-//! The servers: start and stop.
+//! Starts and stops the HTTP servers.
 
 use std::io;
 use std::sync::Arc;
@@ -32,10 +32,10 @@ impl std::fmt::Debug for Server {
 }
 
 impl Server {
-    /// Serves the API. Must be called inside an actix system.
+    /// Starts the API server. Must be called inside an actix system.
     ///
     /// # Errors
-    /// When the certificates cannot be loaded or threads cannot be started.
+    /// Fails if the certificates cannot be loaded or threads cannot be started.
     pub fn start(bound: Bound, http: &Http, shared: &Arc<Shared>) -> io::Result<Self> {
         let tls = http.tls.as_ref().map(Acceptor::open).transpose();
         let listener = Listener {
@@ -45,7 +45,7 @@ impl Server {
         Self::start_on(listener, http, shared)
     }
 
-    /// As [`Self::start`], on any kind of listener.
+    /// Like [`Self::start`], but accepts any kind of listener.
     pub(crate) fn start_on(
         listener: Listener,
         http: &Http,
@@ -78,10 +78,10 @@ impl Server {
         Ok(server)
     }
 
-    /// Serves what operators look at (`http.debug`).
+    /// Starts the debug server for operators (`http.debug`).
     ///
     /// # Errors
-    /// As [`Self::start`].
+    /// See [`Self::start`].
     pub fn start_debug(
         bound: Bound,
         config: &crate::config::Debug,
@@ -117,8 +117,8 @@ impl Server {
         }
     }
 
-    /// Takes no new connections and waits until requests in flight are answered, at most as long
-    /// as `http.draintimeout` says.
+    /// Stops accepting connections. If `is_graceful` is set, waits up to `http.draintimeout` for
+    /// requests in flight to complete.
     pub async fn stop(self, is_graceful: bool) {
         self.handle.stop(is_graceful).await;
         if let Ok(Err(error)) = self.ended.await {

@@ -60,7 +60,7 @@ pub(super) async fn identify(
     })
 }
 
-/// Whether [`identify`] found a session.
+/// Returns whether [`identify`] found a session.
 pub(super) fn is_signed_in(request: &HttpRequest) -> bool {
     request.extensions().contains::<Holder>()
 }
@@ -69,13 +69,13 @@ pub(super) fn can_sign_in(shared: &Shared) -> bool {
     accounts(shared).is_some()
 }
 
-/// The user accounts, if there is a way to sign in.
+/// Returns the user accounts, if there is a way to sign in.
 pub(super) fn accounts(shared: &Shared) -> Option<&Accounts> {
     let accounts = shared.guard.authenticator.as_ref()?.accounts()?;
     (accounts.users.has_passwords() || accounts.users.oidc.is_some()).then_some(accounts)
 }
 
-/// The sign-in page, which afterwards returns to the requested page.
+/// Returns the URL of the sign-in page, which afterwards redirects to the requested page.
 pub(super) fn login_url(shared: &Shared, request: &HttpRequest) -> String {
     let target = request.uri().path_and_query().map_or("", |it| it.as_str());
     let page = target.strip_prefix(&format!("{}ui/", shared.locations.prefix()));
@@ -93,7 +93,8 @@ pub(super) fn login_url(shared: &Shared, request: &HttpRequest) -> String {
     }
 }
 
-/// The value of every form's `csrf` field. It is derived from a cookie that no other site can read.
+/// Returns the value of every form's `csrf` field. It is derived from a cookie that no other site
+/// can read.
 pub(super) fn csrf_token(shared: &Shared, request: &HttpRequest) -> String {
     let existing =
         cookie(shared, request, SESSION_COOKIE).or_else(|| cookie(shared, request, CSRF_COOKIE));
@@ -144,7 +145,7 @@ pub(super) async fn read_form(
     Ok(form)
 }
 
-/// The value of a cookie, including one that the response will set.
+/// Returns the value of a cookie, including one that the response will set.
 pub(super) fn cookie(shared: &Shared, request: &HttpRequest, name: &str) -> Option<String> {
     let (name, _) = scoped(shared, request, name);
     let value = |cookie: &Cookie<'_>| (cookie.name() == name).then(|| cookie.value().to_owned());
@@ -197,8 +198,8 @@ pub(super) fn set_cookies(request: &HttpRequest, response: &mut HttpResponse) {
     }
 }
 
-/// A cookie's full name, and whether the browser uses HTTPS. With `__Host-`, a sibling domain
-/// cannot plant the cookie.
+/// Returns a cookie's full name, and whether the browser uses HTTPS. The `__Host-` prefix prevents
+/// a sibling domain from planting the cookie.
 fn scoped(shared: &Shared, request: &HttpRequest, name: &str) -> (String, bool) {
     let is_secure = shared.locations.external(request, "").starts_with("https:");
     let prefix = if is_secure { "__Host-" } else { "" };

@@ -1,8 +1,8 @@
-//! What a node answers that has not found its cluster yet: that it is alive, and that nobody is to
-//! send requests here. Whoever wants to administer it is turned away at once.
+//! The startup listener, which runs until the node has found its cluster. It reports that the node
+//! is alive but not ready, and closes admin connections immediately.
 //!
-//! The listeners are those of the servers that come after, to which whoever was not accepted yet is
-//! left. There is no access log, and requests are not counted.
+//! It shares its sockets with the servers that start later, which inherit any connections that it
+//! has not accepted. It writes no access log and records no request metrics.
 
 use std::io;
 use std::sync::Arc;
@@ -24,7 +24,7 @@ use crate::error::RegistryError;
 use crate::net::{Bound, Listener};
 use crate::runtime::limits::Capacity;
 
-/// Serves until the node has found its cluster.
+/// The listener that serves requests until the node has found its cluster.
 #[derive(Debug)]
 pub struct Anteroom {
     server: Server,
@@ -32,11 +32,11 @@ pub struct Anteroom {
 }
 
 impl Anteroom {
-    /// Answers HTTP on these, and nothing where the node is to be administered. Must be called
-    /// inside an actix system.
+    /// Serves HTTP on the `http` sockets, and closes every connection to `administration`. Must be
+    /// called inside an actix system.
     ///
     /// # Errors
-    /// When the system gives no threads or no more files.
+    /// Fails if threads or file descriptors cannot be allocated.
     pub fn start<'b>(
         http: impl IntoIterator<Item = &'b Bound>,
         administration: Option<&Bound>,
@@ -49,7 +49,7 @@ impl Anteroom {
         )
     }
 
-    /// As [`Self::start`], on any kind of listener.
+    /// Like [`Self::start`], but accepts any kind of listener.
     pub(crate) fn start_on(
         http: impl Iterator<Item = io::Result<Listener>>,
         administration: Option<&Bound>,
@@ -79,7 +79,7 @@ impl Anteroom {
         })
     }
 
-    /// Leaves the listeners to others.
+    /// Stops serving, and leaves the sockets open for the servers that follow.
     pub async fn stop(self) {
         if let Some(turning_away) = self.turning_away {
             turning_away.abort();
@@ -91,7 +91,7 @@ impl Anteroom {
 async fn turn_away(listener: TcpListener) {
     loop {
         if listener.accept().await.is_err() {
-            // Too many open files: some are closed in a moment.
+            // The process has too many open files. Wait for some to be closed.
             sleep(ACCEPT_PAUSE).await;
         }
     }
@@ -108,7 +108,8 @@ async fn answer(request: HttpRequest) -> HttpResponse {
     if let Ok(id) = HeaderValue::from_str(&request_id(request.headers())) {
         head.headers_mut().insert(REQUEST_ID, id);
     }
-    // Whoever asks again is to meet the registry itself as soon as it is there.
+    // Close the connection so that the client's next request reaches the registry as soon as it has
+    // started.
     head.set_connection_type(ConnectionType::Close);
     response
 }
@@ -128,7 +129,7 @@ mod tests {
     async fn no_processor_is_taken_while_the_system_gives_no_connection() {
         let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         listener.set_nonblocking(true).unwrap();
-        // From now on the system refuses, as it does where no file is left.
+        // After the shutdown `accept` always fails, as it does when file descriptors are exhausted.
         let same = OwnedFd::from(listener.try_clone().unwrap());
         TcpStream::from(same).shutdown(Shutdown::Both).unwrap();
         let listener = TcpListener::from_std(listener).unwrap();

@@ -24,7 +24,7 @@ use crate::runtime::limits::Capacity;
 use crate::signatures::Gate;
 use crate::telemetry::{AccessLog, Metrics};
 
-/// What every request handler may look at.
+/// The state available to every request handler.
 #[derive(Debug)]
 pub struct Shared {
     pub(super) registry: Registry,
@@ -35,16 +35,16 @@ pub struct Shared {
     pub(super) locations: Locations,
     pub(super) manifest_room: ManifestRoom,
     pub(super) pump: Pump,
-    // Room for what clients have not taken yet of large answers, in bytes.
+    // Memory budget, in bytes, for large responses that clients have not read yet.
     pub(super) answer_room: Arc<Semaphore>,
-    // For the blob that is looked at since it broke off.
+    // The single permit for checking a blob whose response failed midway.
     pub(super) look_place: Arc<Semaphore>,
-    // Places for requests over HTTP/2.
+    // Permits for HTTP/2 requests.
     pub(super) streams: Arc<Semaphore>,
-    // Places for blobs that are sent in chunks.
+    // Permits for blobs that are streamed in chunks.
     pub(super) chunk_places: Arc<Semaphore>,
     pub(super) access_log: AccessLog,
-    /// Headers that every answer gets (`http.headers`).
+    /// Headers added to every response (`http.headers`).
     pub(super) headers: Vec<(HeaderName, HeaderValue)>,
     pub(super) capacity: Capacity,
     pub(super) events: Option<EventSource>,
@@ -56,7 +56,7 @@ pub struct Shared {
 }
 
 impl Shared {
-    /// Puts the parts together.
+    /// Creates the shared state, with all optional features disabled.
     pub fn new(
         registry: Registry,
         health: Health,
@@ -67,7 +67,7 @@ impl Shared {
     ) -> Self {
         let pairs = http.headers.iter().flat_map(|header| {
             header.values.iter().filter_map(|value| {
-                // The configuration has checked both.
+                // Configuration loading has already validated the name and the value.
                 let name = HeaderName::try_from(header.name.as_str()).ok()?;
                 Some((name, HeaderValue::from_str(value).ok()?))
             })
@@ -122,7 +122,7 @@ impl Shared {
         }
     }
 
-    /// A browser that shares the signature results of pulls.
+    /// Returns a browser that shares signature verification results with pulls.
     pub(crate) fn browser(&self, metadata: Metadata) -> Browser {
         Browser::new(metadata, self.registry.clone(), self.signatures.clone())
     }
@@ -132,7 +132,7 @@ impl Shared {
         Self { web, ..self }
     }
 
-    /// From now on load balancers are told to send requests elsewhere.
+    /// Marks the node as draining, which tells load balancers to send requests elsewhere.
     pub fn drain(&self) {
         self.is_draining.store(true, Ordering::Release);
     }

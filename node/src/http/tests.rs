@@ -1,4 +1,4 @@
-//! Answers of a real server, read off a real socket, over a store that fails on demand.
+//! Tests a real server over a real socket, backed by a store with fault injection.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -40,17 +40,17 @@ mod troubles;
 
 use elsewhere::Elsewhere;
 
-/// What the server takes on at once.
+/// Concurrency limits of the test server.
 const UPLOADS: usize = 16;
 const IN_CHUNKS: usize = 16;
 
-/// Blobs pass through the node.
+/// Disables redirects, so that blobs are streamed through the node.
 const STREAMED: (&str, &str) = ("REGISTRY_STORAGE_REDIRECT_DISABLE", "true");
 
-/// What a configuration says beside the bucket.
+/// Configuration variables in addition to the bucket settings.
 type Variables = [(&'static str, &'static str)];
 
-/// A server and what it works with.
+/// A test server and its dependencies.
 struct Site {
     address: String,
     tools: Tools,
@@ -58,7 +58,7 @@ struct Site {
     server: Server,
 }
 
-/// Serves a store that can redirect and fails by plan, and runs the test against it.
+/// Runs `test` against a server whose store supports redirects and fails according to `plan`.
 fn serve(plan: Plan, variables: &Variables, test: impl AsyncFnOnce(&Site)) {
     let runtime = Runtime::new().expect("threads can be had");
     let folder = tempfile::tempdir().expect("a temporary folder");
@@ -180,12 +180,12 @@ impl Site {
         changed.await.expect("the settings change");
     }
 
-    /// One request on a connection of its own, and the answer as far as it comes.
+    /// Sends one request on a new connection and returns the response, which may be truncated.
     async fn ask(&self, method: &str, path: &str, headers: &[&str]) -> Answer {
         Answer::of(&self.bytes(method, path, headers).await)
     }
 
-    /// All that comes back until the server ends the connection.
+    /// Sends one request and returns all bytes received until the server closes the connection.
     async fn bytes(&self, method: &str, path: &str, headers: &[&str]) -> Vec<u8> {
         let mut lines = vec![format!("{method} {path} HTTP/1.1"), "Host: r".to_owned()];
         lines.extend(headers.iter().map(|line| (*line).to_owned()));
@@ -207,7 +207,7 @@ impl Site {
         self.ask(method, &path, &headers).await
     }
 
-    /// Waits until a path is answered with this status.
+    /// Polls `path` until it responds with `status`.
     async fn becomes(&self, path: &str, status: u16) {
         let waiting = async {
             let mut look = interval(Duration::from_millis(20));
@@ -220,7 +220,7 @@ impl Site {
     }
 }
 
-/// What came back: maybe less of a body than its head promised.
+/// A response, whose body may be shorter than its declared length.
 #[derive(Debug)]
 struct Answer {
     status: u16,

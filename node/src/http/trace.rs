@@ -22,7 +22,8 @@ impl Extractor for Headers<'_> {
     }
 }
 
-/// Starts the span of a registry API request. `None` if tracing is off or it is not sampled.
+/// Starts the span of a registry API request. Returns `None` if tracing is off or the request is
+/// not sampled.
 pub(super) fn start(request: &HttpRequest, handler: Handler, id: &str) -> Option<Context> {
     if !traces::is_enabled() {
         return None;

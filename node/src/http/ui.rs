@@ -60,7 +60,7 @@ pub(super) fn refer(
     root
 }
 
-/// `path` is what follows `/ui`.
+/// Handles a request for the UI. `path` is the part after `/ui`.
 pub(super) async fn serve(
     shared: &Shared,
     request: &HttpRequest,
@@ -107,7 +107,8 @@ async fn dispatch(visit: &Visit<'_>) -> Result<HttpResponse, Failure> {
         ("", "") => lists::repositories(visit).await,
         ("search", "") => lists::search(visit).await,
         ("r", target) => match parse_target(target)? {
-            // Only the rules decide this, so it does not reveal whether the repository exists.
+            // Only the access rules decide this, so it does not reveal whether the repository
+            // exists.
             (name, _)
                 if visit.offers_sign_in()
                     && !visit.principal()?.may(Action::Pull, name.as_str()) =>

@@ -1,4 +1,4 @@
-//! What the web UI and the JSON API share.
+//! Code shared by the web UI and the JSON API.
 
 pub(super) mod console;
 mod failure;
@@ -25,7 +25,7 @@ pub(crate) struct Web {
 }
 
 impl Web {
-    /// Fails if `ui.enabled` is false.
+    /// Returns the web state. Fails if `ui.enabled` is false.
     pub(super) fn of<'a>(
         shared: &'a Shared,
         request: &HttpRequest,
@@ -39,7 +39,7 @@ impl Web {
 }
 
 impl Query {
-    /// The value of a parameter; empty if it is absent.
+    /// Returns the trimmed value of a parameter, or an empty string if it is absent.
     pub(super) fn text(&self, name: &str) -> &str {
         self.get(name).unwrap_or_default().trim()
     }

@@ -1,4 +1,4 @@
-//! The OpenAPI document: the annotated operations, and what they have in common.
+//! The OpenAPI document: the annotated operations and their shared definitions.
 
 use serde::Serialize;
 use serde_json::{Value, json};

@@ -1,4 +1,4 @@
-//! Bodies that come slowly, endlessly or not at all, on a clock that passes by itself.
+//! Tests slow, endless and stalled request bodies on a paused clock that advances automatically.
 
 use std::cell::Cell;
 use std::rc::Rc;
@@ -22,13 +22,13 @@ fn payload(pieces: impl Stream<Item = Taken> + 'static) -> Payload {
     Payload::Stream { payload }
 }
 
-/// A body without an end: a piece after each pause. Counts the pieces that were taken.
+/// Returns an endless body that yields a piece after each `pause`, and a count of the pieces read.
 fn endless(pause: Duration) -> (impl Stream<Item = Taken>, Rc<Cell<usize>>) {
     let taken = Rc::new(Cell::new(0));
     let counter = Rc::clone(&taken);
     let pieces = stream::unfold(counter, move |counter| async move {
         if !pause.is_zero() {
-            // On the paused clock.
+            // Sleep on the paused clock.
             let _ = timeout(pause, std::future::pending::<()>()).await;
         }
         counter.set(counter.get() + 1);
@@ -37,7 +37,7 @@ fn endless(pause: Duration) -> (impl Stream<Item = Taken>, Rc<Cell<usize>>) {
     (pieces, taken)
 }
 
-/// A pump that reads so many bodies ahead.
+/// Returns a pump that reads ahead for at most `places` bodies.
 fn pump(places: usize) -> Pump {
     let space = Space::watch(Vec::new(), Reserve::Bytes(0));
     Pump {
@@ -47,7 +47,7 @@ fn pump(places: usize) -> Pump {
     }
 }
 
-/// Takes in a body to its end.
+/// Consumes a body to its end and returns its length.
 async fn take_in(mut chunk: Chunk) -> Result<usize, RegistryError> {
     let mut bytes = 0;
     loop {
@@ -122,12 +122,12 @@ async fn a_body_that_moves_may_take_its_time() {
 
 #[tokio::test(start_paused = true)]
 async fn few_pieces_wait_for_who_takes_none() {
-    // How many bodies are read ahead by others.
+    // Run with and without a free read-ahead permit.
     for (places, waiting) in [(1, BODY_PIECES_WAITING), (0, 1)] {
         let (fast, taken) = endless(Duration::ZERO);
         let (mut payload, pump) = (payload(fast), pump(places));
         let result = pump.run(&mut payload, None, None, |chunk| async move {
-            // Longer than the body needs for all that it may.
+            // Wait long enough for the pump to queue as many pieces as it can.
             let _ = timeout(BODY_IDLE / 2, std::future::pending::<()>()).await;
             drop(chunk);
             Ok(())

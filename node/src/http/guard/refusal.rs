@@ -27,7 +27,7 @@ pub(crate) fn refuse(
     respond(shared, request, requirement, error)
 }
 
-/// The response to a refusal that is already recorded.
+/// Builds the response to a refusal that is already recorded.
 pub(crate) fn respond(
     shared: &Shared,
     request: &HttpRequest,
@@ -109,7 +109,7 @@ fn needed<'a>(requirement: &'a Requirement<'_>) -> Vec<Needed<'a>> {
     }
 }
 
-/// The needed access in Distribution's format.
+/// Returns the required access in Distribution's format.
 fn detail(needed: &[Needed<'_>]) -> Option<Value> {
     let records = needed.iter().flat_map(|(kind, name, actions)| {
         let record =
@@ -157,7 +157,8 @@ fn challenge(
     Some(challenge)
 }
 
-/// The realm for `autoredirect`. As in Distribution, it is HTTPS unless a proxy reports HTTP.
+/// Returns the realm for `autoredirect`. As in Distribution, it uses HTTPS unless a proxy reports
+/// HTTP.
 fn redirect(request: &HttpRequest, path: &str) -> Option<String> {
     let header = |name| request.headers().get(name)?.to_str().ok();
     let host = header(HOST).or_else(|| Some(request.uri().authority()?.as_str()))?;

@@ -1,4 +1,4 @@
-//! A store in memory that says it could serve clients itself.
+//! An in-memory store that returns redirect URLs.
 
 use std::ops::Range;
 use std::time::Duration;

@@ -1,10 +1,10 @@
-//! A node that has taken on as much as it may: others hear when to come back, and it costs nothing.
+//! Tests a node at capacity: further clients are told when to retry, and refusing them is cheap.
 
 use roadstead_cluster::read;
 
 use super::*;
 
-/// To claim it first would copy all of it for each try.
+/// Claiming the upload first would copy all of its data on every retry.
 #[test]
 fn upload_that_finds_no_session_is_not_claimed() {
     serve(Plan::none(), &[], async |site| {
@@ -23,7 +23,7 @@ fn upload_that_finds_no_session_is_not_claimed() {
         upload.append(chunk).await.expect("the chunk fits");
         upload.acknowledge().await.expect("it is recorded");
         let id = upload.id().to_string();
-        // As after a crash: nobody has let go of it.
+        // As after a crash, the upload was never released.
         drop(upload);
         let row = async || {
             let row = site.tools.metadata.read(|view| read::upload(view, &id));
@@ -53,23 +53,23 @@ fn upload_that_finds_no_session_is_not_claimed() {
             at_work.push(stream);
         }
         let path = format!("/v2/a/b/blobs/uploads/{id}");
-        // Whoever only asks how far it is needs none.
+        // A status request needs no session.
         assert_eq!(site.ask("GET", &path, &close[..1]).await.status, 204);
         let refused = site.ask("PATCH", &path, &close).await;
         assert_eq!(refused.status, 429, "{refused:?}");
         assert!(refused.header("retry-after").is_some(), "{refused:?}");
         assert_eq!(row().await, before);
-        // Once nobody is at one of them it makes room.
+        // Once a session is idle, it is evicted to make space.
         at_work.pop();
         assert_eq!(site.ask("PATCH", &path, &close).await.status, 202);
     });
 }
 
-/// `BLOBS_IN_CHUNKS_MAX`, by way of `Capacity::in_chunks`, and `ROOM_TIME`.
+/// Tests `BLOBS_IN_CHUNKS_MAX`, through `Capacity::in_chunks`, and `ROOM_TIME`.
 #[test]
 fn blobs_that_nobody_takes_leave_others_waiting_for_a_time() {
     serve(Plan::none(), &[STREAMED], async |site| {
-        // More than the kernel takes for a client that reads nothing.
+        // Larger than the kernel's socket buffers for a client that does not read.
         let large = site.push(vec![7; 32 << 20]).await;
         let small = site.push("hello").await;
         let mut slow = Vec::new();

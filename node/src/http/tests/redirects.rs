@@ -1,4 +1,4 @@
-//! When a client is sent to the store for a blob, and when not.
+//! Tests when a blob request is redirected to the store.
 
 use roadstead_cluster::read;
 use roadstead_proto::rpc::metadata::MarkDamaged;
@@ -7,7 +7,7 @@ use roadstead_storage::faulty::{Failure, Fault};
 
 use super::*;
 
-/// How long the URL is valid that a client was sent to, in seconds; `None` if it got the bytes.
+/// Returns the lifetime of the redirect URL in seconds, or `None` if the blob was served directly.
 fn valid_for(answer: &Answer) -> Option<u64> {
     if answer.status == 200 {
         return None;
@@ -44,7 +44,7 @@ fn get_of_a_blob_is_sent_to_the_store() {
             assert!(answer.body.is_empty());
         }
         assert_eq!(site.store.calls(Action::Read), 0);
-        // Nobody is sent anywhere to hear that a blob is there, or that it has not changed.
+        // `HEAD` and 304 responses are never redirected.
         let answer = site.blob("HEAD", &digest, &[]).await;
         assert_eq!(answer.status, 200, "{answer:?}");
         assert_eq!(answer.header("content-length"), Some("5"));
@@ -88,7 +88,8 @@ fn blob_is_streamed_where_no_url_can_be_made() {
     });
 }
 
-/// The setting is the cluster's: a node that does not redirect may have made it shorter.
+/// The reading delay is a cluster-wide setting, so a node that does not redirect may have shortened
+/// it.
 #[test]
 fn url_is_valid_no_longer_than_collection_leaves_the_object_there() {
     serve(Plan::none(), &[], async |site| {

@@ -1,5 +1,5 @@
-//! What clients hear of a store that is in trouble: 503 and when to come back, never 404, and never
-//! a body that looks whole and is not.
+//! Tests the responses while the store is failing: 503 with `Retry-After`, never 404, and never a
+//! truncated body that appears complete.
 
 use roadstead_storage::Action;
 use roadstead_storage::faulty::{Failure, Fault};
@@ -15,7 +15,7 @@ fn store_in_trouble_is_503_and_never_404() {
     for (failure, words) in [
         (Failure::Unavailable, "is unavailable"),
         (Failure::PermissionDenied, "denied access"),
-        // The object is there when it is asked for in another way: the answer was wrong.
+        // A size request finds the object, which shows that the read error was spurious.
         (Failure::NotFound, "is unavailable"),
         (Failure::Corrupt, "is unavailable"),
     ] {
@@ -33,7 +33,7 @@ fn store_in_trouble_is_503_and_never_404() {
                     "a cause is not for clients: {text}"
                 );
             }
-            // What needs no object goes on.
+            // Requests that do not read the object still succeed.
             assert_eq!(site.blob("HEAD", &digest, &[]).await.status, 200);
         });
     }
@@ -47,7 +47,7 @@ fn blob_counts_as_damaged_when_the_store_says_so_twice() {
         let digest = site.push("hello").await;
         let answer = site.blob("GET", &digest, &[]).await;
         assert_eq!(answer.status, 500, "{answer:?}");
-        // So that clients push it again.
+        // The 404 makes clients push the blob again.
         assert_eq!(site.blob("HEAD", &digest, &[]).await.status, 404);
     });
 }
@@ -82,7 +82,7 @@ fn readiness_says_that_the_store_is_down_and_that_it_is_back() {
     });
 }
 
-/// The connection is one that would be kept: only a broken one ends.
+/// The request uses keep-alive, so the connection closes only if it is aborted.
 #[test]
 fn body_that_breaks_off_ends_the_connection() {
     const LENGTH: usize = 3 << 20;
@@ -97,7 +97,7 @@ fn body_that_breaks_off_ends_the_connection() {
             let path = format!("/v2/a/b/blobs/{digest}");
             let bytes = site.bytes("GET", &path, &[]).await;
             assert_eq!(site.store.injected(), 1, "{nth}");
-            // Before its first byte the head of the answer has not left either.
+            // If the first read fails, the response head has not been sent either.
             if nth == 1 {
                 assert_eq!(bytes.len(), 0);
             } else {

@@ -1,4 +1,5 @@
-//! From a listening socket to requests: the TLS handshake, protocol selection and actix-http.
+//! Accepts connections: performs the TLS handshake, selects the protocol and passes the connection
+//! to actix-http.
 
 use std::io;
 use std::net::SocketAddr;
@@ -181,6 +182,6 @@ fn http_service(
         .h2_initial_connection_window_size(CONNECTION_WINDOW_BYTES)
         .graceful_shutdown_signal(move || closing(draining.clone()))
         .on_connect_ext(Connection::describe)
-        // Host names and schemes come from requests and connections, never from this.
+        // The default is unused: host names and schemes come from requests and connections.
         .finish(map_config(app, |()| AppConfig::default()))
 }

@@ -21,7 +21,7 @@ use super::streams::Streams;
 use crate::http::limits::DISCONNECT_TIME;
 use crate::net::tls::{Encrypted, PeerIdentity};
 
-/// One connection.
+/// A client connection.
 pub(crate) struct Connection {
     socket: Socket,
     identity: Option<PeerIdentity>,
@@ -45,7 +45,7 @@ enum Protocol {
 }
 
 impl Connection {
-    /// A connection for HTTP/1. actix-http closes it when the server stops.
+    /// Creates an HTTP/1 connection. actix-http closes it when the server stops.
     pub(super) fn http1(socket: Socket, identity: Option<PeerIdentity>) -> Self {
         let protocol = Protocol::Http1 {
             lane: Lane::default(),
@@ -54,7 +54,7 @@ impl Connection {
         Self::new(socket, identity, protocol, Idle::new(None))
     }
 
-    /// A connection for HTTP/2. `draining` fires when the server begins to stop.
+    /// Creates an HTTP/2 connection. `draining` fires when the server begins to stop.
     pub(super) fn http2(
         socket: Socket,
         identity: Option<PeerIdentity>,

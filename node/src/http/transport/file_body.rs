@@ -1,7 +1,8 @@
-//! The body of an answer that its connection sends out of a file.
+//! A response body that the connection sends directly from a file.
 //!
-//! It yields no bytes itself, unless the file system cannot send files: then it reads them in
-//! chunks like any other. An error in the middle breaks the connection: the length was promised.
+//! The body yields no bytes itself, unless the file system does not support `sendfile`, in which
+//! case it falls back to reading chunks. An error midway aborts the connection, because the length
+//! has already been sent.
 
 use std::pin::Pin;
 use std::task::{Context, Poll};
@@ -14,27 +15,27 @@ use roadstead_storage::{BlobReader, Error as StorageError, FileRegion};
 
 use super::lane::{Failure, Lane, Sent};
 
-/// A part of a file on its way over a lane.
+/// A file region that is sent over a [`Lane`].
 pub(crate) struct FileBody {
     lane: Lane,
     state: State,
     sent: Sent,
-    /// The same bytes, for a file system that does not know `sendfile`. Nothing is read before it
-    /// is asked for.
+    /// The same bytes as a lazy stream, for file systems that do not support `sendfile`.
     chunks: BoxStream<'static, Result<Bytes, StorageError>>,
 }
 
 enum State {
-    /// The head of the answer is not out yet.
+    /// The response head has not been sent yet.
     New(FileRegion),
-    /// The connection has it.
+    /// The connection is sending the region.
     Sending,
-    /// It is read in chunks instead.
+    /// The body has fallen back to reading chunks.
     Chunked,
 }
 
 impl FileBody {
-    /// A body for the answer that comes next on the connection. `region` is that of the reader.
+    /// Creates the body for the next response on the connection. `region` must be the file region
+    /// of `reader`.
     pub(crate) fn new(lane: Lane, region: FileRegion, reader: BlobReader) -> Self {
         Self {
             lane,
@@ -44,7 +45,7 @@ impl FileBody {
         }
     }
 
-    /// Counts what goes out past the body.
+    /// Returns the counter of the bytes that bypass this body.
     pub(crate) fn sent(&self) -> Sent {
         self.sent.clone()
     }
@@ -54,7 +55,7 @@ impl MessageBody for FileBody {
     type Error = Box<dyn std::error::Error>;
 
     fn size(&self) -> BodySize {
-        // With a size actix-http would insist on getting the bytes from here.
+        // With a known size, actix-http would require the bytes to come from this body.
         BodySize::Stream
     }
 

@@ -1,40 +1,40 @@
-//! `Frames`: how many tiny pieces of bodies a client sends over HTTP/2.
+//! Limits the number of tiny DATA frames that an HTTP/2 client can send.
 //!
-//! It parses no more than the heads of frames, beside h2, which keeps each piece of a body until
-//! somebody takes it, in hundreds of bytes of its own. Empty ones take nothing from any window, so
-//! that a client could fill the memory with them.
+//! This module parses only frame headers, independently of h2. h2 buffers each DATA frame until it
+//! is read, with hundreds of bytes of overhead. Empty frames consume no flow-control window, so a
+//! client could otherwise exhaust memory with them.
 
 use crate::http::limits::{TINY_FRAME_BYTES, TINY_FRAMES_MAX};
 
-/// What a client begins with (RFC 9113, 3.4), in bytes.
+/// Length of the client connection preface (RFC 9113, 3.4), in bytes.
 const PREFACE: usize = 24;
 
-/// The head of a frame (RFC 9113, 4.1), in bytes.
+/// Length of a frame header (RFC 9113, 4.1), in bytes.
 const HEAD: usize = 9;
 
-/// The type of a frame that carries a piece of a body.
+/// The type of a DATA frame.
 const DATA: u8 = 0;
 
-/// The flag of the last frame of a body.
+/// The flag that marks the last frame of a body.
 const END_STREAM: u8 = 1;
 
-/// The flag of a frame with padding, of which h2 takes nothing from the window, and how long that
-/// is at most, in bytes.
+/// The flag that marks a padded frame. h2 does not count padding against the window. `PADDING_MAX`
+/// is the maximum length of the padding, in bytes.
 const PADDED: u8 = 8;
 const PADDING_MAX: usize = 256;
 
-/// What one connection has sent.
+/// The frame parser state of one connection.
 #[derive(Debug)]
 pub(crate) struct Frames {
-    // Bytes until the next head.
+    // Bytes remaining until the next frame header.
     skipped: usize,
     head: Vec<u8>,
-    // Tiny pieces, less those that larger ones make up for.
+    // The number of tiny frames. Each larger frame cancels one.
     tiny: usize,
 }
 
 impl Frames {
-    /// Before the first byte.
+    /// Creates the state for a connection that has not sent anything yet.
     pub(crate) fn new() -> Self {
         Self {
             skipped: PREFACE,
@@ -43,7 +43,7 @@ impl Frames {
         }
     }
 
-    /// Looks at the bytes that came next. `false` once there were too many tiny pieces.
+    /// Scans the next received bytes. Returns `false` once there have been too many tiny frames.
     pub(crate) fn look(&mut self, received: &[u8]) -> bool {
         let mut rest = received;
         while !rest.is_empty() {
@@ -88,7 +88,8 @@ mod tests {
         frame
     }
 
-    /// How many tiny pieces are counted, however the bytes are divided.
+    /// Returns the count of tiny frames, and asserts that it does not depend on how the bytes are
+    /// split.
     fn tiny(sent: &[Vec<u8>]) -> usize {
         let bytes = [vec![b'p'; PREFACE], sent.concat()].concat();
         let counted = [1, 7, 10, bytes.len()].map(|size| {

@@ -49,7 +49,7 @@ impl FirstRequest {
         Poll::Ready(Ok(()))
     }
 
-    /// Takes the next bytes. Returns whether the held bytes are final.
+    /// Buffers the next bytes. Returns whether the buffered bytes are final.
     fn inspect(&mut self, received: &[u8]) -> bool {
         let offset = self.held.len();
         self.held.extend_from_slice(received);

@@ -1,8 +1,8 @@
-//! `Idle`: how long no request has been open on a connection, and when that is too long.
+//! Closes connections that have had no open request for too long.
 //!
-//! actix-http gives a client that it has answered once any time for the head of the next request,
-//! and for the rest of a body that was refused. And a server that stops would wait for clients that
-//! stay connected over HTTP/2 and ask for nothing.
+//! After the first response, actix-http applies no timeout to the next request head or to the rest
+//! of a refused body. A stopping server would also wait for HTTP/2 clients that stay connected
+//! without sending requests.
 
 use std::cell::Cell;
 use std::future::Future;
@@ -18,24 +18,24 @@ use tokio::time::Instant;
 use super::stall::Alarm;
 use crate::http::limits::{CONNECTION_IDLE_MS, LAST_ANSWER_TIME};
 
-/// The requests that are open on a connection. Clones share it.
+/// The count of open requests on a connection. Clones share the count.
 #[derive(Debug, Clone)]
 pub(crate) struct Requests(Rc<Counts>);
 
 #[derive(Debug)]
 struct Counts {
     open: Cell<usize>,
-    // When the last one ended.
+    // When the last request ended.
     idle_since: Cell<Instant>,
 }
 
-/// One of them, until nothing of its answer is left to be taken; over HTTP/2 some may still have to
-/// go out.
+/// A guard that counts a request as open until its response body has been consumed. Over HTTP/2,
+/// some of the response may still be unsent at that point.
 #[derive(Debug)]
 pub(crate) struct OpenRequest(Rc<Counts>);
 
 impl Requests {
-    /// Counts another one.
+    /// Counts a new open request.
     pub(crate) fn open(&self) -> OpenRequest {
         self.0.open.update(|open| open + 1);
         OpenRequest(Rc::clone(&self.0))
@@ -49,7 +49,7 @@ impl Drop for OpenRequest {
     }
 }
 
-/// When a connection without a request is to end.
+/// The idle timer of a connection.
 pub(crate) struct Idle {
     requests: Requests,
     patience: Duration,
@@ -58,7 +58,8 @@ pub(crate) struct Idle {
 }
 
 impl Idle {
-    /// For a connection that is new. Once `draining` is over, it need not wait for a next request.
+    /// Creates the timer for a new connection. Once `draining` completes, the connection no longer
+    /// waits for another request.
     pub(crate) fn new(draining: Option<Pin<Box<dyn Future<Output = ()>>>>) -> Self {
         let counts = Counts {
             open: Cell::new(0),
@@ -66,20 +67,20 @@ impl Idle {
         };
         Self {
             requests: Requests(Rc::new(counts)),
-            // A test does not wait so long.
+            // Tests override this timeout with a shorter one.
             patience: Duration::from_millis(bound("ROADSTEAD_IDLE_MS", CONNECTION_IDLE_MS)),
             alarm: Alarm::default(),
             draining,
         }
     }
 
-    /// What requests are counted with.
+    /// Returns the counter of open requests.
     pub(crate) fn requests(&self) -> &Requests {
         &self.requests
     }
 
-    /// Ends the connection by an error if it is to end. The task is woken to ask again: nobody else
-    /// may wake it.
+    /// Returns an error if the connection has been idle for too long. Otherwise schedules a wakeup
+    /// for the next check, because nothing else may wake the task.
     pub(crate) fn judge(&mut self, context: &mut Context<'_>) -> io::Result<()> {
         let draining = self.draining.as_mut();
         if draining.is_some_and(|draining| draining.as_mut().poll(context).is_ready()) {
@@ -114,7 +115,7 @@ mod tests {
 
     const PATIENCE: Duration = Duration::from_millis(CONNECTION_IDLE_MS);
 
-    /// Waits until the connection is to end.
+    /// Waits until the idle timer closes the connection.
     async fn end(idle: &mut Idle) -> io::ErrorKind {
         let ended = poll_fn(|context| match idle.judge(context) {
             Ok(()) => Poll::Pending,

@@ -29,11 +29,12 @@ use crate::http::limits::{
     FILE_WINDOW_BYTES,
 };
 
-/// Bytes copied per write without `sendfile`: as many as rustls buffers, so none is read twice.
+/// Bytes copied per write without `sendfile`. It matches the rustls buffer, so no byte is read
+/// twice.
 const COPY_BYTES: usize = 64 * 1024;
 
-/// What a connection and the answers on it share: the part of a file that is sent next, and whether
-/// the answer is a blob.
+/// State shared by a connection and its responses: the file region to send next, and whether the
+/// response is a blob.
 #[derive(Clone, Default)]
 pub(crate) struct Lane {
     transfer: Rc<RefCell<Option<Transfer>>>,
@@ -41,9 +42,9 @@ pub(crate) struct Lane {
 }
 
 impl Lane {
-    /// Leaves a part of a file to be sent. `sent` is told of every byte that the kernel takes.
+    /// Queues a file region for sending. `sent` counts every byte that the kernel accepts.
     ///
-    /// Only one answer is under way on a connection, so that nothing else lies there.
+    /// A connection has only one response in progress, so no other region can be queued.
     pub(crate) fn put(&self, region: FileRegion, sent: Sent) {
         debug_assert!(
             self.transfer.borrow().is_none(),
@@ -60,12 +61,12 @@ impl Lane {
         });
     }
 
-    /// Says whether the next answer is a blob, which proxies take in parts with long rests.
+    /// Sets whether the next response is a blob. Proxies read blobs in bursts with long pauses.
     pub(crate) fn expect_blob(&self, is_blob: bool) {
         self.is_blob.set(is_blob);
     }
 
-    /// How long the client may take nothing.
+    /// Returns how long the client may go without reading.
     pub(super) fn patience(&self) -> Duration {
         if self.is_blob.get() {
             BLOB_IDLE
@@ -74,7 +75,8 @@ impl Lane {
         }
     }
 
-    /// How the sending ended, once it has. Meant for the task of the connection, which is woken.
+    /// Takes the outcome of the transfer, if it has finished. Call it from the connection's task,
+    /// which is woken when that happens.
     pub(crate) fn take_outcome(&self) -> Option<Result<(), Failure>> {
         let mut slot = self.transfer.borrow_mut();
         let outcome = slot.as_mut()?.outcome.take()?;
@@ -82,7 +84,7 @@ impl Lane {
         Some(outcome)
     }
 
-    /// How far the file was sent, if there is one.
+    /// Returns the file offset that the transfer has reached, if there is a transfer.
     pub(super) fn position(&self) -> Option<u64> {
         self.transfer
             .borrow()
@@ -90,19 +92,20 @@ impl Lane {
             .map(|transfer| transfer.rest.start)
     }
 
-    /// Whether the disk is waited for, and not the client.
+    /// Returns whether the transfer is waiting for the disk rather than the client.
     pub(super) fn is_loading(&self) -> bool {
         let slot = self.transfer.borrow();
         slot.as_ref()
             .is_some_and(|transfer| transfer.loading.is_some())
     }
 
-    /// Sends no more of what lies here.
+    /// Cancels the transfer.
     pub(crate) fn clear(&self) {
         *self.transfer.borrow_mut() = None;
     }
 
-    /// Sends what lies here. An error is one of the connection; one of the file is an outcome.
+    /// Sends the queued region. A connection error is returned, while a file error is stored as the
+    /// outcome.
     pub(super) fn poll_send(
         &self,
         stream: &mut Socket,
@@ -116,30 +119,30 @@ impl Lane {
         let outcome = ready!(transfer.poll(stream, context))?;
         transfer.uncork(stream);
         transfer.outcome = Some(outcome);
-        // The answer is polled by the task that polls this.
+        // This task also polls the response body, which must now see the outcome.
         context.waker().wake_by_ref();
         Poll::Ready(Ok(()))
     }
 }
 
-/// How many bytes of an answer went out on a lane.
+/// The number of response bytes sent over a lane.
 #[derive(Clone, Default)]
 pub(crate) struct Sent(Rc<Cell<u64>>);
 
 impl Sent {
-    /// The number so far.
+    /// Returns the number of bytes sent so far.
     pub(crate) fn bytes(&self) -> u64 {
         self.0.get()
     }
 }
 
-/// Why a part of a file was not sent to its end.
+/// The reason a file region was not sent completely.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Failure {
-    /// The file system cannot do it, and nothing was sent.
+    /// The file system does not support `sendfile`, and nothing was sent.
     #[error("the filesystem does not support sendfile")]
     Unsupported,
-    /// The file ends too early.
+    /// The file is shorter than the region.
     #[error("unexpected end of file at offset {0}")]
     Short(u64),
     /// The file cannot be read.
@@ -147,12 +150,12 @@ pub(crate) enum Failure {
     Unreadable(#[source] io::Error),
 }
 
-/// The part of a file that is being sent.
+/// The state of a file region that is being sent.
 struct Transfer {
     file: Arc<File>,
-    /// What was not sent yet.
+    /// The range that has not been sent yet.
     rest: Range<u64>,
-    /// Up to where it lies in memory.
+    /// The offset up to which the file is in the page cache.
     loaded: u64,
     loading: Option<JoinHandle<()>>,
     is_corked: bool,
@@ -161,8 +164,9 @@ struct Transfer {
 }
 
 impl Transfer {
-    /// Has the kernel hold back what fills no packet. It sends a file in pieces of some pages, and
-    /// each would go out by itself, with all that a packet costs. Only a hint.
+    /// Sets `TCP_CORK` so that the kernel holds back partial packets. It sends a file a few pages
+    /// at a time, and each piece would otherwise pay the full cost of a packet. This is only a
+    /// hint.
     fn cork(&mut self, stream: &Socket) {
         if !self.is_corked && self.rest.end - self.rest.start >= FILE_CORKED_BYTES_MIN {
             self.is_corked = stream
@@ -171,12 +175,12 @@ impl Transfer {
         }
     }
 
-    /// Has it send the rest.
+    /// Clears `TCP_CORK`, which sends the remaining data.
     fn uncork(&mut self, stream: &Socket) {
         if self.is_corked
             && let Some(stream) = stream.tcp()
         {
-            // If it fails the connection is gone; else the kernel waits a fifth of a second.
+            // This fails only if the connection is gone. Without it, the kernel would wait 200 ms.
             let _ = set_tcp_cork(stream, false);
             self.is_corked = false;
         }
@@ -195,7 +199,7 @@ impl Transfer {
             }
             ready!(self.poll_loaded(context));
             let mut position = self.rest.start;
-            // At most FILE_WINDOW_BYTES, so it fits.
+            // The count is at most `FILE_WINDOW_BYTES`, so the cast cannot truncate.
             let count = (self.loaded - position) as usize;
             let sent = if let Socket::Tcp(stream) = &*stream {
                 ready!(stream.poll_write_ready(context))?;
@@ -240,7 +244,8 @@ impl Transfer {
         })
     }
 
-    /// Tells the file's failures from the connection's errors. `None`: try again.
+    /// Distinguishes file errors (`Ok(Some(_))`) from connection errors (`Err`). `Ok(None)` means
+    /// that the caller should retry.
     fn judged(&self, error: io::Error) -> io::Result<Option<Failure>> {
         if let io::ErrorKind::WouldBlock | io::ErrorKind::Interrupted = error.kind() {
             return Ok(None);
@@ -262,7 +267,7 @@ impl Transfer {
         }
     }
 
-    /// Waits until the next bytes lie in memory, as far as that can be told.
+    /// Waits until the next window is in the page cache, as far as that can be determined.
     fn poll_loaded(&mut self, context: &mut Context<'_>) -> Poll<()> {
         if self.rest.start < self.loaded {
             return Poll::Ready(());
@@ -275,7 +280,7 @@ impl Transfer {
             self.loading = Some(tokio::task::spawn_blocking(move || load(&file, window)));
         }
         if let Some(loading) = &mut self.loading {
-            // Only a runtime that ends, and with it the connection, does not do it.
+            // The task fails only if the runtime is shutting down, which also ends the connection.
             let _ = ready!(Pin::new(loading).poll(context));
             self.loading = None;
         }
@@ -284,8 +289,8 @@ impl Transfer {
     }
 }
 
-/// Whether both ends of a part can be read without waiting for the disk. Where the file system
-/// cannot tell, it counts as absent.
+/// Returns whether both ends of `part` can be read without waiting for the disk. Returns `false` if
+/// the file system cannot report that.
 fn is_in_memory(file: &File, part: &Range<u64>) -> bool {
     let is_there = |position| {
         let mut byte = [0];
@@ -295,10 +300,10 @@ fn is_in_memory(file: &File, part: &Range<u64>) -> bool {
     is_there(part.start) && is_there(part.end - 1)
 }
 
-/// Reads a part of a file, so that it lies in memory, and has the kernel begin with the one after
-/// it. What cannot be read shows when it is sent. Runs on the blocking pool.
+/// Reads `part` into the page cache and starts readahead for the next window. Read errors are
+/// ignored here and surface when the data is sent. Runs on the blocking pool.
 fn load(file: &File, part: Range<u64>) {
-    // Only a hint: where it fails the next part comes later.
+    // This is only a hint. If it fails, the next window loads later.
     let _ = rustix::fs::fadvise(
         file,
         part.start,
@@ -358,7 +363,7 @@ mod tests {
         file.write_all(&vec![7; 3 * FILE_READ_BYTES]).unwrap();
         let part = 5..(3 * FILE_READ_BYTES as u64);
         load(&file, part.clone());
-        // Where the file system cannot tell there is nothing to see.
+        // If the file system does not support `NOWAIT`, the part is never reported as cached.
         let mut byte = [0];
         let buffers = &mut [IoSliceMut::new(&mut byte)];
         let told = rustix::io::preadv2(&file, buffers, 0, ReadWriteFlags::NOWAIT);

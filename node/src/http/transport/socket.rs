@@ -20,7 +20,7 @@ trait Io: AsyncRead + AsyncWrite + Unpin {}
 impl<T: AsyncRead + AsyncWrite + Unpin> Io for T {}
 
 impl Socket {
-    /// The underlying TCP stream, if there is one.
+    /// Returns the underlying TCP stream, if there is one.
     pub(super) fn tcp(&self) -> Option<&TcpStream> {
         match self {
             Self::Tcp(stream) => Some(stream),
@@ -33,7 +33,7 @@ impl Socket {
         self.tcp()?.peer_addr().ok()
     }
 
-    /// Reads from an unencrypted socket without consuming.
+    /// Reads from an unencrypted socket without consuming the data.
     pub(super) async fn peek(&self, buffer: &mut [u8]) -> io::Result<usize> {
         match self {
             Self::Tcp(stream) => stream.peek(buffer).await,

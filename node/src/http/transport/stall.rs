@@ -1,5 +1,5 @@
-//! `Stall`: how long a client has taken nothing of what is there for it. `Alarm`: the clock of
-//! those who wait for a moment that moves on.
+//! Timers for connections. `Stall` detects a client that has stopped reading, and `Alarm` waits for
+//! a deadline that keeps moving.
 
 use std::io;
 use std::pin::Pin;
@@ -8,15 +8,15 @@ use std::time::Duration;
 
 use tokio::time::{Instant, Sleep, sleep_until};
 
-/// Since when, and when that is too long.
+/// Tracks how long a write has been blocked, and when it times out.
 #[derive(Debug, Default)]
 pub(crate) struct Stall {
     since: Option<Instant>,
     alarm: Alarm,
 }
 
-/// Goes off at a moment that may have moved on by then. It is set anew only when it has gone off,
-/// or would come too late, and made when somebody waits for the first time.
+/// A timer for a deadline that may be postponed before it fires. It is allocated on first use, and
+/// reset only when it has fired or would fire too late.
 #[derive(Debug, Default)]
 pub(crate) struct Alarm(Option<Pin<Box<Sleep>>>);
 
@@ -37,12 +37,13 @@ impl Alarm {
 }
 
 impl Stall {
-    /// It has taken something, or nothing is there.
+    /// Resets the stall, because the client has read something or there is nothing to send.
     pub(crate) fn moved(&mut self) {
         self.since = None;
     }
 
-    /// Passes on what a write came to, unless it has been waiting for longer than `patience`.
+    /// Passes through the result of a write, or fails if the write has been pending for longer than
+    /// `patience`.
     pub(crate) fn judge<T>(
         &mut self,
         written: Poll<io::Result<T>>,
@@ -76,7 +77,7 @@ mod tests {
         assert_eq!(ended.await.unwrap_err().kind(), io::ErrorKind::TimedOut);
         assert_eq!(began.elapsed().as_secs(), ANSWER_IDLE.as_secs());
 
-        // A wait that ends begins anew, though the alarm was set for the one before.
+        // Progress restarts the timeout, even though the alarm is still set for the earlier wait.
         let mut stall = Stall::default();
         let step = ANSWER_IDLE / 2;
         for _ in 0..5 {
@@ -87,7 +88,7 @@ mod tests {
             stall.moved();
         }
 
-        // One that may take less time than the one before ends as early.
+        // A shorter timeout fires on time after a longer one.
         let began = Instant::now();
         for (patience, limit) in [(BLOB_IDLE, step), (ANSWER_IDLE, BLOB_IDLE)] {
             let waited =

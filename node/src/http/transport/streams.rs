@@ -1,8 +1,8 @@
-//! `Streams`: the requests that are open on one HTTP/2 connection.
+//! Tracks the open requests of an HTTP/2 connection.
 //!
-//! actix-http bounds neither their number nor how long a client may take nothing of an answer: one
-//! that never opens its window would hold blobs open for ever. Here a connection that goes too far
-//! is ended, with all that is on it.
+//! actix-http limits neither their number nor how long a client can leave a response unread, so a
+//! client that never opens its window would keep blobs open forever. A connection that exceeds
+//! either limit is closed with all of its streams.
 
 use std::cell::Cell;
 use std::io;
@@ -15,22 +15,22 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use super::stall::Stall;
 use crate::http::limits::{ANSWER_IDLE, STREAMS_MODEST, STREAMS_PER_CONNECTION_MAX};
 
-/// What a connection and its requests know of each other. Clones share it.
+/// Counters shared by a connection and its requests. Clones share the counters.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Streams(Rc<Counts>);
 
 #[derive(Debug, Default)]
 struct Counts {
     open: Cell<usize>,
-    // Answers of which the client has a piece to take.
+    // Responses with a piece that the client has not read yet.
     waiting: Cell<usize>,
-    // Whether a client has taken something since somebody looked.
+    // Whether the client has read anything since the last check.
     has_moved: Cell<bool>,
-    // Those for which there was no place.
+    // Requests that did not get a node-wide permit.
     displaced: Cell<usize>,
 }
 
-/// One request, until the last byte of its answer is out.
+/// A guard that counts one request until the last byte of its response is sent.
 #[derive(Debug)]
 pub(crate) struct Stream {
     counts: Rc<Counts>,
@@ -39,7 +39,7 @@ pub(crate) struct Stream {
 }
 
 impl Streams {
-    /// Counts another request. `places` are for those of all connections.
+    /// Counts a new request. `places` holds the permits that all connections share.
     pub(crate) fn open(&self, places: &Arc<Semaphore>) -> Stream {
         let place = Arc::clone(places).try_acquire_owned().ok();
         if place.is_none() {
@@ -53,7 +53,8 @@ impl Streams {
         }
     }
 
-    /// Ends the connection by an error if it is to end.
+    /// Returns an error if the connection has too many open requests or its client has stopped
+    /// reading.
     pub(crate) fn judge(&self, stall: &mut Stall, context: &mut Context<'_>) -> io::Result<()> {
         let max = if self.0.displaced.get() > 0 {
             STREAMS_MODEST
@@ -77,14 +78,14 @@ impl Streams {
 }
 
 impl Stream {
-    /// A piece of the answer is there for the client.
+    /// Records that a piece of the response is waiting for the client.
     pub(crate) fn give(&mut self) {
         self.take();
         self.is_waiting = true;
         self.counts.waiting.update(|waiting| waiting + 1);
     }
 
-    /// The client has taken what was there for it.
+    /// Records that the client has read the waiting piece.
     pub(crate) fn take(&mut self) {
         if std::mem::take(&mut self.is_waiting) {
             self.counts.waiting.update(|waiting| waiting - 1);
@@ -111,7 +112,7 @@ mod tests {
 
     use super::*;
 
-    /// Waits until the connection is to end.
+    /// Waits until a limit closes the connection.
     async fn end(streams: &Streams, stall: &mut Stall) -> io::ErrorKind {
         let ended = poll_fn(|context| match streams.judge(stall, context) {
             Ok(()) => Poll::Pending,
@@ -125,10 +126,10 @@ mod tests {
         let (streams, mut stall) = (Streams::default(), Stall::default());
         let places = &Arc::new(Semaphore::new(2));
         let mut answers = [streams.open(places), streams.open(places)];
-        // Nothing is there to be taken yet.
+        // No response data is waiting yet.
         let waited = timeout(3 * ANSWER_IDLE, end(&streams, &mut stall)).await;
         assert!(waited.is_err());
-        // As long as it takes something of one answer, the other may wait.
+        // While the client reads one response, the other may wait.
         answers[0].give();
         for _ in 0..5 {
             answers[1].give();

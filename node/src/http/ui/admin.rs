@@ -82,7 +82,7 @@ pub(super) async fn serve(visit: &Visit<'_>, path: &str) -> Result<HttpResponse,
 }
 
 impl Quota {
-    /// The color of the usage bar.
+    /// Returns the color of the usage bar.
     fn tone(&self) -> &'static str {
         match self.size.zip(self.limit) {
             Some((size, limit)) if size >= limit => "bad",

@@ -39,7 +39,7 @@ pub(super) async fn show(
         },
         manifest: None,
     };
-    // The tag may move while the page is assembled.
+    // Use the digest from here on, because the tag may move while the page is assembled.
     let digest = page
         .artifact
         .summary
@@ -62,7 +62,7 @@ pub(super) async fn show(
 }
 
 impl ArtifactPage<'_> {
-    /// Each tab's ID, its label and whether it is the current one.
+    /// Returns each tab's ID, its label and whether it is the current one.
     fn tabs(&self) -> Vec<(&'static str, &'static str, bool)> {
         let summary = &self.artifact.summary;
         let tabs = [
@@ -119,7 +119,7 @@ impl Child {
 }
 
 impl Layer {
-    /// The Dockerfile keyword, if there is one, and the rest of the layer's label.
+    /// Returns the Dockerfile keyword, if there is one, and the rest of the layer's label.
     fn instruction(&self) -> (&str, &str) {
         let Some(text) = &self.created_by else {
             return (

@@ -23,7 +23,7 @@ pub(super) fn get(request: &HttpRequest, path: &str) -> Option<HttpResponse> {
     };
     let digest = Algorithm::Sha256.digest(content.as_bytes());
     let mut response = HttpResponse::Ok();
-    // Revalidated, because nodes serve different versions during an upgrade.
+    // Require revalidation, because nodes serve different versions during an upgrade.
     response
         .insert_header((CACHE_CONTROL, NO_CACHE))
         .insert_header((ETAG, etag_of(digest.hex())));

@@ -17,7 +17,7 @@ const UNITS: [(&str, u64); 5] = [
 pub(super) trait Number {
     fn size(&self) -> HumanBytes;
     fn grouped(&self) -> HumanCount;
-    /// Milliseconds in the largest unit of which there are about two or more.
+    /// Formats milliseconds in the largest unit whose rounded count is at least two.
     fn duration(&self) -> String;
 }
 

@@ -32,7 +32,7 @@ pub(super) struct Layout {
     pub(super) host: String,
     pub(super) csrf: String,
     pub(super) user: Option<String>,
-    /// Where an anonymous client can sign in.
+    /// The sign-in URL, for an anonymous client.
     pub(super) login: Option<String>,
     pub(super) is_signed_in: bool,
     pub(super) is_admin: bool,
@@ -72,12 +72,13 @@ impl Layout {
         self.query.text(name)
     }
 
-    /// This page with one parameter changed.
+    /// Returns a link to this page with one parameter changed.
     pub(super) fn link(&self, name: &str, value: &str) -> String {
         self.link_with(&[(name, value)])
     }
 
-    /// This page sorted by a column, or reversed if it already is.
+    /// Returns a link to this page sorted by `column`, or in reverse order if it is already sorted
+    /// by it.
     pub(super) fn sort_link(&self, listing: &Listing, column: &str) -> String {
         let order = match listing.direction(column) {
             None => "",
@@ -99,7 +100,8 @@ impl Layout {
             .finish()
     }
 
-    /// Uses only validated names, tags and digests, so it is safe to paste into a shell.
+    /// Returns the command that pulls an artifact. It uses only validated names, tags and digests,
+    /// so it is safe to paste into a shell.
     pub(super) fn pull_command(&self, repository: &str, summary: &Summary) -> String {
         let name = format!("{}/{repository}", self.host);
         let reference = match &summary.tag {
@@ -119,7 +121,7 @@ impl Layout {
 }
 
 impl Listing {
-    /// The `aria-sort` value of a column.
+    /// Returns the `aria-sort` value of a column.
     pub(super) fn direction(&self, column: &str) -> Option<&'static str> {
         let direction = if self.is_descending {
             "descending"

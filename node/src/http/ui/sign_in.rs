@@ -79,7 +79,8 @@ fn set_cookie(visit: &Visit<'_>, name: &str, value: &str, lifetime: Duration) {
 }
 
 impl Attempt<'_> {
-    /// Tokens are not accepted here: a session could create further tokens that outlive them.
+    /// Signs in with a password. Tokens are not accepted here, because a session could create
+    /// further tokens that outlive them.
     async fn check_password(self) -> Result<HttpResponse, Failure> {
         let visit = self.visit;
         let credentials = Credentials::basic(

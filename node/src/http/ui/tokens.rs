@@ -69,7 +69,7 @@ pub(super) async fn serve(visit: &Visit<'_>, page: &str) -> Result<HttpResponse,
     })
 }
 
-/// The choices in seconds, with their labels.
+/// Returns the selectable token lifetimes in seconds, with their labels.
 fn lifetimes(longest: u64) -> Vec<(u64, String)> {
     let label = |seconds: u64| match (seconds / DAY_SECONDS, seconds % DAY_SECONDS) {
         (1, 0) => "1 day".to_owned(),

@@ -19,7 +19,7 @@ pub(super) struct Visit<'a> {
     pub(super) shared: &'a Shared,
     pub(super) web: &'a Web,
     pub(super) request: &'a HttpRequest,
-    /// Relative to the UI's root.
+    /// The path relative to the UI's root.
     pub(super) path: &'a str,
     /// `None` if the client must sign in to see anything.
     pub(super) principal: Option<Principal>,
@@ -72,7 +72,7 @@ impl<'a> Visit<'a> {
         Ok(())
     }
 
-    /// The request's context, completed with the user for the audit log.
+    /// Returns the request's context, with the user added for the audit log.
     pub(super) fn context(&self) -> RequestContext {
         let credential = self.principal.as_ref().map(Principal::credential);
         context_of(
@@ -89,7 +89,7 @@ impl<'a> Visit<'a> {
         self.principal.as_ref()?.name()
     }
 
-    /// Whether the client is anonymous and could sign in.
+    /// Returns whether the client is anonymous and could sign in.
     pub(super) fn offers_sign_in(&self) -> bool {
         self.user().is_none() && session::can_sign_in(self.shared)
     }
@@ -114,7 +114,7 @@ impl<'a> Visit<'a> {
     }
 }
 
-/// The current context with another user and credential.
+/// Returns the current context with a different user and credential.
 pub(super) fn context_of(user: &str, credential: String) -> RequestContext {
     let mut context = RequestContext::current();
     if let Some(caller) = context.caller.as_mut().map(Arc::make_mut) {

@@ -1,4 +1,4 @@
-//! end-1, and whether the node is alive and ready.
+//! The API version check (end-1), and the liveness and readiness probes.
 
 use actix_web::HttpResponse;
 use actix_web::http::header::CACHE_CONTROL;
@@ -9,19 +9,20 @@ use crate::http::Shared;
 use crate::http::importing::Importing;
 use crate::http::limits::READY_TIME;
 
-/// end-1: this is a registry.
+/// Confirms that this server implements the registry API (end-1).
 pub(crate) fn base() -> HttpResponse {
     HttpResponse::Ok().json(serde_json::json!({}))
 }
 
-/// The process serves requests.
+/// Responds to the liveness probe.
 pub(crate) fn alive() -> HttpResponse {
     HttpResponse::Ok()
         .insert_header((CACHE_CONTROL, "no-cache"))
         .finish()
 }
 
-/// Requests may be sent here: the metadata answer, no check fails, and the node is not draining.
+/// Responds to the readiness probe. A node is ready if its metadata is available, no health check
+/// fails, and it is not draining, closed or blocked by an import.
 pub(crate) async fn ready(shared: &Shared) -> Result<HttpResponse, RegistryError> {
     if shared.is_draining() {
         return Err(RegistryError::Draining);

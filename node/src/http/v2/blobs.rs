@@ -1,4 +1,4 @@
-//! end-2 and end-10: blobs.
+//! Handlers that read and delete blobs (end-2 and end-10).
 
 use actix_web::http::header::{
     ACCEPT_RANGES, CACHE_CONTROL, CONTENT_RANGE, CONTENT_TYPE, ETAG, IF_NONE_MATCH, IF_RANGE,
@@ -31,7 +31,7 @@ pub(super) fn with_headers(
     response
 }
 
-/// end-2, `HEAD`.
+/// Handles `HEAD` for a blob (end-2).
 pub(crate) async fn head(
     shared: &Shared,
     request: &HttpRequest,
@@ -47,7 +47,8 @@ pub(crate) async fn head(
     Ok(response.body(LengthOnly(size)))
 }
 
-/// end-2, `GET`: the blob, or the part of it that `Range` names; or where the store serves it.
+/// Handles `GET` for a blob (end-2). Serves the blob or the requested ranges, or redirects to the
+/// store.
 pub(crate) async fn get(
     shared: &Shared,
     request: &HttpRequest,
@@ -60,7 +61,7 @@ pub(crate) async fn get(
         return Ok(with_headers(HttpResponse::NotModified(), digest).finish());
     }
     let wanted = headers.get(RANGE).and_then(|value| value.to_str().ok());
-    // With another tag in `If-Range`, or a weak one, the client gets the whole (RFC 9110, 13.1.5).
+    // If `If-Range` has a different or weak entity tag, serve the whole blob (RFC 9110, 13.1.5).
     let is_current = headers
         .get(IF_RANGE)
         .is_none_or(|value| value.as_bytes() == etag_of(digest.as_str()).as_bytes());
@@ -80,7 +81,7 @@ pub(crate) async fn get(
     let (size, reader) = match opened.await? {
         OpenBlob::Here { size, reader } => (size, reader),
         OpenBlob::Elsewhere(url) => {
-            // A key to the blob for as long as it is valid: nobody may keep it for others.
+            // The URL grants access to the blob until it expires, so no cache may store it.
             return Ok(HttpResponse::TemporaryRedirect()
                 .insert_header((LOCATION, url.as_str()))
                 .insert_header((CONTENT_DIGEST, digest.as_str()))
@@ -125,8 +126,7 @@ pub(crate) async fn get(
     Ok(response)
 }
 
-/// Waits for a place among the blobs that are sent in chunks. What a connection sends out of a file
-/// needs none.
+/// Acquires a streaming permit. Responses that the connection sends directly from a file need none.
 async fn place(
     shared: &Shared,
     lane: Option<&Lane>,
@@ -138,7 +138,7 @@ async fn place(
     place.await.map(Some)
 }
 
-/// end-10.
+/// Handles `DELETE` for a blob (end-10).
 pub(crate) async fn delete(
     shared: &Shared,
     name: &RepositoryName,

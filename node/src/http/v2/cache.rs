@@ -47,7 +47,7 @@ pub(in crate::http) fn apply_namespace(
     Ok(endpoint)
 }
 
-/// The cached repository that a request is for, if any.
+/// Returns the cached repository that a request addresses, if any.
 pub(in crate::http) fn target(
     shared: &Shared,
     request: &HttpRequest,
@@ -129,7 +129,7 @@ async fn manifest(
         let newer = newer.map(Reference::Digest);
         let served = newer.as_ref().unwrap_or(reference);
         let mut response = match Box::pin(gated(shared, request, cached, served, lookup)).await {
-            // It was evicted in between.
+            // The manifest was evicted after the refresh, so retry once.
             Err(RegistryError::ManifestUnknown(_)) if std::mem::take(&mut may_retry) => continue,
             response => response?,
         };

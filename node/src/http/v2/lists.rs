@@ -1,4 +1,5 @@
-//! end-8, end-12 and the catalog: lists, in pages or streamed.
+//! Handlers that list tags (end-8), referrers (end-12) and repositories, either paginated or
+//! streamed.
 
 use std::collections::BTreeSet;
 
@@ -22,12 +23,13 @@ use crate::http::response::OCI_FILTERS;
 use crate::http::{Shared, guard};
 use crate::registry::Registry;
 
-/// The page size that is asked for.
+/// Returns the requested page size, if there is one.
 fn page_size(query: &Query, max: usize) -> Result<Option<usize>, RegistryError> {
     let Some(text) = query.given("n") else {
         return Ok(None);
     };
-    // Digits only: a sign would parse too. More digits than a number holds are just a large one.
+    // Accept only digits, because `parse` would also accept a sign. A value that overflows is
+    // treated as the maximum.
     if !text.bytes().all(|b| b.is_ascii_digit()) {
         let found = text.chars().take(QUOTED_MAX).collect();
         return Err(RegistryError::PageInvalid { found, max });
@@ -35,7 +37,7 @@ fn page_size(query: &Query, max: usize) -> Result<Option<usize>, RegistryError> 
     Ok(Some(text.parse().unwrap_or(usize::MAX)))
 }
 
-/// Where the next page is.
+/// Builds the `Link` header value for the next page.
 fn next_link(path: &str, parameters: &[(&str, &str)]) -> String {
     let query = form_urlencoded::Serializer::new(String::new())
         .extend_pairs(parameters)
@@ -43,7 +45,7 @@ fn next_link(path: &str, parameters: &[(&str, &str)]) -> String {
     format!("<{path}?{query}>; rel=\"next\"")
 }
 
-/// The list of repositories.
+/// Lists repositories.
 pub(crate) async fn catalog(
     shared: &Shared,
     request: &HttpRequest,
@@ -71,7 +73,7 @@ pub(crate) async fn catalog(
     Ok(response.json(json!({ "repositories": page.items })))
 }
 
-/// end-8a: all tags, streamed. end-8b: a page of them.
+/// Lists tags: all of them as a stream (end-8a), or one page (end-8b).
 pub(crate) async fn tags(
     shared: &Shared,
     request: &HttpRequest,
@@ -88,7 +90,7 @@ pub(crate) async fn tags(
     Ok(tag_page(shared, name, &page, size))
 }
 
-/// As [`tags`], from an upstream's list.
+/// Like [`tags`], but serves an upstream's list.
 pub(super) fn tags_from(
     shared: &Shared,
     request: &HttpRequest,
@@ -120,7 +122,7 @@ fn tag_page(
     response.json(json!({ "name": name.as_str(), "tags": page.items }))
 }
 
-/// Reads a page after the other and sends it, so that memory does not grow with the list.
+/// Streams all tags one page at a time, so that memory use does not grow with the list.
 async fn all_tags(
     registry: &Registry,
     name: &RepositoryName,
@@ -140,7 +142,8 @@ async fn all_tags(
                     let next = list_part(&page, false, &mut text);
                     Some((Ok(Bytes::from(text)), next))
                 }
-                // The connection breaks, so that a part is not taken for the whole.
+                // Abort the connection, so that the client cannot mistake a partial list for a
+                // complete one.
                 Err(error) => Some((Err(error), None)),
             }
         }
@@ -151,8 +154,8 @@ async fn all_tags(
         .streaming(whole))
 }
 
-/// Writes the tags of a page, and the end of the list after the last page. Returns where the next
-/// one begins.
+/// Appends the tags of a page to `text`, and closes the list after the last page. Returns the
+/// cursor of the next page.
 fn list_part(page: &Page<String>, is_first: bool, text: &mut String) -> Option<String> {
     for (index, tag) in page.items.iter().enumerate() {
         if index > 0 || !is_first {
@@ -167,7 +170,7 @@ fn list_part(page: &Page<String>, is_first: bool, text: &mut String) -> Option<S
     None
 }
 
-/// end-12: the manifests whose subject this is.
+/// Lists the manifests that refer to `subject` (end-12).
 pub(crate) async fn referrers(
     shared: &Shared,
     request: &HttpRequest,
@@ -178,7 +181,7 @@ pub(crate) async fn referrers(
     let wanted = query.given("artifactType");
     let mut last = query.get("last").map(str::to_owned);
     let (mut manifests, mut bytes, mut looked_at) = (Vec::new(), REFERRERS_ENVELOPE_BYTES, 0);
-    // Pages may come out empty where a filter is set, so it looks on until one is full.
+    // With a filter, a read may yield no matches, so keep scanning until the page is full.
     let has_more = 'pages: loop {
         let page = shared
             .registry
@@ -197,7 +200,8 @@ pub(crate) async fn referrers(
                     break 'pages true;
                 }
                 if is_full && let Some(fields) = descriptor.as_object_mut() {
-                    // It fits on no page, and clients could not read past it.
+                    // This descriptor is too large for any page, and would keep clients from
+                    // reading past it.
                     fields
                         .retain(|name, _| !matches!(name.as_str(), "annotations" | "artifactType"));
                 }
@@ -209,7 +213,7 @@ pub(crate) async fn referrers(
         if !page.has_more || looked_at >= REFERRERS_LOOKED_AT_MAX {
             break page.has_more;
         }
-        // The state is read in place: others get their turn between two looks.
+        // Metadata reads run inline, so yield to other tasks between them.
         tokio::task::yield_now().await;
     };
     let mut response = HttpResponse::Ok();
@@ -234,7 +238,7 @@ pub(crate) async fn referrers(
     Ok(response.body(index.to_string()))
 }
 
-/// How a referrer stands in the answer.
+/// Builds the descriptor of a referrer.
 fn descriptor_of(found: NamedManifest) -> Value {
     let NamedManifest { digest, manifest } = found;
     let mut descriptor = json!({

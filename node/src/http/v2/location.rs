@@ -1,8 +1,8 @@
-//! Where things are, as the client must ask for them: `Location` and `Link`.
+//! Builds the client-facing URLs for `Location` and `Link` headers.
 //!
-//! As Distribution has it: `http.host` wins, which is all that comes before `v2/`; with
-//! `http.relativeurls` it is only a path; then comes what a proxy forwards, and the `Host` of the
-//! request.
+//! The precedence matches Distribution. `http.host` comes first, and supplies everything before
+//! `v2/`. Otherwise, `http.relativeurls` yields only a path. Otherwise, the URL uses a proxy's
+//! forwarding headers, and finally the request's `Host`.
 
 use actix_web::HttpRequest;
 use actix_web::http::header::{self, HeaderMap, HeaderName};
@@ -12,7 +12,7 @@ use url::Url;
 use crate::config::Http;
 use crate::net::tls::Encrypted;
 
-/// How addresses are made.
+/// The settings that determine how URLs are built.
 #[derive(Debug, Clone)]
 pub(crate) struct Locations {
     host: Option<Url>,
@@ -33,12 +33,12 @@ impl Locations {
         }
     }
 
-    /// What paths begin with: `/`, or `/…/`.
+    /// Returns the path prefix: `/` or `/…/`.
     pub(crate) fn prefix(&self) -> &str {
         &self.prefix
     }
 
-    /// The address of a blob.
+    /// Returns the URL of a blob.
     pub(crate) fn blob(
         &self,
         request: &HttpRequest,
@@ -48,7 +48,7 @@ impl Locations {
         self.absolute(request, &format!("v2/{name}/blobs/{digest}"))
     }
 
-    /// The address of a manifest.
+    /// Returns the URL of a manifest.
     pub(crate) fn manifest(
         &self,
         request: &HttpRequest,
@@ -58,7 +58,7 @@ impl Locations {
         self.absolute(request, &format!("v2/{name}/manifests/{digest}"))
     }
 
-    /// The address of an upload.
+    /// Returns the URL of an upload.
     pub(crate) fn upload(
         &self,
         request: &HttpRequest,
@@ -68,7 +68,7 @@ impl Locations {
         self.absolute(request, &format!("v2/{name}/blobs/uploads/{id}"))
     }
 
-    /// The path of a next page, as the client has to ask for it.
+    /// Returns the client-facing form of a path below the prefix, such as that of a next page.
     pub(crate) fn path(&self, below: &str) -> String {
         match &self.host {
             Some(host) => format!("{}/{below}", host.path().trim_end_matches('/')),
@@ -76,12 +76,13 @@ impl Locations {
         }
     }
 
-    /// The URL of the token endpoint. Clients require an absolute one, even with `relativeurls`.
+    /// Returns the URL of the token endpoint. Clients require an absolute one, even with
+    /// `relativeurls`.
     pub(crate) fn token(&self, request: &HttpRequest) -> String {
         self.external(request, "v2/token")
     }
 
-    /// The absolute URL of a path below the prefix, even with `relativeurls`.
+    /// Returns the absolute URL of a path below the prefix, even with `relativeurls`.
     pub(crate) fn external(&self, request: &HttpRequest, below: &str) -> String {
         let locations = Self {
             is_relative: false,
@@ -90,7 +91,7 @@ impl Locations {
         locations.absolute(request, below)
     }
 
-    /// The URL of a path below the prefix.
+    /// Returns the URL of a path below the prefix.
     pub(crate) fn absolute(&self, request: &HttpRequest, below: &str) -> String {
         if let Some(host) = &self.host {
             return format!("{}/{below}", host.as_str().trim_end_matches('/'));
@@ -103,7 +104,7 @@ impl Locations {
     }
 }
 
-/// `scheme://host` as the client sees it; `None` when nothing trustworthy says so.
+/// Returns `scheme://host` as the client sees it, or `None` if the request has no valid host.
 fn origin(request: &HttpRequest) -> Option<String> {
     let headers = request.headers();
     let forwarded = first(headers, &header::FORWARDED).unwrap_or_default();
@@ -140,7 +141,7 @@ fn origin(request: &HttpRequest) -> Option<String> {
     )
 }
 
-/// The first element of a header that may list several proxies, the outermost first.
+/// Returns the first element of a header that may list several proxies, outermost first.
 fn first<'a>(headers: &'a HeaderMap, name: &HeaderName) -> Option<&'a str> {
     let value = headers.get(name)?.to_str().ok()?;
     value
@@ -150,7 +151,7 @@ fn first<'a>(headers: &'a HeaderMap, name: &HeaderName) -> Option<&'a str> {
         .filter(|text| !text.is_empty())
 }
 
-/// A parameter of a `Forwarded` element (RFC 7239).
+/// Returns a parameter of a `Forwarded` element (RFC 7239).
 fn parameter<'a>(element: &'a str, name: &str) -> Option<&'a str> {
     element.split(';').find_map(|pair| {
         let (key, value) = pair.split_once('=')?;

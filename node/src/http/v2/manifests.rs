@@ -1,4 +1,4 @@
-//! end-3, end-7 and end-9: manifests and tags.
+//! Handlers for manifests and tags (end-3, end-7 and end-9).
 
 use actix_web::dev::Payload;
 use actix_web::http::Method;
@@ -65,7 +65,7 @@ fn with_headers(
         .insert_header((CONTENT_DIGEST, found.digest.as_str()))
         .insert_header((ETAG, etag_of(&found.digest)))
         .insert_header((CACHE_CONTROL, caching))
-        // As it was pushed, whatever `Accept` says.
+        // Serve the media type that was pushed, regardless of `Accept`.
         .insert_header((CONTENT_TYPE, found.media_type.as_str()));
     if found.is_local && matches!(reference, Reference::Tag(_)) {
         response.insert_header(MAY_BE_OLD);
@@ -73,7 +73,7 @@ fn with_headers(
     response
 }
 
-/// end-3, `HEAD`.
+/// Handles `HEAD` for a manifest (end-3).
 pub(crate) async fn head(
     shared: &Shared,
     request: &HttpRequest,
@@ -98,7 +98,7 @@ pub(crate) async fn head(
     Ok(response.body(LengthOnly(found.size)))
 }
 
-/// end-3, `GET`.
+/// Handles `GET` for a manifest (end-3).
 pub(crate) async fn get(
     shared: &Shared,
     request: &HttpRequest,
@@ -124,9 +124,9 @@ pub(crate) async fn get(
         let mut response = with_headers(HttpResponse::Ok(), reference, &found, caching);
         return Ok(response.body(found.body));
     }
-    // Room comes before the bytes, or those who wait for it would hold them.
+    // Reserve memory before reading the body, so that waiting requests do not hold their bodies.
     let room = room::take(&shared.answer_room, found.size, "manifests").await?;
-    // The tag may have moved meanwhile.
+    // The tag may have moved during the wait.
     let admitted = found.digest;
     let found = registry.manifest(name, reference, u64::MAX).await?;
     if found.digest != admitted {
@@ -136,7 +136,7 @@ pub(crate) async fn get(
     Ok(response.body(LargeBody::new(found.body, room)))
 }
 
-/// end-7a and 7b.
+/// Handles `PUT` for a manifest (end-7a and end-7b).
 pub(crate) async fn put(
     shared: &Shared,
     request: &HttpRequest,
@@ -199,7 +199,7 @@ pub(crate) async fn put(
     Ok(response.finish())
 }
 
-/// end-9.
+/// Handles `DELETE` for a manifest or tag (end-9).
 pub(crate) async fn delete(
     shared: &Shared,
     name: &RepositoryName,

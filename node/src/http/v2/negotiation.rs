@@ -1,6 +1,6 @@
 //! Content negotiation for clients that predate Docker manifest lists.
 //!
-//! Every other manifest is served as it was pushed, whatever `Accept` says.
+//! Every other manifest is served as it was pushed, regardless of `Accept`.
 
 use actix_web::http::header::{ACCEPT, CONTENT_TYPE};
 use actix_web::{HttpRequest, HttpResponse};
@@ -11,7 +11,8 @@ use crate::error::RegistryError;
 use crate::http::Shared;
 use crate::http::response::CONTENT_DIGEST;
 
-/// The digest of the Docker list in `response`, if the client accepts schema 2 but not lists.
+/// Returns the digest of the Docker manifest list in `response`, if the client accepts schema 2 but
+/// not lists.
 pub(crate) fn unacceptable_list(request: &HttpRequest, response: &HttpResponse) -> Option<Digest> {
     let accepts = |wanted: &str| {
         let values = request
@@ -34,7 +35,7 @@ pub(crate) fn unacceptable_list(request: &HttpRequest, response: &HttpResponse) 
     headers.get(CONTENT_DIGEST)?.to_str().ok()?.parse().ok()
 }
 
-/// The linux/amd64 manifest of a list, which such a client gets instead.
+/// Returns the linux/amd64 manifest of a list, for a client that does not accept lists.
 pub(crate) async fn default_platform(
     shared: &Shared,
     name: &RepositoryName,

@@ -15,10 +15,11 @@ use crate::http::response::StreamedBlob;
 
 type Chunks = BoxStream<'static, roadstead_storage::Result<Bytes>>;
 
-/// The satisfiable ranges of a blob of `size` bytes, in request order. None means the whole blob.
+/// Returns the satisfiable ranges of a blob of `size` bytes, in request order. An empty list means
+/// the whole blob.
 ///
-/// The header is ignored if it has another unit or too many ranges, or asks for more bytes than
-/// the blob has.
+/// The header is ignored if it has another unit or too many ranges, or requests more bytes than the
+/// blob has.
 pub(super) fn parse(header: &str, size: u64) -> Result<Vec<Range<u64>>, RegistryError> {
     let refused = || RegistryError::RangeUnsatisfiable {
         range: header.chars().take(QUOTED_MAX).collect(),
@@ -44,7 +45,7 @@ pub(super) fn parse(header: &str, size: u64) -> Result<Vec<Range<u64>>, Registry
     Ok(if left.is_some() { ranges } else { Vec::new() })
 }
 
-/// `None` if the range is malformed, and an empty range if it is unsatisfiable.
+/// Parses one range. Returns `None` if it is malformed, and an empty range if it is unsatisfiable.
 fn parse_one(text: &str, size: u64) -> Option<Range<u64>> {
     // A number too large for 64 bits is past the end of every blob.
     let number = |text: &str| {
@@ -62,7 +63,7 @@ fn parse_one(text: &str, size: u64) -> Option<Range<u64>> {
     }
 }
 
-/// A `multipart/byteranges` response. Each part is read when the client gets to it.
+/// Builds a `multipart/byteranges` response. Each part is read only when the client reaches it.
 pub(super) fn multipart(
     mut response: HttpResponseBuilder,
     size: u64,

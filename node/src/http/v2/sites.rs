@@ -15,17 +15,18 @@ pub(in crate::http) fn is_replication(request: &HttpRequest) -> bool {
     agent.is_some_and(|it| it.as_bytes().starts_with(AGENT.as_bytes()))
 }
 
-/// Whether a read means that a client uses the image.
+/// Returns whether a read indicates that a client uses the image.
 pub(super) fn is_pull(request: &HttpRequest) -> bool {
     !is_replication(request) || request.headers().contains_key(PULLED)
 }
 
-/// Whether a pull rule is checking that something is gone, before it deletes its copy.
+/// Returns whether a pull rule is checking that content is gone before it deletes its copy.
 pub(super) fn checks_absence(request: &HttpRequest) -> bool {
     is_replication(request) && !request.headers().contains_key(TAG_TIME)
 }
 
-/// A 404 without an error document, for which no release of replication deletes a copy.
+/// Returns a 404 without an error document. No release of replication deletes a copy in response to
+/// it.
 pub(super) fn unconfirmed_absence() -> HttpResponse {
     HttpResponse::NotFound().finish()
 }
@@ -52,7 +53,7 @@ pub(super) fn provenance(request: &HttpRequest) -> Result<Provenance, RegistryEr
     Ok(Provenance::Replica(TagTimes { tag, push }))
 }
 
-/// The response to a `HEAD` that asks whether retention removed a tag.
+/// Returns the response to a `HEAD` that queries whether retention removed a tag, if it did.
 pub(super) async fn expiry(
     shared: &Shared,
     request: &HttpRequest,
@@ -74,7 +75,8 @@ pub(super) async fn expiry(
     }))
 }
 
-/// Adds what a `HEAD` that has resolved `reference` to `digest` asks about it.
+/// Adds the tag time and replication state that a `HEAD` requests, once `reference` has resolved to
+/// `digest`.
 pub(super) fn describe(
     shared: &Shared,
     request: &HttpRequest,

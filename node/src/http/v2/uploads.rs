@@ -1,4 +1,4 @@
-//! end-4, end-5, end-6, end-11, end-13 and end-14: uploads.
+//! Handlers for blob uploads (end-4, end-5, end-6, end-11, end-13 and end-14).
 
 use actix_web::dev::Payload;
 use actix_web::http::header::{CONTENT_RANGE, LOCATION, RANGE};
@@ -11,7 +11,7 @@ use crate::http::request::{Query, content_length};
 use crate::http::response::{CONTENT_DIGEST, UPLOAD_UUID, range_of};
 use crate::http::{Shared, guard};
 
-/// What the client must know to go on.
+/// Builds a response with the headers that the client needs to continue the upload.
 fn progress(
     mut response: HttpResponseBuilder,
     shared: &Shared,
@@ -39,7 +39,8 @@ fn created(
         .finish()
 }
 
-/// end-4a, 4b, 4c and end-11: begins an upload, or has the blob there and then.
+/// Starts an upload, or completes it immediately by a mount or a monolithic upload (end-4a, end-4b,
+/// end-4c and end-11).
 pub(crate) async fn begin(
     shared: &Shared,
     request: &HttpRequest,
@@ -90,7 +91,7 @@ pub(crate) async fn begin(
     ))
 }
 
-/// end-5: takes in a chunk.
+/// Appends a chunk to an upload (end-5).
 pub(crate) async fn patch(
     shared: &Shared,
     request: &HttpRequest,
@@ -113,7 +114,7 @@ pub(crate) async fn patch(
     ))
 }
 
-/// end-6: takes in a last chunk, if there is one, and makes the upload a blob.
+/// Appends the final chunk, if there is one, and commits the upload as a blob (end-6).
 pub(crate) async fn put(
     shared: &Shared,
     request: &HttpRequest,
@@ -135,7 +136,7 @@ pub(crate) async fn put(
     Ok(created(shared, request, name, &digest))
 }
 
-/// end-13: where the upload is.
+/// Reports the offset of an upload (end-13).
 pub(crate) async fn status(
     shared: &Shared,
     request: &HttpRequest,
@@ -153,7 +154,7 @@ pub(crate) async fn status(
     ))
 }
 
-/// end-14: forgets the upload.
+/// Cancels an upload (end-14).
 pub(crate) async fn cancel(
     shared: &Shared,
     name: &RepositoryName,
@@ -166,7 +167,8 @@ pub(crate) async fn cancel(
         .finish())
 }
 
-/// Where the chunk begins and how long it is, as far as the request says; both must agree.
+/// Returns the chunk's declared start offset and length. Fails if `Content-Range` and
+/// `Content-Length` disagree.
 fn announced(request: &HttpRequest) -> Result<(Option<u64>, Option<u64>), RegistryError> {
     let length = content_length(request);
     let Some(range) = request.headers().get(CONTENT_RANGE) else {

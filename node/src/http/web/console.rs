@@ -17,7 +17,8 @@ use super::{Failure, Web};
 use crate::auth::Principal;
 use crate::http::Shared;
 
-/// Exists only for a client that administers the whole registry.
+/// Access to administrative operations. It can be opened only by an administrator of the whole
+/// registry.
 pub(crate) struct Console<'a> {
     shared: &'a Shared,
     web: &'a Web,
@@ -41,7 +42,7 @@ impl<'a> Console<'a> {
     }
 }
 
-/// A call that the audit log attributes to the current HTTP client.
+/// Wraps `message` in a request that the audit log attributes to the current HTTP client.
 fn audited<T>(message: T) -> Request<T> {
     let mut request = Request::new(message);
     if let Some(caller) = RequestContext::current().caller {

@@ -66,7 +66,7 @@ fn parse_form(visit: &Visit<'_>) -> Result<CreateRobotRequest, Failure> {
         .field("days")
         .parse()
         .map_err(|_| Failure::BadRequest("the lifetime must be from 1 to 65535 days".to_owned()))?;
-    // One more than each limit, so that the service reports the excess.
+    // Take one more than each limit, so that the service reports the excess.
     let actions = visit
         .field("actions")
         .split(',')

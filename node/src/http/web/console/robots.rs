@@ -21,7 +21,7 @@ pub(crate) struct Robot {
     pub(crate) expires_at_unix_ms: Option<u64>,
     pub(crate) is_expired: bool,
     pub(crate) created_by: Option<String>,
-    /// Who received the current secret, if it was rotated.
+    /// The user who received the current secret, if it was rotated.
     pub(crate) rotated_by: Option<String>,
 }
 
