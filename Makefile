@@ -210,11 +210,13 @@ deploy-test-install: ## Test `cargo install` of HEAD (ROCKSDB_LIB_DIR=directory 
 	@deploy/setup deploy-test-install
 	tests/deploy/run install
 
-upgrade: ## Upgrade from the previous release and roll back under load
+upgrade: FROM ?= 2e04c76
+upgrade: ## Upgrade from the previous release and roll back under load (FROM=commit of a release)
 	@deploy/setup test
 	$(build_test) --test upgrade
-	previous=$$(tests/upgrade/build-release) && \
-	ROADSTEAD_PREVIOUS_RELEASE=$$previous $(cargo_test) --test upgrade -- $(ONLY) --ignored \
+	previous=$$(tests/upgrade/build-release $(FROM)) && \
+	ROADSTEAD_PREVIOUS_RELEASE=$$previous ROADSTEAD_PREVIOUS_COMMIT=$(FROM) \
+	$(cargo_test) --test upgrade -- $(ONLY) --ignored \
 		$(if $(filter write_fixture,$(ONLY)),,--skip write_fixture) --test-threads 1
 
 integrations: export ROTEL ?= $(cache)/tools/rotel/rotel/rotel-agent
@@ -247,6 +249,7 @@ nightly: ## Run every slow suite in full on an optimized build; takes hours
 	ROADSTEAD_COLLECT_OPERATIONS=500000 ROADSTEAD_COLLECT_KILLS=100 $(MAKE) collect
 	$(MAKE) pressure
 	$(MAKE) upgrade
+	$(MAKE) upgrade FROM=ffbcb9b
 	$(MAKE) soak SEEDS=100 STEPS=60
 	$(MAKE) chaos SECONDS=1800
 	$(MAKE) chaos ONLY=random SECONDS=900 NODES=5

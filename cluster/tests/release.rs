@@ -1,4 +1,4 @@
-//! The previous release's data directory yields the same state, row for row, in this build.
+//! Each release's data directory yields the same state, row for row, in this build.
 
 use std::fs;
 use std::process::Command;
@@ -7,17 +7,23 @@ use std::time::Duration;
 use roadstead_cluster::metadata::invariant;
 use roadstead_cluster::{FEATURE_LEVEL, Metadata, Options};
 
-const ARCHIVE: &str = concat!(
-    env!("CARGO_MANIFEST_DIR"),
-    "/../tests/upgrade/ffbcb9b.tar.gz"
-);
+/// The commits of all releases.
+const RELEASES: [&str; 2] = ["ffbcb9b", "2e04c76"];
 
-/// Opens the fixture without some of its directories, and compares the state with the hash that
-/// the previous release reported.
 async fn check_without(removed: &[&str]) {
+    for release in RELEASES {
+        check_release(release, removed).await;
+    }
+}
+
+/// Opens a fixture without some of its directories, and compares the state with the hash that its
+/// release reported.
+async fn check_release(release: &str, removed: &[&str]) {
+    let root = env!("CARGO_MANIFEST_DIR");
+    let fixture = format!("{root}/../tests/upgrade/{release}.tar.gz");
     let directory = tempfile::tempdir().expect("a temporary directory");
     let mut tar = Command::new("tar");
-    tar.args(["-xzf", ARCHIVE]).current_dir(directory.path());
+    tar.args(["-xzf", &fixture]).current_dir(directory.path());
     assert!(tar.status().expect("tar is installed").success());
     let datadir = directory.path().join("data/roadstead/metadata");
     for name in removed {
@@ -36,7 +42,7 @@ async fn check_without(removed: &[&str]) {
     assert_eq!(violations.expect("all rows decode"), [""; 0]);
     let expected = fs::read_to_string(directory.path().join("hash")).expect("a saved hash");
     let (_, hash) = metadata.hash_state().expect("the state is readable");
-    assert_eq!(hash.to_string(), expected);
+    assert_eq!(hash.to_string(), expected, "{release}");
     metadata.close().await.expect("the node stops");
 }
 

@@ -455,12 +455,13 @@ impl Registry {
     /// Returns the running process's admin API address as `host:port`.
     #[track_caller]
     pub fn administration(&self) -> String {
-        const WORDS: &str = "admin API available at ";
-        // Release ffbcb9b logs this older message.
-        const RELEASED_WORDS: &str = "administration is served on ";
-        let words = self.release.as_ref().map_or(WORDS, |_| RELEASED_WORDS);
-        let line = self.says(&[words]);
-        let (_, rest) = line.split_once(words).expect("the words are there");
+        // Release ffbcb9b logs the second phrase.
+        const PHRASES: [&str; 2] = ["admin API available at ", "administration is served on "];
+        let line = self.wait_for_line("the admin address", |line| {
+            PHRASES.iter().any(|phrase| line.contains(phrase))
+        });
+        let split = PHRASES.iter().find_map(|phrase| line.split_once(phrase));
+        let (_, rest) = split.expect("the line has a phrase");
         let end = |c: char| c.is_whitespace() || c == '"';
         rest.split(end).next().unwrap_or_default().to_owned()
     }
@@ -524,15 +525,21 @@ impl Registry {
     /// line.
     #[track_caller]
     pub fn says(&self, words: &[&str]) -> String {
-        let has_all = |line: &&str| words.iter().all(|word| line.contains(word));
+        self.wait_for_line(&format!("{words:?}"), |line| {
+            words.iter().all(|word| line.contains(word))
+        })
+    }
+
+    #[track_caller]
+    fn wait_for_line(&self, description: &str, matches: impl Fn(&str) -> bool) -> String {
         let found = wait::poll(LONG, || {
             // The last line may be incomplete.
             let whole = |text: String| text.rfind('\n').map(|end| text[..=end].to_owned());
             let said = [self.stderr(), self.stdout()].map(|text| whole(text).unwrap_or_default());
             let mut lines = said.iter().flat_map(|text| text.lines());
-            lines.find(has_all).map(str::to_owned)
+            lines.find(|line| matches(line)).map(str::to_owned)
         });
-        found.unwrap_or_else(|| panic!("no line has {words:?}\n{}", self.logs()))
+        found.unwrap_or_else(|| panic!("no line has {description}\n{}", self.logs()))
     }
 
     fn log(&self, name: &str) -> PathBuf {

@@ -13,20 +13,82 @@ use crate::{Registry, Setup, process};
 /// The bytes of the interrupted upload that were sent before the fixture was saved.
 const UPLOADED: usize = 600;
 
-/// Returns the path of an archive of the files that release ffbcb9b wrote.
-pub fn archive() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("upgrade/ffbcb9b.tar.gz")
+/// The policy of fixtures at level 2 and above.
+const POLICY: &str = "\
+immutability:
+  - repositories: [team/*]
+    tags: [v*]
+quotas:
+  - prefix: team
+    size: 1MiB
+";
+
+/// A published release. `tests/upgrade` has a fixture of the files that each one wrote.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Release {
+    /// Its Git commit.
+    pub commit: &'static str,
+    /// The highest feature level that it supports.
+    pub level: u64,
 }
 
-/// Returns a stopped registry whose directory contains the fixture.
+/// Every release, oldest first.
+pub const RELEASES: [Release; 2] = [
+    Release {
+        commit: "ffbcb9b",
+        level: 1,
+    },
+    Release {
+        commit: "2e04c76",
+        level: 2,
+    },
+];
+
+/// The highest feature level that this build supports.
+pub const CURRENT_LEVEL: u64 = 3;
+
+impl Release {
+    /// Returns the path of its fixture.
+    pub fn fixture(self) -> PathBuf {
+        Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("upgrade/{}.tar.gz", self.commit))
+    }
+
+    /// Returns a stopped registry whose directory contains the fixture.
+    pub fn unpack(self) -> Registry {
+        let registry = Registry::prepare(Setup::default());
+        let mut tar = Command::new("tar");
+        tar.arg("-xzf")
+            .arg(self.fixture())
+            .current_dir(registry.folder());
+        assert!(tar.status().expect("tar is installed").success());
+        registry
+    }
+
+    /// Whether it writes the metadata archive.
+    pub fn has_archive(self) -> bool {
+        self.level >= 2
+    }
+
+    /// Fills an empty registry with every kind of state that the release can store.
+    pub fn populate(self, registry: &Registry) {
+        populate_images(registry);
+        if self.level >= 2 {
+            populate_level_2(registry);
+        }
+    }
+
+    /// Asserts that the registry has everything that [`Self::populate`] left, and nothing else.
+    pub fn check(self, registry: &Registry) {
+        check(registry);
+        if self.level >= 2 {
+            check_level_2(registry);
+        }
+    }
+}
+
+/// Returns a stopped registry with the fixture of the first release, which is at level 1.
 pub fn unpack() -> Registry {
-    let registry = Registry::prepare(Setup::default());
-    let mut tar = Command::new("tar");
-    tar.arg("-xzf")
-        .arg(archive())
-        .current_dir(registry.folder());
-    assert!(tar.status().expect("tar is installed").success());
-    registry
+    RELEASES[0].unpack()
 }
 
 /// Saves the metadata as `backup` in the registry's directory.
@@ -74,7 +136,7 @@ fn manifests() -> [(Document, &'static [&'static str]); 5] {
 }
 
 /// Fills an empty registry. Part of the content ends up in a snapshot, and the rest only in logs.
-pub fn populate(registry: &Registry) {
+fn populate_images(registry: &Registry) {
     let (app, other) = (
         registry.repository("team/app"),
         registry.repository("other"),
@@ -109,7 +171,7 @@ pub fn populate(registry: &Registry) {
     ask(registry, &["gc", "pause"]).ended(0);
 }
 
-/// Asserts that the registry serves everything that [`populate`] left, and nothing that it deleted.
+/// Asserts that the registry serves the images of a fixture, and none that it deleted.
 pub fn check(registry: &Registry) {
     let catalog = registry.client().get("/v2/_catalog").expect(200).json();
     assert_eq!(catalog["repositories"], json!(["other", "team/app"]));
@@ -142,6 +204,31 @@ pub fn check(registry: &Registry) {
     other.get_blob(&fixture::digest(&blob(5))).expect(404);
     assert_eq!(ask_json(registry, &["gc", "status"])["is_paused"], true);
     ask(registry, &["verify", "--hash"]).ended(0);
+}
+
+fn populate_level_2(registry: &Registry) {
+    let policy = registry.folder().join("policy.yml");
+    fs::write(&policy, POLICY).expect("the file is writable");
+    ask(registry, &["policy", "apply", &policy.to_string_lossy()]).ended(0);
+    let create = "robot create ci --grant team/*:pull --expires never";
+    let robot = ask_json(registry, &Vec::from_iter(create.split(' ')));
+    let secret = robot["secret"].as_str().expect("a secret");
+    fs::write(registry.folder().join("secret"), secret).expect("the file is writable");
+}
+
+fn check_level_2(registry: &Registry) {
+    let app = registry.repository("team/app");
+    app.delete_manifest("v1").refused(403, "DENIED");
+    let policy = ask(registry, &["policy", "show"]).ended(0).out;
+    assert!(policy.contains("1MiB"), "{policy}");
+    let robots = ask_json(registry, &["robot", "list"]);
+    assert_eq!(
+        robots["robots"][0]["grants"],
+        json!([{ "repository": "team/*", "actions": ["pull"] }])
+    );
+    // Five pushes and one delete.
+    let history = ask_json(registry, &["tag", "history", "team/app:moved"]);
+    assert_eq!(history["entries"].as_array().map(Vec::len), Some(6));
 }
 
 /// Completes the interrupted upload, which depends on its saved checkpoint and hash state.

@@ -8,17 +8,40 @@ use std::{env, fs, thread};
 use roadstead_tests::asked::{ask, ask_json};
 use roadstead_tests::balancer::Balancer;
 use roadstead_tests::client::Image;
+use roadstead_tests::release::{CURRENT_LEVEL, RELEASES, Release};
 use roadstead_tests::wait::{LONG, Over, until};
 use roadstead_tests::{Client, Group, Registry, Setup, archive, fixture, release};
 
-const RAISE: [&str; 3] = ["cluster", "raise-feature-level", "2"];
-
-/// How the previous release refuses data of a higher feature level.
-const TOO_OLD: &str = "older than the cluster's feature level";
+const RAISE: [&str; 3] = ["cluster", "raise-feature-level", "3"];
 
 /// Selects this build in [`Registry::use_release`].
 const CURRENT: Option<PathBuf> = None;
 
+/// The release that the tests upgrade from.
+fn origin() -> Release {
+    let commit = env::var("ROADSTEAD_PREVIOUS_COMMIT").expect("`make upgrade` selects a release");
+    let release = RELEASES.into_iter().find(|it| it.commit == commit);
+    release.expect("the commit is a release")
+}
+
+/// Chooses between the log messages of the first release and of later ones.
+fn message(first: &'static str, later: &'static str) -> &'static str {
+    if origin() == RELEASES[0] {
+        first
+    } else {
+        later
+    }
+}
+
+/// How the previous release refuses data of a higher feature level.
+fn too_old() -> &'static str {
+    message(
+        "older than the cluster's feature level",
+        "but this node supports only level",
+    )
+}
+
+/// Selects the binary of [`origin`] in [`Registry::use_release`].
 fn previous() -> Option<PathBuf> {
     let path = env::var_os("ROADSTEAD_PREVIOUS_RELEASE");
     Some(
@@ -119,12 +142,13 @@ fn send_snapshot_to_old_node(group: &mut Group) {
         (purged.len() == 2 && purged.into_iter().min() > last).then_some(())
     });
     group.nodes[2].run();
-    group.nodes[2].says(&["a snapshot arrived"]);
+    group.nodes[2].says(&[message("a snapshot arrived", "snapshot received")]);
 }
 
 #[test]
 #[ignore = "needs the previous release; run `make upgrade`"]
 fn rolling_upgrade_and_rollback_fail_no_request() {
+    let level = origin().level;
     let mut group = Group::prepare_with(3, |_| "drain:\n  notice: 2s".to_owned());
     for node in &mut group.nodes {
         // Only test builds read these, so they take effect after the upgrade.
@@ -146,24 +170,24 @@ fn rolling_upgrade_and_rollback_fail_no_request() {
     ask(&group.nodes[0], &RAISE).failed(7, &[&format!("node {}", group.id(2))]);
     load.during(&mut group, send_snapshot_to_old_node);
     load.replace(&mut group, 2, CURRENT);
-    assert_eq!(release::levels(&group.nodes[0]), [1, 3]);
+    assert_eq!(release::levels(&group.nodes[0]), [level, CURRENT_LEVEL]);
 
-    for (binary, levels) in [(previous(), [1, 1]), (CURRENT, [1, 3])] {
+    for (binary, supported) in [(previous(), level), (CURRENT, CURRENT_LEVEL)] {
         for node in 0..3 {
             load.replace(&mut group, node, binary.clone());
         }
-        assert_eq!(release::levels(&group.nodes[0]), levels);
+        assert_eq!(release::levels(&group.nodes[0]), [level, supported]);
     }
 
     load.during(&mut group, |group| {
         ask(&group.nodes[0], &RAISE).ended(0);
     });
-    assert_eq!(release::levels(&group.nodes[1]), [2, 3]);
+    assert_eq!(release::levels(&group.nodes[1]), [CURRENT_LEVEL; 2]);
     load.during(&mut group, |group| {
         let node = &mut group.nodes[1];
         node.stop();
         node.use_release(previous());
-        node.run_to_end().failed_saying(&[TOO_OLD]);
+        node.run_to_end().failed_saying(&[too_old()]);
         node.use_release(CURRENT);
         node.run();
     });
@@ -174,7 +198,7 @@ fn rolling_upgrade_and_rollback_fail_no_request() {
 
 #[test]
 #[ignore = "needs the previous release; run `make upgrade`"]
-fn a_new_cluster_with_an_old_member_starts_at_level_1() {
+fn a_new_cluster_with_an_old_member_starts_at_its_level() {
     let mut group = Group::prepare(2);
     // The member with the lower address bootstraps the cluster.
     let joining = usize::from(group.address(0) < group.address(1));
@@ -184,21 +208,21 @@ fn a_new_cluster_with_an_old_member_starts_at_level_1() {
     }
     group.are_ready();
     group.nodes[joining].serves();
-    assert_eq!(release::levels(&group.nodes[0]), [1, 1]);
+    assert_eq!(release::levels(&group.nodes[0]), [origin().level; 2]);
     group.have_one_state(LONG).unwrap();
 }
 
 #[test]
 #[ignore = "needs the previous release; run `make upgrade`"]
-fn the_previous_release_restores_backups_of_level_1_only() {
-    let mut registry = release::unpack();
+fn the_previous_release_restores_backups_up_to_its_level() {
+    let mut registry = origin().unpack();
     registry.run();
     release::back_up(&registry);
     registry.stop();
     registry.use_release(previous());
     release::restore(&registry).ended(0);
     registry.run();
-    release::check(&registry);
+    origin().check(&registry);
 
     registry.use_release(CURRENT);
     registry.restart();
@@ -207,11 +231,11 @@ fn the_previous_release_restores_backups_of_level_1_only() {
     registry.stop();
     registry.use_release(previous());
     let refused = release::restore(&registry).ended(1);
-    assert!(refused.error.contains(TOO_OLD), "{refused:?}");
+    assert!(refused.error.contains(too_old()), "{refused:?}");
     registry.use_release(CURRENT);
     release::restore(&registry).ended(0);
     registry.run();
-    release::check(&registry);
+    origin().check(&registry);
 }
 
 #[test]
@@ -220,9 +244,12 @@ fn write_fixture() {
     let mut registry = Registry::prepare(Setup::default());
     registry.use_release(previous());
     registry.run();
-    release::populate(&registry);
+    origin().populate(&registry);
     release::check(&registry);
     release::back_up(&registry);
+    if origin().has_archive() {
+        archive::wait_until_archived(&registry);
+    }
     let state = ask_json(&registry, &["cluster", "hash"]);
     // A clean shutdown would change the state after it was hashed.
     registry.kill();
@@ -232,10 +259,11 @@ fn write_fixture() {
     )
     .unwrap();
     let mut tar = Command::new("tar");
-    tar.arg("-czf").arg(release::archive());
+    tar.arg("-czf").arg(origin().fixture());
     // RocksDB's informational logs contain local paths.
     tar.args(["--exclude=LOG*", "--owner=0", "--group=0", "--sort=name"]);
     tar.args(["data", "backup", "hash", "upload"]);
+    tar.args((origin().level >= 2).then_some("secret"));
     assert!(
         tar.current_dir(registry.folder())
             .status()
@@ -251,7 +279,7 @@ fn archive_catches_up_after_a_rollback() {
     registry.variable("REGISTRY_CLUSTER_DATADIR", "{folder}/lost");
     let mut images = Vec::new();
     for (seed, release) in (0..).zip([previous(), CURRENT, previous(), CURRENT]) {
-        if seed == 3 {
+        if seed == 3 && !origin().has_archive() {
             archive::restore(&registry, &[]).failed(1, &["without archiving"]);
         }
         registry.use_release(release);

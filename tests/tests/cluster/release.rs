@@ -1,33 +1,75 @@
-//! This build opens the data directory, store and backup that the previous release wrote.
+//! This build opens the data directory, store, backup and archive that each release wrote.
 
+use std::fs;
+
+use base64::prelude::{BASE64_STANDARD, Engine};
+use roadstead_tests::archive;
 use roadstead_tests::asked::ask;
-use roadstead_tests::release;
+use roadstead_tests::release::{self, CURRENT_LEVEL, RELEASES};
 
 #[test]
 fn the_data_directory_opens_and_its_raised_level_survives_a_restore() {
-    let mut registry = release::unpack();
-    registry.run();
-    release::check(&registry);
-    assert_eq!(release::levels(&registry), [1, 3]);
-    let status = ask(&registry, &["cluster", "status"]).ended(0);
-    assert!(status.out.contains("raise-feature-level"), "{status:?}");
+    for release in RELEASES {
+        let mut registry = release.unpack();
+        registry.run();
+        release.check(&registry);
+        assert_eq!(release::levels(&registry), [release.level, CURRENT_LEVEL]);
+        let status = ask(&registry, &["cluster", "status"]).ended(0);
+        assert!(status.out.contains("raise-feature-level"), "{status:?}");
 
-    ask(&registry, &["cluster", "raise-feature-level", "2"]).ended(0);
-    release::finish_upload(&registry);
-    release::back_up(&registry);
-    registry.stop();
-    release::restore(&registry).ended(0);
-    registry.run();
-    assert_eq!(release::levels(&registry), [2, 3]);
-    release::check(&registry);
+        let level = CURRENT_LEVEL.to_string();
+        ask(&registry, &["cluster", "raise-feature-level", &level]).ended(0);
+        release::finish_upload(&registry);
+        release::back_up(&registry);
+        registry.stop();
+        release::restore(&registry).ended(0);
+        registry.run();
+        assert_eq!(release::levels(&registry), [CURRENT_LEVEL; 2]);
+        release.check(&registry);
+    }
 }
 
 #[test]
-fn the_backup_restores_at_level_1() {
-    let mut registry = release::unpack();
-    release::restore(&registry).ended(0);
-    registry.run();
-    assert_eq!(release::levels(&registry), [1, 3]);
-    release::check(&registry);
-    release::finish_upload(&registry);
+fn the_backup_restores_at_its_level() {
+    for release in RELEASES {
+        let mut registry = release.unpack();
+        release::restore(&registry).ended(0);
+        registry.run();
+        assert_eq!(release::levels(&registry), [release.level, CURRENT_LEVEL]);
+        release.check(&registry);
+        release::finish_upload(&registry);
+    }
+}
+
+#[test]
+fn the_archive_restores_at_its_level() {
+    for release in RELEASES.into_iter().filter(|it| it.has_archive()) {
+        let mut registry = release.unpack();
+        fs::remove_dir_all(registry.metadata()).unwrap();
+        archive::restore(&registry, &["--take-over"]).ended(0);
+        registry.run();
+        assert_eq!(release::levels(&registry), [release.level, CURRENT_LEVEL]);
+        release.check(&registry);
+        release::finish_upload(&registry);
+    }
+}
+
+#[test]
+fn a_robot_keeps_its_secret_and_its_grants() {
+    for release in RELEASES.into_iter().filter(|it| it.level >= 2) {
+        let mut registry = release.unpack();
+        let auth = "htpasswd: {realm: test, path: '{folder}/htpasswd'}";
+        registry.variable("REGISTRY_AUTH", &registry.fill_in(auth));
+        registry.run();
+        let secret = fs::read_to_string(registry.folder().join("secret")).unwrap();
+        let credentials = BASE64_STANDARD.encode(format!("robot+ci:{secret}"));
+        let list_tags = |repository| {
+            let request = registry.repository(repository).request("GET", "tags/list");
+            request
+                .header("authorization", &format!("Basic {credentials}"))
+                .send()
+        };
+        list_tags("team/app").expect(200);
+        list_tags("other").refused(403, "DENIED");
+    }
 }
