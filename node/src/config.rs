@@ -1,11 +1,11 @@
-//! The configuration: Distribution's `config.yml` and `REGISTRY_*` environment, made typed.
+//! Typed configuration, read from Distribution's `config.yml` format and `REGISTRY_*` variables.
 //!
-//! Everything is checked here, once, so that the rest of the node never sees a value that is
-//! out of bounds. Nothing here opens a port, makes a folder or resolves a name.
+//! All validation happens here, once, so the rest of the node never sees an out-of-range value.
+//! This module does not open ports, create directories or resolve names.
 //!
-//! The way of a configuration: `yaml` builds a `tree` from the file, `environment` lays the
-//! variables over it with the help of `schema`, and the sections read it through `reader`,
-//! which collects complaints in a report of `error`.
+//! `yaml` parses the file into a `tree`, and `environment` overlays the variables using `schema`.
+//! Each section then reads the tree through `reader`, which collects errors and warnings in the
+//! report defined in `error`.
 
 use std::fs::File;
 use std::io::{self, Read};
@@ -103,7 +103,7 @@ use reader::{Section, expected};
 use schema::{Key, Shape};
 use tree::{Kind, Node, Origin, Scalar, Value};
 
-/// The keys of the top level.
+/// The top-level keys.
 const KEYS: &[Key] = &[
     Key::string(
         "version",
@@ -145,15 +145,15 @@ const KEYS: &[Key] = &[
     Key::section("policy", policy::KEYS),
 ];
 
-/// The whole configuration.
+/// The schema of the whole configuration.
 const ROOT: Shape = Shape::Section(KEYS);
 
-/// Everything an operator can choose.
+/// The complete, validated configuration.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Config {
-    /// `log`: what is logged, and how.
+    /// `log`: the log level and format.
     pub log: Log,
-    /// `storage`: where blobs lie, and what may be done to them.
+    /// `storage`: the storage driver and the operations allowed on it.
     pub storage: Storage,
     /// `http`: where and how the registry is served.
     pub http: Http,
@@ -163,15 +163,15 @@ pub struct Config {
     pub sign_in: SignIn,
     /// `access`: the access rules.
     pub access: Option<Access>,
-    /// `health`: what must work for the node to call itself healthy.
+    /// `health`: the checks that must pass for the node to report itself healthy.
     pub health: Health,
-    /// `validation`: what a manifest must be like to be accepted.
+    /// `validation`: the requirements for pushed manifests.
     pub validation: Validation,
     /// `catalog`: the list of repositories.
     pub catalog: Catalog,
     /// `tags`: the list of tags.
     pub tags: Tags,
-    /// `cluster`: this node's part in the cluster.
+    /// `cluster`: this node's cluster settings.
     pub cluster: Cluster,
     /// `archive`: the copy of the metadata in the object store.
     pub archive: Archive,
@@ -195,28 +195,28 @@ pub struct Config {
     pub policies: Policies,
 }
 
-/// The list of repositories.
+/// The settings of `catalog`, the repository listing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Catalog {
-    /// `catalog.maxentries`: how many repositories a page holds at most. From 1 to 1,000,000.
-    /// Default 1000, as in Distribution.
+    /// `catalog.maxentries`: the maximum number of repositories on a page, from 1 to 1,000,000.
+    /// Defaults to 1000, as in Distribution.
     pub entries_per_page_max: u32,
 }
 
-/// The list of tags.
+/// The settings of `tags`, the tag listing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Tags {
-    /// `tags.maxtags`: how many tags a page holds at most. From 1 to 1,000,000. Default 1000, as
-    /// in Distribution.
+    /// `tags.maxtags`: the maximum number of tags on a page, from 1 to 1,000,000. Defaults to 1000,
+    /// as in Distribution.
     pub tags_per_page_max: u32,
 }
 
-/// A configuration with all there is to say about it.
+/// A loaded configuration with its warnings and source.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Loaded {
     /// The configuration.
     pub config: Config,
-    /// What the operator should know, each with its place; one line each.
+    /// Warnings for the operator, one line each, including the location.
     pub warnings: Vec<String>,
     /// Where the configuration came from.
     pub source: Source,
@@ -227,28 +227,28 @@ pub struct Loaded {
 pub struct Source {
     /// The file, if there was one.
     pub file: Option<PathBuf>,
-    /// The names of the environment variables that set something, in the order of application.
+    /// The names of the environment variables that were applied, in order.
     pub variables: Vec<String>,
 }
 
-/// Which defaults hold where nothing is written.
+/// The set of defaults for keys that are not set.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Defaults {
-    /// With a file: those of Distribution, so that its files mean what they meant.
+    /// With a file: Distribution's defaults, so that its files keep their meaning.
     OfDistribution,
-    /// Without a file: those that suit somebody who tries Roadstead on a laptop.
+    /// Without a file: defaults for trying Roadstead on a laptop.
     WithoutFile,
 }
 
 impl Config {
-    /// Reads the file, if one is named, and lays the environment over it.
+    /// Reads the file, if one is given, and overlays the environment on it.
     ///
-    /// Of the environment only names that begin with `REGISTRY_` are looked at, and
-    /// `REGISTRY_CONFIGURATION_PATH` is left to the caller.
+    /// Only variables that begin with `REGISTRY_` are used. The caller handles
+    /// `REGISTRY_CONFIGURATION_PATH`.
     ///
     /// # Errors
-    /// When the file cannot be read, and when anything in it or in the environment is wrong,
-    /// unknown, or known but not built. The error lists everything that was found.
+    /// Fails if the file cannot be read, or if any setting in the file or the environment is
+    /// invalid, unknown or unsupported. The error lists every problem found.
     pub fn load(
         path: Option<&Path>,
         environment: impl Iterator<Item = (String, String)>,
@@ -256,7 +256,7 @@ impl Config {
         Self::load_with(UnknownKeys::Refuse, path, environment)
     }
 
-    /// Like [`Self::load`], with a choice about unknown keys.
+    /// Like [`Self::load`], but `unknown` selects how unknown keys are handled.
     pub(crate) fn load_with(
         unknown: UnknownKeys,
         path: Option<&Path>,
@@ -347,7 +347,7 @@ fn nothing() -> Option<Node> {
     Some(Node::empty_map(Origin::Whole))
 }
 
-/// Reads a file into a tree. `None` means that the report says why not.
+/// Parses a file into a tree. On failure, adds the error to the report and returns `None`.
 fn parse_file(path: &Path, report: &Report) -> Option<Node> {
     let bytes = match read_file(path) {
         Ok(bytes) => bytes,
@@ -392,7 +392,7 @@ fn read_file(path: &Path) -> io::Result<Vec<u8>> {
     Ok(bytes)
 }
 
-/// The version says which keys there are; there has only ever been one.
+/// Checks the format version, which determines the valid keys. Only one version has ever existed.
 fn check_version(root: &mut Section<'_>, defaults: Defaults) {
     const VERSION: &str = "0.1";
     let wanted = expected("0.1", "version: 0.1");

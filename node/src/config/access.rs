@@ -1,4 +1,4 @@
-//! The section `access`: who may do what in which repositories.
+//! The `access` section: which users may perform which actions in which repositories.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -54,7 +54,7 @@ const RULE: &[Key] = &[
     .default("false"),
 ];
 
-/// Starts the user name of every robot account, and of nobody else.
+/// The user name prefix that is reserved for robot accounts.
 pub(crate) const ROBOT_PREFIX: &str = "robot+";
 
 /// The settings of `access`.
@@ -74,7 +74,7 @@ pub(crate) struct Rules {
     pub(crate) list: Vec<Rule>,
 }
 
-/// A grant and who receives it.
+/// A grant and the users and groups that receive it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Rule {
     pub(crate) grant: Grant,
@@ -156,7 +156,7 @@ impl Access {
         Some(access)
     }
 
-    /// Names that can never match, usually because their prefix is missing.
+    /// Returns the names that can never match, usually because their prefix is missing.
     fn names_without_source(&self, auth: &Auth, sign_in: &SignIn) -> BTreeSet<&String> {
         let Rules { groups, list } = &self.rules;
         let users = list

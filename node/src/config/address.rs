@@ -1,6 +1,6 @@
-//! Network addresses as Go writes them: `:5000`, `localhost:5000`, `[::1]:5000`.
+//! Network addresses in Go's syntax: `:5000`, `localhost:5000`, `[::1]:5000`.
 //!
-//! Names are not resolved here; that is left to the moment of binding or connecting.
+//! Host names are resolved when binding or connecting, not during parsing.
 
 use std::fmt;
 use std::io;
@@ -9,30 +9,30 @@ use std::vec;
 
 use super::limits::HOST_NAME_BYTES_MAX;
 
-/// A host and a port. It can be bound or connected to as it is ([`ToSocketAddrs`]).
+/// A host and a port. Implements [`ToSocketAddrs`] for binding and connecting.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Address {
-    /// The host without brackets; `None` for every address of the machine.
+    /// The host without brackets, or `None` for all interfaces.
     ///
-    /// Invariant: a name of letters, digits, `-`, `.` and `_`, or an IP address.
+    /// Invariant: an IP address, or a name made of letters, digits, `-`, `.` and `_`.
     host: Option<String>,
     port: u16,
 }
 
 impl Address {
-    /// Every address of the machine, at one port.
+    /// Returns the wildcard address with this port.
     pub(super) fn every(port: u16) -> Self {
         Self { host: None, port }
     }
 
-    /// This machine only, at one port.
+    /// Returns the IPv4 loopback address with this port.
     pub(crate) fn loopback(port: u16) -> Self {
         let host = Some(Ipv4Addr::LOCALHOST.to_string());
         Self { host, port }
     }
 
-    /// Whether nobody from another machine can connect. A name is not looked up: `localhost` is
-    /// the only one that is trusted to be this machine.
+    /// Returns whether the address is reachable only from this machine. Names are not resolved:
+    /// only `localhost` is trusted to be local.
     pub fn is_loopback(&self) -> bool {
         self.host.as_deref().is_some_and(|host| {
             let address = host.parse::<IpAddr>();
@@ -40,9 +40,9 @@ impl Address {
         })
     }
 
-    /// Reads an address, or `None` if it has no port or its host cannot be one.
+    /// Parses an address. Returns `None` if the port is missing or the host is invalid.
     ///
-    /// A service name in place of the port, which Go would look up, is refused.
+    /// Unlike Go, it does not accept a service name as the port.
     pub(crate) fn parse(text: &str) -> Option<Self> {
         let (host, port) = text.rsplit_once(':')?;
         if port.is_empty() || !port.bytes().all(|byte| byte.is_ascii_digit()) {
@@ -62,12 +62,12 @@ impl Address {
         })
     }
 
-    /// The host without brackets; `None` for every address of the machine.
+    /// Returns the host without brackets, or `None` for all interfaces.
     pub fn host(&self) -> Option<&str> {
         self.host.as_deref()
     }
 
-    /// The port; zero lets the system choose one when the address is bound.
+    /// Returns the port. Zero lets the operating system choose one when binding.
     pub fn port(&self) -> u16 {
         self.port
     }
@@ -97,10 +97,11 @@ impl fmt::Display for Address {
 impl ToSocketAddrs for Address {
     type Iter = vec::IntoIter<SocketAddr>;
 
-    /// Without a host: the unspecified address of IPv6, then that of IPv4.
+    /// Resolves the address. Without a host, yields the unspecified IPv6 address and then the IPv4
+    /// one.
     ///
     /// On Linux the first usually serves both families; the second is for machines without IPv6.
-    /// Whoever binds must stop at the first that succeeds, as the standard library does.
+    /// The caller must stop at the first address that binds, as the standard library does.
     fn to_socket_addrs(&self) -> io::Result<Self::Iter> {
         match self.host.as_deref() {
             Some(host) => (host, self.port).to_socket_addrs(),

@@ -211,8 +211,8 @@ fn algorithms(section: &mut Section<'_>) -> Vec<Algorithm> {
     algorithms
 }
 
-/// Whether an unknown variable was probably meant to restrict access, so that ignoring it could
-/// leave the registry open. `segments` follow the `REGISTRY_` prefix.
+/// Returns whether an unknown variable was probably meant to restrict access, in which case
+/// ignoring it could leave the registry open. `segments` follow the `REGISTRY_` prefix.
 pub(super) fn is_misspelled_variable(segments: &[&str]) -> bool {
     let name = segments.join("_").to_uppercase();
     let segments: Vec<_> = name.split('_').filter(|part| !part.is_empty()).collect();

@@ -54,7 +54,7 @@ pub(super) const KEYS: &[Key] = &[
 const NO_COPY: &str = "nothing is copied when an upload completes";
 const RETRIES: u32 = 5;
 
-/// `None` only if an error was reported.
+/// Reads the driver options. Returns `None` only if an error was reported.
 pub(super) fn read(section: &mut Section<'_>) -> Option<Options> {
     let account = required(section, "accountname");
     let realm = optional(section, "realm").unwrap_or_else(|| "core.windows.net".to_owned());

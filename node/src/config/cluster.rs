@@ -1,4 +1,4 @@
-//! The section `cluster`, which Distribution does not have.
+//! The `cluster` section, which Distribution does not have.
 
 use std::path::PathBuf;
 
@@ -104,43 +104,45 @@ pub(super) const KEYS: &[Key] = &[
     ),
 ];
 
-/// The port of the administration service.
+/// The default port of the admin API.
 pub const ADMINISTRATION_PORT: u16 = 5055;
 
-/// This node's part in the cluster.
+/// This node's cluster settings.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Cluster {
-    /// `cluster.datadir`: the folder of the node's metadata. It must be on a disk of this node.
-    /// Default `roadstead/metadata` below the root of the filesystem driver; other drivers
-    /// use a temporary directory. A cluster requires the key.
+    /// `cluster.datadir`: the directory for the node's metadata, which must be on a local disk.
+    /// Defaults to `roadstead/metadata` under the root of the filesystem driver; other drivers use
+    /// a temporary directory. Required in a cluster.
     pub data: DataFolder,
-    /// The nodes that it shares its metadata with; `None` for a node alone.
+    /// The settings for replicating metadata with peers, or `None` for a standalone node.
     pub group: Option<Group>,
-    /// `cluster.admin`: where the node is administered.
+    /// `cluster.admin`: the admin API listener.
     pub administration: Administration,
 }
 
-/// Where a node is administered, by gRPC.
+/// The settings of the gRPC admin API.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Administration {
-    /// `cluster.admin.addr`: where to listen. It must be a loopback address, since whoever can
-    /// connect may administer. Default `127.0.0.1:5055`.
+    /// `cluster.admin.addr`: the listen address. It must be a loopback address, because any client
+    /// that can connect has full access. Defaults to `127.0.0.1:5055`.
     pub addr: Address,
-    /// Whether it was written: then the node does not start where it cannot listen there.
+    /// Whether the address was set explicitly. If so, the node fails to start when it cannot bind
+    /// it.
     pub is_given: bool,
 }
 
-/// Where a node keeps its metadata.
+/// The location of a node's metadata.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum DataFolder {
-    /// In this folder.
+    /// A persistent directory.
     At(PathBuf),
-    /// In a temporary directory. On an object store, it is restored from the archive at each start.
+    /// A temporary directory. With an object store, the metadata is restored from the archive at
+    /// each start.
     Temporary,
 }
 
 impl Cluster {
-    /// Reads `cluster` from the whole configuration.
+    /// Reads `cluster` from the root section.
     pub(super) fn read(root: &mut Section<'_>, driver: &Driver) -> Self {
         let mut section = root.section("cluster");
         let wanted = expected("a local directory", "/var/lib/roadstead/metadata");

@@ -1,4 +1,4 @@
-//! The section `gc`, which Distribution does not have: garbage collection.
+//! The `gc` section, which Distribution does not have: garbage collection.
 
 use std::time::Duration;
 
@@ -67,47 +67,47 @@ const RATE: Expected = expected("an integer from 1 to 100000", "500");
 const PERCENT: Expected = expected("an integer from 1 to 100", "50");
 const PATTERN: Expected = expected("a regular expression matching whole names", "ci/.*");
 
-/// What is collected, when, and how fast.
+/// Garbage collection settings.
 ///
-/// Ages are the cluster's, not the node's: what is written here is made the cluster's setting when
-/// the node starts, and what is not written leaves that setting as it is.
+/// The ages are cluster-wide. A configured value becomes the cluster's setting when the node
+/// starts, and an absent key leaves that setting unchanged.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Collection {
-    /// `gc.grace`: how long what a client has seen can be used at least. At least a second.
-    /// A new cluster begins with a day.
+    /// `gc.grace`: the minimum time that content stays usable after a client has seen it. At least
+    /// one second. A new cluster starts with one day.
     pub grace: Option<Duration>,
-    /// `gc.readingdelay`: how long an object stays in the store that nothing names any more, so
-    /// that whoever reads it can finish. Where clients are redirected to the store, this or
-    /// `backup_retention` is at least as long as such a URL is valid. A new cluster begins with an
-    /// hour.
+    /// `gc.readingdelay`: how long a collected object stays in the store so that downloads can
+    /// finish. If clients are redirected to the store, this or `backup_retention` is at least the
+    /// lifetime of a redirect URL. A new cluster starts with one hour.
     pub reading_delay: Option<Duration>,
-    /// `gc.backupretention`: the same for backups of the metadata, which may be so old. The longer
-    /// of the two counts. A new cluster begins with nothing.
+    /// `gc.backupretention`: how long a collected object stays in the store so that metadata
+    /// backups remain restorable. The longer of this and `reading_delay` applies. A new cluster
+    /// starts with zero.
     pub backup_retention: Option<Duration>,
-    /// `gc.untagged`: what becomes of manifests that no tag, index or subject holds. A new
-    /// cluster keeps them.
+    /// `gc.untagged`: the policy for manifests that no tag, index or subject holds. A new cluster
+    /// keeps them.
     pub untagged: Option<Untagged>,
-    /// `gc.rate`: objects that are collected in a second at most. From 1 to 100,000. Default 500.
+    /// `gc.rate`: the maximum number of objects collected per second, from 1 to 100,000. Defaults
+    /// to 500.
     pub rate: u32,
     /// `gc.dutycycle`: the largest share of time, in percent, that each worker spends working.
     pub duty_cycle: u32,
-    /// `gc.sweep`: the time between two searches for objects that nothing names. At least a
-    /// second. Default a day.
+    /// `gc.sweep`: the interval between orphan sweeps. At least one second. Defaults to one day.
     pub sweep: Duration,
 }
 
-/// What becomes of manifests that no tag, index or subject holds.
+/// The policy for manifests that no tag, index or subject holds.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Untagged {
-    /// `untagged: keep`, or `policy: keep` below it: they stay.
+    /// `untagged: keep` or `untagged.policy: keep`: untagged manifests are kept.
     Keep,
-    /// `policy: expire`: they are deleted.
+    /// `policy: expire`: untagged manifests are deleted.
     Expire {
-        /// `age`: after this time, and never before twice the grace. At least a second. Default
-        /// 30 days.
+        /// `age`: the time after which they expire, but never before twice the grace period. At
+        /// least one second. Defaults to 30 days.
         age: Duration,
-        /// `repositories`: where one of these regular expressions matches the whole name; without
-        /// any, everywhere.
+        /// `repositories`: regular expressions, one of which must match the whole repository name.
+        /// An empty list selects all repositories.
         repositories: Vec<String>,
     },
 }
@@ -119,7 +119,7 @@ enum Policy {
 }
 
 impl Collection {
-    /// Reads `gc` from the whole configuration.
+    /// Reads `gc` from the root section.
     pub(super) fn read(root: &mut Section<'_>, storage: &Storage) -> Self {
         const DAY: Duration = Duration::from_secs(24 * 60 * 60);
         let mut section = root.section("gc");
@@ -140,7 +140,8 @@ impl Collection {
     }
 }
 
-/// A client may use the URL that it was sent to for as long as that is valid.
+/// Rejects a reading delay shorter than the lifetime of a redirect URL, because a client may use
+/// the URL until it expires.
 fn refuse_short(section: &mut Section<'_>, reading_delay: Option<Duration>) {
     let node = section.node("readingdelay");
     let (Some(node), Some(found)) = (node, reading_delay) else {
@@ -157,16 +158,17 @@ fn refuse_short(section: &mut Section<'_>, reading_delay: Option<Duration>) {
     }
 }
 
-/// A duration, if one is written.
+/// Reads a duration, or returns `None` if the key is not set.
 fn given(section: &mut Section<'_>, key: &'static str, least: Duration) -> Option<Duration> {
     section.node(key)?;
     Some(section.duration(key, least, least))
 }
 
-/// One set of patterns for whole names: where something is deleted, none of them is to mean more
-/// than it says.
+/// Compiles patterns that are anchored to match whole names. They select content for deletion, so a
+/// pattern must not match more than it spells out.
 pub(crate) fn for_whole_names(patterns: &[String]) -> Result<RegexSet, regex::Error> {
-    // A pattern that is none by itself could become one between the anchors.
+    // Validate the patterns alone first, because an invalid one could become valid inside the
+    // anchors.
     RegexSet::new(patterns)?;
     RegexSet::new(patterns.iter().map(|pattern| format!("^(?:{pattern})$")))
 }
@@ -190,7 +192,7 @@ fn untagged(section: &mut Section<'_>) -> Option<Untagged> {
         let (path, origin) = (section.name("repositories"), section.origin());
         section.report().error(origin, format!("{path}: {error}"));
     }
-    // An age without a policy is more likely a mistake than a wish to keep everything.
+    // An age without a policy is more likely a mistake than an intent to keep everything.
     if section.node("policy").is_none() {
         section.missing("policy", wanted);
     }

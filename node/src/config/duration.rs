@@ -1,6 +1,6 @@
-//! Durations as Go writes them: `1h30m`, `250ms`, `1.5h`.
+//! Durations in Go's syntax: `1h30m`, `250ms`, `1.5h`.
 //!
-//! Negative durations are refused, since no setting has a use for one.
+//! Negative durations are rejected, because no setting needs one.
 
 use std::time::Duration;
 
@@ -8,12 +8,12 @@ use super::limits::{DURATION_DIGITS_MAX, DURATION_NANOSECONDS_MAX};
 
 const NANOSECONDS_PER_SECOND: u128 = 1_000_000_000;
 
-/// The units of Go's durations with their nanoseconds. No earlier unit may be the beginning of
-/// a later one, because the first that fits is taken.
+/// Go's duration units and their lengths in nanoseconds. The first match wins, so no unit may be a
+/// prefix of a later one.
 const UNITS: [(&str, u128); 8] = [
     ("ns", 1),
     ("us", 1_000),
-    // The micro sign, and the Greek letter that looks like it.
+    // The micro sign and the Greek letter mu.
     ("\u{b5}s", 1_000),
     ("\u{3bc}s", 1_000),
     ("ms", 1_000_000),
@@ -22,7 +22,7 @@ const UNITS: [(&str, u128); 8] = [
     ("h", 3600 * NANOSECONDS_PER_SECOND),
 ];
 
-/// Reads a duration in Go's syntax, or `None` where Go would refuse it or it is negative.
+/// Parses a duration in Go's syntax. Returns `None` if Go would reject it or if it is negative.
 pub(super) fn parse(text: &str) -> Option<Duration> {
     let mut rest = text.strip_prefix('+').unwrap_or(text);
     if rest == "0" {
@@ -42,12 +42,12 @@ pub(super) fn parse(text: &str) -> Option<Duration> {
     from_nanoseconds(total)
 }
 
-/// The duration of a bare number, which Go's YAML takes for nanoseconds.
+/// Converts a bare number, which Go's YAML decoder treats as nanoseconds.
 pub(super) fn from_nanoseconds(nanoseconds: u128) -> Option<Duration> {
     u64::try_from(nanoseconds).ok().map(Duration::from_nanos)
 }
 
-/// Reads one number and its unit, and gives the nanoseconds and the text behind them.
+/// Parses one number and its unit. Returns the nanoseconds and the remaining text.
 fn term(text: &str) -> Option<(u128, &str)> {
     let (whole, mut rest) = digits(text);
     let mut fraction = "";
@@ -78,7 +78,7 @@ fn digits(text: &str) -> (&str, &str) {
     text.split_at(end)
 }
 
-/// The nanoseconds in a decimal fraction of a unit; what is below a nanosecond is dropped.
+/// Returns the nanoseconds in a decimal fraction of a unit, rounded down.
 fn part_of(unit: u128, fraction: &str) -> u128 {
     let mut scale: u128 = 1;
     let mut value: u128 = 0;
@@ -89,7 +89,7 @@ fn part_of(unit: u128, fraction: &str) -> u128 {
     value * unit / scale
 }
 
-/// Writes a duration the way an operator would: whole units only, and no unit that is zero.
+/// Formats a duration in whole units, omitting those that are zero.
 pub(super) fn show(duration: Duration) -> String {
     let seconds = duration.as_secs();
     let parts = [

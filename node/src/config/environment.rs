@@ -1,12 +1,13 @@
-//! Lays `REGISTRY_*` environment variables over the tree, by Distribution's rules.
+//! Overlays `REGISTRY_*` environment variables on the tree, following Distribution's rules:
 //!
-//! The rules: the name is split at `_` and matched to settings without regard to letter case;
-//! the value is YAML, unless it is a string without quotes; shorter names apply before the longer
-//! ones that begin with them; a number in the name is an index into a list, and the index just
-//! past its end appends.
-//! A variable that means no setting is only a warning, because Kubernetes puts names
-//! such as `REGISTRY_PORT` into the environment of every pod beside a service `registry`.
-//! Misspelled authentication settings are the exception.
+//! - The name is split at `_` and matched to keys case-insensitively.
+//! - The value is YAML, except that an unquoted string is literal.
+//! - A name is applied before longer names that begin with it.
+//! - A number in the name is a list index, and the index just past the end appends.
+//!
+//! An unknown variable is only a warning, because Kubernetes injects names such as `REGISTRY_PORT`
+//! into every pod when a service is named `registry`. Misspelled authentication settings are
+//! errors.
 
 use std::cmp::Ordering;
 
@@ -19,12 +20,13 @@ use super::{leniency, yaml};
 
 const PREFIX: &str = "REGISTRY_";
 
-/// Names the configuration file. The caller reads it, so it is no setting and no mistake either.
+/// The variable that names the configuration file. The caller reads it, so it is neither a setting
+/// nor an unknown variable.
 const PATH_VARIABLE: &str = "REGISTRY_CONFIGURATION_PATH";
 
 /// Applies every variable that begins with `REGISTRY_` to the tree.
 ///
-/// Returns the names of those that were applied, in the order in which they were.
+/// Returns the names of the applied variables, in order of application.
 pub(super) fn overlay(
     root: &mut Node,
     environment: impl Iterator<Item = (String, String)>,
@@ -43,10 +45,10 @@ pub(super) fn overlay(
     applied
 }
 
-/// Orders names by their segments, and segments that are numbers by their value.
+/// Orders names segment by segment, comparing numeric segments by value.
 ///
-/// Comparing whole names as text would put `HOSTS_10` before `HOSTS_2`, where it could not
-/// append to the list yet.
+/// A plain text comparison would put `HOSTS_10` before `HOSTS_2`, when the list is still too short
+/// to append to.
 fn order(left: &str, right: &str) -> Ordering {
     let rank = |segment: &str| segment.parse::<u32>().ok();
     let segments = left.split('_').zip(right.split('_'));
@@ -149,7 +151,7 @@ fn value(steps: &[Step], text: &str, origin: &Origin, report: &Report) -> Option
     })
 }
 
-/// Whether all of the text is one YAML string: in quotes, in a block or with the tag `!!str`.
+/// Returns whether the whole text is one YAML string: quoted, in a block or with the tag `!!str`.
 fn is_yaml_string(text: &str) -> bool {
     let parse = |text: &str| {
         yaml::parse(text, &|_| Origin::Whole, &Report::new(None)).map(|node| node.value)
@@ -166,7 +168,7 @@ fn is_yaml_string(text: &str) -> bool {
     (is_block || trimmed.starts_with("!!str ")) && matches!(parse(text), Some(Value::Scalar(_)))
 }
 
-/// The path and value of the key that the steps lead to, if it is set.
+/// Returns the path and value of the key that the steps lead to, if it is set.
 fn current<'n>(root: &'n Node, steps: &[Step]) -> Option<(String, &'n Node)> {
     let (mut path, mut node) = (Vec::new(), root);
     for step in steps {
@@ -206,7 +208,7 @@ fn ignored(segments: &[&str], unknown: &Unknown) -> String {
     format!("is not a known setting, and is ignored; did you mean {PREFIX}{name}?")
 }
 
-/// Puts a value where the steps lead, making what is missing on the way.
+/// Sets the value at the path given by `steps`, creating missing parents.
 fn put(node: &mut Node, steps: &[Step], value: Node, origin: &Origin, report: &Report) -> bool {
     let Some((step, rest)) = steps.split_first() else {
         *node = value;
@@ -251,9 +253,9 @@ fn put(node: &mut Node, steps: &[Step], value: Node, origin: &Origin, report: &R
     }
 }
 
-/// The map that a node is, or becomes if it is empty.
+/// Returns the node's map, converting a null node to an empty map.
 ///
-/// Where the file has a value of another type there is none, and reading it complains later.
+/// Returns `None` if the file has a value of another type there. The reader reports that later.
 fn map_of<'n>(node: &'n mut Node, origin: &Origin) -> Option<&'n mut Map> {
     if node.is_null() {
         *node = Node::empty_map(origin.clone());
@@ -264,9 +266,10 @@ fn map_of<'n>(node: &'n mut Node, origin: &Origin) -> Option<&'n mut Map> {
     }
 }
 
-/// The value that stands under one spelling of a name, or is made if there is none.
+/// Returns the value stored under `spelling`, creating the entry if there is none.
 ///
-/// A variable that sets it brings its own spelling, as the later word on how a header is shown.
+/// A variable that sets the value also sets the key's spelling, because the later source decides
+/// how a header name is sent.
 fn entry<'m>(
     map: &'m mut Map,
     spelling: &str,
@@ -286,9 +289,9 @@ fn entry<'m>(
     &mut map.put(key.to_owned(), entry).node
 }
 
-/// Turns `storage: inmemory` into `storage: {inmemory: }`, and the same for `auth`.
+/// Turns `storage: inmemory` into `storage: {inmemory: }`, and does the same for `auth`.
 ///
-/// Distribution takes both forms, and a variable may reach below the short one.
+/// Distribution accepts both forms, and a variable may set a key below the short form.
 pub(super) fn expand_names(root: &mut Node) {
     let Value::Map(map) = &mut root.value else {
         return;

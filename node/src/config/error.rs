@@ -1,14 +1,13 @@
-//! Collects what is wrong with a configuration, and says all of it at once.
+//! Collects configuration errors and warnings and reports them together.
 //!
-//! An operator mends a file in one round, not in one round per mistake. Nothing here decides
-//! what is wrong.
+//! An operator can then fix a file in one pass. This module does no validation itself.
 
 use std::cell::RefCell;
 
 use super::limits::CONFIG_PROBLEMS_SHOWN_MAX;
 use super::tree::Origin;
 
-/// A configuration that cannot be used. Its text has one problem on each line.
+/// An invalid configuration. Its message lists one problem per line.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{}", problems.join("\n"))]
 pub struct ConfigError {
@@ -17,20 +16,21 @@ pub struct ConfigError {
 }
 
 impl ConfigError {
-    /// Every problem, each with its place: lines of the file first, then variables by name.
+    /// Returns every problem with its location: lines of the file first, then variables by name.
     pub fn problems(&self) -> &[String] {
         &self.problems
     }
 
-    /// The warnings found beside the problems; a misspelt variable often explains one.
+    /// Returns the warnings found along with the problems. A misspelled variable often explains a
+    /// problem.
     pub fn warnings(&self) -> &[String] {
         &self.warnings
     }
 }
 
-/// Takes problems and warnings while a configuration is read.
+/// Accumulates problems and warnings while a configuration is read.
 ///
-/// It is shared by reference among all sections, so that none of them has to hand lists around.
+/// All sections share it by reference, so they need not pass lists around.
 #[derive(Debug)]
 pub(super) struct Report {
     file: String,
@@ -40,7 +40,8 @@ pub(super) struct Report {
 }
 
 impl Report {
-    /// An empty report; `file` is the name of the configuration file as the operator gave it.
+    /// Creates an empty report. `file` is the name of the configuration file as the operator gave
+    /// it.
     pub(super) fn new(file: Option<String>) -> Self {
         Self {
             file: file.unwrap_or_else(|| "configuration".to_owned()),
@@ -50,34 +51,34 @@ impl Report {
         }
     }
 
-    /// Notes a problem; the configuration will be refused.
+    /// Records a problem, which makes the configuration invalid.
     pub(super) fn error(&self, origin: &Origin, message: impl Into<String>) {
         self.problems
             .borrow_mut()
             .push((origin.clone(), message.into()));
     }
 
-    /// Whether any problem was noted so far.
+    /// Returns whether any problem has been recorded.
     pub(super) fn has_problems(&self) -> bool {
         !self.problems.borrow().is_empty()
     }
 
-    /// Notes something that the operator should know, though the configuration can be used.
+    /// Records a warning, which leaves the configuration valid.
     pub(super) fn warn(&self, origin: &Origin, message: impl Into<String>) {
         self.warnings
             .borrow_mut()
             .push((origin.clone(), message.into()));
     }
 
-    /// Notes a likely cause of problems. It is shown only if there are any.
+    /// Records a likely cause of problems. It is shown only if there are any.
     pub(super) fn hint(&self, origin: &Origin, message: String) {
         self.hints.borrow_mut().push((origin.clone(), message));
     }
 
-    /// Closes the report: the warnings of a usable configuration, or the error.
+    /// Consumes the report and returns the warnings of a valid configuration.
     ///
     /// # Errors
-    /// Returns every problem that was noted, when there is any.
+    /// Returns all recorded problems, if there are any.
     pub(super) fn close(self) -> Result<Vec<String>, ConfigError> {
         let error = self.into_error();
         if error.problems.is_empty() {
@@ -87,7 +88,7 @@ impl Report {
         }
     }
 
-    /// Closes the report of a configuration that is known to be unusable.
+    /// Consumes the report of a configuration that is known to be invalid.
     pub(super) fn into_error(self) -> ConfigError {
         let mut problems = self.problems.into_inner();
         if !problems.is_empty() {
@@ -101,7 +102,7 @@ impl Report {
 }
 
 fn lines(file: &str, mut notes: Vec<(Origin, String)>) -> Vec<String> {
-    // The sort is stable, so that notes of one place keep the order in which they were found.
+    // The sort is stable, so messages for one location stay in the order in which they were found.
     notes.sort_by(|(left, _), (right, _)| left.cmp(right));
     let rest = notes.len().saturating_sub(CONFIG_PROBLEMS_SHOWN_MAX);
     notes.truncate(CONFIG_PROBLEMS_SHOWN_MAX);
@@ -119,7 +120,8 @@ fn lines(file: &str, mut notes: Vec<(Origin, String)>) -> Vec<String> {
     lines
 }
 
-/// Keys and values are strangers' text: none of it may move the cursor or start a new line.
+/// Escapes control characters. Keys and values are untrusted text and must not move the cursor or
+/// start a new line.
 fn printable(text: &str) -> String {
     let mut printable = String::with_capacity(text.len());
     for character in text.chars() {

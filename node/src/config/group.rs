@@ -1,4 +1,4 @@
-//! The keys of `cluster` that make a node one of several.
+//! The keys of `cluster` that configure a node as a member of a multi-node cluster.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -15,15 +15,15 @@ const NODES: Expected = expected("a list of host:port addresses", "[node1.exampl
 const LEVEL: Expected = expected("a feature level of 1 or more", "1");
 const NAME: Expected = expected("a name for the cluster, the same on every node", "prod");
 
-/// The cluster of several nodes that this one is of.
+/// The settings of a node in a multi-node cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Group {
     /// `cluster.name`. Default `roadstead`.
     pub name: String,
     /// `cluster.listen`.
     pub listen: Address,
-    /// `cluster.advertise`: where other nodes reach this one. Default `cluster.listen`, if that
-    /// names a host.
+    /// `cluster.advertise`: the address at which peers reach this node. Defaults to
+    /// `cluster.listen`, if that names a host.
     pub advertise: Address,
     /// `cluster.members`, read at the first start only.
     pub members: Vec<Address>,
@@ -33,35 +33,37 @@ pub struct Group {
     pub timing: Timing,
     /// `cluster.proposaltimeout`: how long a write or a read waits for a leader. Default 10 s.
     pub proposal_timeout: Duration,
-    /// `cluster.tls`: who this node is to others, and whom it believes. `None` speaks in the clear.
+    /// `cluster.tls`: this node's certificate and the CA that it trusts. `None` means plaintext.
     pub tls: Option<Tls>,
-    /// `cluster.reads`: what is read while nobody can decide.
+    /// `cluster.reads`: how reads are served without a quorum.
     pub reads: Reads,
-    /// `cluster.featurelevel`: the cluster is never raised above this. Default: what this version
-    /// can apply.
+    /// `cluster.featurelevel`: the highest level that the cluster may be raised to. Defaults to the
+    /// highest that this version supports.
     pub feature_level: Option<u64>,
-    /// `cluster.drain`: how a node leaves.
+    /// `cluster.drain`: the timing of a graceful shutdown.
     pub drain: Drain,
 }
 
-/// Files in PEM, read again when they change.
+/// The PEM files for peer TLS, which are reloaded on change.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Tls {
-    /// `ca`: whoever has a certificate of these is of the cluster, or administers it.
+    /// `ca`: the trusted CAs. Any holder of a certificate that they issued is a cluster member or
+    /// an administrator.
     pub ca: PathBuf,
-    /// `certificate`: this node's, for its name in `cluster.advertise`, with what leads to the CA.
+    /// `certificate`: this node's certificate chain, valid for the host in `cluster.advertise`.
     pub certificate: PathBuf,
-    /// `key`: the private key of that.
+    /// `key`: the certificate's private key.
     pub key: PathBuf,
 }
 
-/// What is read while no majority answers.
+/// The settings for reads without a quorum.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Reads {
-    /// `local_after`: how long a read by digest waits before it is answered by what this node
-    /// knows. Default 5 s, longer than a lost leader is replaced.
+    /// `local_after`: how long a read by digest waits for a quorum before it is served from local
+    /// state. Defaults to 5 s, which is longer than a leader election.
     pub local_after: Duration,
-    /// `stale_tags: during-outage`: tags are answered so too, with a warning. Default `never`.
+    /// `stale_tags: during-outage`: whether tags are also served from local state, with a warning.
+    /// Defaults to `never`.
     pub are_stale_tags_served: bool,
 }
 
@@ -74,17 +76,18 @@ impl Default for Reads {
     }
 }
 
-/// How a node leaves.
+/// The timing of a graceful shutdown.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Drain {
-    /// `notice`: how long `/readyz` says that the node leaves while it still serves. Default 5 s.
+    /// `notice`: how long `/readyz` fails while the node still serves requests. Defaults to 5 s.
     pub notice: Duration,
-    /// `timeout`: how long requests in flight may take after that. Default `http.draintimeout`.
+    /// `timeout`: how long requests in flight may take after the notice. Defaults to
+    /// `http.draintimeout`.
     pub timeout: Option<Duration>,
 }
 
 impl Group {
-    /// Reads those keys; `None` for a node alone, which listens to no other.
+    /// Reads the clustering keys. Returns `None` for a standalone node, which has no peer listener.
     pub(super) fn read(section: &mut Section<'_>) -> Option<Self> {
         let name = section.string("name", NAME);
         let listen = section.parsed("listen", LISTEN, Address::parse);
@@ -186,7 +189,7 @@ fn drain(section: &mut Section<'_>) -> Drain {
     }
 }
 
-/// An address that can be connected to from elsewhere: with a host.
+/// Parses an address that peers can connect to: it needs a specific host and a nonzero port.
 fn named(text: &str) -> Option<Address> {
     let address = Address::parse(text)?;
     (is_specific(&address) && address.port() != 0).then_some(address)

@@ -1,22 +1,22 @@
-//! HTTP headers that the operator writes: added to every response, or sent with a health check.
+//! Configured HTTP headers, which are added to every response or sent with a health check.
 //!
-//! They are checked against the grammar of HTTP here, so that whoever sends them need not.
+//! They are validated against the HTTP grammar here, so the code that sends them need not check.
 
 use super::reader::{Section, expected};
 use super::tree::{Scalar, Value};
 
-/// One header with the values to send, in the letter case and order in which they were written.
+/// A header and its values, in the letter case and order in which they were configured.
 ///
-/// Invariant: the name is a token, and no value holds a control character other than a tab.
+/// Invariant: the name is a token, and no value contains a control character other than a tab.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Header {
     /// The name of the header.
     pub name: String,
-    /// The values, each sent as a header line of its own.
+    /// The values, each sent as a separate header line.
     pub values: Vec<String>,
 }
 
-/// Reads a map of header names to lists of values. No name comes twice.
+/// Reads a map of header names to lists of values. Duplicate names are rejected.
 pub(super) fn read(section: &mut Section<'_>, key: &'static str) -> Vec<Header> {
     let path = section.name(key);
     let report = section.report();
@@ -84,13 +84,14 @@ pub(super) fn read(section: &mut Section<'_>, key: &'static str) -> Vec<Header> 
     headers
 }
 
-/// RFC 9110, 5.6.2.
+/// Returns whether `name` is a token (RFC 9110, 5.6.2).
 fn is_token(name: &str) -> bool {
     let allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"!#$%&'*+-.^_`|~".contains(&byte);
     !name.is_empty() && name.bytes().all(allowed)
 }
 
-/// RFC 9110, 5.5, where bytes above 127 are allowed but obsolete.
+/// Returns whether `value` is a field value (RFC 9110, 5.5). Bytes above 127 are obsolete but
+/// allowed.
 fn is_field_value(value: &str) -> bool {
     !value
         .bytes()

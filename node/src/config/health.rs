@@ -1,4 +1,4 @@
-//! The section `health`: what must work for the node to call itself healthy.
+//! The `health` section: the checks that must pass for the node to report itself healthy.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -65,46 +65,46 @@ const THRESHOLD_KEY: Key = Key::integer(
 )
 .default("1");
 
-/// The time between two checks where none is given, or zero. Distribution's.
+/// The check interval if it is unset or zero, as in Distribution.
 const INTERVAL: Duration = Duration::from_secs(10);
 
-/// How long a check waits where no limit is given, or zero. Distribution would wait for ever.
+/// The check timeout if it is unset or zero. Distribution would wait forever.
 const TIMEOUT: Duration = Duration::from_secs(3);
 
-/// What must work for the node to call itself healthy.
+/// The checks that must pass for the node to report itself healthy.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Health {
-    /// `health.storagedriver`: whether blobs can be reached.
+    /// `health.storagedriver`: the check that the store is reachable.
     pub storage_driver: StorageDriver,
     /// `health.file`: files that must not exist. Default none, as in Distribution.
     pub files: Vec<FileCheck>,
-    /// `health.http`: addresses that must answer. Default none, as in Distribution.
+    /// `health.http`: URLs that must respond. Default none, as in Distribution.
     pub http: Vec<HttpCheck>,
     /// `health.tcp`: ports that must accept connections. Default none, as in Distribution.
     pub tcp: Vec<TcpCheck>,
 }
 
-/// How often a check is made, and how often it must fail to count.
+/// The interval and failure threshold of a check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Pace {
     /// `interval`: the time between two checks. Default 10 s, as in Distribution.
     pub interval: Duration,
-    /// `threshold`: how many failures in a row make the node unhealthy. At least 1. Default 1,
-    /// as in Distribution.
+    /// `threshold`: the number of consecutive failures that make the node unhealthy. At least 1.
+    /// Default 1, as in Distribution.
     pub threshold: u32,
 }
 
-/// Whether blobs can be reached.
+/// The check that the store is reachable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct StorageDriver {
-    /// `health.storagedriver.enabled`: whether this is checked. Default false with a file, as in
-    /// Distribution; true without one, and with object storage.
+    /// `health.storagedriver.enabled`: whether the check runs. Defaults to true with object storage
+    /// or without a configuration file, and otherwise to false, as in Distribution.
     pub is_enabled: bool,
-    /// Whether a failure is only reported, which is the case unless the section is written. The
-    /// node then keeps serving what needs no store.
+    /// Whether a failure is only reported, which is the case unless the section is present. The
+    /// node then keeps serving requests that do not need the store.
     pub is_advisory: bool,
-    /// How often. Where the check is on by default the threshold's default is 3, as in
-    /// Distribution's examples.
+    /// The interval and threshold. If the check is on by default, the threshold defaults to 3, as
+    /// in Distribution's examples.
     pub pace: Pace,
 }
 
@@ -113,22 +113,22 @@ pub struct StorageDriver {
 pub struct FileCheck {
     /// `file`: the path. Required.
     pub file: PathBuf,
-    /// How often. Distribution knows no threshold here.
+    /// The interval and threshold. Distribution has no threshold for file checks.
     pub pace: Pace,
 }
 
-/// An address that must answer.
+/// A URL that must respond with the expected status.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HttpCheck {
-    /// `uri`: what to ask for. Required.
+    /// `uri`: the URL to request. Required.
     pub uri: Url,
-    /// `headers`: what to send along. Default none, as in Distribution.
+    /// `headers`: the request headers. Default none, as in Distribution.
     pub headers: Vec<Header>,
-    /// `statuscode`: the right answer. From 100 to 599. Default 200, as in Distribution.
+    /// `statuscode`: the expected status, from 100 to 599. Default 200, as in Distribution.
     pub status_code: u16,
-    /// `timeout`: how long to wait. Default 3 s; Distribution waits for ever.
+    /// `timeout`: the request timeout. Default 3 s; Distribution waits forever.
     pub timeout: Duration,
-    /// How often.
+    /// The interval and threshold.
     pub pace: Pace,
 }
 
@@ -137,14 +137,14 @@ pub struct HttpCheck {
 pub struct TcpCheck {
     /// `addr`: the host and port. Required.
     pub addr: Address,
-    /// `timeout`: how long to wait. Default 3 s; Distribution waits for ever.
+    /// `timeout`: the connection timeout. Default 3 s; Distribution waits forever.
     pub timeout: Duration,
-    /// How often.
+    /// The interval and threshold.
     pub pace: Pace,
 }
 
 impl Health {
-    /// Reads `health` from the whole configuration.
+    /// Reads `health` from the root section.
     pub(super) fn read(root: &mut Section<'_>, driver: &Driver, defaults: Defaults) -> Self {
         const STORAGE_THRESHOLD: u32 = 3;
         let mut section = root.section("health");

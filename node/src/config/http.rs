@@ -61,26 +61,27 @@ const ADDRESS: super::reader::Expected = expected(
 /// Where and how the registry is served.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Http {
-    /// `http.addr`: where to listen. Default `:5000`, which is what Distribution's examples say.
+    /// `http.addr`: the listen address. Default `:5000`, as in Distribution's examples.
     pub addr: Address,
     /// `http.prefix`: the path below which everything is served. It begins and ends with `/`.
     /// Default `/`, as in Distribution.
     pub prefix: String,
-    /// `http.host`: the address that clients know, used for `Location`. It is `http` or `https`
-    /// and has no user, query or fragment. Default none, as in Distribution: requests tell.
+    /// `http.host`: the external URL, used in `Location` headers. It is `http` or `https` and has
+    /// no user, query or fragment. By default it is derived from each request, as in Distribution.
     pub host: Option<Url>,
     /// `http.relativeurls`: whether `Location` holds a path only. Default false, as in
     /// Distribution.
     pub uses_relative_urls: bool,
-    /// `http.draintimeout`: how long to finish requests after a signal to stop. Default 60 s;
-    /// Distribution's is zero, which there and here means that nothing is waited for.
+    /// `http.draintimeout`: how long requests may take to finish after a stop signal. Default 60 s.
+    /// Distribution's default is zero, which in both registries means no wait.
     pub drain_timeout: Duration,
     /// `http.headers`: headers for every response. Default none, as in Distribution.
     pub headers: Vec<Header>,
-    /// `http.http2.disabled`: whether only HTTP/1.1 is spoken. Default false, as in Distribution.
+    /// `http.http2.disabled`: whether only HTTP/1.1 is served. Default false, as in Distribution.
     pub is_http2_disabled: bool,
-    /// `http.h2c.enabled`: whether HTTP/2 is spoken without TLS. Default false with a file, as in
-    /// Distribution; without one true, unless HTTP/2 is disabled.
+    /// `http.h2c.enabled`: whether HTTP/2 is accepted without TLS. Defaults to false with a
+    /// configuration file, as in Distribution. Without one, it defaults to true unless HTTP/2 is
+    /// disabled.
     pub is_h2c_enabled: bool,
     /// `http.debug`: a second port, for operators. Default none, as in Distribution.
     pub debug: Option<Debug>,
@@ -92,10 +93,10 @@ pub struct Http {
     pub unix_socket: Option<PathBuf>,
 }
 
-/// A port for operators, which must not be reachable by strangers.
+/// The debug listener for operators, which must not be publicly reachable.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Debug {
-    /// `http.debug.addr`: where to listen. There is no debug port without it.
+    /// `http.debug.addr`: the listen address. Without it, there is no debug listener.
     pub addr: Address,
     /// `http.debug.prometheus`: metrics.
     pub prometheus: Prometheus,
@@ -104,16 +105,16 @@ pub struct Debug {
 /// Metrics for Prometheus on the debug port.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Prometheus {
-    /// `http.debug.prometheus.enabled`: whether they are served. Default false, as in
+    /// `http.debug.prometheus.enabled`: whether metrics are served. Default false, as in
     /// Distribution.
     pub is_enabled: bool,
-    /// `http.debug.prometheus.path`: where they are served; begins with `/`. Default `/metrics`,
-    /// as in Distribution.
+    /// `http.debug.prometheus.path`: the path of the metrics endpoint, which begins with `/`.
+    /// Default `/metrics`, as in Distribution.
     pub path: String,
 }
 
 impl Http {
-    /// Reads `http` from the whole configuration.
+    /// Reads `http` from the root section.
     pub(super) fn read(root: &mut Section<'_>, defaults: Defaults) -> Self {
         const PORT: u16 = 5000;
         const DRAIN_TIMEOUT: Duration = Duration::from_secs(60);
@@ -196,7 +197,7 @@ fn prefix(text: &str) -> Option<String> {
     if path.is_empty() {
         return Some("/".to_owned());
     }
-    // A segment of dots would be resolved away by clients and proxies.
+    // Clients and proxies would normalize a dot segment away.
     let fits = |segment: &str| {
         !segment.is_empty() && segment != "." && segment != ".." && segment.bytes().all(unreserved)
     };

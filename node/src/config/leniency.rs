@@ -1,6 +1,6 @@
-//! Which of the mistakes that Distribution tolerates are tolerated here, and which are not.
+//! Decides which of the configuration mistakes that Distribution tolerates are also tolerated here.
 //!
-//! The lists cover Distribution's keys only. Roadstead's own keys have no legacy and stay strict.
+//! The lists cover only Distribution's keys. Roadstead's own keys have no legacy and stay strict.
 
 mod unknown;
 
@@ -9,7 +9,7 @@ use super::duration;
 use super::error::Report;
 use super::tree::{Kind, Node, Scalar, Value};
 
-/// What loading does with keys that no section declares.
+/// How loading treats keys that no section declares.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum UnknownKeys {
     Refuse,
@@ -102,7 +102,7 @@ const PROTECTIONS: [&str; 15] = [
     "ui",
 ];
 
-/// Whether the key at `path`, or any key below it, sets a protection.
+/// Returns whether the key at `path`, or any key below it, sets a protection.
 pub(super) fn protects(path: &str, node: &Node) -> bool {
     match &node.value {
         Value::Null => false,
@@ -134,7 +134,7 @@ pub(super) enum Repeat {
     Merge,
 }
 
-/// How to apply a second value for the key at `path`, or `None` if it is an error.
+/// Returns how to apply a second value for the key at `path`, or `None` if it is an error.
 pub(super) fn repeat(path: &str, first: &Node, second: &Node) -> Option<Repeat> {
     if let ("http" | "log" | "health", Value::Map(first), Value::Map(second)) =
         (path, &first.value, &second.value)
@@ -146,7 +146,7 @@ pub(super) fn repeat(path: &str, first: &Node, second: &Node) -> Option<Repeat> 
     (path.starts_with("storage.") && !drops_protection).then_some(Repeat::Replace)
 }
 
-/// Removes the values that only say "use the default", and misplaced keys, from the tree.
+/// Removes misplaced keys, and values that only select the default, from the tree.
 pub(super) fn normalize(root: &mut Node, report: &Report) {
     visit(root, "", report);
 }
@@ -209,7 +209,7 @@ fn is_unset(path: &str, scalar: &Scalar) -> bool {
     scalar.text.is_empty() || is_zero && ZERO_IS_UNSET.contains(&last_key(path))
 }
 
-/// The right place for `key`, if it is a harmless key that the section does not declare.
+/// Returns the correct path for `key`, if it is a harmless key that the section does not declare.
 fn misplaced(section: &str, key: &str) -> Option<&'static str> {
     let mut keys = super::KEYS;
     for name in section.split_terminator('.') {

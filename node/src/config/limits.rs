@@ -32,13 +32,13 @@ pub const S3_ROOT_BYTES_MAX: usize = 512;
 /// Deepest nesting of maps and lists.
 pub const CONFIG_DEPTH_MAX: usize = 32;
 
-/// Most values in a configuration, after aliases are expanded.
+/// Maximum number of values in a configuration, after aliases are expanded.
 pub const CONFIG_VALUES_MAX: usize = 10_000;
 
-/// Most problems listed in one error; the rest are counted.
+/// Maximum number of problems listed in one error; the rest are counted.
 pub const CONFIG_PROBLEMS_SHOWN_MAX: usize = 100;
 
-/// Most characters of an invalid value quoted in an error.
+/// Maximum number of characters of an invalid value quoted in an error.
 pub const CONFIG_VALUE_SHOWN_MAX: usize = 60;
 
 /// Longest host name, in bytes: the DNS limit.
@@ -56,8 +56,9 @@ pub const UPLOAD_PURGING_TIME_MIN: Duration = Duration::from_secs(1);
 /// Longest key that gets a spelling suggestion; the comparison is quadratic.
 pub const COMPARED_CHARACTERS_MAX: usize = 64;
 
-/// Rules in each section of the policy document.
+/// Maximum number of rules in each section of the policy document.
 pub(crate) const POLICY_RULES_MAX: usize = 1_000;
 
-/// Patterns in all immutability and retention rules together. Pushes are matched against them.
+/// Maximum number of patterns in all immutability and retention rules together. Pushes are matched
+/// against them.
 pub(crate) const POLICY_PATTERNS_MAX: usize = 2_000;

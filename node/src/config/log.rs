@@ -1,4 +1,4 @@
-//! The section `log`, and `loglevel`, which came before it.
+//! The `log` section and its deprecated predecessor, `loglevel`.
 
 use std::collections::BTreeMap;
 
@@ -24,45 +24,45 @@ pub(super) const KEYS: &[Key] = &[
         .shape(Shape::List(&Shape::Any)),
 ];
 
-/// What is logged, and how.
+/// Logging settings.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Log {
-    /// `log.level`: the least grave events that are logged. Default `info`, as in Distribution.
+    /// `log.level`: the minimum severity that is logged. Default `info`, as in Distribution.
     pub level: Level,
-    /// `log.formatter`: how a line looks. Default `text`, as in Distribution.
+    /// `log.formatter`: the log format. Default `text`, as in Distribution.
     pub formatter: Formatter,
-    /// `log.fields`: names and values to put into every line. Default none, as in Distribution.
+    /// `log.fields`: fields added to every line. Default none, as in Distribution.
     pub fields: BTreeMap<String, String>,
-    /// `log.accesslog.disabled`: whether requests go unlogged. Default false, as in Distribution.
+    /// `log.accesslog.disabled`: whether the access log is off. Default false, as in Distribution.
     pub is_access_log_disabled: bool,
-    /// `log.reportcaller`: whether a line names the place in the source that wrote it. Default
-    /// false, as in Distribution.
+    /// `log.reportcaller`: whether each line includes its source location. Default false, as in
+    /// Distribution.
     pub reports_caller: bool,
 }
 
-/// How grave an event must be to be logged.
+/// The minimum severity of logged events.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Level {
-    /// Only what somebody must look at.
+    /// Only errors, which need an operator's attention.
     Error,
-    /// Also what may become an error.
+    /// Errors and warnings.
     Warn,
-    /// Also what happens in ordinary service.
+    /// Errors, warnings and events of normal operation.
     #[default]
     Info,
-    /// Everything.
+    /// All of the above, and debug events.
     Debug,
 }
 
-/// How a line of the log looks.
+/// The format of a log line.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Formatter {
-    /// For people.
+    /// Human-readable text.
     #[default]
     Text,
-    /// One JSON object a line.
+    /// One JSON object per line.
     Json,
-    /// One JSON object a line with the field names that Logstash wants.
+    /// One JSON object per line, with Logstash's field names.
     Logstash,
 }
 
@@ -90,7 +90,7 @@ impl Formatter {
 }
 
 impl Log {
-    /// Reads `log` and `loglevel` from the whole configuration.
+    /// Reads `log` and `loglevel` from the root section.
     pub(super) fn read(root: &mut Section<'_>) -> Self {
         let level_wanted = expected("error, warn, info or debug", "info");
         let old_level = root.parsed("loglevel", level_wanted, Level::parse);

@@ -67,7 +67,7 @@ const OPTIONS: &[Key] = &[
 const IP_RANGES_URL: &str = "https://ip-ranges.amazonaws.com/ip-ranges.json";
 const SECOND: Duration = Duration::from_secs(1);
 
-/// The enabled storage middleware, innermost first.
+/// Reads the enabled storage middleware, innermost first.
 pub(super) fn read(root: &mut Section<'_>, driver: &Driver) -> Vec<Middleware> {
     let entries = root.section("middleware").sections("storage").into_iter();
     entries

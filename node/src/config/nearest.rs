@@ -1,24 +1,24 @@
-//! Finds the known name that a misspelt one probably means.
+//! Suggests the known name that a misspelled one probably means.
 
 use super::limits::COMPARED_CHARACTERS_MAX;
 
-/// The known name nearest to `name`, if one is near enough to be worth a question.
+/// Returns the known name nearest to `name`, if one is close enough to suggest.
 pub(super) fn nearest<'n>(name: &str, known: impl IntoIterator<Item = &'n str>) -> Option<&'n str> {
     const SHORTENED_CHARACTERS_MIN: usize = 3;
     if name.chars().count() > COMPARED_CHARACTERS_MAX {
-        // The comparison costs the product of both lengths, and no key is that long.
+        // The cost of a comparison is the product of both lengths, and no key is this long.
         return None;
     }
     let name = name.to_lowercase();
     let known: Vec<&str> = known.into_iter().collect();
-    // Somebody who shortens a name means the one that begins like it, however long that is.
+    // An abbreviation matches the only name that begins with it, whatever the edit distance.
     if name.len() >= SHORTENED_CHARACTERS_MIN {
         let mut longer = known.iter().filter(|known| known.starts_with(&name));
         if let (Some(meant), None) = (longer.next(), longer.next()) {
             return Some(meant);
         }
     }
-    // A third of the letters may be wrong; with more, the guess misleads more than it helps.
+    // Allow a third of the letters to differ. Beyond that, a suggestion is more likely to mislead.
     let distance_max = (name.chars().count() / 3).max(1);
     known
         .into_iter()

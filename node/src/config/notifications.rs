@@ -206,7 +206,8 @@ fn url(section: &mut Section<'_>) -> Option<Url> {
     url
 }
 
-/// An empty value is an error, because it would turn signing off unnoticed.
+/// Reads the signing secret. An empty value is an error, because it would silently turn signing
+/// off.
 fn secret(section: &mut Section<'_>) -> Option<String> {
     if let Some(entry) = section.entry("secret")
         && entry.node.is_null()

@@ -32,7 +32,7 @@ pub(super) const ROOT: Expected = expected(
     "registry/blobs",
 );
 
-/// An address. As in Distribution, `secure` says how to speak to one that does not.
+/// Reads an endpoint URL. As in Distribution, `is_secure` selects the scheme if the value has none.
 pub(super) fn address(
     section: &mut Section<'_>,
     key: &'static str,
@@ -40,7 +40,7 @@ pub(super) fn address(
 ) -> Option<Url> {
     let written = text(section, key, ENDPOINT)?;
     if written.contains('@') {
-        // It may hold a password, so it is not shown.
+        // The value may contain a password, so it is not shown.
         let path = section.name(key);
         complain(
             section,
@@ -82,8 +82,8 @@ pub(super) fn root(text: &str) -> Option<String> {
     (fits && root.len() <= S3_ROOT_BYTES_MAX).then(|| root.to_owned())
 }
 
-/// What a key says, as it is written: `no` is the name of a region too. Empty is as good as
-/// missing, as in Distribution: templates write empty strings for what is not set.
+/// Reads a scalar as literal text, because `no` can also be a region name. As in Distribution, an
+/// empty string means unset, since templates write one for unset values.
 pub(super) fn text(
     section: &mut Section<'_>,
     key: &'static str,
@@ -114,7 +114,7 @@ pub(super) fn parsed<T>(
     parsed
 }
 
-/// A boolean, which Distribution's driver also takes in quotes.
+/// Reads a boolean, which Distribution's drivers also accept in quotes.
 pub(super) fn flag(section: &mut Section<'_>, key: &'static str, default: bool) -> bool {
     let Some(node) = section.node(key) else {
         return default;
@@ -150,7 +150,7 @@ pub(super) fn optional(section: &mut Section<'_>, key: &'static str) -> Option<S
     text(section, key, STRING)
 }
 
-/// Reports the key if it is unset; the returned value is then not used.
+/// Reads a required string. If it is unset, reports an error and returns a placeholder.
 pub(super) fn required(section: &mut Section<'_>, key: &'static str) -> String {
     optional(section, key).unwrap_or_else(|| {
         complain(section, key, format!("{} is required", section.name(key)));
@@ -163,12 +163,12 @@ pub(super) fn required_address(section: &mut Section<'_>, key: &'static str) -> 
     address(section, key, true)
 }
 
-/// A password, without the line break that a secret file often ends with.
+/// Reads a password, without the line break that often ends a secret file.
 pub(super) fn password(section: &mut Section<'_>, key: &'static str) -> Secret {
     Secret::new(required(section, key).trim_end_matches(['\r', '\n']))
 }
 
-/// The name of a bucket or container.
+/// Reads the name of a bucket or container.
 pub(super) fn container(section: &mut Section<'_>, key: &'static str) -> String {
     required(section, key);
     let parse = |text: &str| root(text).filter(|name| !name.is_empty() && !name.contains('/'));
@@ -181,7 +181,8 @@ pub(super) fn container(section: &mut Section<'_>, key: &'static str) -> String 
     .unwrap_or_default()
 }
 
-/// Reads `chunksize` and `buffermemory`. Distribution allows smaller chunks than parts can be.
+/// Reads `chunksize` and `buffermemory`. Distribution allows chunks below the minimum part size, so
+/// they are raised to it.
 pub(super) fn buffers(section: &mut Section<'_>, default_chunk_bytes: u64) -> Buffers {
     let parse = |text: &str| size::bytes(text).filter(|bytes| *bytes <= 1 << 30);
     let chunk = parsed(

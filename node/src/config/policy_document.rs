@@ -19,7 +19,8 @@ use super::schema::{Key, Shape};
 use super::tree::{Node, Origin, Value};
 use super::{duration, signatures, size, text};
 
-/// Key files of a document that is read from here are relative to the working directory.
+/// The path that stands for standard input. Key files in a document read from it are relative to
+/// the working directory.
 pub(crate) const STANDARD_INPUT: &str = "/dev/stdin";
 
 const KEYS: &[Key] = &[
@@ -88,7 +89,7 @@ pub(crate) fn load(path: &Path) -> Result<Policy, ConfigError> {
     report.close().map(|_| policy)
 }
 
-/// Accepts UTF-16, which `policy show > FILE` produces in Windows PowerShell.
+/// Parses the file. Accepts UTF-16, which `policy show > FILE` produces in Windows PowerShell.
 fn parse(path: &Path, report: &Report) -> Option<Node> {
     let unreadable = |error| report.error(&Origin::Whole, format!("cannot be read: {error}"));
     let mut bytes = super::read_file(path).map_err(unreadable).ok()?;
@@ -170,8 +171,8 @@ fn quota(rule: &mut Section<'_>, seen: &mut BTreeSet<String>) -> Quota {
     }
 }
 
-/// A duration in Go's syntax, or in days. A bare number is refused: as nanoseconds, it would expire
-/// everything.
+/// Reads a duration in Go's syntax or in days. A bare number is rejected, because as nanoseconds it
+/// would expire everything.
 fn window_ms(keep: &mut Section<'_>, key: &'static str) -> u64 {
     let parse = |text: &str| match text.strip_suffix('d') {
         Some(days) => Some(Duration::from_hours(

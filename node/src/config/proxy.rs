@@ -95,7 +95,7 @@ pub(crate) struct Upstream {
 }
 
 impl Proxy {
-    /// The index of the upstream that a repository caches.
+    /// Returns the index of the upstream that a repository caches.
     pub(crate) fn upstream_of(&self, repository: &str) -> Option<usize> {
         if self
             .local_repositories

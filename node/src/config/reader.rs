@@ -15,29 +15,29 @@ use super::schema::{Key, Support};
 use super::tree::{Entry, Kind, Map, Node, Origin, Scalar, Value};
 use super::unsupported;
 
-/// What a value should have been, in the words of an error message.
+/// A description of the expected value, for error messages.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Expected {
     /// The kind of value, such as `a duration`.
     pub(super) what: &'static str,
-    /// A value that would do, such as `60s`.
+    /// An example of a valid value, such as `60s`.
     pub(super) example: &'static str,
 }
 
-/// Makes an [`Expected`].
+/// Creates an [`Expected`].
 pub(super) const fn expected(what: &'static str, example: &'static str) -> Expected {
     Expected { what, example }
 }
 
-/// A map of the configuration while its keys are read. A missing map reads as an empty one.
+/// A reader for one map of the configuration. A missing map reads as an empty one.
 #[derive(Debug)]
 pub(super) struct Section<'t> {
     report: &'t Report,
-    /// The full name of the section, empty for the whole configuration.
+    /// The full name of the section; empty for the root.
     path: String,
     origin: Origin,
     map: Option<&'t Map>,
-    /// Whether it was written as something else than a map, which is mistake enough.
+    /// Whether the value is not a map. That error suppresses reports of missing keys.
     is_broken: bool,
     /// The declared keys.
     keys: &'static [Key],
@@ -46,9 +46,9 @@ pub(super) struct Section<'t> {
 }
 
 impl<'t> Section<'t> {
-    /// The section that is the whole configuration.
+    /// Creates the root section.
     pub(super) fn root(node: &'t Node, keys: &'static [Key], report: &'t Report) -> Self {
-        // What is missing from the whole is missing from no line of it.
+        // A missing top-level key has no line number.
         let mut section = Self::of(node, keys, String::new(), report);
         section.origin = Origin::Whole;
         section
@@ -102,22 +102,22 @@ impl<'t> Section<'t> {
         }
     }
 
-    /// The report that complaints about this section go to.
+    /// Returns the report that collects this section's errors and warnings.
     pub(super) fn report(&self) -> &'t Report {
         self.report
     }
 
-    /// Whether the section was written as something else than a map, which was reported.
+    /// Returns whether the section's value is not a map, which has already been reported.
     pub(super) fn is_broken(&self) -> bool {
         self.is_broken
     }
 
-    /// Where the section was written.
+    /// Returns the location of the section.
     pub(super) fn origin(&self) -> &Origin {
         &self.origin
     }
 
-    /// The full name of a key of this section.
+    /// Returns the full name of a key of this section.
     pub(super) fn name(&self, key: &str) -> String {
         if self.path.is_empty() {
             key.to_owned()
@@ -126,20 +126,20 @@ impl<'t> Section<'t> {
         }
     }
 
-    /// A key as it stands in the tree, even if its value is null.
+    /// Marks a key as read and returns its entry, even if the value is null.
     pub(super) fn entry(&mut self, key: &'static str) -> Option<&'t Entry> {
         self.known.push(key);
         self.map.and_then(|map| map.get(key))
     }
 
-    /// The value of a key. An empty value is as good as a missing key.
+    /// Returns the value of a key. A null value counts as a missing key.
     pub(super) fn node(&mut self, key: &'static str) -> Option<&'t Node> {
         self.entry(key)
             .map(|entry| &entry.node)
             .filter(|node| !node.is_null())
     }
 
-    /// A section below this one.
+    /// Returns a subsection.
     pub(super) fn section(&mut self, key: &'static str) -> Section<'t> {
         let path = self.name(key);
         let report = self.report;
@@ -158,7 +158,7 @@ impl<'t> Section<'t> {
         }
     }
 
-    /// The maps of a list.
+    /// Reads a list of maps.
     pub(super) fn sections(&mut self, key: &'static str) -> Vec<Section<'t>> {
         let path = self.name(key);
         let report = self.report;
@@ -168,7 +168,7 @@ impl<'t> Section<'t> {
         items.iter().enumerate().map(item).collect()
     }
 
-    /// The strings of a list.
+    /// Reads a list of strings.
     pub(super) fn strings(&mut self, key: &'static str, wanted: Expected) -> Vec<String> {
         let path = self.name(key);
         let items = self.items(key, wanted);
@@ -189,7 +189,7 @@ impl<'t> Section<'t> {
         }
     }
 
-    /// The keys of a map whose names the operator chooses.
+    /// Returns the entries of a map whose keys the operator chooses.
     pub(super) fn names(&mut self, key: &'static str) -> Vec<(&'t str, &'t Entry)> {
         match self.node(key).map(|node| (&node.value, node)) {
             Some((Value::Map(map), _)) => map.iter().collect(),
@@ -201,7 +201,7 @@ impl<'t> Section<'t> {
         }
     }
 
-    /// A boolean.
+    /// Reads a boolean.
     pub(super) fn boolean(&mut self, key: &'static str, default: bool) -> bool {
         self.check_default(key, default, |text| text.parse().ok());
         let Some(node) = self.node(key) else {
@@ -214,7 +214,7 @@ impl<'t> Section<'t> {
         default
     }
 
-    /// A whole number within bounds.
+    /// Reads an integer within `bounds`.
     pub(super) fn integer(
         &mut self,
         key: &'static str,
@@ -236,14 +236,14 @@ impl<'t> Section<'t> {
         default
     }
 
-    /// A string, which the file may also write as a number.
+    /// Reads a string, which the file may also write as a number.
     pub(super) fn string(&mut self, key: &'static str, wanted: Expected) -> Option<String> {
         let node = self.node(key)?;
         let path = self.name(key);
         self.string_of(node, &path, wanted)
     }
 
-    /// A string that `parse` makes something of.
+    /// Reads a string and converts it with `parse`. Reports an error if that fails.
     pub(super) fn parsed<T>(
         &mut self,
         key: &'static str,
@@ -260,7 +260,7 @@ impl<'t> Section<'t> {
         parsed
     }
 
-    /// A duration in Go's syntax, of at least `least`.
+    /// Reads a duration in Go's syntax that is at least `least`.
     pub(super) fn duration(
         &mut self,
         key: &'static str,
@@ -311,7 +311,7 @@ impl<'t> Section<'t> {
         }
     }
 
-    /// A duration in which zero stands for the default, as in Distribution's health checks.
+    /// Reads a duration for which zero selects the default, as in Distribution's health checks.
     pub(super) fn interval(&mut self, key: &'static str, default: Duration) -> Duration {
         let found = self.duration(key, Duration::ZERO, default);
         if found.is_zero() { default } else { found }

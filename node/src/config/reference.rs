@@ -5,7 +5,7 @@ use super::schema::{Key, Shape, Support};
 
 const HEADER: &str = "| Key and variable | Type | Default | Description |\n|---|---|---|---|\n";
 
-/// Every configuration key, in one Markdown table per top-level section.
+/// Renders every configuration key, in one Markdown table per top-level section.
 pub fn reference() -> String {
     let mut general = String::new();
     let mut sections = Vec::new();
@@ -20,7 +20,8 @@ pub fn reference() -> String {
     format!("## Top level\n\n{HEADER}{general}{}", sections.concat())
 }
 
-/// A section with a description of its own, such as an alias, gets one row instead of many.
+/// Returns whether each child of a key gets its own row. A section with its own description, such
+/// as an alias, gets a single row.
 fn is_expanded(key: &Key) -> bool {
     key.description.is_empty() && !key.shape.keys().is_empty()
 }

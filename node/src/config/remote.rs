@@ -95,7 +95,7 @@ impl Remote {
         })
     }
 
-    /// As [`Self::read`], but an absent URL is an error.
+    /// Like [`Self::read`], but an absent URL is an error.
     pub(super) fn require(section: &mut Section<'_>, url_key: &'static str) -> Option<Self> {
         if !is_set(section, url_key) {
             section.missing(
@@ -121,7 +121,7 @@ fn url(section: &mut Section<'_>, key: &'static str, text: &str) -> Option<Url> 
         );
         return None;
     }
-    // The name in image references does not serve the registry API.
+    // `docker.io` appears in image references but does not serve the registry API.
     if url.host_str() == Some("docker.io") {
         url.set_host(Some(DOCKER_HUB[0])).ok()?;
     }
@@ -153,7 +153,8 @@ fn login(section: &mut Section<'_>) -> Login {
     }
 }
 
-/// Templates for Distribution write an empty string for a key that is not set.
+/// Returns whether a key has a value. Templates for Distribution write an empty string for an unset
+/// key.
 pub(super) fn is_set(section: &mut Section<'_>, key: &'static str) -> bool {
     section.node(key).is_some_and(|node| node.takes_effect())
 }
@@ -178,7 +179,8 @@ pub(super) fn size(section: &mut Section<'_>, key: &'static str) -> Option<u64> 
     section.parsed(key, expected("a size", "500MiB"), super::size::bytes)
 }
 
-/// Leading path components with a trailing slash, or an empty string.
+/// Reads leading path components and adds a trailing slash. Returns an empty string if the key is
+/// unset.
 pub(super) fn prefix(section: &mut Section<'_>, key: &'static str) -> String {
     let parse = |text: &str| text.trim_end_matches('/').parse::<RepositoryName>().ok();
     let wanted = expected("the start of a repository name", "mirror/hub");

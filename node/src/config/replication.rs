@@ -103,7 +103,7 @@ pub(crate) struct ReplicationRule {
 }
 
 impl ReplicationRule {
-    /// The name at the target, if the rule selects the source repository.
+    /// Returns the name at the target, if the rule selects the source repository.
     pub(crate) fn target_of(&self, source: &str) -> Option<String> {
         let matches = |globs: &[RepositoryGlob]| globs.iter().any(|glob| glob.matches(source));
         let rest = source.strip_prefix(&self.source_prefix)?;
@@ -111,14 +111,14 @@ impl ReplicationRule {
             .then(|| format!("{}{rest}", self.target_prefix))
     }
 
-    /// The name at the source, if the rule copies into this repository.
+    /// Returns the name at the source, if the rule copies into this repository.
     pub(crate) fn source_of(&self, target: &str) -> Option<String> {
         let rest = target.strip_prefix(&self.target_prefix)?;
         let source = format!("{}{rest}", self.source_prefix);
         self.target_of(&source).map(|_| source)
     }
 
-    /// How many parent components of a name equal the last component of `targetprefix`.
+    /// Counts the parent components of a name that equal the last component of `targetprefix`.
     pub(crate) fn prefix_repeats(&self, target: &str) -> usize {
         let last = self.target_prefix.rsplit('/').nth(1);
         target
@@ -128,7 +128,7 @@ impl ReplicationRule {
             .count()
     }
 
-    /// Whether a glob can match a name below `sourceprefix`.
+    /// Returns whether a glob can match a name below `sourceprefix`.
     fn can_reach(&self, glob: &RepositoryGlob) -> bool {
         let prefix = self.source_prefix.as_str();
         match glob.as_str().split_once(['*', '?']) {

@@ -1,8 +1,9 @@
-//! The sections `storage.s3` and `storage.s3aws`: which S3 store, and how it is reached.
+//! The `storage.s3` and `storage.s3aws` sections: the bucket and how to reach it.
 //!
-//! Names and defaults are Distribution's, with `buffermemory` beside them. What only the store can
-//! answer, such as whether the bucket exists, is not asked here.
-//! Invariant: no complaint shows a secret.
+//! Names and defaults are Distribution's, with the addition of `buffermemory`. Checks that need the
+//! store, such as whether the bucket exists, are not done here.
+//!
+//! Invariant: no error or warning contains a secret.
 
 use roadstead_storage::limits::{BUFFER_BYTES_DEFAULT, PART_BYTES_DEFAULT, PART_BYTES_MIN};
 use roadstead_storage::s3::{Credentials, Options};
@@ -69,12 +70,13 @@ const BUFFER: Expected = expected("a size of at least twice the chunksize", "256
 const CLASS: Expected = expected("a non-archive storage class, or NONE", "STANDARD");
 const ACL: Expected = expected("one of S3's canned ACLs", "private");
 
-/// Where a region is needed to sign and the store has none: what such stores take.
+/// The signing region for a custom endpoint with no configured region. S3-compatible stores accept
+/// it.
 const REGION_OF_ENDPOINTS: &str = "us-east-1";
 
 const NO_COPY: &str = "nothing is copied when an upload completes";
 
-/// Objects of these have to be restored before they can be read.
+/// Archive storage classes, whose objects must be restored before they can be read.
 const ARCHIVES: [&str; 2] = ["GLACIER", "DEEP_ARCHIVE"];
 
 const ACLS: [&str; 7] = [
@@ -97,7 +99,7 @@ const LOG_LEVELS: [&str; 7] = [
     "debugwitheventstreambody",
 ];
 
-/// Reads one of the two sections. What is wrong is in the report; the answer is then not used.
+/// Reads either of the two sections. Errors go to the report, in which case the result is not used.
 pub(super) fn read(section: &mut Section<'_>) -> Options {
     refuse_variants(section);
     if section.node("bucket").is_none() {
@@ -156,7 +158,8 @@ pub(super) fn read(section: &mut Section<'_>) -> Options {
     options
 }
 
-/// What Distribution can do in two ways, and Roadstead in one.
+/// Reports the Distribution options that Roadstead does not implement: disabling signature version
+/// 4, and FIPS endpoints.
 fn refuse_variants(section: &mut Section<'_>) {
     if !flag(section, "v4auth", true) {
         let path = section.name("v4auth");
@@ -170,7 +173,7 @@ fn refuse_variants(section: &mut Section<'_>) {
     }
 }
 
-/// Complains about settings that do not go together.
+/// Reports settings that conflict or have no effect in combination.
 fn judge(section: &mut Section<'_>, options: &Options) {
     let pairs = [
         (options.accelerate, "accelerate", "regionendpoint"),
@@ -204,7 +207,8 @@ fn judge(section: &mut Section<'_>, options: &Options) {
     }
 }
 
-/// A key and its secret. One without the other would quietly be another identity than was meant.
+/// Reads the access key and its secret. Setting only one is an error, because the driver would
+/// silently use a different identity.
 fn credentials(section: &mut Section<'_>) -> Option<Credentials> {
     let access_key = secret(section, "accesskey");
     let secret_key = secret(section, "secretkey");
@@ -232,7 +236,7 @@ fn credentials(section: &mut Section<'_>) -> Option<Credentials> {
     })
 }
 
-/// What no complaint and no log shows.
+/// A value that must not appear in errors or logs.
 struct Secret(String);
 
 fn secret(section: &mut Section<'_>, key: &'static str) -> Option<Secret> {
@@ -253,7 +257,8 @@ fn chunk_bytes(section: &mut Section<'_>) -> u64 {
     parsed(section, "chunksize", CHUNK, parse).unwrap_or(PART_BYTES_DEFAULT)
 }
 
-/// One part is sent while the next is received, so that less than two would stop every upload.
+/// Reads `buffermemory`. One part is sent while the next is received, so room for fewer than two
+/// parts would stall every upload.
 fn buffer_bytes(section: &mut Section<'_>, chunk_bytes: u64) -> u64 {
     let least = 2 * chunk_bytes;
     let parse = |text: &str| size::bytes(text).filter(|bytes| *bytes >= least);
@@ -261,14 +266,15 @@ fn buffer_bytes(section: &mut Section<'_>, chunk_bytes: u64) -> u64 {
     parsed(section, "buffermemory", BUFFER, parse).unwrap_or(default)
 }
 
-/// The name of a bucket, or the ARN of an access point.
+/// Parses a bucket name or an access point ARN.
 fn bucket(text: &str) -> Option<String> {
     let is_arn = text.starts_with("arn:");
     let fits = |byte: u8| byte.is_ascii_graphic() && (is_arn || !matches!(byte, b'/' | b':'));
     text.bytes().all(fits).then(|| text.to_owned())
 }
 
-/// `Some(None)` is none. Stores have classes of their own, so that any name will do.
+/// Parses a storage class; `Some(None)` means that none is sent. Stores define their own classes,
+/// so unknown names are accepted.
 fn storage_class(text: &str) -> Option<Option<String>> {
     let class = text.to_ascii_uppercase();
     let fits = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'_' | b'-');
@@ -278,7 +284,8 @@ fn storage_class(text: &str) -> Option<Option<String>> {
     Some(Some(class).filter(|class| class != "NONE"))
 }
 
-/// `Some(None)` is none: what nobody sends is `private`, and stores without ACLs refuse any.
+/// Parses a canned ACL. `private` yields `Some(None)`, so no ACL is sent: it is the default anyway,
+/// and stores without ACL support reject any ACL.
 fn object_acl(text: &str) -> Option<Option<String>> {
     let is_known = ACLS.contains(&text);
     is_known.then(|| Some(text.to_owned()).filter(|acl| acl != "private"))
@@ -286,7 +293,7 @@ fn object_acl(text: &str) -> Option<Option<String>> {
 
 fn log_level(text: &str) -> Option<bool> {
     let level = text.to_ascii_lowercase();
-    // YAML reads `off` as a boolean, and a boolean may be spelt in other ways.
+    // YAML reads `off` as a boolean, so other spellings of false are accepted too.
     if matches!(level.as_str(), "false" | "no") {
         return Some(false);
     }

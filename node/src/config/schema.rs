@@ -49,7 +49,7 @@ pub(super) struct Key {
 }
 
 impl Key {
-    /// A key of any shape.
+    /// Declares a key of any shape.
     pub(super) const fn new(name: &'static str, shape: Shape, description: &'static str) -> Self {
         Self {
             name,
@@ -61,37 +61,37 @@ impl Key {
         }
     }
 
-    /// A string.
+    /// Declares a string.
     pub(super) const fn string(name: &'static str, description: &'static str) -> Self {
         Self::new(name, Shape::Value("string"), description)
     }
 
-    /// A boolean.
+    /// Declares a boolean.
     pub(super) const fn boolean(name: &'static str, description: &'static str) -> Self {
         Self::new(name, Shape::Value("boolean"), description)
     }
 
-    /// An integer.
+    /// Declares an integer.
     pub(super) const fn integer(name: &'static str, description: &'static str) -> Self {
         Self::new(name, Shape::Value("integer"), description)
     }
 
-    /// A duration such as `1h30m`.
+    /// Declares a duration such as `1h30m`.
     pub(super) const fn duration(name: &'static str, description: &'static str) -> Self {
         Self::new(name, Shape::Value("duration"), description)
     }
 
-    /// A size such as `10MiB`.
+    /// Declares a size such as `10MiB`.
     pub(super) const fn size(name: &'static str, description: &'static str) -> Self {
         Self::new(name, Shape::Value("size"), description)
     }
 
-    /// A list of strings.
+    /// Declares a list of strings.
     pub(super) const fn strings(name: &'static str, description: &'static str) -> Self {
         Self::new(name, Shape::List(&Shape::Value("string")), description)
     }
 
-    /// A map of HTTP header names to lists of values.
+    /// Declares a map of HTTP header names to lists of values.
     pub(super) const fn headers(name: &'static str, description: &'static str) -> Self {
         Self::new(
             name,
@@ -100,17 +100,17 @@ impl Key {
         )
     }
 
-    /// A map of declared keys.
+    /// Declares a map of declared keys.
     pub(super) const fn section(name: &'static str, keys: &'static [Key]) -> Self {
         Self::new(name, Shape::Section(keys), "")
     }
 
-    /// A list, usually of `&Shape::Section(KEYS)`.
+    /// Declares a list, usually of `&Shape::Section(KEYS)`.
     pub(super) const fn list(name: &'static str, item: &'static Shape) -> Self {
         Self::new(name, Shape::List(item), "")
     }
 
-    /// A Distribution key that Roadstead does not need. The section need not read it.
+    /// Declares a Distribution key that Roadstead does not need. The section need not read it.
     pub(super) const fn ignored(name: &'static str, reason: &'static str) -> Self {
         Self {
             support: Support::Ignored,
@@ -118,8 +118,8 @@ impl Key {
         }
     }
 
-    /// A Distribution key that is refused, with what would go wrong if it were ignored.
-    /// The section need not read it.
+    /// Declares a Distribution key that is rejected, with the risk of ignoring it. The section need
+    /// not read it.
     pub(super) const fn unsupported(name: &'static str, risk: &'static str) -> Self {
         Self {
             support: Support::Unsupported,
@@ -143,36 +143,36 @@ impl Key {
         Self { field, ..self }
     }
 
-    /// The default, if it is a literal value.
+    /// Returns the default, if it is a literal value.
     pub(super) fn literal_default(&self) -> Option<&'static str> {
         Some(self.default).filter(|text| !text.is_empty() && !text.contains(' '))
     }
 }
 
-/// One step from a node of the tree to one below it.
+/// One step of a path through the tree.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Step {
-    /// To the value of a known key.
+    /// A declared key.
     Key(&'static str),
-    /// To the value under a name that the operator chose, in whatever letter case it stands.
+    /// A user-defined name, matched case-insensitively.
     Name(String),
-    /// To an item of a list, counted from zero.
+    /// A zero-based list index.
     Index(usize),
 }
 
 impl Shape {
-    /// The steps to the setting that the segments of a variable's name stand for.
+    /// Resolves the segments of a variable's name to the path of a setting.
     ///
     /// # Errors
-    /// When there is no such setting: the number of segments that are right, and the names that
-    /// could stand next.
+    /// Fails if there is no such setting. The error holds the number of segments that matched and
+    /// the names that could follow.
     pub(super) fn find(&'static self, segments: &[&str]) -> Result<Vec<Step>, Unknown> {
         let mut shape = self;
         let mut steps = Vec::with_capacity(segments.len());
         let mut right = 0;
         while right < segments.len() {
-            // A key may have a `_` itself, which is no reason to take it for two.
-            // The longest declared key wins: `private_key_id` over `private_key`.
+            // A key may itself contain `_`, and so span several segments. The longest declared key
+            // wins: `private_key_id` over `private_key`.
             let longest = if matches!(shape, Self::Section(_)) {
                 5
             } else {
@@ -192,7 +192,7 @@ impl Shape {
         Ok(steps)
     }
 
-    /// Whether the steps that [`Self::find`] returned lead to a string.
+    /// Returns whether the steps that [`Self::find`] returned lead to a string.
     pub(super) fn is_string_at(&'static self, steps: &[Step]) -> bool {
         let found = steps
             .iter()
@@ -217,7 +217,7 @@ impl Shape {
             Self::Names(shape) => Some((Step::Name(segment.to_lowercase()), shape)),
             Self::NamesAsGiven(shape) => Some((Step::Name(segment.to_owned()), shape)),
             Self::List(shape) => {
-                // Only plain digits: the standard parser would take a sign as well.
+                // Accept only digits; the standard parser would also accept a sign.
                 let plain = segment.bytes().all(|byte| byte.is_ascii_digit());
                 plain.then(|| Some((Step::Index(segment.parse().ok()?), *shape)))?
             }
@@ -229,7 +229,7 @@ impl Shape {
         }
     }
 
-    /// The keys of a section, or of each item in a list of sections.
+    /// Returns the keys of a section, or of each item in a list of sections.
     pub(super) fn keys(&self) -> &'static [Key] {
         match self {
             Self::Section(keys) => keys,
@@ -246,11 +246,11 @@ impl Shape {
     }
 }
 
-/// A variable's name that leads to no setting.
+/// The error for a variable name that matches no setting.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Unknown {
-    /// How many segments from the left are right.
+    /// The number of leading segments that matched.
     pub(super) right: usize,
-    /// The names that could stand after those.
+    /// The names that could follow the matched segments.
     pub(super) known: Vec<&'static str>,
 }

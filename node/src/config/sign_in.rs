@@ -79,7 +79,8 @@ impl Namespace {
         [self.prefix(), name].concat()
     }
 
-    /// The spelling under which a user or group is compared. LDAP names ignore case.
+    /// Returns the canonical form in which user and group names are compared. LDAP names are
+    /// case-insensitive.
     pub(crate) fn canonical(name: &str) -> String {
         match Self::split(name) {
             Some((Self::Ldap, rest)) => Self::Ldap.qualify(&rest.to_lowercase()),
@@ -87,7 +88,7 @@ impl Namespace {
         }
     }
 
-    /// The namespace of a name, and the rest of it. `None` for a local name.
+    /// Splits a name into its namespace and the remainder. Returns `None` for a local name.
     pub(crate) fn split(name: &str) -> Option<(Self, &str)> {
         [Self::Certificate, Self::Ldap, Self::Oidc, Self::Workload]
             .into_iter()

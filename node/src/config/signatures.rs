@@ -211,7 +211,7 @@ fn pem<T>(
     loaded.map_err(|error| format!("{}: {error}", path.display()))
 }
 
-/// The rule in the shape that [`read`] accepts.
+/// Renders the rule in the form that [`read`] accepts.
 pub(super) fn show(rule: &SignatureRule) -> serde_json::Value {
     let mode = if rule.audit { "audit" } else { "enforce" };
     let mut shown = json!({ "repositories": rule.repositories, "mode": mode });

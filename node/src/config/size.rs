@@ -1,6 +1,6 @@
-//! Sizes as people write them: `512MiB`, `2GB`, `1048576`; and parts of a whole: `2%`.
+//! Sizes such as `512MiB`, `2GB` or `1048576`, and percentages such as `2%`.
 
-/// Decimal and binary units, with the bytes of each.
+/// Decimal and binary units and their sizes in bytes.
 const UNITS: [(&str, u64); 9] = [
     ("KiB", 1 << 10),
     ("MiB", 1 << 20),
@@ -13,20 +13,20 @@ const UNITS: [(&str, u64); 9] = [
     ("B", 1),
 ];
 
-/// How much of a file system is kept free.
+/// The amount of a file system that is kept free.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Reserve {
-    /// Bytes; 0 keeps nothing free.
+    /// A number of bytes; 0 reserves nothing.
     Bytes(u64),
-    /// Hundredths of the whole file system, 0 to 99.
+    /// A percentage of the file system, from 0 to 99.
     Percent(u8),
-    /// The lesser of 512 MiB and 2 %: enough for the databases to go on, and not a disk's worth of
-    /// an array.
+    /// The default: the smaller of 512 MiB and 2%. This keeps the databases working without
+    /// reserving a whole disk's worth of a large array.
     Usual,
 }
 
 impl Reserve {
-    /// Bytes of a file system of `total` bytes.
+    /// Returns the bytes reserved on a file system of `total` bytes.
     pub fn of(self, total: u64) -> u64 {
         let percent = |part: u8| (u128::from(total) * u128::from(part) / 100) as u64;
         match self {
@@ -36,7 +36,7 @@ impl Reserve {
         }
     }
 
-    /// Reads a size or a percentage.
+    /// Parses a size or a percentage.
     pub(super) fn parse(text: &str) -> Option<Self> {
         match text.strip_suffix('%') {
             Some(part) => {
@@ -48,7 +48,7 @@ impl Reserve {
     }
 }
 
-/// Reads a size: a whole number, and a unit unless bytes are meant.
+/// Parses an integer with an optional unit. Without a unit, it is in bytes.
 pub(super) fn bytes(text: &str) -> Option<u64> {
     let digits = text
         .find(|c: char| !c.is_ascii_digit())
@@ -63,7 +63,7 @@ pub(super) fn bytes(text: &str) -> Option<u64> {
     number.checked_mul(*factor)
 }
 
-/// Writes a size exactly, in the largest unit that divides it.
+/// Formats a size exactly, in the largest unit that divides it.
 pub(super) fn show(bytes: u64) -> String {
     let exact = UNITS
         .into_iter()

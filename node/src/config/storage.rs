@@ -1,4 +1,4 @@
-//! The section `storage`: where blobs lie, and what may be done to them.
+//! The `storage` section: where blobs are stored and which operations are allowed.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -84,10 +84,10 @@ const MAINTENANCE: &[Key] = &[
     ),
 ];
 
-/// Where blobs lie, and what may be done to them.
+/// The storage driver and the operations allowed on it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Storage {
-    /// The driver: exactly one of the keys that name one.
+    /// The storage driver. Exactly one must be configured.
     pub driver: Driver,
     /// `storage.delete.enabled`: whether manifests, tags and blobs can be deleted over HTTP.
     /// Default false with a file, as in Distribution; true without one.
@@ -95,28 +95,28 @@ pub struct Storage {
     /// `storage.redirect.disable`: whether blobs always pass through the node, even if the store
     /// could serve clients itself. Default false, as in Distribution.
     pub is_redirect_disabled: bool,
-    /// `storage.reserve`: free space below which pushes are refused, as a size or in percent of the
-    /// file system. Default the lesser of 512 MiB and 2 %. Distribution has no such key.
+    /// `storage.reserve`: the free space below which pushes are rejected, as a size or a percentage
+    /// of the file system. Defaults to the smaller of 512 MiB and 2%. Distribution has no such key.
     pub reserve: Reserve,
-    /// `storage.maintenance.uploadpurging`: what becomes of abandoned uploads.
+    /// `storage.maintenance.uploadpurging`: the removal of abandoned uploads.
     pub upload_purging: UploadPurging,
-    /// `storage.maintenance.readonly.enabled`: whether everything that would change the registry
-    /// is refused. Default false, as in Distribution.
+    /// `storage.maintenance.readonly.enabled`: whether all requests that would change the registry
+    /// are rejected. Default false, as in Distribution.
     pub is_read_only: bool,
     /// `middleware.storage`, innermost first.
     pub middleware: Vec<Middleware>,
 }
 
-/// A place for blobs.
+/// A storage driver and its options.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Driver {
-    /// `storage.filesystem`: files below a folder.
+    /// `storage.filesystem`: files under a root directory.
     Filesystem {
         /// `storage.filesystem.rootdirectory`. Default `/var/lib/registry` with a file, as in
         /// Distribution; `./data` without one.
         root: PathBuf,
     },
-    /// `storage.inmemory`: memory, which forgets all when the process ends.
+    /// `storage.inmemory`: process memory. Blobs are lost when the process exits.
     InMemory,
     /// `storage.s3`, or `storage.s3aws`: a bucket of an S3 store.
     S3(Box<Options>),
@@ -129,7 +129,7 @@ pub enum Driver {
 }
 
 impl Driver {
-    /// The driver's key under `storage`.
+    /// Returns the driver's key under `storage`.
     pub(crate) fn name(&self) -> &'static str {
         match self {
             Self::Filesystem { .. } => "filesystem",
@@ -141,8 +141,8 @@ impl Driver {
         }
     }
 
-    /// Whether blobs are stored in a service, which can fail independently of this machine and can
-    /// serve clients directly.
+    /// Returns whether blobs are stored in a service, which can fail independently of this machine
+    /// and can serve clients directly.
     pub(crate) fn is_object_store(&self) -> bool {
         match self {
             Self::Filesystem { .. } | Self::InMemory => false,
@@ -151,35 +151,35 @@ impl Driver {
     }
 }
 
-/// What becomes of uploads that were begun and not finished.
+/// The settings for purging abandoned uploads.
 ///
-/// Distribution wants all four keys once the section is there; here each has a default.
+/// Distribution requires all four keys if the section is present; here each has a default.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct UploadPurging {
-    /// `enabled`: whether they are removed. Default true, as in Distribution.
+    /// `enabled`: whether abandoned uploads are removed. Default true, as in Distribution.
     pub is_enabled: bool,
-    /// `age`: how long ago the last request for an upload must have ended. At least a second.
-    /// Default a week, as in Distribution.
+    /// `age`: the time since an upload's last request ended after which it is abandoned. At least
+    /// one second. Defaults to one week, as in Distribution.
     pub age: Duration,
-    /// `interval`: the time between two searches. At least a second. Default a day, as in
+    /// `interval`: the time between purges. At least one second. Defaults to one day, as in
     /// Distribution.
     pub interval: Duration,
-    /// `dryrun`: whether they are only listed in the log. Default false, as in Distribution.
+    /// `dryrun`: whether abandoned uploads are only logged. Default false, as in Distribution.
     pub is_dry_run: bool,
-    /// Whether the section was written: then its age is made the cluster's setting when the node
+    /// Whether the section is present. If so, its age becomes the cluster's setting when the node
     /// starts.
     pub is_given: bool,
 }
 
 impl Storage {
-    /// Whether clients may be sent to the store for the bytes of a blob.
+    /// Returns whether clients may be redirected to the store for blob content.
     pub fn may_redirect(&self) -> bool {
         let issues_urls = |one: &Middleware| !matches!(one, Middleware::Rewrite(_));
         (self.driver.is_object_store() || self.middleware.iter().any(issues_urls))
             && !self.is_redirect_disabled
     }
 
-    /// Reads `storage` from the whole configuration.
+    /// Reads `storage` from the root section.
     pub(super) fn read(root: &mut Section<'_>, defaults: Defaults) -> Self {
         let mut section = root.section("storage");
         let driver = driver(&mut section, defaults);
@@ -236,7 +236,8 @@ fn driver(section: &mut Section<'_>, defaults: Defaults) -> Driver {
             );
         }
     }
-    // Each is read in any case, so that mistakes in those not chosen show too.
+    // These sections are always read, so that their errors are reported even if another driver is
+    // selected.
     let root = filesystem_root(&mut section.section("filesystem"), defaults);
     drop(section.section("inmemory"));
     let mut service = None;
@@ -269,7 +270,7 @@ fn refuse_several(chosen: &[(&'static str, &Entry)], report: &Report) {
         return;
     };
     for (name, entry) in rest {
-        // The complaint stands at the later of the two, which more likely is the mistake.
+        // Report the error at the later of the two, which is more likely the mistake.
         let mut pair = [(first, &first_entry.origin), (name, &entry.origin)];
         pair.sort_by_key(|(_, origin)| *origin);
         let [(earlier, earlier_origin), (later, later_origin)] = pair;

@@ -46,7 +46,7 @@ pub(super) const KEYS: &[Key] = &[
 
 const DETECTED: &str = "support for temporary URLs is tested at startup";
 
-/// `None` only if an error was reported.
+/// Reads the driver options. Returns `None` only if an error was reported.
 pub(super) fn read(section: &mut Section<'_>) -> Option<Options> {
     let url = required_address(section, "authurl");
     let keystone = keystone(section);

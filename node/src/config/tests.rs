@@ -15,10 +15,10 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use super::{Config, ConfigError, Loaded};
 
-/// What every file must say, on three lines.
+/// The smallest valid file, three lines long.
 const SMALLEST: &str = "version: 0.1\nstorage:\n  filesystem:\n";
 
-/// A folder of one test, which is removed in the end.
+/// A temporary directory for one test, removed on drop.
 struct Folder(PathBuf);
 
 impl Folder {
@@ -40,7 +40,7 @@ impl Folder {
         Config::load(Some(&path), variables(environment))
     }
 
-    /// A text without the folder's name, which changes from run to run.
+    /// Removes the directory's path, which differs between runs, from `text`.
     fn hide(&self, text: &str) -> String {
         text.replace(&format!("{}/", self.0.display()), "")
     }
@@ -60,7 +60,7 @@ fn variables(environment: &[(&str, &str)]) -> impl Iterator<Item = (String, Stri
     owned.into_iter()
 }
 
-/// Loads with a file of this content.
+/// Loads a configuration from a file with this content.
 fn with_file(content: impl AsRef<[u8]>, environment: &[(&str, &str)]) -> (Folder, Outcome) {
     let folder = Folder::new();
     fs::write(folder.file(), content).unwrap();
@@ -70,12 +70,12 @@ fn with_file(content: impl AsRef<[u8]>, environment: &[(&str, &str)]) -> (Folder
 
 type Outcome = Result<Loaded, ConfigError>;
 
-/// Loads without a file.
+/// Loads a configuration from the environment alone.
 fn without_file(environment: &[(&str, &str)]) -> Outcome {
     Config::load(None, variables(environment))
 }
 
-/// The outcome as text: `ok` or the problems, and the warnings after them.
+/// Formats the outcome as `ok` or the problems, followed by the warnings.
 fn show(outcome: &Outcome) -> String {
     let (head, warnings) = match outcome {
         Ok(loaded) => ("ok".to_owned(), loaded.warnings.as_slice()),
@@ -88,18 +88,18 @@ fn show(outcome: &Outcome) -> String {
         .join("\n")
 }
 
-/// The outcome of loading a file alone, as text.
+/// Loads a file with an empty environment and formats the outcome.
 fn show_file(content: &str) -> String {
     show_with(content, &[])
 }
 
-/// The outcome of loading a file with an environment over it, as text.
+/// Loads a file with environment overrides and formats the outcome.
 fn show_with(content: &str, environment: &[(&str, &str)]) -> String {
     let (folder, outcome) = with_file(content, environment);
     folder.hide(&show(&outcome))
 }
 
-/// What a file loads as; it must load.
+/// Loads a file and panics if it is invalid.
 fn config(content: &str) -> Config {
     let (_folder, outcome) = with_file(content, &[]);
     outcome.unwrap().config

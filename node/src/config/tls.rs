@@ -167,7 +167,7 @@ impl HttpTls {
     }
 }
 
-/// A parsed string. An empty string means unset, as in Distribution.
+/// Reads and parses a string. An empty string means unset, as in Distribution.
 pub(super) fn optional<T>(
     section: &mut Section<'_>,
     key: &'static str,
@@ -231,7 +231,7 @@ fn allows_tls12(section: &mut Section<'_>) -> bool {
     allows.unwrap_or(true)
 }
 
-/// As in Distribution, the list restricts TLS 1.2 only.
+/// Reads the enabled cipher suites. As in Distribution, the list restricts only TLS 1.2.
 fn cipher_suites(section: &mut Section<'_>) -> Vec<rustls::CipherSuite> {
     let allows_tls12 = allows_tls12(section);
     let wanted = expected("a list of names", "[TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256]");

@@ -1,18 +1,17 @@
-//! The configuration before it has types: a tree of maps, lists and scalars.
+//! The untyped configuration: a tree of maps, lists and scalars.
 //!
-//! Every node knows where it was written, so that each later complaint can name a line or a
-//! variable. This is not a general YAML document: keys are strings, and there are no tags or
-//! aliases left.
+//! Every node records its origin, so that an error can name a line or a variable. This is not a
+//! general YAML document: keys are strings, and tags and aliases are already resolved.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry as Slot;
 
 use super::limits::CONFIG_VALUE_SHOWN_MAX;
 
-/// Where a value was written. The order is that in which problems are shown.
+/// The location of a value. Problems are listed in this order.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Origin {
-    /// The configuration as a whole: something is missing, or no file could be read.
+    /// The configuration as a whole, for a missing key or an unreadable file.
     Whole,
     /// A line of the file, counted from one.
     Line(usize),
@@ -20,32 +19,32 @@ pub(super) enum Origin {
     Variable(String),
 }
 
-/// What a plain scalar means.
+/// The type of a scalar.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) enum Kind {
     /// `true` or `false`, or one of YAML 1.1's other spellings, which Distribution reads too.
     Boolean(bool),
-    /// A whole number.
+    /// An integer.
     Integer(i64),
     /// Any other number.
     Float,
-    /// Everything else, and everything in quotes.
+    /// Any other scalar, and every quoted one.
     String,
 }
 
-/// A leaf: how it was written, and what that means.
+/// A leaf value: its source text and its type.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct Scalar {
     /// The text as written, without quotes: `0.10` stays `0.10`.
     pub(super) text: String,
-    /// The meaning of the text.
+    /// The type that the text resolves to.
     pub(super) kind: Kind,
 }
 
-/// What a node holds.
+/// The content of a node.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) enum Value {
-    /// Written but empty; it counts as not set.
+    /// An empty value, which counts as unset.
     Null,
     /// A leaf.
     Scalar(Scalar),
@@ -55,19 +54,17 @@ pub(super) enum Value {
     Map(Map),
 }
 
-/// A value and where it was written.
+/// A value and its location.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct Node {
-    /// What was written.
     pub(super) value: Value,
-    /// Where it was written.
     pub(super) origin: Origin,
 }
 
 /// One key of a [`Map`].
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct Entry {
-    /// Where the key itself was written.
+    /// The location of the key itself.
     pub(super) origin: Origin,
     /// The value of the key.
     pub(super) node: Node,
@@ -80,22 +77,22 @@ pub(super) struct Map {
 }
 
 impl Map {
-    /// The entry under exactly this key.
+    /// Returns the entry with exactly this key.
     pub(super) fn get(&self, key: &str) -> Option<&Entry> {
         self.entries.get(key)
     }
 
-    /// The entry under exactly this key, to be changed.
+    /// Returns the entry with exactly this key, mutably.
     pub(super) fn get_mut(&mut self, key: &str) -> Option<&mut Entry> {
         self.entries.get_mut(key)
     }
 
-    /// Takes the entry under exactly this key out of the map.
+    /// Removes and returns the entry with exactly this key.
     pub(super) fn remove(&mut self, key: &str) -> Option<Entry> {
         self.entries.remove(key)
     }
 
-    /// Puts an entry under a key, in place of what stood there, and gives access to it.
+    /// Inserts an entry, replacing any existing one, and returns a reference to it.
     pub(super) fn put(&mut self, key: String, entry: Entry) -> &mut Entry {
         match self.entries.entry(key) {
             Slot::Occupied(mut slot) => {
@@ -106,7 +103,7 @@ impl Map {
         }
     }
 
-    /// The key under which a name stands when letter case is ignored, or else the name itself.
+    /// Returns the existing key that equals `name` ignoring case, or `name` if there is none.
     pub(super) fn spelling(&self, name: &str) -> String {
         let same = |key: &&String| key.eq_ignore_ascii_case(name);
         self.entries
@@ -120,7 +117,7 @@ impl Map {
         self.entries.retain(|key, entry| keep(key, entry));
     }
 
-    /// All entries, by key.
+    /// Iterates over the entries in key order.
     pub(super) fn iter(&self) -> impl Iterator<Item = (&str, &Entry)> {
         self.entries
             .iter()
@@ -129,7 +126,7 @@ impl Map {
 }
 
 impl Node {
-    /// A map without entries.
+    /// Creates an empty map.
     pub(super) fn empty_map(origin: Origin) -> Self {
         Self {
             value: Value::Map(Map::default()),
@@ -137,7 +134,7 @@ impl Node {
         }
     }
 
-    /// A node that is written but empty.
+    /// Creates a null node.
     pub(super) fn null(origin: Origin) -> Self {
         Self {
             value: Value::Null,
@@ -145,12 +142,12 @@ impl Node {
         }
     }
 
-    /// Whether nothing was written here.
+    /// Returns whether the value is null.
     pub(super) fn is_null(&self) -> bool {
         self.value == Value::Null
     }
 
-    /// What was found, in the words of an error message.
+    /// Describes the value for an error message.
     pub(super) fn describe(&self) -> String {
         let Value::Scalar(scalar) = &self.value else {
             return match self.value {
@@ -171,9 +168,10 @@ impl Node {
         }
     }
 
-    /// Whether anything below this node would do something if it were built.
+    /// Returns whether this node or anything below it would have an effect if the setting were
+    /// supported.
     ///
-    /// Empty values do nothing, and a map that says `disabled: true` asks to be left out.
+    /// Empty and false values have no effect, nor does a map with `disabled: true`.
     pub(super) fn takes_effect(&self) -> bool {
         match &self.value {
             Value::Null => false,
@@ -188,7 +186,8 @@ impl Node {
         }
     }
 
-    /// What a scalar would mean without quotes, which templates add to booleans and numbers.
+    /// Returns the type that a scalar would have without quotes, which templates add to booleans
+    /// and numbers.
     pub(super) fn unquoted(&self) -> Option<Kind> {
         match &self.value {
             Value::Scalar(scalar) => Some(Scalar::plain(&scalar.text)?.kind),
@@ -208,10 +207,10 @@ impl Node {
 }
 
 impl Scalar {
-    /// Reads an unquoted scalar as YAML 1.2 does, with the booleans of YAML 1.1 beside it.
+    /// Resolves an unquoted scalar as YAML 1.2 does, but also accepts YAML 1.1 booleans. Returns
+    /// `None` for null.
     ///
-    /// Distribution's YAML library reads `yes` and `on` as booleans, so files that say so exist.
-    /// `None` stands for null.
+    /// Distribution's YAML library reads `yes` and `on` as booleans, so existing files use them.
     pub(super) fn plain(text: &str) -> Option<Self> {
         let kind = match text {
             "" | "~" | "null" | "Null" | "NULL" => return None,
@@ -233,7 +232,7 @@ impl Scalar {
         })
     }
 
-    /// A scalar that was quoted, or otherwise said to be a string.
+    /// Creates a scalar that is quoted or otherwise marked as a string.
     pub(super) fn string(text: &str) -> Self {
         Self {
             text: text.to_owned(),
@@ -249,7 +248,7 @@ fn integer(text: &str) -> Option<i64> {
     if let Some(digits) = text.strip_prefix("0o") {
         return unsigned(digits, 8);
     }
-    // YAML 1.1 reads `010` as eight and YAML 1.2 as ten; neither is worth guessing.
+    // YAML 1.1 reads `010` as eight and YAML 1.2 as ten, so it is not accepted as an integer.
     let digits = text.strip_prefix(['+', '-']).unwrap_or(text);
     if digits.len() > 1 && digits.starts_with('0') {
         return None;
@@ -261,13 +260,13 @@ fn integer(text: &str) -> Option<i64> {
 }
 
 fn unsigned(digits: &str, radix: u32) -> Option<i64> {
-    // The standard parser takes a sign, which a number with a radix does not have.
+    // The standard parser accepts a sign, which is not valid after a radix prefix.
     let plain = digits.bytes().all(|byte| byte.is_ascii_alphanumeric());
     plain.then(|| i64::from_str_radix(digits, radix).ok())?
 }
 
 fn is_float(text: &str) -> bool {
-    // The standard parser also takes `inf` and `nan`, which YAML writes with a dot.
+    // The standard parser also accepts `inf` and `nan`, which YAML writes with a leading dot.
     let numeric = |byte: u8| byte.is_ascii_digit() || b"+-.eE".contains(&byte);
     text.bytes().any(|byte| byte.is_ascii_digit())
         && text.bytes().all(numeric)

@@ -1,4 +1,4 @@
-//! The section `validation`: what a manifest must be like to be accepted.
+//! The `validation` section: the requirements for pushed manifests.
 
 use super::reader::{Section, expected};
 use super::schema::{Key, Shape};
@@ -43,26 +43,26 @@ const PLATFORM: &[Key] = &[
     Key::string("os", "Operating system, such as `linux`.").default("any system"),
 ];
 
-/// What a manifest must be like to be accepted.
+/// The requirements for pushed manifests.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Validation {
-    /// `validation.disabled`: whether manifests may name blobs and manifests that are not there,
-    /// and any `urls`. Default false, as in Distribution, which asks for the blobs of an image even
-    /// so. `validation.enabled`, its deprecated opposite, wins over it when true and means nothing
-    /// when false, as in Distribution.
+    /// `validation.disabled`: whether manifests may reference missing blobs and manifests, and use
+    /// any `urls`. Default false, as in Distribution, which requires an image's blobs even when
+    /// validation is disabled. As in Distribution, the deprecated `validation.enabled` overrides
+    /// this when true and has no effect when false.
     pub is_disabled: bool,
-    /// `validation.manifests.urls`: which addresses a layer may name.
+    /// `validation.manifests.urls`: the URLs that a layer may reference.
     pub urls: Urls,
-    /// `validation.manifests.indexes`: which manifests of an index must be there. Default all,
-    /// as in Distribution.
+    /// `validation.manifests.indexes`: which manifests of an index must exist. Defaults to all, as
+    /// in Distribution.
     pub platforms: Platforms,
 }
 
-/// Which addresses the `urls` of a layer may hold, as regular expressions in Go's syntax.
+/// The URLs allowed in a layer's `urls`, as regular expressions in Go's syntax.
 ///
-/// They are kept as text: whoever compiles them reports the ones that are not expressions.
-/// Without any of either list every layer may have `urls`, which Distribution refuses then
-/// (decision 0006).
+/// They are kept as text, and the code that compiles them reports invalid ones. If both lists are
+/// empty, any layer may have `urls`, whereas Distribution rejects them in that case (decision
+/// 0006).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Urls {
     /// `allow`: one of these must match, if there are any.
@@ -71,19 +71,19 @@ pub struct Urls {
     pub deny: Vec<String>,
 }
 
-/// Which manifests that an index names must be there when it is pushed.
+/// Which manifests of an index must exist when the index is pushed.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum Platforms {
-    /// `all`: every one.
+    /// `all`: every manifest must exist.
     #[default]
     All,
-    /// `none`: no one.
+    /// `none`: no manifest needs to exist.
     None,
-    /// `list`: those of the platforms in `platformlist`.
+    /// `list`: the manifests for the platforms in `platformlist` must exist.
     List(Vec<Platform>),
 }
 
-/// A platform, in the words of the OCI image index. An empty field matches any value.
+/// A platform as in the OCI image index. An empty field matches any value.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Platform {
     /// `architecture`, such as `amd64`.
@@ -101,7 +101,7 @@ enum Which {
 }
 
 impl Validation {
-    /// Reads `validation` from the whole configuration.
+    /// Reads `validation` from the root section.
     pub(super) fn read(root: &mut Section<'_>) -> Self {
         let mut section = root.section("validation");
         let is_disabled = is_disabled(&mut section);

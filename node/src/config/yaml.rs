@@ -1,9 +1,9 @@
-//! Builds the tree from YAML text, of a file or of one environment variable.
+//! Builds the tree from the YAML text of a file or of one environment variable.
 //!
-//! It works on the parser's events rather than on a ready document, because the text may be
-//! hostile: the depth and the number of nodes are bounded before anything is built from them,
-//! and no function here calls itself. [`leniency`] decides about repeated keys; anchors,
-//! aliases and merge keys (`<<`) are resolved.
+//! The input may be hostile, so this module consumes parser events instead of a finished document:
+//! the depth and the node count are checked before anything is built, and no function is recursive.
+//! [`leniency`] decides how duplicate keys are handled. Anchors, aliases and merge keys (`<<`) are
+//! resolved.
 
 use std::collections::HashMap;
 
@@ -14,13 +14,13 @@ use super::leniency::{self, Repeat};
 use super::limits::{CONFIG_DEPTH_MAX, CONFIG_VALUES_MAX};
 use super::tree::{Entry, Map, Node, Origin, Scalar, Value};
 
-/// Reads a text as one YAML document.
+/// Parses `text` as one YAML document. Empty text is null.
 ///
-/// `origin` turns a line into the place to name in complaints. An empty text is null. `None`
-/// means that the text could not be read, and that the report says why.
+/// `origin` maps a line number to the location used in errors. If the text cannot be parsed, adds
+/// the error to the report and returns `None`.
 pub(super) fn parse(text: &str, origin: &dyn Fn(usize) -> Origin, report: &Report) -> Option<Node> {
     if let Some(line) = line_of_control_character(text) {
-        // The parser takes NUL for the end of the text and would drop what follows.
+        // The parser treats NUL as the end of the input and would drop the rest.
         report.error(
             &origin(line),
             "contains a control character; expected plain UTF-8 text",
@@ -34,7 +34,7 @@ pub(super) fn parse(text: &str, origin: &dyn Fn(usize) -> Origin, report: &Repor
         Err(Unreadable { line, message }) => {
             let origin = origin(line);
             let hint = match origin {
-                // What a shell hands over has lost the quotes that YAML may need.
+                // The shell may have stripped quotes that YAML needs.
                 Origin::Variable(_) => "; the value is parsed as YAML and may need quotes",
                 Origin::Whole | Origin::Line(_) => "",
             };
@@ -44,8 +44,9 @@ pub(super) fn parse(text: &str, origin: &dyn Fn(usize) -> Origin, report: &Repor
     }
 }
 
-/// Text pasted from a web page often has characters that look like spaces but are not YAML white
-/// space. They are valid inside strings, so they are reported only if loading fails.
+/// Records hints for characters that look like spaces but are not YAML white space, which are
+/// common in text pasted from a web page. They are valid inside strings, so they are reported only
+/// if loading fails.
 fn note_lookalike_spaces(text: &str, origin: &dyn Fn(usize) -> Origin, report: &Report) {
     for (line, number) in text.lines().zip(1..) {
         let unquoted = line
@@ -81,7 +82,7 @@ fn line_of_control_character(text: &str) -> Option<usize> {
     )
 }
 
-/// A reason to stop reading at once.
+/// A fatal parse error.
 struct Unreadable {
     line: usize,
     message: String,
@@ -99,29 +100,29 @@ impl Unreadable {
 impl From<ScanError> for Unreadable {
     fn from(error: ScanError) -> Self {
         let message = format!("is not valid YAML: {}", error.info());
-        // A text that ends too early ends on a line that has no number yet.
+        // The parser can report line 0 for input that ends prematurely.
         Self::new(error.marker().line().max(1), message)
     }
 }
 
-/// A finished value that an alias may repeat.
+/// A completed value that an alias may refer to.
 struct Anchored {
     node: Node,
-    /// How many values it holds, itself included.
+    /// The number of values it contains, including itself.
     nodes: usize,
-    /// How many maps and lists lie in each other in it.
+    /// Its nesting depth in maps and lists.
     depth: usize,
 }
 
-/// A map or list whose end was not reached yet.
+/// A map or list that is still being parsed.
 struct Open {
     content: Content,
     origin: Origin,
-    /// The parser's number for the anchor, zero for none.
+    /// The parser's anchor ID, or zero for none.
     anchor: usize,
-    /// How many values were built before this one began.
+    /// The number of values built before this one began.
     nodes_before: usize,
-    /// The greatest depth of anything put into it so far.
+    /// The greatest depth of its children so far.
     depth_below: usize,
 }
 
@@ -130,12 +131,12 @@ enum Content {
     Map {
         map: Map,
         key: Option<Key>,
-        /// What `<<` named, to be merged when all the map's own keys are known.
+        /// The maps given by `<<`, which are merged once all of this map's own keys are known.
         merged: Vec<Map>,
     },
 }
 
-/// A key that waits for its value.
+/// A key whose value has not been parsed yet.
 struct Key {
     name: String,
     origin: Origin,
@@ -283,7 +284,7 @@ impl<'a> Builder<'a> {
             return Err(Unreadable::new(line, "contains a recursive alias"));
         };
         let (nodes, depth) = (anchored.nodes, anchored.depth);
-        // Measured before it is copied: this is what defeats a bomb of aliases.
+        // Check the limits before copying, which defeats alias bombs.
         self.check_depth(depth, line)?;
         self.count(nodes, line)?;
         let Some(node) = self
@@ -296,7 +297,7 @@ impl<'a> Builder<'a> {
         self.attach(node, line, depth, false)
     }
 
-    /// Puts a finished value where it belongs: a list's next item, a map's next key or value.
+    /// Attaches a completed value to its parent, as the next list item, map key or map value.
     fn attach(
         &mut self,
         node: Node,
@@ -404,7 +405,8 @@ fn maps_of(node: Node) -> Option<Vec<Map>> {
     }
 }
 
-/// A map's own keys win over merged ones, and earlier merged maps over later ones.
+/// Merges maps into `map`. Its own keys take precedence over merged ones, and earlier merged maps
+/// over later ones.
 fn merge(map: &mut Map, merged: Vec<Map>) {
     for (key, entry) in merged.iter().flat_map(Map::iter) {
         if map.get(key).is_none() {

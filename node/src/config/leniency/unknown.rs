@@ -87,7 +87,8 @@ fn visit(node: &mut Node, section: &str, keys: &'static [Key], report: &Report) 
     }
 }
 
-/// An unknown key directly under `storage` names a driver. One inside a protection may tighten it.
+/// Returns whether unknown keys in a section can be ignored. An unknown key directly under
+/// `storage` names a driver, and one inside a protection may be meant to tighten it.
 fn ignores_unknown_keys(section: &str) -> bool {
     let first = section.split('.').next().unwrap_or_default();
     (matches!(first, "" | "notifications" | "proxy") || is_lenient(section))
@@ -95,7 +96,7 @@ fn ignores_unknown_keys(section: &str) -> bool {
         && !section.split('.').any(|key| PROTECTIONS.contains(&key))
 }
 
-/// Lower case without separators, so that `read-only` and `readOnly` compare equal to `readonly`.
+/// Lowercases a key and removes separators, so that `read-only` and `readOnly` equal `readonly`.
 fn simplify(key: &str) -> String {
     let letters = key.chars().filter(char::is_ascii_alphanumeric);
     letters.map(|it| it.to_ascii_lowercase()).collect()
@@ -109,7 +110,7 @@ fn resembles_any(key: &str, keys: &[Key]) -> bool {
         .any(|name| nearest(&simplify(name), keys.iter().map(|key| key.name)).is_some())
 }
 
-/// Whether the key, or any key below it, is named like a protection.
+/// Returns whether the key, or any key below it, is named like a protection.
 fn could_protect(key: &str, node: &Node) -> bool {
     if let Value::Scalar(scalar) = &node.value
         && (scalar.text.starts_with(':') || scalar.text.starts_with("0.0.0.0:"))

@@ -1,4 +1,4 @@
-//! Writes a policy document in the form that it is read from.
+//! Renders a policy document in its input format.
 
 use std::time::Duration;
 
@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use crate::config::{duration, signatures, size};
 
-/// The document without its unset values.
+/// Returns the document as JSON, without unset values.
 pub(crate) fn to_json(policy: &Policy) -> Value {
     let immutability = policy.immutability.iter().map(|rule| {
         json!({ "repositories": rule.repositories, "tags": rule.tags, "except": rule.except })
@@ -56,7 +56,7 @@ fn prune(value: &mut Value) -> bool {
     }
 }
 
-/// The document as YAML. Values keep their JSON syntax, which is valid YAML.
+/// Returns the document as YAML. Values keep their JSON syntax, which is valid YAML.
 pub(crate) fn to_yaml(policy: &Policy) -> String {
     let text = block(&to_json(policy), 0);
     if text.is_empty() {
@@ -84,7 +84,7 @@ fn block(map: &Value, indent: usize) -> String {
     text
 }
 
-/// Why a tag expires under a rule: it meets none of the conditions.
+/// Explains why a tag expires under a rule, by listing the conditions that it does not meet.
 pub(crate) fn retention_reason(rule: &RetentionRule) -> String {
     let (last, tags) = (rule.keep_last, rule.keep_tags.join(" or "));
     let reasons = [

@@ -73,7 +73,7 @@ pub(in crate::config) const WORKLOAD_KEYS: &[Key] = &[
 /// An issuer of ID tokens, and how its claims map to users.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Provider {
-    /// Starts the name of each of its users and groups.
+    /// The prefix of this provider's user and group names.
     pub(crate) prefix: String,
     pub(crate) issuer: String,
     pub(crate) audience: String,
@@ -86,7 +86,7 @@ pub(crate) struct Provider {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Oidc {
-    /// Its audience is the client ID.
+    /// The provider, whose audience is the client ID.
     pub(crate) provider: Provider,
     pub(crate) client_secret: Option<SecretSource>,
     pub(crate) display_name: String,
@@ -137,7 +137,7 @@ pub(super) fn workloads(auth: &mut Section<'_>) -> Vec<Provider> {
     workloads
 }
 
-/// Whether requests to a URL are encrypted or stay on this machine.
+/// Returns whether requests to a URL are encrypted or stay on this machine.
 pub(crate) fn is_protected(url: &str) -> bool {
     Url::parse(url).is_ok_and(|url| match (url.scheme(), url.host()) {
         ("https", _) | ("http", Some(Host::Domain("localhost"))) => true,

@@ -1,4 +1,4 @@
-//! What the environment means, with a file and without one.
+//! Tests of environment variables, with and without a file.
 
 use expect_test::expect_file;
 

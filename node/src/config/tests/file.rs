@@ -1,4 +1,4 @@
-//! What files mean.
+//! Tests of how configuration files are interpreted.
 
 use std::time::Duration;
 
@@ -7,10 +7,10 @@ use expect_test::expect_file;
 use super::super::{Config, DataFolder, Driver, Level, Platform, Platforms, Untagged};
 use super::{SMALLEST, config, show_file, with_file};
 
-/// Everything that is built, in the manner of Distribution's documentation.
+/// A sample that sets the supported keys, in the style of Distribution's documentation.
 const EVERYTHING: &str = include_str!("samples/everything.yml");
 
-/// The core settings, one per line. Optional features test their own sections.
+/// Formats the core settings, one per line. Optional features test their own sections.
 fn summary(config: &Config) -> String {
     macro_rules! lines {
         ($($($field:ident).+),+) => {

@@ -1,4 +1,4 @@
-//! The keys of `cluster` that make a node one of several.
+//! Tests of the `cluster` keys for multi-node clusters.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -111,7 +111,7 @@ fn what_cannot_be_a_cluster_is_refused_with_the_reason() {
             "listen: '127.0.0.1:1', join: 'a'".to_owned(),
             "cluster.join",
         ),
-        // By default it would lie in the folder that all of them share.
+        // The default would be inside the storage directory that all nodes share.
         (one.to_owned(), "cluster.datadir is missing"),
     ] {
         let text = format!("{SMALLEST}cluster: {{{keys}}}\n");

@@ -1,4 +1,5 @@
-//! Texts that no operator would write on purpose. None may panic, hang or eat memory.
+//! Tests with malformed and hostile input, which must not cause a panic, a hang or unbounded memory
+//! use.
 
 use std::fmt::Write as _;
 use std::fs;
@@ -9,7 +10,7 @@ use super::super::ROOT;
 use super::super::schema::Shape;
 use super::{Folder, SMALLEST, show, show_file, with_file, without_file};
 
-/// Texts that are not YAML, or not the YAML of a configuration.
+/// Inputs that are not valid YAML or not a valid configuration.
 const BROKEN: &[(&str, &[u8])] = &[
     ("tab", b"version: 0.1\nstorage:\n\tfilesystem:\n"),
     (
@@ -158,7 +159,7 @@ fn sizes_are_bounded() {
     assert!(show_file(&long_value).len() < 300);
 }
 
-/// Changes a good file in every way that a seeded generator comes up with.
+/// Mutates a valid file with a seeded random generator.
 #[test]
 fn garbage_never_panics() {
     const SEED: u64 = 0x5eed_0001;
@@ -171,7 +172,7 @@ fn garbage_never_panics() {
                 headers: {X: [a, b]}\nhealth:\n  tcp:\n    - addr: a:1\n      timeout: 1s\n";
     let mut state = SEED;
     let mut random = |below: usize| {
-        // Xorshift: good enough to pick places, and the same on every machine.
+        // Xorshift is random enough to pick positions, and is the same on every machine.
         state ^= state << 13;
         state ^= state >> 7;
         state ^= state << 17;
@@ -200,7 +201,8 @@ fn garbage_never_panics() {
     }
 }
 
-/// The schema places variables and the reader knows keys; they must know the same ones.
+/// Variables are resolved through the schema and keys are consumed by the reader, so both must know
+/// the same keys.
 #[test]
 fn every_key_of_the_schema_is_read() {
     let mut paths = Vec::new();

@@ -1,4 +1,4 @@
-//! What is refused, and in which words.
+//! Tests of rejected configurations and their error messages.
 
 use expect_test::expect_file;
 

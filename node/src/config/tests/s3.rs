@@ -1,11 +1,11 @@
-//! `storage.s3`: what its keys mean, and what is refused.
+//! Tests of the `storage.s3` keys and their validation.
 
 use roadstead_storage::s3::Options;
 
 use super::super::{Config, Driver};
 use super::{show, show_file, with_file, without_file};
 
-/// A file with these keys in `storage.s3`, beside a bucket.
+/// Returns a file with a bucket and these keys in `storage.s3`.
 fn file(keys: &str) -> String {
     format!("version: 0.1\nstorage: {{s3: {{bucket: b, {keys}}}}}\ncluster: {{datadir: /m}}\n")
 }
@@ -50,7 +50,7 @@ fn defaults_are_those_of_distribution() {
         buffer_bytes: 256 << 20,
     };
     assert_eq!(read(""), expected);
-    // What templates write for keys that are not set.
+    // Templates write empty strings for unset keys.
     let empty = "accesskey: '', secretkey: '', sessiontoken: '', region: '', regionendpoint: '', \
                  rootdirectory: '', keyid: '', storageclass: '', objectacl: '', useragent: '', \
                  chunksize: '', secure: '', loglevel: ''";
@@ -118,7 +118,7 @@ fn sizes_have_units_or_are_bytes() {
         ("chunksize: 5242880", 5 << 20, 256 << 20),
         ("chunksize: '5242880'", 5 << 20, 256 << 20),
         ("chunksize: 16MiB", 16 << 20, 256 << 20),
-        // Two parts have to fit, whatever the default is.
+        // The default buffer size grows to fit two parts.
         ("chunksize: 5GiB", 5 << 30, 10 << 30),
         ("chunksize: 5MiB, buffermemory: 10MiB", 5 << 20, 10 << 20),
         ("buffermemory: 2GiB", 10 << 20, 2 << 30),
@@ -331,7 +331,7 @@ fn reading_delay_outlasts_redirects() {
             "{shown}"
         );
     }
-    // The filesystem serves nobody itself.
+    // The filesystem driver never redirects clients.
     let text = "version: 0.1\nstorage: filesystem\ngc: {readingdelay: 0s}\n";
     assert_eq!(show_file(text), "ok");
 }
@@ -353,7 +353,7 @@ fn store_is_watched_unless_told_otherwise() {
     }
 }
 
-/// The configurations that operators copy.
+/// Checks the example configurations that operators copy from the documentation.
 #[test]
 fn configurations_of_the_storage_page_are_right() {
     let pages = concat!(
