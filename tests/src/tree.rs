@@ -10,7 +10,7 @@ use crate::Repository;
 use crate::client::Image;
 use crate::fixture::{self, CONFIG, Document, LAYER};
 
-/// The image that [`Repository::push_image`] pushes for a seed.
+/// Returns the image that [`Repository::push_image`] pushes for a seed.
 pub fn image(seed: u64) -> Image {
     let config = format!(r#"{{"architecture":"amd64","os":"linux","seed":{seed}}}"#).into_bytes();
     let layer = fixture::random(seed, 2000);
@@ -47,19 +47,19 @@ pub fn write(path: PathBuf, content: impl AsRef<[u8]>) {
 pub struct Tree(pub PathBuf);
 
 impl Tree {
-    /// The tree of a `rootdirectory`.
+    /// Returns the tree under a `rootdirectory`.
     pub fn under(root: &Path) -> Self {
         Self(root.join("docker/registry/v2"))
     }
 
-    /// The file with the content of a blob or manifest.
+    /// Returns the path of the file with the content of a blob or manifest.
     pub fn data(&self, digest: &Digest) -> PathBuf {
         let hex = digest.hex();
         self.0
             .join(format!("blobs/sha256/{}/{hex}/data", &hex[..2]))
     }
 
-    /// The link file of a blob.
+    /// Returns the path of a blob's link file.
     pub fn layer_link(&self, repository: &str, digest: &Digest) -> PathBuf {
         self.0.join(format!(
             "repositories/{repository}/_layers/sha256/{}/link",
@@ -67,7 +67,7 @@ impl Tree {
         ))
     }
 
-    /// The link file of a manifest.
+    /// Returns the path of a manifest's link file.
     pub fn revision_link(&self, repository: &str, digest: &Digest) -> PathBuf {
         let hex = digest.hex();
         self.0.join(format!(
@@ -75,7 +75,7 @@ impl Tree {
         ))
     }
 
-    /// The link file of a tag.
+    /// Returns the path of a tag's link file.
     pub fn tag_link(&self, repository: &str, tag: &str) -> PathBuf {
         self.0.join(format!(
             "repositories/{repository}/_manifests/tags/{tag}/current/link"
@@ -116,7 +116,7 @@ impl Tree {
             .expect("the tag exists");
     }
 
-    /// The content of every file, by its path in the tree.
+    /// Returns the content of every file, by its path in the tree.
     pub fn files(&self) -> BTreeMap<String, Vec<u8>> {
         let (mut files, mut pending) = (BTreeMap::new(), vec![self.0.clone()]);
         while let Some(path) = pending.pop() {

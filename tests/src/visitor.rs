@@ -7,17 +7,17 @@ use reqwest::Url;
 use crate::client::Request;
 use crate::{Answer, Client, Registry};
 
-/// It sends its cookies to every port, as a browser does, and does not follow redirects.
+/// A browser-like client. It sends its cookies to every port and does not follow redirects.
 #[derive(Debug, Clone)]
 pub struct Visitor {
     /// The node that receives requests for paths.
     pub client: Client,
-    /// Values by name.
+    /// Cookie values by name.
     pub cookies: BTreeMap<String, String>,
 }
 
 impl Visitor {
-    /// A visitor without cookies.
+    /// Creates a visitor without cookies.
     pub fn of(registry: &Registry) -> Self {
         Self {
             client: registry.client(),
@@ -62,7 +62,7 @@ impl Visitor {
         self.send(request.body(url.query().unwrap_or_default()))
     }
 
-    /// The CSRF token of this visitor's forms.
+    /// Returns the CSRF token of this visitor's forms.
     pub fn csrf(&mut self) -> String {
         let page = self.send(self.client.request("GET", "/ui/login"));
         attribute(&page, "name=\"csrf\" value")
@@ -79,7 +79,7 @@ impl Visitor {
         self.submit("/ui/login", &[("username", user), ("password", password)])
     }
 
-    /// Whether the registry accepts the session.
+    /// Returns whether the registry accepts the session.
     pub fn is_signed_in(&mut self) -> bool {
         let status = self.send(self.client.request("GET", "/ui/tokens")).status;
         assert!(matches!(status, 200 | 303), "{status}");
@@ -93,12 +93,12 @@ impl Visitor {
     }
 }
 
-/// The body as text.
+/// Returns the body as text.
 pub fn text(response: &Answer) -> &str {
     str::from_utf8(&response.body).expect("UTF-8")
 }
 
-/// The first value of an HTML attribute.
+/// Returns the first value of an HTML attribute.
 pub fn attribute(page: &Answer, name: &str) -> String {
     let (_, rest) = text(page).split_once(&format!("{name}=\"")).expect(name);
     rest.split('"').next().unwrap_or_default().to_owned()
@@ -115,7 +115,7 @@ pub fn exchange(registry: &Registry, user: &str, password: &str) -> Answer {
     Visitor::of(registry).post("/v2/token", &fields)
 }
 
-/// The status of starting an upload with the result of [`exchange`].
+/// Starts an upload with the token from [`exchange`] and returns the status.
 pub fn push_status(registry: &Registry, exchanged: &Answer) -> u16 {
     assert_eq!(exchanged.status, 200, "{}", text(exchanged));
     let header = format!(

@@ -1,6 +1,6 @@
-//! `Volume`: a folder on a file system that forgets what was not fsynced (`tests/volatile`).
+//! A directory on a FUSE file system that can discard data that was not fsynced (`tests/volatile`).
 //!
-//! Invariant: it is unmounted when the value goes, or when the test's process is gone.
+//! Invariant: it is unmounted on drop, or when the test process exits.
 
 use std::fs;
 use std::io::{BufRead, BufReader, Write};
@@ -16,24 +16,24 @@ use crate::mount;
 use crate::process::built;
 use crate::wait::{self, LONG};
 
-/// Each command is answered before the next one.
+/// Each command gets its reply before the next is sent.
 const ANSWERS_WAITING: usize = 1;
 
 /// A mounted file system.
 #[derive(Debug)]
 pub struct Volume {
     folder: TempDir,
-    // `None` only while it is being dropped: the end of its input ends the process.
+    // `None` only during drop. Closing it makes the process exit.
     commands: Option<ChildStdin>,
     answers: Receiver<String>,
     process: Child,
 }
 
 impl Volume {
-    /// Mounts an empty one.
+    /// Mounts an empty volume.
     ///
     /// # Panics
-    /// When there is no FUSE here, or it may not be used.
+    /// If FUSE is unavailable or the user is not allowed to use it.
     pub fn mount() -> Self {
         let folder = tempfile::Builder::new()
             .prefix("roadstead-volume-")
@@ -48,7 +48,7 @@ impl Volume {
         let commands = process.stdin.take();
         let output = process.stdout.take().expect("its output is a pipe");
         let (sender, answers) = sync_channel(ANSWERS_WAITING);
-        // A pipe cannot be read with a deadline. It ends with the process.
+        // Pipe reads have no timeout, so read in a thread, which ends when the process exits.
         thread::spawn(move || {
             let lines = BufReader::new(output).lines().map_while(Result::ok);
             for line in lines {
@@ -71,38 +71,39 @@ impl Volume {
         volume
     }
 
-    /// Where it is mounted.
+    /// Returns the mount point.
     pub fn path(&self) -> &Path {
         self.folder.path()
     }
 
-    /// A loss of power that takes everything that was not fsynced. Nobody may use the volume.
+    /// Simulates a power loss that discards everything that was not fsynced. The volume must not be
+    /// in use.
     #[track_caller]
     pub fn lose_everything(&mut self) {
         self.command("lose everything");
     }
 
-    /// A loss of power that takes a part of it, which the seed decides.
+    /// Simulates a power loss that discards a seeded random part of what was not fsynced.
     #[track_caller]
     pub fn lose_some(&mut self, seed: u64) {
         self.command(&format!("lose some {seed}"));
     }
 
-    /// From now on an fsync of a file, or of a folder, does nothing if its path below the volume
-    /// fits the pattern, in which `*` is any text.
+    /// Turns fsync into a no-op for files or directories (`kind`) whose path in the volume matches
+    /// `pattern`. `*` matches any text.
     #[track_caller]
     pub fn ignore(&mut self, kind: &str, pattern: &str) {
         self.command(&format!("ignore {kind} {pattern}"));
     }
 
-    /// From now on a file cannot be read, as if the disk had lost it.
+    /// Makes a file unreadable, simulating a disk error.
     #[track_caller]
     pub fn damage(&mut self, file: &Path) {
         let number = fs::metadata(file).expect("the file is there").ino();
         self.command(&format!("damage {number}"));
     }
 
-    /// How many were ignored.
+    /// Returns the number of ignored fsyncs.
     #[track_caller]
     pub fn ignored(&mut self) -> u64 {
         let answer = self.command("ignored");
@@ -128,7 +129,7 @@ impl Volume {
             Ok(line) => line.trim_end().to_owned(),
             Err(RecvTimeoutError::Disconnected) => "nothing: it has ended".to_owned(),
             Err(RecvTimeoutError::Timeout) => {
-                // Whoever waits for the file system gets an error then, and can be ended too.
+                // Killing it fails all pending I/O, so that blocked processes can be killed too.
                 let _ = self.process.kill();
                 panic!("the file system does not answer in {LONG:?}");
             }
@@ -143,12 +144,12 @@ impl Volume {
 impl Drop for Volume {
     fn drop(&mut self) {
         drop(self.commands.take());
-        // It unmounts and ends, unless it hangs or was killed.
+        // The process unmounts and exits, unless it hangs or was killed.
         if !self.has_ended() {
             let _ = self.process.kill();
             self.has_ended();
         }
-        // As a rule nothing is mounted any more.
+        // This is a fallback: the volume is normally unmounted by now.
         let mut unmount = mount::command("umount");
         unmount.arg("--lazy").arg(self.path());
         let _ = unmount.stderr(Stdio::null()).status();

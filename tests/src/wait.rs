@@ -1,4 +1,4 @@
-//! Waiting on conditions with a deadline: the only place that sleeps.
+//! Polling with deadlines. This is the only module that sleeps.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
@@ -6,12 +6,12 @@ use std::time::{Duration, Instant};
 
 use crate::chance::Chance;
 
-/// Far longer than anything takes: reaching it means that something hangs.
+/// A timeout far longer than any operation takes. Reaching it indicates a hang.
 pub const LONG: Duration = Duration::from_secs(60);
 
 const PAUSE: Duration = Duration::from_millis(5);
 
-/// Looks again and again until there is something, and panics when the time is over.
+/// Polls until `look` returns a value, and panics on timeout.
 #[track_caller]
 pub fn until<T>(what: &str, limit: Duration, mut look: impl FnMut() -> Option<T>) -> T {
     match poll(limit, &mut look) {
@@ -20,7 +20,7 @@ pub fn until<T>(what: &str, limit: Duration, mut look: impl FnMut() -> Option<T>
     }
 }
 
-/// Looks again and again until there is something or the time is over.
+/// Polls until `look` returns a value, or returns `None` on timeout.
 pub fn poll<T>(limit: Duration, mut look: impl FnMut() -> Option<T>) -> Option<T> {
     let deadline = Instant::now() + limit;
     loop {
@@ -34,22 +34,23 @@ pub fn poll<T>(limit: Duration, mut look: impl FnMut() -> Option<T>) -> Option<T
     }
 }
 
-/// Has a fault last for this time, or until it is over; whether it lasted.
+/// Sleeps for `time`, or until `is_over` returns `true`. Returns whether the full time elapsed.
 ///
-/// The time is what a test is about: nothing that comes after relies on it.
+/// Use it only where the duration itself is under test, such as that of a fault. Later steps must
+/// not rely on it for synchronization.
 pub fn last(time: Duration, is_over: impl Fn() -> bool) -> bool {
     poll(time, || is_over().then_some(())).is_none()
 }
 
-/// Lets a random time pass.
+/// Sleeps for a random time below `most`.
 pub fn some_time(chance: &mut Chance, most: Duration) {
     let most = usize::try_from(most.as_micros()).unwrap_or(usize::MAX);
     let limit = Duration::from_micros(chance.below(most) as u64);
     let _ = poll(limit, || None::<()>);
 }
 
-/// Says that something is over when it goes, after a panic too: threads that go on until then end,
-/// and so does a scope that waits for them.
+/// A guard that sets a flag when it is dropped, including during a panic. This stops threads that
+/// loop until the flag is set, so that their scope can end.
 #[derive(Debug)]
 pub struct Over<'a>(pub &'a AtomicBool);
 

@@ -1,14 +1,16 @@
-//! A cluster of real processes under kills, pauses, cut networks and bad disks: clients go on, no
-//! answer is wrong, the histories of tags are linearizable, and nothing acknowledged is lost.
+//! Chaos tests: a cluster of real processes under kills, pauses, network partitions and disk
+//! faults. Clients must make progress, every response must be correct, tag histories must be
+//! linearizable, and no acknowledged write may be lost.
 //!
-//! `make chaos SECONDS=60 SEED=1` runs it; `make test` does not, because it takes minutes and needs
-//! root: each node is on a host of a network of the test's own (`tests/src/network.rs`), and has
-//! its metadata on a disk of its own.
+//! Run them with `make chaos SECONDS=60 SEED=1`. `make test` skips them because they take minutes
+//! and need root: each node has its own network namespace (`tests/src/network.rs`) and its own
+//! metadata disk.
 //!
-//! `chaos/fault.rs` is what goes wrong, and `chaos/run.rs` has it happen beside the clients, which
-//! are `chaos/mover.rs` and `chaos/owner.rs`; `chaos/register.rs` is the checker of histories,
-//! `chaos/finish.rs` what is looked at in the end, and `chaos/mistake.rs` shows that both find what
-//! they are for.
+//! - `chaos/fault.rs` defines the faults, and `chaos/run.rs` injects them while clients run.
+//! - `chaos/mover.rs` and `chaos/owner.rs` are the clients.
+//! - `chaos/register.rs` is the linearizability checker, and `chaos/finish.rs` has the final
+//!   checks.
+//! - `chaos/mistake.rs` verifies that both detect deliberate bugs.
 
 mod chaos {
     mod behind;

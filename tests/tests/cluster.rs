@@ -1,4 +1,5 @@
-//! Several nodes, each a process of its own: what one is told, all know, and one may be lost.
+//! Multi-process cluster tests: a write to one node is visible on all, and the cluster survives the
+//! loss of a node.
 
 mod cluster {
     mod backup;

@@ -1,9 +1,9 @@
-//! Garbage collection beside clients that push the same things again and again: nothing that was
-//! promised goes, and in the end nothing else is left.
+//! Garbage collection while clients repeatedly push the same content. Nothing that is guaranteed to
+//! stay may be collected, and everything else must be collected eventually.
 //!
-//! `make collect` runs it; `make test` does not, because it takes minutes.
-//! `ROADSTEAD_COLLECT_SEED` repeats the choices of a run; `ROADSTEAD_COLLECT_OPERATIONS` and
-//! `ROADSTEAD_COLLECT_KILLS` say how long it goes on.
+//! Run these tests with `make collect`. `make test` skips them because they take minutes.
+//! `ROADSTEAD_COLLECT_SEED` reproduces a run's random choices. `ROADSTEAD_COLLECT_OPERATIONS` and
+//! `ROADSTEAD_COLLECT_KILLS` set its length.
 
 mod collection {
     mod clock;

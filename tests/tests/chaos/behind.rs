@@ -1,6 +1,5 @@
-//! A node that has missed far more than the others keep of their log gets a snapshot, while writes
-//! go on, although its transfer is cut off: once because the node is killed, once because the other
-//! side is.
+//! A node that lags far behind the retained log catches up by snapshot while writes continue. The
+//! transfer is interrupted twice: by killing the receiver, then by killing the sender.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -14,26 +13,27 @@ use roadstead_tests::wait::{LONG, Over, poll, until};
 use roadstead_tests::{Client, Group, folder};
 use serde_json::json;
 
-/// What it misses.
+/// The number of log entries that the node misses.
 const ENTRIES: usize = 100_000;
-/// Entries between two snapshots: so few that many are written while one snapshot is sent.
+/// Entries between snapshots. It is low enough that many snapshots are taken while one is being
+/// sent.
 const SNAPSHOT_AFTER: &str = "300";
 const WRITERS: usize = 16;
 
-/// Manifests that make a snapshot take its time: of so many bytes each, which do not compress well.
+/// The number and size of poorly compressible manifests that slow down the snapshot transfer.
 const PADDING: u64 = 40;
 const PADDING_BYTES: usize = 1 << 20;
-/// What has arrived of a snapshot that is cut off.
+/// The number of snapshot bytes to receive before the transfer is interrupted.
 const ARRIVED_BYTES: u64 = 4 << 20;
 
-/// What a node may take of memory: its databases and what is on its way, and not the snapshot or
-/// the log as a whole.
+/// A node's memory limit. It allows for the databases and in-flight data, but not for a whole
+/// snapshot or log.
 const RESIDENT_KIB_MAX: u64 = 256 << 10;
 
-/// Far longer than so many entries take.
+/// A generous timeout for writing `ENTRIES` entries.
 const FAR_BEHIND: Duration = Duration::from_secs(900);
 
-/// What all writers write: a manifest, under ever new tags.
+/// Returns the manifest that all writers push, each time under a new tag.
 fn manifest() -> Document {
     fixture::index(&[])
 }
@@ -58,7 +58,7 @@ struct Written {
     tags: BTreeSet<String>,
 }
 
-/// Writes through nodes that run, until it is over.
+/// Pushes tags through the given nodes until `is_over` is set.
 fn write(group: &[Client], writer: usize, count: &AtomicUsize, is_over: &AtomicBool) -> Written {
     let repository = format!("written/{writer}");
     let mut tags = BTreeSet::new();
@@ -74,7 +74,7 @@ fn write(group: &[Client], writer: usize, count: &AtomicUsize, is_over: &AtomicB
             .repository(&repository)
             .request("PUT", &format!("manifests/{tag}"));
         let request = request.header("content-type", &manifest.media_type);
-        // One that is killed does not answer, and who lost the quorum says so.
+        // A killed node does not respond, and a node without quorum returns 502 to 504.
         if let Ok(answer) = request.body(body.clone()).try_send() {
             if answer.status == 201 {
                 tags.insert(tag);
@@ -87,7 +87,7 @@ fn write(group: &[Client], writer: usize, count: &AtomicUsize, is_over: &AtomicB
     Written { repository, tags }
 }
 
-/// The snapshots that are on their way to a node, each in a folder of its own.
+/// Returns the directories of the snapshots that a node is receiving.
 fn arriving(group: &Group, node: usize) -> Vec<PathBuf> {
     let receiving = group.nodes[node].folder().join("metadata/receiving");
     let entries = fs::read_dir(receiving).into_iter().flatten();
@@ -95,14 +95,14 @@ fn arriving(group: &Group, node: usize) -> Vec<PathBuf> {
     folders.collect()
 }
 
-/// How many bytes of one have arrived.
+/// Returns the number of bytes received for a snapshot.
 fn arrived(folder: &Path) -> u64 {
     let files = folder::files(folder);
     let sizes = files.iter().filter_map(|file| file.metadata().ok());
     sizes.map(|data| data.len()).sum()
 }
 
-/// Waits until a part of another snapshot than those has arrived.
+/// Waits until a snapshot that is not in `than` has been partially received.
 #[track_caller]
 fn begins_to_arrive(group: &Group, node: usize, than: &[PathBuf]) {
     let client = group.client(node);
@@ -164,7 +164,7 @@ fn node_far_behind_catches_up_by_snapshot_while_writes_go_on() {
             .collect::<Vec<_>>()
     });
 
-    // Everything acknowledged is there through the node that lagged.
+    // Every acknowledged tag is visible through the node that lagged.
     let late = group.client(behind);
     for Written { repository, tags } in &written {
         let mut found = BTreeSet::new();

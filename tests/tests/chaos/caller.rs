@@ -1,4 +1,4 @@
-//! A client as real ones are: it goes round the nodes, and asks again when one cannot answer.
+//! A realistic client: it rotates through the nodes and retries when one is unavailable.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError};
@@ -10,31 +10,31 @@ use roadstead_tests::{Answer, Client};
 
 use super::journal::{Event, Journal};
 
-/// How long a client waits before it asks the next node.
+/// The delay before a retry on the next node.
 const PAUSE: Duration = Duration::from_millis(50);
-/// How long a client with a load balancer does without a node that has not answered.
+/// How long a load-balanced client avoids a node that failed to respond.
 const AVOIDED: Duration = Duration::from_millis(1_500);
 
-/// What all clients share.
+/// State shared by all clients.
 #[derive(Debug)]
 pub(super) struct Common {
-    /// One for each node.
+    /// One client per node.
     pub(super) clients: Vec<Client>,
-    // When each has not answered last.
+    // When each node last failed to respond.
     missed: Vec<Mutex<Option<Instant>>>,
     pub(super) journal: Journal,
-    /// There are no more faults: clients end their step, and end.
+    /// Set when the faults have ended. Clients finish their current step and exit.
     pub(super) is_over: AtomicBool,
-    /// Somebody has found something wrong: nobody needs to go on.
+    /// Set when any thread has found a violation, so that the others can stop.
     pub(super) has_failed: AtomicBool,
     pub(super) counts: Counts,
 }
 
-/// What happened how often, so that a run shows what it tried.
+/// Operation counters, reported at the end to show what the run covered.
 #[derive(Debug, Default)]
 pub(super) struct Counts {
     pub(super) answered: AtomicU64,
-    /// Requests that were not answered, or with 502, 503 or 504.
+    /// Requests that got no response, or a 502, 503 or 504.
     pub(super) unknown: AtomicU64,
     pub(super) pushed: AtomicU64,
     pub(super) pulled: AtomicU64,
@@ -43,26 +43,26 @@ pub(super) struct Counts {
     pub(super) moves: AtomicU64,
 }
 
-/// What no registry may answer, with the history of what it is about.
+/// A correctness violation, with the history of the affected resource.
 #[derive(Debug)]
 pub(super) struct Wrong(pub(super) String);
 
-/// An answer that came in the end.
+/// The final response to a request, after any retries.
 #[derive(Debug)]
 pub(super) struct Settled {
     pub(super) answer: Answer,
-    /// It came to the first attempt. Otherwise former ones may still be at work somewhere.
+    /// Whether the first attempt got this response. If not, earlier attempts may still take effect.
     pub(super) is_sure: bool,
-    /// When the attempt that was answered was sent.
+    /// When the attempt that got this response was sent.
     pub(super) sent: Instant,
 }
 
-/// A client at work.
+/// A client that retries across nodes.
 #[derive(Debug)]
 pub(super) struct Caller<'a> {
     pub(super) common: &'a Common,
     turn: usize,
-    // Whether it has a load balancer, which learns from others' requests who does not answer.
+    // Whether it simulates a load balancer, which avoids nodes that failed other clients' requests.
     is_balanced: bool,
 }
 
@@ -114,7 +114,7 @@ impl<'a> Caller<'a> {
         }
     }
 
-    /// Whose turn it is.
+    /// Returns the next node to use.
     pub(super) fn next(&mut self) -> usize {
         let nodes = self.common.clients.len();
         for _ in 0..nodes {
@@ -126,7 +126,7 @@ impl<'a> Caller<'a> {
         self.turn % nodes
     }
 
-    /// One attempt. Nothing when it is unknown what came of it.
+    /// Makes one attempt. Returns `None` if the outcome is unknown.
     pub(super) fn once(
         &self,
         node: usize,
@@ -162,8 +162,8 @@ impl<'a> Caller<'a> {
         answer
     }
 
-    /// Asks one node after the other until there is an answer, which must be expected.
-    /// `is_expected` is told the status, and whether it is the answer to the first attempt.
+    /// Retries on successive nodes until one responds, and fails if the response is unexpected.
+    /// `is_expected` receives the status and whether this was the first attempt.
     pub(super) fn persist(
         &mut self,
         about: &str,

@@ -1,4 +1,4 @@
-//! What goes wrong: one node or all of them, for a while; and schedules of it.
+//! Temporary faults that affect one node or all nodes, and schedules of them.
 
 use std::time::{Duration, Instant};
 
@@ -8,60 +8,61 @@ use serde_json::json;
 
 use super::stage::{PADDING, Stage};
 
-/// Of a manifest that is to take room.
+/// The size of a padding manifest.
 const PADDING_BYTES: usize = 1 << 20;
 
-/// How long a write takes on a disk that is slow: longer than a heartbeat, shorter than it takes to
-/// elect another leader.
+/// The write latency of a slow disk: longer than the heartbeat interval, but shorter than the
+/// election timeout.
 const SLOW: Duration = Duration::from_millis(250);
 
-/// Who it happens to.
+/// The target of a fault.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(super) enum Role {
-    /// Whoever leads when it begins.
+    /// The node that is the leader when the fault starts.
     Leader,
-    /// Any other.
+    /// Any other node.
     Follower,
 }
 
-/// Which way to or from a node is cut.
+/// The direction in which a node's traffic is blocked.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(super) enum Way {
     Both,
-    /// It hears no other node.
+    /// The node receives nothing from its peers.
     In,
-    /// No other node hears it.
+    /// The peers receive nothing from the node.
     Out,
 }
 
-/// What happens.
+/// A fault to inject.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(super) enum Fault {
-    /// SIGKILL; it is started again when the time is over.
+    /// Sends `SIGKILL`, and restarts the node when the fault ends.
     Kill(Role),
-    /// The same to every node at once.
+    /// Like `Kill`, for all nodes simultaneously.
     KillAll,
-    /// SIGSTOP, and SIGCONT when the time is over.
+    /// Sends `SIGSTOP`, and `SIGCONT` when the fault ends.
     Pause(Role),
-    /// Between it and all other nodes. Clients reach it as before. When one cut ends, all do.
+    /// Partitions the node from all peers. Clients can still reach it. Ending one partition heals
+    /// all.
     Cut(Role, Way),
-    /// Between two of the nodes, one of which is this; others reach both.
+    /// Partitions the node from one peer. The other nodes can reach both.
     CutPair(Role, Way),
-    /// No byte more fits on its disk of metadata.
+    /// Fills the node's metadata disk.
     Fill(Role),
-    /// Its disk of metadata takes nothing until the time is over.
+    /// Blocks all writes to the node's metadata disk.
     Stall(Role),
-    /// The same, but for a moment in ten.
+    /// Like `Stall`, but the disk is thawed about a tenth of the time.
     Slow(Role),
-    /// It and one more, which hear each other, from and to the rest.
+    /// Partitions the node and one peer, which can still reach each other, from the rest.
     CutTwo(Role),
 }
 
-/// One fault of a schedule, how long it lasts, and how long nothing goes wrong after it.
+/// One step of a schedule: a fault, its duration, and the fault-free period after it.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Step {
     pub(super) fault: Fault,
-    /// What happens to another node meanwhile, for a third of the time.
+    /// A concurrent fault on another node, during the middle third of this one.
     pub(super) beside: Option<Fault>,
     pub(super) lasting: Duration,
     pub(super) calm: Duration,
@@ -85,19 +86,19 @@ fn draw(chance: &mut Chance) -> Fault {
     }
 }
 
-/// Faults that take so long together.
+/// Generates a random schedule that lasts at least `length`.
 pub(super) fn schedule(chance: &mut Chance, length: Duration) -> Vec<Step> {
     let mut steps = Vec::new();
     let mut taken = Duration::ZERO;
     while taken < length {
         let fault = draw(chance);
-        // Often over before anybody has noticed, and often long enough for an election.
+        // Covers both faults that are too short to be noticed and ones that cause an election.
         let mut lasting = Duration::from_millis(200 + chance.below(5_800) as u64);
-        // Those that come with nothing beside them: their time is their own.
+        // The excluded faults do their own waiting, so they cannot have a concurrent fault.
         let is_of_one = !matches!(fault, Fault::KillAll | Fault::Fill(_) | Fault::Slow(_));
         let beside = (is_of_one && chance.percent(30)).then(|| draw_beside(chance));
         if beside.is_some() {
-            // Long enough for an election before it, and another during it.
+            // Allow for one election before the concurrent fault and another during it.
             lasting += Duration::from_secs(6);
         }
         let calm = Duration::from_millis(chance.below(2_500) as u64);
@@ -144,7 +145,8 @@ impl Stage<'_> {
         }
     }
 
-    /// Has another node take a large manifest, which all have to write.
+    /// Pushes a large manifest through a node other than `than`, which forces every node to write
+    /// it.
     fn pad(&mut self, than: usize) {
         self.padding += 1;
         let others = self.others(than);
@@ -158,11 +160,11 @@ impl Stage<'_> {
         let path = format!("manifests/t{}", self.padding);
         let request = client.repository(PADDING).request("PUT", &path);
         let request = request.header("content-type", &padding.media_type);
-        // Nobody relies on it.
+        // No check depends on the outcome.
         let _ = request.body(padding.bytes()).try_send();
     }
 
-    /// Has it happen, last and end. `tell` is told what begins and ends.
+    /// Injects a fault, waits for its duration and heals it. Reports its start and end to `tell`.
     pub(super) fn suffer(
         &mut self,
         step: &Step,
@@ -173,7 +175,7 @@ impl Stage<'_> {
         self.suffer_beside(None, step, chance, is_over, tell);
     }
 
-    /// The same while something else happens to one of the nodes, which is left alone.
+    /// Like `suffer`, but avoids the node in `suffering`, which already has a fault.
     fn suffer_beside(
         &mut self,
         suffering: Option<usize>,
@@ -184,7 +186,7 @@ impl Stage<'_> {
     ) {
         let fault = step.fault;
         let node = match (suffering, fault) {
-            // Who leads now may take long to find out.
+            // Pick at random, because finding the current leader may take a long time.
             (Some(suffering), _) => {
                 let left = self.others(suffering);
                 left[chance.below(left.len())]
@@ -238,7 +240,7 @@ impl Stage<'_> {
             }
             Fault::Fill(_) => {
                 self.disks[node].fill();
-                // Files that were made before take some more, and so there has to be much to write.
+                // Existing files can still absorb some writes, so write a lot of data.
                 let has_ended = wait::poll(step.lasting, || {
                     self.pad(node);
                     let ended = self.group.nodes[node].try_wait();
@@ -278,7 +280,7 @@ impl Stage<'_> {
         tell(format!("{fault:?} on node {node} is over"));
     }
 
-    /// Has what happens to a node last, with what happens beside it.
+    /// Waits for the step's duration, and injects its concurrent fault if it has one.
     fn last(
         &mut self,
         node: usize,

@@ -1,5 +1,5 @@
-//! The end of a run, when everything is healed: histories are judged, everything acknowledged is
-//! there through every node, all nodes say the same, and deleting everything leaves nothing.
+//! The final checks, after all faults are healed: histories are linearizable, every node serves all
+//! acknowledged content, all nodes agree, and deleting everything leaves the store empty.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
@@ -13,12 +13,12 @@ use super::owner::Owner;
 use super::register::{Call, Verdict};
 use super::stage::{PADDING, Stage};
 
-/// The exit code that says that there is no such repository.
+/// The CLI exit code for an unknown repository.
 const NOT_THERE: i32 = 5;
-/// Clients of the end, apart from those of the run.
+/// The first client ID for the final reads, chosen not to overlap with the workload's IDs.
 const LOOKING: usize = 1_000;
 
-/// What was found.
+/// Statistics from the final checks.
 #[derive(Debug, Default)]
 pub(super) struct Judged {
     pub(super) tags: usize,
@@ -29,7 +29,7 @@ pub(super) struct Judged {
     pub(super) emptied: Duration,
 }
 
-/// Looks at everything.
+/// Runs all final checks.
 pub(super) fn check(
     stage: &Stage<'_>,
     common: &Common,
@@ -59,7 +59,8 @@ pub(super) fn check(
     Ok(judged)
 }
 
-/// Reads each tag through each node, and judges its history with that.
+/// Reads each tag through each node, then checks that its history, including those reads, is
+/// linearizable.
 fn judge(common: &Common, series: &Series, judged: &mut Judged) -> Result<(), Wrong> {
     let caller = Caller::new(common, 0);
     for history in series.histories() {
@@ -96,7 +97,8 @@ fn get(common: &Common, node: usize, repository: &str, path: &str) -> Result<Ans
     answer.ok_or_else(|| Wrong(format!("node {node} does not answer")))
 }
 
-/// Everything that was acknowledged to its owner is there, byte by byte, through this node.
+/// Checks that this node serves the owner's acknowledged images byte for byte, and none that it
+/// deleted.
 fn has_all(common: &Common, owner: &Owner<'_>, node: usize) -> Result<(), Wrong> {
     let repository = &owner.repository;
     let has = |path: String, content: &[u8]| {
@@ -127,7 +129,7 @@ fn has_all(common: &Common, owner: &Owner<'_>, node: usize) -> Result<(), Wrong>
     Ok(())
 }
 
-/// Lists, and what they lead to, are the same through all nodes.
+/// Checks that the catalog, tag lists and tagged manifests are identical on all nodes.
 fn all_say_the_same(common: &Common, names: &[String]) -> Result<(), Wrong> {
     for name in names {
         let lists = (0..common.clients.len()).map(|node| list(common, node, name));
@@ -179,7 +181,7 @@ fn list(common: &Common, node: usize, name: &str) -> Result<Vec<String>, Wrong> 
     }
 }
 
-/// The manifest of a tag, and its blobs.
+/// Checks that a tag resolves to the same manifest on all nodes, and that its blobs are intact.
 fn same_manifest(common: &Common, name: &str, tag: &str) -> Result<(), Wrong> {
     let path = format!("manifests/{tag}");
     let mut first: Option<Answer> = None;
@@ -205,7 +207,7 @@ fn same_manifest(common: &Common, name: &str, tag: &str) -> Result<(), Wrong> {
     Ok(())
 }
 
-/// Deletes everything, and waits until the shared folder is empty.
+/// Deletes all repositories and waits until the shared store is empty.
 fn empty(stage: &Stage<'_>, names: &[String]) -> Result<(), Wrong> {
     let objects = || stage.group.objects();
     if objects().finished == 0 {
@@ -215,7 +217,7 @@ fn empty(stage: &Stage<'_>, names: &[String]) -> Result<(), Wrong> {
     let padding = (stage.padding > 0).then_some(PADDING);
     for name in names.iter().map(String::as_str).chain(padding) {
         let Asked { code, error, .. } = ask(node, &["repository", "delete", name, "--yes"]);
-        // None of what was to take room may have been taken.
+        // The repository does not exist if every padding push failed.
         let is_gone = name == PADDING && code == Some(NOT_THERE);
         if !(is_gone || code == Some(0)) {
             return Err(Wrong(format!("{name} cannot be deleted: {error}")));

@@ -1,4 +1,4 @@
-//! What was asked and answered, for a failure to show.
+//! A log of requests and responses, for failure messages.
 
 use std::fmt::Write;
 use std::sync::{Mutex, PoisonError};
@@ -6,25 +6,25 @@ use std::time::Instant;
 
 use roadstead_tests::Recent;
 
-/// Events that are kept: minutes of a run.
+/// The number of events to keep, which covers several minutes of a run.
 const KEPT: usize = 100_000;
-/// Events of a subject that are shown.
+/// The maximum number of events shown for one subject.
 const SHOWN: usize = 60;
 
-/// One request and what came of it.
+/// One request and its outcome.
 #[derive(Debug)]
 pub(super) struct Event {
     pub(super) sent: Instant,
     pub(super) answered: Instant,
     pub(super) node: usize,
-    /// The repository, tag, upload or blob that it is about.
+    /// The repository, tag, upload or blob that the request concerns.
     pub(super) about: String,
     pub(super) what: String,
-    /// The status, or why there is none.
+    /// The status code, or the reason why there was no response.
     pub(super) came: String,
 }
 
-/// The last events of all clients, and the faults between them.
+/// The recent events of all clients, and the faults injected between them.
 #[derive(Debug)]
 pub(super) struct Journal {
     events: Recent<Event>,
@@ -52,7 +52,7 @@ impl Journal {
         faults.push((Instant::now(), text));
     }
 
-    /// The last of what happened to a subject, among the faults.
+    /// Formats a subject's recent events, interleaved with the faults.
     pub(super) fn of(&self, about: &str) -> String {
         let after = |at: &Instant| self.events.milliseconds(*at);
         let mut lines = self.events.last(SHOWN, |event| {

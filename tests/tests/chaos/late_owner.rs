@@ -1,5 +1,5 @@
-//! The node that takes an upload's bytes stands still in the middle of a chunk, others take the
-//! upload over and commit it, and then it wakes up.
+//! An upload's owner is paused in the middle of a chunk. Other nodes take over the upload and
+//! commit it, and then the former owner resumes.
 
 use roadstead_tests::client::Request;
 use roadstead_tests::fixture::{self, CONFIG, LAYER};
@@ -12,7 +12,7 @@ use super::stage::{Stage, Staging, with_nodes};
 
 const CHUNK: usize = 1_000_000;
 
-/// Asks until there is an answer, as clients do.
+/// Retries a request until its outcome is definite, as real clients do.
 fn asked(what: &str, make: impl Fn() -> Request) -> Answer {
     until(what, LONG, || {
         let answer = make().try_send().ok();
@@ -70,7 +70,7 @@ fn wakes_up_late(stage: &Stage<'_>, owner: usize, seed: u64) {
     let digest = fixture::digest(&committed);
     let closing = upload.through(third);
     asked("it is committed", || closing.closing(digest.as_str())).expect(201);
-    // Something that keeps the blob, whose hold is short here.
+    // Reference the blob from a manifest, because its hold is short in this suite.
     let layers = [fixture::descriptor(LAYER, &committed)];
     let manifest = fixture::image(&fixture::descriptor(CONFIG, &committed), &layers);
     let path = format!("manifests/t{seed}");

@@ -1,5 +1,5 @@
-//! The members of a cluster change while clients work: it grows from one node to five, loses one
-//! and replaces it, and its leader is removed and comes back as another.
+//! Membership changes under load: the cluster grows from one node to five, a lost node is replaced,
+//! and the leader is removed and rejoins as a new member.
 
 use std::time::Duration;
 
@@ -8,10 +8,10 @@ use roadstead_tests::asked::ask;
 use super::run::{Scene, play, seed};
 use super::stage::Staging;
 
-/// Long enough for clients to notice.
+/// Long enough for clients to observe each change.
 const CALM: Duration = Duration::from_millis(1_500);
 
-/// Has nodes that never ran join, two at once.
+/// Starts two new nodes, which join concurrently.
 fn grow(scene: &mut Scene<'_, '_>, joining: [usize; 2]) {
     scene.tell(&format!("nodes {joining:?} join"));
     for node in joining {
@@ -21,7 +21,7 @@ fn grow(scene: &mut Scene<'_, '_>, joining: [usize; 2]) {
     scene.last(CALM);
 }
 
-/// Removes a node by way of another, and has a fresh one come in its place.
+/// Removes a member through node `by`, then wipes it and rejoins it as a new member.
 fn replace(scene: &mut Scene<'_, '_>, node: usize, id: &str, by: usize) {
     ask(&scene.stage.group.nodes[by], &["cluster", "remove", id]).ended(0);
     scene.last(CALM);

@@ -1,6 +1,6 @@
-//! The checks find what they are for. The checker of histories finds reads that pass no barrier: by
-//! itself in a history that is made for it, and in what the ordinary clients have seen. The checks
-//! of the end find what is lost, what is left over and states that differ.
+//! Verifies that the checks detect deliberate bugs. The linearizability checker must detect reads
+//! without a barrier, both in a crafted history and under the normal workload. The final checks
+//! must detect lost content, leaked objects and diverged states.
 
 use std::fs;
 use std::panic::{self, AssertUnwindSafe};
@@ -20,8 +20,8 @@ use super::stage::{Stage, Staging, UPLOAD_AGE, with_nodes};
 
 const MISTAKE: (&str, &str) = ("ROADSTEAD_MISTAKE", "reads-without-barrier");
 
-/// A tag is moved while a node is cut off, and read from that node. Whether the read was answered,
-/// and what the checker says.
+/// Moves a tag while a node is partitioned, then reads it from that node. Returns whether the read
+/// got a response, and the checker's verdict.
 fn moved_behind_its_back(variables: &[(&str, &str)]) -> (bool, Verdict) {
     with_nodes(
         &Staging {
@@ -87,7 +87,8 @@ fn ordinary_clients_see_what_the_checker_finds() {
     assert!(complaint.starts_with("NotLinearizable"), "{complaint}");
 }
 
-/// What the checks of the end say of an owner's image after something was done behind its back.
+/// Pushes an image, applies `tamper`, and returns the violation that the final checks report, or an
+/// empty string.
 fn found_after(
     variables: &[(&str, &str)],
     tamper: impl Fn(&Stage<'_>, &Owner<'_>) + Sync,

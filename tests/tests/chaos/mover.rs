@@ -1,4 +1,4 @@
-//! Clients that move, delete and read tags of one repository, a few of them each tag at a time.
+//! Clients that concurrently move, delete and read the tags of one repository, one tag at a time.
 
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -11,15 +11,15 @@ use serde_json::json;
 use super::caller::{Caller, Common, Wrong, count};
 use super::register::{Call, History, Told};
 
-/// Calls after which clients go on with a new tag, and calls whose outcome is unknown: the search
-/// for an order is exponential in these.
+/// The numbers of calls, and of calls with an unknown outcome, after which clients switch to a new
+/// tag. The linearizability search is exponential in both.
 const CALLS_MAX: usize = 40;
 const UNKNOWN_MAX: usize = 5;
-/// The longest time between an answer and the next call: in the end each tag is read through each
-/// node, and there are not to be too many.
+/// The maximum delay between a response and the next call. It limits the number of tags, each of
+/// which the final checks read through every node.
 const PAUSE_MS: usize = 30;
 
-/// A repository with tags, one after the other.
+/// A repository and the sequence of tags that its clients use.
 #[derive(Debug)]
 pub(super) struct Series {
     pub(super) repository: String,
@@ -28,7 +28,7 @@ pub(super) struct Series {
     histories: Mutex<Vec<Arc<History>>>,
 }
 
-/// A client at work.
+/// A client that operates on the current tag of a series.
 #[derive(Debug)]
 pub(super) struct Mover<'a> {
     caller: Caller<'a>,
@@ -47,7 +47,7 @@ impl Series {
         }
     }
 
-    /// Pushes what all manifests consist of, and one manifest, which keeps it.
+    /// Pushes the blobs that all manifests share, and one manifest that keeps them referenced.
     pub(super) fn begin(&self, common: &Common) -> Result<(), Wrong> {
         let mut caller = Caller::new(common, 0);
         for content in self.blobs() {
@@ -71,7 +71,7 @@ impl Series {
         [config.into_bytes(), fixture::random(900 + self.number, 500)]
     }
 
-    /// The manifest that stands for a value.
+    /// Returns the manifest that encodes a register value.
     pub(super) fn document(&self, value: u32) -> Document {
         let [config, layer] = self.blobs();
         let layers = [fixture::descriptor(LAYER, &layer)];
@@ -91,13 +91,13 @@ impl Series {
         request.body(document.bytes())
     }
 
-    /// All tags that there were.
+    /// Returns the histories of all tags used so far.
     pub(super) fn histories(&self) -> Vec<Arc<History>> {
         let histories = self.histories.lock();
         histories.unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// The tag that it is the turn of.
+    /// Returns the current tag's history, or starts a new tag if the limits are reached.
     fn current(&self) -> Arc<History> {
         let mut histories = self
             .histories
@@ -115,7 +115,8 @@ impl Series {
         next
     }
 
-    /// What a tag was found to name.
+    /// Decodes the register value from a manifest response. Returns `None` if the manifest is not
+    /// intact.
     fn value(&self, answer: &Answer) -> Option<u32> {
         let value = answer.json()["annotations"]["value"]
             .as_str()?
@@ -127,7 +128,7 @@ impl Series {
         is_it.then_some(value)
     }
 
-    /// Makes one call. Whether it was answered.
+    /// Makes one call and returns whether its outcome is known.
     pub(super) fn call(
         &self,
         caller: &Caller<'_>,
@@ -172,7 +173,7 @@ impl Series {
         Ok(true)
     }
 
-    /// A value that no manifest had before.
+    /// Returns a value that has not been used before.
     pub(super) fn fresh(&self) -> u32 {
         self.values.fetch_add(1, Ordering::Relaxed)
     }
@@ -193,7 +194,7 @@ impl<'a> Mover<'a> {
         }
     }
 
-    /// Works until there are no more faults.
+    /// Runs until the faults end or a violation is found.
     pub(super) fn work(&mut self) -> Result<(), Wrong> {
         let common = self.caller.common;
         let is_over = || common.is_over() || common.has_failed.load(Ordering::Acquire);

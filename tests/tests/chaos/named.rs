@@ -1,4 +1,4 @@
-//! One kind of fault at a time, each at its worst place.
+//! Fixed scenarios, each of which injects one kind of fault where it does the most harm.
 
 use std::time::Duration;
 
@@ -28,7 +28,7 @@ fn leader_is_killed_again_and_again() {
 #[test]
 fn leader_is_paused_and_wakes_up_among_others() {
     let pause = Fault::Pause(Role::Leader);
-    // Shorter than an election, and longer.
+    // Pauses both shorter and longer than the election timeout.
     let steps = [(600, 500), (4_000, 1_000), (5_000, 1_000)];
     let steps = steps.map(|(lasting, calm)| step(pause, lasting, calm));
     endure("leader paused", NODES, &seed(), |_| steps.to_vec());
@@ -56,8 +56,8 @@ fn leader_is_cut_off() {
     endure("leader cut off", NODES, &seed(), |_| steps.to_vec());
 }
 
-/// The leader's an hour ahead and another's an hour behind, while the leader changes; then they are
-/// set right, which is one more jump.
+/// The leader's clock is an hour ahead and a follower's an hour behind during a leader change.
+/// Correcting the clocks then causes another jump.
 #[test]
 fn clocks_are_an_hour_off() {
     let staging = Staging {
@@ -89,7 +89,7 @@ fn clocks_are_an_hour_off() {
     });
 }
 
-/// Of three, so that nobody can decide until one is back.
+/// Two of three nodes fail, so there is no quorum until one returns.
 #[test]
 fn two_are_lost_at_once() {
     let with = |fault, beside| Step {
@@ -110,7 +110,7 @@ fn two_are_lost_at_once() {
     endure("two lost", NODES, &seed(), |_| steps.to_vec());
 }
 
-/// Of five, so that the rest decides without them; and while one more of the five is killed.
+/// The other three nodes keep the quorum. In the last step, one more node is killed as well.
 #[test]
 fn two_of_five_are_cut_off() {
     let steps = [

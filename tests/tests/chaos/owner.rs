@@ -1,7 +1,7 @@
-//! A client that has a repository to itself, and so knows what must be in it.
+//! A client that is the only writer to its repository, and so knows exactly what it must contain.
 //!
-//! An image gets a tag and content of its own, which nobody pushes there again: what a request that
-//! was given up still does somewhere, however late, then changes nothing that is known.
+//! Each image has a unique tag and manifest that are never reused, so an abandoned request that
+//! takes effect late cannot change another image.
 
 use std::sync::atomic::Ordering;
 
@@ -13,32 +13,33 @@ use serde_json::json;
 use super::caller::{Caller, Common, Wrong, count};
 use super::transfer::Promise;
 
-/// Layers that many images have, in all repositories.
+/// The number of layers that many images share across all repositories.
 const SHARED: usize = 4;
-/// Images from which on more are deleted than pushed.
+/// The image count at which deletes become more likely than pushes.
 const IMAGES: usize = 12;
-/// Far more often than a blob goes between its push and its use.
+/// The maximum number of push attempts. A retry is needed only if a blob is collected before the
+/// manifest references it, which is rare.
 const ATTEMPTS_MAX: usize = 50;
 
-/// An image that was acknowledged.
+/// An image whose push was acknowledged.
 #[derive(Debug)]
 pub(super) struct Image {
     pub(super) document: Document,
     pub(super) digest: Digest,
-    /// `None` when it was deleted.
+    /// `None` once the tag has been deleted.
     pub(super) tag: Option<String>,
     pub(super) blobs: Vec<Vec<u8>>,
-    // Whether no former attempt of its push may still happen.
+    // Whether no earlier attempt of the push can still take effect.
     is_sure: bool,
 }
 
-/// A client at work.
+/// A client that pushes, pulls and deletes images in its own repository.
 #[derive(Debug)]
 pub(super) struct Owner<'a> {
     pub(super) caller: Caller<'a>,
     pub(super) repository: String,
     pub(super) images: Vec<Image>,
-    /// Digests of what was deleted, and is not there again.
+    /// Digests of deleted manifests that must not reappear.
     pub(super) gone: Vec<Digest>,
     number: u64,
     pushed: u64,
@@ -58,7 +59,7 @@ impl<'a> Owner<'a> {
         }
     }
 
-    /// Works until there are no more faults.
+    /// Runs until the faults end or a violation is found.
     pub(super) fn work(&mut self) -> Result<(), Wrong> {
         let common = self.caller.common;
         while !common.is_over() && !common.has_failed.load(Ordering::Acquire) {
@@ -101,7 +102,7 @@ impl<'a> Owner<'a> {
             &fixture::descriptor(CONFIG, &blobs[0]),
             &[fixture::descriptor(LAYER, &blobs[1])],
         )
-        // Shared layers are not enough to tell images apart where their owner began anew.
+        // The layer may be shared, so also make the manifest unique to its owner.
         .with("annotations", json!({ "owner": self.repository }));
         let tag = format!("t{}", self.pushed);
         let is_sure = self.put(&tag, &document, &blobs)?;
@@ -116,7 +117,8 @@ impl<'a> Owner<'a> {
         Ok(())
     }
 
-    /// Pushes blobs and manifest; whether the first attempt for the manifest was answered.
+    /// Pushes the blobs and the manifest. Returns whether every manifest `PUT` got a response on
+    /// its first attempt.
     fn put(&mut self, tag: &str, document: &Document, blobs: &[Vec<u8>]) -> Result<bool, Wrong> {
         let repository = self.repository.clone();
         let mut is_sure = true;

@@ -1,4 +1,4 @@
-//! A schedule that the seed decides.
+//! A random fault schedule, determined by the seed.
 
 use std::time::Duration;
 

@@ -1,9 +1,9 @@
-//! The history of one tag, and whether it is linearizable: whether all calls can be put in one
-//! order, in which each takes effect between its start and its end and tells what a tag would tell.
+//! Records the history of one tag and checks that it is linearizable: that there is a total order
+//! in which each call takes effect between its start and end, and returns what a register would.
 //!
-//! The search is `stateright`'s. It is exponential in what happens at once, and so a tag has few
-//! clients and a few dozen calls. A call whose outcome is unknown may take effect at any time
-//! later: it stays in flight for ever, as the call of a thread that does nothing else.
+//! The search uses `stateright`. It is exponential in the number of concurrent calls, so each tag
+//! has few clients and a few dozen calls. A call with an unknown outcome may take effect at any
+//! later time, so it is modeled as permanently in flight on a thread of its own.
 
 use std::fmt::Write;
 use std::sync::{Mutex, MutexGuard, PoisonError, mpsc};
@@ -12,16 +12,17 @@ use std::time::{Duration, Instant};
 
 use stateright::semantics::{ConsistencyTester, LinearizabilityTester, SequentialSpec};
 
-/// Far longer than the search for an order takes where there is one.
+/// The search timeout, far longer than it takes to find an order if one exists.
 const SEARCH_MAX: Duration = Duration::from_secs(60);
-/// The search tries threads in order, and calls in flight only where nothing else fits.
+/// The first thread ID for calls with an unknown outcome. The search tries threads in ID order, so
+/// it uses these calls only as a last resort.
 const IN_FLIGHT: usize = 1_000_000;
 
-/// A tag: the manifest that it names, if it is there.
+/// The model of a tag: the manifest that it points to, if the tag exists.
 #[derive(Clone, Debug, Default, Eq, Hash, PartialEq)]
 pub(super) struct Tag(Option<u32>);
 
-/// What a client asks.
+/// An operation on the tag.
 #[derive(Clone, Copy, Debug, Eq, Hash, PartialEq)]
 pub(super) enum Call {
     Put(u32),
@@ -29,25 +30,25 @@ pub(super) enum Call {
     Get,
 }
 
-/// What it is told.
+/// The result of an operation.
 #[derive(Clone, Copy, Debug, Eq, Hash, PartialEq)]
 pub(super) enum Told {
     Taken,
-    /// Whether there was anything to delete.
+    /// Whether the tag existed.
     Deleted(bool),
     Found(Option<u32>),
 }
 
-/// What the checker says of a history.
+/// The checker's verdict on a history.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(super) enum Verdict {
     Linearizable,
     NotLinearizable,
-    /// The search has not come to an end.
+    /// The search timed out.
     Undecided,
 }
 
-/// Everything that was asked about one tag.
+/// All calls made on one tag.
 #[derive(Debug)]
 pub(super) struct History {
     /// The name of the tag.
@@ -58,7 +59,7 @@ pub(super) struct History {
 #[derive(Debug, Default)]
 struct Record {
     calls: Vec<Made>,
-    // Starts and ends in the order in which they happened.
+    // Call starts and ends in real-time order.
     moments: Vec<Moment>,
 }
 
@@ -107,7 +108,7 @@ impl Record {
                     let made = &self.calls[number];
                     let thread = match made.told {
                         Some(_) => made.client,
-                        // What was not told to anybody says nothing.
+                        // A read without a response does not constrain the history.
                         None if made.call == Call::Get => continue,
                         None => IN_FLIGHT + number,
                     };
@@ -137,7 +138,7 @@ impl History {
         self.record.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// A client is about to ask.
+    /// Records the start of a call and returns its number.
     pub(super) fn start(&self, client: usize, node: usize, call: Call) -> usize {
         let mut record = self.record();
         let number = record.calls.len();
@@ -152,15 +153,15 @@ impl History {
         number
     }
 
-    /// It was told.
+    /// Records the result of a call.
     pub(super) fn end(&self, number: usize, told: Told) {
         let mut record = self.record();
         record.calls[number].told = Some((Instant::now(), told));
         record.moments.push(Moment::End(number));
     }
 
-    /// How many calls there were, and how many of them may still take effect at any time, as far
-    /// as is known: those that are under way count too.
+    /// Returns the number of calls, and the number of writes without a result, including those in
+    /// flight.
     pub(super) fn size(&self) -> (usize, usize) {
         let record = self.record();
         let open = record.calls.iter();
@@ -168,11 +169,12 @@ impl History {
         (record.calls.len(), open.count())
     }
 
-    /// Looks for an order.
+    /// Searches for a linearization.
     pub(super) fn judge(&self) -> Verdict {
         let tester = self.record().tester();
         let (sender, found) = mpsc::channel();
-        // It cannot be told to end: a search that takes too long fails the test, and ends with it.
+        // The search cannot be canceled. On timeout the test fails, and the thread ends with the
+        // process.
         thread::spawn(move || {
             let _ = sender.send(tester.is_consistent());
         });
@@ -183,7 +185,7 @@ impl History {
         }
     }
 
-    /// For people, in milliseconds.
+    /// Formats the history, with times in milliseconds after `since`.
     pub(super) fn text(&self, since: Instant) -> String {
         let record = self.record();
         let after = |at: Instant| at.saturating_duration_since(since).as_millis();
@@ -209,7 +211,7 @@ impl History {
     }
 }
 
-/// Makes a history from starts (`Some(call)`) and ends (`None` and what is told) of clients.
+/// Checks a history given as clients' call starts (`Ok(call)`) and results (`Err(result)`).
 fn of(moments: &[(usize, Result<Call, Told>)]) -> Verdict {
     let history = History::new("t".to_owned());
     let mut open = std::collections::BTreeMap::new();
@@ -243,7 +245,8 @@ fn histories_are_judged() {
         (1, get),
         (1, found(Some(1))),
     ];
-    // While it is being moved, a tag may be read as it was or as it will be, but not back again.
+    // During a move, reads may return the old or the new value, but never the old one after the
+    // new.
     let meanwhile = [
         (0, put(1)),
         (0, taken),
@@ -264,7 +267,7 @@ fn histories_are_judged() {
         (1, found(Some(1))),
         (0, taken),
     ];
-    // What was not answered may happen late, or never; and only once.
+    // A write without a response may take effect late or never, but not twice.
     let late = [
         (0, put(1)),
         (1, put(2)),

@@ -1,4 +1,4 @@
-//! A run: clients at work while a schedule of faults passes, and a look at everything after it.
+//! Drives a chaos run: clients work while faults are injected, and then the final checks run.
 
 use std::panic::{self, AssertUnwindSafe};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -15,13 +15,13 @@ use super::mover::{Mover, Series};
 use super::owner::Owner;
 use super::stage::{Stage, Staging, with_nodes};
 
-/// Clients that share every tag of a repository.
+/// The number of clients that share each tag of a repository.
 const MOVERS: usize = 3;
 
-/// Who is at work.
+/// The mix of clients in a run.
 #[derive(Debug)]
 pub(super) struct Crew {
-    /// Repositories whose tags are moved.
+    /// The number of repositories whose tags are moved.
     series: usize,
     owners: usize,
 }
@@ -32,19 +32,19 @@ impl Crew {
         owners: 6,
     };
 
-    /// Those alone of whom only the checker of histories can say that they were told wrong.
+    /// Only the clients whose stale reads nothing but the linearizability checker can detect.
     pub(super) const MOVERS: Self = Self {
         series: 3,
         owners: 0,
     };
 }
 
-/// Draws the seed of a run: the one that the environment gives, or a new one.
+/// Returns the seed from the environment, or a new one.
 pub(super) fn seed() -> Seed {
     Seed::take("ROADSTEAD_CHAOS_SEED", "chaos")
 }
 
-/// What a plot is played with: a cluster that clients are at work on.
+/// A scenario's handle to the cluster, while clients are running against it.
 #[derive(Debug)]
 pub(super) struct Scene<'s, 'n> {
     pub(super) stage: &'s mut Stage<'n>,
@@ -53,23 +53,23 @@ pub(super) struct Scene<'s, 'n> {
 }
 
 impl Scene<'_, '_> {
-    /// Whether somebody has found something wrong, so that nobody needs to go on.
+    /// Returns whether any thread has found a violation, in which case the run can stop.
     fn has_failed(&self) -> bool {
         self.common.has_failed.load(Ordering::Acquire)
     }
 
-    /// Has what was begun last for a while.
+    /// Waits for `time`, or until a violation is found.
     pub(super) fn last(&self, time: Duration) {
         wait::last(time, || self.has_failed());
     }
 
-    /// Notes what happens, for whoever reads the journal of a failure.
+    /// Counts an event as a fault and records it in the journal, which is printed on failure.
     pub(super) fn tell(&mut self, text: &str) {
         self.stage.faults += 1;
         self.common.journal.fault(text.to_owned());
     }
 
-    /// Has all of these happen, one after the other.
+    /// Injects the steps in order.
     pub(super) fn suffer(&mut self, steps: &[Step]) {
         let common = self.common;
         let has_failed = || common.has_failed.load(Ordering::Acquire);
@@ -86,7 +86,8 @@ impl Scene<'_, '_> {
     }
 }
 
-/// Starts a cluster, has clients at work while all of this happens to it, and looks at everything.
+/// Starts a cluster, runs clients while the faults from `draw` are injected, and runs the final
+/// checks.
 #[track_caller]
 pub(super) fn endure(
     name: &str,
@@ -95,13 +96,13 @@ pub(super) fn endure(
     draw: impl Fn(&mut Chance) -> Vec<Step> + Sync,
 ) {
     play(name, &Staging::of(nodes), seed, |mut scene| {
-        // By itself: a longer schedule begins as a shorter one.
+        // Use a separate generator, so that a shorter schedule is a prefix of a longer one.
         let steps = draw(&mut Chance::new(scene.chance.number()));
         scene.suffer(&steps);
     });
 }
 
-/// The same, with a plot that is more than faults, and heals what it has done.
+/// Like `endure`, with an arbitrary scenario, which must undo its own faults.
 #[track_caller]
 pub(super) fn play(
     name: &str,
@@ -115,7 +116,8 @@ pub(super) fn play(
     }
 }
 
-/// The same, where it may be that something is wrong. Otherwise it says how much was tried.
+/// Like `play`, but returns a violation instead of panicking. On success, returns a summary of the
+/// run.
 pub(super) fn attempt(
     crew: &Crew,
     staging: &Staging<'_>,
@@ -155,7 +157,7 @@ pub(super) fn attempt(
     })
 }
 
-/// Has the clients work until the schedule is over and everything is healed.
+/// Runs the clients until the scenario has finished and the cluster is healed.
 fn work(
     stage: &mut Stage<'_>,
     common: &Common,
@@ -184,7 +186,7 @@ fn work(
         for owner in owners {
             at_work.push(scope.spawn(move || watched(common, || owner.work())));
         }
-        // A failure here, a node that does not start for one, is not to hide what clients say.
+        // A panic here, such as a node failing to start, must not hide the clients' violations.
         let passed = panic::catch_unwind(AssertUnwindSafe(|| {
             watched(common, || pass(stage, common, plot))
         }));
@@ -203,7 +205,7 @@ fn work(
     })
 }
 
-/// Has the plot pass, and heals everything, unless somebody finds something wrong meanwhile.
+/// Runs the scenario, then heals the cluster unless a violation has been found.
 fn pass(
     stage: &mut Stage<'_>,
     common: &Common,
@@ -218,7 +220,7 @@ fn pass(
     Ok(())
 }
 
-/// Has the others end when this does before its time.
+/// Runs `work`, and tells the other threads to stop if it fails or panics.
 fn watched(common: &Common, work: impl FnOnce() -> Result<(), Wrong>) -> Result<(), Wrong> {
     let failed = Over(&common.has_failed);
     let worked = work();

@@ -1,4 +1,4 @@
-//! `Stage`: a cluster of which each node has a host and a disk of its own.
+//! A cluster in which each node has its own network namespace and disk.
 
 use std::fs;
 use std::path::PathBuf;
@@ -9,23 +9,24 @@ use roadstead_tests::wait::{self, LONG};
 use roadstead_tests::{Client, Group, Mount, Network, Setup};
 use serde_json::Value;
 
-/// Longer than a node takes to say that it cannot answer, as a rule.
+/// The client timeout, which normally exceeds the time a node takes to report that it is
+/// unavailable.
 const PATIENCE: Duration = Duration::from_secs(6);
-/// Of each node's disk. Its metadata takes a part of that, and a full one is quickly made.
+/// The size of each node's disk: enough for the metadata, and small enough to fill quickly.
 const DISK_BYTES: u64 = 192 << 20;
 
-/// `gc.grace`: how long a blob can be used that a client was told of, at least.
+/// `gc.grace`: the minimum time that a blob stays usable after a client has seen it.
 pub(super) const GRACE: Duration = Duration::from_secs(1);
-/// Longer than an upload is left alone, by which it is purged.
+/// The idle time after which an upload may be purged.
 pub(super) const UPLOAD_AGE: Duration = Duration::from_secs(10);
 
-/// As `Stage::quiet`, far longer than it takes.
+/// The default for `Stage::quiet`, far longer than necessary.
 const QUIET: Duration = Duration::from_secs(60);
 
-/// A repository of manifests that only take room.
+/// The repository for padding manifests, which exist only to use disk space.
 pub(super) const PADDING: &str = "padding";
 
-/// What a node says that could not go on for reasons that may pass.
+/// Messages with which a node exits because of a transient condition.
 const GIVING_UP: [&str; 2] = [
     "roadstead: the cluster did not respond within",
     "roadstead: the cluster has no leader or no quorum",
@@ -50,15 +51,15 @@ maintenance:
     age: 10s
     interval: 1s";
 
-/// How a cluster begins.
+/// The options for starting a cluster.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Staging<'v> {
     pub(super) nodes: usize,
-    /// How many of them found it at once. The others are to join it later.
+    /// The number of nodes that bootstrap the cluster. The others join later.
     pub(super) founders: usize,
-    /// For the environment of each node.
+    /// Environment variables for every node.
     pub(super) variables: &'v [(&'v str, &'v str)],
-    /// Whether the clock of each can be set.
+    /// Whether each node's clock can be set.
     pub(super) has_clocks: bool,
 }
 
@@ -78,21 +79,22 @@ impl Staging<'_> {
 pub(super) struct Stage<'n> {
     pub(super) network: &'n Network,
     pub(super) group: Group,
-    // After the nodes, which write there until they end.
+    // Dropped after the nodes, which write to the disks until they exit.
     pub(super) disks: Vec<Mount>,
-    /// Longer than abandoned uploads live, and than collection takes to look at everything.
+    /// How long to wait for the cluster to settle. It exceeds the lifetime of an abandoned upload
+    /// and a full GC cycle.
     pub(super) quiet: Duration,
-    /// How often something went wrong, or was changed.
+    /// The number of faults and other changes so far.
     pub(super) faults: usize,
-    /// How many starts came to no end, and were made again.
+    /// The number of starts that failed transiently and were retried.
     pub(super) given_up: usize,
-    /// How many nodes have ended on a full disk.
+    /// The number of times that a node exited because its disk was full.
     pub(super) ended_full: usize,
-    /// How many manifests were pushed that are to take room.
+    /// The number of padding manifests sent.
     pub(super) padding: usize,
 }
 
-/// Starts the founders and has the test run beside them.
+/// Starts the bootstrap nodes and runs `test` against the cluster.
 pub(super) fn with_nodes<T: Send>(
     staging: &Staging<'_>,
     test: impl FnOnce(Stage<'_>) -> T + Send,
@@ -138,18 +140,18 @@ pub(super) fn with_nodes<T: Send>(
     })
 }
 
-/// Where a node keeps its metadata.
+/// Returns a node's metadata directory.
 fn data(disk: &Mount) -> PathBuf {
     disk.path().join("metadata")
 }
 
-/// What a node's clock goes by, if it can be set.
+/// Returns the file that holds a node's clock offset, if its clock can be set.
 fn clock(disk: &Mount) -> PathBuf {
     disk.path().join("clock")
 }
 
 fn set_clock(disk: &Mount, offset: &str) {
-    // Renamed into place: it is read all the time.
+    // Replace the file atomically, because libfaketime reads it constantly.
     let fresh = disk.path().join("clock.fresh");
     fs::write(&fresh, offset).expect("a clock can be written");
     fs::rename(&fresh, clock(disk)).expect("a clock can be set");
@@ -160,7 +162,7 @@ impl Stage<'_> {
         self.group.nodes.len()
     }
 
-    /// All but one.
+    /// Returns all nodes except one.
     pub(super) fn others(&self, than: usize) -> Vec<usize> {
         (0..self.nodes()).filter(|node| *node != than).collect()
     }
@@ -171,18 +173,18 @@ impl Stage<'_> {
             .collect()
     }
 
-    /// Sets how far a node's clock is off, such as `-1h`.
+    /// Sets a node's clock offset, such as `-1h`.
     pub(super) fn set_clock(&self, node: usize, offset: &str) {
         set_clock(&self.disks[node], offset);
     }
 
-    /// Kills a node and removes all that it knew.
+    /// Kills a node and deletes its metadata.
     pub(super) fn wipe(&mut self, node: usize) {
         self.group.nodes[node].kill();
         fs::remove_dir_all(data(&self.disks[node])).expect("its folder can be removed");
     }
 
-    /// Starts a node that is not running and has no data, so that it joins by way of another.
+    /// Starts a stopped, empty node so that it joins through node `by`.
     pub(super) fn join(&mut self, node: usize, by: usize) {
         let config = self.group.nodes[node].config();
         let text = fs::read_to_string(config).expect("its configuration can be read");
@@ -198,7 +200,7 @@ impl Stage<'_> {
         self.group.nodes[node].spawn();
     }
 
-    /// Waits until so many nodes vote.
+    /// Waits until node `asked` reports `count` voters.
     #[track_caller]
     pub(super) fn has_voters(&mut self, count: usize, asked: usize) {
         let voting = wait::poll(LONG, || {
@@ -216,14 +218,14 @@ impl Stage<'_> {
         assert!(voting.is_some(), "not {count} voters\n{}", logs());
     }
 
-    /// Starts a node that was killed, or has ended because it could not go on.
+    /// Restarts a node that was killed or has exited.
     pub(super) fn revive(&mut self, node: usize) {
         self.group.nodes[node].kill();
         self.group.nodes[node].spawn();
     }
 
-    /// Starts nodes again that have given up, as a service manager does: for want of a quorum while
-    /// they started, or of room. Whatever else ends a node fails the test.
+    /// Restarts nodes that exited for lack of a quorum at startup or of disk space, as a service
+    /// manager would. Any other exit fails the test.
     #[track_caller]
     pub(super) fn tend(&mut self) {
         for node in 0..self.nodes() {
@@ -246,7 +248,7 @@ impl Stage<'_> {
         }
     }
 
-    /// Removes what a fault has left, and waits until all nodes are ready.
+    /// Heals all partitions, and waits until every node is ready and there is a leader.
     #[track_caller]
     pub(super) fn heal(&mut self) {
         self.network.heal();
@@ -263,14 +265,14 @@ impl Stage<'_> {
         self.group.leader();
     }
 
-    /// The end of what each node has written.
+    /// Returns the tail of each node's log.
     pub(super) fn logs(&self) -> String {
         let logs = self.group.nodes.iter().enumerate();
         let logs = logs.map(|(node, registry)| format!("node {node}:\n{}", registry.logs()));
         logs.collect()
     }
 
-    /// Removes what fills a disk.
+    /// Deletes the file that fills a node's disk.
     pub(super) fn empty(&self, node: usize) {
         let filler = self.disks[node].path().join("filler");
         fs::remove_file(filler).expect("the filler can be removed");

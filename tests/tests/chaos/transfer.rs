@@ -1,4 +1,4 @@
-//! Pushes of blobs, in one request or in chunks, each request of which goes to another node.
+//! Monolithic and chunked blob pushes, with each request sent to a different node.
 
 use std::time::{Duration, Instant};
 
@@ -7,35 +7,35 @@ use roadstead_tests::{Upload, fixture};
 use super::caller::{Caller, Wrong, count};
 use super::stage::{GRACE, UPLOAD_AGE};
 
-/// The registry counts in milliseconds, and cuts off the rest.
+/// Allows for the registry truncating times to milliseconds.
 const MARGIN: Duration = Duration::from_millis(5);
 const CHUNK: usize = 40_000;
-/// Far more than a blob needs, even where everything is asked for twice.
+/// The maximum number of requests or attempts, far more than a blob needs even if each is retried.
 const ROUNDS_MAX: usize = 200;
 
-/// A blob that is in a repository, at least until its grace is over.
+/// The registry's guarantee that a blob stays in a repository for at least the grace period.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Promise {
-    // When the answered request was sent: it was not promised before.
+    // When the successful request was sent, which is the earliest that the grace period can start.
     since: Instant,
 }
 
 impl Promise {
-    /// Whether it must still be there, for an answer that comes now.
+    /// Returns whether the blob is still guaranteed to exist, for a response received now.
     pub(super) fn holds(&self) -> bool {
         self.since.elapsed() + MARGIN < GRACE
     }
 }
 
-/// What came of an upload.
+/// The outcome of an upload.
 enum Sent {
     Taken(Promise),
-    /// It is unknown by now, and was left alone for too long: it has to begin anew.
+    /// The upload no longer exists and must be restarted.
     Expired,
 }
 
 impl Caller<'_> {
-    /// Pushes a blob as clients do: unless it is there.
+    /// Pushes a blob unless it already exists, as real clients do.
     pub(super) fn push(&mut self, repository: &str, content: &[u8]) -> Result<Promise, Wrong> {
         let digest = fixture::digest(content);
         let about = repository;
@@ -83,7 +83,7 @@ impl Caller<'_> {
             &about,
             &format!("PUT {digest}"),
             |client| upload.through(client).closing(digest.as_str()).body(rest),
-            // What a former attempt has committed may have been collected since.
+            // An earlier attempt may have committed the blob, which may since have been collected.
             |status, is_first| {
                 status == 201 || status == 404 && (!is_first || heard.elapsed() > UPLOAD_AGE)
             },
@@ -94,7 +94,7 @@ impl Caller<'_> {
         })
     }
 
-    /// Sends everything in chunks; whether the upload was still there.
+    /// Sends the content in chunks. Returns `false` if the upload expired.
     fn chunks(
         &mut self,
         about: &str,
@@ -123,7 +123,8 @@ impl Caller<'_> {
                     continue;
                 }
                 Some(404) if heard.elapsed() > UPLOAD_AGE => return Ok(false),
-                // A former attempt of this chunk may have come further than was told.
+                // An earlier attempt at this chunk may have progressed further than was
+                // acknowledged.
                 None | Some(416) => {}
                 Some(_) => {
                     let answer = answer.map(|answer| answer.to_string());
@@ -134,7 +135,7 @@ impl Caller<'_> {
             let Some(told) = self.offset(about, upload, heard)? else {
                 return Ok(false);
             };
-            // Nothing and one byte look the same.
+            // `0-0` is ambiguous: it means zero bytes or one byte.
             let told = if told == 0 { 0 } else { told + 1 };
             if told < offset || told > end {
                 let complaint =
@@ -147,7 +148,8 @@ impl Caller<'_> {
         Err(self.wrong(about, &complaint))
     }
 
-    /// The number of the last byte that the registry says it has, if it still has the upload.
+    /// Returns the offset of the last byte that the registry has received, or `None` if the upload
+    /// expired.
     fn offset(
         &mut self,
         about: &str,

@@ -1,4 +1,4 @@
-//! A node that has lost its data neither votes nor founds.
+//! A node that has lost its data must neither vote nor bootstrap a new cluster.
 
 use std::fs;
 use std::time::Duration;
@@ -7,10 +7,10 @@ use roadstead_tests::wait::{LONG, last, until};
 
 use super::stage::{Stage, Staging, with_nodes};
 
-/// Some elections.
+/// Long enough for several elections.
 const A_WHILE: Duration = Duration::from_secs(5);
 
-/// Whether a write through the node is taken.
+/// Returns whether the node accepts a write.
 fn takes(stage: &Stage<'_>, node: usize) -> bool {
     let repository = stage.group.client(node).repository("a/b");
     let begun = repository.request("POST", "blobs/uploads/").try_send();
@@ -21,7 +21,7 @@ fn takes(stage: &Stage<'_>, node: usize) -> bool {
 fn wiped_voter_does_not_make_a_quorum() {
     with_nodes(&Staging::of(3), |mut stage| {
         let image = stage.group.client(0).repository("a/b").push_image("t", 1);
-        // The first of the members, which once founded the cluster, and another.
+        // The first member, which bootstrapped the cluster, and one other.
         for wiped in [0, 2] {
             let [whole, lost] = [(wiped + 1) % 3, (wiped + 2) % 3];
             let data = stage.disks[wiped].path().join("metadata");
@@ -32,7 +32,7 @@ fn wiped_voter_does_not_make_a_quorum() {
             stage.group.nodes[wiped].spawn();
             let is_taken = || takes(&stage, whole) || takes(&stage, wiped);
             assert!(last(A_WHILE, is_taken), "{wiped} has made a quorum");
-            // With the data that it had it is itself again.
+            // With its old data back, the node resumes as the same member.
             stage.group.nodes[wiped].kill();
             if data.exists() {
                 fs::remove_dir_all(&data).expect("what the wiped node has left goes");
@@ -56,7 +56,7 @@ fn wiped_majority_does_not_found_another_cluster() {
     with_nodes(&Staging::of(3), |mut stage| {
         stage.group.client(0).repository("a/b").push_image("t", 1);
         stage.group.nodes[2].kill();
-        // The founder among them.
+        // This includes the node that bootstrapped the cluster.
         for node in [0, 1] {
             stage.wipe(node);
         }

@@ -1,4 +1,4 @@
-//! The metadata as one file, and a cluster that is begun anew from it.
+//! Metadata backups, and restoring a cluster from them.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -8,7 +8,7 @@ use roadstead_tests::asked::{Asked, ask, ask_json};
 use roadstead_tests::wait::{LONG, Over, until};
 use roadstead_tests::{Group, fixture, folder, process};
 
-/// How often nodes show that they run, in milliseconds. Who restores looks for that long.
+/// The divergence check interval in milliseconds. A restore watches that long for running nodes.
 const HEARTBEAT: &str = "ROADSTEAD_HEARTBEAT_MS";
 
 fn back_up(group: &Group, node: usize) -> PathBuf {
@@ -20,7 +20,7 @@ fn back_up(group: &Group, node: usize) -> PathBuf {
     file
 }
 
-/// Restores for one of the nodes, as an operator does who has its configuration.
+/// Runs `cluster restore` with a node's configuration, as an operator would.
 fn restore(group: &Group, node: usize, file: &Path) -> Asked {
     restore_with(group, node, file, &[])
 }
@@ -47,7 +47,7 @@ fn restore_within(
     output.into()
 }
 
-/// All nodes are lost, with what they kept.
+/// Kills all nodes and deletes their metadata.
 fn lose_all(group: &mut Group) {
     for node in &mut group.nodes {
         node.kill();
@@ -87,7 +87,7 @@ fn cluster_is_begun_anew_from_a_backup_that_was_taken_under_load() {
     let restored = restore(&group, 0, &file).ended(0);
     assert!(restored.out.contains("0 are missing"), "{}", restored.out);
     group.nodes[0].run();
-    // The others join: one as it was configured, for it is fresh, and one that is told to.
+    // The others join: one is empty and keeps its original configuration, and one has `join`.
     group.nodes[1].run();
     group.renew(2).run();
     for node in 0..3 {
@@ -108,21 +108,20 @@ fn cluster_is_begun_anew_from_a_backup_that_was_taken_under_load() {
         .map(|member| member["node"].to_string())
         .collect();
     assert_eq!(ids, ["4", "5", "6"], "ids are never used again");
-    // Pushes go on; nothing is deleted until somebody has looked.
+    // Pushes work, but deletion is suspended until an operator runs `verify`.
     group.client(2).repository("a/b").push_image("after", 2);
     let leader = group.leader();
     let waits = ask_json(&group.nodes[leader], &["gc", "status"]);
     let alarm = waits["alarm"].to_string();
     assert!(alarm.contains("restored from a backup"), "{alarm}");
     let verified = ask(&group.nodes[0], &["verify"]);
-    // What was pushed after the backup lies in the store, and nothing names it.
+    // Blobs pushed after the backup are orphans in the store.
     assert!(matches!(verified.code, Some(0 | 8)), "{verified:?}");
     let goes_on = ask_json(&group.nodes[leader], &["gc", "status"]);
     assert!(goes_on["alarm"].is_null(), "{goes_on}");
 }
 
-/// What fails before the end of a restore leaves the running cluster as it was; what does not has
-/// it take no more pushes.
+/// A failed restore leaves the running cluster untouched. A successful one makes it reject pushes.
 #[test]
 fn former_life_of_a_restored_cluster_takes_no_pushes() {
     let mut group = Group::start(1);
@@ -155,7 +154,7 @@ fn former_life_of_a_restored_cluster_takes_no_pushes() {
     there.get_manifest("t").expect(200);
 }
 
-/// Both would go on from the backup, each by itself.
+/// Otherwise two independent clusters would continue from the same backup.
 #[test]
 fn of_two_restores_one_is_refused() {
     let mut group = Group::start(1);
@@ -166,7 +165,7 @@ fn of_two_restores_one_is_refused() {
     fs::remove_dir_all(group.nodes[0].folder().join("metadata")).expect("it is there");
     std::thread::scope(|scope| {
         let (group, file) = (&group, &file);
-        // It looks for nodes that still run, and so it takes longer than the other one.
+        // This restore watches for running nodes, so it finishes after the other one.
         let first = scope.spawn(|| restore_within(group, other, file, "20000", &[]));
         let partial = group.nodes[other].folder().join("metadata.restoring");
         until("it has begun", LONG, || partial.exists().then_some(()));
@@ -185,7 +184,7 @@ fn of_two_restores_one_is_refused() {
         .expect(200);
 }
 
-/// No majority is left. The last node has heard of everything.
+/// The quorum is lost, but the surviving node has applied every write.
 #[test]
 fn cluster_is_begun_anew_from_the_last_node_of_it() {
     let mut group = Group::start(3);
@@ -236,13 +235,13 @@ fn restore_says_what_the_store_lacks() {
     group.nodes[0].run();
     let there = group.client(0).repository("a/b");
     there.get_manifest("t").expect(200);
-    // The next push heals it.
+    // The next push repairs the blob.
     there.head_blob(&lost).expect(404);
     there.push_image("t", 1);
     there.head_blob(&lost).expect(200);
 }
 
-/// `MISSING_SHOWN`.
+/// Tests the limit `MISSING_SHOWN`.
 #[test]
 fn restore_names_twenty_of_what_the_store_lacks() {
     let mut group = Group::start(1);

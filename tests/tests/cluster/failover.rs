@@ -1,4 +1,4 @@
-//! Nodes are lost and come back.
+//! Node failures and recovery.
 
 use std::os::unix::process::ExitStatusExt;
 
@@ -6,7 +6,7 @@ use roadstead_tests::asked::{ask, ask_json};
 use roadstead_tests::wait::{LONG, until};
 use roadstead_tests::{Client, Group, fixture};
 
-/// A push as a client with retries makes it: each node in turn, until one takes it.
+/// Pushes an image like a client with retries, trying each node in turn until one accepts it.
 fn push(clients: &[Client], tag: &str, seed: u64) {
     let mut turn = 0;
     until("an image is pushed", LONG, || {
@@ -42,8 +42,8 @@ fn is_pushed(client: &Client, tag: &str, seed: u64) -> bool {
             .is_ok_and(|answer| only(answer, 201).is_some())
 }
 
-/// An answer with the status that is expected, or none: anything else than that the cluster has
-/// nobody to decide just now is wrong.
+/// Returns the response if it has the expected status, or `None` if the cluster is temporarily
+/// unavailable. Panics on any other status.
 #[track_caller]
 fn only(answer: roadstead_tests::Answer, status: u16) -> Option<roadstead_tests::Answer> {
     if answer.status == status {
@@ -104,7 +104,8 @@ fn all_are_killed_at_once_and_nothing_is_lost() {
     }
 }
 
-/// Pulls by digest of what is known go on for as long as nobody can decide; see DESIGN 8.
+/// Without a quorum, only pulls of known content by digest are served. See "Behavior during
+/// failures" in `docs/cluster.md`.
 #[test]
 fn minority_refuses_writes_and_never_says_that_something_is_not_there() {
     let mut group = Group::start(3);
@@ -129,14 +130,14 @@ fn minority_refuses_writes_and_never_says_that_something_is_not_there() {
     });
 }
 
-/// An upload goes on through another node when the one that took its bytes is killed.
+/// An upload resumes on another node after the node that received its data is killed.
 #[test]
 fn upload_outlives_the_node_that_took_it() {
     let mut group = Group::start(3);
     let content = fixture::random(3, 3_000_000);
     let mut upload = group.client(1).repository("a/b").start_upload();
     upload.patch(&content[..2_000_000]).expect(202);
-    // Not acknowledged by anything that follows, so that it may be lost.
+    // Resume from the last acknowledged state.
     let unheard = upload.clone();
     group.nodes[1].kill();
     let mut upload = unheard.through(&group.client(0));
@@ -152,7 +153,7 @@ fn upload_outlives_the_node_that_took_it() {
     assert!(blob.expect(200).body == content);
 }
 
-/// `DELETIONS_LOOK`.
+/// Tests the interval `DELETIONS_LOOK`.
 #[test]
 fn deletion_whose_node_is_lost_is_finished_by_another() {
     let mut group = Group::start(3);
@@ -166,7 +167,7 @@ fn deletion_whose_node_is_lost_is_finished_by_another() {
     let id = group.id(lost);
     let node = &mut group.nodes[lost];
     node.stop();
-    // In the middle: the deletion takes eight steps, which the leader proposes.
+    // Crash midway: the deletion takes eight steps, each proposed by the leader.
     node.variable("ROADSTEAD_CRASH", "proposed:4");
     node.run();
     ask(node, &["cluster", "transfer", &id]).ended(0);

@@ -1,4 +1,4 @@
-//! How nodes find each other, and who is kept out.
+//! Cluster bootstrap, joining, and the rejection of wiped nodes.
 
 use std::fs;
 use std::net::TcpListener;
@@ -52,7 +52,7 @@ fn node_added_later_has_everything_and_takes_part() {
         .repository("a/b")
         .get_manifest("after")
         .expect(200);
-    // Its configuration still says `join`, which a restart ignores.
+    // The configuration still has `join`, which is ignored on restart.
     group.nodes[1].restart();
     group
         .client(1)

@@ -1,4 +1,4 @@
-//! Who is of the cluster, and how an operator changes that by the built program.
+//! Cluster membership, and the CLI commands that change it.
 
 use std::time::{Duration, Instant};
 
@@ -7,7 +7,7 @@ use roadstead_tests::wait::{LONG, until};
 use roadstead_tests::{Group, fixture};
 use serde_json::Value;
 
-/// The members as a node knows them.
+/// Returns the members as reported by one node.
 fn members(group: &Group, asked: usize) -> Vec<Value> {
     let status = ask_json(&group.nodes[asked], &["cluster", "status"]);
     status["members"].as_array().expect("members").clone()
@@ -48,7 +48,7 @@ fn lost_node_is_replaced_under_its_address() {
     group.nodes[2].kill();
     let removed = ask(&group.nodes[0], &["cluster", "remove", &lost]).ended(0);
     assert!(removed.out.contains("removed"), "{removed:?}");
-    // Again: it was done.
+    // Removal is idempotent.
     ask(&group.nodes[1], &["cluster", "remove", &lost]).ended(0);
     assert_eq!(members(&group, 0).len(), 2);
     group.renew(2).run();
@@ -138,13 +138,13 @@ fn leadership_is_handed_over_when_asked() {
     until("its own metrics say so", LONG, || {
         (group.leader() == next).then_some(())
     });
-    // To whoever lags least, asked of one that does not lead.
+    // Without a target, the node with the least lag is chosen. The request goes to a follower.
     let told = ask_json(&group.nodes[before], &["cluster", "transfer"]);
     assert_ne!(told["leader"].to_string(), to);
     group.client(0).repository("a/b").push_image("t", 1);
 }
 
-/// `ALIVE_TIME` and `TRANSFER_TIME`: at first the lost one counts as alive.
+/// Tests `ALIVE_TIME` and `TRANSFER_TIME`: a node that has just failed still counts as alive.
 #[test]
 fn leadership_is_not_handed_to_a_node_that_was_just_lost() {
     let mut group = Group::start(3);
@@ -154,7 +154,7 @@ fn leadership_is_not_handed_to_a_node_that_was_just_lost() {
     group.nodes[lost].kill();
     let began = Instant::now();
     let refused = ask(&group.nodes[leader], &["cluster", "transfer", &to]);
-    // Another may have taken over meanwhile.
+    // Another node may have become the leader in the meantime.
     refused.failed(7, &[&format!("node {to}")]);
     assert!(began.elapsed() < Duration::from_secs(15), "{began:?}");
     group.client(leader).repository("a/b").push_image("t", 1);
@@ -174,7 +174,7 @@ fn drained_node_hands_over_finishes_and_stops() {
     assert!(ended.success(), "{}", group.nodes[leader].logs());
     let logs = group.nodes[leader].logs();
     assert!(logs.contains("leadership transferred"), "{logs}");
-    // Nobody waits for an election, and the upload goes on.
+    // The upload resumes without waiting for an election.
     let mut upload = upload.through(&group.client(other));
     upload.patch(&content[300_000..]).expect(202);
     let digest = fixture::digest(&content);

@@ -1,4 +1,4 @@
-//! What an operator is told at startup, during a drain and after quorum loss.
+//! Operator-facing messages at startup, during a drain and after quorum loss.
 
 use roadstead_tests::asked::ask;
 use roadstead_tests::wait::{LONG, until};

@@ -1,4 +1,4 @@
-//! What is answered while no majority is there: what cannot have changed, and nothing else.
+//! Reads without a quorum: by default, only immutable content is served.
 
 use std::time::Instant;
 
@@ -6,7 +6,7 @@ use roadstead_tests::client::Image;
 use roadstead_tests::wait::{LONG, until};
 use roadstead_tests::{Group, fixture};
 
-/// Three nodes of which one is left, and the image that they had.
+/// Starts three nodes, pushes an image, and kills all but the last node.
 fn cut_off(lines: &str) -> (Group, Image) {
     let mut group = Group::prepare_with(3, |_| lines.to_owned());
     for node in &mut group.nodes {
@@ -14,7 +14,7 @@ fn cut_off(lines: &str) -> (Group, Image) {
     }
     group.are_ready();
     let image = group.client(0).repository("a/b").push_image("t", 1);
-    // The last one has heard of it too.
+    // Make sure that the surviving node has applied the push.
     let there = group.client(2).repository("a/b");
     there.get_manifest("t").expect(200);
     group.nodes[0].kill();
@@ -32,15 +32,15 @@ fn pulls_by_digest_go_on_without_a_majority() {
     for layer in &image.layers {
         let digest = fixture::digest(layer);
         assert!(alone.get_blob(&digest).expect(200).body == *layer);
-        // It is referenced, so that no hold has to be renewed.
+        // The blob is referenced, so `HEAD` does not need to renew a hold.
         alone.head_blob(&digest).expect(200);
     }
-    // Once it is known that nobody answers, nobody waits for that again.
+    // Once the outage is detected, later reads do not wait for a quorum again.
     let began = Instant::now();
     alone.get_manifest(digest.as_str()).expect(200);
     let took = began.elapsed();
     assert!(took.as_millis() < 900, "{took:?}");
-    // It may exist, and this node alone cannot say.
+    // The content may exist, which this node cannot rule out without a quorum.
     let unknown = fixture::digest(b"never pushed");
     let answers = [
         alone.get_blob(&unknown),

@@ -1,8 +1,8 @@
-//! Any node takes any request.
+//! Any node can serve any request.
 
 use roadstead_tests::{Client, Group, fixture};
 
-/// What was pushed through one node is there for the next request through another.
+/// A push through one node is visible to the next request on any other.
 #[test]
 fn what_one_node_took_every_node_has_at_once() {
     let group = Group::start(3);
@@ -25,7 +25,7 @@ fn what_one_node_took_every_node_has_at_once() {
     }
 }
 
-/// `POST`, each `PATCH` and the `PUT` of one upload go round the nodes.
+/// The `POST`, each `PATCH` and the `PUT` of one upload go to successive nodes.
 #[test]
 fn every_request_of_an_upload_may_hit_another_node() {
     let group = Group::start(3);
@@ -47,7 +47,7 @@ fn every_request_of_an_upload_may_hit_another_node() {
         let blob = client.repository("a/b").get_blob(&digest).expect(200);
         assert!(blob.body == content);
     }
-    // The repeated `PUT` of a client that was not answered.
+    // A client that missed the response retries the `PUT`.
     let again = upload.through(next());
     again.put(digest.as_str(), b"").expect(201);
 }

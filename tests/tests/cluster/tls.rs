@@ -1,4 +1,4 @@
-//! Nodes and operators prove who they are by certificates of the cluster's CA.
+//! Nodes and operators authenticate with certificates from the cluster's CA.
 
 use std::fs;
 use std::net::TcpStream;
@@ -10,7 +10,7 @@ use roadstead_tests::asked::Asked;
 use roadstead_tests::wait::{LONG, until};
 use roadstead_tests::{Client, Group, process};
 
-/// Makes certificates by the built program, as an operator does.
+/// Generates certificates with `cluster certs`, as an operator would.
 fn certs(folder: &Path, hosts: &[&str]) -> String {
     let made = process::command()
         .args(["cluster", "certs", "--folder"])
@@ -21,7 +21,7 @@ fn certs(folder: &Path, hosts: &[&str]) -> String {
     made.ended(0).out
 }
 
-/// Three nodes that speak by TLS. What they prove themselves by lies in `certs` of their folder.
+/// Prepares nodes that use mutual TLS. Their certificates are in `certs` in the shared directory.
 fn group(count: usize) -> Group {
     Group::prepare_with(count, |folder| {
         let folder = folder.join("certs");
@@ -37,7 +37,7 @@ fn group(count: usize) -> Group {
     })
 }
 
-/// Runs the program against a node's port for other nodes, with these files or none.
+/// Runs a CLI command against the first node's peer port, with the given certificate files or none.
 fn ask(group: &Group, files: Option<(&Path, &str)>, arguments: &[&str]) -> Asked {
     let mut command = process::command();
     command
@@ -52,7 +52,7 @@ fn ask(group: &Group, files: Option<(&Path, &str)>, arguments: &[&str]) -> Asked
     command.output().expect("the binary can be started").into()
 }
 
-/// What the metrics of a node say of when its certificate ends.
+/// Returns the first node's certificate expiry metric.
 fn expiry(group: &Group) -> String {
     let client = Client::new(&group.nodes[0].debug_address());
     let metrics = client.request("GET", "/metrics").send().expect(200);
@@ -87,22 +87,22 @@ fn who_has_no_certificate_of_the_ca_is_refused_and_said_in_the_log() {
     let mut group = group(1);
     group.nodes[0].run();
     let folder = group.folder().join("certs");
-    // None at all: what is spoken in the clear is no handshake.
+    // No certificate: a plaintext connection fails the handshake.
     ask(&group, None, &["cluster", "status"]).failed(6, &["pass --ca, --certificate and --key"]);
     group.nodes[0].says(&["connection to `cluster.listen` rejected"]);
-    // Of another CA, though the node's own is believed.
+    // A certificate from another CA, from a client that trusts the node's CA.
     let foreign = group.folder().join("foreign");
     certs(&foreign, &["operator"]);
     fs::copy(folder.join("ca.pem"), foreign.join("ca.pem")).expect("a copy");
     let refused = ask(&group, Some((&foreign, "operator")), &["cluster", "status"]);
     refused.ended(6);
     group.nodes[0].says(&["rejected", "UnknownIssuer"]);
-    // Expired.
+    // An expired certificate.
     expired(&folder, "late");
     let refused = ask(&group, Some((&folder, "late")), &["cluster", "status"]);
     refused.ended(6);
     group.nodes[0].says(&["rejected", "certificate expired"]);
-    // A node that is not believed is not spoken to either.
+    // The client also rejects a node whose CA it does not trust.
     let unbelieved = group.folder().join("unbelieved");
     certs(&unbelieved, &["operator"]);
     let refused = ask(
@@ -114,9 +114,9 @@ fn who_has_no_certificate_of_the_ca_is_refused_and_said_in_the_log() {
     group.nodes[0].serves();
 }
 
-/// More than may be at proving themselves at once.
+/// More than the limit on concurrent handshakes.
 const SILENT: usize = 300;
-/// Some turns of those.
+/// Long enough for several rounds of handshake timeouts.
 const SECONDS: Duration = Duration::from_secs(20);
 
 #[test]
@@ -134,7 +134,7 @@ fn who_connects_and_proves_nothing_keeps_others_out_for_seconds_at_most() {
     drop(silent);
 }
 
-/// A certificate of the CA in the folder that ended an hour ago.
+/// Writes a certificate that expired an hour ago, signed by the CA in `folder`.
 fn expired(folder: &Path, name: &str) {
     let read = |name: &str| fs::read_to_string(folder.join(name)).expect("it is there");
     let key = KeyPair::from_pem(&read("ca.key")).expect("a key");
@@ -170,7 +170,7 @@ fn renewed_certificate_is_used_without_a_restart() {
     });
     let operator = Some((folder.as_path(), "operator"));
     ask(&group, operator, &["cluster", "status"]).ended(0);
-    // Half a file, as while it is written: what was read before stays.
+    // A partially written file is ignored, and the previous certificate stays in use.
     fs::write(folder.join("127.0.0.1.pem"), "half").expect("it can be written");
     ask(&group, operator, &["cluster", "status"]).ended(0);
     group.nodes[0].says(&["keeping the previous certificates"]);
@@ -203,7 +203,8 @@ fn certificate_for_another_host_is_refused_at_the_start() {
     assert!(ended.stderr.contains(words), "{}", ended.stderr);
 }
 
-/// `CA_DAYS`: certificates that outlive their CA would end without a warning.
+/// Tests the limit `CA_DAYS`: a certificate that outlived its CA would stop working without
+/// warning.
 #[test]
 fn certificates_are_not_made_for_longer_than_their_ca() {
     let mut command = process::command();

@@ -1,5 +1,4 @@
-//! Nodes are stopped and started again one by one, while clients notice nothing, and with versions
-//! that differ.
+//! Rolling restarts that clients do not notice, and clusters with mixed versions.
 
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::thread;
@@ -11,7 +10,7 @@ use roadstead_tests::{Client, Group, fixture};
 
 const LEVEL: &str = "ROADSTEAD_FEATURE_LEVEL";
 
-/// Pushes and pulls without a second try, until it is over: every request has to succeed.
+/// Pushes and pulls without retries until `is_over` is set. Every request must succeed.
 fn work(client: &Client, worker: usize, is_over: &AtomicBool, done: &AtomicUsize) {
     let repository = client.repository(&format!("team/app{worker}"));
     let mut number = 0;
@@ -52,7 +51,8 @@ fn rolling_restart_behind_a_load_balancer_fails_no_request() {
             .collect();
         for node in 0..3 {
             let before = done.load(Ordering::Acquire);
-            // As an operator would: who goes on before the balancer has heard has two nodes down.
+            // Wait as an operator would. Continuing before the load balancer sees the previous node
+            // as up would leave two nodes out of rotation.
             balancer.sees_all();
             group.nodes[node].restart();
             until("clients go on", LONG, || {
@@ -81,7 +81,7 @@ fn versions_differ_up_and_down_until_the_level_is_raised() {
             group.client(node).repository("a/b").push_image(tag, 1);
         }
     };
-    // Up, one by one, with a level that nothing is proposed at yet.
+    // Upgrade the nodes one at a time to a feature level that is not yet in use.
     for node in 0..3 {
         group.nodes[node].variable(LEVEL, "2");
         group.nodes[node].restart();
@@ -91,7 +91,7 @@ fn versions_differ_up_and_down_until_the_level_is_raised() {
             early.failed(7, &["not every member", "upgrade"]);
         }
     }
-    // Down again, and up.
+    // Downgrade one node, then upgrade it again.
     for level in ["1", "2"] {
         group.nodes[1].variable(LEVEL, level);
         group.nodes[1].restart();
@@ -100,7 +100,7 @@ fn versions_differ_up_and_down_until_the_level_is_raised() {
     ask(&group.nodes[0], &["cluster", "raise-feature-level", "2"]).ended(0);
     let status = ask_json(&group.nodes[2], &["cluster", "status"]);
     assert_eq!(status["feature_level"], 2);
-    // From now on there is no way back.
+    // Once the level is raised, a downgrade is impossible.
     group.nodes[1].variable(LEVEL, "1");
     group.nodes[1].stop();
     let refused = group.nodes[1].run_to_end();

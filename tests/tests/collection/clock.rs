@@ -1,4 +1,4 @@
-//! A wall clock that jumps a day, forward or back: holds and ages go by real time all the same.
+//! Holds and ages follow elapsed time even if the wall clock jumps a day forward or back.
 
 use std::fs;
 use std::time::{Duration, Instant};
@@ -8,7 +8,7 @@ use roadstead_tests::fixture::{self, CONFIG, Document};
 use roadstead_tests::wait::{LONG, poll, until};
 use roadstead_tests::{Registry, Setup, Upload};
 
-/// Twice the grace, and what it takes to look.
+/// The minimum lifetime of the test content, which is twice the grace period.
 const HOLD: Duration = Duration::from_secs(4);
 
 const COLLECTION: &str = "\
@@ -27,7 +27,7 @@ maintenance:
     age: 4s
     interval: 1s";
 
-/// What nothing holds but its time.
+/// Unreferenced content that is kept only until its hold or age expires.
 #[derive(Debug)]
 struct Left {
     since: Instant,
@@ -58,7 +58,8 @@ fn leave(registry: &Registry, seed: u64) -> Left {
     }
 }
 
-/// Until its time is over in truth, everything is there. None of these looks lets it stay longer.
+/// Asserts that the content exists until `HOLD` has elapsed. None of these reads extends its
+/// lifetime.
 #[track_caller]
 fn stays(registry: &Registry, left: &Left) {
     let repository = registry.repository("clock/left");
@@ -69,7 +70,7 @@ fn stays(registry: &Registry, left: &Left) {
             status_without_pull(&repository, left.manifest.digest().as_str()),
             left.upload.request("GET").send().status,
         ];
-        // What was answered later does not count.
+        // Ignore responses received after the hold expired.
         let counts = left.since.elapsed() < HOLD;
         looks += usize::from(counts);
         (counts && found != [200, 200, 204]).then_some(found)
@@ -106,7 +107,7 @@ fn a_clock_that_jumps_a_day_collects_nothing_early() {
         .with("gc", COLLECTION)
         .with_clock(clock.path());
     let mut registry = Registry::start(setup);
-    // Such as `Sun, 22 Nov 2026`, of the header that every answer has.
+    // The date from the `Date` header, such as `Sun, 22 Nov 2026`.
     let day = |registry: &Registry| registry.client().get("/v2/").header("date")[..16].to_owned();
     for (number, offset) in ["+1d", "+0", "-1d", "+30d"].into_iter().enumerate() {
         let before = day(&registry);
@@ -118,7 +119,8 @@ fn a_clock_that_jumps_a_day_collects_nothing_early() {
         stays(&registry, &left);
         goes(&registry, &left);
     }
-    // Set while the process is down: what it left in its log was stamped in another month.
+    // Change the clock while the process is down, so that its log has timestamps from another day
+    // or month.
     for (number, offset) in ["-1d", "+1d"].into_iter().enumerate() {
         let left = leave(&registry, 10 + number as u64);
         registry.kill();
@@ -129,7 +131,7 @@ fn a_clock_that_jumps_a_day_collects_nothing_early() {
     }
 }
 
-/// Each life of the registry is shorter than a hold, and nobody writes meanwhile.
+/// Each process run is shorter than a hold, and there are no writes in between.
 #[test]
 fn time_between_restarts_counts() {
     const LIFE: Duration = Duration::from_secs(2);
