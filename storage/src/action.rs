@@ -1,6 +1,6 @@
-//! The names of what a store can be asked, for decorators that measure or disturb it.
+//! Names of store operations, for decorators that measure them or inject faults.
 //!
-//! It is not a way to call a store.
+//! An action only identifies an operation; it cannot be used to call a store.
 
 use std::fmt;
 
@@ -22,9 +22,9 @@ pub enum Action {
     CheckpointApplied,
     /// `BlobWriter::finish`
     Finish,
-    /// `BlobStore::read`, until the reader is there
+    /// `BlobStore::read`, until it returns the reader
     Read,
-    /// The chunks of a reader
+    /// Reading the chunks of a reader
     ReadBody,
     /// `BlobStore::size`
     Size,
@@ -47,7 +47,7 @@ pub enum Action {
 }
 
 impl Action {
-    /// The name for metric labels and log fields.
+    /// Returns the name used in metric labels and log fields.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Create => "create",

@@ -70,7 +70,7 @@ impl BatchDeleter {
         results
     }
 
-    /// Returns the timeout of retries to [`TIMEOUT`].
+    /// Resets the retry timeout to [`TIMEOUT`].
     pub fn reset_timeout(&mut self) {
         self.retry_timeout = TIMEOUT;
     }

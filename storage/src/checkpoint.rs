@@ -1,9 +1,10 @@
-//! The point from which a write goes on: an offset and what the driver needs to know besides.
+//! The point from which a write can resume: an offset and a driver-specific payload.
 //!
-//! It is not the bytes, and not proof that they are there: `resume` and `take_over` check.
+//! A checkpoint neither contains the data nor proves that it still exists; `resume` and `take_over`
+//! verify that.
 //!
-//! Invariant: an encoding that was ever written can be decoded for ever, so a version is added,
-//! never changed.
+//! Invariant: every encoding that was ever written stays decodable, so versions are added and never
+//! changed.
 //!
 //! ```text
 //! version 1:  01 | offset, 8 bytes | payload length, 4 bytes | payload      (big endian)
@@ -17,7 +18,7 @@ use crate::limits::PAYLOAD_BYTES_MAX;
 const VERSION: u8 = 1;
 const HEADER_BYTES: usize = 1 + 8 + 4;
 
-/// A durable point of a write, small enough to be replicated as metadata.
+/// A durable position in a write, small enough to be replicated as metadata.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Checkpoint {
     offset: u64,
@@ -25,7 +26,7 @@ pub struct Checkpoint {
 }
 
 impl Checkpoint {
-    /// A checkpoint at `offset` with what the driver needs to go on from there.
+    /// Creates a checkpoint at `offset`, with the payload that the driver needs to resume there.
     ///
     /// # Errors
     ///
@@ -41,17 +42,18 @@ impl Checkpoint {
         Ok(Self { offset, payload })
     }
 
-    /// How many bytes of the object lie before this point.
+    /// Returns the number of bytes of the object that the checkpoint covers.
     pub fn offset(&self) -> u64 {
         self.offset
     }
 
-    /// What the driver wrote down for itself. Begins with a tag that names driver and format.
+    /// Returns the driver's private state. It starts with a tag that identifies the driver and
+    /// format.
     pub fn payload(&self) -> &Bytes {
         &self.payload
     }
 
-    /// The bytes to keep.
+    /// Serializes the checkpoint.
     pub fn encode(&self) -> Vec<u8> {
         let length = u32::try_from(self.payload.len()).expect("bounded by PAYLOAD_BYTES_MAX");
         let mut encoded = Vec::with_capacity(HEADER_BYTES + self.payload.len());
@@ -62,11 +64,11 @@ impl Checkpoint {
         encoded
     }
 
-    /// Reads what [`Checkpoint::encode`] wrote, in this version or any earlier one.
+    /// Decodes the output of [`Checkpoint::encode`], in the current version or any earlier one.
     ///
     /// # Errors
     ///
-    /// [`Error::InvalidCheckpoint`] for an unknown version, for too few bytes and for too many.
+    /// [`Error::InvalidCheckpoint`] for an unknown version, truncated input or trailing bytes.
     pub fn decode(encoded: &[u8]) -> Result<Self> {
         let (&version, rest) = encoded
             .split_first()
@@ -92,7 +94,7 @@ impl Checkpoint {
         Self::new(u64::from_be_bytes(*offset), Bytes::copy_from_slice(payload))
     }
 
-    /// Accepts only a payload that is exactly this driver's tag.
+    /// Fails unless the payload is exactly the driver's `tag`.
     pub(crate) fn expect_payload(&self, tag: &'static [u8]) -> Result<()> {
         if self.payload == tag {
             return Ok(());

@@ -1,10 +1,10 @@
-//! The suite that every driver must pass: one function for each promise of the trait.
+//! The contract tests that every driver must pass: one function for each guarantee of the trait.
 //!
-//! Each function takes an empty store, checks one promise, and removes what it wrote.
-//! They are plain functions, so that a driver can also call one alone.
-//! It is not a test of one driver's files or requests; those lie beside the driver.
+//! Each function takes an empty store, checks one guarantee, and deletes the objects it wrote. They
+//! are plain functions, so that a driver's tests can also call them individually. Tests of one
+//! driver's files or requests belong with that driver.
 //!
-//! Invariant: a promise that is not in the trait's documentation is not checked here.
+//! Invariant: the suite checks only guarantees that the trait documents.
 
 use std::sync::Arc;
 
@@ -26,22 +26,22 @@ pub mod taking_over;
 pub mod trees;
 pub mod writing;
 
-/// What a driver does besides the promises that all drivers keep.
+/// Optional behavior in which drivers may differ.
 #[derive(Clone, Copy, Debug)]
 pub struct Differences {
-    /// It can tell, at no cost, that a key was used before.
+    /// The driver detects, at no extra cost, that a key was used before.
     pub refuses_used_keys: bool,
-    /// It can tell that a writer of this process is still open.
+    /// The driver detects that a writer in this process is still open.
     pub refuses_live_writers: bool,
-    /// It can give URLs that clients fetch directly.
+    /// The driver can issue URLs that clients fetch directly.
     pub gives_redirect_urls: bool,
-    /// Its checkpoints store a small object as the object itself. How small is the driver's own
-    /// matter, but every checkpoint of ten bytes seals.
+    /// A checkpoint of a small upload seals it, which means that it stores the final object. The
+    /// driver chooses the size limit, but every checkpoint of ten bytes must seal.
     pub seals_small_objects: bool,
 }
 
 impl Differences {
-    /// As the `inmemory` driver.
+    /// The behavior of the `inmemory` driver.
     pub const NONE: Self = Self {
         refuses_used_keys: true,
         refuses_live_writers: true,
@@ -49,18 +49,19 @@ impl Differences {
         seals_small_objects: false,
     };
 
-    /// As the `inmemory` driver where it seals, like one that cannot append.
+    /// The behavior of the `inmemory` driver in sealing mode, which models a store that cannot
+    /// append.
     pub const SEALING: Self = Self {
         seals_small_objects: true,
         ..Self::NONE
     };
 }
 
-/// Checks every promise, each on a store of its own, which must be empty and is so afterwards.
+/// Checks every guarantee, each on its own store, which must be empty before and after the check.
 ///
 /// # Panics
 ///
-/// When a promise is broken; the backtrace names it.
+/// Panics if a guarantee is violated. The backtrace shows which one.
 pub async fn run_all<F, S>(make_store: F, differences: &Differences)
 where
     F: Fn() -> S,
@@ -154,7 +155,7 @@ fn key(text: &str) -> ObjectKey {
     ObjectKey::parse(text).expect("the suite uses valid keys")
 }
 
-/// Bytes that differ from place to place, so that a shift or a swap shows.
+/// Returns bytes that vary with their position, so that shifted or swapped data is detected.
 fn pattern(length: usize) -> Bytes {
     (0..length)
         .map(|place| (place ^ (place >> 8) ^ (place >> 16)) as u8)
@@ -165,8 +166,8 @@ async fn write(writer: &mut Box<dyn BlobWriter>, bytes: &Bytes) {
     writer.write(bytes.clone()).await.expect("write");
 }
 
-/// Makes a checkpoint after which more bytes can be written: where the writer is sealed by it, the
-/// upload goes on under a fresh key as every caller does, and its former key is deleted.
+/// Creates a checkpoint after which more bytes can be written. If the checkpoint seals the writer,
+/// moves the upload to a fresh key, as real callers do, and deletes the previous key.
 async fn checkpoint_to_go_on(
     store: &dyn BlobStore,
     key: &mut ObjectKey,
@@ -203,7 +204,7 @@ async fn assert_holds(store: &dyn BlobStore, key: &ObjectKey, expected: &Bytes) 
     let found = get(store, key)
         .await
         .unwrap_or_else(|error| panic!("read {key}: {error}"));
-    // Not assert_eq: nobody wants to see megabytes.
+    // `assert_eq` would print megabytes on failure.
     assert!(found == expected, "{key} holds {} other bytes", found.len());
     assert_eq!(store.size(key).await.expect("size"), expected.len() as u64);
 }
@@ -223,7 +224,7 @@ async fn remove(store: &dyn BlobStore, keys: &[ObjectKey]) {
     }
 }
 
-/// The entries under the prefix in the order of their keys.
+/// Returns the entries under the prefix, sorted by key.
 async fn entries(store: &dyn BlobStore, prefix: &str) -> Vec<ObjectInfo> {
     let found: Vec<_> = store.list(prefix).collect().await;
     let found: Result<Vec<_>> = found.into_iter().collect();

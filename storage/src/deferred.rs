@@ -21,7 +21,7 @@ pub struct Deferred {
 }
 
 impl Deferred {
-    /// A stand-in for a store of the named driver.
+    /// Creates a placeholder for a store of the named driver.
     pub fn new(name: &'static str) -> Self {
         Self {
             name,
@@ -29,7 +29,7 @@ impl Deferred {
         }
     }
 
-    /// Forwards all later calls to `store`. Only the first store counts.
+    /// Forwards all later calls to `store`. Has no effect if a store is already connected.
     pub fn connect(&self, store: Arc<dyn BlobStore>) {
         self.store.get_or_init(|| store);
     }

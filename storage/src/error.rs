@@ -1,7 +1,7 @@
-//! What can go wrong in a store, by meaning, and the one place that maps errors of the system.
+//! Store errors, classified by meaning, and the only mapping from operating system errors to them.
 //!
-//! It is not about how a client hears of it: `NotFound` means nothing to a client until the caller
-//! says what was sought.
+//! The caller decides how an error is reported to a client, because the meaning of `NotFound`
+//! depends on what the caller was looking for.
 
 use std::io;
 use std::ops::Range;
@@ -9,84 +9,86 @@ use std::path::Path;
 
 use crate::limits::KEY_CHARACTERS_SHOWN_MAX;
 
-/// The result of everything in this crate.
+/// The result type of this crate.
 pub type Result<T, E = Error> = std::result::Result<T, E>;
 
-/// What lies beneath an [`Error`]: an error of the system or of a client library.
+/// The underlying cause of an [`Error`]: an operating system or client library error.
 pub type Cause = Box<dyn std::error::Error + Send + Sync>;
 
-/// An error of a store.
+/// A store error.
 ///
-/// `subject` says what was being done and where, so that a log line is enough to act on.
+/// `subject` describes the operation and its target, so that an operator can act on a single log
+/// line.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
-    /// Nothing is stored there. Certain, never a guess in an outage.
+    /// The object does not exist. This is definitive: an outage is never reported as `NotFound`.
     #[error("{subject}: object not found")]
     NotFound {
-        /// What was sought.
+        /// The missing object, or the operation that needed it.
         subject: String,
-        /// The store's own answer, if it gave one.
+        /// The store's own error, if any.
         source: Option<Cause>,
     },
     /// The key was used before.
     #[error("{subject}: already exists")]
     AlreadyExists {
-        /// What was to be created.
+        /// The object that was being created.
         subject: String,
-        /// The store's own answer, if it gave one.
+        /// The store's own error, if any.
         source: Option<Cause>,
     },
-    /// A writer of this process still has the key open.
+    /// A writer in this process still has the key open.
     #[error("{key}: another writer has this key open")]
     Busy {
         /// The key that is in use.
         key: String,
     },
-    /// Trouble that may pass: trying again later is right.
+    /// A possibly transient failure. The caller should retry later.
     #[error("{subject}: the store is unavailable")]
     Unavailable {
-        /// What was being done.
+        /// The operation that failed.
         subject: String,
-        /// Why it did not work.
+        /// The cause of the failure.
         source: Cause,
     },
-    /// Other uploads hold all the memory that uploads may have. The writer can be gone on with.
+    /// Other uploads use the whole memory budget. The writer remains usable.
     #[error("{subject}: upload buffers are full; retry, or raise the driver's buffermemory")]
     NoMemory {
-        /// What was being done.
+        /// The operation that failed.
         subject: String,
     },
-    /// The store or a quota is full.
+    /// The store is full, or a quota is exhausted.
     #[error("{subject}: storage is full")]
     NoSpace {
-        /// What was being done.
+        /// The operation that failed.
         subject: String,
-        /// The store's own answer.
+        /// The store's own error.
         source: Cause,
     },
-    /// The store refuses this process: rights, or a read-only mount.
+    /// The store denied access, because of missing permissions or a read-only mount.
     #[error("{subject}: permission denied")]
     PermissionDenied {
-        /// What was being done.
+        /// The operation that failed.
         subject: String,
-        /// The store's own answer.
+        /// The store's own error.
         source: Cause,
     },
-    /// The text is not an object key, or not one that this driver can hold.
+    /// The string is not a valid object key, or this driver cannot store it.
     #[error("invalid object key {key:?}: {reason}")]
     InvalidKey {
-        /// The text, shortened if it is long.
+        /// The rejected key, truncated if it is long.
         key: String,
-        /// Which rule it breaks.
+        /// The rule that the key violates.
         reason: String,
-        /// The store's own answer, if it was the store that refused.
+        /// The store's own error, if the store rejected the key.
         source: Option<Cause>,
     },
-    /// The checkpoint cannot be decoded, is another driver's, or names bytes that are not there.
+    /// The checkpoint cannot be decoded, belongs to another driver, or covers bytes that are not
+    /// stored.
     #[error("invalid upload checkpoint: {reason}")]
     InvalidCheckpoint {
-        /// What is wrong with it.
+        /// The reason that the checkpoint was rejected.
         reason: String,
     },
     /// The range is not within the object.
@@ -96,45 +98,45 @@ pub enum Error {
         requested.end
     )]
     RangeUnsatisfiable {
-        /// The range that was asked for.
+        /// The requested range.
         requested: Range<u64>,
         /// The size of the whole object.
         size: u64,
     },
-    /// What is stored is not what must be there.
+    /// The stored data is damaged.
     #[error("{subject}: data is damaged: {reason}")]
     Corrupt {
-        /// What is damaged.
+        /// The damaged object, or the operation that found the damage.
         subject: String,
-        /// How it shows.
+        /// A description of the damage.
         reason: String,
     },
-    /// The writer reported an error before and takes nothing more.
+    /// The writer failed earlier and rejects all further calls.
     #[error("{subject}: the writer stopped after an earlier error")]
     Stopped {
-        /// What was being written.
+        /// The object that was being written.
         subject: String,
     },
-    /// The bytes before this are the whole object already: more go to a fresh key.
+    /// The upload is already stored as a complete object. Further bytes must go to a fresh key.
     #[error("{key}: cannot append to a sealed object")]
     Sealed {
-        /// The key that was to be written on.
+        /// The key of the sealed object.
         key: String,
     },
-    /// The place that is to hold the store cannot serve as one.
+    /// The configured location or settings cannot be used as a store.
     #[error("{subject}: {reason}")]
     Unsuitable {
-        /// The place.
+        /// The location or setting.
         subject: String,
-        /// What is wrong with it.
+        /// A description of the problem.
         reason: String,
-        /// The store's own answer, if it gave one.
+        /// The store's own error, if any.
         source: Option<Cause>,
     },
 }
 
 impl Error {
-    /// One lowercase word for the meaning, for metric labels and log fields.
+    /// Returns a lowercase name for the kind of error, for metric labels and log fields.
     pub fn kind(&self) -> &'static str {
         match self {
             Self::NotFound { .. } => "not_found",
@@ -154,7 +156,7 @@ impl Error {
         }
     }
 
-    /// Whether the same call may succeed later without anyone repairing anything.
+    /// Returns whether the same call may succeed later without intervention.
     pub fn is_transient(&self) -> bool {
         matches!(
             self,
@@ -162,7 +164,8 @@ impl Error {
         )
     }
 
-    /// Whether the store did not respond, also if a startup probe has added advice to that error.
+    /// Returns whether the store did not respond, even if a startup probe has wrapped that error in
+    /// advice.
     pub fn is_outage(&self) -> bool {
         match self {
             Self::Unsuitable {
@@ -173,10 +176,10 @@ impl Error {
         }
     }
 
-    /// Maps an error of the operating system; the only place that does.
+    /// Converts an operating system error. All such conversions go through this function.
     ///
-    /// What is not known to be certain is [`Error::Unavailable`]: a caller that tries again in vain
-    /// does less harm than one that takes an outage for an absence.
+    /// Errors without a definite meaning become [`Error::Unavailable`]: a needless retry does less
+    /// harm than mistaking an outage for a missing object.
     pub(crate) fn from_io(action: &str, path: &Path, error: io::Error) -> Self {
         let subject = format!("{action} {}", path.display());
         match error.kind() {
@@ -221,7 +224,7 @@ impl Error {
         }
     }
 
-    /// A setting is wrong; `reason` says what to do about it.
+    /// Creates the error for an invalid setting. `reason` explains how to fix it.
     pub(crate) fn misconfigured(
         setting: impl Into<String>,
         reason: impl Into<String>,
@@ -271,7 +274,7 @@ impl Error {
     }
 }
 
-/// An error with all that lies beneath it, as one text.
+/// Formats an error and its chain of sources as one string.
 pub(crate) fn with_sources(error: &dyn std::error::Error) -> String {
     let mut text = error.to_string();
     let mut next = error.source();

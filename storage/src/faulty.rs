@@ -1,8 +1,9 @@
-//! A decorator for tests: makes chosen calls fail or wait, by a script or by a seed.
+//! A test decorator that fails or delays selected calls, according to a script or a seed.
 //!
-//! It is not for production, and not a model of one particular store.
-//! Invariant: a plan decides by action and by how often that action was called before, so the same
-//! calls meet the same faults, however they interleave with calls of other actions.
+//! It is not for production and does not model any particular store.
+//!
+//! Invariant: a plan selects faults by action and by the number of earlier calls of that action, so
+//! the same calls get the same faults however they interleave with calls of other actions.
 
 use std::ops::Range;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -29,12 +30,11 @@ pub use plan::{Failure, Fault, Plan};
 
 use plan::Calls;
 
-/// A store that fails when its plan says so.
+/// A store that injects the faults of a plan.
 ///
-/// Faults of `ReadBody` count chunks, those of `List`, `Delete` and `DiscardUnfinished` count
-/// calls: a failed listing yields one error and ends, a failed delete answers an error for every
-/// key.
-/// Its readers have no file, so that every byte passes here.
+/// `ReadBody` faults are counted per chunk. `List`, `Delete` and `DiscardUnfinished` faults are
+/// counted per call: a failed listing yields one error and ends, and a failed delete returns an
+/// error for every key. Readers expose no file, so that every byte passes through the decorator.
 #[derive(Clone, Debug)]
 pub struct Faulty {
     inner: Arc<dyn BlobStore>,
@@ -48,7 +48,7 @@ struct Script {
 }
 
 impl Script {
-    /// Counts the call and tells what is to happen to it.
+    /// Counts the call and returns the fault to inject, if any.
     fn next(&self, action: Action) -> Option<Fault> {
         let mut calls = self.calls.lock().unwrap_or_else(PoisonError::into_inner);
         let nth = calls.count(action);
@@ -58,7 +58,7 @@ impl Script {
         Some(fault)
     }
 
-    /// Runs a call with what the plan has in store for it.
+    /// Runs a call and injects its planned fault, if any.
     async fn run<T>(&self, action: Action, call: impl Future<Output = Result<T>>) -> Result<T> {
         match self.next(action) {
             None => call.await,
@@ -74,7 +74,7 @@ impl Script {
         }
     }
 
-    /// The same for a call that answers for each key.
+    /// Like `run`, for a call that returns one result for each key.
     async fn run_each(
         &self,
         action: Action,
@@ -98,7 +98,7 @@ impl Script {
 }
 
 impl Faulty {
-    /// Disturbs `inner` by `plan`.
+    /// Wraps `inner` and injects the faults of `plan`.
     pub fn new(inner: Arc<dyn BlobStore>, plan: Plan) -> Self {
         Self {
             inner,
@@ -109,7 +109,7 @@ impl Faulty {
         }
     }
 
-    /// How often an action was called so far.
+    /// Returns the number of calls of an action so far.
     pub fn calls(&self, action: Action) -> u64 {
         self.script
             .calls
@@ -118,7 +118,7 @@ impl Faulty {
             .of(action)
     }
 
-    /// How many faults were injected so far: a test that wants faults checks that there were any.
+    /// Returns the number of faults injected so far, so that a test can check that any occurred.
     pub fn injected(&self) -> u64 {
         self.script
             .calls
@@ -242,7 +242,7 @@ impl BlobStore for Faulty {
     }
 }
 
-/// The chunks until a fault; after an error the stream ends, as a driver's would.
+/// Injects faults into a stream of chunks. The stream ends after an error, as a driver's would.
 fn disturbed(
     chunks: BoxStream<'static, Result<Bytes>>,
     script: Arc<Script>,

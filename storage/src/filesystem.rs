@@ -1,16 +1,16 @@
-//! The `filesystem` driver: objects are files below a root folder, on a disk or a shared mount.
+//! The `filesystem` driver: objects are files under a root directory, on a disk or a shared mount.
 //!
 //! ```text
 //! <root>/<key>            an object
 //! <root>/<key>.partial    an unfinished write; `finish` renames it
 //! ```
 //!
-//! So nothing is readable under a key before `finish`, and a file under its final name is whole.
-//! What is acknowledged was fsynced, and so were the folders on the way to it.
-//! Folders are never removed: removing one would race with a write that is about to use it.
+//! Nothing is readable under a key before `finish`, and a file under its final name is complete.
+//! Acknowledged data has been fsynced, and so have the directories on its path. Directories are
+//! never removed, because that would race with a write that is about to use them.
 //!
-//! Every call of the system runs on the blocking pool. It is not a cache: the kernel's page cache
-//! is the only one.
+//! Every system call runs on the blocking pool. The driver caches no data and relies on the
+//! kernel's page cache.
 
 use std::ops::Range;
 use std::path::PathBuf;
@@ -53,31 +53,32 @@ use writer::Writer;
 
 const NAME: &str = "filesystem";
 
-/// Objects as files below a root folder.
+/// A store that keeps objects as files under a root directory.
 #[derive(Debug)]
 pub struct Filesystem {
     layout: Layout,
     folders: Arc<Folders>,
     locks: Arc<KeyLocks>,
     watchdog: Watchdog,
-    // For what uploads gather.
+    // Limits the number of large batches that all uploads together may buffer.
     batches: Arc<Semaphore>,
 }
 
 impl Filesystem {
-    /// Opens the store below `root`, which is created if it is missing.
+    /// Opens the store under `root`, creating the directory if it is missing.
     ///
-    /// Tries at once whether files can be written, fsynced, renamed and deleted there. A file
-    /// system that is full or mounted read-only is opened all the same: it can be read.
+    /// Checks that files can be written, fsynced, renamed and deleted there. A file system that is
+    /// full or mounted read-only is still opened, because it can serve reads.
     ///
     /// # Errors
     ///
-    /// [`Error::Unsuitable`], [`Error::PermissionDenied`] or [`Error::Unavailable`], which say what
-    /// is wrong and where.
+    /// [`Error::Unsuitable`], [`Error::PermissionDenied`] or [`Error::Unavailable`], with the
+    /// problem and the affected path.
     ///
     /// # Cancel safety
     ///
-    /// The folder may have been created, and a file `.roadstead-probe-<random>` may remain in it.
+    /// The directory may have been created, and a file `.roadstead-probe-<random>` may remain in
+    /// it.
     pub async fn open(root: impl Into<PathBuf>) -> Result<Self> {
         let root = root.into();
         let root = blocking::run("open the store", move || probe::prepare(root)).await?;
@@ -91,7 +92,7 @@ impl Filesystem {
         })
     }
 
-    /// Opens a file for a writer on the blocking pool, while the lock on its key is held.
+    /// Opens a writer's file on the blocking pool while holding the lock on its key.
     async fn writer(
         &self,
         lock: KeyLock,
@@ -101,7 +102,7 @@ impl Filesystem {
         let opening = opening::Opening {
             paths: self.layout.paths(&key)?,
             folders: Arc::clone(&self.folders),
-            // The work keeps the key taken even if the caller drops this future.
+            // The blocking task keeps the key locked even if the caller drops this future.
             tenure: lock.tenure(),
         };
         let target = blocking::run("open a writer", move || {
@@ -116,11 +117,13 @@ impl Filesystem {
         )))
     }
 
-    /// Removes files of each key on the blocking pool. One result for each, in the same order.
+    /// Removes the files of each key on the blocking pool. Returns one result for each key, in
+    /// order.
     async fn remove(&self, keys: &[ObjectKey], remove: Remove) -> Vec<Result<()>> {
         let mut removed = self.try_remove(keys, remove).await;
         if removed.is_err() && keys.len() > 1 {
-            // Without the folder in which it hangs. Only once, since all of them may.
+            // The retry skips the directory that stalled. Retry only once, because all directories
+            // may be stalled.
             removed = self.try_remove(keys, remove).await;
         }
         removed.unwrap_or_else(|error| {
@@ -134,7 +137,8 @@ impl Filesystem {
         })
     }
 
-    /// Fails as a whole when it hangs, or the pool is gone: nothing says how far the work came.
+    /// Makes one attempt to remove the files. Fails as a whole if the attempt stalls or the
+    /// blocking pool has shut down, because its progress is then unknown.
     async fn try_remove(&self, keys: &[ObjectKey], remove: Remove) -> Result<Vec<Result<()>>> {
         let deadline = Instant::now() + FOLDER_PATIENCE;
         let mut paths = Vec::with_capacity(keys.len());
@@ -150,11 +154,12 @@ impl Filesystem {
         }
     }
 
-    /// The files of a key, unless something hangs that removing them would have to wait for.
+    /// Returns the paths of a key, or an error if removing them would have to wait for a stalled
+    /// call.
     async fn removable(&self, key: &ObjectKey, deadline: Instant) -> Result<Paths> {
         let paths = self.layout.paths(key)?;
         self.watchdog.admit(paths.folder())?;
-        // A cancelled call may still be about to create what is to be removed here.
+        // A cancelled call may still be about to create the file that is being removed.
         match timeout_at(deadline, self.locks.settled(key)).await {
             Ok(()) => Ok(paths),
             Err(_elapsed) => Err(watchdog::no_answer(paths.folder())),

@@ -37,7 +37,7 @@ pub struct Options {
     pub bucket: String,
     /// `rootdirectory`, without leading or trailing slashes.
     pub root: String,
-    /// `endpoint`; by default Google's.
+    /// `endpoint`. Defaults to Google's endpoint.
     pub endpoint: Option<Url>,
     /// How to authenticate.
     pub credentials: Credentials,

@@ -1,8 +1,8 @@
-//! Which keys this process is writing, so that a dropped call cannot hit what follows it.
+//! Tracks the keys that this process is writing, so that a cancelled call cannot affect later ones.
 //!
-//! A future can be dropped while its work runs on the blocking pool. Without this, a write that was
-//! under way could land in a file that `resume` has just truncated.
-//! It is not a lock between processes: there, metadata decide who may write a key.
+//! A future can be dropped while its task still runs on the blocking pool. Without these locks, a
+//! write in flight could land in a file that `resume` has just truncated. The locks do not apply
+//! between processes; there, the metadata decides which node may write a key.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -20,17 +20,18 @@ pub(crate) struct KeyLocks {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Phase {
-    /// Somebody holds the lock.
+    /// The lock is held.
     Held,
-    /// The holder has let go, but some of its work still runs.
+    /// The lock was released, but some of its holder's tasks are still running.
     Settling,
 }
 
-/// The right to write a key. Dropping it lets go; the key is free when the last tenure ends.
+/// The exclusive right to write a key. Dropping it releases the lock, but the key becomes available
+/// only when the last reference to its `Tenure` is dropped.
 #[derive(Debug)]
 pub(crate) struct KeyLock(Arc<Tenure>);
 
-/// Held by work on the blocking pool for as long as it runs.
+/// Keeps a key unavailable to other writers. Each background task holds it while it runs.
 #[derive(Debug)]
 pub(crate) struct Tenure {
     locks: Arc<KeyLocks>,
@@ -38,10 +39,11 @@ pub(crate) struct Tenure {
 }
 
 impl KeyLocks {
-    /// Takes the key, after work of a former holder has ended. `None` if somebody holds it now.
+    /// Locks the key after the previous holder's tasks have ended. Returns `None` if the lock is
+    /// held.
     pub(crate) async fn take(self: &Arc<Self>, key: &ObjectKey) -> Option<KeyLock> {
         loop {
-            // Made before the look, so that what is freed in between wakes it.
+            // Create the future before checking, so that a release in between still wakes it.
             let freed = self.freed.notified();
             {
                 let mut taken = self.taken();
@@ -59,7 +61,7 @@ impl KeyLocks {
         }
     }
 
-    /// Waits for work of a former holder. Does not wait for a holder.
+    /// Waits for the tasks of a previous holder. Does not wait for a current holder.
     pub(crate) async fn settled(&self, key: &ObjectKey) {
         loop {
             let freed = self.freed.notified();
@@ -70,7 +72,7 @@ impl KeyLocks {
         }
     }
 
-    // A panic elsewhere leaves the map whole: every change is a single step.
+    // Poisoning is harmless: every change to the map is a single step.
     fn taken(&self) -> MutexGuard<'_, HashMap<ObjectKey, Phase>> {
         self.taken.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -96,7 +98,8 @@ impl Drop for KeyLock {
 }
 
 impl Tenure {
-    /// Whether nobody waits for the result any more.
+    /// Returns whether the lock was released, which means that no caller waits for the task's
+    /// result.
     pub(crate) fn is_abandoned(&self) -> bool {
         self.locks.taken().get(&self.key) == Some(&Phase::Settling)
     }

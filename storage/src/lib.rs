@@ -1,39 +1,41 @@
-//! Blob bytes under keys: one trait, its drivers, and the suite that every driver must pass.
+//! Blob storage: the [`BlobStore`] trait, its drivers, and the contract tests that they must pass.
 //!
-//! This crate knows nothing of repositories, tags, digests or Raft.
-//! It stores bytes under an [`ObjectKey`] and gives them back.
+//! This crate stores and retrieves bytes by [`ObjectKey`]. It knows nothing about repositories,
+//! tags, digests or Raft.
 //!
-//! # What a driver promises
+//! # Driver guarantees
 //!
-//! - A key is written once. A writer on it goes on from a [`Checkpoint`], or its bytes move to a
-//!   fresh key, and nothing that a former writer still sends can reach that fresh key.
-//! - What a checkpoint names is durable when `checkpoint` returns, and an object is durable and
-//!   whole when `finish` returns: it survives the loss of power, on every node.
-//! - An object is never readable in part by accident: a reader yields every byte that it announced,
-//!   or an error, never a clean end that comes too early.
-//! - Trouble that may pass is [`Error::Unavailable`]. It is never told as [`Error::NotFound`].
+//! - A key is written once. An interrupted write either resumes from a [`Checkpoint`] or is copied
+//!   to a fresh key, which late writes from the previous writer cannot reach.
+//! - The data that a checkpoint covers is durable when `checkpoint` returns, and an object is
+//!   durable and complete when `finish` returns. Durable data survives a power failure, on every
+//!   node.
+//! - A read is never silently truncated: a reader yields either every byte that it announced or an
+//!   error.
+//! - A possibly transient failure is reported as [`Error::Unavailable`], never as
+//!   [`Error::NotFound`].
 //!
-//! Each promise is a sentence in the documentation of [`BlobStore`] or [`BlobWriter`], and a
-//! function in the `contract` module (feature `contract`).
+//! Each guarantee is documented on [`BlobStore`] or [`BlobWriter`] and tested by a function in the
+//! `contract` module (feature `contract`).
 //!
-//! # The path of a push
+//! # Calls during a push
 //!
 //! ```text
-//! create(key) -> writer      the key is fresh and random; metadata knows it already
-//!   write(bytes) ...         buffered, handed to the store in large batches
-//!   checkpoint()             durable from here; the caller replicates offset and payload
-//!   checkpoint_applied()     the driver may drop what the checkpoint replaced
+//! create(key) -> writer      the key is fresh, random and already recorded in the metadata
+//!   write(bytes) ...         buffered, and sent to the store in large batches
+//!   checkpoint()             now durable; the caller replicates the offset and payload
+//!   checkpoint_applied()     the driver may delete data that the checkpoint superseded
 //!   ... node dies ...
-//! resume(key, checkpoint)    the former writer has let go: same key
-//! take_over(old, checkpoint, new)   the former writer may be alive: fresh key
+//! resume(key, checkpoint)    the previous writer released the upload: same key
+//! take_over(old, checkpoint, new)   the previous writer may still be active: fresh key
 //!   write(bytes) ...
-//!   finish() -> size         durable and readable; metadata may link it now
+//!   finish() -> size         durable and readable; the metadata may now link it
 //! ```
 //!
 //! Modules in reading order: [`path`], [`store`], [`checkpoint`], [`marker`], [`error`],
-//! [`memory`], [`filesystem`], what object stores share (`parts`, `remote`), [`s3`], `rest` with
-//! [`gcs`], [`azure`] and [`swift`], then the decorators [`middleware`], [`measured`]
-//! and [`faulty`].
+//! [`memory`], [`filesystem`], the code shared by object stores (`parts`, `remote`), [`s3`], `rest`
+//! with [`gcs`], [`azure`] and [`swift`], then the decorators [`middleware`], [`measured`] and
+//! [`faulty`].
 
 pub mod action;
 pub mod azure;

@@ -1,151 +1,159 @@
-//! Every bound of the object store, and why it is what it is.
+//! The limits of the storage crate, with the reason for each value.
 //!
-//! Bounds of what clients send are the node's.
+//! Limits on client requests are defined in the node crate.
 
 use std::time::Duration;
 
-/// Longest key, in bytes: what S3 allows.
+/// Maximum key length in bytes. This is the S3 limit.
 pub const KEY_BYTES_MAX: usize = 1024;
 
-/// Largest payload of a driver's checkpoint, in bytes: the list of 10,000 parts of an S3 upload
-/// fits.
+/// Maximum size of a checkpoint payload in bytes. It fits the list of all 10,000 parts of an S3
+/// upload.
 pub const PAYLOAD_BYTES_MAX: usize = 1024 * 1024;
 
-/// More than any marker takes, in bytes: a larger object under the marker's key is something else.
+/// Upper bound on the size of a marker in bytes. A larger object under the marker's key is not a
+/// marker.
 pub const MARKER_BYTES_MAX: u64 = 4096;
 
-/// Bytes that a reader gives at once: large enough for the hop to the blocking pool not to count,
-/// small enough to be kept twice for every reader.
+/// Maximum size of a reader's chunks in bytes: large enough to amortize the handoff to the blocking
+/// pool, and small enough for every reader to hold two.
 pub(crate) const READ_CHUNK_BYTES: usize = 128 * 1024;
 
-/// Bytes that a writer gathers before they go to the blocking pool, whose hop costs less than
-/// copying this. Each open upload may hold two batches: one gathered, one on its way.
+/// Bytes that a writer buffers before passing them to the blocking pool. At this size, the handoff
+/// costs less than copying the data. Each open upload may hold two batches: one being filled and
+/// one being written.
 pub(crate) const BATCH_BYTES: usize = 512 * 1024;
 
-/// Such batches of all uploads together; beyond that, uploads write what they have as soon as it
-/// is `SMALL_BATCH_BYTES`. So thousands of them on a disk that stalls hold a few hundred megabytes,
-/// and those on one that does not are never held up.
+/// Maximum number of full-size batches across all uploads. Beyond it, uploads write as soon as they
+/// have buffered `SMALL_BATCH_BYTES`. Thousands of uploads on a stalled disk therefore hold only a
+/// few hundred megabytes, and uploads on a healthy disk never wait for a permit.
 pub(crate) const BATCHES_MAX: usize = 64;
 
-/// What an upload gathers in any case, in bytes.
+/// Bytes that an upload may buffer without a permit.
 pub(crate) const SMALL_BATCH_BYTES: usize = 64 * 1024;
 
-/// Chunks in such a batch: below the 1024 that one call of the system takes.
+/// Maximum number of chunks in a batch. It is below the 1024 that one `pwritev` call accepts.
 pub(crate) const BATCH_CHUNKS: usize = 512;
 
-/// A smaller chunk is copied, in bytes: it may be a small part of a large buffer, which it would
-/// keep alive.
+/// Chunks smaller than this many bytes are copied, because a small slice could keep a large buffer
+/// alive.
 pub(crate) const SMALL_CHUNK_BYTES: usize = 4096;
 
-/// Bytes that are copied at a time when an upload is taken over, so that an abandoned copy of a
-/// large one ends soon.
+/// Bytes copied per step during a takeover, so that an abandoned copy of a large upload stops soon.
 pub(crate) const COPY_BYTES: u64 = 64 * 1024 * 1024;
 
-/// Folders that are remembered as durable. Past it they are forgotten and fsynced once more.
+/// Maximum number of directories cached as durable. When the cache is full, it is cleared and the
+/// directories are fsynced again.
 pub(crate) const KNOWN_FOLDERS_MAX: usize = 4096;
 
-/// How long a file system may take to delete one file, or to fsync its folder after that. Who waits
-/// for longer is told that it does not answer, and may ask again.
+/// Timeout for deleting one file, or for the fsync of its directory afterwards. After it, the
+/// caller gets a transient error and may retry.
 pub(crate) const FOLDER_PATIENCE: Duration = Duration::from_secs(10);
 
-/// While so many deletes hang, no other is begun: each keeps a thread that pulls and pushes need.
+/// No delete starts while this many are stalled, because each blocks a thread that pulls and pushes
+/// need.
 pub(crate) const HANGING_DELETES_MAX: usize = 16;
 
-/// Objects that a listing reads at once: enough for the hop to the blocking pool not to count.
+/// Entries that a listing reads per blocking task: enough to amortize the handoff to the blocking
+/// pool.
 pub(crate) const PAGE_ENTRIES: usize = 256;
 
-/// Characters of a wrong key that an error shows.
+/// Maximum number of characters of an invalid key that an error shows.
 pub(crate) const KEY_CHARACTERS_SHOWN_MAX: usize = 128;
 
-/// Smallest part of an S3 upload but the last, in bytes: what S3 allows.
+/// Minimum size in bytes of every part of an S3 upload but the last. This is the S3 limit.
 pub const PART_BYTES_MIN: u64 = 5 << 20;
 
-/// Size of the first parts of an S3 upload, in bytes, unless configured: as `chunksize` of
-/// Distribution.
+/// Default size in bytes of the first parts of an S3 upload. It matches Distribution's `chunksize`.
 pub const PART_BYTES_DEFAULT: u64 = 10 << 20;
 
-/// Bytes that all S3 uploads of a node hold in memory, unless configured: two dozen first parts.
+/// Default memory budget in bytes for all S3 uploads of a node: about two dozen parts of the
+/// default size.
 pub const BUFFER_BYTES_DEFAULT: u64 = 256 << 20;
 
-/// Largest part that is sent, in bytes. S3 takes five times as much; it is held in memory.
+/// Maximum part size in bytes. S3 accepts five times as much, but parts are buffered in memory.
 pub(crate) const PART_BYTES_MAX: u64 = 1 << 30;
 
-/// Parts after which the next are twice as large: with it 10,000 parts hold [`OBJECT_BYTES_MAX`].
+/// The part size doubles after this many parts, so that 10,000 parts hold [`OBJECT_BYTES_MAX`].
 pub(crate) const PART_GROWTH_NUMBERS: u32 = 700;
 
-/// Highest number of a part: what S3 takes.
+/// Highest part number. This is the S3 limit.
 pub(crate) const PART_NUMBER_MAX: u32 = 10_000;
 
-/// Largest object, in bytes: what S3 holds.
+/// Maximum object size in bytes. This is the S3 limit.
 pub const OBJECT_BYTES_MAX: u64 = 5 << 40;
 
-/// Parts of one upload that are sent at once, which hides how long a store takes to answer. More
-/// would let one upload have all the memory.
+/// Parts of one upload that are sent concurrently to hide the store's latency. More would let one
+/// upload use the whole memory budget.
 pub(crate) const PARTS_AT_ONCE: usize = 4;
 
-/// What an upload takes from the budget at first, in bytes; then as much again each time.
+/// Size in bytes of an upload's first reservation from the budget. The reservation then doubles as
+/// needed.
 pub(crate) const BUFFER_BYTES_FIRST: u64 = 64 << 10;
 
-/// What one upload may take beyond the budget's free part when all of it is held by uploads that
-/// wait for more, in bytes: a smallest part and the chunks around it.
+/// Reserve in bytes that one upload may use when the rest of the budget is held by uploads that are
+/// waiting for more. It fits a minimum-size part and the chunks that overlap its ends.
 pub(crate) const BUFFER_BYTES_SPARE: u64 = PART_BYTES_MIN + (3 << 20);
 
-/// Time for a connection to an object store to come about. No test reaches it: a proxy that answers
-/// nothing takes connections all the same.
+/// Timeout for connecting to an object store. No test reaches it, because a proxy that never
+/// responds still accepts connections.
 pub(crate) const STORE_CONNECT_TIME: Duration = Duration::from_secs(5);
 
-/// Time for one attempt of a request to an object store, besides what sending its bytes may take.
+/// Timeout for one attempt of a request to an object store, excluding the allowance for sending its
+/// body.
 pub(crate) const STORE_ATTEMPT_TIME: Duration = Duration::from_secs(10);
 
-/// Time for a request to an object store with all its attempts, besides what sending its bytes may
-/// take: clients wait a minute before they give up.
+/// Timeout for a request to an object store including all retries, excluding the allowance for
+/// sending its body. Registry clients give up after one minute.
 pub(crate) const STORE_OPERATION_TIME: Duration = Duration::from_secs(30);
 
-/// Time for a request that has the store put together or copy an object, besides what its bytes may
-/// take. Some stores write all of them anew.
+/// Timeout for a request that assembles or copies an object, excluding the allowance for its size.
+/// Some stores rewrite all of the data.
 pub(crate) const STORE_ASSEMBLY_TIME: Duration = Duration::from_secs(60);
 
-/// How often a store is asked whether it has put an object together that it is still at.
+/// Interval for polling a store that is still assembling an object.
 pub(crate) const STORE_COMPLETION_LOOK: Duration = Duration::from_secs(1);
 
-/// Bytes a second that a store is expected to copy at least.
+/// Minimum expected rate of copies within a store, in bytes per second.
 pub(crate) const STORE_COPIED_PER_SECOND_MIN: u64 = 32 << 20;
 
-/// Bytes a second that a store is expected to take at least: what a part's attempt may take longer.
-/// All parts under way share the line, of which there are [`PARTS_AT_ONCE`] for each upload. With
-/// less, whoever pushes to a store that hangs would wait for more than a minute to hear of it.
+/// Minimum expected upload rate to a store, in bytes per second, from which a part's extra timeout
+/// is computed. All parts in flight share the bandwidth, [`PARTS_AT_ONCE`] for each upload. With a
+/// lower rate, a client that pushes to a stalled store would wait more than a minute for the error.
 pub(crate) const STORE_BYTES_PER_SECOND_MIN: u64 = 256 << 10;
 
-/// Attempts of a request to an object store, the first included: throttling passes within seconds.
+/// Maximum attempts of a request to an object store, including the first. Throttling ends within
+/// seconds.
 pub(crate) const STORE_ATTEMPTS_MAX: u32 = 6;
 
-/// First wait between two attempts at reading on; each is twice as long as the one before.
+/// Delay before the first retry of a request or an interrupted download. It doubles with each
+/// retry.
 pub(crate) const STORE_BACKOFF_FIRST: Duration = Duration::from_millis(100);
 
-/// Longest wait between two attempts.
+/// Maximum delay between two attempts.
 pub(crate) const STORE_BACKOFF_MAX: Duration = Duration::from_secs(5);
 
-/// Time in which an object store has to send something of an object that is read.
+/// Timeout for receiving the next bytes of a download from an object store.
 pub(crate) const STORE_READ_TIME: Duration = Duration::from_secs(30);
 
-/// How often the reading of one object is gone on with after it broke off.
+/// Maximum number of times that one interrupted download is resumed.
 pub(crate) const STORE_REREADS_MAX: u32 = 5;
 
-/// Connections to an object store that are kept open without use: as many as parts of a few
-/// uploads. No test reaches it: further ones are made anew.
+/// Maximum idle connections to an object store: enough for the parts of a few uploads. No test
+/// reaches it, because further connections are simply opened on demand.
 pub(crate) const STORE_CONNECTIONS_IDLE: usize = 64;
 
-/// Time that such a connection is kept: less than most servers keep theirs. No test reaches it: the
-/// same.
+/// How long an idle connection is kept: less than the idle timeout of most servers. No test reaches
+/// it, because a closed connection is simply reopened.
 pub(crate) const STORE_IDLE_TIME: Duration = Duration::from_secs(20);
 
-/// Objects that one request deletes: what S3 takes.
+/// Maximum number of objects that one request deletes. This is the S3 limit.
 pub(crate) const STORE_DELETED_AT_ONCE: usize = 1000;
 
-/// Keys that are looked up at once for a deletion, so that it does not take all connections.
+/// Keys that a deletion processes concurrently, limited so that it does not use all connections.
 pub(crate) const STORE_DELETES_AT_ONCE: usize = 8;
 
-/// Time that an upload waits for memory before it is refused: less than clients wait.
+/// How long an upload waits for memory before it is rejected. It is shorter than client timeouts.
 pub(crate) const BUFFER_WAIT_TIME: Duration = Duration::from_secs(30);
 
 /// Bytes that a filesystem upload writes before it starts flushing them in the background.

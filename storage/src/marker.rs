@@ -1,6 +1,7 @@
-//! The marker: whose store this is. It is an alarm, not a fence and not a lock.
+//! The marker, which records the cluster that owns a store. It only detects conflicts; it is not a
+//! fence or a lock.
 //!
-//! It is text, so that an operator can read it with `cat`:
+//! The format is text, so that an operator can read it with `cat`:
 //!
 //! ```text
 //! roadstead-marker 1
@@ -8,7 +9,7 @@
 //! incarnation 1
 //! ```
 //!
-//! Invariant: there is exactly one text for a marker, and nothing else is accepted for it.
+//! Invariant: each marker has exactly one encoding, and the decoder accepts no other.
 
 use std::fmt;
 
@@ -20,26 +21,26 @@ use crate::path::MARKER_KEY;
 const FIRST_WORD: &str = "roadstead-marker";
 const VERSION: u64 = 1;
 
-/// The cluster that a store belongs to, and which life of it.
+/// The cluster and incarnation that own a store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Marker {
-    /// The id that the cluster got when it was founded.
+    /// The ID assigned to the cluster at bootstrap.
     pub cluster_id: Uuid,
-    /// Raised by every restore, so that what ran before it notices.
+    /// Increased by every restore, so that nodes from before the restore can detect it.
     pub incarnation: u64,
 }
 
 impl Marker {
-    /// The text to store.
+    /// Returns the text to store.
     pub fn encode(&self) -> String {
         self.to_string()
     }
 
-    /// Reads what [`Marker::encode`] wrote, in this version or any earlier one.
+    /// Decodes the output of [`Marker::encode`], in the current version or any earlier one.
     ///
     /// # Errors
     ///
-    /// [`Error::Corrupt`] for anything else, a marker of a newer version included.
+    /// [`Error::Corrupt`] for any other input, including a marker of a newer version.
     pub fn decode(encoded: &[u8]) -> Result<Self> {
         let damaged = |reason: &str| {
             let repair = "run `roadstead cluster repair-marker --config FILE`";

@@ -1,6 +1,6 @@
-//! A decorator that tells an observer how long each action took and how it ended.
+//! A decorator that reports the duration and outcome of each action to an observer.
 //!
-//! It knows no metrics library and changes nothing about what the store does.
+//! It depends on no metrics library and does not change the store's behavior.
 
 use std::fmt;
 use std::net::IpAddr;
@@ -30,11 +30,11 @@ mod tests;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum Outcome {
-    /// It did what it promises.
+    /// The action succeeded.
     Succeeded,
-    /// It answered an error of this [kind](Error::kind).
+    /// The action returned an error of this [kind](Error::kind).
     Failed(&'static str),
-    /// The caller dropped it before it ended.
+    /// The caller dropped the action before it completed.
     Abandoned,
 }
 
@@ -46,7 +46,7 @@ impl Outcome {
         }
     }
 
-    /// The name for metric labels.
+    /// Returns the name used in metric labels.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Succeeded => "succeeded",
@@ -56,12 +56,12 @@ impl Outcome {
     }
 }
 
-/// Hears of every action. Called often and must not block.
+/// Receives a report for every action. It is called often and must not block.
 pub trait Observer: fmt::Debug + Send + Sync + 'static {
-    /// One action of the driver ended.
+    /// Records one completed or abandoned action.
     ///
-    /// For a stream (`read_body`, `list`) there is one call for the whole of it, and the duration
-    /// is the time that the store was waited for, without the time that the consumer took.
+    /// A stream (`read_body`, `list`) is reported once as a whole. Its duration is the time spent
+    /// waiting for the store, excluding the time spent in the consumer.
     fn observe(&self, driver: &'static str, action: Action, duration: Duration, outcome: Outcome);
 }
 
@@ -73,7 +73,7 @@ pub struct Measured {
 }
 
 impl Measured {
-    /// Measures `inner` for `observer`.
+    /// Wraps `inner` and reports its actions to `observer`.
     pub fn new(inner: Arc<dyn BlobStore>, observer: Arc<dyn Observer>) -> Self {
         Self { inner, observer }
     }
@@ -92,7 +92,7 @@ impl Measured {
     }
 }
 
-/// Reports once: when it is stopped, or as abandoned when it is dropped before.
+/// Times an action and reports it once: when stopped, or as abandoned if dropped first.
 #[derive(Debug)]
 struct Timer {
     driver: &'static str,
@@ -145,7 +145,8 @@ impl Timer {
         result
     }
 
-    /// One call, one observation: the first failure stands for all keys.
+    /// Reports a call with many keys as one observation, whose outcome is that of the first
+    /// failure.
     fn stop_each(mut self, results: Vec<Result<()>>) -> Vec<Result<()>> {
         let failed = results.iter().find(|result| result.is_err());
         self.report(failed.map_or(Outcome::Succeeded, Outcome::of));
@@ -201,8 +202,8 @@ impl BlobStore for Measured {
         let timer = self.start(Action::Read);
         let reader = timer.stop(self.inner.read(key, range).await)?;
         let (driver, observer) = (self.inner.name(), Arc::clone(&self.observer));
-        // With a file at hand the chunks may never be asked for, so only a stream that was polled
-        // is reported.
+        // A caller that uses the file may never poll the chunks, so the stream is reported only if
+        // it was polled.
         Ok(reader.map_chunks(|chunks| {
             MeasuredStream::new(chunks, driver, Action::ReadBody, observer).boxed()
         }))
@@ -313,7 +314,8 @@ impl BlobWriter for MeasuredWriter {
     }
 }
 
-/// Adds up the time from each poll to its item, and reports when the stream ends or is dropped.
+/// A stream that sums the time from each poll to its item, and reports it when it ends or is
+/// dropped.
 struct MeasuredStream<'a, T> {
     inner: BoxStream<'a, Result<T>>,
     timer: Timer,
@@ -348,7 +350,7 @@ impl<T> Stream for MeasuredStream<'_, T> {
         self.timer.pause();
         match &item {
             Some(Ok(_)) => {}
-            // The first error names the outcome; a listing goes on after one.
+            // A listing continues after an error. The first error determines the outcome.
             Some(Err(error)) => {
                 self.failed.get_or_insert(Error::kind(error));
             }

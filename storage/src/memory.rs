@@ -1,7 +1,7 @@
-//! The `inmemory` driver: the promises of the trait in their plainest form.
+//! The `inmemory` driver: the simplest implementation of the trait's guarantees.
 //!
-//! It is the reference that other drivers are compared with, and serves tests and trials.
-//! It is not bounded and keeps nothing beyond the process.
+//! It is the reference for other drivers, and is meant for tests and evaluation. Its memory use is
+//! unbounded, and its contents are lost when the process exits.
 
 use std::collections::BTreeMap;
 use std::ops::{Bound, Range};
@@ -25,22 +25,24 @@ use crate::store::{BlobReader, BlobStore, BlobWriter, ObjectInfo, range_within};
 mod tests;
 
 const NAME: &str = "inmemory";
-/// Names driver and format in every checkpoint. Never changed; a new format gets a new tag.
+/// Identifies the driver and format in every checkpoint. Never change it; a new format needs a new
+/// tag.
 const CHECKPOINT_TAG: &[u8] = b"mem1";
-/// The same, of a checkpoint whose bytes are the object itself.
+/// The tag of a checkpoint that sealed its object.
 const SEALED_TAG: &[u8] = b"mem1 sealed";
 
-/// Objects in the memory of this process. Clones share them, like nodes share a store.
+/// A store in process memory. Clones share their objects, as nodes share a store.
 #[derive(Clone, Debug, Default)]
 pub struct Memory {
     entries: Arc<Mutex<BTreeMap<ObjectKey, Entry>>>,
-    // Up to how many bytes a checkpoint stores as the object itself.
+    // The largest upload, in bytes, that a checkpoint seals. `None` disables sealing.
     seals_up_to: Option<usize>,
 }
 
 #[derive(Debug)]
 enum Entry {
-    // The map and at most one writer hold it, so its count tells whether a writer is alive.
+    // Only the map and at most one writer hold the `Arc`, so its count shows whether a writer is
+    // open.
     Unfinished(Arc<Mutex<BytesMut>>),
     Finished(Bytes),
 }
@@ -49,13 +51,13 @@ type Entries<'a> = MutexGuard<'a, BTreeMap<ObjectKey, Entry>>;
 type Writer = Box<dyn BlobWriter>;
 
 impl Memory {
-    /// An empty store.
+    /// Creates an empty store.
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// An empty store that seals like one that cannot append: a checkpoint of at most `bytes_max`
-    /// bytes stores them as the object itself, unless they were taken over.
+    /// Creates an empty store that seals like one that cannot append: a checkpoint of at most
+    /// `bytes_max` bytes stores the final object, unless the upload was taken over.
     pub fn sealing(bytes_max: usize) -> Self {
         Self {
             seals_up_to: Some(bytes_max),
@@ -74,7 +76,7 @@ impl Memory {
         }
     }
 
-    /// Puts the bytes under the key as an unfinished write that a new writer holds.
+    /// Stores the bytes under the key as an unfinished write, and returns a writer for it.
     fn writer(&self, mut entries: Entries<'_>, key: &ObjectKey, bytes: BytesMut) -> MemoryWriter {
         let bytes = Arc::new(Mutex::new(bytes));
         entries.insert(key.clone(), Entry::Unfinished(Arc::clone(&bytes)));
@@ -87,7 +89,7 @@ impl Memory {
         }
     }
 
-    /// A writer on an object that a former writer has sealed.
+    /// Returns a writer for an object that a previous writer sealed.
     fn sealed_writer(&self, key: &ObjectKey, size: u64) -> MemoryWriter {
         MemoryWriter {
             store: self.clone(),
@@ -99,7 +101,7 @@ impl Memory {
     }
 }
 
-// A panic elsewhere leaves the bytes as they are: every change under a lock is a single step.
+// Poisoning is harmless: every change under a lock is a single step.
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
@@ -108,7 +110,7 @@ fn has_writer(unfinished: &Arc<Mutex<BytesMut>>) -> bool {
     Arc::strong_count(unfinished) > 1
 }
 
-/// Whether the checkpoint sealed its object.
+/// Returns whether the checkpoint sealed its object.
 fn is_sealing(checkpoint: &Checkpoint) -> bool {
     checkpoint.payload() == SEALED_TAG
 }
@@ -120,7 +122,7 @@ fn expect_own(checkpoint: &Checkpoint) -> Result<()> {
     checkpoint.expect_payload(CHECKPOINT_TAG)
 }
 
-/// The first bytes of an unfinished or finished object, as many as the checkpoint names.
+/// Returns a copy of the bytes that the checkpoint covers, from an unfinished or finished object.
 fn prefix(stored: &[u8], checkpoint: &Checkpoint) -> Result<BytesMut> {
     expect_own(checkpoint)?;
     usize::try_from(checkpoint.offset())
@@ -157,7 +159,8 @@ impl BlobStore for Memory {
         let entries = self.entries();
         let kept = match entries.get(key) {
             None => return Err(Error::not_found(key.as_str())),
-            // Sealed and finished are the same: the checkpoint tells what the writer can do.
+            // Sealed and finished objects are stored alike, so the checkpoint decides whether this
+            // one can be resumed.
             Some(Entry::Finished(object)) if is_sealing(checkpoint) => {
                 let size = prefix(object, checkpoint)?.len() as u64;
                 return Ok(Box::new(self.sealed_writer(key, size)));
@@ -207,7 +210,7 @@ impl BlobStore for Memory {
         let object = self.object(key)?;
         let size = object.len() as u64;
         let range = range_within(range, size)?;
-        // Both ends are at most the length of a slice, so neither conversion loses anything.
+        // Both bounds are at most the length of a slice, so the casts are lossless.
         let mut rest = object.slice(range.start as usize..range.end as usize);
         let chunks = std::iter::from_fn(move || {
             let length = rest.len().min(READ_CHUNK_BYTES);
@@ -298,15 +301,15 @@ struct MemoryWriter {
     store: Memory,
     key: ObjectKey,
     bytes: Arc<Mutex<BytesMut>>,
-    // `None` where it cannot come to that any more: bytes that were taken over are never sealed,
-    // and what is resumed unsealed was too large.
+    // `None` if this writer can never seal: an upload that was taken over is never sealed, and one
+    // that was resumed unsealed was too large.
     seals_up_to: Option<usize>,
-    // The object's, once it is sealed; `bytes` are empty then.
+    // The size of the object once it is sealed. `bytes` is then empty.
     sealed_size: Option<u64>,
 }
 
 impl MemoryWriter {
-    /// Puts what was written in its place as an object.
+    /// Replaces the unfinished write with a finished object, and returns its size.
     fn publish(&self) -> Result<u64> {
         let mut entries = self.store.entries();
         match entries.get_mut(&self.key) {
@@ -316,7 +319,8 @@ impl MemoryWriter {
                 *entry = Entry::Finished(whole);
                 Ok(size)
             }
-            // Deleted while it was written: what is there now, if anything, is not this write.
+            // The key was deleted during the write. Any entry that exists now belongs to another
+            // write.
             Some(_) | None => Err(Error::not_found(self.key.as_str())),
         }
     }

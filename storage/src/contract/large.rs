@@ -1,4 +1,4 @@
-//! The promises about checkpoints, for uploads large enough to have several 5 MiB parts.
+//! Checkpoint guarantees for uploads large enough to have several 5 MiB parts.
 
 use bytes::Bytes;
 

@@ -1,4 +1,4 @@
-//! Promises about listing.
+//! Guarantees about listing.
 
 use futures::StreamExt;
 use futures::stream;
@@ -14,7 +14,8 @@ async fn keys_under(store: &dyn BlobStore, prefix: &str) -> Vec<String> {
         .collect()
 }
 
-/// Objects and unfinished writes are listed with their sizes, each once while nothing changes.
+/// Objects and unfinished writes are listed with their sizes, each exactly once if the store is not
+/// modified meanwhile.
 pub async fn objects_and_unfinished_writes_are_listed(
     store: &dyn BlobStore,
     differences: &Differences,
@@ -45,7 +46,7 @@ pub async fn objects_and_unfinished_writes_are_listed(
     for (prefix, expected) in table {
         let mut found = entries(store, prefix).await;
         for entry in found.iter_mut().filter(|entry| entry.unfinished) {
-            // A store that cannot append does not know what the parts of a write add up to.
+            // A store that cannot append does not know the total size of an upload's parts.
             if differences.seals_small_objects && entry.size <= 20 {
                 entry.size = 20;
             }
@@ -55,7 +56,7 @@ pub async fn objects_and_unfinished_writes_are_listed(
     remove(store, &[finished, unfinished]).await;
 }
 
-/// A prefix is text, not a folder.
+/// A prefix matches as a string, not as a directory.
 pub async fn prefix_is_text(store: &dyn BlobStore, _: &Differences) {
     let texts = ["a/b/c", "a/bc", "a/bd/e", "ab/c", "b"];
     let keys = texts.map(key);
@@ -82,12 +83,12 @@ pub async fn prefix_is_text(store: &dyn BlobStore, _: &Differences) {
     remove(store, &keys).await;
 }
 
-/// Nothing is left out of a long listing, nor of a long deletion: S3 takes 1,000 at once for both.
+/// Large listings and deletions are complete. S3 limits both to 1,000 keys per request.
 pub async fn every_entry_of_many_is_listed(store: &dyn BlobStore, _: &Differences) {
     let keys: Vec<_> = (0..1_001)
         .map(|place| key(&format!("objects/{}/{place:04}", place % 3)))
         .collect();
-    // At once, because each waits for the disk.
+    // Write concurrently, because each write waits for the disk.
     let empty = pattern(0);
     stream::iter(&keys)
         .for_each_concurrent(16, |key| put(store, key, &empty))
@@ -98,7 +99,7 @@ pub async fn every_entry_of_many_is_listed(store: &dyn BlobStore, _: &Difference
     remove(store, &keys).await;
 }
 
-/// A prefix that would lead out of the store lists nothing; it may also be refused.
+/// A prefix that would escape the store's root lists nothing, or is rejected as an invalid key.
 pub async fn prefix_out_of_the_store_lists_nothing(store: &dyn BlobStore, _: &Differences) {
     for prefix in ["../", "/", "a/../../", "./"] {
         let found: Vec<_> = store.list(prefix).collect().await;
@@ -111,7 +112,7 @@ pub async fn prefix_out_of_the_store_lists_nothing(store: &dyn BlobStore, _: &Di
     }
 }
 
-/// What is not there is an empty listing, not an error.
+/// A prefix without matches yields an empty listing, not an error.
 pub async fn absent_prefix_lists_nothing(store: &dyn BlobStore, _: &Differences) {
     let key = key("objects/a");
     put(store, &key, &pattern(1)).await;

@@ -1,4 +1,4 @@
-//! Promises about the marker and the health check.
+//! Guarantees about the marker and the health check.
 
 use uuid::Uuid;
 
@@ -14,7 +14,7 @@ fn marker(incarnation: u64) -> Marker {
     }
 }
 
-/// A store that was never marked has no marker, whatever else it holds.
+/// A store has no marker until one is written, whatever else it contains.
 pub async fn fresh_store_has_no_marker(store: &dyn BlobStore, _: &Differences) {
     assert_eq!(store.read_marker().await.expect("read_marker"), None);
     let key = key("roadstead/v1/objects/a");
@@ -23,7 +23,7 @@ pub async fn fresh_store_has_no_marker(store: &dyn BlobStore, _: &Differences) {
     remove(store, &[key]).await;
 }
 
-/// A marker is read back and replaced.
+/// A marker can be read back and replaced.
 pub async fn marker_is_read_back_and_replaced(store: &dyn BlobStore, _: &Differences) {
     for incarnation in [1, 2, u64::MAX] {
         store
@@ -37,7 +37,7 @@ pub async fn marker_is_read_back_and_replaced(store: &dyn BlobStore, _: &Differe
     assert_eq!(store.read_marker().await.expect("read_marker"), None);
 }
 
-/// The marker is listed where the prefix covers it, and is not among the objects.
+/// The marker is listed under prefixes that match its key, but not under the objects prefix.
 pub async fn marker_is_listed_where_the_prefix_covers_it(store: &dyn BlobStore, _: &Differences) {
     store.write_marker(&marker(1)).await.expect("write_marker");
     for (prefix, expected) in [
@@ -55,7 +55,7 @@ pub async fn marker_is_listed_where_the_prefix_covers_it(store: &dyn BlobStore, 
     remove(store, &[ObjectKey::marker()]).await;
 }
 
-/// A store that can be used passes its check, which leaves nothing behind.
+/// A healthy store passes its check, and the check leaves nothing behind.
 pub async fn healthy_store_passes_its_check(store: &dyn BlobStore, _: &Differences) {
     store.check().await.expect("check");
 }

@@ -1,4 +1,4 @@
-//! Promises about reading an object.
+//! Guarantees about reading an object.
 
 use std::time::Duration;
 
@@ -8,10 +8,11 @@ use super::{Differences, assert_kind, get, key, pattern, put, remove, write};
 use crate::error::Error;
 use crate::store::BlobStore;
 
-/// The most that a chunk of any driver holds.
+/// The largest chunk that any driver may yield.
 const CHUNK_BYTES_MAX: usize = 1024 * 1024;
 
-/// A range yields exactly its bytes, and the reader tells both sizes.
+/// A range read yields exactly the requested bytes, and the reader reports the object size and the
+/// range.
 pub async fn range_yields_exactly_its_bytes(store: &dyn BlobStore, _: &Differences) {
     let (key, bytes) = (key("objects/a"), pattern(700_000));
     put(store, &key, &bytes).await;
@@ -35,7 +36,7 @@ pub async fn range_yields_exactly_its_bytes(store: &dyn BlobStore, _: &Differenc
     remove(store, &[key]).await;
 }
 
-/// A range that is not within the object is refused, and the error tells the size.
+/// A range outside the object is rejected with an error that reports the object size.
 pub async fn range_beyond_the_object_is_refused(store: &dyn BlobStore, _: &Differences) {
     let key = key("objects/a");
     put(store, &key, &pattern(10)).await;
@@ -51,7 +52,8 @@ pub async fn range_beyond_the_object_is_refused(store: &dyn BlobStore, _: &Diffe
     remove(store, &[key]).await;
 }
 
-/// What was never written is not found, nor is a folder on the way to an object or a name below it.
+/// A key that was never written is not found. Neither is an object's parent directory, nor a path
+/// below an object.
 pub async fn absent_object_is_not_found(store: &dyn BlobStore, _: &Differences) {
     let stored = key("objects/folder/a");
     put(store, &stored, &pattern(10)).await;
@@ -70,7 +72,7 @@ pub async fn absent_object_is_not_found(store: &dyn BlobStore, _: &Differences) 
     remove(store, &[stored]).await;
 }
 
-/// An unfinished write is no object before its first checkpoint, dropped or not.
+/// An unfinished write without a checkpoint is not readable, even after its writer is dropped.
 pub async fn unfinished_write_is_not_found(store: &dyn BlobStore, _: &Differences) {
     let key = key("objects/a");
     let mut writer = store.create(&key).await.expect("create");
@@ -81,7 +83,7 @@ pub async fn unfinished_write_is_not_found(store: &dyn BlobStore, _: &Difference
     remove(store, &[key]).await;
 }
 
-/// A reader holds a bounded part of the object in memory.
+/// A reader keeps only a bounded part of the object in memory.
 pub async fn chunks_are_bounded(store: &dyn BlobStore, _: &Differences) {
     let (key, bytes) = (key("objects/a"), pattern(3_000_000));
     put(store, &key, &bytes).await;
@@ -99,7 +101,7 @@ pub async fn chunks_are_bounded(store: &dyn BlobStore, _: &Differences) {
     remove(store, &[key]).await;
 }
 
-/// A URL is given where the store can give one, and never an error for lack of the ability.
+/// A store returns a redirect URL if it supports them, and otherwise `None` rather than an error.
 pub async fn redirect_url_is_given_where_the_store_can(
     store: &dyn BlobStore,
     differences: &Differences,

@@ -1,4 +1,4 @@
-//! Promises about checkpoints and going on from them under the same key.
+//! Guarantees about checkpoints and resuming from them under the same key.
 
 use bytes::Bytes;
 
@@ -9,14 +9,14 @@ use crate::checkpoint::Checkpoint;
 use crate::path::ObjectKey;
 use crate::store::BlobStore;
 
-/// Writes the bytes, makes a checkpoint and drops the writer, which may be sealed.
+/// Writes the bytes, creates a checkpoint and drops the writer. The checkpoint may seal the upload.
 pub(super) async fn begin(store: &dyn BlobStore, key: &ObjectKey, bytes: &Bytes) -> Checkpoint {
     let mut writer = store.create(key).await.expect("create");
     write(&mut writer, bytes).await;
     writer.checkpoint().await.expect("checkpoint")
 }
 
-/// Goes on from the checkpoint with the rest of `whole`, and checks what comes of it.
+/// Resumes from the checkpoint, writes the rest of `whole`, and checks the resulting object.
 async fn complete(store: &dyn BlobStore, key: &ObjectKey, from: &Checkpoint, whole: &Bytes) {
     let mut writer = store.resume(key, from).await.expect("resume");
     assert_eq!(
@@ -35,7 +35,7 @@ async fn complete(store: &dyn BlobStore, key: &ObjectKey, from: &Checkpoint, who
     remove(store, &[key]).await;
 }
 
-/// Dropping a writer leaves what was written, for `resume`.
+/// Dropping a writer keeps the written data for `resume`.
 pub async fn dropped_writer_is_resumed(store: &dyn BlobStore, _: &Differences) {
     let (key, whole) = (key("objects/a"), pattern(5_000_000));
     let checkpoint = begin(store, &key, &whole.slice(..3_000_001)).await;
@@ -43,7 +43,8 @@ pub async fn dropped_writer_is_resumed(store: &dyn BlobStore, _: &Differences) {
     complete(store, &key, &checkpoint, &whole).await;
 }
 
-/// What lay beyond the checkpoint is dropped by `resume`, even if it was more than what follows.
+/// `resume` discards data written after the checkpoint, even if it is longer than the data that
+/// replaces it.
 pub async fn bytes_beyond_the_checkpoint_are_dropped(store: &dyn BlobStore, _: &Differences) {
     let (mut key, whole) = (key("objects/a"), pattern(1_000));
     let mut writer = store.create(&key).await.expect("create");
@@ -54,7 +55,7 @@ pub async fn bytes_beyond_the_checkpoint_are_dropped(store: &dyn BlobStore, _: &
     complete(store, &key, &checkpoint, &whole).await;
 }
 
-/// What a checkpoint names stays until a later one was reported as applied.
+/// The data that a checkpoint covers is kept until a later checkpoint is reported as applied.
 pub async fn earlier_checkpoint_serves_until_a_later_one_is_applied(
     store: &dyn BlobStore,
     _: &Differences,
@@ -73,7 +74,8 @@ pub async fn earlier_checkpoint_serves_until_a_later_one_is_applied(
     complete(store, &key, &earlier, &whole).await;
 }
 
-/// The latest checkpoint serves after it was reported as applied, also when nothing came between.
+/// The latest checkpoint stays valid after it is reported as applied, even if nothing was written
+/// since the previous one.
 pub async fn checkpoint_serves_after_it_was_applied(store: &dyn BlobStore, _: &Differences) {
     let (mut key, whole) = (key("objects/a"), pattern(2_000_000));
     let mut writer = store.create(&key).await.expect("create");
@@ -96,7 +98,7 @@ pub async fn checkpoint_serves_after_it_was_applied(store: &dyn BlobStore, _: &D
     complete(store, &key, &again, &whole).await;
 }
 
-/// A checkpoint before the first byte is one.
+/// A checkpoint at offset zero can be resumed.
 pub async fn checkpoint_without_bytes_is_resumed(store: &dyn BlobStore, _: &Differences) {
     let (key, whole) = (key("objects/a"), pattern(1_000));
     let checkpoint = begin(store, &key, &Bytes::new()).await;
@@ -104,7 +106,7 @@ pub async fn checkpoint_without_bytes_is_resumed(store: &dyn BlobStore, _: &Diff
     complete(store, &key, &checkpoint, &whole).await;
 }
 
-/// A checkpoint serves after it was encoded and decoded: it holds everything that is needed.
+/// A checkpoint is self-contained: it still works after being encoded and decoded.
 pub async fn checkpoint_survives_its_encoding(store: &dyn BlobStore, _: &Differences) {
     let (key, whole) = (key("objects/a"), pattern(2_000));
     let checkpoint = begin(store, &key, &whole.slice(..700)).await;
@@ -113,7 +115,7 @@ pub async fn checkpoint_survives_its_encoding(store: &dyn BlobStore, _: &Differe
     complete(store, &key, &decoded, &whole).await;
 }
 
-/// There is nothing to resume under a key without an unfinished write.
+/// `resume` returns `NotFound` for a key without an unfinished write.
 pub async fn resume_of_absent_key_is_not_found(store: &dyn BlobStore, _: &Differences) {
     let (used, absent) = (key("objects/used"), key("objects/absent"));
     let checkpoint = begin(store, &used, &pattern(10)).await;
@@ -121,7 +123,7 @@ pub async fn resume_of_absent_key_is_not_found(store: &dyn BlobStore, _: &Differ
     remove(store, &[used]).await;
 }
 
-/// A finished object is not written again. (One that was sealed is resumed sealed.)
+/// A finished object cannot be resumed. (A sealed object can, but the writer is sealed too.)
 pub async fn resume_of_finished_object_is_refused(store: &dyn BlobStore, _: &Differences) {
     let (mut key, whole) = (key("objects/a"), pattern(10));
     let mut writer = store.create(&key).await.expect("create");
@@ -133,7 +135,7 @@ pub async fn resume_of_finished_object_is_refused(store: &dyn BlobStore, _: &Dif
     remove(store, &[key]).await;
 }
 
-/// A checkpoint that names more than is stored is refused, and the right one still serves.
+/// A checkpoint that claims more bytes than are stored is rejected, and the valid one still works.
 pub async fn checkpoint_beyond_the_bytes_is_refused(store: &dyn BlobStore, _: &Differences) {
     let (key, whole) = (key("objects/a"), pattern(1_000));
     let checkpoint = begin(store, &key, &whole.slice(..500)).await;
@@ -144,7 +146,7 @@ pub async fn checkpoint_beyond_the_bytes_is_refused(store: &dyn BlobStore, _: &D
     complete(store, &key, &checkpoint, &whole).await;
 }
 
-/// A checkpoint of another driver is refused, and the right one still serves.
+/// Another driver's checkpoint is rejected, and the valid one still works.
 pub async fn foreign_checkpoint_is_refused(store: &dyn BlobStore, _: &Differences) {
     let (key, fresh, whole) = (key("objects/a"), key("objects/b"), pattern(1_000));
     let checkpoint = begin(store, &key, &whole.slice(..500)).await;
@@ -159,7 +161,7 @@ pub async fn foreign_checkpoint_is_refused(store: &dyn BlobStore, _: &Difference
     complete(store, &key, &checkpoint, &whole).await;
 }
 
-/// A key with an open writer is not given to another, where the driver can tell.
+/// A key with an open writer gets no second writer, if the driver can detect this.
 pub async fn live_writer_keeps_its_key(store: &dyn BlobStore, differences: &Differences) {
     if !differences.refuses_live_writers {
         return;

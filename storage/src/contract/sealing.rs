@@ -1,14 +1,14 @@
-//! Promises about checkpoints that store a small object as the object itself.
+//! Guarantees about sealing: checkpoints that store a small upload as the final object.
 //!
-//! Those that begin with a sealed writer are kept by a driver that never seals, too: it has none.
+//! A driver that never seals trivially passes the tests that need a sealed writer.
 
 use super::resuming::begin;
 use super::taking_over::append_rest;
 use super::{Differences, assert_holds, assert_kind, entries, key, pattern, remove, write};
 use crate::store::BlobStore;
 
-/// A checkpoint of a few bytes seals where the driver does that, and the object is there; without
-/// that nothing is readable. `finish` serves in any case.
+/// On a driver that seals, a checkpoint of a few bytes makes the object readable. On other drivers,
+/// nothing is readable yet. `finish` works in both cases.
 pub async fn small_checkpoint_seals_where_the_driver_does(
     store: &dyn BlobStore,
     differences: &Differences,
@@ -33,7 +33,7 @@ pub async fn small_checkpoint_seals_where_the_driver_does(
     remove(store, &[key]).await;
 }
 
-/// A sealed writer takes no more bytes, and everything else goes on as before.
+/// A sealed writer rejects further bytes, but all its other methods keep working.
 pub async fn sealed_writer_refuses_bytes_and_is_not_stopped(
     store: &dyn BlobStore,
     differences: &Differences,
@@ -59,7 +59,7 @@ pub async fn sealed_writer_refuses_bytes_and_is_not_stopped(
     remove(store, &[key]).await;
 }
 
-/// What was sealed is resumed as sealed, whether it was finished or not.
+/// Resuming a sealed upload returns a sealed writer, whether or not the upload was finished.
 pub async fn sealed_upload_is_resumed_sealed(store: &dyn BlobStore, differences: &Differences) {
     if !differences.seals_small_objects {
         return;
@@ -76,7 +76,8 @@ pub async fn sealed_upload_is_resumed_sealed(store: &dyn BlobStore, differences:
     remove(store, &[key]).await;
 }
 
-/// An upload goes on under a fresh key while its sealed writer is open, which can still finish.
+/// An upload can continue under a fresh key while its sealed writer is open, and that writer can
+/// still finish.
 pub async fn sealed_object_stays_when_the_upload_moves_on(
     store: &dyn BlobStore,
     differences: &Differences,
@@ -100,7 +101,7 @@ pub async fn sealed_object_stays_when_the_upload_moves_on(
     remove(store, &[from, to]).await;
 }
 
-/// A sealed object is an object: it is not discarded as an unfinished write.
+/// `discard_unfinished` keeps a sealed object.
 pub async fn sealed_object_is_no_unfinished_write(
     store: &dyn BlobStore,
     differences: &Differences,
@@ -118,7 +119,8 @@ pub async fn sealed_object_is_no_unfinished_write(
     remove(store, &[key]).await;
 }
 
-/// What was taken over is never sealed, nor after a resume, so that an upload moves only once.
+/// An upload that was taken over never seals, even after a resume, so sealing moves an upload to a
+/// fresh key only once.
 pub async fn taken_over_upload_is_not_sealed(store: &dyn BlobStore, _: &Differences) {
     let (from, to, whole) = (key("objects/former"), key("objects/fresh"), pattern(40));
     let checkpoint = begin(store, &from, &whole.slice(..10)).await;

@@ -1,4 +1,4 @@
-//! Promises about going on under a fresh key while the former writer may be alive.
+//! Guarantees about continuing under a fresh key while the previous writer may still be active.
 
 use bytes::Bytes;
 
@@ -19,7 +19,7 @@ fn keys() -> [ObjectKey; 2] {
     [key("objects/former"), key("objects/fresh")]
 }
 
-/// The bytes before the checkpoint move to the fresh key, and the writer goes on there.
+/// The checkpointed bytes are copied to the fresh key, and the upload continues there.
 pub async fn taken_over_upload_is_finished_under_its_fresh_key(
     store: &dyn BlobStore,
     _: &Differences,
@@ -40,7 +40,7 @@ pub async fn taken_over_upload_is_finished_under_its_fresh_key(
     remove(store, &[from, to]).await;
 }
 
-/// The source stays, so a take-over can be repeated: onto the same key, and onto another.
+/// The source is kept, so a takeover can be repeated, to the same key or to another.
 pub async fn source_stays_and_take_over_is_repeated(store: &dyn BlobStore, _: &Differences) {
     let ([from, to], whole) = (keys(), pattern(2_000));
     let other = key("objects/other");
@@ -65,7 +65,7 @@ pub async fn source_stays_and_take_over_is_repeated(store: &dyn BlobStore, _: &D
     remove(store, &[from, to, other]).await;
 }
 
-/// A source that its former writer has finished is accepted, and stays as it is.
+/// A source that the previous writer has finished can be taken over and is left unchanged.
 pub async fn finished_source_is_taken_over(store: &dyn BlobStore, _: &Differences) {
     let ([mut from, to], whole) = (keys(), pattern(2_000));
     let mut writer = store.create(&from).await.expect("create");
@@ -85,7 +85,7 @@ pub async fn finished_source_is_taken_over(store: &dyn BlobStore, _: &Difference
     remove(store, &[from, to]).await;
 }
 
-/// A checkpoint before the first byte is taken over as well.
+/// A checkpoint at offset zero can be taken over.
 pub async fn take_over_without_bytes_begins_anew(store: &dyn BlobStore, _: &Differences) {
     let ([from, to], whole) = (keys(), pattern(2_000));
     let checkpoint = begin(store, &from, &Bytes::new()).await;
@@ -100,7 +100,7 @@ pub async fn take_over_without_bytes_begins_anew(store: &dyn BlobStore, _: &Diff
     remove(store, &[from, to]).await;
 }
 
-/// Whatever the former writer still does, it does not reach the fresh key.
+/// Later writes by the previous writer do not affect the fresh key.
 pub async fn former_writer_does_not_reach_the_fresh_key(store: &dyn BlobStore, _: &Differences) {
     let ([mut from, to], whole) = (keys(), pattern(2_000_000));
     let mut former = store.create(&from).await.expect("create");
@@ -110,7 +110,7 @@ pub async fn former_writer_does_not_reach_the_fresh_key(store: &dyn BlobStore, _
         .take_over(&from, &checkpoint, &to)
         .await
         .expect("take_over");
-    // The former writer may succeed or be refused; both are well.
+    // The previous writer's calls may succeed or fail; the contract allows both.
     let _ = former.write(Bytes::from(vec![0xff; 3_000_000])).await;
     let _ = former.checkpoint().await;
     let _ = former.finish().await;
@@ -120,7 +120,7 @@ pub async fn former_writer_does_not_reach_the_fresh_key(store: &dyn BlobStore, _
     remove(store, &[from, to]).await;
 }
 
-/// There is nothing to take over from a key that holds nothing.
+/// `take_over` returns `NotFound` if nothing is stored under the source key.
 pub async fn take_over_of_absent_source_is_not_found(store: &dyn BlobStore, _: &Differences) {
     let [from, to] = keys();
     let checkpoint = begin(store, &from, &pattern(10)).await;
@@ -132,7 +132,7 @@ pub async fn take_over_of_absent_source_is_not_found(store: &dyn BlobStore, _: &
     remove(store, &[from, to]).await;
 }
 
-/// A checkpoint that names more than is stored is refused.
+/// A checkpoint that claims more bytes than are stored is rejected.
 pub async fn take_over_beyond_the_bytes_is_refused(store: &dyn BlobStore, _: &Differences) {
     let [from, to] = keys();
     let checkpoint = begin(store, &from, &pattern(10)).await;
@@ -144,7 +144,7 @@ pub async fn take_over_beyond_the_bytes_is_refused(store: &dyn BlobStore, _: &Di
     remove(store, &[from, to]).await;
 }
 
-/// A finished object is not overwritten by a take-over, where the driver can tell.
+/// A takeover does not overwrite a finished object, if the driver can detect it.
 pub async fn take_over_onto_an_object_is_refused(store: &dyn BlobStore, differences: &Differences) {
     if !differences.refuses_used_keys {
         return;
@@ -160,7 +160,7 @@ pub async fn take_over_onto_an_object_is_refused(store: &dyn BlobStore, differen
     remove(store, &[from, to]).await;
 }
 
-/// A take-over onto its own source is refused, and the source is not harmed.
+/// A takeover to its own source key is rejected and leaves the source intact.
 pub async fn upload_does_not_take_over_itself(store: &dyn BlobStore, _: &Differences) {
     let ([from, _], whole) = (keys(), pattern(10));
     let checkpoint = begin(store, &from, &whole).await;

@@ -1,5 +1,4 @@
-//! Promises about trees of objects under keys that the caller chooses, such as Distribution's
-//! layout.
+//! Guarantees about trees of objects under caller-chosen keys, such as Distribution's layout.
 
 use futures::TryStreamExt;
 
@@ -59,7 +58,7 @@ pub async fn directories_are_listed(store: &dyn BlobStore, _: &Differences) {
     remove(store, &keys).await;
 }
 
-/// Characters that are special in URLs, XML or JSON are stored as they are.
+/// Keys with characters that are special in URLs, XML or JSON are stored unchanged.
 pub async fn special_characters_survive(store: &dyn BlobStore, _: &Differences) {
     let key = key("a b/c+d&e=f%20g?h#i/ü<'>");
     store.put(&key, pattern(5)).await.expect("put");

@@ -1,4 +1,4 @@
-//! Promises about writing an object and removing it.
+//! Guarantees about writing and deleting an object.
 
 use bytes::Bytes;
 
@@ -8,7 +8,7 @@ use super::{
 };
 use crate::store::BlobStore;
 
-/// What was written is read back, and its size is known.
+/// A finished object can be read back and has the correct size.
 pub async fn finished_object_is_readable(store: &dyn BlobStore, _: &Differences) {
     let (key, bytes) = (key("objects/a"), pattern(300_000));
     put(store, &key, &bytes).await;
@@ -42,7 +42,7 @@ pub async fn nothing_is_readable_before_checkpoint_or_finish(
     remove(store, &[key]).await;
 }
 
-/// Writes of any size, empty ones among them, make one object in their order.
+/// Writes of any size, including empty ones, are concatenated in order.
 pub async fn writes_of_any_size_keep_their_order(store: &dyn BlobStore, _: &Differences) {
     let (key, bytes) = (key("objects/a"), pattern(5_000_000));
     let mut writer = store.create(&key).await.expect("create");
@@ -55,7 +55,7 @@ pub async fn writes_of_any_size_keep_their_order(store: &dyn BlobStore, _: &Diff
         let part = rest.split_to(size.min(rest.len()));
         write(&mut writer, &part).await;
     }
-    // Many small ones at the end: more than any batch has places for.
+    // End with more small writes than a batch can hold.
     let tail = pattern(3_000);
     for place in 0..tail.len() {
         write(&mut writer, &tail.slice(place..=place)).await;
@@ -66,7 +66,7 @@ pub async fn writes_of_any_size_keep_their_order(store: &dyn BlobStore, _: &Diff
     remove(store, &[key]).await;
 }
 
-/// A writer's offset is what it has taken.
+/// A writer's offset is the number of bytes it has accepted.
 pub async fn offset_counts_what_was_taken(store: &dyn BlobStore, _: &Differences) {
     let mut key = key("objects/a");
     let mut writer = store.create(&key).await.expect("create");
@@ -81,7 +81,7 @@ pub async fn offset_counts_what_was_taken(store: &dyn BlobStore, _: &Differences
     remove(store, &[key]).await;
 }
 
-/// A key that was used is refused, where the driver can tell.
+/// A key that was used before is rejected, if the driver can detect it.
 pub async fn used_key_is_refused(store: &dyn BlobStore, differences: &Differences) {
     if !differences.refuses_used_keys {
         return;
@@ -107,7 +107,7 @@ pub async fn deleted_object_is_gone(store: &dyn BlobStore, _: &Differences) {
     assert!(entries(store, "").await.is_empty());
 }
 
-/// Deleting a key removes its unfinished write, and nothing can be resumed there.
+/// Deleting a key removes its unfinished write, which can then no longer be resumed.
 pub async fn unfinished_write_is_deleted(store: &dyn BlobStore, _: &Differences) {
     for can_be_sealed in [true, false] {
         let mut key = key("objects/a");
@@ -125,7 +125,7 @@ pub async fn unfinished_write_is_deleted(store: &dyn BlobStore, _: &Differences)
     }
 }
 
-/// Discarding unfinished writes leaves objects, answers for each key, and can be repeated.
+/// `discard_unfinished` keeps objects, returns a result for each key, and is idempotent.
 pub async fn only_unfinished_writes_are_discarded(store: &dyn BlobStore, _: &Differences) {
     let (finished, absent, bytes) = (key("objects/a"), key("objects/absent"), pattern(10));
     put(store, &finished, &bytes).await;
@@ -157,7 +157,7 @@ pub async fn only_unfinished_writes_are_discarded(store: &dyn BlobStore, _: &Dif
     remove(store, &[finished, kept]).await;
 }
 
-/// Deleting what is not there succeeds, as often as one likes.
+/// Deleting a missing key succeeds, any number of times.
 pub async fn absent_key_is_deleted_with_success(store: &dyn BlobStore, _: &Differences) {
     let key = key("objects/a");
     remove(store, std::slice::from_ref(&key)).await;
@@ -166,7 +166,7 @@ pub async fn absent_key_is_deleted_with_success(store: &dyn BlobStore, _: &Diffe
     remove(store, &[key]).await;
 }
 
-/// One call deletes many keys, and only these.
+/// One call deletes all the given keys and no others.
 pub async fn delete_answers_for_each_key(store: &dyn BlobStore, _: &Differences) {
     let keys = ["a/1", "a/2", "b/1", "b/absent", "c"].map(key);
     let kept = key("a/kept");

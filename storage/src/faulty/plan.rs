@@ -1,4 +1,4 @@
-//! Which call meets which fault. Pure: the answer depends on the plan, the action and the count.
+//! Selects the fault for each call, as a pure function of the plan, the action and the call count.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -8,7 +8,7 @@ use std::time::Duration;
 use crate::action::Action;
 use crate::error::Error;
 
-/// The error that an injected failure answers.
+/// The error that an injected failure returns.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Failure {
@@ -40,19 +40,19 @@ impl Failure {
     }
 }
 
-/// What happens to one call.
+/// The fault injected into one call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Fault {
-    /// The call is not made and answers an error.
+    /// Returns an error without making the call.
     Fail(Failure),
-    /// The call is made, and its answer is lost.
+    /// Makes the call and then returns an error, as if the response were lost.
     FailAfter(Failure),
-    /// The call is made after this time.
+    /// Makes the call after this delay.
     Delay(Duration),
 }
 
-/// Which calls meet which faults.
+/// An assignment of faults to calls.
 #[derive(Clone, Debug, Default)]
 pub struct Plan {
     scripted: BTreeMap<(Action, u64), Fault>,
@@ -68,13 +68,13 @@ struct Seeded {
 }
 
 impl Plan {
-    /// No faults.
+    /// Returns a plan without faults.
     pub fn none() -> Self {
         Self::default()
     }
 
-    /// Faults at random, but the same for the same seed: `per_thousand` of the calls of every
-    /// action meet one of `faults`.
+    /// Returns a plan with pseudorandom faults that are reproducible from the seed. For every
+    /// action, about `per_thousand` in 1,000 calls get one of `faults`.
     pub fn seeded(seed: u64, per_thousand: u64, faults: &[Fault]) -> Self {
         let seeded = Seeded {
             seed,
@@ -87,14 +87,14 @@ impl Plan {
         }
     }
 
-    /// The same plan, with this fault at the `nth` call of the action. The first call is 1.
+    /// Injects `fault` into the `nth` call of the action, counting from 1.
     #[must_use]
     pub fn on(mut self, action: Action, nth: u64, fault: Fault) -> Self {
         self.scripted.insert((action, nth), fault);
         self
     }
 
-    /// The same plan, with this fault at every call of the action that has no other in the script.
+    /// Injects `fault` into every call of the action that has no scripted fault of its own.
     #[must_use]
     pub fn always(mut self, action: Action, fault: Fault) -> Self {
         self.always.insert(action, fault);
@@ -127,7 +127,7 @@ impl Seeded {
     }
 }
 
-/// Spreads every bit of the input over the output: the finalizer of the splitmix64 generator.
+/// Diffuses every input bit over the output, using the splitmix64 finalizer.
 fn mixed(input: u64) -> u64 {
     let mut value = input.wrapping_add(0x9e37_79b9_7f4a_7c15);
     value = (value ^ (value >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
@@ -135,7 +135,7 @@ fn mixed(input: u64) -> u64 {
     value ^ (value >> 31)
 }
 
-/// How often each action was called, and how many faults there were.
+/// The number of calls of each action, and the number of injected faults.
 #[derive(Debug, Default)]
 pub(super) struct Calls {
     counted: BTreeMap<Action, u64>,

@@ -1,4 +1,4 @@
-//! The disturbing decorator: without a plan it keeps the contract, with one it does as told.
+//! Tests that `Faulty` satisfies the contract with an empty plan, and otherwise follows its plan.
 
 use super::*;
 use crate::contract::{self, Differences};

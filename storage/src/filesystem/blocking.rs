@@ -1,12 +1,12 @@
-//! The one way to the blocking pool.
+//! Helpers for running tasks on the blocking pool.
 
 use crate::error::{Error, Result};
 
-/// Runs work that blocks on the blocking pool.
+/// Runs `work` on the blocking pool.
 ///
 /// # Cancel safety
 ///
-/// Work that has begun goes on to its end; work that has not may still begin.
+/// A task that has started runs to completion. A task that has not started may still start.
 pub(super) async fn run<T: Send + 'static>(
     action: &'static str,
     work: impl FnOnce() -> Result<T> + Send + 'static,
@@ -14,7 +14,7 @@ pub(super) async fn run<T: Send + 'static>(
     joined(action, tokio::task::spawn_blocking(work).await)
 }
 
-/// What the work answered, or that it could not run.
+/// Returns the task's result, or [`Error::Unavailable`] if it could not run. Propagates its panic.
 pub(super) fn joined<T>(
     action: &'static str,
     result: Result<Result<T>, tokio::task::JoinError>,

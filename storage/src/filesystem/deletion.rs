@@ -1,4 +1,4 @@
-//! Removing files of many keys with one fsync for each folder. Runs on the blocking pool.
+//! Removes the files of many keys with one fsync per directory. Runs on the blocking pool.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -12,13 +12,13 @@ use super::layout::Paths;
 use super::watchdog::Call;
 use crate::error::{Error, Result};
 
-/// Removes what is to go of a key.
+/// A function that removes some or all of the files of a key.
 pub(super) type Remove = fn(&Paths) -> Result<()>;
 
 /// Removes both files of a key.
 pub(super) fn delete(paths: &Paths) -> Result<()> {
-    // Both are tried. First the unfinished write: a writer that is about to finish then either
-    // finds it gone, or has made the object, which goes next.
+    // Try both files, the unfinished write first. A writer that is about to finish then either
+    // finds its file gone, or has already renamed it to the object, which is removed next.
     let partial = remove(&paths.partial);
     let object = remove(&paths.object);
     partial.and(object)
@@ -29,8 +29,8 @@ pub(super) fn discard_unfinished(paths: &Paths) -> Result<()> {
     remove(&paths.partial)
 }
 
-/// Removes files of each key, and then makes it durable that they are gone. One result for each, in
-/// the same order.
+/// Removes the files of each key, then makes the removals durable. Returns one result for each key,
+/// in order.
 pub(super) fn remove_each(
     keys: Vec<Result<Paths>>,
     remove: Remove,
@@ -50,14 +50,16 @@ pub(super) fn remove_each(
         });
         results.push(removed);
     }
-    // Those too in which nothing was left: who removed it may not have come to the fsync.
+    // Also fsync directories in which the file was already gone: the call that removed it may not
+    // have reached its fsync.
     for (folder, indexes) in touched {
         call.enter(&folder);
         if !folder.is_dir() {
             continue;
         }
         for index in indexes {
-            // Once for the folder if it succeeds; an error is made anew for each key.
+            // One successful fsync covers the directory. After a failure, repeat it so that each
+            // key gets its own error value.
             match folders::sync(&folder) {
                 Ok(()) => break,
                 Err(error) => results[index] = Err(error),
@@ -71,7 +73,7 @@ fn remove(path: &Path) -> Result<()> {
     match fs::remove_file(path) {
         Ok(()) => Ok(()),
         Err(error) => match error.kind() {
-            // A folder, or a name below a file, is no object: it is absent.
+            // A directory, or a path below a file, is not an object, so the key is already absent.
             io::ErrorKind::NotFound
             | io::ErrorKind::NotADirectory
             | io::ErrorKind::IsADirectory => Ok(()),

@@ -1,4 +1,4 @@
-//! Folders that survive the loss of power, and files that are replaced in one step.
+//! Durable directory creation and atomic file replacement.
 
 use std::collections::HashSet;
 use std::fs::{self, File};
@@ -12,7 +12,7 @@ use uuid::Uuid;
 use crate::error::{Error, Result};
 use crate::limits::KNOWN_FOLDERS_MAX;
 
-/// The folders below the root that are known to be durable.
+/// The directories under the root that are known to be durable.
 #[derive(Debug)]
 pub(super) struct Folders {
     root: PathBuf,
@@ -27,7 +27,7 @@ impl Folders {
         }
     }
 
-    /// Makes sure that the folder exists and will still exist after a loss of power.
+    /// Ensures that the directory exists and will survive a power failure.
     pub(super) fn ensure(&self, folder: &Path) -> Result<()> {
         if folder == self.root || self.durable().contains(folder) {
             return Ok(());
@@ -38,8 +38,8 @@ impl Folders {
         self.ensure(parent)?;
         match fs::create_dir(folder) {
             Ok(()) => {}
-            // Whoever created it may not have come to the fsync yet, so it is done here too: once
-            // for each folder and process.
+            // The creator may not have reached its fsync yet, so fsync here too, once per directory
+            // and process.
             Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {}
             Err(error) => return Err(vanished("create directory", folder, error)),
         }
@@ -52,7 +52,7 @@ impl Folders {
         Ok(())
     }
 
-    /// Opens a file that does not exist yet, with the folders on the way to it.
+    /// Creates a file that must not exist yet, and its parent directories.
     pub(super) fn create_file(&self, path: &Path) -> Result<File> {
         let folder = path.parent().unwrap_or(&self.root);
         let create = || {
@@ -60,7 +60,7 @@ impl Folders {
             create_new(path).map_err(|error| vanished("create", path, error))
         };
         match create() {
-            // Somebody may have removed a folder that was known.
+            // A directory cached as durable may have been removed externally.
             Err(Error::Unavailable { .. }) if !folder.is_dir() => {
                 self.durable().clear();
                 create()
@@ -69,10 +69,10 @@ impl Folders {
         }
     }
 
-    /// Puts the text in the place of the file: a reader sees the old or the new one.
+    /// Replaces the file atomically and durably: a reader sees either the old or the new content.
     pub(super) fn replace(&self, path: &Path, text: &[u8]) -> Result<()> {
         let mut temporary = path.as_os_str().to_os_string();
-        // Random, because several nodes may write at once, each its own file.
+        // The name is random because several nodes may write concurrently, each to its own file.
         temporary.push(format!(".{}.partial", Uuid::new_v4().simple()));
         let temporary = PathBuf::from(temporary);
         let mut file = self.create_file(&temporary)?;
@@ -84,7 +84,7 @@ impl Folders {
                 fs::rename(&temporary, path)
             });
         if let Err(error) = written {
-            // Best effort: the listing shows what remains.
+            // Best effort: a leftover file shows up in listings.
             let _ = fs::remove_file(&temporary);
             return Err(vanished("write", path, error));
         }
@@ -92,7 +92,7 @@ impl Folders {
         sync(path.parent().unwrap_or(&self.root))
     }
 
-    // A panic elsewhere leaves the set whole: every change is a single step.
+    // Poisoning is harmless: every change to the set is a single step.
     fn durable(&self) -> MutexGuard<'_, HashSet<PathBuf>> {
         self.durable.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -106,15 +106,15 @@ fn create_new(path: &Path) -> io::Result<File> {
         .open(path)
 }
 
-/// Makes the names in a folder durable.
+/// Fsyncs a directory, which makes its entries durable.
 pub(super) fn sync(folder: &Path) -> Result<()> {
     File::open(folder)
         .and_then(|opened| opened.sync_all())
         .map_err(|error| vanished("fsync directory", folder, error))
 }
 
-/// Maps an error of an action for which nothing had to be there but the root: if that is gone, it
-/// was unmounted, and nothing is known about what is stored.
+/// Converts the error of an operation that needs only the root to exist. A missing root means that
+/// the store was unmounted and its contents are unknown, so `NotFound` becomes `Unavailable`.
 fn vanished(action: &str, path: &Path, error: io::Error) -> Error {
     if error.kind() == io::ErrorKind::NotFound {
         let subject = format!("{action} {}", path.display());

@@ -1,4 +1,4 @@
-//! Which file holds what, and what a file name stands for.
+//! The mapping between object keys and file paths.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -6,10 +6,10 @@ use std::sync::Arc;
 use crate::error::{Error, Result};
 use crate::path::ObjectKey;
 
-/// Ends the name of an unfinished write, and therefore no key.
+/// The file name suffix of unfinished writes. No key may end with it.
 const PARTIAL_SUFFIX: &str = ".partial";
 
-/// The root folder, and where each key lies below it.
+/// The root directory, and the location of each key under it.
 #[derive(Clone, Debug)]
 pub(super) struct Layout {
     root: Arc<Path>,
@@ -23,7 +23,7 @@ pub(super) struct Paths {
 }
 
 impl Paths {
-    /// The folder that both lie in.
+    /// Returns the directory that contains both files.
     pub(super) fn folder(&self) -> &Path {
         self.object.parent().unwrap_or(&self.object)
     }
@@ -38,9 +38,11 @@ impl Layout {
         &self.root
     }
 
+    /// Returns the paths of a key's files.
+    ///
     /// # Errors
     ///
-    /// [`Error::InvalidKey`] for a key that would be taken for an unfinished write.
+    /// [`Error::InvalidKey`] for a key that would be mistaken for an unfinished write.
     pub(super) fn paths(&self, key: &ObjectKey) -> Result<Paths> {
         if key.as_str().ends_with(PARTIAL_SUFFIX) {
             let reason = format!("the suffix {PARTIAL_SUFFIX} is reserved for incomplete uploads");
@@ -52,8 +54,7 @@ impl Layout {
     }
 }
 
-/// The key that a file stands for, and whether it is an unfinished write. Takes the path of the
-/// file relative to the root.
+/// Parses a file path relative to the root. Returns its key and whether it is an unfinished write.
 pub(super) fn meaning(relative: &str) -> Result<(ObjectKey, bool)> {
     match relative.strip_suffix(PARTIAL_SUFFIX) {
         Some(key) => Ok((ObjectKey::parse(key)?, true)),

@@ -1,4 +1,4 @@
-//! The three ways to a file that is written: create, resume, take over. Runs on the blocking pool.
+//! Opens a writer's file for `create`, `resume` and `take_over`. Runs on the blocking pool.
 
 use std::fs::{self, File};
 use std::io::{self, Read};
@@ -13,7 +13,7 @@ use crate::error::{Error, Result};
 use crate::key_locks::Tenure;
 use crate::limits::COPY_BYTES;
 
-/// Where a writer is to be opened.
+/// The paths and shared state needed to open a writer.
 #[derive(Debug)]
 pub(super) struct Opening {
     pub(super) paths: Paths,
@@ -21,12 +21,12 @@ pub(super) struct Opening {
     pub(super) tenure: Arc<Tenure>,
 }
 
-/// A file to go on with.
+/// An open file, and the offset at which writing continues.
 #[derive(Debug)]
 pub(super) struct Opened {
     pub(super) file: File,
     pub(super) offset: u64,
-    /// Whether the name of the file is known to be durable.
+    /// Whether the file's directory entry is known to be durable.
     pub(super) is_named: bool,
 }
 
@@ -80,13 +80,13 @@ impl Opening {
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
             Err(error) => return Err(Error::from_io("replace", partial, error)),
         }
-        // A new file rather than the old one truncated: what still has the old one open cannot
-        // reach this one.
+        // Create a new file instead of truncating the old one, so that a writer that still has the
+        // old file open cannot modify this one.
         let file = self.folders.create_file(partial)?;
         let copied = self.copy(&source, source_path, &file, offset);
         if copied.is_err() {
-            // Nobody goes on with it, and a full disk needs the room. It is deleted again when the
-            // key is given up.
+            // The incomplete copy will not be resumed, and a full disk needs the space. If this
+            // removal fails, the file is deleted when the key is abandoned.
             let _ = fs::remove_file(partial);
         }
         copied?;
@@ -117,11 +117,12 @@ impl Opening {
         if let Some(folder) = partial.parent() {
             folders::sync(folder)?;
         }
-        // An fsync of a large file takes long, and others may have needed the room meanwhile.
+        // The fsync of a large file is slow. If the copy was abandoned meanwhile, fail so that its
+        // space is freed for other uploads.
         self.expect_wanted()
     }
 
-    /// Whether somebody still waits for the copy.
+    /// Fails with [`Error::Stopped`] if the caller no longer waits for the copy.
     fn expect_wanted(&self) -> Result<()> {
         if self.tenure.is_abandoned() {
             return Err(Error::Stopped {
@@ -141,12 +142,12 @@ impl Opening {
     }
 }
 
-/// Opens what the key holds, unfinished or finished.
+/// Opens the key's unfinished write or, if there is none, its finished object.
 fn open_source(from: &Paths) -> Result<(File, &Path)> {
     match File::open(&from.partial) {
         Ok(file) => Ok((file, &from.partial)),
-        // In this order: a former writer that is still alive turns the one into the other, never
-        // back.
+        // The order matters: a previous writer that is still active may rename the unfinished write
+        // to the object, but never the reverse.
         Err(error) if error.kind() == io::ErrorKind::NotFound => File::open(&from.object)
             .map(|file| (file, from.object.as_path()))
             .map_err(|error| Error::from_io("take over", &from.object, error)),

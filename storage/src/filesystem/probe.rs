@@ -1,4 +1,4 @@
-//! Whether a folder can serve as a store: tried when it is opened, asked again by health checks.
+//! Checks that a directory can be used as a store, at startup and in health checks.
 
 use std::fs::{self, File};
 use std::io::{self, Write};
@@ -10,14 +10,14 @@ use uuid::Uuid;
 use super::folders;
 use crate::error::{Error, Result};
 
-/// Creates the root if it is missing, and tries everything that the driver needs there.
+/// Creates the root if it is missing, and tests every file operation that the driver needs.
 pub(super) fn prepare(root: PathBuf) -> Result<PathBuf> {
-    // A later change of the working folder must not move the store.
+    // A later change of the working directory must not move the store.
     let root = std::path::absolute(&root)
         .map_err(|error| Error::from_io("resolve storage directory", &root, error))?;
     create(&root)?;
     match try_out(&root) {
-        // What is there can be read, and deleted to make room.
+        // Existing objects can still be read, and deleted to free space.
         Err(error @ Error::NoSpace { .. }) => {
             tracing::warn!(%error, "storage is full; pushes will fail");
         }
@@ -60,7 +60,7 @@ fn create(folder: &Path) -> Result<()> {
     create(parent)?;
     match fs::create_dir(folder) {
         Ok(()) => folders::sync(parent),
-        // Another node was faster.
+        // Another node created the directory first.
         Err(error) if error.kind() == io::ErrorKind::AlreadyExists && folder.is_dir() => {
             keep_name(folder)
         }
@@ -72,8 +72,9 @@ fn create(folder: &Path) -> Result<()> {
     }
 }
 
-/// Who made the folder may not have come to the fsync of its name. Where its parent cannot be read
-/// or synced, it was somebody else, long ago.
+/// Fsyncs the parent of an existing directory, whose creator may not have reached that fsync. A
+/// parent that cannot be read or synced is not an error: it means that another program created the
+/// directory long ago.
 fn keep_name(folder: &Path) -> Result<()> {
     let Some(parent) = folder.parent() else {
         return Ok(());
@@ -94,8 +95,8 @@ fn keep_name(folder: &Path) -> Result<()> {
     }
 }
 
-/// Whether the disk takes what is written: then a file that cannot be read is lost, and not only
-/// out of reach for a moment.
+/// Returns whether the disk accepts writes or is merely full. If so, a file that cannot be read is
+/// lost rather than temporarily unavailable.
 pub(super) fn is_in_use(root: &Path) -> bool {
     matches!(try_out(root), Ok(()) | Err(Error::NoSpace { .. }))
 }
@@ -105,7 +106,7 @@ fn try_out(root: &Path) -> Result<()> {
     let (first, second) = (root.join(format!("{name}.partial")), root.join(name));
     let tried = try_file(root, &first, &second);
     if tried.is_err() {
-        // Best effort: what is wrong is already told.
+        // Best effort: the original error is the one to report.
         let _ = fs::remove_file(&first);
         let _ = fs::remove_file(&second);
     }
@@ -123,10 +124,10 @@ fn try_file(root: &Path, first: &Path, second: &Path) -> Result<()> {
     fs::remove_file(second).map_err(failed("delete a file in"))
 }
 
-/// Asks whether the root is there and can be read. Touches nothing.
+/// Checks that the root exists and is readable. Modifies nothing.
 ///
-/// Not whether it can be written: pulls go on where the kernel has mounted it read-only after an
-/// error of the disk, and each push says what is wrong.
+/// Write access is not checked: pulls must continue if the kernel remounts the file system
+/// read-only after a disk error, and each push reports its own error.
 pub(super) fn check(root: &Path) -> Result<()> {
     let action = "check storage directory";
     let found = fs::metadata(root).map_err(|error| Error::Unavailable {
@@ -192,7 +193,7 @@ mod tests {
 
     #[test]
     fn folder_that_may_not_be_written_is_named() {
-        // sysfs refuses new folders even to root, so this needs no other user.
+        // sysfs rejects new directories even for root, so the test needs no unprivileged user.
         let root = Path::new("/sys/kernel/roadstead");
         let error = prepare(root.to_path_buf()).unwrap_err();
         assert_eq!(error.kind(), "permission_denied", "{error:?}");

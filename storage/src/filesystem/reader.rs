@@ -1,4 +1,5 @@
-//! Reading: one chunk is read on the blocking pool while the consumer handles the one before.
+//! Reads objects. The next chunk is read on the blocking pool while the consumer handles the
+//! current one.
 
 use std::fs::{self, File};
 use std::io;
@@ -25,7 +26,7 @@ use crate::store::{BlobReader, range_within};
 pub(super) struct Object {
     file: Arc<File>,
     path: Arc<Path>,
-    // Of the store.
+    // The root directory of the store.
     root: Arc<Path>,
     size: u64,
     modified_unix_ms: i64,
@@ -34,8 +35,8 @@ pub(super) struct Object {
 /// Opens an object. Runs on the blocking pool.
 pub(super) fn open(path: PathBuf, root: Arc<Path>) -> Result<Object> {
     let file = File::open(&path).map_err(|error| unread("open", &path, &root, error))?;
-    // Nobody asks when a blob was last read, and the kernel would note it for each page that is
-    // sent. Only a hint: the file may be another user's.
+    // Access times are never used, and the kernel would update them for each page that is sent.
+    // Errors are ignored, because the file may belong to another user.
     let _ = rustix::fs::fcntl_setfl(&file, OFlags::NOATIME);
     let found = file
         .metadata()
@@ -53,7 +54,7 @@ pub(super) fn open(path: PathBuf, root: Arc<Path>) -> Result<Object> {
     })
 }
 
-/// The size of an object. Runs on the blocking pool.
+/// Returns the size of an object. Runs on the blocking pool.
 pub(super) fn size(path: &Path, root: &Path) -> Result<u64> {
     let found = fs::metadata(path).map_err(|error| unread("stat", path, root, error))?;
     size_of(path, &found)
@@ -63,20 +64,21 @@ fn size_of(path: &Path, found: &fs::Metadata) -> Result<u64> {
     if found.is_file() {
         return Ok(found.len());
     }
-    // A folder on the way to other keys is no object.
+    // A parent directory of other keys is not an object.
     Err(Error::not_found(path.display().to_string()))
 }
 
-/// Maps an error of looking at an object or reading it.
+/// Converts an error from opening, statting or reading an object.
 fn unread(action: &str, path: &Path, root: &Path, error: io::Error) -> Error {
     let subject = format!("{action} {}", path.display());
     match Errno::from_io_error(&error) {
-        // Where a part of the path is a file there cannot be an object.
+        // The object cannot exist if a parent in its path is a file.
         Some(Errno::NOTDIR) => Error::NotFound {
             subject,
             source: Some(error.into()),
         },
-        // The disk has lost it, where another error may pass.
+        // The disk works but cannot read this file, so the data is lost. Other errors may be
+        // transient.
         Some(Errno::IO | Errno::UCLEAN | Errno::BADMSG) if probe::is_in_use(root) => {
             Error::corrupt(subject, error.to_string())
         }
@@ -102,7 +104,7 @@ impl Object {
 
     /// Reads one chunk. Runs on the blocking pool.
     fn chunk(&self, part: Range<u64>) -> Result<Bytes> {
-        // At most READ_CHUNK_BYTES, so it fits.
+        // The length is at most `READ_CHUNK_BYTES`, so the cast is lossless.
         let length = (part.end - part.start) as usize;
         let mut chunk = Vec::with_capacity(length);
         while chunk.len() < length {
@@ -116,7 +118,8 @@ impl Object {
                 Err(error) => return Err(unread("read", &self.path, &self.root, error.into())),
             }
         }
-        // A vector may have more room than it was asked for.
+        // The vector's capacity may exceed the requested length, so the read may have returned
+        // more.
         chunk.truncate(length);
         Ok(Bytes::from(chunk))
     }
@@ -126,7 +129,7 @@ impl Object {
 #[derive(Debug)]
 struct Reading {
     object: Arc<Object>,
-    /// What was not asked for yet.
+    /// The range for which no read has been started yet.
     rest: Range<u64>,
     ahead: Option<JoinHandle<Result<Bytes>>>,
 }

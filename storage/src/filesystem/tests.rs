@@ -1,5 +1,4 @@
-//! What is particular to files: their names on disk, what happens behind the driver's back, and
-//! calls that are dropped half-way.
+//! Tests specific to the filesystem driver: file names, external changes and cancelled calls.
 
 use std::fs;
 use std::os::unix::ffi::OsStrExt;
@@ -175,7 +174,7 @@ async fn writer_stops_after_an_error() {
     let key = key("upload");
     let mut writer = store.create(&key).await.unwrap();
     writer.write(Bytes::from_static(b"bytes")).await.unwrap();
-    // The first checkpoint fsyncs the folder: without it, it must not answer success.
+    // The first checkpoint fsyncs the directory, so it must fail if the directory is gone.
     fs::remove_dir_all(folder.path()).unwrap();
     assert_eq!(writer.checkpoint().await.unwrap_err().kind(), "unavailable");
     assert_eq!(
@@ -211,7 +210,7 @@ async fn dropped_calls_do_not_reach_what_follows() {
         let mut writer = store.create(&key).await.unwrap();
         writer.write(Bytes::from_static(b"kept ")).await.unwrap();
         let checkpoint = writer.checkpoint().await.unwrap();
-        // Both are dropped while their work runs or waits for a thread.
+        // Both calls are dropped while their blocking tasks are running or queued.
         let _ = writer
             .write(Bytes::from(vec![0xff; 2_000_000]))
             .now_or_never();
@@ -264,17 +263,18 @@ async fn writer_goes_on_after_a_dropped_call() {
 
 #[test]
 fn dropped_writes_do_not_gather_without_bound() {
-    // One batch under way, one gathered: of a chunk each, or of as many chunks as a batch may have.
+    // The limit is one batch in flight and one buffered. A batch ends at one oversized chunk, at
+    // the chunk count limit, or at the byte limit.
     check_gathered(1024 * 1024, BATCHES_MAX, 2 * 1024 * 1024);
     check_gathered(1, BATCHES_MAX, 2 * BATCH_CHUNKS as u64);
     check_gathered(16 * 1024, BATCHES_MAX, 2 * BATCH_BYTES as u64);
-    // Where others have taken all places for large batches, two small ones; or one of each size.
+    // With no permit for large batches, both batches are small. With one permit, one is large.
     check_gathered(16 * 1024, 0, 2 * SMALL_BATCH_BYTES as u64);
     check_gathered(16 * 1024, 1, (BATCH_BYTES + SMALL_BATCH_BYTES) as u64);
 }
 
-/// Writes such chunks to a writer whose disk stands still, and looks how many bytes it takes while
-/// there are so many places for large batches.
+/// Writes chunks of `chunk_bytes` to a writer whose disk is stalled, with `places` permits for
+/// large batches, and asserts that the writer accepts exactly `taken` bytes.
 #[track_caller]
 fn check_gathered(chunk_bytes: usize, places: usize, taken: u64) {
     let mut builder = tokio::runtime::Builder::new_multi_thread();
@@ -287,7 +287,7 @@ fn check_gathered(chunk_bytes: usize, places: usize, taken: u64) {
         let (_folder, store) = store().await;
         store.batches.forget_permits(BATCHES_MAX - places);
         let mut writer = store.create(&key("upload")).await.unwrap();
-        // The only thread of the pool is busy, so nothing that the writer starts can end.
+        // Occupy the pool's only thread, so that no task that the writer starts can finish.
         let (release, held) = std::sync::mpsc::channel::<()>();
         let busy = tokio::task::spawn_blocking(move || held.recv());
         let chunk = Bytes::from(vec![7; chunk_bytes]);
@@ -326,7 +326,7 @@ async fn dropped_take_over_is_repeated() {
     assert_eq!(writer.finish().await.unwrap(), 1_000_000);
 }
 
-/// Given up after its last piece, as an empty one always is: that is where the fsync is.
+/// An empty copy has no chunks, so only the check after the fsync can notice that it was abandoned.
 #[tokio::test]
 async fn copy_that_was_given_up_at_its_end_takes_no_room() {
     let (folder, store) = store().await;
@@ -403,7 +403,7 @@ async fn partial_beside_an_object_is_discarded_alone() {
     let (folder, store) = store().await;
     let (live, unfinished) = (key("a"), key("b"));
     put(&store, &live, vec![7]).await;
-    // No call of the driver leaves this; what is done behind its back may.
+    // The driver never leaves both files, but an external change can.
     fs::write(folder.path().join("a.partial"), "left").unwrap();
     drop(store.create(&unfinished).await.unwrap());
     let results = store
@@ -458,7 +458,7 @@ async fn delete_that_hangs_fails_and_holds_up_no_other_folder() {
     let gone = |results: Vec<Result<()>>| results.iter().map(Result::is_ok).collect::<Vec<_>>();
     let mut hanging = std::pin::pin!(store.remove(&keys, |paths| {
         if paths.folder().ends_with("stuck") {
-            // Both meet, and this one stays until they meet again.
+            // The first wait signals the test. The second blocks until the test releases it.
             GATE.wait();
             GATE.wait();
         }

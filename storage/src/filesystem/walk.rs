@@ -1,6 +1,6 @@
-//! Listing: walks the folders lazily, a page of entries for each hop to the blocking pool.
+//! Lists objects by walking directories lazily, one page of entries per blocking task.
 //!
-//! It keeps one open folder for each level, and one page. It does not sort.
+//! A walk holds one open directory per level and one page. Entries are not sorted.
 
 use std::fs::{self, DirEntry, ReadDir};
 use std::io;
@@ -19,7 +19,7 @@ use crate::store::ObjectInfo;
 /// Turns a directory entry into an item of the listing, or skips it.
 type Visit<T> = fn(&mut Walk, &DirEntry) -> Result<Option<T>>;
 
-/// Everything whose key begins with the prefix.
+/// Lists all objects and unfinished writes whose key starts with the prefix.
 pub(super) fn list(layout: &Layout, prefix: &str) -> BoxStream<'static, Result<ObjectInfo>> {
     pages(layout, prefix, Walk::visit)
 }
@@ -46,7 +46,7 @@ fn pages<T: Send + 'static>(
     .boxed()
 }
 
-/// The names of the directories directly under `parent`, read a page at a time.
+/// Lists the names of the directories directly under `parent`, one page at a time.
 pub(super) fn directories(
     layout: &Layout,
     parent: &ObjectKey,
@@ -64,7 +64,7 @@ pub(super) fn directories(
 
 fn is_directory(entry: &DirEntry) -> Result<bool> {
     match entry.file_type() {
-        // Following it might never end, and omitting it silently would hide its content.
+        // Following a link could loop forever, and skipping it silently would hide its content.
         Ok(kind) if kind.is_symlink() => Err(Error::invalid_key(
             &entry.file_name().to_string_lossy(),
             "symbolic links are not followed",
@@ -89,17 +89,17 @@ enum State {
     Walking,
 }
 
-/// An open folder.
+/// An open directory.
 #[derive(Debug)]
 struct Level {
     entries: ReadDir,
     path: PathBuf,
-    /// Its path relative to the root, with a slash at the end unless it is the root.
+    /// The path relative to the root, with a trailing slash unless it is the root.
     relative: String,
 }
 
 impl Walk {
-    /// The next page, and the walk if there may be more.
+    /// Returns the next page, and the walk if more entries may follow.
     fn page<T>(mut self, visit: Visit<T>) -> (Vec<Result<T>>, Option<Self>) {
         let mut page = Vec::new();
         if self.state == State::New {
@@ -118,7 +118,7 @@ impl Walk {
                 }
                 Some(Ok(entry)) => page.extend(visit(&mut self, &entry).transpose()),
                 Some(Err(error)) => {
-                    // The rest of this folder cannot be read; what lies elsewhere can.
+                    // Skip the unreadable rest of this directory and continue with the others.
                     page.push(Err(Error::from_io("list", &level.path, error)));
                     self.levels.pop();
                 }
@@ -127,11 +127,11 @@ impl Walk {
         (page, Some(self))
     }
 
-    /// Enters the deepest folder that holds everything with the prefix.
+    /// Opens the deepest directory that contains all keys with the prefix.
     fn enter_first(&mut self) -> Result<()> {
         let relative = match self.prefix.rfind('/') {
             None => "",
-            // Checked like a key, so that a prefix cannot lead out of the root.
+            // Validate the directory as a key, so that a prefix cannot escape the root.
             Some(slash) => {
                 ObjectKey::parse(&self.prefix[..slash])?;
                 &self.prefix[..=slash]
@@ -148,7 +148,7 @@ impl Walk {
                 Ok(())
             }
             Err(error) if is_absent(&error) && self.root.is_dir() => Ok(()),
-            // Without the root nothing is known about what is stored.
+            // If the root is missing, the contents of the store are unknown.
             Err(error) if is_absent(&error) => Err(Error::Unavailable {
                 subject: format!("list {}", self.root.display()),
                 source: error.into(),
@@ -157,7 +157,8 @@ impl Walk {
         }
     }
 
-    /// What an entry stands for. A folder is entered and stands for nothing itself.
+    /// Converts a directory entry to a listing entry. A subdirectory is entered and yields no
+    /// entry.
     fn visit(&mut self, entry: &DirEntry) -> Result<Option<ObjectInfo>> {
         let path = entry.path();
         let parent = self
@@ -185,7 +186,7 @@ impl Walk {
         }
         match fs::metadata(&path) {
             Ok(found) if found.is_file() => info(&relative, found.len()),
-            // Entering a link to a folder might never end.
+            // Following a link to a directory could loop forever.
             Ok(_) => Err(Error::invalid_key(
                 &relative,
                 "not a regular file or directory",
@@ -199,7 +200,8 @@ impl Walk {
     }
 
     fn enter(&mut self, path: PathBuf, relative: String) -> Result<Option<ObjectInfo>> {
-        // No key can lie below a folder that is not one itself; this also bounds the depth.
+        // A directory whose path is not a valid key cannot contain one. This check also bounds the
+        // depth.
         ObjectKey::parse(&relative)?;
         match fs::read_dir(&path) {
             Ok(entries) => {
@@ -216,8 +218,8 @@ impl Walk {
     }
 }
 
-/// A file that is gone since its name was read: deleted, or an unfinished write that was finished
-/// in between, whose new name the walk may have missed.
+/// Handles a file that disappeared after its name was read. It was either deleted, or it was an
+/// unfinished write that has been finished since, and the walk may have missed its new name.
 fn moved(path: &Path, relative: &str) -> Result<Option<ObjectInfo>> {
     let (key, unfinished) = layout::meaning(relative)?;
     if !unfinished {

@@ -1,7 +1,8 @@
-//! Notices deletes that a file system does not answer, as when it is frozen or its server is gone.
+//! Detects stalled deletes, for example on a frozen file system or one whose server is down.
 //!
-//! It cannot end them: each keeps its thread until the system returns. Their callers hear of it,
-//! and no further thread is sent into the same folder, whose lock the first one may hold.
+//! A stalled delete cannot be cancelled and keeps its thread until the system call returns. Its
+//! caller gets an error, and no further delete starts in the same directory, whose lock the stalled
+//! call may hold.
 
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
@@ -11,17 +12,17 @@ use tokio::time::{Instant, sleep_until};
 use crate::error::{Error, Result};
 use crate::limits::{FOLDER_PATIENCE, HANGING_DELETES_MAX};
 
-/// The deletes that are under way, whether or not anybody still waits for them.
+/// The deletes in progress, including those whose callers have stopped waiting.
 #[derive(Debug, Default)]
 pub(super) struct Watchdog {
     calls: Mutex<Vec<Weak<Call>>>,
 }
 
-/// One of them.
+/// One delete in progress.
 #[derive(Debug)]
 pub(super) struct Call(Mutex<Position>);
 
-/// In which folder a call is at work, and from when on it counts as hanging there.
+/// The directory that a call is working in, and the time after which the call counts as stalled.
 #[derive(Debug)]
 struct Position {
     folder: PathBuf,
@@ -29,7 +30,7 @@ struct Position {
 }
 
 impl Watchdog {
-    /// Watches a call that begins in `folder`, until it is dropped.
+    /// Watches a call that starts in `folder`, until the returned value is dropped.
     pub(super) fn watch(&self, folder: &Path) -> Arc<Call> {
         let call = Arc::new(Call(Mutex::new(entered(folder))));
         let mut calls = lock(&self.calls);
@@ -38,11 +39,12 @@ impl Watchdog {
         call
     }
 
-    /// Whether something may be deleted in `folder`.
+    /// Checks whether a delete may start in `folder`.
     ///
     /// # Errors
     ///
-    /// [`Error::Unavailable`] while a delete hangs there, or too many do elsewhere.
+    /// [`Error::Unavailable`] while a delete is stalled in that directory, or too many are stalled
+    /// elsewhere.
     pub(super) fn admit(&self, folder: &Path) -> Result<()> {
         let calls = lock(&self.calls);
         let hanging = calls.iter().filter_map(|call| call.upgrade()?.hangs_in());
@@ -56,12 +58,12 @@ impl Watchdog {
 }
 
 impl Call {
-    /// Says that the call gets on, and what it turns to.
+    /// Records that the call has progressed to `folder`, and resets its deadline.
     pub(super) fn enter(&self, folder: &Path) {
         *lock(&self.0) = entered(folder);
     }
 
-    /// Waits until the call hangs, and says where.
+    /// Waits until the call stalls, and returns an error that names the directory.
     pub(super) async fn hanging(&self) -> Error {
         loop {
             let deadline = lock(&self.0).deadline;
@@ -85,7 +87,7 @@ fn entered(folder: &Path) -> Position {
     }
 }
 
-/// What is said of a delete in `folder` that took too long.
+/// Returns the error for a delete in `folder` that timed out.
 pub(super) fn no_answer(folder: &Path) -> Error {
     let seconds = FOLDER_PATIENCE.as_secs();
     Error::Unavailable {
@@ -94,7 +96,7 @@ pub(super) fn no_answer(folder: &Path) -> Error {
     }
 }
 
-// A panic elsewhere leaves the value whole: every change is a single step.
+// Poisoning is harmless: every change to the value is a single step.
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -1,9 +1,12 @@
-//! The writer: gathers bytes into batches and writes one batch while the next is gathered.
+//! The filesystem writer. It buffers bytes into batches and writes one batch while it fills the
+//! next.
 //!
-//! It holds at most two batches, one gathered and one on its way, and what of a chunk goes beyond.
-//! Batches end at multiples of their size in the file, except the last of a call that syncs, and
-//! where so many uploads are at work that each gathers little.
-//! Invariant: `offset` is `handed_over` plus what is gathered.
+//! It holds at most two batches, one being filled and one being written, plus the part of a chunk
+//! that extends beyond them. Batches end at file offsets that are multiples of the batch size,
+//! except for the last batch of a call that syncs, and except when so many uploads are active that
+//! each may buffer only a little.
+//!
+//! Invariant: `offset` is `handed_over` plus the number of buffered bytes.
 
 use std::collections::VecDeque;
 use std::fs::{self, File};
@@ -29,10 +32,11 @@ use crate::limits::{
 };
 use crate::store::BlobWriter;
 
-/// Names driver and format in every checkpoint. Never changed; a new format gets a new tag.
+/// Identifies the driver and format in every checkpoint. Never change it; a new format needs a new
+/// tag.
 pub(super) const CHECKPOINT_TAG: &[u8] = b"fs1";
 
-/// The file that is written, as work on the blocking pool sees it.
+/// The file being written, shared with tasks on the blocking pool.
 #[derive(Debug)]
 pub(super) struct Target {
     file: File,
@@ -94,17 +98,18 @@ impl Target {
         self.publish(size)
     }
 
-    /// The last step of `finish`, which is all of it where a checkpoint has synced the last byte.
+    /// Checks the file's size and durably renames it to the object. This is the last step of
+    /// `finish`, and the only one if a checkpoint has already synced every byte.
     fn publish(&self, size: u64) -> Result<()> {
         let found = self.file.metadata();
         let found = found.map_err(|error| Error::from_io("stat", self.partial(), error))?;
         if found.len() != size {
-            // Somebody else has been at it.
+            // The file was modified externally.
             let reason = format!("wrote {size} bytes, but the file has {}", found.len());
             return Err(Error::corrupt(self.partial().display().to_string(), reason));
         }
         point(Point::ObjectRename);
-        // The bytes are durable before they have the name that says so.
+        // The data is already durable, so the final name never refers to incomplete content.
         fs::rename(self.partial(), &self.opening.paths.object)
             .map_err(|error| Error::from_io("finish", self.partial(), error))?;
         point(Point::ObjectRenamed);
@@ -121,33 +126,33 @@ impl Target {
     }
 }
 
-/// Bytes for one place in the file.
+/// Chunks to write at one position in the file.
 #[derive(Debug)]
 struct Batch {
     position: u64,
     chunks: VecDeque<Bytes>,
-    // Given back when they are written.
+    // Released when the batch has been written.
     _place: Option<OwnedSemaphorePermit>,
 }
 
 #[derive(Debug)]
 pub(super) struct Writer {
     target: Arc<Target>,
-    // For large batches of all writers.
+    // Permits for large batches, shared by all writers.
     places: Arc<Semaphore>,
     place: Option<OwnedSemaphorePermit>,
     gathered: VecDeque<Bytes>,
     offset: u64,
-    // Where the next batch begins in the file.
+    // The file offset at which the next batch starts.
     handed_over: u64,
-    // Up to where a checkpoint has made the bytes durable, once there was one.
+    // The offset that this writer's latest checkpoint made durable, if there was one.
     durable: Option<u64>,
     under_way: Option<JoinHandle<Result<()>>>,
     // A background fsync, and the offset at which the latest one started.
     writeback: Option<JoinHandle<Result<()>>>,
     writeback_offset: u64,
     is_stopped: bool,
-    // Dropped last: the key is free when all work on the file has ended.
+    // Dropped last. The key is unlocked once all tasks that use the file have ended.
     _lock: KeyLock,
 }
 
@@ -170,7 +175,8 @@ impl Writer {
         }
     }
 
-    /// Waits for the work that is under way. Can be dropped: the next call waits for the same.
+    /// Waits for the task in flight. If this call is cancelled, the next one waits for the same
+    /// task.
     async fn settle(&mut self) -> Result<()> {
         if self.is_stopped {
             let subject = self.target.partial().display().to_string();
@@ -181,14 +187,15 @@ impl Writer {
         };
         let result = blocking::joined("write", work.await);
         self.under_way = None;
-        // After a failed write or fsync the kernel may drop the bytes and call the file clean, so
-        // nothing after this point can be trusted.
+        // After a failed write or fsync, the kernel may discard the data and mark its pages clean,
+        // so no later success can be trusted.
         self.is_stopped = result.is_err();
         result
     }
 
-    /// Starts to write what is gathered, up to the last multiple of a batch in the file. The kernel
-    /// keeps what is written in aligned pieces in larger ones, which are cheaper to send later.
+    /// Starts writing the buffered bytes, up to the last file offset that is a multiple of the
+    /// batch size. The kernel caches aligned writes in larger units, which are cheaper to send
+    /// later.
     async fn start_batch(&mut self) -> Result<()> {
         let aligned = self.offset - self.offset % BATCH_BYTES as u64;
         let is_past = aligned > self.handed_over;
@@ -209,7 +216,8 @@ impl Writer {
         Ok(())
     }
 
-    /// Must precede any acknowledgement: the kernel reports a write error to only one fsync.
+    /// Waits for the background fsync. This must precede any acknowledgement, because the kernel
+    /// reports a write error to only one fsync.
     async fn join_writeback(&mut self) -> Result<()> {
         let Some(writeback) = &mut self.writeback else {
             return Ok(());
@@ -220,7 +228,7 @@ impl Writer {
         result
     }
 
-    /// Starts work on everything gathered, after the work before it has ended.
+    /// Waits for earlier tasks, then starts `work` on all buffered bytes.
     async fn start<W>(&mut self, work: W) -> Result<()>
     where
         W: FnOnce(&Target, Batch) -> Result<()> + Send + 'static,
@@ -245,7 +253,8 @@ impl Writer {
         Ok(())
     }
 
-    /// Takes what is gathered up to a place in the file; a chunk that goes beyond is divided.
+    /// Removes and returns the buffered bytes up to file offset `end`, splitting a chunk that
+    /// crosses it.
     fn take_until(&mut self, end: u64) -> VecDeque<Bytes> {
         let mut left = end - self.handed_over;
         let mut taken = VecDeque::new();
@@ -270,7 +279,8 @@ impl Writer {
         }
     }
 
-    /// Whether what is gathered has to be written now.
+    /// Returns whether the buffered bytes must be written now. Tries to acquire a permit for a
+    /// large batch once they fill a small one.
     fn is_batch_full(&mut self) -> bool {
         let bytes = self.offset - self.handed_over;
         if bytes >= BATCH_BYTES as u64 || self.gathered.len() >= BATCH_CHUNKS {
@@ -292,7 +302,8 @@ impl BlobWriter for Writer {
 
     async fn write(&mut self, bytes: Bytes) -> Result<()> {
         if self.is_stopped || self.is_batch_full() {
-            // The batch is full only if a former call was dropped here.
+            // The batch is full here only if an earlier call was cancelled before it started the
+            // batch.
             self.start_batch().await?;
         }
         if bytes.is_empty() {
@@ -330,7 +341,7 @@ impl BlobWriter for Writer {
     }
 }
 
-/// Writes all chunks one after the other from `position` on.
+/// Writes all chunks consecutively, starting at `position`.
 fn write_at(file: &File, chunks: &VecDeque<Bytes>, mut position: u64) -> io::Result<()> {
     let mut slices: Vec<_> = chunks.iter().map(|chunk| IoSlice::new(chunk)).collect();
     let mut rest = slices.as_mut_slice();

@@ -1,4 +1,4 @@
-//! The measuring decorator: it keeps the contract, and its observer hears what happened.
+//! Tests that `Measured` satisfies the contract and reports each action to its observer.
 
 use std::sync::Mutex;
 

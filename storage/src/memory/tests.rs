@@ -1,4 +1,4 @@
-//! The reference driver against the contract.
+//! Runs the contract tests against the reference driver.
 
 use std::sync::Arc;
 
@@ -16,7 +16,8 @@ async fn memory_keeps_the_contract() {
 
 #[tokio::test]
 async fn sealing_memory_keeps_the_contract() {
-    // Below and above what most promises write, so that they meet both.
+    // Use limits below and above the sizes that most contract tests write, to cover both sealed and
+    // unsealed uploads.
     for bytes_max in [10, 1_500, 5 << 20] {
         contract::run_all(
             || async move { Arc::new(Memory::sealing(bytes_max)) as Arc<dyn BlobStore> },
