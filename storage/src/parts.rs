@@ -1,17 +1,16 @@
-//! What stores share whose objects are made of parts: when a part is full, what a checkpoint
-//! writes, and how much memory all of that may take.
+//! Multipart upload logic shared by object stores: part sizes, checkpoints and the memory budget.
 //!
-//! It speaks to a store by [`PartStore`] alone and knows no requests.
+//! It accesses a store only through [`PartStore`] and contains no service-specific requests.
 //!
 //! ```text
 //! a small upload      put(key)                                one request, sealed by a checkpoint
 //! a larger one        begin(key), put_part 1, 2, 3 ..., complete(key)
-//! a checkpoint        put(tail): the bytes after the last part, under a name of their own
-//! taking over         complete(former), begin(fresh), copy_part 1 ..., put(tail of fresh)
+//! a checkpoint        put(tail): the bytes after the last part, as a separate object
+//! a takeover          complete(old), begin(fresh), copy_part 1 ..., put(tail of fresh)
 //! ```
 //!
-//! Invariants: a name is never written with other bytes than before, nor is the number of a part.
-//! What a checkpoint names stays until a later one was applied.
+//! Invariants: an object name or part number is never rewritten with different bytes. The data that
+//! a checkpoint refers to is kept until a later checkpoint is applied.
 
 use std::fmt;
 use std::ops::Range;
@@ -38,7 +37,7 @@ pub(crate) use payload::Part;
 pub(crate) use tail::{name_of_segment, name_of_tail, parse, segment_owner};
 pub(crate) use writer::joined;
 
-/// What a service requires of multipart uploads.
+/// A service's requirements for multipart uploads.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct PartRules {
     /// Every part but the last must have exactly this size (Cloudflare R2).
@@ -52,7 +51,7 @@ pub(crate) struct PartRules {
 }
 
 impl Default for PartRules {
-    /// The rules of Amazon S3.
+    /// Returns the rules of Amazon S3.
     fn default() -> Self {
         Self {
             equal_bytes: None,
@@ -63,13 +62,13 @@ impl Default for PartRules {
     }
 }
 
-/// The requests of a store whose objects are made of parts.
+/// The requests of a store that supports multipart uploads.
 ///
-/// Names are keys, and names of tails. Every call may be repeated by the store's client with the
-/// same bytes, and answers when the store has answered one of those attempts.
+/// A name is an object key or the name of a tail. The store's client may retry any call with the
+/// same bytes, and the call returns when the store has responded to one of the attempts.
 #[async_trait]
 pub(crate) trait PartStore: fmt::Debug + Send + Sync + 'static {
-    /// Begins every checkpoint: driver and format.
+    /// Returns the prefix of every checkpoint payload, which identifies the driver and format.
     fn tag(&self) -> &'static [u8];
 
     fn rules(&self) -> PartRules;
@@ -77,24 +76,25 @@ pub(crate) trait PartStore: fmt::Debug + Send + Sync + 'static {
     /// Stores an object in one request.
     async fn put(&self, name: &str, bytes: Bytes) -> Result<()>;
 
-    /// Reads part of an object, which is known to be small.
+    /// Reads a range of an object into memory. The caller keeps the range small.
     async fn get(&self, name: &str, range: Range<u64>) -> Result<Bytes>;
 
-    /// The size of an object.
+    /// Returns the size of an object.
     async fn size(&self, name: &str) -> Result<u64>;
 
-    /// Removes objects, as well as it can.
+    /// Deletes objects on a best-effort basis.
     async fn remove(&self, names: Vec<String>) -> Result<()>;
 
-    /// Begins an upload in parts, and answers its id.
+    /// Starts a multipart upload and returns its ID.
     async fn begin(&self, name: &str) -> Result<String>;
 
-    /// The highest number above `after` that the upload has a part of.
+    /// Returns the upload's highest part number above `after`, if any.
     ///
-    /// [`crate::Error::NotFound`] if there is no such upload: it was completed or removed.
+    /// Fails with [`crate::Error::NotFound`] if the upload does not exist because it was completed
+    /// or removed.
     async fn highest_part(&self, name: &str, upload: &str, after: u32) -> Result<Option<u32>>;
 
-    /// Stores a part, and answers its tag.
+    /// Stores a part and returns its tag.
     async fn put_part(&self, name: &str, upload: &str, number: u32, bytes: Bytes)
     -> Result<String>;
 
@@ -107,10 +107,11 @@ pub(crate) trait PartStore: fmt::Debug + Send + Sync + 'static {
         to: (&str, &str, u32),
     ) -> Result<Option<String>>;
 
-    /// Makes the object of the parts, in the order of their numbers. From then on no part reaches
-    /// it. `size` is what comes of it.
+    /// Assembles the object from the parts, in part number order. No later part can change it.
+    /// `size` is the expected size of the object.
     ///
-    /// [`crate::Error::NotFound`] if there is no such upload, and no object of that size either.
+    /// Fails with [`crate::Error::NotFound`] if neither the upload nor an object of that size
+    /// exists.
     async fn complete(&self, name: &str, upload: &str, parts: &[Part], size: u64) -> Result<()>;
 
     /// Like `complete`, for a takeover: the object only has to start with `parts`.
@@ -118,6 +119,6 @@ pub(crate) trait PartStore: fmt::Debug + Send + Sync + 'static {
         self.complete(name, upload, parts, size).await
     }
 
-    /// Ends the uploads in parts of a name, but for the one that its object is made of.
+    /// Aborts the multipart uploads of `name`, except `kept`, from which its object was assembled.
     async fn end_others(&self, name: &str, kept: Option<&str>) -> Result<()>;
 }

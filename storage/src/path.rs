@@ -1,20 +1,20 @@
-//! Every key that this registry stores under: the only file that decides object keys.
+//! The layout of the object store. This is the only file that defines object keys.
 //!
 //! ```text
 //! <root>/
 //!   roadstead/v1/
-//!     cluster                      the marker: whose store this is
+//!     cluster                      the marker, which names the store's owner
 //!     archive/index/, archive/log/ the metadata archive
-//!     heartbeats/…-1-7             empty: cluster id, incarnation, and a number that rises
-//!     probe-…                      written and deleted by the first-start check of a driver
+//!     heartbeats/…-1-7             divergence check (empty): cluster ID, incarnation, counter
+//!     probe-…                      written and deleted by a driver's startup check
 //!     objects/
-//!       3f/                        first two hex digits of the upload's random id
-//!         3fa9c1d2-…-9b1e          the bytes of one upload; never written twice
+//!       3f/                        first two hex digits of the upload's random ID
+//!         3fa9c1d2-…-9b1e          the content of one upload; never written twice
 //!   docker/registry/v2/blobs/…     objects adopted from a Distribution store keep their keys
 //! ```
 //!
-//! It is not about how a driver names files: the filesystem's suffix for unfinished writes is its
-//! own affair.
+//! Driver-specific names, such as the filesystem driver's suffix for unfinished writes, are defined
+//! by each driver.
 
 use std::borrow::Borrow;
 use std::fmt;
@@ -28,16 +28,16 @@ use crate::limits::KEY_BYTES_MAX;
 
 pub mod distribution;
 
-/// Everything that uploads write lies under this prefix.
+/// The prefix of all keys that uploads write.
 pub const OBJECTS_PREFIX: &str = "roadstead/v1/objects/";
 
 /// The key of the marker, see [`crate::Marker`].
 pub const MARKER_KEY: &str = "roadstead/v1/cluster";
 
-/// What a driver's first-start check writes begins with this.
+/// The prefix of the objects that a driver's startup check writes.
 pub(crate) const PROBE_PREFIX: &str = "roadstead/v1/probe-";
 
-/// Where CNCF Distribution keeps everything, below the same root.
+/// The prefix of CNCF Distribution's data, under the same root.
 pub const DISTRIBUTION_PREFIX: &str = "docker/registry/v2/";
 
 /// The prefix of the metadata archive's snapshots and heads.
@@ -46,23 +46,23 @@ pub const ARCHIVE_INDEX_PREFIX: &str = "roadstead/v1/archive/index/";
 /// The prefix of the metadata archive's log segments.
 pub const ARCHIVE_LOG_PREFIX: &str = "roadstead/v1/archive/log/";
 
-/// What the keys of all heartbeats begin with.
+/// The prefix of the keys that the divergence check writes.
 pub const HEARTBEATS_PREFIX: &str = "roadstead/v1/heartbeats/";
 
-/// What the keys of a cluster's heartbeats begin with; their number follows.
+/// Returns the prefix of the divergence check keys of one cluster incarnation. The counter follows
+/// it.
 pub fn heartbeats(cluster_id: &str, incarnation: u64) -> String {
     format!("{HEARTBEATS_PREFIX}{cluster_id}-{incarnation}-")
 }
 
 /// A key relative to the root of a store, such as `roadstead/v1/objects/3f/3fa9…`.
 ///
-/// A key that exists is valid: at most [`KEY_BYTES_MAX`] bytes, one or more segments divided by
-/// `/`, none of them empty, `.` or `..`, and no control characters. Keys are ordered by their
-/// bytes.
+/// Every value is valid: it has at most [`KEY_BYTES_MAX`] bytes, no control characters, and one or
+/// more segments separated by `/`, none of which is empty, `.` or `..`. Keys are ordered bytewise.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ObjectKey(Arc<str>);
 
-/// For looks into ordered maps: both are ordered by their bytes.
+/// Allows `str` lookups in ordered maps. Both types are ordered bytewise.
 impl Borrow<str> for ObjectKey {
     fn borrow(&self) -> &str {
         &self.0
@@ -70,11 +70,11 @@ impl Borrow<str> for ObjectKey {
 }
 
 impl ObjectKey {
-    /// Checks the text and takes it as a key.
+    /// Parses and validates a key.
     ///
     /// # Errors
     ///
-    /// [`Error::InvalidKey`], which names the rule that the text breaks.
+    /// [`Error::InvalidKey`], which names the violated rule.
     pub fn parse(text: &str) -> Result<Self> {
         if text.len() > KEY_BYTES_MAX {
             return Err(Error::invalid_key(
@@ -100,25 +100,26 @@ impl ObjectKey {
         Ok(Self(Arc::from(text)))
     }
 
-    /// The key that one upload writes to. The id must be fresh and random.
+    /// Returns the key that one upload writes to. The ID must be fresh and random.
     pub fn for_upload(id: Uuid) -> Self {
         let id = id.hyphenated().to_string();
         let folder = &id[..2];
         Self(Arc::from(format!("{OBJECTS_PREFIX}{folder}/{id}")))
     }
 
-    /// Whether the key is one that [`Self::for_upload`] makes: then nobody else has put it there.
+    /// Returns whether the key has the form that [`Self::for_upload`] produces, which means that
+    /// the registry created it.
     pub fn is_of_upload(&self) -> bool {
         let id = self.0.rsplit('/').next().unwrap_or_default();
         Uuid::try_parse(id).is_ok_and(|id| Self::for_upload(id) == *self)
     }
 
-    /// The key of the marker.
+    /// Returns the key of the marker.
     pub fn marker() -> Self {
         Self(Arc::from(MARKER_KEY))
     }
 
-    /// The key as text.
+    /// Returns the key as a string.
     pub fn as_str(&self) -> &str {
         &self.0
     }

@@ -95,11 +95,11 @@ impl Page<String> {
     }
 }
 
-/// What to delete of a key.
+/// Which of a key's data to delete.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Wanted {
     Everything,
-    /// Neither the object nor anything it may consist of.
+    /// Only unfinished writes: neither the object nor any parts it may consist of.
     Unfinished,
 }
 
@@ -167,7 +167,7 @@ impl Remote {
     }
 }
 
-/// A task that nobody wants the result of any more is not worth finishing.
+/// A task that is aborted when its result is no longer needed.
 struct AbortOnDrop<T>(tokio::task::JoinHandle<T>);
 
 impl<T> Future for AbortOnDrop<T> {
@@ -295,7 +295,7 @@ impl BlobStore for Remote {
 impl Remote {
     async fn remove(&self, keys: &[ObjectKey], wanted: Wanted) -> Vec<Result<()>> {
         for key in keys {
-            // A writer that was dropped may still be about to store what is to be deleted here.
+            // A dropped writer may still have requests in flight that store data under this key.
             self.opener.settled(key).await;
         }
         let (backend, given) = (Arc::clone(&self.backend), keys.to_vec());

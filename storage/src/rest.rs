@@ -1,4 +1,4 @@
-//! What the `gcs`, `azure` and `swift` drivers share. Each implements [`Service`].
+//! Code shared by the `gcs`, `azure` and `swift` drivers. Each implements [`Service`].
 //!
 //! ```text
 //! <key>               an object
@@ -36,7 +36,7 @@ pub(crate) use request::{Request, Response, encode_path, join};
 pub struct Buffers {
     /// `chunksize`: the size of an upload's first parts, in bytes.
     pub chunk_bytes: u64,
-    /// `buffermemory`: what all uploads together may hold in memory, in bytes.
+    /// `buffermemory`: the memory budget of all uploads together, in bytes.
     pub total_bytes: u64,
 }
 
@@ -44,7 +44,7 @@ pub struct Buffers {
 pub(crate) struct Profile {
     /// The driver's name in the configuration.
     pub(crate) driver: &'static str,
-    /// Starts every checkpoint. Never changed; a new format gets a new tag.
+    /// The prefix of every checkpoint payload. Never change it; a new format needs a new tag.
     pub(crate) checkpoint_tag: &'static [u8],
     /// Whether a finished object still consists of its part objects.
     pub(crate) keeps_parts: bool,
@@ -135,7 +135,8 @@ pub(crate) async fn open(
     Ok(Arc::new(store))
 }
 
-/// One page of a listing. A page may be short or empty; only the absence of a token ends the listing.
+/// Fetches one page of a listing. A page may be short or empty; only the absence of a token ends
+/// the listing.
 async fn list_page(service: &impl Service, query: ListQuery<'_>) -> Result<Listing> {
     let (prefix, sent) = (query.prefix, query.token.clone());
     let page = service.list(query).await?;
@@ -146,7 +147,7 @@ async fn list_page(service: &impl Service, query: ListQuery<'_>) -> Result<Listi
     Ok(page)
 }
 
-/// The paths of all objects under a prefix that is known to hold few.
+/// Returns the paths of all objects under a prefix that is known to contain few.
 pub(crate) async fn paths_under(service: &impl Service, prefix: &str) -> Result<Vec<String>> {
     let (mut paths, mut token) = (Vec::new(), None);
     loop {

@@ -1,15 +1,15 @@
-//! The `s3` driver: objects in a bucket of Amazon S3, or of a server that speaks its protocol.
+//! The `s3` driver: objects in a bucket of Amazon S3 or an S3-compatible server.
 //!
 //! ```text
 //! <bucket>/<root>/<key>                  an object
 //! <bucket>/<root>/<key>.tail-<random>    the end of an unfinished write
 //! ```
 //!
-//! An upload goes to its final key at once, so that its commit copies nothing. What larger uploads
-//! do in parts is in `crate::parts`; here are the requests. Of the store it is wanted that a write
-//! that was answered is seen by every later read and listing, which S3 promises.
+//! An upload is written directly to its final key, so committing it copies nothing. The multipart
+//! logic is in `crate::parts`; this module sends the requests. The store must make an acknowledged
+//! write visible to every later read and listing, as S3 guarantees.
 //!
-//! It is not a cache, and does not repair: what is missing or too short is an error.
+//! The driver neither caches nor repairs data: a missing or truncated object is an error.
 
 use std::time::Duration;
 
@@ -39,20 +39,20 @@ pub use options::{Credentials, Options};
 
 use bucket::Bucket;
 
-/// Objects in a bucket.
+/// A store that keeps objects in an S3 bucket.
 #[derive(Debug)]
 pub struct S3 {
     inner: Remote,
 }
 
 impl S3 {
-    /// Opens the store, and tries at once whether objects can be written, read, listed and deleted
-    /// there. Requests run on the tokio runtime that this is called on.
+    /// Opens the store and checks that objects can be written, read, listed and deleted. Requests
+    /// run on the current tokio runtime.
     ///
     /// # Errors
     ///
-    /// `Error::Unsuitable`, which names the setting that is wrong or the permission that is
-    /// missing, or `Error::Unavailable` if the store does not answer.
+    /// `Error::Unsuitable`, which names the wrong setting or the missing permission, or
+    /// `Error::Unavailable` if the store does not respond.
     ///
     /// # Cancel safety
     ///

@@ -1,7 +1,7 @@
-//! The trait that a driver implements, and what it hands out.
+//! The trait that drivers implement, and the types that it returns.
 //!
-//! It is not a cache, does not hash, and does not know what the bytes mean.
-//! Each promise below is one function of the same meaning in the `contract` module.
+//! A store does not cache, hash or interpret data. Each guarantee below has a matching test
+//! function in the `contract` module.
 
 use std::collections::HashSet;
 use std::fmt;
@@ -22,93 +22,93 @@ use crate::error::{Error, Result};
 use crate::marker::Marker;
 use crate::path::ObjectKey;
 
-/// Bytes under keys. Knows nothing of repositories, tags or Raft.
+/// Stores bytes under keys. Knows nothing about repositories, tags or Raft.
 ///
-/// A caller gives every upload a fresh random key, has at most one writer on a key, and never uses
-/// one key as a folder of another (`a` and `a/b`).
+/// The caller must give every upload a fresh random key, have at most one writer per key, and never
+/// use one key as a parent directory of another (`a` and `a/b`).
 ///
 /// # Errors
 ///
-/// Every method may answer [`Error::Unavailable`] for trouble that may pass,
-/// [`Error::PermissionDenied`], and [`Error::InvalidKey`] for a key that this driver cannot hold.
-/// Those that write may answer [`Error::NoSpace`].
-/// Each method names what it answers besides.
+/// Every method may return [`Error::Unavailable`] for a possibly transient failure,
+/// [`Error::PermissionDenied`], and [`Error::InvalidKey`] for a key that the driver cannot store.
+/// Methods that write may also return [`Error::NoSpace`]. Each method lists its additional errors.
 ///
 /// # Cancel safety
 ///
-/// A future of this trait may be dropped at any point. What it was doing may then have been done or
-/// not, or be done a little later; each method says what that means.
+/// A future of this trait may be dropped at any point. Its operation may or may not have taken
+/// effect, or may take effect shortly afterwards. Each method documents the consequences.
 #[async_trait]
 pub trait BlobStore: fmt::Debug + Send + Sync + 'static {
-    /// The driver's name in the configuration, such as `filesystem`.
+    /// Returns the driver's name in the configuration, such as `filesystem`.
     fn name(&self) -> &'static str;
 
-    /// Whether this machine does its work, beside everything else: so it is for a folder, and not
-    /// for a service.
+    /// Returns whether the store's work runs on this machine and competes with the node's other
+    /// work. This is true for a directory and false for a remote service.
     fn is_local(&self) -> bool {
         false
     }
 
-    /// Whether its redirect URLs support `Range: bytes=-N`.
+    /// Returns whether the store's redirect URLs support `Range: bytes=-N`.
     fn serves_suffix_ranges(&self) -> bool {
         true
     }
 
-    /// Opens a writer on a key that was never used.
+    /// Opens a writer on a key that has never been used.
     ///
     /// Nothing is readable under the key before `checkpoint` or `finish`.
     ///
     /// # Errors
     ///
-    /// [`Error::AlreadyExists`] if the driver can tell that the key was used: by an object, by an
-    /// unfinished write, or by a live writer.
+    /// [`Error::AlreadyExists`] if the driver can detect that the key is used by an object, an
+    /// unfinished write or an open writer.
     ///
     /// # Cancel safety
     ///
     /// An empty unfinished write may remain. The key counts as used.
     async fn create(&self, key: &ObjectKey) -> Result<Box<dyn BlobWriter>>;
 
-    /// Goes on from a checkpoint whose former writer has let go: same key, any node.
+    /// Resumes a write from a checkpoint, under the same key and on any node. The previous writer
+    /// must have released the key.
     ///
-    /// The writer's offset is that of the checkpoint, and what lay beyond it is dropped.
-    /// From a checkpoint that sealed the object the writer is sealed, whether the former one
-    /// finished or not.
-    /// An earlier checkpoint serves as well, until a later one was reported as applied.
+    /// The writer starts at the checkpoint's offset, and any data beyond it is discarded. If the
+    /// checkpoint sealed the object, the new writer is sealed, whether or not the previous one
+    /// finished. An earlier checkpoint stays valid until a later one is reported as applied.
     ///
     /// # Errors
     ///
     /// - [`Error::NotFound`] if there is no unfinished write under the key.
-    /// - [`Error::AlreadyExists`] if the object is finished and the checkpoint did not seal it;
-    ///   `take_over` accepts that.
-    /// - [`Error::InvalidCheckpoint`] if it names more than is stored, or is another driver's.
-    /// - [`Error::Busy`] if the driver can tell that the former writer is still open.
+    /// - [`Error::AlreadyExists`] if the object is finished and the checkpoint did not seal it.
+    ///   `take_over` accepts such a source.
+    /// - [`Error::InvalidCheckpoint`] if the checkpoint covers more bytes than are stored, or
+    ///   belongs to another driver.
+    /// - [`Error::Busy`] if the driver can detect that the previous writer is still open.
     ///
     /// # Cancel safety
     ///
-    /// The checkpoint stays valid. Can be called again.
+    /// The checkpoint stays valid, and the call can be repeated.
     async fn resume(&self, key: &ObjectKey, checkpoint: &Checkpoint)
     -> Result<Box<dyn BlobWriter>>;
 
-    /// Goes on from a checkpoint whose former writer may still be alive: the bytes before it move
-    /// to the fresh key `to`.
+    /// Continues a write whose previous writer may still be active, by copying the checkpointed
+    /// bytes to the fresh key `to`.
     ///
-    /// They are durable under `to` when this returns.
-    /// It can be repeated with the same `to`, and then begins anew.
-    /// It accepts a source that is already finished.
-    /// The bytes under `from` that the checkpoint names stay; who holds `from` deletes it.
-    /// Whatever the former writer still sends does not reach `to`.
+    /// The bytes are durable under `to` when this returns, and later writes by the previous writer
+    /// cannot reach `to`. The call can be repeated with the same `to`, and then starts over. The
+    /// source may already be finished. The checkpointed bytes under `from` are kept; the owner of
+    /// `from` is responsible for deleting it.
     ///
     /// # Errors
     ///
     /// - [`Error::NotFound`] if nothing is stored under `from`.
-    /// - [`Error::AlreadyExists`] if the driver can tell that an object is finished under `to`.
-    /// - [`Error::InvalidCheckpoint`] if it names more than is stored, or is another driver's.
+    /// - [`Error::AlreadyExists`] if the driver can detect a finished object under `to`.
+    /// - [`Error::InvalidCheckpoint`] if the checkpoint covers more bytes than are stored, or
+    ///   belongs to another driver.
     /// - [`Error::InvalidKey`] if both keys are the same.
-    /// - [`Error::Busy`] if the driver can tell that a writer on `to` is still open.
+    /// - [`Error::Busy`] if the driver can detect that a writer on `to` is still open.
     ///
     /// # Cancel safety
     ///
-    /// An unfinished write may remain under `to`. Can be called again.
+    /// An unfinished write may remain under `to`. The call can be repeated.
     async fn take_over(
         &self,
         from: &ObjectKey,
@@ -116,23 +116,24 @@ pub trait BlobStore: fmt::Debug + Send + Sync + 'static {
         to: &ObjectKey,
     ) -> Result<Box<dyn BlobWriter>>;
 
-    /// Reads an object, or the part of it that the half-open range names.
+    /// Reads an object, or a half-open range of it.
     ///
-    /// The chunks add up to exactly the range, or end with an error.
+    /// The chunks either add up to exactly the range or end with an error.
     ///
     /// # Errors
     ///
     /// - [`Error::NotFound`] if there is no object under the key.
     /// - [`Error::RangeUnsatisfiable`] if the range is reversed or ends beyond the object.
     ///
-    /// A chunk may also be [`Error::Corrupt`]: the object holds fewer bytes than it announced.
+    /// The stream may also yield [`Error::Corrupt`] if the object is shorter than its reported
+    /// size.
     ///
     /// # Cancel safety
     ///
-    /// Nothing remains.
+    /// Cancelling has no side effects.
     async fn read(&self, key: &ObjectKey, range: Option<Range<u64>>) -> Result<BlobReader>;
 
-    /// The size of an object in bytes.
+    /// Returns the size of an object in bytes.
     ///
     /// # Errors
     ///
@@ -140,26 +141,27 @@ pub trait BlobStore: fmt::Debug + Send + Sync + 'static {
     ///
     /// # Cancel safety
     ///
-    /// Nothing remains.
+    /// Cancelling has no side effects.
     async fn size(&self, key: &ObjectKey) -> Result<u64>;
 
-    /// Removes the object and any unfinished write of each key.
+    /// Deletes the object and any unfinished write of each key.
     ///
-    /// There is one result for each key, in the order of the keys. Absent is success.
+    /// Returns one result for each key, in order. Deleting a missing key succeeds.
     ///
     /// # Errors
     ///
-    /// A failed key may be removed or not, and can be deleted again.
+    /// A key that failed may or may not have been deleted, and can be deleted again.
     ///
     /// # Cancel safety
     ///
-    /// Each key may be removed or not.
+    /// Each key may or may not have been deleted.
     async fn delete(&self, keys: &[ObjectKey]) -> Vec<Result<()>>;
 
-    /// Removes any unfinished write of each key, and leaves an object that is there.
+    /// Deletes any unfinished write of each key, but keeps a finished object.
     ///
-    /// For keys whose object is finished: what a crash left beside it. What the object may be made
-    /// of stays. There is one result for each key, in the order of the keys. Absent is success.
+    /// This removes the leftovers of a crash from keys whose object is finished. Any parts that the
+    /// object may consist of are kept. Returns one result for each key, in order. A key without an
+    /// unfinished write succeeds.
     ///
     /// # Errors
     ///
@@ -170,15 +172,16 @@ pub trait BlobStore: fmt::Debug + Send + Sync + 'static {
     /// As for `delete`.
     async fn discard_unfinished(&self, keys: &[ObjectKey]) -> Vec<Result<()>>;
 
-    /// Every stored object and every unfinished write whose key begins with the prefix.
+    /// Lists every object and unfinished write whose key starts with the prefix.
     ///
-    /// The prefix is text: `a/b` covers `a/b`, `a/bc` and `a/b/c`. The order is not defined.
-    /// What was there from before the call until the end of the stream is in it at least once.
-    /// What is stored but has no valid key is an error in the stream, which then goes on.
+    /// The prefix matches as a string: `a/b` covers `a/b`, `a/bc` and `a/b/c`. The order is
+    /// undefined. An entry that exists from before the call until the end of the stream is listed
+    /// at least once. A stored name that is not a valid key yields an error, and the stream
+    /// continues.
     ///
     /// # Errors
     ///
-    /// An error that is not [`Error::InvalidKey`] means that entries may be missing.
+    /// Any error other than [`Error::InvalidKey`] means that entries may be missing.
     fn list(&self, prefix: &str) -> BoxStream<'_, Result<ObjectInfo>>;
 
     /// Stores a small object in one step, replacing any object under the key.
@@ -198,7 +201,7 @@ pub trait BlobStore: fmt::Debug + Send + Sync + 'static {
         writer.finish().await.map(drop)
     }
 
-    /// The names of the directories directly under `parent`, in no defined order.
+    /// Lists the names of the directories directly under `parent`, in no defined order.
     ///
     /// If `a/b/c` is stored, listing `a` yields `b`. Empty directories may be included, and a
     /// missing parent yields nothing. The default implementation lists the whole subtree, so
@@ -219,11 +222,11 @@ pub trait BlobStore: fmt::Debug + Send + Sync + 'static {
         names.boxed()
     }
 
-    /// A URL that a client can fetch directly, where the store can give one.
+    /// Returns a URL that a client can fetch directly, or `None` if the store cannot issue one.
     ///
     /// # Cancel safety
     ///
-    /// Nothing remains.
+    /// Cancelling has no side effects.
     async fn redirect_url(&self, key: &ObjectKey, valid_for: Duration) -> Result<Option<Url>>;
 
     /// Like `redirect_url`, for a client whose address is known. Only middleware uses the address,
@@ -237,113 +240,116 @@ pub trait BlobStore: fmt::Debug + Send + Sync + 'static {
         self.redirect_url(key, valid_for).await
     }
 
-    /// The marker, or `None` on a store that has none.
+    /// Returns the marker, or `None` if the store has none.
     ///
     /// # Errors
     ///
-    /// [`Error::Corrupt`] if there is something else in its place.
+    /// [`Error::Corrupt`] if the object under the marker's key is not a valid marker.
     ///
     /// # Cancel safety
     ///
-    /// Nothing remains.
+    /// Cancelling has no side effects.
     async fn read_marker(&self) -> Result<Option<Marker>>;
 
-    /// Replaces the marker: a reader sees the old one or the new one, and the new one is durable
-    /// when this returns.
+    /// Replaces the marker atomically: a reader sees either the old or the new one. The new marker
+    /// is durable when this returns.
     ///
     /// # Cancel safety
     ///
-    /// The old or the new marker is there.
+    /// The old or the new marker is stored.
     async fn write_marker(&self, marker: &Marker) -> Result<()>;
 
-    /// Asks cheaply whether the store can be used now.
+    /// Checks cheaply whether the store is currently usable.
     ///
     /// # Errors
     ///
-    /// Any of the common ones: the store cannot be used at present.
+    /// Any of the errors common to all methods, if the store is not usable.
     ///
     /// # Cancel safety
     ///
-    /// Nothing remains.
+    /// Cancelling has no side effects.
     async fn check(&self) -> Result<()>;
 }
 
 /// Appends to one key.
 ///
-/// Dropping a writer leaves what was written, for `resume`; bytes after the last checkpoint may be
-/// lost with it.
+/// Dropping a writer keeps the written data for `resume`, but bytes after the last checkpoint may
+/// be lost.
 ///
 /// # Errors
 ///
-/// After an error a writer is stopped: every later call answers [`Error::Stopped`], and the caller
-/// goes on from the last checkpoint. An error may be reported later than by the call that caused
-/// it, but never later than by the next `checkpoint` or `finish`.
+/// An error stops the writer: every later call returns [`Error::Stopped`], and the caller must
+/// continue from the last checkpoint. An error may be reported by a later call than the one that
+/// caused it, but no later than the next `checkpoint` or `finish`.
 ///
 /// # Cancel safety
 ///
-/// A dropped call leaves the writer usable, and the next call first waits for what that call left
-/// under way. So once a `checkpoint` has returned, nothing of this writer is on its way to the
-/// store any more, and its key may be resumed elsewhere.
+/// A cancelled call leaves the writer usable, and the next call first waits for any work that it
+/// left in flight. Once `checkpoint` has returned, the writer therefore has no writes in flight,
+/// and its key may be resumed elsewhere.
 #[async_trait]
 pub trait BlobWriter: fmt::Debug + Send {
-    /// How many bytes of the object the writer has taken, those before a resume included.
+    /// Returns the number of bytes of the object accepted so far, including those before a resume.
     fn offset(&self) -> u64;
 
-    /// Whether the last checkpoint stored the bytes as the object itself, which costs a small blob
-    /// one request where a store cannot append. `finish` serves as ever; `write` takes no more
-    /// bytes, and the caller goes on by `take_over` to a fresh key. What was taken over is never
-    /// sealed, so an upload moves only once.
+    /// Returns whether the last checkpoint stored the bytes as the final object.
+    ///
+    /// Sealing lets a store that cannot append write a small blob with one request. `finish` works
+    /// as usual, but `write` accepts no more bytes, and the caller must continue with `take_over`
+    /// to a fresh key. A writer from a takeover never seals, so sealing moves an upload only once.
     fn is_sealed(&self) -> bool {
         false
     }
 
-    /// Takes the bytes. They are not durable before the next `checkpoint` or `finish`.
+    /// Appends the bytes. They are not durable until the next `checkpoint` or `finish`.
     ///
     /// # Errors
     ///
-    /// See the trait. [`Error::Sealed`] if the writer is sealed; it is not stopped by that.
+    /// See the trait documentation. [`Error::Sealed`] if the writer is sealed; this error does not
+    /// stop the writer.
     ///
     /// # Cancel safety
     ///
-    /// The bytes were taken whole or not at all: `offset` tells.
+    /// The bytes were accepted either completely or not at all. `offset` shows which.
     async fn write(&mut self, bytes: Bytes) -> Result<()>;
 
-    /// Makes every byte taken so far durable and names the point.
+    /// Makes all bytes accepted so far durable, and returns a checkpoint that covers them.
     ///
-    /// What the checkpoint names stays until a later one was reported as applied.
+    /// The data that the checkpoint covers is kept until a later checkpoint is reported as applied.
     ///
     /// # Errors
     ///
-    /// See the trait.
+    /// See the trait documentation.
     ///
     /// # Cancel safety
     ///
-    /// Can be called again.
+    /// The call can be repeated.
     async fn checkpoint(&mut self) -> Result<Checkpoint>;
 
-    /// Tells the driver that the latest checkpoint was applied to the metadata, so that what it
-    /// replaced may be removed.
+    /// Notifies the driver that the latest checkpoint was applied to the metadata, so that the data
+    /// it superseded may be deleted.
     ///
     /// # Errors
     ///
-    /// See the trait. The checkpoint is valid in any case.
+    /// See the trait documentation. The checkpoint stays valid even after an error.
     ///
     /// # Cancel safety
     ///
-    /// Can be called again.
+    /// The call can be repeated.
     async fn checkpoint_applied(&mut self) -> Result<()> {
         Ok(())
     }
 
-    /// Makes the object whole, durable and readable, and tells its size.
+    /// Completes the object, makes it durable and readable, and returns its size.
     ///
     /// # Errors
     ///
-    /// The object may be finished or not; `take_over` goes on from the last checkpoint either way.
+    /// After an error, the object may or may not be finished. In either case, `take_over` can
+    /// continue from the last checkpoint.
     ///
     /// # Cancel safety
     ///
-    /// As after an error.
+    /// Cancelling has the same effect as an error.
     async fn finish(self: Box<Self>) -> Result<u64>;
 }
 
@@ -352,7 +358,7 @@ pub trait BlobWriter: fmt::Debug + Send {
 pub struct ObjectInfo {
     /// The key.
     pub key: ObjectKey,
-    /// The stored bytes; of an unfinished write, those that are known to be there.
+    /// The size in bytes. For an unfinished write, the number of bytes known to be stored.
     pub size: u64,
     /// Whether this is an unfinished write rather than an object.
     pub unfinished: bool,
@@ -361,16 +367,16 @@ pub struct ObjectInfo {
 /// The part of an open file that a reader covers, for `sendfile`.
 #[derive(Clone, Debug)]
 pub struct FileRegion {
-    /// The file, open for reading. It may be read at any position by several readers at once.
+    /// The file, open for reading. Several readers may read it concurrently at any position.
     pub file: Arc<File>,
-    /// The bytes of the file that are the answer.
+    /// The byte range of the file to send.
     pub range: Range<u64>,
 }
 
 /// An open object: its size, the range that is read, and the bytes.
 pub struct BlobReader {
     size: u64,
-    // Invariant: start <= end <= size, and the chunks add up to it or end with an error.
+    // Invariant: start <= end <= size, and the chunks add up to the range or end with an error.
     range: Range<u64>,
     chunks: BoxStream<'static, Result<Bytes>>,
     file: Option<Arc<File>>,
@@ -378,7 +384,7 @@ pub struct BlobReader {
 }
 
 impl BlobReader {
-    /// A reader of `range` of an object of `size` bytes.
+    /// Creates a reader for `range` of an object of `size` bytes.
     pub fn new(size: u64, range: Range<u64>, chunks: BoxStream<'static, Result<Bytes>>) -> Self {
         debug_assert!(range.start <= range.end && range.end <= size);
         Self {
@@ -390,7 +396,7 @@ impl BlobReader {
         }
     }
 
-    /// The same reader, for an object whose bytes are those of a file at the same positions.
+    /// Attaches a file that contains the object's bytes at the same offsets.
     #[must_use]
     pub fn with_file(mut self, file: Arc<File>) -> Self {
         self.file = Some(file);
@@ -402,24 +408,24 @@ impl BlobReader {
         self
     }
 
-    /// When the object was last written, if the store reports it.
+    /// Returns the time at which the object was last written, if the store reports it.
     pub fn modified_unix_ms(&self) -> Option<u64> {
         self.modified_unix_ms
     }
 
-    /// The size of the whole object.
+    /// Returns the size of the whole object.
     pub fn size(&self) -> u64 {
         self.size
     }
 
-    /// The part that is read.
+    /// Returns the range that is read.
     pub fn range(&self) -> Range<u64> {
         self.range.clone()
     }
 
-    /// The bytes as part of a file, where they are that.
+    /// Returns the range as a region of a file, if the object is stored in one.
     ///
-    /// Who reads the file instead of the chunks must itself notice that it is too short.
+    /// A caller that reads the file instead of the chunks must detect a truncated file itself.
     pub fn file(&self) -> Option<FileRegion> {
         let file = Arc::clone(self.file.as_ref()?);
         Some(FileRegion {
@@ -428,21 +434,21 @@ impl BlobReader {
         })
     }
 
-    /// The bytes, in order, in chunks of bounded size.
+    /// Returns the bytes as an ordered stream of chunks of bounded size.
     pub fn into_chunks(self) -> BoxStream<'static, Result<Bytes>> {
         self.chunks
     }
 
-    /// Reads everything into memory.
+    /// Reads the whole range into memory.
     ///
     /// # Errors
     ///
-    /// What the chunks answer, and [`Error::Corrupt`] if the range exceeds `bytes_max` or the
-    /// chunks do not add up to it.
+    /// Any error from the stream, or [`Error::Corrupt`] if the range is longer than `bytes_max` or
+    /// the chunks do not add up to the range.
     ///
     /// # Cancel safety
     ///
-    /// What was read is lost.
+    /// The bytes read so far are lost.
     pub async fn collect(mut self, bytes_max: u64) -> Result<Bytes> {
         let expected = self.range.end - self.range.start;
         if expected > bytes_max {
@@ -461,7 +467,7 @@ impl BlobReader {
         Ok(collected.freeze())
     }
 
-    /// The same reader with another stream over the same bytes, for decorators.
+    /// Replaces the stream with another over the same bytes, for decorators.
     pub(crate) fn map_chunks(
         self,
         map: impl FnOnce(BoxStream<'static, Result<Bytes>>) -> BoxStream<'static, Result<Bytes>>,
@@ -472,7 +478,7 @@ impl BlobReader {
         }
     }
 
-    /// The same reader without its file, for a decorator that must see every chunk.
+    /// Detaches the file, for a decorator that must see every chunk.
     pub(crate) fn without_file(self) -> Self {
         Self { file: None, ..self }
     }
@@ -489,7 +495,7 @@ impl fmt::Debug for BlobReader {
     }
 }
 
-/// The range to read of an object of `size` bytes: all of it if none was asked for.
+/// Validates a requested range against an object of `size` bytes. `None` selects the whole object.
 pub(crate) fn range_within(requested: Option<Range<u64>>, size: u64) -> Result<Range<u64>> {
     match requested {
         None => Ok(0..size),

@@ -1,7 +1,7 @@
-//! Bytes in memory of their own, which goes back to the system at once when they are let go.
+//! Byte buffers in their own memory mappings, which return to the operating system when dropped.
 //!
-//! Parts are megabytes and come and go. An allocator keeps what was freed for later, in places of
-//! its own for each thread, so that a process would hold several times of what its uploads do.
+//! Parts are megabytes in size and short-lived. An allocator keeps freed memory in per-thread
+//! arenas, so the process would use several times as much memory as its uploads hold.
 
 use std::io;
 use std::sync::Arc;
@@ -9,10 +9,10 @@ use std::sync::Arc;
 use bytes::Bytes;
 use memmap2::MmapMut;
 
-/// Bytes that grow. Room that is not used yet takes no memory.
+/// A growable byte buffer. Unused capacity takes no physical memory.
 #[derive(Debug, Default)]
 pub(super) struct Block {
-    // `None` until there is room.
+    // `None` until capacity is first reserved.
     map: Option<MmapMut>,
     length: usize,
 }
@@ -26,10 +26,11 @@ impl Block {
         self.map.as_ref().map_or(0, |map| map.len())
     }
 
-    /// Makes room for so many bytes in all.
+    /// Grows the total capacity to at least `bytes`.
     ///
     /// # Errors
-    /// When the system has no memory; then nothing has changed.
+    ///
+    /// Fails if the system is out of memory. The block is then unchanged.
     pub(super) fn make_room(&mut self, bytes: usize) -> io::Result<()> {
         if bytes > self.room() {
             let mut map = MmapMut::map_anon(bytes)?;
@@ -39,7 +40,7 @@ impl Block {
         Ok(())
     }
 
-    /// Adds bytes, for which there is room.
+    /// Appends bytes, growing the capacity if necessary.
     pub(super) fn push(&mut self, bytes: &[u8]) -> io::Result<()> {
         let end = self.length + bytes.len();
         self.make_room(end)?;
@@ -57,7 +58,7 @@ impl AsRef<[u8]> for Block {
     }
 }
 
-/// The bytes of a block, for readers that may outlive whoever has it.
+/// Returns the contents of a block without copying, for readers that may outlive its owner.
 pub(super) fn shared(block: &Arc<Block>) -> Bytes {
     struct Reader(Arc<Block>);
     impl AsRef<[u8]> for Reader {

@@ -1,11 +1,11 @@
-//! The memory that all uploads of a node share.
+//! The memory budget that all uploads of a node share.
 //!
-//! An upload takes what it needs as bytes come in, and gives it back when they are in the store.
-//! When nothing is free, the tails that are kept for uploads between two requests go first: the
-//! store has them. Then uploads send what they have, and then they wait.
+//! An upload reserves memory as bytes arrive, and releases it once the store has them. When the
+//! budget is exhausted, the tails cached between two requests of an upload are evicted first,
+//! because the store already has them. Next, uploads send their buffered bytes. Finally, they wait.
 //!
-//! Uploads that have too little to send could wait for each other for ever. So a part is set aside
-//! for one of them at a time, which it holds until its bytes are in the store.
+//! Uploads that have too little data to send a part could deadlock waiting for each other. A spare
+//! reserve prevents this: one upload at a time may use it, until its bytes are in the store.
 
 use std::collections::VecDeque;
 use std::io;
@@ -21,10 +21,11 @@ use super::block::{self, Block};
 use crate::error::{Error, Result};
 use crate::limits::{BUFFER_BYTES_FIRST, BUFFER_BYTES_SPARE, PART_BYTES_MIN};
 
-/// What is counted at once, in bytes: a semaphore counts to less than the bytes of large machines.
+/// Bytes per semaphore permit. A semaphore cannot count the memory of a large machine in single
+/// bytes.
 const UNIT: u64 = 4096;
 
-/// What all uploads may hold.
+/// The memory that all uploads together may use.
 #[derive(Debug)]
 pub(crate) struct Budget {
     free: Arc<Semaphore>,
@@ -34,30 +35,30 @@ pub(crate) struct Budget {
     waiting: AtomicUsize,
 }
 
-/// Bytes of one upload, and what they have taken of the budget.
+/// The buffered bytes of one upload, and their reservation from the budget.
 #[derive(Debug)]
 pub(super) struct Buffer {
     budget: Arc<Budget>,
     bytes: Block,
-    // The same bytes while a request may be reading them; then `bytes` is empty.
+    // Holds the contents while a request may be reading them. `bytes` is then empty.
     shared: Option<Arc<Block>>,
     taken: Option<OwnedSemaphorePermit>,
-    // Bytes that `taken` is for.
+    // The number of bytes that `taken` covers.
     counted: u64,
     spare: Option<OwnedSemaphorePermit>,
 }
 
-/// A tail that may be taken away when memory is short.
+/// A cached tail that may be evicted when memory is short.
 #[derive(Debug)]
 pub(super) struct Kept(Arc<Mutex<Option<Buffer>>>);
 
 impl Budget {
-    /// A budget of so many bytes, raised to the least that can be worked with.
+    /// Creates a budget of `bytes`, raised if necessary to the minimum that uploads need.
     pub(crate) fn new(bytes: u64) -> Arc<Self> {
         let free = bytes
             .saturating_sub(BUFFER_BYTES_SPARE)
             .max(2 * PART_BYTES_MIN);
-        // A semaphore takes no more than this; nobody has as much memory.
+        // Stay within the semaphore's permit limit. No machine has this much memory.
         let free_units = u32::try_from(free / UNIT).unwrap_or(u32::MAX >> 3);
         Arc::new(Self {
             free: Arc::new(Semaphore::new(free_units as usize)),
@@ -68,12 +69,12 @@ impl Budget {
         })
     }
 
-    /// The largest part that may be gathered: two of them fit.
+    /// Returns the largest part size that may be buffered. Two such parts fit in the budget.
     pub(super) fn part_bytes_max(&self) -> u64 {
         u64::from(self.free_units) * UNIT / 2
     }
 
-    /// An empty buffer.
+    /// Returns an empty buffer.
     pub(super) fn buffer(self: &Arc<Self>) -> Buffer {
         Buffer {
             budget: Arc::clone(self),
@@ -86,12 +87,12 @@ impl Budget {
     }
 
     fn units(&self, bytes: u64) -> u32 {
-        // A single chunk larger than the budget is let through when all of it is free.
+        // A single chunk larger than the budget is admitted when the whole budget is free.
         u32::try_from(bytes.div_ceil(UNIT))
             .map_or(self.free_units, |units| units.min(self.free_units))
     }
 
-    /// Takes away the tail that was kept first. `false` when none is kept.
+    /// Evicts the oldest cached tail. Returns `false` if there is none.
     fn drop_kept(&self) -> bool {
         let mut kept = self.kept.lock().unwrap_or_else(PoisonError::into_inner);
         while let Some(oldest) = kept.pop_front() {
@@ -116,15 +117,16 @@ impl Buffer {
         self.len() == 0
     }
 
-    /// Whether these bytes hold what only one upload may hold: they should go soon.
+    /// Returns whether this buffer holds the spare reserve, in which case it should be sent soon.
     pub(super) fn has_spare(&self) -> bool {
         self.spare.is_some()
     }
 
-    /// Adds bytes, for which there is room.
+    /// Appends bytes for which the caller has reserved memory.
     ///
     /// # Errors
-    /// [`Error::NoMemory`] when the system has none; then nothing has changed.
+    ///
+    /// [`Error::NoMemory`] if the system is out of memory. The contents are then unchanged.
     pub(super) fn push(&mut self, bytes: &[u8]) -> Result<()> {
         let pushed = self.own().and_then(|()| {
             let counted = usize::try_from(self.counted).unwrap_or_default();
@@ -135,7 +137,7 @@ impl Buffer {
         pushed.map_err(|_refused| no_memory())
     }
 
-    /// The bytes, for a request that may outlive the call that sends it. They stay here too.
+    /// Returns the contents for a request that may outlive its caller. The buffer keeps them too.
     pub(super) fn share(&mut self) -> Bytes {
         let bytes = &mut self.bytes;
         let shared = self
@@ -144,7 +146,8 @@ impl Buffer {
         block::shared(shared)
     }
 
-    /// Takes shared bytes back, to add to them: by a copy if a request still reads them.
+    /// Regains exclusive ownership of shared contents so that they can be appended to. Copies them
+    /// if a request is still reading them.
     fn own(&mut self) -> io::Result<()> {
         if let Some(shared) = self.shared.take() {
             match Arc::try_unwrap(shared) {
@@ -161,10 +164,12 @@ impl Buffer {
         Ok(())
     }
 
-    /// Makes room for so many bytes if that needs no waiting.
+    /// Reserves memory for `more` bytes without waiting, evicting cached tails if necessary.
+    /// Returns whether it succeeded.
     pub(super) fn try_reserve(&mut self, more: u64) -> bool {
         loop {
-            // As much as is there, so that growing is rare; else what is needed.
+            // Try to double the reservation, so that growing is rare. Otherwise reserve only the
+            // shortfall.
             for missing in [self.missing_with_room(more), self.missing(more)] {
                 let Some(missing) = missing else {
                     return true;
@@ -182,11 +187,12 @@ impl Buffer {
         }
     }
 
-    /// Makes room for so many bytes, and waits that long for it.
+    /// Reserves memory for `more` bytes, waiting up to `limit`.
     ///
-    /// Can be dropped: then nothing was taken.
+    /// If the call is cancelled, nothing is reserved.
     pub(super) async fn reserve(&mut self, more: u64, limit: Duration) -> Result<()> {
-        // Told before the look, so that what is kept after it is given away at once.
+        // Register as a waiter before checking, so that a tail cached after the check is evicted
+        // immediately.
         let _waiting = Waiting::new(&self.budget);
         if self.try_reserve(more) {
             return Ok(());
@@ -201,7 +207,7 @@ impl Buffer {
         };
         let free = Arc::clone(&self.budget.free).acquire_many_owned(self.budget.units(missing));
         let spare = Arc::clone(&self.budget.spare).acquire_owned();
-        // Neither semaphore is ever closed, so that the errors cannot be.
+        // Neither semaphore is ever closed, so acquiring cannot fail.
         tokio::select! {
             biased;
             permit = free => self.grow(missing, permit.ok()),
@@ -209,13 +215,13 @@ impl Buffer {
         }
     }
 
-    /// What has to be taken before so many bytes can come in; `None` if there is room.
+    /// Returns the bytes to reserve before `more` can be appended, or `None` if they already fit.
     fn missing(&self, more: u64) -> Option<u64> {
         let needed = self.len() + more;
         (needed > self.counted && !self.has_spare()).then(|| needed - self.counted)
     }
 
-    /// The same, with room for what will come next.
+    /// Like `missing`, with headroom for later writes.
     fn missing_with_room(&self, more: u64) -> Option<u64> {
         let missing = self.missing(more)?;
         let doubled = self.counted.saturating_mul(2).max(BUFFER_BYTES_FIRST);
@@ -231,10 +237,10 @@ impl Buffer {
         self.counted += missing;
     }
 
-    /// Leaves what may be taken away when memory is short.
+    /// Turns the buffer into a cached tail that may be evicted when memory is short.
     pub(super) fn keep(mut self) -> Kept {
         if self.spare.take().is_some() {
-            // What only one upload may hold is not kept for later.
+            // Only one upload can hold the spare reserve, so it is never cached.
             return Kept(Arc::default());
         }
         let budget = Arc::clone(&self.budget);
@@ -256,7 +262,7 @@ fn no_memory() -> Error {
     }
 }
 
-/// Counts somebody as waiting for as long as it lives.
+/// A guard that counts one waiter until it is dropped.
 struct Waiting(Arc<Budget>);
 
 impl Waiting {
@@ -273,7 +279,7 @@ impl Drop for Waiting {
 }
 
 impl Kept {
-    /// The bytes, if they were not taken away.
+    /// Returns the buffer, unless it was evicted.
     pub(super) fn take(self) -> Option<Buffer> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).take()
     }

@@ -1,4 +1,4 @@
-//! How a writer comes to be: on a fresh key, from a checkpoint, or from another key.
+//! Opens multipart writers: on a fresh key, from a checkpoint, or by taking over another key.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -23,7 +23,7 @@ use crate::store::BlobWriter;
 /// Size of the parts that pass through the node when the service cannot copy.
 const RELAYED_PART_BYTES: u64 = 16 << 20;
 
-/// Opens writers of one store.
+/// Opens the writers of one store.
 #[derive(Debug)]
 pub(crate) struct Opener {
     means: Means,
@@ -31,8 +31,8 @@ pub(crate) struct Opener {
 }
 
 impl Opener {
-    /// Writers send their requests on `runtime`, whoever calls them. The first parts of an upload
-    /// have `first_part_bytes`.
+    /// Creates an opener whose writers run their requests on `runtime`, whichever thread calls
+    /// them. `first_part_bytes` is the size of an upload's first parts.
     pub(crate) fn new(
         store: Arc<dyn PartStore>,
         runtime: Handle,
@@ -51,7 +51,7 @@ impl Opener {
         }
     }
 
-    /// Waits for requests of a writer on the key that was dropped.
+    /// Waits for the outstanding requests of a dropped writer on the key.
     pub(crate) async fn settled(&self, key: &ObjectKey) {
         self.locks.settled(key).await;
     }
@@ -115,13 +115,13 @@ impl Opener {
         });
         let Moved { copied, rest } = joined("take over upload", moved.await)?;
         let mut writer = Writer::taken_over(self.means.clone(), lock, copied, rest);
-        // Durable under the fresh key before anybody is told.
+        // The data must be durable under the fresh key before the takeover returns.
         writer.checkpoint().await?;
         Ok(Box::new(writer))
     }
 }
 
-/// Looks whether there is something to go on with, and answers a number that no part has had.
+/// Verifies that the checkpoint can be resumed, and returns a part number that has never been used.
 async fn next_number(store: &dyn PartStore, name: &str, payload: &Payload) -> Result<u32> {
     if payload.is_sealed {
         let stored = store.size(name).await?;
@@ -131,7 +131,7 @@ async fn next_number(store: &dyn PartStore, name: &str, payload: &Payload) -> Re
         return Ok(payload.next_number);
     }
     if payload.upload.is_empty() {
-        // Only a tail, if that: nothing may have become of the key itself.
+        // The upload consists of at most a tail. No object may exist under the key itself.
         match store.size(name).await {
             Ok(_) => return Err(Error::already_exists(name)),
             Err(Error::NotFound { .. }) => {}
@@ -142,7 +142,7 @@ async fn next_number(store: &dyn PartStore, name: &str, payload: &Payload) -> Re
     }
     let after = payload.next_number.saturating_sub(1);
     match store.highest_part(name, &payload.upload, after).await {
-        // Requests whose answer never came may still be under way.
+        // Skip some numbers, because requests that got no response may still be in flight.
         Ok(highest) => {
             check_tail(store, payload).await?;
             Ok(highest.map_or(after, |highest| highest.max(after)) + store.rules().number_gap + 1)
@@ -170,7 +170,7 @@ fn more_than_stored(named: u64, stored: u64) -> Error {
     Error::invalid_checkpoint(format!("expected {named} stored bytes, found {stored}"))
 }
 
-/// Parts that the store has copied, and the bytes that come after them.
+/// The result of a takeover: the copied parts, and the bytes that follow them.
 struct Moved {
     copied: Option<(String, Vec<Part>, u64)>,
     rest: Buffer,
@@ -197,7 +197,8 @@ impl TakingOver {
         } else {
             self.payload.bytes
         };
-        // The copy first, which may take long: nobody waits for the memory of the rest meanwhile.
+        // Copy first: it may take long, and other uploads should not wait meanwhile for the memory
+        // that the remaining bytes need.
         let copied = if from > 0 {
             Some(self.copy(from).await?)
         } else {
@@ -207,7 +208,7 @@ impl TakingOver {
         Ok(Moved { copied, rest })
     }
 
-    /// The bytes that no part holds: the sealed object, or the tail.
+    /// Reads the bytes that are not in any part: the sealed object or the tail.
     async fn rest(&self, from: u64, offset: u64) -> Result<Buffer> {
         let mut buffer = self.budget.buffer();
         if from == offset {
@@ -218,7 +219,7 @@ impl TakingOver {
             None => self.of_object(0..offset).await?,
             Some(tail) => match self.store.get(&tail.name, 0..tail.bytes).await {
                 Ok(bytes) => bytes,
-                // The former writer has finished, and removed what it needs no more.
+                // The previous writer has finished the object and deleted its tail.
                 Err(Error::NotFound { .. }) => self.of_object(from..offset).await?,
                 Err(error) => return Err(error),
             },
@@ -238,13 +239,14 @@ impl TakingOver {
         self.store.get(&self.from, range).await
     }
 
-    /// Makes an object of the former parts, which keeps the former writer out, and has the store
-    /// copy it.
+    /// Completes the source upload, which fences the previous writer, then copies its first `bytes`
+    /// bytes into a new multipart upload.
     async fn copy(&self, bytes: u64) -> Result<(String, Vec<Part>, u64)> {
         let Payload { upload, parts, .. } = &self.payload;
         match self.store.fence(&self.from, upload, parts, bytes).await {
             Ok(()) => {}
-            // It was completed before: by a take-over as this, or by the former writer with more.
+            // The upload was already completed, by an earlier takeover or by the previous writer
+            // with more data.
             Err(Error::NotFound { .. }) => {
                 let stored = self.store.size(&self.from).await?;
                 if stored < bytes {
@@ -261,7 +263,7 @@ impl TakingOver {
         Ok((upload, parts, bytes))
     }
 
-    /// `None` if the service cannot copy.
+    /// Copies the parts on the server side. Returns `None` if the service cannot copy.
     async fn copy_in_store(&self, upload: &str, bytes: u64) -> Result<Option<Vec<Part>>> {
         let rules = self.store.rules();
         let ranges = copies(bytes, rules.equal_bytes.unwrap_or(rules.copy_bytes_max));

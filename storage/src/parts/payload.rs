@@ -1,6 +1,6 @@
-//! What a checkpoint of an upload in parts holds.
+//! The checkpoint payload of a multipart upload.
 //!
-//! Invariant: an encoding that was ever written can be decoded for ever, so fields are added, never
+//! Invariant: every encoding that was ever written stays decodable, so fields are added and never
 //! changed.
 
 use bytes::{BufMut, Bytes, BytesMut};
@@ -9,44 +9,44 @@ use prost::Message;
 use crate::checkpoint::Checkpoint;
 use crate::error::{Error, Result};
 
-/// A part that the store holds.
+/// A stored part.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub(crate) struct Part {
-    /// Its number, from 1 on. Numbers may be left out.
+    /// The part number, starting at 1. Numbers may have gaps.
     #[prost(uint32, tag = "1")]
     pub(crate) number: u32,
-    /// The store's own name for its bytes.
+    /// The store's identifier for the part's content.
     #[prost(string, tag = "2")]
     pub(crate) tag: String,
 }
 
-/// The bytes after the last part, as an object of their own.
+/// The bytes after the last part, stored as a separate object.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub(super) struct Tail {
-    /// Its name.
+    /// The name of the tail object.
     #[prost(string, tag = "1")]
     pub(super) name: String,
-    /// Its size.
+    /// The size of the tail in bytes.
     #[prost(uint64, tag = "2")]
     pub(super) bytes: u64,
 }
 
-/// Where the bytes before a checkpoint are.
+/// The location of the bytes that a checkpoint covers.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub(super) struct Payload {
-    /// Whether they are the object itself, and nothing can follow.
+    /// Whether the bytes are stored as the final object, so that nothing can be appended.
     #[prost(bool, tag = "1")]
     pub(super) is_sealed: bool,
-    /// The id of the upload in parts; empty if none was begun.
+    /// The multipart upload ID, or empty if no upload was started.
     #[prost(string, tag = "2")]
     pub(super) upload: String,
-    /// The lowest number that no part has had.
+    /// The next part number. No part has used it or a higher one.
     #[prost(uint32, tag = "3")]
     pub(super) next_number: u32,
-    /// How many bytes the parts have together, or the sealed object.
+    /// The total size of the parts, or the size of the sealed object.
     #[prost(uint64, tag = "4")]
     pub(super) bytes: u64,
-    /// The parts in the order of their numbers.
+    /// The parts, ordered by number.
     #[prost(message, repeated, tag = "5")]
     pub(super) parts: Vec<Part>,
     /// The bytes after the last part, if there are any.
@@ -66,7 +66,7 @@ impl Payload {
         Checkpoint::new(self.bytes + self.tail_bytes(), encoded.freeze())
     }
 
-    /// Reads what [`Self::checkpoint`] wrote; refuses what another driver did.
+    /// Decodes the output of [`Self::checkpoint`]. Rejects another driver's checkpoint.
     pub(super) fn of(checkpoint: &Checkpoint, tag: &[u8]) -> Result<Self> {
         let Some(encoded) = checkpoint.payload().strip_prefix(tag) else {
             return Err(Error::invalid_checkpoint(

@@ -1,9 +1,9 @@
-//! How large each part is: small at first, so that little memory is taken, and large in the end, so
-//! that the largest object needs no more parts than a store takes.
+//! Part sizes. Early parts are small to save memory, and later parts are large so that the largest
+//! object stays within the store's limit on the number of parts.
 
 use crate::limits::{PART_BYTES_MAX, PART_BYTES_MIN, PART_GROWTH_NUMBERS};
 
-/// The smallest part to send as part `number`, however scarce memory is. It rises so that 100 GiB
+/// Returns the minimum size of part `number`, however scarce memory is. It rises so that 100 GiB
 /// always fit into 10,000 parts.
 pub(super) fn smallest_part_bytes(number: u32) -> u64 {
     if number <= 2_000 {
@@ -13,16 +13,17 @@ pub(super) fn smallest_part_bytes(number: u32) -> u64 {
     }
 }
 
-/// The size of the part with this number, which counts from 1. `first` is that of the first, and
-/// `most` what memory allows.
+/// Returns the preferred size of part `number`, counting from 1. `first` is the size of the first
+/// part, and `most` is the largest size that the memory budget allows.
 pub(super) fn part_bytes(number: u32, first: u64, most: u64) -> u64 {
     let doublings = (number.saturating_sub(1)) / PART_GROWTH_NUMBERS;
     let grown = first.saturating_mul(1_u64.checked_shl(doublings).unwrap_or(u64::MAX));
-    // Never below what was asked for: `most` may be less than that.
+    // Never go below the configured size, even if `most` is smaller.
     grown.min(PART_BYTES_MAX.max(first)).min(most.max(first))
 }
 
-/// The ranges in which `size` bytes are copied: equal ones, none smaller than a part may be.
+/// Splits `size` bytes into ranges of at most `most` bytes for copying. The ranges are nearly
+/// equal, so that the last one does not fall below the minimum part size.
 pub(super) fn copies(size: u64, most: u64) -> impl Iterator<Item = std::ops::Range<u64>> {
     let count = size.div_ceil(most).max(1);
     let each = size.div_ceil(count);

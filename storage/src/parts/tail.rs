@@ -1,35 +1,35 @@
-//! How tails are named: after the key of their upload, so that they are found with it.
+//! Names of tail objects. They start with their upload's key, so that listing the key finds them.
 
 use uuid::Uuid;
 
 use crate::error::{Error, Result};
 use crate::path::ObjectKey;
 
-/// Stands between the key of an upload and what makes the name of one tail its own.
+/// Separates an upload's key from the unique suffix of a tail.
 const INFIX: &str = ".tail-";
 const SEGMENT_INFIX: &str = ".part-";
 
-/// A fresh name for a tail of an upload.
+/// Returns a new, unique name for a tail of an upload.
 pub(crate) fn name_of_tail(key: &str) -> String {
     format!("{key}{INFIX}{}", Uuid::new_v4().simple())
 }
 
-/// The name of a part, where the service stores parts as objects. `id` is a UUID.
+/// Returns the name of a part on a service that stores parts as objects. `id` is a UUID.
 pub(crate) fn name_of_segment(key: &str, id: &str) -> String {
     format!("{key}{SEGMENT_INFIX}{id}")
 }
 
-/// The key that `name` is a segment of, if it is one.
+/// Returns the key that `name` is a segment of, if it is a segment.
 pub(crate) fn segment_owner(name: &str) -> Option<&str> {
     let (key, id) = name.rsplit_once(SEGMENT_INFIX)?;
     Uuid::try_parse(id).is_ok().then_some(key)
 }
 
-/// What a name stands for: a key, and whether it is that of a tail.
+/// Parses an object name. Returns the key it belongs to and whether it is a tail.
 ///
 /// # Errors
 ///
-/// [`Error::InvalidKey`].
+/// [`Error::InvalidKey`] if the name does not contain a valid key.
 pub(crate) fn parse(name: &str) -> Result<(ObjectKey, bool)> {
     match name.rsplit_once(INFIX) {
         Some((key, own)) if Uuid::try_parse(own).is_ok() => Ok((ObjectKey::parse(key)?, true)),
@@ -37,7 +37,7 @@ pub(crate) fn parse(name: &str) -> Result<(ObjectKey, bool)> {
     }
 }
 
-/// Refuses a key that would be taken for the name of a tail or a segment.
+/// Rejects a key that would be mistaken for the name of a tail or a segment.
 pub(super) fn check(key: &ObjectKey) -> Result<()> {
     match parse(key.as_str()) {
         Ok((_, is_tail)) if is_tail || segment_owner(key.as_str()).is_some() => Err(

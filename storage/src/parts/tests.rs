@@ -1,5 +1,5 @@
-//! Uploads in parts against a store in memory that is as strict as S3: what is requested, what is
-//! read back, and what becomes of calls that are dropped or fail.
+//! Tests multipart uploads against an in-memory store that is as strict as S3: the requests sent,
+//! the stored content, and the effects of cancelled and failed calls.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -20,11 +20,11 @@ mod rules;
 
 const MIB: usize = 1 << 20;
 
-/// Keeps what it is given, and notes what it is asked.
+/// An in-memory store that records its requests.
 #[derive(Debug, Default)]
 struct Strict {
     state: Mutex<State>,
-    // With it, every request that writes waits for a permit.
+    // If set, every write request waits for a permit.
     gate: Option<Semaphore>,
     rules: PartRules,
 }
@@ -355,7 +355,7 @@ async fn upload_goes_on_from_every_checkpoint_under_its_key() {
         let start = writer.offset() as usize;
         write(&mut writer, whole.slice(start..end)).await;
         let at = applied(&mut writer).await;
-        // What follows is lost with the writer.
+        // Bytes after the checkpoint are lost when the writer is dropped.
         write(&mut writer, Bytes::from(vec![0xff; 6 * MIB])).await;
         drop(writer);
         writer = bench.opener.resume(&key("a"), &at).await.unwrap();
@@ -371,7 +371,7 @@ async fn upload_goes_on_from_every_checkpoint_under_its_key() {
     assert_eq!(again.unwrap_err().kind(), "already_exists");
 }
 
-/// The waits add up until the writer sends a part.
+/// Waits accumulate until the writer sends a part.
 #[tokio::test(start_paused = true)]
 async fn writer_waits_for_memory_so_long_in_all_and_can_be_gone_on_with() {
     let bench = bench_with(Strict::default(), 24 << 20);
@@ -399,7 +399,8 @@ async fn writer_waits_for_memory_so_long_in_all_and_can_be_gone_on_with() {
     assert!(bench.store.object("z") == pattern(3 * MIB));
 }
 
-/// A client has sent a part again from where the last checkpoint was, which names no upload yet.
+/// Models a client that resends data from the last checkpoint, which has no multipart upload ID
+/// yet.
 #[tokio::test]
 async fn what_a_former_writer_has_begun_ends_with_the_upload() {
     let bench = bench();

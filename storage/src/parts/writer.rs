@@ -1,7 +1,11 @@
-//! The writer: gathers bytes into parts, and sends some parts while the next is gathered.
+//! The multipart writer. It buffers bytes into parts, and sends several parts while it fills the
+//! next.
 //!
-//! Requests run as tasks of their own, so that a call that is dropped leaves none half done; each
-//! task keeps the key taken. Invariant: `offset` is `sent` plus what is gathered or kept.
+//! Requests run as separate tasks, so that cancelling a call does not interrupt them. Each task
+//! keeps the key locked.
+//!
+//! Invariant: `offset` is `sent` plus the bytes after the last part, which are buffered, cached or
+//! stored in the tail.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -24,7 +28,7 @@ use crate::key_locks::KeyLock;
 use crate::limits::{BUFFER_WAIT_TIME, PART_NUMBER_MAX, PARTS_AT_ONCE};
 use crate::store::BlobWriter;
 
-/// What all writers of a store work with.
+/// The state that all writers of a store share.
 #[derive(Clone, Debug)]
 pub(super) struct Means {
     pub(super) store: Arc<dyn PartStore>,
@@ -33,7 +37,7 @@ pub(super) struct Means {
     pub(super) first_part_bytes: u64,
 }
 
-/// An upload in parts that the store knows of.
+/// A multipart upload that has been started in the store.
 #[derive(Debug)]
 struct Multipart {
     upload: String,
@@ -44,49 +48,49 @@ struct Multipart {
 pub(super) struct Writer {
     means: Means,
     offset: u64,
-    // Bytes in parts that were handed over, whether the store has answered or not.
+    // Bytes in submitted parts, whether or not the store has acknowledged them.
     sent: u64,
-    // Bytes after them.
+    // The buffered bytes after the submitted parts.
     gathered: Buffer,
-    // The same, when they are also in the store.
+    // Caches the buffered bytes once they are also stored as a tail.
     kept: Option<Kept>,
     multipart: Option<Multipart>,
-    // Requests that a dropped call may have left; the next one waits for them.
+    // Requests that a cancelled call may have left in flight. The next call waits for them.
     beginning: Option<JoinHandle<Result<String>>>,
     storing_tail: Option<(Tail, JoinHandle<Result<()>>)>,
     next_number: u32,
     under_way: JoinSet<Result<(u32, String)>>,
     sealing: Sealing,
     tail: Option<Tail>,
-    // Tails that no checkpoint names once the latest was applied.
+    // Tails that become obsolete once the latest checkpoint is applied.
     replaced: Vec<String>,
     durable: Option<Payload>,
-    // Whether a former writer may have begun an upload in parts that no checkpoint names.
+    // Whether a previous writer may have started a multipart upload that no checkpoint refers to.
     has_others: bool,
     is_stopped: bool,
-    // How long this writer has waited for memory since it last sent a part or made a checkpoint.
+    // The time spent waiting for memory since the writer last sent a part or created a checkpoint.
     waited: Duration,
-    // Dropped last: the key is free when all requests have ended.
+    // Dropped last. The key is unlocked once all requests have ended.
     lock: KeyLock,
 }
 
-/// Whether the bytes are the object.
+/// Whether the upload is sealed, which means stored as the final object with a single request.
 #[derive(Debug)]
 enum Sealing {
-    /// They may become that.
+    /// The upload can still be sealed.
     Open,
-    /// They may not: something else was written for this upload.
+    /// The upload cannot be sealed, because parts or a tail were written for it.
     Never,
-    /// They are becoming that. Nothing else may follow, whatever comes of it.
+    /// The sealing request is in flight. No more bytes may follow, whatever its result.
     UnderWay(JoinHandle<Result<()>>),
     Sealed,
-    /// They are not, but unwanted parts follow them that the service cannot skip. More bytes need a
-    /// fresh key, as after sealing.
+    /// The upload is not sealed, but unwanted parts follow the checkpoint and the service cannot
+    /// skip them. More bytes need a fresh key, as after sealing.
     Blocked,
 }
 
 impl Writer {
-    /// A writer on a key that nothing was stored under.
+    /// Creates a writer for an unused key.
     pub(super) fn new(means: Means, lock: KeyLock) -> Self {
         Self {
             offset: 0,
@@ -110,8 +114,8 @@ impl Writer {
         }
     }
 
-    /// A writer that goes on from a checkpoint; the store has what it names. `next_number` is above
-    /// the number of every part that was ever sent.
+    /// Creates a writer that resumes from a checkpoint whose data is in the store. `next_number`
+    /// must be higher than the number of every part that was ever sent.
     pub(super) fn resumed(means: Means, lock: KeyLock, payload: Payload, next_number: u32) -> Self {
         let mut writer = Self::new(means, lock);
         writer.offset = payload.bytes + payload.tail_bytes();
@@ -138,8 +142,8 @@ impl Writer {
         writer
     }
 
-    /// A writer on a fresh key that begins with the bytes of a former one: parts that the store has
-    /// copied, and what comes after them.
+    /// Creates a writer for a fresh key that starts with the data of another upload: the parts that
+    /// were copied, and the bytes that follow them.
     pub(super) fn taken_over(
         means: Means,
         lock: KeyLock,
@@ -166,7 +170,7 @@ impl Writer {
         self.lock.key().as_str()
     }
 
-    /// Refuses to go on after an error.
+    /// Fails with [`Error::Stopped`] after an earlier error.
     fn check(&self) -> Result<()> {
         if self.is_stopped {
             let subject = self.key().to_owned();
@@ -180,7 +184,7 @@ impl Writer {
         result
     }
 
-    /// Runs a request to its end, even if nobody waits for it.
+    /// Spawns a request that runs to completion even if the caller stops waiting.
     fn start<T: Send + 'static>(
         &self,
         request: impl Future<Output = Result<T>> + Send + 'static,
@@ -193,12 +197,12 @@ impl Writer {
         })
     }
 
-    /// The smallest and the preferred size of the next part.
+    /// Returns the minimum and the preferred size of the next part.
     fn part_bytes(&self) -> (u64, u64) {
         if let Some(bytes) = self.means.store.rules().equal_bytes {
             return (bytes, bytes);
         }
-        // By count: part numbers have a gap for each change of owner.
+        // Use the part count, because part numbers have a gap for each change of owner.
         let stored = self.multipart.as_ref().map_or(0, |found| found.parts.len());
         let count = u32::try_from(stored + self.under_way.len() + 1).unwrap_or(PART_NUMBER_MAX);
         let smallest = smallest_part_bytes(count);
@@ -210,7 +214,7 @@ impl Writer {
         (smallest, preferred.max(smallest))
     }
 
-    /// Takes in the answer of one part.
+    /// Records the result of one part upload.
     fn record(
         &mut self,
         answer: Result<Result<(u32, String)>, tokio::task::JoinError>,
@@ -223,7 +227,8 @@ impl Writer {
         self.stop(result)
     }
 
-    /// Waits until all parts are stored. Can be dropped: the next call waits for the same.
+    /// Waits until all parts are stored. If this call is cancelled, the next one waits for the same
+    /// parts.
     async fn settle(&mut self) -> Result<()> {
         while let Some(answer) = self.under_way.join_next().await {
             self.record(answer)?;
@@ -231,7 +236,7 @@ impl Writer {
         Ok(())
     }
 
-    /// Brings back the bytes of a tail that was kept or has to be read.
+    /// Restores the tail to the buffer, from the cache or else from the store.
     async fn recall(&mut self) -> Result<()> {
         if let Some(buffer) = self.kept.take().and_then(Kept::take) {
             self.gathered = buffer;
@@ -257,13 +262,14 @@ impl Writer {
         Ok(())
     }
 
-    /// How long this writer may still wait for memory. Who has waited too long, all in all, is
-    /// told; nothing is lost by that.
+    /// Returns how much longer this writer may wait for memory. Once the total wait exceeds the
+    /// limit, the call fails, but no data is lost.
     fn patience(&self) -> Duration {
         BUFFER_WAIT_TIME.saturating_sub(self.waited)
     }
 
-    /// Sends what is gathered as the next part; waits while enough others are on their way.
+    /// Sends the buffered bytes as the next part. Waits while the maximum number of parts is in
+    /// flight.
     async fn send_part(&mut self) -> Result<()> {
         while self.under_way.len() >= PARTS_AT_ONCE
             && let Some(answer) = self.under_way.join_next().await
@@ -280,7 +286,8 @@ impl Writer {
             return self.stop(Err(Error::NoSpace { subject, source }));
         }
         let upload = self.begin().await?;
-        // From here on nothing waits, so that a dropped call has done all of it or nothing.
+        // There is no await from here on, so a cancelled call has done either all of this or none
+        // of it.
         let (store, key) = (Arc::clone(&self.means.store), self.key().to_owned());
         let number = self.next_number;
         let mut fresh = self.means.budget.buffer();
@@ -301,7 +308,7 @@ impl Writer {
         Ok(())
     }
 
-    /// The id of the upload in parts, which is begun if there is none.
+    /// Returns the multipart upload ID, starting the upload if necessary.
     async fn begin(&mut self) -> Result<String> {
         if let Some(multipart) = &self.multipart {
             return Ok(multipart.upload.clone());
@@ -327,7 +334,7 @@ impl Writer {
         Ok(upload)
     }
 
-    /// Waits for the request that makes the bytes the object.
+    /// Waits for the sealing request, if one is in flight.
     async fn settle_sealing(&mut self) -> Result<()> {
         if let Sealing::UnderWay(request) = &mut self.sealing {
             let result = joined("write object", request.await);
@@ -337,7 +344,7 @@ impl Writer {
         Ok(())
     }
 
-    /// Stores the bytes as the object.
+    /// Stores the buffered bytes as the final object.
     async fn seal(&mut self) -> Result<()> {
         let (store, key) = (Arc::clone(&self.means.store), self.key().to_owned());
         let fresh = self.means.budget.buffer();
@@ -352,7 +359,8 @@ impl Writer {
         self.settle_sealing().await
     }
 
-    /// Makes what is gathered durable without ending a part that is far from full.
+    /// Makes the buffered bytes durable. They are sent as a part if it would be at least half full
+    /// and meet the minimum size, and are otherwise stored as a tail.
     async fn store_rest(&mut self) -> Result<()> {
         let (smallest, preferred) = self.part_bytes();
         while self.gathered.len() >= smallest.max(preferred / 2) {
@@ -385,7 +393,8 @@ impl Writer {
         Ok(tail)
     }
 
-    /// Waits for a tail that nobody was told of, and which what follows makes useless.
+    /// Waits for a tail that a cancelled checkpoint left in flight, and marks it as obsolete. No
+    /// checkpoint refers to it, and the next operation supersedes it.
     async fn forget_tail(&mut self) -> Result<()> {
         let useless = self.settle_tail().await?;
         self.replaced.extend(useless.map(|tail| tail.name));
@@ -407,7 +416,7 @@ impl Writer {
         }
     }
 
-    /// Removes tails in the background: nobody waits for that, and the sweep takes what remains.
+    /// Deletes tails in the background. The sweep deletes any that remain.
     fn remove(&mut self, names: Vec<String>) {
         if names.is_empty() {
             return;
@@ -421,8 +430,9 @@ impl Writer {
         });
     }
 
-    /// Ends what former writers have begun beside the object. Only once that is there, and by its
-    /// own id: nothing else tells for certain which upload it is made of.
+    /// Aborts, in the background, the multipart uploads that previous writers started on this key.
+    /// Call this only once the object exists. The object's own upload is excluded by ID, because
+    /// nothing else reliably identifies it.
     fn end_others(&self) {
         let (store, key) = (Arc::clone(&self.means.store), self.key().to_owned());
         let kept = self.multipart.as_ref().map(|kept| kept.upload.clone());
@@ -447,7 +457,8 @@ impl Multipart {
     }
 }
 
-/// The answer of a task. One that ended without an answer may have done anything.
+/// Returns the result of a task. A task that ended without a result has an unknown outcome, which
+/// is reported as [`Error::Unavailable`].
 pub(crate) fn joined<T>(
     action: &str,
     answer: Result<Result<T>, tokio::task::JoinError>,
@@ -462,7 +473,7 @@ pub(crate) fn joined<T>(
 
 impl Drop for Writer {
     fn drop(&mut self) {
-        // They end by themselves: a request that is cut off may have been done or not.
+        // Let the requests finish, because an aborted request may or may not take effect.
         self.under_way.detach_all();
     }
 }
@@ -494,7 +505,7 @@ impl BlobWriter for Writer {
         }
         let more = bytes.len() as u64;
         if !self.gathered.try_reserve(more) {
-            // What is gathered is of more use in the store than here.
+            // Free memory by sending the buffered bytes, if they are enough for a part.
             if self.gathered.len() >= smallest {
                 self.send_part().await?;
             }
@@ -516,7 +527,8 @@ impl BlobWriter for Writer {
         self.settle_sealing().await?;
         self.settle().await?;
         let durable = self.durable.as_ref();
-        // A tail that a dropped call has sent as a part since is in the way of the next checkpoint.
+        // Compare `sent` too: if a cancelled call has since sent the tail as a part, the next
+        // checkpoint must no longer include that tail.
         let is_durable = durable
             .is_some_and(|at| at.bytes == self.sent && at.bytes + at.tail_bytes() == self.offset);
         if !is_durable && self.offset > 0 && !matches!(self.sealing, Sealing::Sealed) {
@@ -528,14 +540,15 @@ impl BlobWriter for Writer {
             }
         }
         if !self.gathered.is_empty() {
-            // The store has them, and others may need the memory.
+            // The store has these bytes, so let other uploads evict them.
             let fresh = self.means.budget.buffer();
             self.kept = Some(std::mem::replace(&mut self.gathered, fresh).keep());
         }
         self.waited = Duration::ZERO;
         let payload = self.payload();
         let checkpoint = payload.checkpoint(self.means.store.tag())?;
-        // Only now does no checkpoint need the former tail any more, once this one was applied.
+        // The previous tail becomes obsolete only now, and may be deleted only after this
+        // checkpoint is applied.
         let former = self.durable.take().and_then(|durable| durable.tail);
         let former = former.filter(|former| payload.tail.as_ref() != Some(former));
         self.replaced.extend(former.map(|tail| tail.name));

@@ -1,6 +1,7 @@
-//! Reading an object: as it comes, and from where it broke off.
+//! Streams an object, and resumes the download if it is interrupted.
 //!
-//! The store is read no faster than the consumer takes. Requests run on the driver's own runtime.
+//! The store is read no faster than the consumer accepts data. Requests run on the driver's own
+//! runtime.
 
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -19,7 +20,7 @@ use crate::limits::{READ_CHUNK_BYTES, STORE_BACKOFF_FIRST, STORE_READ_TIME, STOR
 use crate::path::ObjectKey;
 use crate::store::{BlobReader, range_within};
 
-/// Opens an object, or the part of it that the range names.
+/// Opens an object, or a range of it.
 pub(super) async fn open(
     backend: Arc<dyn Backend>,
     key: ObjectKey,
@@ -66,10 +67,10 @@ struct Reading {
     key: ObjectKey,
     runtime: Handle,
     size: u64,
-    // What has not come yet.
+    // The range that has not been received yet.
     rest: Range<u64>,
     body: BoxStream<'static, Result<Bytes, Cause>>,
-    // Has come, and is cut into chunks.
+    // Received data, split into chunks.
     ready: VecDeque<Bytes>,
     rereads: u32,
 }
@@ -121,7 +122,7 @@ impl Reading {
         Ok(())
     }
 
-    /// Goes on from where it broke off, by a request of its own.
+    /// Resumes an interrupted download with a new range request.
     async fn reread(&mut self, broken: &str) -> Result<()> {
         loop {
             self.rereads += 1;
@@ -163,7 +164,7 @@ impl Reading {
     }
 }
 
-/// Twice as long each time; requests retry with jitter of their own.
+/// Returns a delay that doubles with each attempt. The requests' own retries add jitter.
 fn backoff(attempt: u32) -> Duration {
     STORE_BACKOFF_FIRST * 2_u32.saturating_pow(attempt.saturating_sub(1))
 }

@@ -82,7 +82,7 @@ impl<S: Service> Bucket<S> {
             .map(drop)
     }
 
-    /// Believes a 404 only if the bucket can be listed: a missing bucket or a gateway without a
+    /// Trusts a 404 only if the bucket can be listed: a missing bucket or a gateway without a
     /// backend returns the same status.
     pub(super) async fn confirmed<T>(&self, result: Result<T>) -> Result<T> {
         if matches!(result, Err(Error::NotFound { .. })) {
@@ -104,7 +104,7 @@ impl<S: Service> Bucket<S> {
     async fn delete_key(&self, key: ObjectKey, wanted: Wanted) -> Result<()> {
         let path = self.path(key.as_str());
         if wanted == Wanted::Everything {
-            // First, so that no object is left without its parts.
+            // Delete the object first, so that it never exists without its parts.
             found(self.service.delete(&path).await)?;
         }
         let with_parts = wanted == Wanted::Everything || !S::PROFILE.keeps_parts;

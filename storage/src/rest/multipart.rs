@@ -191,7 +191,7 @@ impl<S: Service> PartStore for Bucket<S> {
     }
 
     async fn end_others(&self, _: &str, _: Option<&str>) -> Result<()> {
-        // Their markers are listed as unfinished writes, which the sweep discards.
+        // The markers of other uploads are listed as unfinished writes, which the sweep discards.
         Ok(())
     }
 }

@@ -165,7 +165,7 @@ impl Response {
         if (200..300).contains(&self.status) {
             return Ok(self);
         }
-        // Azure's error bodies may quote signatures; its error code says enough.
+        // Azure's error bodies may quote signatures, and its error code is sufficient.
         let detail = self
             .header("x-ms-error-code")
             .map_or(&*self.body, str::as_bytes);

@@ -27,7 +27,7 @@ pub(crate) fn retry() -> RetryConfig {
 pub(crate) fn denied(error: object_store::Error) -> Error {
     Error::PermissionDenied {
         subject: "obtain credentials".to_owned(),
-        // Its message already includes its sources.
+        // The error's message already includes its sources.
         source: error.to_string().into(),
     }
 }

@@ -1,4 +1,4 @@
-//! The bucket, and what is common to all requests to it.
+//! The bucket, and the state that all requests to it share.
 
 use aws_sdk_s3::Client;
 
@@ -11,7 +11,7 @@ use super::{client, connector};
 use crate::error::{Error, Result};
 use crate::transport::Transport;
 
-/// A bucket, and the prefix in it that everything lies under.
+/// A bucket, and the prefix under which all keys are stored.
 #[derive(Debug)]
 pub(super) struct Bucket {
     pub(super) client: Client,
@@ -47,7 +47,7 @@ impl Bucket {
         &self.options.bucket
     }
 
-    /// The key in the bucket of what is called `name` here.
+    /// Returns the full S3 key of `name`, including the root prefix.
     pub(super) fn key(&self, name: &str) -> String {
         format!("{}{name}", self.root)
     }
@@ -57,7 +57,7 @@ impl Bucket {
         key.strip_prefix(&self.root)
     }
 
-    /// What was being done, for an error.
+    /// Describes an action on an object, for errors.
     pub(super) fn subject(&self, action: &str, name: &str) -> String {
         format!("{action} s3://{}/{}{name}", self.options.bucket, self.root)
     }
@@ -69,7 +69,8 @@ impl Bucket {
         mapped(self.subject(action, name), error)
     }
 
-    /// Whether a body is sent over TLS, which keeps it whole: then its hash is not signed too.
+    /// Returns whether requests use TLS. TLS protects the body's integrity, so payload signing is
+    /// then disabled.
     pub(super) fn is_encrypted(&self) -> bool {
         let endpoint = self.options.endpoint.as_ref();
         endpoint.map_or(self.options.is_secure, |url| url.scheme() == "https")

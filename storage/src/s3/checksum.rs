@@ -2,7 +2,7 @@
 //!
 //! `Content-MD5` is the only checksum that a part can carry without being declared when its upload
 //! starts, so it also works for uploads that are already in progress. It costs a second hash of
-//! every byte, and is therefore sent only to a bucket that has asked for it.
+//! every byte, and is therefore sent only after the bucket has rejected a request without it.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 

@@ -1,4 +1,4 @@
-//! The SDK's client, made of the settings.
+//! Builds the SDK client from the settings.
 
 use aws_credential_types::provider::ProvideCredentials;
 use aws_sdk_s3::Client;
@@ -22,13 +22,15 @@ use crate::limits::{
 };
 use crate::transport::Transport;
 
-/// What AWS's own servers want of a client that has an endpoint and no region; others take any.
+/// The region used if an endpoint is configured without one. AWS requires this value; other servers
+/// accept any.
 const REGION_OF_ENDPOINTS: &str = "us-east-1";
 
-/// Has a conflict with another request repeated, which the SDK leaves to its callers.
+/// Retries requests that conflict with another request, which the SDK does not do by default.
 ///
-/// S3 answers 409 where two write at the same moment, and versitygw when it deletes the last object
-/// of a folder that another is being written to. Nobody else has our keys, so it passes.
+/// S3 returns 409 for concurrent writes, and versitygw returns it when it deletes the last object
+/// in a directory to which another object is being written. No other client uses the registry's
+/// keys, so the conflict is transient.
 #[derive(Debug)]
 struct Conflicts;
 
@@ -78,7 +80,8 @@ fn unsuitable(reason: impl Into<String>) -> Error {
     }
 }
 
-/// The SDK puts the bucket right behind it.
+/// Formats an endpoint for the SDK, which appends the bucket name directly. A non-empty path
+/// therefore gets a trailing slash.
 pub(super) fn endpoint_text(endpoint: &Url) -> String {
     match endpoint.as_str().trim_end_matches('/') {
         text if endpoint.path().trim_end_matches('/').is_empty() => text.to_owned(),
@@ -86,14 +89,14 @@ pub(super) fn endpoint_text(endpoint: &Url) -> String {
     }
 }
 
-/// A name as the SDK takes it: Distribution's key is any text.
+/// Converts `useragent` to an app name that the SDK accepts. Distribution allows any text there.
 fn app_name(text: &str) -> String {
     let allowed = |c: char| c.is_ascii_alphanumeric() || "!#$%&'*+-.^_`|~".contains(c);
     let replaced = text.chars().map(|c| if allowed(c) { c } else { '-' });
     replaced.collect()
 }
 
-/// Those that are configured, or those that AWS's usual places tell.
+/// Returns the configured region and credentials, falling back to the default AWS provider chains.
 async fn region_and_credentials(
     options: &Options,
     http: &SharedHttpClient,
@@ -143,12 +146,12 @@ fn builder(options: &Options, region: &str) -> Result<Builder> {
         .use_dual_stack(options.use_dual_stack)
         .accelerate(options.accelerate)
         .disable_s3_express_session_auth(true)
-        // Several servers refuse what AWS's newer checksums put around a body.
+        // Several servers reject the body framing that AWS's newer checksums use.
         .request_checksum_calculation(RequestChecksumCalculation::WhenRequired)
         .response_checksum_validation(ResponseChecksumValidation::WhenRequired)
-        // Signed URLs cannot be corrected, so that a clock that is off has to show.
+        // Presigned URLs cannot be corrected for clock skew, so a wrong clock must cause an error.
         .disable_clock_skew_correction(true)
-        // A slow client is no stalled store; the reader has a time limit of its own.
+        // A slow client would look like a stalled store. The reader has its own timeout.
         .stalled_stream_protection(StalledStreamProtectionConfig::disabled())
         .timeout_config(timeouts.build())
         .retry_config(retries)

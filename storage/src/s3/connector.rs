@@ -15,7 +15,7 @@ use aws_smithy_types::body::SdkBody;
 use crate::error::{Cause, Error, Result};
 use crate::transport::Transport;
 
-/// A transport that also trusts the certificates in `AWS_CA_BUNDLE`.
+/// Returns a transport that also trusts the certificates in `AWS_CA_BUNDLE`.
 pub(super) fn transport(skip_verify: bool) -> Result<Transport> {
     let Some(path) = env::var_os("AWS_CA_BUNDLE").filter(|path| !path.is_empty()) else {
         return Transport::new(skip_verify, &[]);
@@ -29,7 +29,7 @@ pub(super) fn transport(skip_verify: bool) -> Result<Transport> {
     Transport::new(skip_verify, &authorities)
 }
 
-/// A client for the SDK.
+/// Returns an HTTP client for the SDK.
 pub(super) fn http_client(transport: Transport, log_requests: bool) -> SharedHttpClient {
     let connector = SharedHttpConnector::new(Connector {
         transport,
@@ -74,7 +74,7 @@ impl Connector {
     }
 }
 
-/// Without the query: a signature may stand there.
+/// Logs a request without its query, which may contain a signature.
 fn log(method: &str, uri: &str, took: Duration, answer: &Result<HttpResponse, ConnectorError>) {
     let path = uri.split('?').next().unwrap_or_default();
     let milliseconds = took.as_millis();

@@ -1,10 +1,10 @@
-//! Deleting: what belongs to a key is found first, uploads in parts are ended one by one, and
-//! objects go in requests of many.
+//! Deletes keys: finds the objects that belong to each key, aborts its multipart uploads one by
+//! one, and deletes the objects in batches.
 //!
-//! Beside an object that stays, no upload is ended that has parts. It may be the one that the
-//! object was made of: a store that fails just after it has completed an upload may go on listing
-//! it, and then takes the object's bytes away with it (SeaweedFS until September 2026, issue
-//! 11382).
+//! If the object is kept, a multipart upload that has parts is not aborted, because the object may
+//! have been assembled from it. A store that fails just after completing an upload may continue to
+//! list the upload, and aborting it then destroys the object's data (SeaweedFS until September
+//! 2026, SeaweedFS issue 11382).
 
 use std::collections::BTreeMap;
 
@@ -21,7 +21,7 @@ use crate::parts::PartStore;
 use crate::path::ObjectKey;
 use crate::remote::Wanted;
 
-/// Removes what belongs to the keys, and answers for each of them.
+/// Deletes the data of the keys, and returns one result for each key.
 pub(super) async fn remove(
     bucket: &Bucket,
     keys: Vec<ObjectKey>,
@@ -40,7 +40,7 @@ pub(super) async fn remove(
     let answer = |names: Result<Vec<String>>| {
         let mut answer = Ok(());
         for name in names? {
-            // The first of several errors says as much as the last.
+            // Report the first error; later ones add nothing.
             answer = answer.and(removed.remove(&name).unwrap_or(Ok(())));
         }
         answer
@@ -48,7 +48,8 @@ pub(super) async fn remove(
     found.into_iter().map(answer).collect()
 }
 
-/// Ends the uploads in parts of a key, and answers the names of the objects that are to go.
+/// Aborts the multipart uploads of a key, and returns the names of the objects to delete. If the
+/// object is kept, only uploads without parts are aborted.
 async fn end_uploads(bucket: &Bucket, name: &str, wanted: Wanted) -> Result<Vec<String>> {
     for upload in uploads_of(bucket, name).await? {
         if wanted == Wanted::Everything || is_empty(bucket, name, &upload).await? {
@@ -58,7 +59,7 @@ async fn end_uploads(bucket: &Bucket, name: &str, wanted: Wanted) -> Result<Vec<
     names_of(bucket, name, wanted == Wanted::Everything).await
 }
 
-/// Ends the uploads in parts of a key, but for one.
+/// Aborts the multipart uploads of a key, except `kept`.
 pub(super) async fn end_others(bucket: &Bucket, name: &str, kept: Option<&str>) -> Result<()> {
     for upload in uploads_of(bucket, name).await? {
         if Some(upload.as_str()) != kept {
@@ -77,7 +78,7 @@ async fn end(bucket: &Bucket, name: &str, upload: &str) -> Result<()> {
     }
 }
 
-/// Whether an upload is there, and has no parts.
+/// Returns whether an upload exists and has no parts.
 async fn is_empty(bucket: &Bucket, name: &str, upload: &str) -> Result<bool> {
     match bucket.highest_part(name, upload, 0).await {
         Ok(highest) => Ok(highest.is_none()),
@@ -86,7 +87,7 @@ async fn is_empty(bucket: &Bucket, name: &str, upload: &str) -> Result<bool> {
     }
 }
 
-/// Removes objects by their names, and answers for each.
+/// Deletes objects by name, and returns one result for each.
 pub(super) async fn remove_objects(
     bucket: &Bucket,
     names: &[String],
@@ -149,13 +150,13 @@ async fn remove_many(
                 let said = [failed.code(), failed.message()];
                 let said = said.into_iter().flatten().collect::<Vec<_>>().join(": ");
                 let Some(name) = failed.key().and_then(|key| bucket.name_of(key)) else {
-                    // It may be any of them.
+                    // The error does not identify its key, so it may apply to any of them.
                     return fail_all(bucket, names, &said, answers);
                 };
                 answers.insert(name.to_owned(), Err(refused(bucket, name, &said)));
             }
         }
-        // Some servers do not know this request, or want another checksum in it.
+        // Some servers do not support batch deletes, or require a different checksum for them.
         Err(error) if matches!(status(&error), Some(400 | 405 | 411 | 501)) => {
             let code = code(&error).unwrap_or_default();
             tracing::debug!(code, "batch delete not supported; deleting individually");

@@ -1,41 +1,41 @@
-//! What an error of the store means: the one place that maps them.
+//! The only mapping from S3 errors to store errors.
 
 use aws_sdk_s3::error::{ProvideErrorMetadata, SdkError};
 use aws_smithy_runtime_api::client::orchestrator::HttpResponse;
 
 use crate::error::{Cause, Error};
 
-/// What the SDK answers when it has no answer to give.
+/// The error of a failed SDK request.
 pub(super) type Failure<E> = SdkError<E, HttpResponse>;
 
-/// The store's own word for what is wrong, if it said one.
+/// Returns the S3 error code, if the response has one.
 pub(super) fn code<E: ProvideErrorMetadata>(error: &Failure<E>) -> Option<&str> {
     error
         .as_service_error()
         .and_then(ProvideErrorMetadata::code)
 }
 
-/// The status of the answer, if there was one.
+/// Returns the HTTP status, if there was a response.
 pub(super) fn status<E>(error: &Failure<E>) -> Option<u16> {
     error
         .raw_response()
         .map(|response| response.status().as_u16())
 }
 
-/// Maps an error of the store. What is not known to be certain is [`Error::Unavailable`]: a caller
-/// that tries again in vain does less harm than one that takes an outage for an absence.
+/// Converts an S3 error. Errors without a definite meaning become [`Error::Unavailable`]: a
+/// needless retry does less harm than mistaking an outage for a missing object.
 pub(super) fn mapped<E>(subject: String, error: Failure<E>) -> Error
 where
     E: ProvideErrorMetadata + std::error::Error + Send + Sync + 'static,
 {
     let (code, status) = (code(&error).unwrap_or_default(), status(&error));
     match (code, status) {
-        // AWS's answer to a completion that is repeated after it was done may be the last of them.
+        // AWS may return `InvalidPart` for the retry of a completion that already succeeded.
         ("NoSuchKey" | "NoSuchUpload" | "InvalidPart", _) => Error::NotFound {
             subject,
             source: Some(cause(error)),
         },
-        // versitygw's word for a key that it does not know.
+        // versitygw returns `XAdminUserNotFound` for an unknown access key.
         ("InvalidAccessKeyId" | "XAdminUserNotFound", _) => Error::PermissionDenied {
             subject,
             source: cause(error),
@@ -56,7 +56,7 @@ where
     }
 }
 
-/// The error with what the store said: the SDK's own text is only that it said something.
+/// Returns a cause with the store's error code and message, which the SDK's own message omits.
 fn cause<E>(error: Failure<E>) -> Cause
 where
     E: ProvideErrorMetadata + std::error::Error + Send + Sync + 'static,

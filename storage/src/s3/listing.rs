@@ -1,4 +1,4 @@
-//! Listing: objects and tails first, then uploads in parts.
+//! Lists objects and tails first, then multipart uploads.
 
 use aws_sdk_s3::operation::list_multipart_uploads::ListMultipartUploadsOutput;
 use aws_sdk_s3::operation::list_objects_v2::ListObjectsV2Output;
@@ -9,7 +9,7 @@ use crate::parts::parse;
 use crate::remote::{Cursor, Page};
 use crate::store::ObjectInfo;
 
-/// The key and the id of the last upload of a page.
+/// The key and the upload ID of the last multipart upload on a page.
 type Markers = (String, String);
 
 fn entry(name: &str, size: Option<i64>, is_upload: bool) -> Result<ObjectInfo> {
@@ -23,8 +23,9 @@ fn entry(name: &str, size: Option<i64>, is_upload: bool) -> Result<ObjectInfo> {
     })
 }
 
-/// Where a listing continues after the page that was requested at `sent`; `None` after the last
-/// page. A page may be short or empty. One that is truncated but names no new position is an error.
+/// Returns the position at which a listing continues after the page requested at `sent`, or `None`
+/// after the last page. A page may be short or empty. A truncated page without a new position is an
+/// error.
 pub(super) fn next_position<T: PartialEq>(
     bucket: &Bucket,
     prefix: &str,
@@ -44,7 +45,7 @@ pub(super) fn next_position<T: PartialEq>(
     Ok(next)
 }
 
-/// One page of objects, and the token of the next.
+/// Returns one page of objects and the token of the next page.
 async fn objects_page(
     bucket: &Bucket,
     prefix: &str,
@@ -113,7 +114,8 @@ pub(super) async fn uploads(
     })
 }
 
-/// One page of multipart uploads; without a prefix, of the whole bucket.
+/// Returns one page of the multipart uploads under `prefix`, or in the whole bucket if it is
+/// `None`.
 pub(super) async fn uploads_page(
     bucket: &Bucket,
     prefix: Option<&str>,
@@ -130,7 +132,7 @@ pub(super) async fn uploads_page(
     page.map_err(|error| bucket.failed("list multipart uploads in", prefix, error))
 }
 
-/// Where the page after this one begins; `None` after the last.
+/// Returns the markers of the next page, or `None` after the last page.
 fn after(
     bucket: &Bucket,
     prefix: &str,
@@ -149,7 +151,7 @@ fn after(
     )
 }
 
-/// The names of the tails of `name`, and of its object if `with_object`.
+/// Returns the names of the tails of `name`, and of its object if `with_object` is set.
 pub(super) async fn names_of(
     bucket: &Bucket,
     name: &str,
@@ -174,7 +176,7 @@ pub(super) async fn names_of(
     }
 }
 
-/// The ids of the uploads in parts of `name`.
+/// Returns the IDs of the multipart uploads of `name`.
 pub(super) async fn uploads_of(bucket: &Bucket, name: &str) -> Result<Vec<String>> {
     let key = bucket.key(name);
     let mut ids = Vec::new();

@@ -1,7 +1,7 @@
-//! What an S3 store is told: where it is, who asks, and how much memory uploads may take.
+//! Settings of the S3 driver: location, credentials and the memory budget for uploads.
 //!
-//! Names and defaults are those of Distribution's `storage.s3`; the node reads them from the
-//! configuration. Nothing is checked here that only the store can answer.
+//! Names and defaults match Distribution's `storage.s3`, and the node reads them from the
+//! configuration. Settings that only the store can verify are not checked here.
 
 use std::fmt;
 
@@ -12,54 +12,56 @@ use url::Url;
 pub struct Options {
     /// `bucket`. It must exist.
     pub bucket: String,
-    /// `region`, such as `eu-central-1`. Without it the usual AWS places are asked.
+    /// `region`, such as `eu-central-1`. If unset, it comes from the default AWS provider chain, or
+    /// is `us-east-1` with a custom endpoint.
     pub region: Option<String>,
-    /// `regionendpoint`: where the store listens; without it, AWS. Always with a scheme.
+    /// `regionendpoint`: the URL of the store, including the scheme. Defaults to AWS.
     pub endpoint: Option<Url>,
-    /// Where clients reach the same store, for redirects; without it, as the node does.
+    /// The URL at which redirected clients reach the same store. Defaults to the URL that the node
+    /// uses.
     pub public_endpoint: Option<Url>,
     /// `forcepathstyle`: `endpoint/bucket/key` rather than `bucket.endpoint/key`.
     pub force_path_style: bool,
-    /// `accesskey` and `secretkey`; without them the usual AWS chain is asked.
+    /// `accesskey` and `secretkey`. If unset, the default AWS credential chain is used.
     pub credentials: Option<Credentials>,
-    /// `rootdirectory`: what every key begins with; without slashes at either end, may be empty.
+    /// `rootdirectory`: the prefix of every key, without leading or trailing slashes. May be empty.
     pub root: String,
-    /// `secure`: whether AWS is spoken to over TLS. An endpoint says that by its scheme.
+    /// `secure`: whether to connect to AWS over TLS. For a custom endpoint, its scheme decides.
     pub is_secure: bool,
-    /// `skipverify`: whether certificates are taken as they come.
+    /// `skipverify`: whether to accept any server certificate.
     pub skip_verify: bool,
-    /// `encrypt`: whether the store is asked to encrypt what it holds.
+    /// `encrypt`: whether to request server-side encryption.
     pub encrypt: bool,
-    /// `keyid`: the KMS key for that; without it the store's own.
+    /// `keyid`: the KMS key for server-side encryption. If unset, the store uses its own key.
     pub key_id: Option<String>,
-    /// `storageclass`; without it the bucket's default.
+    /// `storageclass`. If unset, the bucket's default applies.
     pub storage_class: Option<String>,
-    /// `objectacl`; without it none is sent.
+    /// `objectacl`. If unset, no ACL is sent.
     pub object_acl: Option<String>,
-    /// `usedualstack`: IPv6 as well as IPv4, of AWS.
+    /// `usedualstack`: whether to use AWS's dual-stack (IPv4 and IPv6) endpoints.
     pub use_dual_stack: bool,
-    /// `accelerate`: AWS's transfer acceleration.
+    /// `accelerate`: whether to use S3 Transfer Acceleration.
     pub accelerate: bool,
-    /// `useragent`: put after the client's own name.
+    /// `useragent`: appended to the SDK's own user agent.
     pub user_agent: Option<String>,
-    /// `loglevel` other than `off`: whether every request is written to the log.
+    /// Whether every request is logged. Set if `loglevel` is not `off`.
     pub log_requests: bool,
-    /// `chunksize`: the size of the first parts, in bytes. From [`PART_BYTES_MIN`] on.
+    /// `chunksize`: the size of the first parts, in bytes. At least [`PART_BYTES_MIN`].
     ///
     /// [`PART_BYTES_MIN`]: crate::limits::PART_BYTES_MIN
     pub chunk_bytes: u64,
-    /// `buffermemory`: what all uploads together may hold in memory, in bytes.
+    /// `buffermemory`: the memory budget of all uploads together, in bytes.
     pub buffer_bytes: u64,
 }
 
-/// A key and its secret. Shown without the secret.
+/// An access key and its secret. `Debug` shows only the access key.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Credentials {
     /// `accesskey`.
     pub access_key: String,
     /// `secretkey`.
     pub secret_key: String,
-    /// `sessiontoken`, of temporary keys.
+    /// `sessiontoken`, for temporary credentials.
     pub session_token: Option<String>,
 }
 

@@ -42,7 +42,7 @@ struct State {
 }
 
 impl State {
-    /// How long a URL would work, up to `wanted`.
+    /// Returns how long a URL signed now would be valid, up to `wanted`.
     fn validity(&self, wanted: Duration) -> Duration {
         self.credentials.expiry().map_or(wanted, |expiry| {
             wanted.min(expiry.duration_since(SystemTime::now()).unwrap_or_default())
@@ -64,7 +64,7 @@ impl Presigner {
         }
     }
 
-    /// `None` if the URL would expire too soon.
+    /// Returns a presigned URL, or `None` if it would expire too soon.
     pub(super) async fn url(
         &self,
         bucket: &Bucket,

@@ -1,5 +1,5 @@
-//! The first-start check: tries everything that uploads and downloads need, and says by name what
-//! is missing or set wrong.
+//! The startup check: exercises everything that uploads and downloads need, and names the missing
+//! permission or the wrong setting.
 
 use aws_sdk_s3::error::{ProvideErrorMetadata, SdkError};
 use bytes::Bytes;
@@ -40,7 +40,7 @@ pub(super) async fn run(bucket: &mut Bucket) -> Result<()> {
     Ok(())
 }
 
-/// Writes, looks at, reads, lists and deletes an object, and begins and ends an upload in parts.
+/// Writes, stats, reads, lists and deletes an object, and starts and aborts a multipart upload.
 async fn exercise(bucket: &mut Bucket) -> Result<()> {
     let name = format!("{PROBE_PREFIX}{}", Uuid::new_v4());
     let (client, key) = (bucket.client.clone(), bucket.key(&name));
@@ -48,7 +48,7 @@ async fn exercise(bucket: &mut Bucket) -> Result<()> {
         .put_object(&name, Bytes::from_static(CONTENT))
         .await
         .map_err(|error| {
-            // The first request: here settings show that are wrong for all of them.
+            // This is the first request, so it also reveals settings that break every request.
             explained(bucket, "s3:PutObject", error)
         })?;
     let head = client
@@ -89,7 +89,7 @@ async fn exercise(bucket: &mut Bucket) -> Result<()> {
     let needs_all_parts = quirks::needs_all_parts(bucket, &name).await;
     bucket.quirks.parts.needs_all_parts =
         needs_all_parts.map_err(|error| explained(bucket, "s3:PutObject", error))?;
-    // With everything that a policy of the bucket may ask for, as uploads have it.
+    // Start the upload as real uploads do, with all headers that a bucket policy may require.
     let upload = bucket.begin(&name).await;
     let upload = upload.map_err(|error| explained(bucket, "s3:PutObject", error))?;
     let unprefixed = quirks::lists_uploads_without_prefix(bucket, &name).await;
@@ -103,7 +103,8 @@ async fn exercise(bucket: &mut Bucket) -> Result<()> {
     let parts = parts.send().await;
     parts.map_err(|error| asked(bucket, "s3:ListMultipartUploadParts", error))?;
     match remove(bucket, &key, &upload).await {
-        // Nobody is kept from pulls by that: what cannot be deleted waits.
+        // An existing registry can still serve pulls. Objects that cannot be deleted stay until
+        // later.
         Err(error) if bucket.size_of(ObjectKey::marker().as_str()).await.is_ok() => {
             let error = crate::error::with_sources(&error);
             tracing::warn!(
@@ -152,7 +153,7 @@ where
     }
 }
 
-/// An error of the store with what to do about it, as far as its words tell.
+/// Adds advice to a store error, if its text identifies the cause.
 fn explained(bucket: &Bucket, permission: &str, error: Error) -> Error {
     let said = crate::error::with_sources(&error);
     let named = |names: &[&'static str]| names.iter().copied().find(|name| said.contains(name));
@@ -207,7 +208,7 @@ fn unsuitable(bucket: &Bucket, reason: String, error: Error) -> Error {
     }
 }
 
-/// What to do about an error, by the store's own word for it.
+/// Returns advice for an S3 error code or HTTP status.
 fn hint(bucket: &Bucket, permission: &str, code: &str, status: Option<u16>) -> Option<String> {
     let name = bucket.name();
     let reason = match (code, status) {

@@ -25,7 +25,8 @@ pub(super) struct Quirks {
 }
 
 impl Quirks {
-    /// What the settings reveal. Testing for R2's rule would upload over 10 MiB at every start.
+    /// Returns the quirks that follow from the settings. Testing for R2's rule would upload over 10
+    /// MiB at every start.
     pub(super) fn of(options: &Options) -> Self {
         let host = options.endpoint.as_ref().and_then(Url::domain);
         let is_r2 = host.is_some_and(|host| host.ends_with(".r2.cloudflarestorage.com"))
@@ -42,7 +43,7 @@ impl Quirks {
 }
 
 /// Switches to path-style addressing if a custom endpoint supports nothing else. Distribution 2
-/// always used it there, so its configuration files do not ask for it.
+/// always used it there, so its configuration files do not specify it.
 pub(super) async fn detect_path_style(bucket: &mut Bucket) {
     let host = bucket.options.endpoint.as_ref().and_then(Url::domain);
     if bucket.options.force_path_style || host.is_none() {

@@ -1,4 +1,4 @@
-//! The requests of uploads.
+//! The S3 requests that uploads use.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -33,10 +33,11 @@ use crate::limits::{
 use crate::parts::{Part, PartRules, PartStore};
 use crate::remote::http_range;
 
-/// Begins every checkpoint of this driver. Never changed; a new format gets a new tag.
+/// The prefix of every checkpoint payload of this driver. Never change it; a new format needs a new
+/// tag.
 const CHECKPOINT_TAG: &[u8] = b"s3-1";
 
-/// How often a request was sent: the SDK repeats what may not have arrived.
+/// Counts the attempts of a request. The SDK retries requests that may not have arrived.
 #[derive(Clone, Debug, Default)]
 struct Attempts(Arc<AtomicU32>);
 
@@ -85,7 +86,7 @@ impl Bucket {
             .map(ObjectCannedAcl::from)
     }
 
-    /// Time limits for a request that sends so many bytes.
+    /// Returns the timeouts for a request that sends `bytes` bytes.
     fn in_time_to_send(bytes: usize) -> Builder {
         let sending = Duration::from_secs(bytes as u64 / STORE_BYTES_PER_SECOND_MIN);
         limited(
@@ -94,7 +95,7 @@ impl Bucket {
         )
     }
 
-    /// Time limits for a request that has the store write so many bytes anew.
+    /// Returns the timeouts for a request that makes the store rewrite `bytes` bytes.
     fn in_time_to_copy(bytes: u64) -> Builder {
         let limit = copying_time(bytes);
         limited(limit, 2 * limit)
@@ -140,7 +141,8 @@ impl Bucket {
             .key(self.key(name));
         let answer = match head.send().await {
             Ok(answer) => answer,
-            // The answer to HEAD has no body to say whether it is the bucket that is missing.
+            // A HEAD response has no body, so use GET to tell a missing object from a missing
+            // bucket.
             Err(error) if status(&error) == Some(404) => {
                 let get = self
                     .client
@@ -162,7 +164,7 @@ impl Bucket {
         size.ok_or_else(|| self.cut_short("stat", name))
     }
 
-    /// Every part of an upload with its size, in order.
+    /// Returns every part of an upload with its size, in order.
     ///
     /// The listing always starts at the first part: a marker at the last part crashes MinIO
     /// 2025-01-20.
@@ -221,7 +223,7 @@ impl Bucket {
             .map_err(|error| self.failed("complete", name, error))
     }
 
-    /// The answer lacks what it is there to tell.
+    /// Returns the error for a response that lacks a required field.
     fn cut_short(&self, action: &str, name: &str) -> Error {
         let subject = self.subject(action, name);
         let source = "incomplete response from S3".into();
@@ -229,7 +231,7 @@ impl Bucket {
     }
 }
 
-/// How long a store may take to write so many bytes anew.
+/// Returns the time that a store is allowed for rewriting `bytes` bytes.
 fn copying_time(bytes: u64) -> Duration {
     STORE_ASSEMBLY_TIME + Duration::from_secs(bytes / STORE_COPIED_PER_SECOND_MIN)
 }
@@ -242,13 +244,13 @@ fn limited(attempt: Duration, operation: Duration) -> Builder {
 }
 
 fn length(bytes: &Bytes) -> i64 {
-    // What is in memory is never as long as that.
+    // An in-memory buffer never exceeds `i64::MAX` bytes.
     i64::try_from(bytes.len()).unwrap_or(i64::MAX)
 }
 
-/// The number of a part, as the SDK wants it.
+/// Converts a part number to the SDK's type.
 fn numbered(number: u32) -> i32 {
-    // Numbers end at 10,000.
+    // Part numbers are at most 10,000.
     i32::try_from(number).unwrap_or(i32::MAX)
 }
 
@@ -378,7 +380,7 @@ impl PartStore for Bucket {
         (name, upload, number): (&str, &str, u32),
     ) -> Result<Option<String>> {
         let source = format!("{}/{}", self.name(), self.key(source));
-        // Keys are of letters, digits and the like, but `rootdirectory` may be anything.
+        // Upload keys are URL-safe, but `rootdirectory` may contain any character.
         let source: String = url::form_urlencoded::byte_serialize(source.as_bytes()).collect();
         let source = source.replace('+', "%20").replace("%2F", "/");
         let copy = self
@@ -404,9 +406,10 @@ impl PartStore for Bucket {
             let asked = self.ask_to_complete(name, upload, parts, size, &attempts);
             let refused = match asked.await {
                 Ok(()) if attempts.0.load(Ordering::Relaxed) == 1 => return Ok(()),
-                // versitygw says so of an earlier attempt that it is still at, and that may fail.
+                // versitygw reports success for a retry while an earlier attempt is still running,
+                // and that attempt may yet fail.
                 Ok(()) => None,
-                // The answer to an earlier attempt may have been lost on its way.
+                // An earlier attempt may have succeeded, and its response may have been lost.
                 Err(error @ Error::NotFound { .. }) => Some(error),
                 Err(error) => return Err(error),
             };
@@ -423,7 +426,8 @@ impl PartStore for Bucket {
                 let source = "S3 reported success, but the object does not exist".into();
                 return Err(Error::Unavailable { subject, source });
             }
-            // No store tells when it is done: it is asked again, until then or the deadline.
+            // Stores do not signal completion, so poll until the object exists or the deadline
+            // passes.
             sleep(STORE_COMPLETION_LOOK).await;
         }
     }

@@ -103,7 +103,7 @@ impl Session {
             None => self.tempauth().await,
         };
         result.map_err(|error| match error {
-            // A status from the identity service says nothing about any object.
+            // A status from the identity service does not refer to any object.
             Error::NotFound { subject, .. } | Error::AlreadyExists { subject, .. } => {
                 Error::unavailable(subject, "no authentication service at this URL")
             }

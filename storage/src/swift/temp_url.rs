@@ -36,7 +36,7 @@ impl Signer {
     ) -> Result<Option<Self>> {
         let url = join(account, &options.container);
         let container = client.call(Request::new(Method::HEAD, url.clone())).await?;
-        // A user with access to one container may not read the account.
+        // A user with access to one container may lack permission to read the account.
         let account = client
             .send(Request::new(Method::HEAD, account.clone()))
             .await?;
