@@ -1,12 +1,12 @@
-//! Collects dead blobs among many live ones, and says how long that takes and what memory it needs.
+//! Measures the time and memory needed to collect dead blobs among many live ones.
 //!
-//! `among seed FOLDER LIVE` fills metadata with live blobs, by the commands that pushes propose.
-//! `among collect FOLDER BATCHES DEAD` opens them, pushes dead blobs into a store in memory and has
-//! the collector take them away, batch by batch; it prints one line for each. A process of its own
-//! for each is what makes memory comparable.
+//! `among seed FOLDER LIVE` fills the metadata with live blobs, using the commands that pushes
+//! propose. `among collect FOLDER BATCHES DEAD` opens that metadata, pushes dead blobs to an
+//! in-memory store and runs the garbage collector, one batch at a time. It prints one line per
+//! batch. The two steps run in separate processes so that memory figures are comparable.
 //!
-//! It is no test and judges nothing: `tests/bench/run-gc` calls it. Live blobs have no bytes, since
-//! nobody reads them.
+//! This is a benchmark without pass criteria, run by `tests/bench/run-gc`. Live blobs have no
+//! content, because they are never read.
 
 #![allow(clippy::print_stdout, reason = "what it prints is what it is for")]
 
@@ -42,24 +42,24 @@ use uuid::Uuid;
 
 type Failure = Box<dyn std::error::Error + Send + Sync>;
 
-/// Blobs that one manifest names: with so many, blobs are what there is most of.
+/// Blobs per manifest: enough for blobs to dominate the metadata.
 const CONTENTS: u64 = 100;
-/// Manifests of one repository.
+/// Manifests per repository.
 const MANIFESTS: u64 = 10;
-/// Log entries after which seeding takes a snapshot: what it writes out each time is larger then.
+/// Log entries between snapshots while seeding. A large interval makes each flush larger.
 const SEEDED_PER_SNAPSHOT: u64 = 100_000;
-/// Manifests that are seeded at once, each with its blobs.
+/// Manifests that are seeded concurrently, each with its blobs.
 const AT_ONCE: usize = 8;
-/// Dead blobs that are pushed at once.
+/// Dead blobs that are pushed concurrently.
 const PUSHED_AT_ONCE: usize = 64;
-/// Dead blobs go to as many repositories.
+/// The number of repositories that dead blobs are spread over.
 const REPOSITORIES: u64 = 10;
-/// Objects per second: more than there is, so that this does not bound it.
+/// The collector's rate limit in objects per second, set too high to affect the result.
 const RATE: u32 = 100_000;
-/// A hold is twice as long.
+/// The grace period. A hold lasts twice as long.
 const GRACE_MS: u64 = 1;
 const BATCH_WITHIN: Duration = Duration::from_secs(60);
-/// A process that has used less than a twentieth of this long is at rest.
+/// The process counts as idle if its CPU time during this interval is less than 5% of it.
 const QUIET_FOR: Duration = Duration::from_millis(200);
 
 fn main() -> Result<(), Failure> {
@@ -114,7 +114,7 @@ async fn seed(folder: &Path, live: u64) -> Result<(), Failure> {
     Ok(())
 }
 
-/// A manifest with its blobs, in the three steps of a push.
+/// Seeds a manifest and its blobs, using the three commands of a push.
 async fn seed_manifest(metadata: &Metadata, number: u64) -> Result<(), Failure> {
     let repository = format!("live/r{:05}", number / MANIFESTS);
     let owner = Owner {
@@ -177,7 +177,7 @@ async fn seed_manifest(metadata: &Metadata, number: u64) -> Result<(), Failure> 
 async fn collect(folder: &Path, batches: u64, dead: u64) -> Result<(), Failure> {
     let metadata = open(folder, SNAPSHOT_AFTER_ENTRIES).await?;
     let store = Arc::new(Memory::new());
-    // The store of the seeding is gone with its process, and held nothing but this.
+    // The seeding process's in-memory store is gone. It held only the marker, so recreate that.
     let settings = metadata.read(|view| read::settings(view)).await?;
     let settings = settings.ok_or("nothing was seeded there")?;
     let marker = Marker {
@@ -218,7 +218,7 @@ async fn collect(folder: &Path, batches: u64, dead: u64) -> Result<(), Failure> 
     Ok(())
 }
 
-/// Waits until the holds of all dead blobs are over.
+/// Waits until the holds of all dead blobs have expired.
 async fn wait_until_due(metadata: &Metadata, dead: u64) -> Result<(), Failure> {
     let (began, limit) = (Instant::now(), usize::try_from(dead)? + 1);
     while began.elapsed() < BATCH_WITHIN {
@@ -232,13 +232,14 @@ async fn wait_until_due(metadata: &Metadata, dead: u64) -> Result<(), Failure> {
     Err("the holds do not end".into())
 }
 
-/// Waits until the databases have merged what pushes have left to merge: that is their work, and
-/// there is more of it among many blobs. Nothing else goes on here that takes time.
+/// Waits until the databases have finished the compactions caused by the pushes. That cost belongs
+/// to the pushes and grows with the number of blobs. Nothing else in this process uses significant
+/// CPU time.
 async fn wait_until_merged() -> Result<(), Failure> {
     let began = Instant::now();
     let mut look = interval(QUIET_FOR);
     look.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    // The first comes at once.
+    // The first tick completes immediately.
     look.tick().await;
     let mut before = processor_time()?;
     while began.elapsed() < BATCH_WITHIN {
@@ -252,12 +253,12 @@ async fn wait_until_merged() -> Result<(), Failure> {
     Err("the process does not come to rest".into())
 }
 
-/// What the threads of this process have used until now.
+/// Returns the CPU time that this process has used so far.
 fn processor_time() -> Result<Duration, Failure> {
     Ok(clock_gettime(ClockId::ProcessCPUTime).try_into()?)
 }
 
-/// A small blob that no manifest will ever name.
+/// Pushes a small blob that no manifest will reference.
 async fn push(tools: &upload::Tools, number: u64) -> Result<(), Failure> {
     let repository: RepositoryName = format!("dead/r{number}").parse()?;
     let content = Bytes::from(Uuid::new_v4().to_string());
@@ -277,11 +278,11 @@ async fn push(tools: &upload::Tools, number: u64) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Has everything that is dead taken away, and prints milliseconds, and kilobytes before and at
-/// the peak.
+/// Collects all dead blobs. Prints the duration in milliseconds, and the initial and peak resident
+/// memory in kilobytes.
 async fn batch(pass: &mut Pass, dead: u64) -> Result<(), Failure> {
     let progress = Progress::default();
-    // The peak begins anew.
+    // Reset the peak resident set size.
     fs::write("/proc/self/clear_refs", "5")?;
     let before = kilobytes("VmRSS")?;
     let began = Instant::now();
@@ -303,7 +304,7 @@ async fn batch(pass: &mut Pass, dead: u64) -> Result<(), Failure> {
     Ok(())
 }
 
-/// A line of what the kernel says of this process.
+/// Returns a field of `/proc/self/status`, in kilobytes.
 fn kilobytes(field: &str) -> Result<u64, Failure> {
     let status = fs::read_to_string("/proc/self/status")?;
     let line = status.lines().find(|line| line.starts_with(field));

@@ -1,32 +1,33 @@
-//! Crash points: named places where a test can have the process killed.
+//! Crash points: named locations at which a test can kill the process.
 //!
-//! Without the feature `crash-points`, which only tests are built with, every call here is an empty
-//! function. With it, the environment variable `ROADSTEAD_CRASH=<point>` kills the process by
-//! SIGKILL when it comes to the point, and `ROADSTEAD_CRASH=<point>:<n>` when it comes there for
-//! the n-th time. With `ROADSTEAD_CRASH_AFTER_MS` the thread that came there stands still for so
-//! long before, while all others go on: what they do meanwhile must not rely on what it has not
-//! done.
+//! Without the `crash-points` feature, which only test builds enable, every function here is a
+//! no-op. With it, the environment variable `ROADSTEAD_CRASH=<point>` kills the process with
+//! SIGKILL when it reaches the point, and `ROADSTEAD_CRASH=<point>:<n>` does so the n-th time.
+//! `ROADSTEAD_CRASH_AFTER_MS` first pauses the thread that reached the point for that long while
+//! all other threads continue. This checks that they do not rely on work that the paused thread has
+//! not done.
 //!
-//! `ROADSTEAD_MISTAKE=<name>` has the process leave out something that it promises, so that a test
-//! can see that its checker notices.
+//! `ROADSTEAD_MISTAKE=<name>` makes the process skip a step that one of its guarantees depends on,
+//! so that a test can verify that its checker detects the violation.
 //!
-//! It is not a way to inject errors (that is `roadstead_storage::Faulty`): at a point the process
-//! either goes on as if nothing were there, or is gone.
+//! Crash points do not inject errors; use `roadstead_storage::Faulty` for that. At a point, the
+//! process either continues unaffected or dies.
 
-/// Declares the points with their names, so that none is misspelt and a test can go through all.
+/// Declares the points and their names, so that none can be misspelled and a test can iterate over
+/// all.
 macro_rules! points {
     ($($(#[$meta:meta])* $point:ident = $name:literal,)*) => {
-        /// A place in the program, named for what has just happened or is about to.
+        /// A location in the program, named after the step that has just happened or is about to.
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
         pub enum Point {
             $($(#[$meta])* $point,)*
         }
 
         impl Point {
-            /// All of them.
+            /// All crash points.
             pub const ALL: &[Self] = &[$(Self::$point,)*];
 
-            /// The name that `ROADSTEAD_CRASH` takes.
+            /// Returns the name that `ROADSTEAD_CRASH` accepts.
             pub const fn name(self) -> &'static str {
                 match self {
                     $(Self::$point => $name,)*
@@ -37,99 +38,100 @@ macro_rules! points {
 }
 
 points! {
-    /// An object is about to get a file.
+    /// An object's file is about to be created.
     ObjectCreate = "object-create",
-    /// It has the file, whose name nothing keeps yet.
+    /// An object's file is created, but its directory entry is not durable yet.
     ObjectCreated = "object-created",
     /// Bytes of an object are about to be written.
     ObjectWrite = "object-write",
-    /// They are written, and not synced.
+    /// Bytes of an object are written but not synced.
     ObjectWritten = "object-written",
-    /// The bytes of a checkpoint are synced, the name of a new file is not.
+    /// The bytes of a checkpoint are synced, but the directory entry of a new file is not.
     ObjectSynced = "object-synced",
     /// A checkpoint is durable.
     ObjectCheckpointed = "object-checkpointed",
-    /// A finished object is synced under the name of an unfinished one.
+    /// A finished object is synced, but still has the name of an unfinished write.
     ObjectRename = "object-rename",
-    /// It has its name, which nothing keeps yet.
+    /// A finished object is renamed, but the rename is not durable yet.
     ObjectRenamed = "object-renamed",
-    /// It is durable under its name.
+    /// A finished object is durable under its final name.
     ObjectFinished = "object-finished",
-    /// The bytes of an upload were copied to a fresh key, and are not synced.
+    /// The bytes of an upload are copied to a fresh key but not synced.
     ObjectCopied = "object-copied",
-    /// The copy is durable.
+    /// The copy of an upload under a fresh key is durable.
     ObjectTakenOver = "object-taken-over",
     /// An object is about to be deleted.
     ObjectDelete = "object-delete",
-    /// It is deleted, and the deletion is not durable.
+    /// An object is deleted, but the deletion is not durable yet.
     ObjectDeleted = "object-deleted",
     /// The marker of the store is synced under a temporary name.
     MarkerRename = "marker-rename",
-    /// It has its name, which nothing keeps yet.
+    /// The marker is renamed, but the rename is not durable yet.
     MarkerRenamed = "marker-renamed",
     /// A command is about to be proposed.
     Propose = "propose",
-    /// It was applied, and the proposer has not heard of it.
+    /// A command is applied, but the result has not been returned to the proposer.
     Proposed = "proposed",
     /// A vote is about to be written.
     VoteSave = "vote-save",
     /// Entries are about to be appended to the log.
     LogAppend = "log-append",
-    /// They are written, and not synced.
+    /// Log entries are written but not synced.
     LogAppended = "log-appended",
     /// The log is about to be synced.
     LogFlush = "log-flush",
-    /// It is synced, and nobody was told.
+    /// The log is synced, but no waiter has been notified.
     LogFlushed = "log-flushed",
     /// Entries are about to be applied.
     Apply = "apply",
-    /// Their changes are computed, and not written.
+    /// The state changes of log entries are computed but not written.
     ApplyWrite = "apply-write",
-    /// The changes are written, and nobody was answered.
+    /// The state changes are written, but no response has been sent.
     Applied = "applied",
     /// A snapshot is about to be taken.
     SnapshotTake = "snapshot-take",
-    /// Its database is on disk under a temporary name, and has no position.
+    /// A snapshot's database is on disk under a temporary name, without its log position.
     SnapshotFilled = "snapshot-filled",
-    /// It is whole under a temporary name.
+    /// A snapshot is complete under a temporary name.
     SnapshotRename = "snapshot-rename",
-    /// It has its name, which nothing keeps yet.
+    /// A snapshot is renamed, but the rename is not durable yet.
     SnapshotRenamed = "snapshot-renamed",
-    /// It is durable, and former ones are still there.
+    /// A snapshot is durable, and older snapshots still exist.
     SnapshotKept = "snapshot-kept",
-    /// A former one has lost its name, and its files are still there.
+    /// An older snapshot is renamed for deletion, and its files still exist.
     SnapshotRetired = "snapshot-retired",
-    /// Former ones are gone, and nobody was told of it.
+    /// Older snapshots are deleted, but the new one has not been returned to the caller.
     SnapshotTaken = "snapshot-taken",
     /// Entries are about to be purged from the log.
     LogPurge = "log-purge",
-    /// They are purged.
+    /// Entries are purged from the log.
     LogPurged = "log-purged",
-    /// A small file of the metadata folder is synced under a temporary name.
+    /// A small file in the metadata directory is synced under a temporary name.
     FileRename = "file-rename",
-    /// It has its name, which nothing keeps yet.
+    /// A small file in the metadata directory is renamed, but the rename is not durable yet.
     FileRenamed = "file-renamed",
     /// The archive has a base, and its head is about to be written.
     ArchiveConfirm = "archive-confirm",
     /// An archive segment is stored, and not yet acknowledged.
     ArchiveAppended = "archive-appended",
-    /// A request that changes something is done, and its answer is about to be sent.
+    /// A mutating request has succeeded, and its response is about to be sent.
     Answer = "answer",
 }
 
-/// Kills the process if a test wants it to end here.
+/// Kills the process if a test has selected this point.
 #[cfg(not(feature = "crash-points"))]
 #[inline]
 pub fn point(_: Point) {}
 
-/// The value of a bound, which a test can lower by the environment variable of that name.
+/// Returns the value of a limit, which a test can override with the environment variable of that
+/// name.
 #[cfg(not(feature = "crash-points"))]
 #[inline]
 pub fn bound(_: &str, value: u64) -> u64 {
     value
 }
 
-/// Whether a test seeds this mistake, to see that a checker finds it.
+/// Returns whether a test has injected the named bug, to verify that a checker detects it.
 #[cfg(not(feature = "crash-points"))]
 #[inline]
 pub fn mistake(_: &str) -> bool {
@@ -151,7 +153,7 @@ mod armed {
 
     use super::Point;
 
-    /// Where to end, and how many times to pass by before.
+    /// The selected point, and the number of times to pass it before crashing.
     static AIM: LazyLock<Option<(Point, AtomicU64)>> = LazyLock::new(|| {
         let text = env::var("ROADSTEAD_CRASH")
             .ok()
@@ -170,14 +172,14 @@ mod armed {
         Some((*point, passages))
     }
 
-    /// Kills the process if a test wants it to end here.
+    /// Kills the process if a test has selected this point.
     pub fn point(point: Point) {
         if let Some((aim, left)) = &*AIM
             && *aim == point
             && left.fetch_sub(1, Ordering::AcqRel) == 0
         {
             thread::sleep(Duration::from_millis(bound("ROADSTEAD_CRASH_AFTER_MS", 0)));
-            // As from outside: nothing is unwound, flushed or said.
+            // Like an external kill, SIGKILL prevents any unwinding, flushing or logging.
             let _ = kill_process(getpid(), Signal::KILL);
             loop {
                 thread::park();
@@ -185,13 +187,15 @@ mod armed {
         }
     }
 
-    /// The value of a bound, which a test can lower by the environment variable of that name.
+    /// Returns the value of a limit, which a test can override with the environment variable of
+    /// that name.
     pub fn bound(name: &str, value: u64) -> u64 {
         let given = env::var(name).ok().and_then(|text| text.parse().ok());
         given.unwrap_or(value)
     }
 
-    /// Whether a test seeds this mistake, by the environment variable `ROADSTEAD_MISTAKE`.
+    /// Returns whether a test has injected the named bug with the environment variable
+    /// `ROADSTEAD_MISTAKE`.
     pub fn mistake(name: &str) -> bool {
         static SEEDED: LazyLock<Option<String>> =
             LazyLock::new(|| env::var("ROADSTEAD_MISTAKE").ok());

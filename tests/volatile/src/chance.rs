@@ -1,6 +1,6 @@
-//! Random choices from a seed, the same for the same seed. Not for secrets.
+//! A seeded, reproducible pseudorandom number generator. Not cryptographically secure.
 
-/// A sequence of choices.
+/// The state of the generator.
 #[derive(Debug)]
 pub(crate) struct Chance(u64);
 
@@ -9,7 +9,7 @@ impl Chance {
         Self(seed)
     }
 
-    /// A number below `end`, which is not 0.
+    /// Returns a number below `end`, which must not be 0.
     pub(crate) fn below(&mut self, end: usize) -> usize {
         // splitmix64
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
@@ -17,7 +17,7 @@ impl Chance {
         word = (word ^ (word >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
         word = (word ^ (word >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
         word ^= word >> 31;
-        // The remainder is below `end`.
+        // The remainder is below `end`, so it fits in a `usize`.
         usize::try_from(word % end as u64).unwrap_or_default()
     }
 }

@@ -1,6 +1,6 @@
-//! The disk: files and folders by number, what processes see of them, and what is durable.
+//! The simulated disk: files and directories by inode number, with their visible and durable state.
 //!
-//! Not here: FUSE. Every call is one step, and errors are the system's.
+//! This module is independent of FUSE. Every call is atomic, and errors are `errno` values.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::{OsStr, OsString};
@@ -12,38 +12,38 @@ use crate::chance::Chance;
 use crate::file::File;
 use crate::folder::Folder;
 
-/// Of a file or folder; given once.
+/// The inode number of a file or directory. Numbers are never reused.
 pub(crate) type Number = u64;
 
-/// The folder that is mounted.
+/// The root directory of the file system.
 pub(crate) const ROOT: Number = 1;
 
-/// What a loss of power takes.
+/// The data that a power failure destroys.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Loss {
     /// Everything that was not synced.
     Everything,
-    /// A part of it, which the seed decides.
+    /// Some of the unsynced changes, chosen by the seed.
     Some { seed: u64 },
 }
 
-/// An fsync that does nothing, as if somebody had forgotten it.
+/// A rule that ignores matching fsyncs, to simulate a program that omits them.
 #[derive(Debug)]
 pub(crate) struct Mistake {
-    /// Of a folder, or of a file.
+    /// Whether the rule applies to directories rather than files.
     pub(crate) is_folder: bool,
-    /// The path below the root; `*` is any text.
+    /// The path relative to the root. `*` matches any text.
     pub(crate) pattern: String,
 }
 
-/// What a number stands for.
+/// The content of an inode.
 #[derive(Debug)]
 pub(crate) enum Content {
     File(File),
     Folder(Folder),
 }
 
-/// A file or folder.
+/// A file or directory.
 #[derive(Debug)]
 pub(crate) struct Node {
     pub(crate) content: Content,
@@ -51,18 +51,17 @@ pub(crate) struct Node {
     pub(crate) owner: (u32, u32),
     pub(crate) links: u32,
     pub(crate) modified: SystemTime,
-    // Where it was named last.
+    // The parent directory and name that the node was given most recently.
     place: (Number, OsString),
 }
 
-/// The disk.
 #[derive(Debug)]
 pub(crate) struct Disk {
     nodes: BTreeMap<Number, Node>,
     last: Number,
     mistakes: Vec<Mistake>,
     ignored: u64,
-    // Files whose bytes cannot be read any more.
+    // Files whose reads fail with `EIO`.
     damaged: BTreeSet<Number>,
 }
 
@@ -117,7 +116,7 @@ impl Disk {
         }
     }
 
-    /// The file, to be read.
+    /// Returns the file for reading, or `EIO` if it is damaged.
     pub(crate) fn readable(&self, number: Number) -> Result<&File, Errno> {
         if self.damaged.contains(&number) {
             return Err(Errno::EIO);
@@ -125,7 +124,7 @@ impl Disk {
         self.file(number)
     }
 
-    /// The file, to be changed.
+    /// Returns the file for writing, and updates its modification time.
     pub(crate) fn file_mut(&mut self, number: Number) -> Result<&mut File, Errno> {
         let node = self.node_mut(number)?;
         node.modified = SystemTime::now();
@@ -196,7 +195,8 @@ impl Disk {
 
     pub(crate) fn unlink(&mut self, parent: Number, name: &OsStr) -> Result<(), Errno> {
         let number = self.lookup(parent, name)?;
-        // The bytes stay: processes may have it open, and a loss of power brings the name back.
+        // Keep the content: processes may have the file open, and a power failure can restore its
+        // name.
         self.file(number)?;
         let node = self.node_mut(number)?;
         node.links = node.links.saturating_sub(1);
@@ -259,7 +259,7 @@ impl Disk {
         Ok(())
     }
 
-    /// fsync or fdatasync: of a file its bytes, of a folder its names.
+    /// Implements fsync and fdatasync: makes a file's content or a directory's entries durable.
     pub(crate) fn sync(&mut self, number: Number) -> Result<(), Errno> {
         if self.is_mistaken(number)? {
             self.ignored += 1;
@@ -283,7 +283,7 @@ impl Disk {
         Ok(())
     }
 
-    /// The folder, and those that renames have joined it with.
+    /// Returns the directory and all directories that pending renames connect it to.
     fn joined(&self, number: Number) -> Result<BTreeSet<Number>, Errno> {
         let mut found = BTreeSet::new();
         let mut left = vec![number];
@@ -299,7 +299,7 @@ impl Disk {
         self.mistakes.push(mistake);
     }
 
-    /// From now on the file cannot be read.
+    /// Makes all further reads of the file fail.
     pub(crate) fn damage(&mut self, number: Number) {
         self.damaged.insert(number);
     }
@@ -319,7 +319,7 @@ impl Disk {
         Ok(self.mistakes.iter().any(hits))
     }
 
-    /// The path below the root by which it was named last.
+    /// Returns the node's most recent path, relative to the root.
     fn path(&self, number: Number) -> Result<String, Errno> {
         let mut parts = Vec::new();
         let mut at = number;
@@ -332,7 +332,8 @@ impl Disk {
         Ok(parts.join("/"))
     }
 
-    /// Everything that was not synced is lost, or some of it. No process may have files open.
+    /// Simulates a power failure that loses all or some unsynced changes. No process may have files
+    /// open.
     pub(crate) fn lose_power(&mut self, loss: Loss) {
         let mut chance = match loss {
             Loss::Everything => None,
@@ -349,7 +350,7 @@ impl Disk {
         self.forget_nameless();
     }
 
-    /// Drops what no name leads to, and counts and places the rest anew.
+    /// Drops unreachable nodes, and recomputes the link counts and locations of the rest.
     fn forget_nameless(&mut self) {
         let mut places: BTreeMap<Number, Vec<(Number, OsString)>> = BTreeMap::new();
         let mut left = vec![ROOT];
@@ -381,7 +382,7 @@ impl Disk {
     }
 }
 
-/// Whether a text fits a pattern, in which `*` is any text.
+/// Returns whether `text` matches `pattern`, in which `*` matches any text.
 fn fits(pattern: &str, text: &str) -> bool {
     match pattern.split_once('*') {
         None => pattern == text,

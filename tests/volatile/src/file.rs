@@ -1,19 +1,20 @@
-//! The bytes of a file, twice: as processes see them, and as a loss of power leaves them.
+//! The content of a file in two versions: visible to processes, and durable across a power failure.
 //!
-//! Not here: names. A file whose bytes are durable is gone all the same if no name of it is.
+//! Names are tracked by directories. A file with durable content is still lost if none of its names
+//! is durable.
 
 use crate::chance::Chance;
 
-/// What a system writes back at once, in bytes.
+/// The unit of kernel writeback, in bytes.
 const PAGE: usize = 4 << 10;
 
-/// What a file holds.
+/// The visible and durable content of a file.
 #[derive(Debug, Default)]
 pub(crate) struct File {
     visible: Vec<u8>,
     durable: Vec<u8>,
-    // What may differ between the two: from the first to before the second, beyond the end of
-    // either if it has to.
+    // The half-open range in which the two versions may differ. It may extend beyond the end of
+    // either.
     changed: Option<(usize, usize)>,
 }
 
@@ -27,7 +28,7 @@ impl File {
         self.visible.get(offset..end).unwrap_or_default()
     }
 
-    /// Writes; what lies between the former end and `offset` reads as zeros.
+    /// Writes at `offset`. A gap between the previous end and `offset` reads as zeros.
     pub(crate) fn write(&mut self, offset: usize, bytes: &[u8]) {
         let end = offset + bytes.len();
         let former = self.visible.len();
@@ -38,7 +39,7 @@ impl File {
         self.change(offset.min(former), end);
     }
 
-    /// Cuts off, or grows with zeros.
+    /// Truncates the file, or extends it with zeros.
     pub(crate) fn truncate(&mut self, length: usize) {
         let former = self.visible.len();
         self.visible.resize(length, 0);
@@ -50,7 +51,7 @@ impl File {
         self.changed = Some((first.min(from), last.max(to)));
     }
 
-    /// fsync: what is visible now stays.
+    /// Implements fsync: makes the visible content durable.
     pub(crate) fn sync(&mut self) {
         let Some((from, to)) = self.changed.take() else {
             return;
@@ -61,7 +62,7 @@ impl File {
         self.durable[from..to].copy_from_slice(&self.visible[from..to]);
     }
 
-    /// A loss of power that takes everything that was not synced.
+    /// Simulates a power failure that loses all unsynced changes.
     pub(crate) fn lose_everything(&mut self) {
         let Some((from, to)) = self.changed.take() else {
             return;
@@ -72,9 +73,9 @@ impl File {
         self.visible[from..to].copy_from_slice(&self.durable[from..to]);
     }
 
-    /// A loss of power that found some of it on disk already: all, nothing, the beginning of what
-    /// was appended, or that with a hole: pages are not written back in their order, and the length
-    /// of a file may be there before all of them are.
+    /// Simulates a power failure after partial writeback. It keeps all changes, none, a prefix of
+    /// the appended data, or the appended data with a hole. Holes occur because pages are written
+    /// back out of order, and a file's length may reach the disk before all of its pages.
     pub(crate) fn lose_some(&mut self, chance: &mut Chance) {
         let Some((from, _)) = self.changed else {
             return;
@@ -159,7 +160,7 @@ mod tests {
             file.lose_some(&mut Chance::new(seed));
             assert_eq!(file.visible, file.durable);
             if file.visible.contains(&0) {
-                // A hole: the next test is about those.
+                // The next test covers holes.
                 continue;
             }
             assert!(b"durable and more".starts_with(&file.visible));

@@ -1,7 +1,8 @@
-//! The names in a folder, twice: as processes see them, and as a loss of power leaves them.
+//! The entries of a directory in two versions: visible to processes, and durable across a power
+//! failure.
 //!
-//! A change of names is one step, a rename too: a loss of power undoes it whole or not at all.
-//! Not here: what the names lead to.
+//! Each change, including a rename, is atomic: a power failure undoes it completely or not at all.
+//! The nodes that the entries refer to are stored by the disk.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::{OsStr, OsString};
@@ -9,17 +10,18 @@ use std::ffi::{OsStr, OsString};
 use crate::chance::Chance;
 use crate::disk::Number;
 
-/// What each name of one step leads to afterwards; `None` removes it.
+/// One atomic change: the new inode of each affected name, or `None` to remove the name.
 pub(crate) type Step = Vec<(OsString, Option<Number>)>;
 
-/// What a folder holds.
+/// The visible and durable entries of a directory.
 #[derive(Debug, Default)]
 pub(crate) struct Folder {
     visible: BTreeMap<OsString, Number>,
     durable: BTreeMap<OsString, Number>,
-    // The steps from the one to the other.
+    // The changes that lead from `durable` to `visible`, in order.
     pending: Vec<Step>,
-    /// Folders that a pending rename leads to or from: they become durable together.
+    /// The source and target directories of pending renames. They become durable together with this
+    /// one.
     pub(crate) joined: BTreeSet<Number>,
 }
 
@@ -36,13 +38,13 @@ impl Folder {
         self.visible.is_empty()
     }
 
-    /// Changes names in one step.
+    /// Applies one atomic change to the visible entries.
     pub(crate) fn change(&mut self, step: Step) {
         apply(&mut self.visible, &step);
         self.pending.push(step);
     }
 
-    /// fsync of the folder: the names that are visible now stay.
+    /// Implements fsync: makes the visible entries durable.
     pub(crate) fn sync(&mut self) {
         for step in self.pending.drain(..) {
             apply(&mut self.durable, &step);
@@ -50,14 +52,15 @@ impl Folder {
         self.joined.clear();
     }
 
-    /// A loss of power that takes every step that was not synced.
+    /// Simulates a power failure that loses all unsynced changes.
     pub(crate) fn lose_everything(&mut self) {
         self.pending.clear();
         self.joined.clear();
         self.visible = self.durable.clone();
     }
 
-    /// A loss of power that found some of them on disk already: the first ones, in their order.
+    /// Simulates a power failure that keeps a prefix of the unsynced changes. Keeps none if a
+    /// rename across directories is pending.
     pub(crate) fn lose_some(&mut self, chance: &mut Chance) {
         if self.joined.is_empty() {
             let kept = chance.below(self.pending.len() + 1);

@@ -1,21 +1,22 @@
-//! A file system for tests that forgets what was not fsynced.
+//! A FUSE file system for tests that simulates power failures by discarding data that was not
+//! fsynced.
 //!
 //! ```text
-//! roadstead-volatile FOLDER      mounts itself on FOLDER and serves until its input ends
+//! roadstead-volatile FOLDER      mounts on FOLDER and serves until standard input is closed
 //!
-//! lose everything                a loss of power: what was not fsynced is gone
-//! lose some SEED                 the same, but some of it had reached the disk
-//! ignore file|folder PATTERN     from now on an fsync of these does nothing: a seeded mistake
-//! ignored                        how many were ignored
-//! damage NUMBER                  from now on the file with this inode cannot be read
+//! lose everything                simulates a power failure that loses all unsynced changes
+//! lose some SEED                 the same, but some of the changes had reached the disk
+//! ignore file|folder PATTERN     ignores further fsyncs of matching paths, to inject a bug
+//! ignored                        prints the number of ignored fsyncs
+//! damage NUMBER                  makes further reads of the file with this inode fail
 //! ```
 //!
-//! Each line of input is answered by one of output: `ok`, perhaps with a number, or `error` and
-//! why. It keeps everything in memory, and nothing when it ends.
+//! Each input line gets one output line: `ok`, optionally with a number, or `error` and the reason.
+//! All data is kept in memory and is lost on exit, so do not store anything of value in it.
 //!
-//! It promises what POSIX does and no more: an fsync of a file keeps its bytes and not its name, an
-//! fsync of a folder keeps its names and not what they lead to. Modes, owners and times are kept
-//! always. It is not a file system to keep anything in.
+//! It guarantees only what POSIX does: an fsync of a file persists its content but not its name,
+//! and an fsync of a directory persists its entries but not their content. Modes, owners and times
+//! always persist.
 
 mod chance;
 mod disk;
@@ -80,6 +81,6 @@ fn obey(mounted: &mut Mounted, line: &str) -> io::Result<String> {
 
 fn answer(line: &str) {
     let mut output = io::stdout().lock();
-    // Who started it may be gone; then the input ends too.
+    // The parent process may have exited. Standard input then closes too, which ends this process.
     let _ = writeln!(output, "{line}").and_then(|()| output.flush());
 }

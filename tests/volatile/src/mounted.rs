@@ -1,8 +1,8 @@
-//! The disk as a mounted file system: FUSE's requests as calls of the disk.
+//! Mounts the disk with FUSE and translates FUSE requests into disk calls.
 //!
-//! A loss of power unmounts it and mounts it again, so that the kernel remembers nothing either.
-//! The kernel writes through: it is not allowed to gather writes, so that whatever a process has
-//! written before it was killed has come here. Locks are the kernel's own.
+//! A power failure unmounts and remounts the file system, which also clears the kernel's caches.
+//! Writeback caching is disabled, so everything that a process wrote before it was killed has
+//! reached the simulated disk. The kernel handles file locks itself.
 
 use std::collections::BTreeMap;
 use std::ffi::{OsStr, OsString};
@@ -24,22 +24,23 @@ use crate::disk::{Content, Disk, Loss, Node, Number};
 use crate::file::File;
 use crate::folder::Folder;
 
-/// How long the kernel may remember what it was told: nobody else changes the disk.
+/// How long the kernel may cache entries and attributes. All changes to the disk go through the
+/// kernel.
 const REMEMBER: Duration = Duration::from_secs(60);
 
-/// The size of the disk as programs are told it.
+/// The disk size reported to programs, in blocks.
 const BLOCKS: u64 = 1 << 24;
 const BLOCK_BYTES: u32 = 4096;
 
-/// `fallocate` that leaves the size as it is.
+/// The `fallocate` mode that leaves the file size unchanged.
 const KEEP_SIZE: i32 = 1;
 
-/// A disk and where it is mounted.
+/// A disk and its mount point.
 #[derive(Debug)]
 pub(crate) struct Mounted {
     folder: PathBuf,
     disk: Arc<Mutex<Disk>>,
-    // `None` only between an unmounting and the next mounting.
+    // `None` only between an unmount and the next mount.
     session: Option<BackgroundSession>,
 }
 
@@ -75,15 +76,15 @@ impl Mounted {
         let Some(session) = self.session.take() else {
             return Ok(());
         };
-        // Detached, it ends when the last one lets go of it, which the session waits for: a process
-        // that another thread is just starting may have a folder open for a moment. Who is not root
-        // leaves it to fusermount3.
+        // Unmount lazily, because a process that another thread is spawning may briefly have a
+        // directory open. The session waits until the last user has released the file system.
+        // Without root, fall back to fusermount3.
         let ended = match rustix::mount::unmount(&self.folder, UnmountFlags::DETACH) {
             Ok(()) => session.join(),
             Err(_) => session.umount_and_join(),
         };
         match ended {
-            // The kernel may say so where it as a rule says that the device is gone.
+            // The kernel occasionally reports an unmount as `ECONNABORTED` instead of `ENODEV`.
             Err(error) if error.kind() == io::ErrorKind::ConnectionAborted => Ok(()),
             result => result,
         }
@@ -96,16 +97,17 @@ impl Mounted {
     }
 }
 
-// A panic in the middle of a change ends the session's thread, and with it the test.
+// Poisoning can be ignored: a panic during a change ends the session's thread, and with it the
+// test.
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// What answers the kernel.
+/// The handler of FUSE requests.
 #[derive(Debug)]
 struct Service {
     disk: Arc<Mutex<Disk>>,
-    // What an opened folder held when it was opened.
+    // The last handle issued, and the entries of each open directory at the time it was opened.
     listings: Mutex<(u64, BTreeMap<u64, Listing>)>,
 }
 
@@ -345,7 +347,7 @@ impl Filesystem for Service {
         _: Option<LockOwner>,
         reply: ReplyWrite,
     ) {
-        // O_DSYNC, which is a part of O_SYNC: nothing under test uses it.
+        // `O_DSYNC`, which `O_SYNC` includes. It is unsupported because no code under test uses it.
         const SYNCHRONOUS: i32 = 0o10_000;
         if flags.0 & SYNCHRONOUS != 0 {
             return reply.error(Errno::EINVAL);
@@ -361,7 +363,7 @@ impl Filesystem for Service {
         }
     }
 
-    /// A file is closed: that promises nothing.
+    /// Handles the closing of a file, which makes nothing durable.
     fn flush(&self, _: &Request, _: INodeNo, _: FileHandle, _: LockOwner, reply: ReplyEmpty) {
         reply.ok();
     }

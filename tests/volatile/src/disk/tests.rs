@@ -1,4 +1,4 @@
-//! What stays after a loss of power and what does not, without mounting anything.
+//! Tests which changes survive a power failure, without mounting a file system.
 
 use super::*;
 
@@ -21,7 +21,7 @@ impl Disk {
         number.unwrap()
     }
 
-    /// Every path with its bytes; folders end with `/`.
+    /// Returns every path with its content. Directories end with `/`.
     fn tree(&self) -> String {
         let mut lines = Vec::new();
         let mut left = vec![(ROOT, String::new())];

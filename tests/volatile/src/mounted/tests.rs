@@ -1,4 +1,4 @@
-//! The file system as processes use it: through the kernel.
+//! Tests the file system through the kernel, as processes use it.
 
 use std::fs;
 use std::io::{Read, Seek, SeekFrom, Write};
