@@ -1,7 +1,7 @@
-//! A node: what it is made of, and the order in which that starts and stops.
+//! Assembles a node from its components and defines their startup and shutdown order.
 //!
-//! Raft, RocksDB and the storage drivers live on a multi-threaded tokio runtime; actix's workers
-//! and arbiters run beside it, and call over by handles that only send.
+//! Raft, RocksDB and the storage drivers run on a multi-threaded Tokio runtime. Actix's workers and
+//! arbiters run separately and reach them through handles that only send messages.
 
 pub mod bootstrap;
 mod directories;
@@ -54,24 +54,24 @@ use crate::telemetry::Metrics;
 use crate::telemetry::logs::{self, Logs};
 use crate::telemetry::traces;
 
-/// Why a node is not running.
+/// The reason why a node failed to start or stopped with an error.
 #[derive(Debug)]
 pub enum Stopped {
-    /// The configuration is wrong.
+    /// The configuration is invalid.
     Config(String),
-    /// It could not start.
+    /// The node could not start.
     Start(String),
-    /// It failed while it ran.
+    /// The node failed while running.
     Failed(String),
 }
 
-/// Runs a node until it is told to stop, or fails.
+/// Runs a node until it is told to stop or fails.
 ///
 /// # Errors
-/// [`Stopped`], with a sentence for people.
+/// Returns [`Stopped`] with a message for the operator.
 pub fn run(loaded: Loaded) -> Result<(), Stopped> {
     let policy = Policy::new(&loaded.config).map_err(Stopped::Config)?;
-    // Before anything opens files of its own.
+    // This must run before anything else opens files.
     let capacity = file_capacity()?;
     let inherited = ListenSocket::inherited().map_err(system_error("use the activation socket"))?;
     let logs = logs::install(&loaded.config.log).map_err(|error| start_error(&error))?;
@@ -98,7 +98,8 @@ pub fn run(loaded: Loaded) -> Result<(), Stopped> {
         &logs,
     ));
     drop(exporter);
-    // A call to a store that hangs is not waited for: nothing that it could still do was promised.
+    // Do not wait indefinitely for a hung store call; nothing that it could still do was
+    // acknowledged.
     runtime.shutdown_timeout(RELEASE_TIME);
     drop(logs);
     result
@@ -108,7 +109,7 @@ fn start_error(error: &dyn std::error::Error) -> Stopped {
     Stopped::Start(with_causes(error))
 }
 
-/// Says what the system did not let the node do, where its own words are all there is.
+/// Returns a function that converts an OS error into a startup error naming the failed action.
 fn system_error(what: &'static str) -> impl Fn(io::Error) -> Stopped {
     move |error| {
         let hint = match error.kind() {
@@ -122,7 +123,7 @@ fn system_error(what: &'static str) -> impl Fn(io::Error) -> Stopped {
     }
 }
 
-/// What all parts of a node are started with.
+/// The dependencies shared by all components at startup.
 struct Environment<'a> {
     config: Config,
     capacity: Capacity,
@@ -134,7 +135,7 @@ struct Environment<'a> {
     remotes: Remotes,
 }
 
-/// Starts a node, waits until it is to end, and stops it.
+/// Starts a node, waits for a reason to stop, and shuts it down.
 async fn serve(
     (mut config, folders): (Config, &Folders),
     policy: Policy,
@@ -187,7 +188,7 @@ async fn serve(
     };
     serving.drain();
     if let (Ok(()), Some(drain)) = (&result, drain) {
-        // Load balancers are to see it before a request is refused.
+        // Give load balancers time to notice the drain before requests are rejected.
         tokio::select! {
             () = sleep(drain.notice) => {}
             () = signals.interrupted() => {}
@@ -227,8 +228,8 @@ async fn start_guard(
     ))
 }
 
-/// Opens store and metadata, and waits until there is a cluster that decides. `None`: somebody did
-/// not want to wait for it.
+/// Opens the store and the metadata, and waits until the cluster has a quorum. Returns `None` if a
+/// signal interrupts the wait.
 async fn find_cluster(
     environment: &Environment<'_>,
     listeners: &mut Listeners,
@@ -253,7 +254,7 @@ async fn find_cluster(
         group,
         Arc::clone(&environment.metrics),
     ));
-    // Finding the others may take for ever.
+    // Finding the peers can take indefinitely, so a signal must be able to interrupt it.
     let opened = tokio::select! {
         opened = &mut opening => opened.map_err(|error| start_error(&error))?,
         () = signals.next() => {
@@ -285,7 +286,7 @@ async fn find_cluster(
     Ok(Some((store, metadata)))
 }
 
-/// As [`open`]. A node without a data directory first restores its metadata from the archive.
+/// Like [`open`], but a node without a data directory first restores its metadata from the archive.
 async fn open_or_restore(
     config: Config,
     datadir: PathBuf,
@@ -311,7 +312,7 @@ async fn open_or_restore(
     Ok((store, metadata))
 }
 
-/// Opens the object store and the metadata, and makes sure that they belong together.
+/// Opens the object store and the metadata, and checks that they belong to the same cluster.
 async fn open(
     storage: crate::config::Storage,
     datadir: PathBuf,
@@ -365,16 +366,17 @@ async fn open(
             error => return Err(error),
         }
     }
-    // Not before: one that has another store ends here, and would take its vote with it.
+    // Become a voter only after the store check. A node with the wrong store exits above, and the
+    // cluster would lose its vote.
     metadata.vote().await?;
     metadata.formed().await;
     Ok((store, metadata))
 }
 
-/// Opens the object store of a configuration.
+/// Opens the object store of a driver configuration.
 ///
 /// # Errors
-/// When it cannot be used.
+/// Fails if the store cannot be opened.
 pub async fn open_store(driver: Driver) -> roadstead_storage::Result<Arc<dyn BlobStore>> {
     Ok(match driver {
         Driver::Filesystem { root } => Arc::new(Filesystem::open(root).await?),
@@ -386,7 +388,7 @@ pub async fn open_store(driver: Driver) -> roadstead_storage::Result<Arc<dyn Blo
     })
 }
 
-/// What the metadata are told of the other nodes.
+/// Builds the peer options for opening the metadata.
 async fn cluster_of(
     group: Group,
     bound: Bound,
@@ -396,7 +398,7 @@ async fn cluster_of(
     let found_refusal = match bootstrap::check_fresh(store).await {
         Ok(()) => None,
         Err(bootstrap::FoundingError::Store(error)) if is_member => Some(error.to_string()),
-        // A node that joins finds its cluster's marker there.
+        // This prevents only bootstrapping: a joining node expects to find its cluster's marker.
         Err(
             error @ (bootstrap::FoundingError::StoreInUse { .. }
             | bootstrap::FoundingError::StoreUnmarked),
@@ -427,7 +429,8 @@ async fn cluster_of(
     })
 }
 
-/// Whether to try again: the cluster had nobody to decide for as long as a request waits. Says so.
+/// Returns whether to retry because the cluster had no quorum within the request timeout, and logs
+/// the wait.
 fn waits_for_quorum(reason: &roadstead_cluster::Error) -> bool {
     use roadstead_cluster::Error as E;
     let waits = matches!(reason, E::Unavailable(_) | E::TimedOut(_));
@@ -437,7 +440,7 @@ fn waits_for_quorum(reason: &roadstead_cluster::Error) -> bool {
     waits
 }
 
-/// Puts the ages of the configuration into the settings, as soon as somebody can decide.
+/// Applies the configured ages to the cluster settings, waiting for a quorum if necessary.
 async fn settle_ages(metadata: &Metadata, config: &Config) -> Result<(), gc::CollectionError> {
     loop {
         let ages = gc::settle_ages(metadata, &config.collection, &config.storage.upload_purging);
@@ -468,11 +471,10 @@ async fn schedule_import(
     }
 }
 
-/// Raises the soft limit of open files as far as the system allows, and refuses to start with too
-/// few.
+/// Raises the soft limit on open files to the hard limit. Fails if the resulting limit is too low.
 fn file_capacity() -> Result<Capacity, Stopped> {
     let limit = getrlimit(Resource::Nofile);
-    // A limit that stays as it is was good enough or is complained of below.
+    // If this fails, the existing limit is either sufficient or reported below.
     let _ = setrlimit(
         Resource::Nofile,
         Rlimit {
@@ -485,12 +487,12 @@ fn file_capacity() -> Result<Capacity, Stopped> {
             "the open file limit is {found}, but at least {FILE_DESCRIPTORS_MIN} is required; \
              raise it with `ulimit -n 65536` or systemd's `LimitNOFILE`"
         ))),
-        // `None` is no limit at all.
+        // `None` means unlimited.
         found => Ok(Capacity::of(found)),
     }
 }
 
-/// Says where things are, and what to try next.
+/// Logs the listen address, the storage locations and a sample push command.
 fn announce(url: &str, address: Option<std::net::SocketAddr>, folders: &Folders) {
     tracing::info!("roadstead {} listening on {url}", env!("CARGO_PKG_VERSION"));
     tracing::info!(
@@ -508,7 +510,7 @@ fn announce(url: &str, address: Option<std::net::SocketAddr>, folders: &Folders)
     tracing::info!("to push an image: docker tag IMAGE {host}/IMAGE && docker push {host}/IMAGE");
 }
 
-/// The signals that end a node.
+/// The signals that stop a node.
 struct Signals {
     terminate: Signal,
     interrupt: Signal,
@@ -523,8 +525,8 @@ impl Signals {
         })
     }
 
-    /// Somebody at the terminal does not want to wait. A service manager may send its signal to
-    /// more than one process of a group, so that a second SIGTERM means nothing new.
+    /// Waits for SIGINT, by which an operator at a terminal cuts the shutdown short. A second
+    /// SIGTERM does not count, because a service manager may signal several processes of a group.
     async fn interrupted(&mut self) {
         self.interrupt.recv().await;
     }
@@ -537,7 +539,7 @@ impl Signals {
     }
 }
 
-/// Waits for a signal, until somebody wants the node to be drained, or until the metadata fail.
+/// Waits for a signal, a drain request or a failure of the metadata.
 async fn wait(signals: &mut Signals, metadata: &Metadata) -> Result<(), Stopped> {
     tokio::select! {
         () = signals.next() => {

@@ -1,7 +1,7 @@
-//! What the node tells its operators: the log, the access log and the metrics.
+//! Observability for operators: the log, the access log and metrics.
 //!
-//! It is not about what clients are told, and it decides nothing: a node whose logs nobody reads
-//! behaves the same. Invariant: no request and no actor ever waits for a log or a scrape.
+//! This module does not affect responses to clients or any other behaviour of the node. Invariant:
+//! no request or actor ever blocks on a log or a scrape.
 
 pub mod access_log;
 pub(crate) mod cluster;

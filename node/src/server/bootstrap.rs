@@ -1,7 +1,7 @@
-//! How a node comes to its cluster: it founds one, or goes on in the one that it is of.
+//! Bootstraps a new cluster, or resumes the node's membership in its existing one.
 //!
-//! The marker in the object store says which cluster the store belongs to. It is an alarm, not a
-//! fence: it catches a node that was given another cluster's store, or an empty one.
+//! The marker in the object store names the cluster that owns the store. It is a safety check, not
+//! a fence: it detects a node that was given another cluster's store or an empty one.
 
 use futures::StreamExt;
 use roadstead_cluster::{FEATURE_LEVEL, Metadata, OpenError, TlsError, milliseconds, read};
@@ -20,17 +20,17 @@ use crate::archive;
 use crate::error::{Refused, outcome, with_causes};
 use crate::integrity::marker::marker_of;
 
-/// The highest feature level that this node announces: what its version can apply, and no more than
-/// `cluster.featurelevel` allows.
+/// Returns the highest feature level that this node advertises: the level that its version
+/// supports, capped by `cluster.featurelevel`.
 pub fn feature_level(allowed: Option<u64>) -> u64 {
     let able = bound("ROADSTEAD_FEATURE_LEVEL", FEATURE_LEVEL);
     allowed.map_or(able, |allowed| allowed.min(able))
 }
 
-/// Why a node may not serve from this store with these metadata.
+/// The reason why a node must not serve with this store and metadata.
 #[derive(Debug, thiserror::Error)]
 pub enum FoundingError {
-    /// Metadata that are empty, beside a store that is not.
+    /// The node has no metadata, but the store belongs to a cluster.
     #[error(
         "the object store belongs to cluster {found}, but this node has no metadata; point \
          `cluster.datadir` at that cluster's metadata, join that cluster, or use an empty \
@@ -40,14 +40,14 @@ pub enum FoundingError {
         /// The cluster that the store belongs to.
         found: Uuid,
     },
-    /// Metadata that are empty, beside a store without a marker that holds something.
+    /// The node has no metadata, and the store contains objects but no marker.
     #[error(
         "the object store contains objects but no marker, and this node has no metadata; a new \
          cluster would delete them as garbage. If only the marker was lost, run `roadstead cluster \
          repair-marker --config FILE` and then restore the metadata. Otherwise use an empty store"
     )]
     StoreUnmarked,
-    /// A store of another cluster, or of another life of this one.
+    /// The store belongs to another cluster, or to another incarnation of this one.
     #[error(
         "the object store belongs to cluster {found} (incarnation {found_incarnation}), but the \
          metadata belongs to cluster {own} (incarnation {own_incarnation}); check `storage` and \
@@ -57,14 +57,14 @@ pub enum FoundingError {
     StoreOfAnother {
         /// The cluster that the store belongs to.
         found: Uuid,
-        /// Its incarnation.
+        /// The incarnation in the store's marker.
         found_incarnation: u64,
         /// This node's cluster.
         own: String,
-        /// Its incarnation.
+        /// The incarnation in this node's metadata.
         own_incarnation: u64,
     },
-    /// A store without the marker that was written to it.
+    /// The marker that was written to the store is missing.
     #[error(
         "the marker of cluster {own} is missing from the object store; it is the wrong store, \
          was emptied, or is not mounted. Check `storage`. If only the marker was lost, run \
@@ -75,27 +75,29 @@ pub enum FoundingError {
         /// This node's cluster.
         own: String,
     },
-    /// The store cannot be asked.
+    /// A store operation failed.
     #[error("object store error: {0}")]
     Store(#[from] roadstead_storage::Error),
-    /// The metadata cannot be asked.
+    /// A metadata operation failed.
     #[error("{0}")]
     Metadata(#[from] roadstead_cluster::Error),
     /// The certificates cannot be used.
     #[error("`cluster.tls`: {0}; generate certificates with `roadstead cluster certs`")]
     Tls(#[from] TlsError),
-    /// They cannot be opened.
+    /// The metadata cannot be opened.
     #[error("{0}")]
     Open(#[from] OpenError),
-    /// The cluster does not take this node.
+    /// The cluster rejected this node.
     #[error("the cluster rejected this node: {0}")]
     Refused(&'static str),
 }
 
-/// Checks a store before metadata are begun that would have to be removed again.
+/// Checks that the store is unused, before creating metadata that would otherwise have to be
+/// removed again.
 ///
 /// # Errors
-/// [`FoundingError::StoreInUse`] and [`FoundingError::StoreUnmarked`].
+/// Returns [`FoundingError::StoreInUse`] or [`FoundingError::StoreUnmarked`] if the store is not
+/// empty.
 pub async fn check_fresh(store: &dyn BlobStore) -> Result<(), FoundingError> {
     check_unmarked(store).await?;
     // A registry that has only imported content or manifests has an archive, but no objects.
@@ -103,11 +105,12 @@ pub async fn check_fresh(store: &dyn BlobStore) -> Result<(), FoundingError> {
     let listings = prefixes.map(|prefix| store.list(prefix));
     match futures::stream::iter(listings).flatten().next().await {
         None => return Ok(()),
-        // Something that is no object lies there.
+        // An entry with an invalid key also means that the store is not empty.
         Some(Ok(_) | Err(roadstead_storage::Error::InvalidKey { .. })) => {}
         Some(Err(error)) => return Err(error.into()),
     }
-    // Another node may have founded the cluster, and taken a push, since the marker was looked for.
+    // Another node may have bootstrapped the cluster and accepted a push since the marker was
+    // checked.
     check_unmarked(store).await?;
     Err(FoundingError::StoreUnmarked)
 }
@@ -121,11 +124,11 @@ async fn check_unmarked(store: &dyn BlobStore) -> Result<(), FoundingError> {
     }
 }
 
-/// Founds the cluster if there is none, makes sure that store and metadata belong together, and
-/// begins this life of the node.
+/// Bootstraps the cluster if there is none, checks that the store and the metadata belong together,
+/// and registers this run of the node.
 ///
 /// # Errors
-/// [`FoundingError`]; the node must not serve.
+/// Returns a [`FoundingError`], after which the node must not serve.
 pub async fn take_part(
     metadata: &Metadata,
     store: &dyn BlobStore,
@@ -200,7 +203,7 @@ async fn found(metadata: &Metadata) -> Result<Settings, FoundingError> {
     Ok(metadata.settings().await?)
 }
 
-/// Writes the marker once, and from then on demands it.
+/// Writes the marker the first time, and requires it from then on.
 pub(super) async fn settle_marker(
     metadata: &Metadata,
     store: &dyn BlobStore,
@@ -227,7 +230,7 @@ pub(super) async fn settle_marker(
         None => {}
     }
     if !settings.marker_written {
-        // Also if it is there: who wrote it may not have come to the fsync of its name.
+        // Write it even if it exists: the earlier writer may not have fsynced its directory entry.
         store.write_marker(&expected).await?;
         let (cluster_id, incarnation) = (settings.cluster_id.clone(), settings.incarnation);
         let confirm = ConfirmMarker {
@@ -244,7 +247,7 @@ async fn propose(metadata: &Metadata, action: Action) -> Result<Outcome, Foundin
         .map_err(|refused| FoundingError::Refused(why(&refused)))
 }
 
-/// What to do about a refusal.
+/// Returns advice for the operator on a rejected command.
 fn why(refused: &Refused) -> &'static str {
     match refused.reason {
         Reason::IdentityMismatch => {

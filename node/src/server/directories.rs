@@ -1,4 +1,4 @@
-//! Where a node keeps what.
+//! The locations of a node's metadata and blobs.
 
 use std::fs;
 use std::os::unix::fs::MetadataExt;
@@ -12,12 +12,12 @@ use super::scratch::Scratch;
 use crate::config::{Config, DataFolder, Driver};
 use crate::integrity::disk_space::Disk;
 
-/// Where the node keeps what.
+/// The metadata directory and the blob location.
 pub(super) struct Folders {
     pub(super) metadata: PathBuf,
-    /// Where blobs lie, for people.
+    /// The blob location, for display.
     pub(super) data: String,
-    // Removed with the value.
+    // The temporary directory, if any, which is removed on drop.
     _temporary: Option<Scratch>,
 }
 
@@ -55,7 +55,7 @@ impl Folders {
         })
     }
 
-    /// Those that lie on disks, which can be full.
+    /// Returns the directories on local disks, whose free space must be monitored.
     pub(super) fn on_disk(&self, config: &Config, metadata: &Metadata) -> Vec<Disk> {
         let root = match &config.storage.driver {
             Driver::Filesystem { root } => Some(root),
@@ -78,7 +78,7 @@ impl Folders {
     }
 }
 
-/// A bucket as people write it, and whose it is.
+/// Formats a bucket as an `s3://` URL with its endpoint or region.
 fn bucket(options: &s3::Options) -> String {
     let s3::Options { bucket, root, .. } = options;
     let place = format!("s3://{bucket}/{root}");

@@ -2,25 +2,27 @@
 
 use std::time::Duration;
 
-/// How long a stopping node tries to let go of its uploads, beyond the time for requests.
+/// How long a stopping node tries to release its uploads, in addition to the drain timeout.
 pub const RELEASE_TIME: Duration = Duration::from_secs(10);
 
-/// Free bytes below which no snapshot is taken to make room: it first writes out what only the log
-/// has, 32 MiB at most, and one that fails ends the node. No test reaches it: it would have to hit
-/// the moment.
+/// Free bytes below which no snapshot is taken to free space. A snapshot first flushes up to 32 MiB
+/// that only the log holds, and a failed snapshot stops the node. No test reaches this limit,
+/// because it would need exact timing.
 pub const SNAPSHOT_BYTES: u64 = 48 << 20;
 
-/// Log entries after which a snapshot is taken, if none is being sent. A restart replays as many.
+/// Number of log entries after which a snapshot is taken, unless one is being sent. A restart
+/// replays about this many entries.
 pub const SNAPSHOT_AFTER_ENTRIES: u64 = 10_000;
 
-/// How often the size of the log is looked at. No test reaches it; what is done then is tested.
+/// How often the size of the log is checked. No test waits for this interval, but the compaction
+/// itself is tested.
 pub const LOG_LOOK: Duration = Duration::from_secs(10);
 
 /// Log entries kept after a snapshot, for followers and the archive to catch up from.
 pub const LOG_ENTRIES_KEPT: u64 = 10_000;
 
-/// How long what a client has seen can be used at least, in a new cluster. The tests see it, and
-/// try what it does with another.
+/// The initial grace period of a new cluster: the minimum time that content stays usable after a
+/// client has seen it. Tests check this value, and exercise its effect with a different one.
 pub const GRACE: Duration = Duration::from_secs(24 * 60 * 60);
 
 /// How often a restore checks the archive for signs of a running node.
@@ -35,5 +37,5 @@ pub(super) const VERIFY_RETRY_INTERVAL: Duration = Duration::from_secs(300);
 /// How long a restarting member waits for the object store before it rejoins without it.
 pub(crate) const STORE_OPEN_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// The delay between its attempts to open the store.
+/// The delay between a restarting member's attempts to open the store.
 pub(crate) const STORE_OPEN_RETRY: Duration = Duration::from_secs(3);

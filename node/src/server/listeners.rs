@@ -1,17 +1,17 @@
-//! The places where a node listens. They are taken before anything else is begun, so that a port in
-//! use is the first thing that is complained of.
+//! The node's listening sockets. They are bound before anything else starts, so that a port
+//! conflict is the first error reported.
 
 use super::Stopped;
 use crate::config::{Address, Administration, Config, Http};
 use crate::net::tls::Acceptor;
 use crate::net::{Bound, ListenSocket, Listener};
 
-/// All of them, bound and not yet served.
+/// All listeners, bound but not yet serving.
 pub(super) struct Listeners {
     pub(super) http: Listener,
     pub(super) debug: Option<Bound>,
     pub(super) administration: Option<Bound>,
-    /// For other nodes, where there may be some.
+    /// The peer listener, if the node is clustered.
     pub(super) group: Option<Bound>,
 }
 
@@ -32,7 +32,8 @@ impl Listeners {
     }
 }
 
-/// A socket from the service manager takes precedence over the configured address.
+/// Binds the registry API. A socket from the service manager takes precedence over the configured
+/// address.
 fn bind_api(http: &Http, inherited: Option<ListenSocket>) -> Result<Listener, Stopped> {
     let tls = http.tls.as_ref().map(Acceptor::open).transpose();
     let tls = tls.map_err(|error| Stopped::Start(format!("http.tls: {error}")))?;
@@ -67,8 +68,8 @@ fn bind(key: &str, address: &Address) -> Result<Bound, Stopped> {
     })
 }
 
-/// Nobody has asked for the default address: where it is taken, the node serves without being
-/// administered.
+/// Binds the admin API. If the address is the default and cannot be bound, the node logs a warning
+/// and runs without the listener.
 fn bind_administration(written: &Administration) -> Result<Option<Bound>, Stopped> {
     match bind("cluster.admin.addr", &written.addr) {
         Err(Stopped::Start(message)) if !written.is_given => {

@@ -11,8 +11,8 @@ use crate::integrity::disk_space::Space;
 use crate::integrity::limits::STORE_LOOK;
 use crate::integrity::marker::{GuardError, StoreGuard};
 
-/// Looks at the marker now and then: a cluster whose store was taken over by a restore must not go
-/// on taking pushes.
+/// Checks the marker periodically, because a cluster whose store was taken over by a restore must
+/// stop accepting pushes.
 pub(super) async fn watch_store(guard: StoreGuard) {
     let mut look = tokio::time::interval(STORE_LOOK);
     loop {
@@ -28,16 +28,18 @@ pub(super) async fn watch_store(guard: StoreGuard) {
     }
 }
 
-/// Has the log purged where its entries are few and large, or the disk of the metadata is short.
+/// Compacts the Raft log when it has few but large entries, or when the metadata disk is low on
+/// space.
 pub(super) async fn shorten_log(metadata: Metadata, space: Space, folder: PathBuf) {
     let mut look = tokio::time::interval(LOG_LOOK);
-    // Two looks without a pause would take anybody for quiet.
+    // Two checks in quick succession would make a busy node appear idle.
     look.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut applied = 0;
     loop {
         look.tick().await;
-        // Not while somebody makes room: what is deleted is merged, and a snapshot keeps what it
-        // was merged from, so that for a while there would be less.
+        // Snapshot for space only while idle, not while content is being deleted. Deletions trigger
+        // compactions, and a snapshot keeps their input files, so free space would drop for a
+        // while.
         let former = std::mem::replace(&mut applied, metadata.status().last_applied_index);
         let is_short = former == applied && space.is_short_with(&folder, SNAPSHOT_BYTES);
         match metadata.shorten_log(SNAPSHOT_TIME, is_short).await {

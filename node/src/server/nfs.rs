@@ -1,12 +1,12 @@
-//! What a folder on NFS has to be mounted with where several nodes share it.
+//! Checks the mount options of an NFS directory that several nodes share.
 //!
-//! It warns and refuses nothing: what cannot be told from the table of mounts may be right.
+//! The check only warns, because the mount table cannot show for certain that a setup is wrong.
 
 use std::fs;
 use std::path::Path;
 
-/// Warns of a mount that takes names for absent that another node has made since: blobs would look
-/// lost through this node for up to a minute.
+/// Warns if the mount caches negative lookups. Blobs that another node has just written would
+/// appear to be missing on this node for up to a minute.
 pub(super) fn warn_of_absent_names(root: &Path) {
     let Ok(mounts) = fs::read_to_string("/proc/self/mountinfo") else {
         return;
@@ -21,7 +21,8 @@ pub(super) fn warn_of_absent_names(root: &Path) {
     }
 }
 
-/// Whether the folder is mounted so, by the table that `proc_pid_mountinfo(5)` describes.
+/// Returns whether `root` is on NFS with negative lookup caching, according to a mount table in the
+/// format of `proc_pid_mountinfo(5)`.
 fn remembers_absent_names(root: &Path, mounts: &str) -> bool {
     let mounts = mounts.lines().filter_map(|line| {
         let (place, kind) = line.split_once(" - ")?;
@@ -29,7 +30,7 @@ fn remembers_absent_names(root: &Path, mounts: &str) -> bool {
         let is_nfs = matches!(kind.next()?, "nfs" | "nfs4");
         Some((Path::new(point), is_nfs, kind.nth(1)?))
     });
-    // Of two at one place the later one hides the other.
+    // Of two mounts at the same point, the later hides the earlier.
     let mount = mounts
         .filter(|(point, ..)| root.starts_with(point))
         .max_by_key(|(point, ..)| point.components().count());

@@ -57,7 +57,7 @@ fn disable_background_work(config: &mut Config) {
     config.policies.file = None;
     config.audit.retention = Duration::from_secs(u32::MAX.into());
     config.audit.entries_max = u32::MAX;
-    // Unset ages leave the cluster's settings as they are.
+    // Unset ages leave the cluster's settings unchanged.
     let collection = &mut config.collection;
     (collection.grace, collection.reading_delay) = (None, None);
     (collection.backup_retention, collection.untagged) = (None, None);
@@ -69,7 +69,8 @@ async fn marker(store: &dyn BlobStore) -> Result<Marker, Source> {
     marker.ok_or_else(|| "the object store has no marker".into())
 }
 
-/// Starting without a data directory would fence a node that has one.
+/// Fails if the registry normally has a data directory, because starting without one would fence
+/// its node.
 async fn refuse_takeover(config: &Config) -> Result<(), Source> {
     let store = open_store(config.storage.driver.clone()).await?;
     let marker = marker(store.as_ref()).await?;

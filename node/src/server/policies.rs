@@ -14,7 +14,7 @@ use crate::replication::Replicator;
 use crate::runtime::leader;
 
 /// Applies `policy.file` if the cluster has no policy yet, so that no request is served without it.
-/// Otherwise the stored policy holds, and an invalid file does not prevent a start.
+/// Otherwise the stored policy stays in effect, and an invalid file does not prevent a start.
 pub(super) async fn apply_first(config: &Config, metadata: &Metadata) -> Result<(), Stopped> {
     let Some(path) = &config.policies.file else {
         return Ok(());

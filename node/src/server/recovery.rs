@@ -18,7 +18,7 @@ use crate::archive::{self, Catalog, Head, Recovery, Timeline};
 use crate::config::Config;
 use crate::integrity::divergence;
 
-/// Why nothing was restored from the archive.
+/// The reason why a restore from the archive failed.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum RecoveryError {
     #[error(transparent)]
@@ -56,10 +56,10 @@ pub(super) struct Restored {
     pub(super) warnings: Vec<String>,
 }
 
-/// What the store reveals about the registry that last used it.
+/// The state of the registry that last used the store.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Owner {
-    /// It shut down cleanly, or was synchronous and has gone silent.
+    /// It shut down cleanly, or was synchronous and has stopped updating the archive.
     Gone,
     /// It wrote the marker and nothing else.
     NeverServed,

@@ -19,7 +19,8 @@ pub(crate) struct Remotes {
 }
 
 impl Remotes {
-    /// Sends nothing, so that a node starts while they are down.
+    /// Creates the clients without sending requests, so that a node can start while the remotes are
+    /// down.
     pub(crate) fn new(config: &Config) -> Result<Self, String> {
         Ok(Self {
             upstreams: proxy::clients(&config.proxy)?,

@@ -1,8 +1,8 @@
-//! How a cluster is begun anew from a backup: a data folder for its first node, and a marker in the
-//! store that says so.
+//! Restores a cluster from a backup: creates the data directory of its first node and writes a
+//! marker with the new incarnation to the store.
 //!
-//! The marker is written when everything else is done, and the folder gets its name after it: what
-//! was interrupted before has changed nothing, and can be done again.
+//! The marker is written after all other work, and the directory is renamed into place after that.
+//! A restore that is interrupted earlier has changed nothing and can be repeated.
 
 pub(crate) mod explicit;
 mod limits;
@@ -39,93 +39,94 @@ use crate::integrity::ownership;
 use crate::replication::resume;
 use crate::verify::{Event, Report, Verifier, VerifyError, Wanted};
 
-/// Why nothing was restored.
+/// The reason why a restore failed.
 #[derive(Debug, thiserror::Error)]
 pub enum RestoreError {
-    /// There is something already.
+    /// The data directory already contains metadata.
     #[error(
         "{} already contains metadata; move it or set another `cluster.datadir`",
         .0.display()
     )]
     NotEmpty(PathBuf),
-    /// It could not get the name that it has to have.
+    /// The restored directory cannot be renamed to this path.
     #[error(
         "{} is a mount point or not empty ({source}); set `cluster.datadir` to a directory that \
          does not exist yet, such as a subdirectory",
         .path.display()
     )]
     InTheWay {
-        /// The folder.
+        /// The data directory.
         path: PathBuf,
-        /// What the system said.
+        /// The underlying error.
         source: io::Error,
     },
-    /// Nothing would be kept.
+    /// No data directory is configured, so the restored metadata would be lost.
     #[error("`cluster.datadir` must be set to restore a backup")]
     NoFolder,
-    /// The store is none of a cluster.
+    /// The store has no marker.
     #[error(
         "the object store has no marker; it is the wrong store, empty, or not mounted. Configure \
          the store that the backup belongs to, or a copy of it. If only the marker was lost, run \
          `roadstead cluster repair-marker --config FILE`"
     )]
     NoMarker,
-    /// The store is another cluster's.
+    /// The store belongs to a different cluster than the backup.
     #[error("the object store belongs to cluster {found}, but the backup belongs to {own}")]
     StoreOfAnother {
-        /// Whose store it is.
+        /// The cluster that owns the store.
         found: Uuid,
-        /// Whose backup it is.
+        /// The cluster that the backup was taken from.
         own: String,
     },
-    /// Its nodes have left another heartbeat meanwhile.
+    /// Nodes of the cluster are still writing heartbeats to the store.
     #[error(
         "nodes of the cluster are still running on this object store; stop them, or pass \
          `--take-over` to make them refuse pushes. To test a restore, use a copy of the store"
     )]
     StillAlive,
-    /// Another one writes to this folder, or beside it: the lock is that of the parent.
+    /// Another restore is writing to this directory or to a sibling; the lock is on the parent.
     #[error(
         "another `roadstead cluster restore` is running in {}; wait for it or stop it",
         .0.display()
     )]
     Underway(PathBuf),
-    /// Two clusters would go on from one backup.
+    /// Another restore finished first. Continuing would start two clusters from one backup.
     #[error(
         "another `roadstead cluster restore` finished first; join this node to that cluster with \
          `cluster.join`"
     )]
     Overtaken,
-    /// The store cannot be asked.
+    /// A store operation failed.
     #[error("object store error: {0}")]
     Store(#[from] roadstead_storage::Error),
-    /// The backup cannot be read, or the folder not written.
+    /// The backup cannot be read, or the data directory cannot be written.
     #[error("{0}")]
     Folder(#[from] OpenError),
-    /// The system refuses.
+    /// A file system operation failed.
     #[error("cannot write {}: {source}", .path.display())]
     System {
-        /// What was to be written.
+        /// The path that was being written.
         path: PathBuf,
-        /// What the system said.
+        /// The underlying error.
         source: io::Error,
     },
-    /// The restored metadata do not answer.
+    /// An operation on the restored metadata failed.
     #[error("cannot open the restored metadata: {0}")]
     Metadata(#[from] roadstead_cluster::Error),
-    /// They refuse what a restored cluster never should.
+    /// The restored metadata rejected a command that it should always accept.
     #[error("cannot start a new incarnation from the restored metadata ({0:?})")]
     Refused(Refused),
-    /// What it names could not be looked for.
+    /// The blobs that the backup references could not be checked.
     #[error("{0}")]
     Verify(#[from] VerifyError),
 }
 
-/// Restores a backup, and tells what of it the store lacks. Answers the new incarnation. Unless it
-/// `takes_over`, it waits for as long as nodes that still run need to show themselves.
+/// Restores a backup and returns the new incarnation. Blobs that are missing from the store are
+/// reported to `events`. Unless `takes_over` is set, waits long enough to detect nodes that are
+/// still running.
 ///
 /// # Errors
-/// [`RestoreError`]; the data folder does not exist then.
+/// Returns a [`RestoreError`], in which case the data directory does not exist.
 pub async fn restore(
     config: &Config,
     head: &BackupHead,
@@ -222,7 +223,7 @@ pub(crate) enum BlobCheck {
     Mark,
 }
 
-/// What an explicit restore adds to the restored state.
+/// The settings that an explicit restore adds to the restored state.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Carried<'a> {
     is_rehearsal: bool,
@@ -266,7 +267,8 @@ pub(super) async fn install(
         let path = path.to_owned();
         move |source| RestoreError::System { path, source }
     };
-    // Two at once would each take the other's folder for what an interrupted one has left.
+    // Without the lock, concurrent restores would each mistake the other's directory for the
+    // remains of an interrupted restore.
     let parent = datadir.parent().unwrap_or(datadir);
     create_folder(parent).map_err(system(parent))?;
     let locked = fs::File::open(parent).map_err(system(parent))?;
@@ -280,7 +282,8 @@ pub(super) async fn install(
         }
         _ => {}
     }
-    // The folder gets its name by a rename in the end. What would hinder that is known now.
+    // The directory is renamed into place at the end, so detect now anything that would prevent
+    // that.
     match fs::remove_dir(datadir) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => {
             return Err(RestoreError::InTheWay {
@@ -309,7 +312,7 @@ pub(super) async fn install(
     begun?;
     if !takes_over {
         let waits = Event::Progress("for running nodes", Report::default());
-        // Who has gone does not see it.
+        // The receiver may have been dropped.
         let _ = events.send(waits).await;
         sleep_until(told).await;
         if divergence::of_life(store.as_ref(), &marker).await? != heard {
@@ -321,8 +324,7 @@ pub(super) async fn install(
         fs::remove_dir_all(partial).map_err(system(partial))?;
         return Err(RestoreError::Overtaken);
     }
-    // Nobody else has noticed until here. From now on the former life of the cluster writes
-    // nothing.
+    // Nothing so far is visible to other nodes. Writing the marker fences the previous incarnation.
     store.write_marker(&fresh).await?;
     fs::rename(partial, datadir).map_err(system(datadir))?;
     locked.sync_all().map_err(system(parent))?;
@@ -343,7 +345,8 @@ async fn open_offline(config: &Config, datadir: &Path) -> Result<Metadata, OpenE
     Box::pin(Metadata::open(&options)).await
 }
 
-/// The data folder by its whole name, and the one beside it that is written first.
+/// Returns the absolute path of the data directory, and the sibling staging directory that is
+/// written first.
 fn named(datadir: &Path) -> Result<(PathBuf, PathBuf), RestoreError> {
     let in_the_way = |source| RestoreError::InTheWay {
         path: datadir.to_owned(),
@@ -416,13 +419,14 @@ async fn propose(metadata: &Metadata, action: Action) -> Result<(), RestoreError
     outcome(response).map(drop).map_err(RestoreError::Refused)
 }
 
-/// For how long a backup is sure to find everything that it names, if that is over.
+/// Returns the period for which a backup's blobs are guaranteed to be kept, if the backup is older
+/// than that.
 pub fn is_too_old(head: &BackupHead, now_unix_ms: u64) -> Option<Duration> {
     let age_ms = now_unix_ms.saturating_sub(head.taken_at_unix_ms);
     (age_ms > head.reading_delay_ms).then(|| Duration::from_millis(head.reading_delay_ms))
 }
 
-/// A sentence for people.
+/// Formats the error and its causes for the operator.
 pub fn sentence(error: &RestoreError) -> String {
     with_causes(error)
 }
@@ -431,7 +435,7 @@ pub fn sentence(error: &RestoreError) -> String {
 mod tests {
     use super::*;
 
-    /// What is written first is removed when it fails: it must never be a folder of somebody.
+    /// The staging directory is removed on failure, so it must never be an unrelated directory.
     #[test]
     fn what_is_written_first_lies_beside_the_data_folder() {
         let here = std::env::current_dir().unwrap();

@@ -12,14 +12,14 @@ const PREFIX: &str = ".roadstead-scratch-";
 /// A private directory, locked while in use and removed on drop.
 #[derive(Debug)]
 pub(super) struct Scratch {
-    /// Below the locked directory, because a restore takes a lock of its own on this one.
+    /// A subdirectory of the locked directory, because a restore takes its own lock on this path.
     path: PathBuf,
     _directory: TempDir,
     _lock: File,
 }
 
 impl Scratch {
-    /// Creates one in `parent`, and removes those that killed processes left there.
+    /// Creates a scratch directory in `parent`, and removes those that killed processes left there.
     pub(super) fn new(parent: &Path) -> io::Result<Self> {
         fs::create_dir_all(parent)?;
         for entry in fs::read_dir(parent).into_iter().flatten().flatten() {

@@ -1,5 +1,5 @@
-//! `Serving`: what runs while a node serves. It starts from the bottom up, and stops from the top
-//! down.
+//! The components that run while a node serves. They start from the lowest layer up and stop in the
+//! reverse order.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -40,7 +40,7 @@ use crate::telemetry::metrics::RaftState;
 use crate::telemetry::{self, AccessLog, Metrics};
 use crate::verify::Verifier;
 
-/// A node that serves.
+/// The running components of a node.
 pub(super) struct Serving {
     metadata: Metadata,
     uploads: Uploads,
@@ -55,7 +55,7 @@ pub(super) struct Serving {
 }
 
 impl Serving {
-    /// Starts everything over a store and metadata that belong together.
+    /// Starts all components on a store and metadata that are known to belong together.
     pub(super) fn start(
         environment: &Environment<'_>,
         listeners: Listeners,
@@ -79,7 +79,7 @@ impl Serving {
         let arbiters = Arbiters::new((0..workers).map(|_| Arbiter::new().handle()).collect());
         let guard = StoreGuard::new(metadata.clone(), Arc::clone(&store));
         let space = watch_space(config, folders, &metadata)?;
-        // Before the workers that wait for it.
+        // Start the archiver before the workers that wait for it.
         let archiver = start_archiver(environment, &metadata, &store, &space);
         runtime.spawn(ownership::watch(guard.clone()));
         let tools = Tools {
@@ -230,13 +230,13 @@ impl Serving {
         }
     }
 
-    /// From now on load balancers and other nodes are told to look elsewhere.
+    /// Signals load balancers and peers to stop sending work to this node.
     pub(super) fn drain(&self) {
         self.shared.drain();
         self.metadata.set_draining();
     }
 
-    /// Stops everything; `interrupted` is what ends the waiting for others.
+    /// Stops all components. If `interrupted` completes, the remaining graceful steps are skipped.
     pub(super) async fn stop(self, is_graceful: bool, interrupted: impl Future<Output = ()>) {
         let stopped = async {
             self.server.stop(is_graceful).await;
@@ -244,8 +244,8 @@ impl Serving {
             // Must not delay a shutdown without a quorum.
             let _ =
                 tokio::time::timeout(PULLS_FLUSH_INTERVAL, self.pulls.flush(&self.metadata)).await;
-            // What is left of uploads can be gone on with by the next life of the node.
-            // Repositories hold nothing: a manifest write is in the log or it is not.
+            // Released uploads can be resumed after the node restarts. Repositories need no
+            // cleanup: a manifest write is either in the log or not.
             let released = tokio::time::timeout(RELEASE_TIME, self.uploads.release_all());
             if released.await.is_err() {
                 tracing::warn!("timed out releasing uploads");
@@ -259,7 +259,8 @@ impl Serving {
             if let Some(archiver) = archiver {
                 archiver.stop().await;
             }
-            // Last: its end is what tells operators that the node has stopped.
+            // The admin API stops last, because operators take its end as the sign that the node
+            // has stopped.
             self.administration.stop().await;
         };
         tokio::select! {
@@ -296,13 +297,13 @@ fn start_archiver(
     })
 }
 
-/// Lets go of uploads that other nodes have a request for.
+/// Sets the handler that releases an upload when a peer has a request for it.
 fn release_on_request(metadata: &Metadata, uploads: &Uploads) {
     let uploads = uploads.clone();
     metadata.on_release(move |upload| {
         let uploads = uploads.clone();
         Box::pin(async move {
-            // Another node has read the id from its row.
+            // The peer read the ID from the upload's record, so it should be valid.
             if let Ok(id) = upload.parse() {
                 uploads.release(id).await;
             }
@@ -320,7 +321,7 @@ fn collector_options(config: &Config) -> CollectorOptions {
     }
 }
 
-/// A policy that lets manifests live for a short time only is looked after more often.
+/// Returns the interval between scans for untagged manifests. A short expiry age shortens it.
 fn untagged_look(untagged: Option<&Untagged>) -> Duration {
     match untagged {
         Some(Untagged::Expire { age, .. }) => (*age / 4).min(UNTAGGED_LOOK),
@@ -333,7 +334,7 @@ fn watch_space(config: &Config, folders: &Folders, metadata: &Metadata) -> Resul
     Space::watch(disks, config.storage.reserve).map_err(system_error("monitor disk space"))
 }
 
-/// Lets every scrape ask where the node stands.
+/// Exports the Raft status, which is read at each scrape.
 fn show_raft(metrics: &Metrics, metadata: Metadata) {
     metrics.show_raft(move || {
         let status = metadata.status();
@@ -348,7 +349,7 @@ fn show_raft(metrics: &Metrics, metadata: Metadata) {
     });
 }
 
-/// Lets every scrape ask how collection goes.
+/// Exports the GC status, which is read at each scrape.
 fn show_collection(metrics: &Metrics, collector: Collector) {
     metrics.show_collection(move || CollectionState {
         counts: collector.progress().counts(),

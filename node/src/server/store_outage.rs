@@ -24,7 +24,8 @@ pub(super) struct Outage {
     deferred: Arc<Deferred>,
 }
 
-/// Opens the store, or returns a stand-in if it is unavailable. A wrong setting is still an error.
+/// Opens the store, or returns a placeholder if it is unavailable. An invalid setting is still an
+/// error.
 pub(super) async fn open_or_defer(
     driver: Driver,
 ) -> Result<(Arc<dyn BlobStore>, Option<Outage>), Error> {
@@ -49,12 +50,13 @@ pub(super) async fn wait(error: String) {
 }
 
 impl Outage {
-    /// As [`bootstrap::take_part`], but connects the store in the background.
+    /// Like [`bootstrap::take_part`], but connects the store in the background.
     pub(super) async fn take_part(&self, metadata: &Metadata) -> Result<Settings, FoundingError> {
         let node = metadata.identity().node;
         let member = metadata.read(|view| read::member(view, node)).await?;
         if member.is_none_or(|member| member.boot == 0) {
-            // It has never passed the marker check, and must not become a voter before it has.
+            // The node has never passed the marker check, and must not become a voter before it
+            // has.
             let store = open_store(self.driver.clone()).await?;
             let settings = bootstrap::take_part(metadata, store.as_ref()).await?;
             self.deferred.connect(store);

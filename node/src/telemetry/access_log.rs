@@ -1,7 +1,8 @@
-//! The access log: one line for each request, in Apache's combined format, on standard output.
+//! The access log: one line per request, in Apache's combined format, on standard output.
 //!
-//! It is not the log of what the node does, and it does not know HTTP: whoever answers a request
-//! says what to write. Invariant: a request is one line, whatever its client put into it.
+//! It is separate from the application log and independent of the HTTP server; the code that
+//! handles a request supplies the fields. Invariant: each request produces exactly one line,
+//! whatever the client sent.
 
 use std::fmt::Write as _;
 use std::io::{self, Write};
@@ -15,12 +16,12 @@ use super::limits::ACCESS_LOG_FIELD_BYTES_MAX;
 use super::spool::{Dropped, Spool};
 use crate::config::Log;
 
-/// What is written about a request. Clients choose most of it, so it is untrusted.
+/// The logged fields of a request. Most come from the client and are untrusted.
 #[derive(Clone, Copy, Debug)]
 pub struct Entry<'a> {
     /// The address of the client.
     pub remote: Option<IpAddr>,
-    /// Who the client proved to be.
+    /// The authenticated user.
     pub user: Option<&'a str>,
     /// When the request arrived.
     pub received_at: SystemTime,
@@ -30,28 +31,28 @@ pub struct Entry<'a> {
     pub target: &'a str,
     /// The version of the protocol, such as `HTTP/1.1`.
     pub protocol: &'a str,
-    /// The status that was answered.
+    /// The response status.
     pub status: u16,
-    /// How many bytes of the body were sent.
+    /// The number of response body bytes sent.
     pub bytes: u64,
-    /// The header `Referer`.
+    /// The `Referer` header.
     pub referer: Option<&'a [u8]>,
-    /// The header `User-Agent`.
+    /// The `User-Agent` header.
     pub user_agent: Option<&'a [u8]>,
 }
 
-/// Writes the access log. Clones write to the same.
+/// The access log writer. Clones share the same output.
 #[derive(Clone, Debug)]
 pub struct AccessLog {
-    /// `None` when requests go unlogged.
+    /// `None` if the access log is disabled.
     spool: Option<Arc<Spool>>,
 }
 
 impl AccessLog {
-    /// Starts to write to standard output, unless the configuration disables that.
+    /// Starts writing to standard output, unless the configuration disables the access log.
     ///
     /// # Errors
-    /// When the system gives no thread.
+    /// Fails if the writer thread cannot be spawned.
     pub fn start(config: &Log) -> io::Result<Self> {
         if config.is_access_log_disabled {
             return Ok(Self { spool: None });
@@ -60,29 +61,29 @@ impl AccessLog {
     }
 
     fn to(stream: Box<dyn Write + Send>) -> io::Result<Self> {
-        // No notice of dropped lines: it would not be a line of this format. A metric counts them.
+        // A notice of dropped lines would break the format, so only a metric counts them.
         let spool = Arc::new(Spool::start("access-log", stream, None)?);
         Ok(Self { spool: Some(spool) })
     }
 
-    /// Whether anything is written, so that a caller can spare itself the work.
+    /// Returns whether the log is enabled, so that a caller can skip building an entry.
     pub fn is_enabled(&self) -> bool {
         self.spool.is_some()
     }
 
-    /// Writes a line. Never waits; when too much is waiting to be written, the line is dropped.
+    /// Queues a line without blocking. The line is dropped if the buffer is full.
     pub fn record(&self, entry: &Entry<'_>) {
         if let Some(spool) = &self.spool {
             spool.push(line(entry).as_bytes());
         }
     }
 
-    /// Waits until everything was written. False when that took longer.
+    /// Waits until all queued lines are written. Returns false on timeout.
     pub fn flush(&self, within: Duration) -> bool {
         self.spool.as_ref().is_none_or(|spool| spool.flush(within))
     }
 
-    /// How many lines were dropped.
+    /// Returns the counter of dropped lines.
     pub fn dropped(&self) -> Dropped {
         let spool = self.spool.as_ref();
         spool.map(|spool| spool.dropped()).unwrap_or_default()
@@ -93,7 +94,7 @@ fn line(entry: &Entry<'_>) -> String {
     const LINE_BYTES_USUAL: usize = 256;
     let mut line = String::with_capacity(LINE_BYTES_USUAL);
     match entry.remote {
-        // An IPv4 client of a socket that serves both families.
+        // A dual-stack socket reports IPv4 clients as IPv4-mapped IPv6 addresses.
         Some(address) => push_display(&mut line, &address.to_canonical()),
         None => line.push('-'),
     }
@@ -129,10 +130,10 @@ fn push_display(line: &mut String, value: &dyn std::fmt::Display) {
     let _ = write!(line, "{value}");
 }
 
-/// Writes a field as Apache does, but never the byte that would end it.
+/// Appends a field, escaped as Apache does. The delimiter `end` is always escaped.
 ///
-/// Quotes and backslashes get a backslash, and whatever is not printable ASCII becomes `\n`, `\t`
-/// or `\xhh`, so that the line stays a line and a terminal that shows it is not driven by it.
+/// Quotes and backslashes get a backslash, and bytes other than printable ASCII become `\n`, `\r`,
+/// `\t` or `\xhh`, so that a field cannot break the line or control a terminal.
 fn push_escaped(line: &mut String, field: &[u8], end: u8) {
     let is_plain =
         |byte: u8| matches!(byte, b' '..=b'~') && byte != b'"' && byte != b'\\' && byte != end;

@@ -1,8 +1,8 @@
-//! The log of what the node does: from `tracing` to lines on standard error.
+//! The application log: writes `tracing` events as lines on standard error.
 //!
-//! It is not the access log, and it keeps nothing. Invariant: who logs never waits. Lines go
-//! through a bounded buffer; when standard error stands still they are dropped, and the next line
-//! that gets through says how many.
+//! It is separate from the access log and stores nothing. Invariant: logging never blocks. Lines
+//! pass through a bounded buffer. If standard error stalls they are dropped, and a later line
+//! reports how many.
 
 use std::backtrace::Backtrace;
 use std::io::{self, Write};
@@ -33,64 +33,66 @@ mod subscriber;
 #[cfg(test)]
 mod tests;
 
-/// The variable that refines the level, as in every program that uses `tracing`.
+/// The variable that overrides the configured level, by the convention of `tracing`.
 const FILTER_VARIABLE: &str = "RUST_LOG";
 
-/// What is heard of libraries that log every step they take, or every client that does not speak
-/// HTTP, unless `RUST_LOG` names them.
+/// Default levels for libraries that log every internal step or every non-HTTP client. `RUST_LOG`
+/// can override them by name.
 const LIBRARIES: &str = "openraft=error,actix_server=error,actix_http=off,h2=off,hyper=off";
 
-/// Why the log cannot be set up.
+/// An error in setting up or reconfiguring the log.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
-    /// `RUST_LOG` cannot be read.
+    /// The filter, from `RUST_LOG` or an operator, is invalid.
     #[error("invalid RUST_LOG {text:?}; expected a filter such as info,roadstead=debug")]
     Filter {
-        /// What it has.
+        /// The text of the filter.
         text: String,
-        /// What is wrong with it.
+        /// The parse error.
         source: ParseError,
     },
-    /// Nothing is logged by the filter.
+    /// The subscriber that uses the filter has been dropped.
     #[error("logging has shut down")]
     Gone(#[source] reload::Error),
-    /// The system gives no thread.
+    /// The writer thread cannot be spawned.
     #[error("cannot start the log writer thread")]
     Thread(#[source] io::Error),
-    /// There is a log already.
+    /// A global subscriber is already installed.
     #[error("logging is already initialized")]
     Installed(#[source] SetGlobalDefaultError),
 }
 
-/// The log of this process. Dropping it waits a little for the last lines.
+/// The log of this process. Dropping it waits briefly for the last lines to be written.
 #[derive(Debug)]
 pub struct Logs {
     spool: Arc<Spool>,
     filter: Filter,
 }
 
-/// What is logged, which can be changed while the process runs. Clones share it.
+/// A handle for changing the log filter at run time. Clones share the filter.
 #[derive(Debug, Clone)]
 pub struct Filter {
     handle: reload::Handle<EnvFilter, Registry>,
 }
 
 impl Filter {
-    /// Logs by this from now on: a level, or several with targets, as in `RUST_LOG`.
+    /// Replaces the filter. `text` is a level or a list of directives, as in `RUST_LOG`.
     ///
     /// # Errors
-    /// When it is not a filter, or nothing is logged by this.
+    /// Fails if the filter is invalid or the subscriber has been dropped.
     pub fn set(&self, text: &str) -> Result<(), Error> {
         let filter = parse(&format!("{LIBRARIES},{text}"), text)?;
         self.handle.reload(filter).map_err(Error::Gone)
     }
 }
 
-/// Sends everything that `tracing` hears to standard error, and makes a panic end the process.
+/// Installs the global subscriber, which writes to standard error, and a panic hook that aborts the
+/// process.
 ///
 /// # Errors
-/// When `RUST_LOG` is not a filter, and when this was called before.
+/// Fails if `RUST_LOG` is invalid, the writer thread cannot be spawned, or a subscriber is already
+/// installed.
 pub fn install(config: &config::Log) -> Result<Logs, Error> {
     let refinement = std::env::var_os(FILTER_VARIABLE).unwrap_or_default();
     let filter = filter(config.level, &refinement.to_string_lossy())?;
@@ -107,17 +109,17 @@ pub fn install(config: &config::Log) -> Result<Logs, Error> {
 }
 
 impl Logs {
-    /// Waits until everything was written. False when that took longer.
+    /// Waits until all queued lines are written. Returns false on timeout.
     pub fn flush(&self, within: Duration) -> bool {
         self.spool.flush(within)
     }
 
-    /// What is logged.
+    /// Returns a handle to the log filter.
     pub fn filter(&self) -> Filter {
         self.filter.clone()
     }
 
-    /// How many lines were dropped.
+    /// Returns the counter of dropped lines.
     pub fn dropped(&self) -> Dropped {
         self.spool.dropped()
     }
@@ -136,8 +138,8 @@ fn filter(level: config::Level, refinement: &str) -> Result<EnvFilter, Error> {
         config::Level::Info => "info",
         config::Level::Debug => "debug",
     };
-    // What the libraries say of their own inner life is for those who ask for it. Of two directives
-    // for the same target the later one holds.
+    // Library internals are logged only on request. Of two directives for the same target, the
+    // later one wins.
     parse(&format!("{level},{LIBRARIES},{refinement}"), refinement)
 }
 
@@ -166,9 +168,9 @@ fn spool(style: &Arc<Style>, stream: Box<dyn Write + Send>) -> io::Result<Arc<Sp
     Ok(Arc::new(Spool::start("log", stream, Some(notice))?))
 }
 
-/// Logs a panic and ends the process: a broken invariant is repaired by a restart, not by going on.
+/// Logs a panic and aborts the process, because only a restart can repair a broken invariant.
 ///
-/// It does not go through `tracing`, since the panic may have come from there.
+/// It bypasses `tracing`, since the panic may have originated there.
 fn abort(panic: &PanicHookInfo<'_>, style: &Style, spool: &Spool) -> ! {
     let mut fields = Fields::default();
     let thread = thread::current();

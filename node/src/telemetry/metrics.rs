@@ -1,10 +1,12 @@
 //! The metrics registry, with the request, storage and process metrics. Features add their own
 //! through [`Metrics::set_source`].
 //!
-//! Names that Distribution has are its own, so that its dashboards and alerts go on working; ours
-//! begin with `roadstead_`. Prometheus shows counters with `_total` behind the name that is
-//! registered here. Invariant: the number of label values is bounded by this program, never chosen
-//! by a client. The hot path allocates nothing once a label was seen.
+//! Metrics that Distribution also has keep its names, so that existing dashboards and alerts work.
+//! Roadstead's own begin with `roadstead_`. Counters are exported with `_total` appended to the
+//! name registered here.
+//!
+//! Invariant: the program bounds the number of label values; a client never chooses one. The hot
+//! path does not allocate once a label set has been seen.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -35,17 +37,17 @@ mod tests;
 pub use crate::compat::moved::CollectionState;
 pub use labels::{Handler, Method};
 
-/// The content type of what [`Metrics::encode`] answers.
+/// The content type of the output of [`Metrics::encode`].
 pub const CONTENT_TYPE: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
 
-// What Distribution's library defaults to.
+// The default buckets of Distribution's metrics library.
 const REQUEST_SECONDS: [f64; 13] = [
     0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0, 25.0, 60.0,
 ];
 const STORAGE_SECONDS: [f64; 11] = [
     0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0,
 ];
-/// From 1 KiB to 2 GiB, each twice the one before.
+/// The number of size buckets, which double from 1 KiB to 2 GiB.
 const SIZES: i32 = 22;
 
 /// All metrics of a node.
@@ -116,38 +118,38 @@ pub(crate) struct KindLabels {
     pub(crate) kind: &'static str,
 }
 
-/// What is known of a request at its end.
+/// The details of a completed request.
 #[derive(Clone, Copy, Debug)]
 pub struct Completed {
     /// The method.
     pub method: Method,
-    /// The status that was answered.
+    /// The response status.
     pub status: u16,
-    /// Bytes of the body that were received.
+    /// The number of request body bytes received.
     pub request_bytes: u64,
-    /// Bytes of the body that were sent.
+    /// The number of response body bytes sent.
     pub response_bytes: u64,
 }
 
-/// Where a node stands in its cluster, as numbers.
+/// A node's Raft status, for export as metrics.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct RaftState {
-    /// Whether this node leads.
+    /// Whether this node is the leader.
     pub is_leader: bool,
-    /// The present term.
+    /// The current term.
     pub term: u64,
     /// Index of the last entry in the log.
     pub last_log_index: u64,
-    /// Index of the last entry that was applied here.
+    /// Index of the last entry applied on this node.
     pub last_applied_index: u64,
-    /// Index up to which a snapshot exists.
+    /// Index of the last entry in the snapshot.
     pub snapshot_index: u64,
-    /// When the certificate ends that the node shows to others, in seconds since 1970.
+    /// Expiry of the node's peer certificate, in seconds since the Unix epoch.
     pub certificate_expires: Option<i64>,
 }
 
 impl Metrics {
-    /// Metrics that are all zero.
+    /// Creates the registry with all metrics at zero.
     #[must_use]
     pub fn new() -> Self {
         let mut registry = Registry::default();
@@ -204,7 +206,7 @@ impl Metrics {
         }
     }
 
-    /// Counts a request from here until the answer is dropped.
+    /// Counts a request as in flight until the returned guard is dropped.
     #[must_use]
     pub fn request_started(self: &Arc<Self>, handler: Handler) -> RequestInFlight {
         let handler = handler.as_str();
@@ -221,7 +223,7 @@ impl Metrics {
         }
     }
 
-    /// Counts an upload as open until the answer is dropped.
+    /// Counts an upload as open until the returned guard is dropped.
     #[must_use]
     pub fn upload_opened(&self) -> UploadOpen {
         self.uploads_open.inc();
@@ -245,36 +247,36 @@ impl Metrics {
             .inc();
     }
 
-    /// Takes in how long a request took that moves few bytes.
+    /// Records the latency of a request that transfers little data.
     pub(crate) fn note_latency(&self, took: Duration) {
         self.latency.note(took);
     }
 
-    /// How long requests that move few bytes take at present, on average; `None` when there were
-    /// none of late.
+    /// Returns the recent average latency of requests that transfer little data, or `None` if there
+    /// were none recently.
     pub fn recent_latency(&self) -> Option<Duration> {
         self.latency.recent()
     }
 
-    /// Takes in that a client was served.
+    /// Records that a client request was served.
     pub(crate) fn note_served(&self) {
         self.latency.note_served();
     }
 
-    /// Whether this node has answered clients of late. Whoever only asks whether there is a
-    /// registry, as load balancers do, is none.
+    /// Returns whether this node has served clients recently. Probes of the API root, such as those
+    /// of load balancers, do not count.
     pub fn is_serving(&self) -> bool {
         self.latency.is_serving()
     }
 
-    /// Shows how many lines of a log were dropped. `log` is the name of the log.
+    /// Exports the number of dropped lines of the log named `log`.
     pub fn show_dropped(&self, log: &'static str, dropped: Dropped) {
         lock(&self.sources.dropped).insert(log, dropped);
     }
 
-    /// Asks `source` at each scrape where the node stands in its cluster.
+    /// Sets the function that supplies the Raft status at each scrape.
     ///
-    /// Before this is called, and while the answer is `None`, those metrics are absent.
+    /// The Raft metrics are absent until this is called, and while `source` returns `None`.
     pub fn show_raft(&self, source: impl Fn() -> Option<RaftState> + Send + Sync + 'static) {
         *lock(&self.sources.raft) = Some(Arc::new(source));
     }
@@ -288,12 +290,13 @@ impl Metrics {
         lock(&self.sources.features).insert(name, Arc::new(source));
     }
 
-    /// Everything, in the format of [`CONTENT_TYPE`].
+    /// Encodes all metrics in the format of [`CONTENT_TYPE`].
     #[must_use]
     pub fn encode(&self) -> String {
         let mut text = String::new();
         if let Err(error) = text::encode(&mut text, &self.registry) {
-            // Without its last line the text is not valid, so that nobody takes it for the whole.
+            // The partial text lacks the `# EOF` line, so a scraper cannot mistake it for a
+            // complete response.
             tracing::error!(%error, "cannot encode metrics");
         }
         text
@@ -353,13 +356,13 @@ fn sizes() -> Histogram {
     Histogram::new((0..SIZES).map(|doubled| 1024.0 * 2_f64.powi(doubled)))
 }
 
-/// Registers a metric and answers it.
+/// Registers a metric and returns it.
 fn added<M: Metric + Clone>(registry: &mut Registry, name: &str, help: &str, metric: M) -> M {
     registry.register(name, help, metric.clone());
     metric
 }
 
-/// A request that is being answered.
+/// A guard that counts a request as in flight.
 #[derive(Debug)]
 pub struct RequestInFlight {
     metrics: Arc<Metrics>,
@@ -383,10 +386,11 @@ impl RequestInFlight {
         http.seconds
             .get_or_create(&MethodLabels { handler, method })
             .observe(took.as_secs_f64());
-        // Of those that send nothing: how fast a client sends is not how fast the node is.
+        // Sample only requests without a body, because a client's upload speed is not the node's
+        // latency.
         let shows_speed = match completed.method {
             Method::Get | Method::Head => handler == Handler::Manifest.as_str(),
-            // These wait for the log's disk, which pulls do not.
+            // Unlike pulls, these requests wait for the disk of the Raft log.
             Method::Post => handler == Handler::BlobUpload.as_str() && completed.request_bytes == 0,
             _ => false,
         };
@@ -414,7 +418,7 @@ impl Drop for RequestInFlight {
     }
 }
 
-/// An upload that is open on this node.
+/// A guard that counts an upload as open on this node.
 #[derive(Debug)]
 pub struct UploadOpen(Gauge);
 
@@ -441,7 +445,7 @@ impl Observer for Metrics {
 type Source = Arc<dyn Fn(&mut Scrape<'_>) -> fmt::Result + Send + Sync>;
 type RaftSource = Arc<dyn Fn() -> Option<RaftState> + Send + Sync>;
 
-/// What is asked for its numbers at each scrape.
+/// The sources that are queried at each scrape.
 #[derive(Default)]
 struct Sources {
     raft: Mutex<Option<RaftSource>>,
@@ -471,7 +475,7 @@ impl Collector for Sources {
     }
 }
 
-/// Writes numbers that are only known now.
+/// An encoder for values that are computed at scrape time.
 pub(crate) struct Scrape<'a>(DescriptorEncoder<'a>);
 
 impl Scrape<'_> {
@@ -524,7 +528,8 @@ impl Scrape<'_> {
         self.metric("roadstead_log_lines_dropped", help, &lines)
     }
 
-    /// The names are those of Prometheus's own libraries. What the system does not tell is absent.
+    /// Writes the process metrics under the names that Prometheus client libraries use. Values that
+    /// the system does not report are omitted.
     fn process(&mut self, process: &Process) -> fmt::Result {
         if let Some(seconds) = process.cpu_seconds {
             let help = "CPU time used in seconds";
@@ -571,7 +576,7 @@ impl Scrape<'_> {
         metric: &impl EncodeMetric,
     ) -> fmt::Result {
         let kind = metric.metric_type();
-        // The registry ends help texts with a full stop; here nobody does.
+        // The registry appends a period to help texts, but this path bypasses it.
         let help = format!("{help}.");
         metric.encode(self.0.encode_descriptor(name, &help, None, kind)?)
     }

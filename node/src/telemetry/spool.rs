@@ -1,8 +1,7 @@
-//! Lines on their way to a stream: a bounded buffer and one thread that writes it out.
+//! A bounded buffer of log lines, with one thread that writes them to a stream.
 //!
-//! It does not know what is in a line. Invariant: whoever hands in a line never waits for the
-//! stream. When the buffer is full, because the stream is slower than the lines or stands still,
-//! lines are dropped and counted.
+//! Lines are opaque bytes. Invariant: pushing a line never blocks on the stream. If the buffer is
+//! full because the stream is slow or stalled, lines are dropped and counted.
 
 use std::fmt;
 use std::io::{self, Write};
@@ -16,15 +15,15 @@ use super::limits::{LOG_GATHER_TIME, LOG_GATHERED_BYTES, LOG_PENDING_BYTES_MAX, 
 #[cfg(test)]
 pub(super) mod tests;
 
-/// Writes the line that tells of dropped lines, given their number.
+/// A function that renders the line reporting a given number of dropped lines.
 pub(super) type Notice = Box<dyn Fn(u64) -> Vec<u8> + Send>;
 
-/// How many lines of one log were dropped.
+/// A counter of the lines dropped from one log.
 #[derive(Clone, Debug, Default)]
 pub struct Dropped(Arc<AtomicU64>);
 
 impl Dropped {
-    /// The number since the start of the process.
+    /// Returns the number of lines dropped since the process started.
     pub fn count(&self) -> u64 {
         self.0.load(Ordering::Relaxed)
     }
@@ -34,16 +33,16 @@ impl Dropped {
     }
 }
 
-/// Takes lines for one stream. Dropping it lets the thread write what is there and end.
+/// The buffer for one stream. When it is dropped, the thread writes the remaining lines and exits.
 pub(super) struct Spool {
     shared: Arc<Shared>,
 }
 
 struct Shared {
     state: Mutex<State>,
-    /// Told when the thread has something to do.
+    /// Notified when the writer thread has work.
     filled: Condvar,
-    /// Told when everything was written.
+    /// Notified when all lines have been written.
     emptied: Condvar,
     dropped: Dropped,
 }
@@ -53,21 +52,21 @@ struct State {
     // Invariant: at most LOG_PENDING_BYTES_MAX bytes, and whole lines.
     pending: Vec<u8>,
     dropped_untold: u64,
-    /// How many wait for everything to be written.
+    /// The number of callers waiting in `flush`.
     flushes: usize,
     phase: Phase,
     is_closed: bool,
 }
 
-/// What the thread does.
+/// The state of the writer thread.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
 enum Phase {
-    /// It waits for a line.
+    /// Waiting for a line.
     #[default]
     Idle,
-    /// It writes what it took.
+    /// Writing a batch.
     Writing,
-    /// It waits for more lines to come together.
+    /// Waiting for more lines to fill the next batch.
     Gathering,
 }
 
@@ -75,7 +74,7 @@ impl Spool {
     /// Starts the thread that writes to the stream.
     ///
     /// # Errors
-    /// When the system gives no thread.
+    /// Fails if the thread cannot be spawned.
     pub(super) fn start(
         name: &str,
         mut stream: Box<dyn Write + Send>,
@@ -96,7 +95,7 @@ impl Spool {
         Ok(spool)
     }
 
-    /// Takes a line, which ends with a newline, or drops it when too much is waiting.
+    /// Queues a newline-terminated line, or drops it if the buffer is full.
     pub(super) fn push(&self, line: &[u8]) {
         let mut state = self.shared.lock();
         if state.pending.len() + line.len() > LOG_PENDING_BYTES_MAX {
@@ -108,7 +107,7 @@ impl Spool {
         state.pending.extend_from_slice(line);
         let must_wake = match state.phase {
             Phase::Idle => before == 0,
-            // It looks again by itself when it is done.
+            // The thread checks for more lines when it finishes writing.
             Phase::Writing => false,
             Phase::Gathering => before < LOG_GATHERED_BYTES && state.is_worth_writing(),
         };
@@ -117,7 +116,7 @@ impl Spool {
         }
     }
 
-    /// Waits until the stream has taken every line. False when that took too long.
+    /// Waits until every line has been written to the stream. Returns false on timeout.
     pub(super) fn flush(&self, within: Duration) -> bool {
         let waits = |state: &mut State| state.phase == Phase::Writing || !state.pending.is_empty();
         let mut state = self.shared.lock();
@@ -132,7 +131,7 @@ impl Spool {
         !waited.timed_out()
     }
 
-    /// How many lines were dropped.
+    /// Returns the counter of dropped lines.
     pub(super) fn dropped(&self) -> Dropped {
         self.shared.dropped.clone()
     }
@@ -165,7 +164,7 @@ impl Shared {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The life of the thread.
+    /// Runs the writer thread's loop.
     fn write_to(&self, stream: &mut dyn Write, notice: Option<&Notice>) {
         let mut batch = Vec::new();
         while let Some(dropped) = self.take(&mut batch) {
@@ -174,14 +173,14 @@ impl Shared {
             {
                 batch.extend(notice(dropped));
             }
-            // A log that cannot be written has nobody left to be told.
+            // There is nowhere to report a failure to write the log.
             let _ = write(stream, &batch);
             batch.clear();
         }
     }
 
-    /// Waits for lines and moves them into `batch`, which is empty. Answers how many were dropped
-    /// since the last time, or `None` when the spool is gone and everything was written.
+    /// Waits for lines and moves them into `batch`, which must be empty. Returns the number of
+    /// lines dropped since the last call, or `None` once the spool is closed and drained.
     fn take(&self, batch: &mut Vec<u8>) -> Option<u64> {
         let mut state = self.lock();
         if state.phase == Phase::Writing {
@@ -208,7 +207,7 @@ impl Shared {
     }
 }
 
-/// As `write_all`, but waits for a stream that somebody else has set to non-blocking.
+/// Like `write_all`, but waits and retries if the stream has been set to non-blocking.
 fn write(stream: &mut dyn Write, mut bytes: &[u8]) -> io::Result<()> {
     while !bytes.is_empty() {
         match stream.write(bytes) {

@@ -55,7 +55,7 @@ fn exporter_option(name: &str) -> Option<String> {
         .or_else(|| variable(&format!("OTEL_EXPORTER_OTLP_{name}")))
 }
 
-/// Starts exporting if the environment asks for it. As the OpenTelemetry specification requires,
+/// Starts exporting if the environment enables it. As the OpenTelemetry specification requires,
 /// invalid settings do not stop the process.
 pub(crate) fn install(runtime: &Handle) -> Option<Exporter> {
     // The gRPC transport runs on this runtime.
@@ -135,7 +135,8 @@ fn http_client() -> Result<reqwest::blocking::Client, String> {
         .map_err(|error| error.to_string())
 }
 
-/// The URL of a gRPC endpoint that uses TLS, which is the default for one without a scheme.
+/// Returns the URL of a gRPC endpoint if it uses TLS, which is the default for one without a
+/// scheme.
 fn https_url(endpoint: String) -> Option<String> {
     let is_insecure = exporter_option("INSECURE").is_some_and(|it| it.eq_ignore_ascii_case("true"));
     match endpoint.split_once("://") {

@@ -3,7 +3,7 @@
 use roadstead_proto::rpc::admin::ClusterStatus;
 use roadstead_proto::rpc::peer::Authentication;
 
-/// One line for each failed reload and for each difference in authentication.
+/// Returns one line for each failed reload and for each difference in authentication.
 pub(crate) fn member_warnings(cluster: &ClusterStatus) -> Vec<String> {
     let mut warnings = Vec::new();
     let mut methods = Vec::new();
@@ -33,7 +33,7 @@ pub(crate) fn member_warnings(cluster: &ClusterStatus) -> Vec<String> {
     warnings
 }
 
-/// `None` for a release that does not report it.
+/// Returns the name of an authentication method, or `None` for a release that does not report it.
 pub(crate) fn authentication_name(authentication: Authentication) -> Option<&'static str> {
     Some(match authentication {
         Authentication::Unspecified => return None,

@@ -22,7 +22,7 @@ use crate::server::scratch::Scratch;
 use crate::server::{bootstrap, open_store};
 use crate::verify::{Event, Report};
 
-/// What the operator asked for.
+/// The options of a restore.
 pub(crate) struct Request<'a> {
     pub(crate) config: &'a Config,
     pub(crate) takes_over: bool,
@@ -54,7 +54,7 @@ struct Session<'a> {
     destination: Option<Destination>,
 }
 
-/// The restore points in the store.
+/// Lists the restore points in the store.
 pub(crate) async fn list(config: &Config) -> Result<Vec<Span>, RecoveryError> {
     let store = open_store(config.storage.driver.clone()).await?;
     let marker = read_marker(store.as_ref()).await?;

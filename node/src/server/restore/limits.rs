@@ -1,13 +1,13 @@
 //! Limits of a restore's preview and of marker repair.
 
-/// Rows in one read of the metadata.
+/// Maximum number of rows in one read of the metadata.
 pub(super) const ROWS_PER_STEP: usize = 1_000;
 
-/// Missing blobs that a preview names. The rest are counted.
+/// Maximum number of missing blobs that a preview lists. The rest are counted.
 pub(super) const BLOBS_NAMED: usize = 20;
 
-/// Tags that a preview names in each list. The rest are counted.
+/// Maximum number of tags in each list of a preview. Longer lists are marked as truncated.
 pub(super) const TAGS_NAMED: usize = 10_000;
 
-/// Repositories that are named for a missing blob.
+/// Maximum number of repositories listed for a missing blob.
 pub(super) const REPOSITORIES_NAMED: usize = 5;

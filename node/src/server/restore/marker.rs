@@ -106,7 +106,7 @@ async fn intact(store: &dyn BlobStore) -> Result<Option<Marker>, StoreError> {
     }
 }
 
-/// The markers under which the last timeline and the heartbeats were written.
+/// Returns the markers under which the last timeline and the heartbeats were written.
 async fn traces(store: &dyn BlobStore) -> Result<Vec<Marker>, Error> {
     // No cluster has the nil ID, so every timeline counts as foreign.
     let last = Catalog::load(store, Uuid::nil()).await?.foreign;
@@ -133,7 +133,7 @@ fn marker_of_heartbeat(key: &str) -> Option<Marker> {
     })
 }
 
-/// The backup file, or else the data directory of a stopped node.
+/// Opens the backup file, or else the data directory of a stopped node.
 async fn local_metadata(
     config: &Config,
     backup: Option<&Path>,

@@ -37,7 +37,7 @@ pub(crate) struct Preview {
 #[derive(Debug, Default)]
 pub(crate) struct Tags {
     pub(crate) names: BTreeSet<String>,
-    /// Whether there are more than were named.
+    /// Whether names were omitted because of the limit.
     pub(crate) is_truncated: bool,
 }
 
@@ -180,7 +180,7 @@ impl Blobs {
         Ok(blobs)
     }
 
-    /// The number of blobs that are missing or unreadable.
+    /// Returns the number of blobs that are missing or unreadable.
     pub(crate) fn unavailable(&self) -> u64 {
         self.missing + self.unreadable
     }

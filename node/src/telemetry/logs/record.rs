@@ -1,7 +1,7 @@
-//! One event with everything that is known of it, before it has a style.
+//! A log event and its fields, before formatting.
 //!
-//! It is not a line. Invariant: no text in it is longer than [`LOG_TEXT_BYTES_MAX`], and no field
-//! name comes twice.
+//! Invariant: no text in a record is longer than [`LOG_TEXT_BYTES_MAX`], and field names are
+//! unique.
 
 use std::borrow::Cow;
 use std::error::Error;
@@ -14,10 +14,10 @@ use tracing::field::{Field, Visit};
 
 use crate::telemetry::limits::LOG_TEXT_BYTES_MAX;
 
-/// The field that holds a backtrace, which people read on lines of its own.
+/// The field that holds a backtrace, which the text format prints on separate lines.
 pub(super) const BACKTRACE: &str = "backtrace";
 
-/// The field in which `tracing` hands over the text of an event.
+/// The field in which `tracing` passes the message of an event.
 const MESSAGE: &str = "message";
 
 /// One event.
@@ -33,12 +33,12 @@ pub(super) struct Record<'a> {
     pub(super) place: Option<(&'a str, u32)>,
 }
 
-/// Names and values, in the order in which the names first came.
+/// Field names and values, in order of first insertion.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Fields(Vec<(Cow<'static, str>, Value)>);
 
 impl Fields {
-    /// Sets a value; the latest of a name holds.
+    /// Sets a field, replacing any earlier value.
     pub(super) fn set(&mut self, name: impl Into<Cow<'static, str>>, value: Value) {
         let name = name.into();
         match self.0.iter_mut().find(|(known, _)| *known == name) {
@@ -47,14 +47,14 @@ impl Fields {
         }
     }
 
-    /// Sets all of these.
+    /// Sets every field of `others`.
     pub(super) fn extend(&mut self, others: &Self) {
         for (name, value) in &others.0 {
             self.set(name.clone(), value.clone());
         }
     }
 
-    /// Takes out the text of the event.
+    /// Removes and returns the event's message.
     pub(super) fn take_message(&mut self) -> Option<Value> {
         let at = self.0.iter().position(|(name, _)| name == MESSAGE)?;
         Some(self.0.remove(at).1)
@@ -99,7 +99,7 @@ impl Visit for Fields {
     }
 }
 
-/// An error with everything that lies beneath it.
+/// Displays an error with its chain of sources.
 struct Chain<'a>(&'a (dyn Error + 'static));
 
 impl fmt::Display for Chain<'_> {
@@ -114,7 +114,7 @@ impl fmt::Display for Chain<'_> {
     }
 }
 
-/// Writes no more than the longest text, so that an endless one costs no endless memory.
+/// Formats text up to the length limit, so that an unbounded value cannot use unbounded memory.
 fn cut(text: fmt::Arguments<'_>) -> String {
     let mut bounded = Bounded(String::new());
     if bounded.write_fmt(text).is_err() {

@@ -1,9 +1,8 @@
-//! How a line looks: text for people, or JSON for programs with the names of Distribution or of
-//! Logstash.
+//! Log line formats: text, or JSON with the field names of Distribution or Logstash.
 //!
-//! Invariant: an event is one line, whatever is in its texts, and what is in a value cannot pose as
-//! another field. So what a client sent belongs into a value, not into a message. A backtrace in
-//! the style for people is the one exception; it follows on indented lines.
+//! Invariant: an event is one line, whatever its content, and a value cannot pose as another field.
+//! Client input therefore belongs in a field value, not in the message. The one exception is a
+//! backtrace in the text format, which follows on indented lines.
 
 use std::fmt::{Display, Write as _};
 
@@ -14,20 +13,20 @@ use tracing::Level;
 use super::record::{BACKTRACE, Fields, Record};
 use crate::config::{Formatter, Log};
 
-/// What the configuration says of every line.
+/// The configured format of every line.
 #[derive(Debug)]
 pub(super) struct Style {
     formatter: Formatter,
-    /// What is put into every line.
+    /// The fields added to every line.
     fields: Fields,
     reports_caller: bool,
 }
 
-/// What a JSON style calls what every line has.
+/// The names of the standard fields in a JSON format.
 struct Names {
     time: &'static str,
     message: &'static str,
-    /// A name and value that say which style this is.
+    /// The name and value of the field that identifies the format version.
     version: Option<(&'static str, &'static str)>,
 }
 
@@ -35,7 +34,7 @@ const LEVEL: &str = "level";
 const TARGET: &str = "target";
 const FILE: &str = "file";
 
-/// The names that Distribution's formatter `json` gives.
+/// The names that Distribution's `json` formatter uses.
 const JSON: Names = Names {
     time: "time",
     message: "msg",
@@ -62,7 +61,7 @@ impl Style {
         }
     }
 
-    /// The line, with its newline.
+    /// Renders a record as a line, including the newline.
     pub(super) fn render(&self, record: &Record<'_>) -> Vec<u8> {
         let mut fields = self.fields.clone();
         fields.extend(record.fields);
@@ -112,7 +111,7 @@ impl Style {
             let version = names.version.map(|(name, _)| name);
             let reserved = [names.time, names.message, LEVEL, TARGET, FILE];
             if reserved.contains(&name) || version == Some(name) {
-                // As Distribution does where a field would hide what every line has.
+                // Like Distribution, prefix a field that would shadow a standard one.
                 object.push(&format!("fields.{name}"), value);
             } else {
                 object.push(name, value);
@@ -129,7 +128,7 @@ impl Style {
     }
 }
 
-/// The level as Distribution's log spells it.
+/// Returns the level's name as in Distribution's log.
 fn level(level: Level) -> &'static str {
     match level {
         Level::ERROR => "error",
@@ -140,7 +139,7 @@ fn level(level: Level) -> &'static str {
     }
 }
 
-/// A JSON object in the making, in the order in which its members are pushed.
+/// A builder for a JSON object that keeps members in insertion order.
 struct Object(String);
 
 impl Object {
@@ -185,7 +184,7 @@ fn needs_quotes(text: &str) -> bool {
     text.is_empty() || !text.chars().all(plain)
 }
 
-/// Writes a text without what would end the line or drive a terminal.
+/// Appends text, escaping characters that would end the line or control a terminal.
 fn push_shown(line: &mut String, text: &str) {
     for character in text.chars() {
         match character {

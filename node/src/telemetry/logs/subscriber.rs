@@ -1,6 +1,6 @@
-//! What `tracing` calls: remembers the fields of spans, and turns events into lines.
+//! The `tracing` layer that stores the fields of spans and turns events into lines.
 //!
-//! It does not decide what is logged; the filter beside it does.
+//! A separate filter layer decides which events are logged.
 
 use std::sync::Arc;
 use std::time::SystemTime;

@@ -1,4 +1,5 @@
-//! Lines as snapshots, and the process around them: panics, and standard error that is gone.
+//! Snapshot tests of the log formats, and process-level tests of panics and a closed or stalled
+//! standard error.
 
 use std::collections::BTreeMap;
 use std::env;
@@ -22,7 +23,7 @@ fn config(formatter: Formatter) -> Log {
     }
 }
 
-/// Everything that `events` logs.
+/// Runs `events` and returns what it logged.
 fn logged(config: &Log, events: impl FnOnce()) -> String {
     let now = || SystemTime::UNIX_EPOCH + Duration::from_micros(971_186_136_123_456);
     let (memory, style) = (Memory::default(), Arc::new(Style::new(config)));
@@ -218,7 +219,7 @@ fn variable_refines_the_level_of_the_configuration() {
     ];
     for (refinement, expected) in table {
         let text = filter(config::Level::Info, refinement).unwrap().to_string();
-        // The other libraries have the level of this one.
+        // Compare only openraft, which stands for all the libraries.
         let shown = |directive: &&str| !directive.contains('=') || is_of(directive);
         let found: Vec<_> = text.split(',').filter(shown).collect();
         assert_eq!(found, expected, "{refinement}: {text}");
@@ -235,7 +236,7 @@ fn is_of(directive: &str) -> bool {
         .any(|target| directive.starts_with(target))
 }
 
-/// Runs one of the tests below again, in a process of its own that knows its part by a variable.
+/// Reruns one of the tests below in a child process, which detects its role from a variable.
 fn rerun(test: &str, stderr: Stdio) -> Child {
     let (_, module) = module_path!().split_once("::").unwrap();
     Command::new(env::current_exe().unwrap())
@@ -303,7 +304,7 @@ fn a_standard_error_that_stands_still_blocks_nobody() {
     let test = "a_standard_error_that_stands_still_blocks_nobody";
     if is_child(test) {
         let logs = install(&config(Formatter::Text)).unwrap();
-        // More than the buffer and the pipe can take together.
+        // This is more than the buffer and the pipe can hold together.
         for _ in 0..10_000 {
             info!("{}", "x".repeat(1_000));
         }

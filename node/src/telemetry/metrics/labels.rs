@@ -1,8 +1,8 @@
-//! What requests are told apart by: the handler and the method, each out of a small set.
+//! The labels of request metrics: the handler and the method, each from a small fixed set.
 //!
-//! It does not know paths; whoever routes a request says which handler it is.
+//! This module does not parse paths; the router supplies the handler.
 
-/// What a request was for. The values are those of Distribution, `referrers` and `other` are ours.
+/// The `handler` label. The values are Distribution's, except for `referrers` and `other`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Handler {
     /// `/v2/`
@@ -26,7 +26,7 @@ pub enum Handler {
 }
 
 impl Handler {
-    /// The value of the label.
+    /// Returns the label value.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Base => "base",
@@ -42,7 +42,7 @@ impl Handler {
     }
 }
 
-/// A method of HTTP, out of those that are told apart.
+/// The `method` label.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Method {
     /// `GET`
@@ -59,12 +59,12 @@ pub enum Method {
     Delete,
     /// `OPTIONS`
     Options,
-    /// Any other. A client can make up as many as it likes.
+    /// Any other method. They share one value because a client can invent any number of them.
     Other,
 }
 
 impl Method {
-    /// Reads the method of a request, which HTTP spells in capitals.
+    /// Maps a request method to its label. Matching is case-sensitive, as in HTTP.
     pub fn of(name: &str) -> Self {
         match name {
             "GET" => Self::Get,
@@ -78,7 +78,7 @@ impl Method {
         }
     }
 
-    /// The value of the label: lowercase, as in Distribution.
+    /// Returns the label value, which is lowercase as in Distribution.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Get => "get",

@@ -1,30 +1,30 @@
-//! Whether requests are served at present, and how long they take: a moving average, no history.
+//! Tracks whether the node is serving requests, and a moving average of their latency.
 //!
-//! It is for a worker that has to step back when it is in the way, not for people. Two requests
-//! that end at once may count as one, which does not matter for an average.
+//! Background workers use it to back off when they slow clients down; it is not meant for display.
+//! Two requests that finish concurrently may count as one, which is acceptable for an average.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-/// Each request moves the average by one part in so many.
+/// Each sample has a weight of `1 / WEIGHT` in the average.
 const WEIGHT: u64 = 8;
 
-/// What is older says nothing about the present.
+/// The age at which a sample no longer counts as recent.
 const FRESH: Duration = Duration::from_secs(5);
 
-/// The average, and when the last request was.
+/// The average latency and the times of the latest requests.
 #[derive(Debug)]
 pub(super) struct Latency {
     started: Instant,
     average_us: AtomicU64,
-    // Milliseconds since `started`, plus one; 0: never.
+    // The time of the last sample, in milliseconds since `started` plus one; 0 means never.
     noted_ms: AtomicU64,
-    // Likewise, of any request.
+    // The time of the last served request of any kind, in the same encoding.
     served_ms: AtomicU64,
 }
 
 impl Latency {
-    /// No request has been seen.
+    /// Creates a tracker with no samples.
     pub(super) fn new() -> Self {
         Self {
             started: Instant::now(),
@@ -38,9 +38,9 @@ impl Latency {
         u64::try_from(self.started.elapsed().as_millis()).unwrap_or(u64::MAX - 1) + 1
     }
 
-    /// A request took so long.
+    /// Adds a latency sample to the average.
     pub(super) fn note(&self, took: Duration) {
-        // More than an hour is as slow as an hour, and the sum below stays small.
+        // Cap samples at one hour so that the sum below cannot overflow.
         let took_us = took.min(Duration::from_secs(3_600)).as_micros() as u64;
         let average_us = match self.recent() {
             Some(average) => (average.as_micros() as u64 * (WEIGHT - 1) + took_us) / WEIGHT,
@@ -50,18 +50,18 @@ impl Latency {
         self.noted_ms.store(self.now_ms(), Ordering::Relaxed);
     }
 
-    /// A request was served, however long it took.
+    /// Records that a request was served, whatever its latency.
     pub(super) fn note_served(&self) {
         self.served_ms.store(self.now_ms(), Ordering::Relaxed);
     }
 
-    /// The average, if it is of late.
+    /// Returns the average, if the last sample is recent.
     pub(super) fn recent(&self) -> Option<Duration> {
         self.is_of_late(&self.noted_ms)
             .then(|| Duration::from_micros(self.average_us.load(Ordering::Relaxed)))
     }
 
-    /// Whether a request was served of late.
+    /// Returns whether a request was served recently.
     pub(super) fn is_serving(&self) -> bool {
         self.is_of_late(&self.served_ms)
     }

@@ -1,14 +1,14 @@
-//! What the system tells of this process: memory, processor time and file descriptors.
+//! Process statistics from the operating system: memory, CPU time and file descriptors.
 //!
-//! It does not know what the metrics are called. What cannot be read is `None`, never an error: a
-//! system without `/proc` has fewer metrics.
+//! The caller names the metrics. A value that cannot be read is `None`, never an error, so a system
+//! without `/proc` exports fewer metrics.
 
 use std::fs;
 
 use rustix::process::{Resource, getrlimit};
 use rustix::time::{ClockId, clock_gettime};
 
-/// The numbers of this process at one moment.
+/// A snapshot of this process's statistics.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Process {
     pub(super) cpu_seconds: Option<f64>,
@@ -19,7 +19,7 @@ pub(super) struct Process {
 }
 
 impl Process {
-    /// Reads everything anew.
+    /// Reads the current values.
     pub(super) fn read() -> Self {
         let text = |path| fs::read_to_string(path).ok();
         let started = |process: String| started_at(&process, &text("/proc/stat")?);
@@ -41,11 +41,11 @@ fn cpu_seconds() -> Option<f64> {
 
 fn open_fds() -> Option<u64> {
     let entries = fs::read_dir("/proc/self/fd").ok()?.count() as u64;
-    // One of them is the folder that is being read.
+    // One descriptor belongs to the directory that is being read.
     entries.checked_sub(1)
 }
 
-/// Reads `VmRSS:   1234 kB`.
+/// Parses a line such as `VmRSS:   1234 kB` into bytes.
 fn resident(status: &str) -> Option<u64> {
     let value = status
         .lines()
@@ -54,11 +54,12 @@ fn resident(status: &str) -> Option<u64> {
     kibibytes.checked_mul(1024)
 }
 
-/// Adds the start of the process since boot to the time of the boot.
+/// Returns the process start time: the boot time plus the process's start offset.
 fn started_at(process: &str, system: &str) -> Option<f64> {
-    // Programs see 100 a second on Linux, whatever rate the kernel itself has.
+    // Linux reports 100 ticks per second to user space, whatever the kernel's own rate.
     const TICKS_PER_SECOND: f64 = 100.0;
-    // Field 22; the second, in parentheses, is the name and may hold anything.
+    // The start time is field 22. Count from the end of field 2, the name in parentheses, which may
+    // contain any character.
     const FIELDS_FROM_NAME: usize = 19;
     let (_, fields) = process.rsplit_once(") ")?;
     let ticks: u64 = fields.split(' ').nth(FIELDS_FROM_NAME)?.parse().ok()?;

@@ -1,4 +1,4 @@
-//! What a scrape shows: the names as a snapshot, and the values of what was counted.
+//! Tests of scrapes: a snapshot of the metric names, and the recorded values.
 
 use expect_test::expect;
 
@@ -11,7 +11,7 @@ const COMPLETED: Completed = Completed {
     response_bytes: 2_000,
 };
 
-/// Metrics in which everything has happened once.
+/// Returns metrics in which each kind of event has been recorded once.
 fn lively() -> Arc<Metrics> {
     let metrics = Arc::new(Metrics::new());
     metrics
@@ -40,7 +40,7 @@ fn lively() -> Arc<Metrics> {
     metrics
 }
 
-/// The lines that begin with `name`, sorted.
+/// Returns the lines that begin with `name`, sorted.
 fn lines(metrics: &Metrics, name: &str) -> Vec<String> {
     let text = metrics.encode();
     let mut lines: Vec<_> = text
@@ -115,7 +115,7 @@ fn requests_are_counted_and_measured() {
         request_bytes: 3_000,
         ..COMPLETED
     });
-    // A request whose client went away is in flight no more, and not counted.
+    // A request whose client disconnected is no longer in flight, and is not counted.
     drop(metrics.request_started(Handler::BlobUploadChunk));
     assert_eq!(lines(&metrics, in_flight), [format!("{in_flight} 0")]);
     let requests = lines(&metrics, "registry_http_requests_total");

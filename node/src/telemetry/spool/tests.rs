@@ -1,13 +1,13 @@
-//! The spool with streams that remember, stand still or fail.
+//! Tests of the spool with streams that record, stall or fail.
 
 use std::sync::mpsc;
 
 use super::*;
 
-/// Long enough for any machine; nothing waits for it to pass.
+/// A timeout long enough for any machine. A passing test never waits for it to expire.
 pub(in crate::telemetry) const DEADLINE: Duration = Duration::from_secs(30);
 
-/// A stream that remembers what it took.
+/// A stream that records its input.
 #[derive(Clone, Debug, Default)]
 pub(in crate::telemetry) struct Memory(Arc<Mutex<Vec<u8>>>);
 
@@ -28,7 +28,7 @@ impl Write for Memory {
     }
 }
 
-/// A stream that tells of each call and then stands still until it is let go.
+/// A stream that signals each write and then blocks until it is released.
 struct Gate {
     entered: mpsc::Sender<()>,
     opened: mpsc::Receiver<()>,
@@ -47,7 +47,7 @@ impl Write for Gate {
     }
 }
 
-/// A stream that answers these before it takes anything.
+/// A stream that returns scripted results, last first, before it accepts writes normally.
 struct Moody(Vec<io::Result<usize>>, Memory);
 
 impl Write for Moody {
