@@ -10,7 +10,7 @@ pub const LARGE_BUFFER_BYTES: i32 = 1 << 20;
 /// a few uploads.
 pub const FREED_BYTES_KEPT: i32 = 16 << 20;
 
-/// Maximum number of missing blobs that a restore lists. The rest are only counted.
+/// Maximum number of affected tags of each kind that a restore lists. The rest are only counted.
 pub const MISSING_SHOWN: usize = 20;
 
 /// Default validity in days of the node certificates that `roadstead cluster certs` issues.
