@@ -279,8 +279,9 @@ pub trait BlobStore: fmt::Debug + Send + Sync + 'static {
 /// # Errors
 ///
 /// An error stops the writer: every later call returns [`Error::Stopped`], and the caller must
-/// continue from the last checkpoint. An error may be reported by a later call than the one that
-/// caused it, but no later than the next `checkpoint` or `finish`.
+/// continue from the last checkpoint. The exceptions are [`Error::Sealed`] and [`Error::NoMemory`],
+/// which leave the writer usable. An error may be reported by a later call than the one that caused
+/// it, but no later than the next `checkpoint` or `finish`.
 ///
 /// # Cancel safety
 ///
@@ -297,6 +298,9 @@ pub trait BlobWriter: fmt::Debug + Send {
     /// Sealing lets a store that cannot append write a small blob with one request. `finish` works
     /// as usual, but `write` accepts no more bytes, and the caller must continue with `take_over`
     /// to a fresh key. A writer from a takeover never seals, so sealing moves an upload only once.
+    ///
+    /// A resumed writer also returns `true` if parts that the service cannot skip (Ceph RGW) follow
+    /// its checkpoint, because further bytes then need a fresh key too.
     fn is_sealed(&self) -> bool {
         false
     }

@@ -40,7 +40,7 @@ pub(super) struct Payload {
     /// The multipart upload ID, or empty if no upload was started.
     #[prost(string, tag = "2")]
     pub(super) upload: String,
-    /// The next part number. No part has used it or a higher one.
+    /// The next part number. When the checkpoint was created, no part had used it or a higher one.
     #[prost(uint32, tag = "3")]
     pub(super) next_number: u32,
     /// The total size of the parts, or the size of the sealed object.

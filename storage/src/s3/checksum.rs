@@ -22,8 +22,8 @@ pub(super) struct Checksums {
 }
 
 impl Checksums {
-    /// Sends the request that `request` builds from an optional `Content-MD5` value. Repeats it with
-    /// the checksum if the bucket requires one, which can change while the node runs.
+    /// Sends the request that `request` builds from an optional `Content-MD5` value. Repeats it
+    /// with the checksum if the bucket requires one, which can change while the node runs.
     pub(super) async fn send<T, E: ProvideErrorMetadata>(
         &self,
         body: &Bytes,

@@ -64,9 +64,9 @@ points! {
     ObjectDelete = "object-delete",
     /// An object is deleted, but the deletion is not durable yet.
     ObjectDeleted = "object-deleted",
-    /// The marker of the store is synced under a temporary name.
+    /// The store's marker, or an object written by `put`, is synced under a temporary name.
     MarkerRename = "marker-rename",
-    /// The marker is renamed, but the rename is not durable yet.
+    /// The marker or the object written by `put` is renamed, but the rename is not durable yet.
     MarkerRenamed = "marker-renamed",
     /// A command is about to be proposed.
     Propose = "propose",
