@@ -1,7 +1,8 @@
 //! The Roadstead process: configuration, HTTP, actors and the use cases behind them.
 //!
-//! Architecture invariant: this is the only crate that knows HTTP, actors and configuration.
-//! Modules are listed by layer. None imports from a layer above its own, and there are no cycles.
+//! Architecture invariant: this is the only crate that serves HTTP, uses actors and reads
+//! configuration. Modules are listed by layer. None imports from a layer above its own, and there
+//! are no cycles.
 
 // Entry
 pub mod cli;

@@ -1,4 +1,4 @@
-//! The `roadstead` program. Everything it does is in the library beside it.
+//! The `roadstead` binary. All of its logic is in this package's library.
 
 use std::process::ExitCode;
 

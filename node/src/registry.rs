@@ -1,6 +1,6 @@
-//! Use cases: what the registry does, without HTTP and without actors' addresses.
+//! The registry's operations, independent of HTTP and of actor addresses.
 //!
-//! `Registry` is what a request handler gets. One file for each kind of thing.
+//! Request handlers call `Registry`. Each kind of resource has its own file.
 
 mod blobs;
 pub(crate) mod limits;
@@ -37,7 +37,7 @@ use self::upload::Uploads;
 use crate::integrity::disk_space::Space;
 use crate::integrity::marker::StoreGuard;
 
-/// The registry. Clones share it.
+/// The entry point for registry operations. Clones share its state.
 #[derive(Debug, Clone)]
 pub struct Registry {
     metadata: Metadata,
@@ -51,7 +51,7 @@ pub struct Registry {
 }
 
 impl Registry {
-    /// Puts the parts together.
+    /// Creates a registry from its components.
     pub fn new(
         metadata: Metadata,
         store: Arc<dyn BlobStore>,
@@ -73,10 +73,11 @@ impl Registry {
         }
     }
 
-    /// Whether the metadata answer: a leader is there and this node has caught up with it.
+    /// Checks that the metadata is available: there is a leader, and this node has caught up with
+    /// it.
     ///
     /// # Errors
-    /// [`RegistryError::Unavailable`].
+    /// Returns [`RegistryError::Unavailable`] if it is not.
     pub async fn check_metadata(&self) -> Result<(), RegistryError> {
         self.check_owner()?;
         self.metadata
@@ -111,7 +112,8 @@ impl Registry {
         confirmed.await.map_err(RegistryError::metadata)
     }
 
-    /// Reads what does not change, by what this node knows if nobody can decide for long.
+    /// Reads immutable content. Falls back to local state if there is no quorum within
+    /// `local_after`.
     async fn read_settled<T>(
         &self,
         look: impl FnOnce(&dyn View) -> Result<T, Fault>,
@@ -154,7 +156,8 @@ impl Registry {
         found.map_err(RegistryError::metadata)
     }
 
-    /// Cluster time now, and the grace, both in milliseconds: what holds and ages are judged by.
+    /// Returns the current cluster time and the grace period, both in milliseconds, for evaluating
+    /// holds and ages.
     async fn now_and_grace(&self) -> Result<(u64, u64), RegistryError> {
         let now_ms = self
             .metadata
@@ -166,20 +169,20 @@ impl Registry {
         Ok((now_ms, settings.grace_ms))
     }
 
-    /// The recorder of last-pull times.
+    /// Returns the recorder of last-pull times.
     pub(crate) fn pulls(&self) -> &Arc<Pulls> {
         &self.pulls
     }
 
-    /// Uploads in progress.
+    /// Returns the handle for uploads in progress.
     pub fn uploads(&self) -> &Uploads {
         &self.uploads
     }
 
-    /// Whether clients may push.
+    /// Checks that clients may push.
     ///
     /// # Errors
-    /// [`RegistryError::ReadOnly`], [`RegistryError::Short`] when a disk has too little room, and
+    /// Returns [`RegistryError::ReadOnly`], [`RegistryError::Short`] if a disk is low on space, or
     /// [`RegistryError::StoreChanged`].
     pub fn check_push(&self) -> Result<(), RegistryError> {
         self.policy.check_write()?;
@@ -187,23 +190,24 @@ impl Registry {
         self.space.check()
     }
 
-    /// Whether there is room for more.
+    /// Returns the free space monitor.
     pub fn space(&self) -> &Space {
         &self.space
     }
 
-    /// Whether blobs lie in files of this machine.
+    /// Returns whether blobs are stored in local files.
     pub fn has_files(&self) -> bool {
         self.store.is_local()
     }
 
-    /// What this registry allows.
+    /// Returns the policy that restricts clients.
     pub fn policy(&self) -> &Policy {
         &self.policy
     }
 }
 
-/// What was found. What was not found may be there all the same, if nobody could decide.
+/// Unwraps a lookup result. A miss in a local read without quorum is reported as an outage, because
+/// the content may exist nevertheless.
 fn found_or<T>(
     seen: Seen<Option<T>>,
     unknown: impl FnOnce() -> RegistryError,
@@ -216,7 +220,7 @@ fn found_or<T>(
     }
 }
 
-/// This node alone cannot say.
+/// Returns the error for a request that this node cannot serve without quorum.
 fn outage() -> RegistryError {
     RegistryError::Unavailable {
         what: "the metadata",

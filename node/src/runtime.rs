@@ -1,7 +1,7 @@
 //! Concurrency building blocks: actor threads, bounded mailboxes and leader-only workers.
 //!
-//! Architecture invariant: an actor is a concurrency device, never a correctness device. A rule
-//! that must hold across nodes is decided in `apply`. Bytes do not travel through mailboxes.
+//! Architecture invariant: actors provide concurrency, not correctness. A rule that must hold
+//! across nodes is decided in `apply`. Blob data does not pass through mailboxes.
 
 pub(crate) mod leader;
 pub(crate) mod limits;
@@ -16,7 +16,7 @@ pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// The threads that actors live on.
+/// The pool of threads that actors run on.
 #[derive(Debug, Clone)]
 pub struct Arbiters {
     handles: Arc<[ArbiterHandle]>,
@@ -24,7 +24,7 @@ pub struct Arbiters {
 }
 
 impl Arbiters {
-    /// These threads; there must be at least one.
+    /// Creates a pool from `handles`, which must not be empty.
     pub fn new(handles: Vec<ArbiterHandle>) -> Self {
         assert!(!handles.is_empty(), "at least one actor thread is required");
         Self {
@@ -33,7 +33,7 @@ impl Arbiters {
         }
     }
 
-    /// The next one in turn.
+    /// Returns the next thread in round-robin order.
     pub(crate) fn pick(&self) -> &ArbiterHandle {
         let turn = self.next.fetch_add(1, Ordering::Relaxed);
         &self.handles[turn % self.handles.len()]

@@ -1,4 +1,4 @@
-//! What tests of several modules share.
+//! Helpers shared by the tests of several modules.
 
 pub(crate) mod fuzz;
 
@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use tokio::time::{sleep, timeout};
 
-/// Far longer than anything takes: reaching it means that something hangs.
+/// A timeout far longer than any operation needs. Reaching it indicates a hang.
 pub(crate) const LONG: Duration = Duration::from_secs(30);
 
-/// Waits until it is so, by looking again and again.
+/// Polls `is_so` until it returns `true`. Panics after `LONG`.
 pub(crate) async fn until(what: &str, mut is_so: impl AsyncFnMut() -> bool) {
     let waiting = async {
         while !is_so().await {

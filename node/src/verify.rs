@@ -1,9 +1,9 @@
-//! `verify`: compares the object store with the metadata while everything runs.
+//! Online verification of the object store against the metadata.
 //!
 //! It finds what the registry's own rules cannot prevent: objects that the store lost or changed,
-//! and objects that nothing names. It marks damaged blobs, so that the next push of the digest
-//! heals them; it deletes nothing. Each finding is checked against the metadata again before it
-//! counts, since blobs are pushed and collected meanwhile.
+//! and orphans. It marks damaged blobs, so that the next push of the digest repairs them, and
+//! deletes nothing. Each finding is rechecked against the metadata before it counts, because pushes
+//! and GC run concurrently.
 
 pub(crate) mod images;
 pub(crate) mod limits;
@@ -34,21 +34,22 @@ use crate::gc::{self, CollectionError, Tools};
 use crate::integrity::divergence;
 use crate::integrity::marker::{GuardError, StoreGuard, marker_of};
 
-/// What compares the store with the metadata.
+/// Compares the object store with the metadata.
 #[derive(Debug, Clone)]
 pub struct Verifier {
     tools: Tools,
-    // Whether the store is the cluster's: its marker is looked at, and a restored cluster may
-    // delete again once the store was looked through.
+    // Whether the store belongs to this cluster. If so, its marker is checked, and a completed
+    // verification lets a restored cluster delete again.
     is_owned: bool,
 }
 
-/// What to look at.
+/// The options of a verification.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Wanted {
-    /// Read every object and compare its digest; otherwise only that it is there in its size.
+    /// Whether to read every object and compare its digest. Otherwise only its existence and size
+    /// are checked.
     pub hash: bool,
-    /// How many bytes are read for that in a second at most.
+    /// The maximum rate of hashing, in bytes per second.
     pub bytes_per_second: u64,
 }
 
@@ -61,33 +62,33 @@ impl Default for Wanted {
     }
 }
 
-/// What was looked at and found so far.
+/// The running totals of a verification.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Report {
-    /// Blobs that were looked at.
+    /// Blobs that were checked.
     pub blobs: u64,
-    /// Their bytes: those that were read, or those that the records name.
+    /// The total size of the checked blobs: the bytes read, or the recorded sizes.
     pub bytes: u64,
     /// Objects and unfinished writes that the store listed.
     pub objects: u64,
     /// Blobs without an object.
     pub missing: u64,
-    /// Blobs whose object has another size.
+    /// Blobs whose object has the wrong size.
     pub wrong_size: u64,
-    /// Blobs whose object has another digest, or bytes that the disk has lost.
+    /// Blobs whose object has the wrong digest, or data that the disk has lost.
     pub wrong_hash: u64,
-    /// Blobs that the store could not answer for.
+    /// Blobs that could not be checked because of a store error.
     pub unreadable: u64,
-    /// Blobs that were marked damaged before and still are, though they are there in their size:
-    /// only where their bytes are read is the mark taken back.
+    /// Blobs that were already marked damaged and remain so, although their object has the right
+    /// size. Only hashing clears the mark.
     pub marked_before: u64,
-    /// Objects that nothing names.
+    /// Objects that the metadata does not refer to.
     pub orphans: u64,
-    /// Blobs that were marked damaged now.
+    /// Blobs that this verification marked damaged.
     pub marked_now: u64,
 }
 
-/// What is wrong with an object.
+/// The kind of problem found with an object.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[allow(missing_docs, reason = "each name says it")]
 pub enum Kind {
@@ -95,56 +96,56 @@ pub enum Kind {
     WrongSize,
     WrongHash,
     Unreadable,
-    /// It was marked damaged before, and nothing is wrong now.
+    /// The blob was already marked damaged, but no problem was found now.
     Marked,
     Orphan,
 }
 
-/// Something that is not as it should be.
+/// A problem found by a verification.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Finding {
-    /// What is wrong.
+    /// The kind of problem.
     pub kind: Kind,
-    /// The blob; empty for an orphan.
+    /// The digest of the blob, or empty for an orphan.
     pub digest: String,
-    /// The object.
+    /// The key of the object.
     pub object_key: String,
-    /// More of it, for people.
+    /// A human-readable description.
     pub detail: String,
-    /// The first few repositories that hold the blob.
+    /// The first few repositories that contain the blob.
     pub repositories: Vec<String>,
 }
 
-/// What whoever asked is told.
+/// An update that is streamed to the caller of a verification.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Event {
-    /// How far it is.
+    /// The current phase and the totals so far.
     Progress(&'static str, Report),
-    /// Something is wrong.
+    /// A problem was found.
     Finding(Finding),
-    /// It has come to its end.
+    /// The verification has finished with these totals.
     Report(Report),
 }
 
-/// Why it did not come to its end.
+/// The reason a verification did not complete.
 #[derive(Debug, thiserror::Error)]
 pub enum VerifyError {
-    /// Nobody listens any more.
+    /// The caller stopped receiving events.
     #[error("the client disconnected")]
     Abandoned,
-    /// The store is not the cluster's.
+    /// The store does not belong to this cluster.
     #[error("{0}")]
     Alarm(String),
-    /// Others use the store.
+    /// Another cluster uses the store with a copy of the metadata.
     #[error(
         "another node uses the object store with a copy of this metadata; stop one of the two, \
          then run `roadstead verify` on the other"
     )]
     Outrun,
-    /// The metadata did not answer.
+    /// A metadata read or proposal failed.
     #[error("metadata error: {0}")]
     Metadata(#[from] roadstead_cluster::Error),
-    /// The store did not answer.
+    /// An object store request failed.
     #[error("object store error: {0}")]
     Store(#[from] StoreError),
 }
@@ -169,7 +170,7 @@ impl From<CollectionError> for VerifyError {
     }
 }
 
-/// What one blob came to.
+/// The result of checking one blob.
 struct Checked {
     bytes: u64,
     finding: Option<Finding>,
@@ -177,24 +178,24 @@ struct Checked {
 }
 
 impl Verifier {
-    /// Compares what collection works with.
+    /// Creates a verifier for a store that this cluster owns.
     pub fn new(tools: Tools) -> Self {
         let is_owned = true;
         Self { tools, is_owned }
     }
 
-    /// For metadata that are being restored, beside a store that is not theirs yet: its marker says
-    /// something else, and an operator has not seen yet what is found.
+    /// Creates a verifier for metadata that is being restored and does not own the store yet. The
+    /// marker does not match, and no operator has reviewed the findings.
     pub fn for_restore(tools: Tools) -> Self {
         let is_owned = false;
         Self { tools, is_owned }
     }
 
-    /// Looks at every blob, then at every object (not in a restore, which waits for it), and tells
-    /// what it finds as it goes.
+    /// Checks every blob, then scans for orphans, and streams findings to `events`. A restore skips
+    /// the orphan scan, because startup would have to wait for it.
     ///
     /// # Errors
-    /// [`VerifyError`]; what was told before is true.
+    /// Returns [`VerifyError`]. Findings that were already reported remain valid.
     pub async fn run(
         &self,
         wanted: Wanted,
@@ -203,7 +204,7 @@ impl Verifier {
         self.report(wanted, events).await.map(drop)
     }
 
-    /// As [`Self::run`], and also returns the final report.
+    /// Like [`Self::run`], but also returns the final report.
     pub(crate) async fn report(
         &self,
         wanted: Wanted,
@@ -224,7 +225,8 @@ impl Verifier {
         &self.tools.guard
     }
 
-    /// Reads the metadata archive back. Describes any damage, and has the leader repair it.
+    /// Reads the metadata archive back. Returns a description of any damage, and requests a repair
+    /// if this node is the leader.
     pub(crate) async fn check_archive(&self) -> Result<Option<String>, VerifyError> {
         let metadata = &self.tools.metadata;
         let marker = marker_of(&metadata.settings().await?);
@@ -245,13 +247,14 @@ impl Verifier {
         Ok(Some(format!("{damage}; {next}")))
     }
 
-    /// Gives others who use the store with a copy of the metadata time to show themselves: to them,
-    /// what is an orphan here may be none. Returns the settings from which this begins.
+    /// Waits long enough to detect another cluster that uses the store with a copy of the metadata,
+    /// because an orphan here may be in use there. Returns the settings at the start of the
+    /// verification.
     async fn wait_for_others(&self, events: &mpsc::Sender<Event>) -> Result<Settings, VerifyError> {
         if !self.is_owned {
             return Ok(self.tools.metadata.settings().await?);
         }
-        // What others have left until now is no sign that they still live.
+        // Heartbeats written before now do not show that the other cluster is still running.
         let settings = self.compare_heartbeats().await?;
         if !settings.verify_due || settings.outruns == 0 {
             return Ok(settings);
@@ -269,7 +272,8 @@ impl Verifier {
         Ok(now)
     }
 
-    /// Here too, since a read-only node leaves no heartbeats and does not look for others.
+    /// Runs the divergence check. A read-only node neither writes nor checks heartbeats, so
+    /// verification must do it.
     async fn compare_heartbeats(&self) -> Result<Settings, VerifyError> {
         let (settings, _keys) = divergence::compare(&self.tools.guard).await?;
         Ok(settings)
@@ -282,8 +286,9 @@ impl Verifier {
         Ok(())
     }
 
-    /// What a restored cluster waits for before it deletes anything. What could not be read was not
-    /// compared, nor was what became due in the meantime.
+    /// Records a successful verification, which a restored cluster needs before it deletes
+    /// anything. Records nothing if an object was unreadable or verification became due only during
+    /// the run, because the comparison is then incomplete.
     async fn confirm(&self, report: &Report, before: &Settings) -> Result<(), VerifyError> {
         if report.unreadable > 0 || !self.is_owned {
             return Ok(());
@@ -327,7 +332,7 @@ impl Verifier {
                 report.bytes += checked.bytes;
                 report.marked_now += u64::from(checked.is_marked);
                 if let Some(finding) = checked.finding {
-                    // Where bytes are read, the mark was taken back, and nothing is wrong any more.
+                    // When hashing, the mark has been cleared, so it no longer counts as a problem.
                     if finding.kind != Kind::Marked || !wanted.hash {
                         report.count(finding.kind);
                     }
@@ -352,8 +357,8 @@ impl Verifier {
     ) -> Result<Checked, VerifyError> {
         let (mut bytes, mut wrong) = self.look(&digest, &blob, wanted, pace).await;
         if wrong.as_ref().is_some_and(|(kind, _)| kind.is_damage()) {
-            // An unmounted store holds nothing, and a disk may err once: neither is a reason to
-            // mark anything.
+            // Recheck before marking anything: an unmounted store appears empty, and a disk error
+            // may be transient.
             self.look_at_marker().await?;
             (bytes, wrong) = self.look(&digest, &blob, wanted, pace).await;
         }
@@ -379,7 +384,8 @@ impl Verifier {
             Ok((again, holders))
         };
         let (again, repositories) = self.tools.metadata.read(look).await?;
-        // Collected, or pushed again, since the record was read: it was right then.
+        // The blob was collected or pushed again since its record was read, so the finding is
+        // obsolete.
         let Some(again) = again.filter(|again| again.object_key == blob.object_key) else {
             return Ok(right);
         };
@@ -430,7 +436,7 @@ impl Verifier {
                 let detail = "unsupported digest algorithm".to_owned();
                 (size, Some((Kind::Unreadable, detail)))
             }
-            // Its size was right: what is damaged are its bytes.
+            // The size was correct, so the content is what is damaged.
             Err(error @ StoreError::Corrupt { .. }) => {
                 (0, Some((Kind::WrongHash, error.to_string())))
             }
@@ -438,7 +444,8 @@ impl Verifier {
         }
     }
 
-    /// What the object hashes to, by the algorithm of the digest.
+    /// Hashes the object with the algorithm of `digest`. Returns `None` if the digest cannot be
+    /// parsed.
     async fn hash(
         &self,
         digest: &str,
@@ -458,8 +465,8 @@ impl Verifier {
         Ok(Some(hasher.finish().to_string()))
     }
 
-    /// Marks the blob damaged, or takes the mark back from a sound one. `false` if its record
-    /// changed meanwhile.
+    /// Marks the blob damaged, or clears the mark if `sound` is set. Returns `false` if its record
+    /// has changed meanwhile.
     async fn mark(&self, digest: &str, blob: &Blob, sound: bool) -> Result<bool, VerifyError> {
         let mark = MarkDamaged {
             digest: digest.to_owned(),
@@ -474,7 +481,7 @@ impl Verifier {
         Ok(outcome(response).is_ok())
     }
 
-    /// Looks for objects that nothing names. They are told of only; the sweep deletes them.
+    /// Scans for orphans. They are only reported; the sweep deletes them.
     async fn objects(
         &self,
         report: &mut Report,
@@ -488,10 +495,10 @@ impl Verifier {
             let is_end = entry.is_none();
             match entry {
                 Some(Ok(info)) if info.key.is_of_upload() => step.push(info),
-                // Not an object of ours; the sweep counts them.
+                // The registry did not create this object. The sweep counts such objects.
                 Some(Ok(_)) => {}
                 Some(Err(StoreError::InvalidKey { .. })) => {}
-                // A folder that cannot be read keeps none of the others from being looked at.
+                // An unreadable directory must not prevent the others from being scanned.
                 Some(Err(error)) => {
                     report.count(Kind::Unreadable);
                     let finding = Finding {
@@ -535,7 +542,7 @@ impl Verifier {
 }
 
 impl Kind {
-    /// Whether a push of the digest heals it.
+    /// Returns whether this is damage that a push of the digest repairs.
     fn is_damage(self) -> bool {
         matches!(self, Self::Missing | Self::WrongSize | Self::WrongHash)
     }
@@ -554,7 +561,7 @@ impl Report {
     }
 }
 
-/// What an error of the store says about a blob: damage only if it is no passing trouble.
+/// Classifies a store error for a blob. A transient error does not count as damage.
 fn wrong(error: &StoreError) -> (Kind, String) {
     let kind = match error {
         StoreError::NotFound { .. } => Kind::Missing,
@@ -569,7 +576,7 @@ async fn tell(events: &mpsc::Sender<Event>, event: Event) -> Result<(), VerifyEr
     told.map_err(|_closed| VerifyError::Abandoned)
 }
 
-/// So many bytes per second, over all readers.
+/// A rate limiter, in bytes per second, that all readers share.
 struct BytePace {
     per_second: u64,
     free_at: Mutex<Instant>,
@@ -605,7 +612,7 @@ mod tests {
             tokio::join!(pace.take(300), pace.take(200));
         }
         assert_eq!(began.elapsed().as_secs(), 5);
-        // What was not used is not saved up.
+        // Unused allowance does not accumulate.
         tokio::time::advance(Duration::from_secs(60)).await;
         let began = Instant::now();
         pace.take(1_000).await;

@@ -1,9 +1,10 @@
-//! Whether there is room for more: the free space of the file systems that the node writes to.
+//! Monitors the free space of the file systems that the node writes to.
 //!
-//! Pushes end before a disk is full, so that what is left serves the databases, and deletes, by
-//! which an operator makes room. It counts no bytes of its own, and it does not make the disk
-//! larger: what others write to it can still fill it. Invariant: asking costs one load, since a
-//! thread of its own looks, and a file system that hangs holds up nobody.
+//! Pushes are refused before a disk is full, so that the remaining space is available to the
+//! databases and to the deletes with which an operator frees space. The monitor does not count the
+//! node's own writes, and other processes can still fill the disk. Invariant: a check costs one
+//! atomic load, because a dedicated thread polls the file systems, so a hanging file system blocks
+//! no request.
 
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -18,37 +19,37 @@ use crate::config::Reserve;
 pub use crate::error::Room;
 use crate::error::{FREE_SPACE_HINT, RegistryError};
 
-/// A folder on a disk that can be full.
+/// A directory whose file system is monitored.
 pub(crate) struct Disk {
-    /// The folder.
+    /// The path of the directory.
     pub(crate) folder: PathBuf,
-    /// Whether blobs lie on it.
+    /// Whether blobs are stored on it.
     pub(crate) has_blobs: bool,
-    /// Bytes that whoever writes there may need for a while, beside the reserve.
+    /// Returns the bytes that its writer may need temporarily, in addition to the reserve.
     pub(crate) needed: Box<dyn Fn() -> u64 + Send>,
 }
 
-/// The free space of the folders of a node. Clones share it; the looking ends with the last one.
-/// Where nothing is watched, there is room.
+/// The free space monitor of a node. Clones share its state, and polling stops when the last one is
+/// dropped. A monitor without directories always reports enough space.
 #[derive(Clone, Debug, Default)]
 pub struct Space {
     seen: Arc<Seen>,
-    // The thread ends when nobody holds the other end.
+    // The polling thread exits when all clones of this sender are dropped.
     _looking: Option<mpsc::SyncSender<()>>,
 }
 
 #[derive(Debug, Default)]
 struct Seen {
-    // Whether any of `rooms` is.
+    // Whether any entry of `rooms` is below its reserve.
     is_short: AtomicBool,
     rooms: Mutex<Vec<Room>>,
-    // Told when `rooms` are.
+    // Notified whenever `rooms` is updated.
     looked: Notify,
-    // Bytes of blobs that are being copied. Changes while `rooms` is locked, or gets less.
+    // Bytes of blobs that are being copied. It increases only while `rooms` is locked.
     copying: AtomicU64,
 }
 
-/// Room for a copy of blobs, until it is dropped.
+/// A disk space reservation for copying blobs. Dropping it releases the space.
 #[derive(Debug)]
 #[must_use = "it lasts as long as the copy"]
 pub struct CopyRoom {
@@ -57,10 +58,10 @@ pub struct CopyRoom {
 }
 
 impl CopyRoom {
-    /// Copies, unless others have written so much meanwhile that no room is left.
+    /// Runs the copy, and aborts it if other writes use up the free space meanwhile.
     ///
     /// # Errors
-    /// [`RegistryError::Short`], or that of the copy.
+    /// Returns [`RegistryError::Short`], or the error of the copy.
     pub async fn copy<T>(
         &self,
         copying: impl Future<Output = Result<T, RegistryError>>,
@@ -73,7 +74,7 @@ impl CopyRoom {
 
     async fn is_taken(&self) -> RegistryError {
         loop {
-            // Before it is checked, so that no look is missed.
+            // Subscribe before checking, so that no update is missed.
             let looked = self.space.seen.looked.notified();
             if let Err(error) = check_blobs(&self.space.seen.rooms(), 0) {
                 return error;
@@ -97,17 +98,17 @@ impl Room {
 }
 
 impl Space {
-    /// Looks once, then goes on looking at the folders' file systems.
+    /// Measures the free space of `disks` once, then starts a thread that keeps polling it.
     ///
     /// # Errors
-    /// When the system gives no thread.
+    /// Fails if the thread cannot be started.
     pub(crate) fn watch(disks: Vec<Disk>, reserve: Reserve) -> std::io::Result<Self> {
         if reserve == Reserve::Bytes(0) || disks.is_empty() {
             return Ok(Self::default());
         }
         let seen = Arc::new(Seen::default());
         seen.set(rooms(&disks, reserve, &[]));
-        // Nothing is ever sent: that the channel closes is the message.
+        // Nothing is ever sent. Closing the channel stops the thread.
         let (looking, ended) = mpsc::sync_channel::<()>(0);
         let found = Arc::clone(&seen);
         thread::Builder::new()
@@ -124,10 +125,10 @@ impl Space {
         })
     }
 
-    /// Whether more may be taken in.
+    /// Checks that there is enough free space to accept more data.
     ///
     /// # Errors
-    /// [`RegistryError::Short`], with what is short.
+    /// Returns [`RegistryError::Short`] with the state of the file system that is low on space.
     pub fn check(&self) -> Result<(), RegistryError> {
         if !self.seen.is_short.load(Ordering::Relaxed) {
             return Ok(());
@@ -138,11 +139,11 @@ impl Space {
         }
     }
 
-    /// Sets room aside for a copy of so many bytes of blobs. What a copy has written already is
-    /// missing twice until it ends: others are rather refused for a while.
+    /// Reserves space to copy `bytes` bytes of blobs. Until the copy ends, the bytes it has already
+    /// written count twice, which errs on the side of refusing other copies.
     ///
     /// # Errors
-    /// As [`Self::check`].
+    /// See [`Self::check`].
     pub fn set_aside(&self, bytes: u64) -> Result<CopyRoom, RegistryError> {
         let (rooms, copying) = (self.seen.rooms(), &self.seen.copying);
         if bytes > 0 {
@@ -156,7 +157,8 @@ impl Space {
         })
     }
 
-    /// Whether the disk of this folder is short, and still has so many bytes free.
+    /// Returns whether the disk of `folder` is below its reserve but still has at least `free_min`
+    /// bytes free.
     pub(crate) fn is_short_with(&self, folder: &Path, free_min: u64) -> bool {
         let is_meant =
             |room: &Room| room.is_short() && room.folder == folder && room.free >= free_min;
@@ -169,7 +171,7 @@ impl Seen {
         self.rooms.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Remembers what is short, and says so when it begins and when it ends.
+    /// Stores new measurements, and logs when a shortage begins or ends.
     fn set(&self, found: Vec<Room>) {
         let mut rooms = self.rooms();
         let short = found.iter().find(|room| room.is_short());
@@ -189,7 +191,7 @@ impl Seen {
     }
 }
 
-/// Whether there is room for so many more bytes of blobs.
+/// Checks that there is space for `bytes` more bytes of blobs.
 fn check_blobs(rooms: &[Room], bytes: u64) -> Result<(), RegistryError> {
     let is_too_small =
         |room: &&Room| room.has_blobs && room.free < room.reserve.saturating_add(bytes);
@@ -207,11 +209,12 @@ fn rooms(disks: &[Disk], reserve: Reserve, former: &[Room]) -> Vec<Room> {
     disks.iter().filter_map(room).collect()
 }
 
-/// A file system that does not answer is not short: whoever writes to it will see what is wrong.
-/// One that was short must have a little more than the reserve, so that pushes do not come and go.
+/// Measures one disk. Returns `None` if `statvfs` fails, which does not count as low space: a write
+/// will surface the actual error. A disk that was low must exceed the reserve by a margin, so that
+/// the state does not flap.
 fn room_of(disk: &Disk, reserve: Reserve, was_short: bool) -> Option<Room> {
     let found = statvfs(&disk.folder).ok()?;
-    // What this user may take, which is less than what is free where root has a share of its own.
+    // Use the space available to this user, which excludes the blocks reserved for root.
     let free = found.f_bavail.saturating_mul(found.f_frsize);
     let reserve = reserve.of(found.f_blocks.saturating_mul(found.f_frsize));
     let reserve = reserve.saturating_add((disk.needed)());

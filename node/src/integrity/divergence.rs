@@ -1,10 +1,11 @@
-//! Heartbeats in the object store: how a copy of the metadata is told from the original.
+//! The divergence check, which distinguishes copied or rolled-back metadata from the original.
 //!
-//! The marker does not do that, since both have the same id. And so do metadata that were rolled
-//! back with their machine. To either, what others have pushed since is garbage. So the node that
-//! leads counts: every minute it raises a number in the metadata, and then leaves an empty object
-//! with that number in the store. Where a greater one lies there, others have gone on from the same
-//! metadata: then nothing is collected until a person has had both compared.
+//! The marker cannot do that, because a copy has the same cluster ID, as does metadata that was
+//! rolled back with its machine. Both would treat content pushed since then as garbage. The leader
+//! therefore keeps a counter: every minute it increases the counter in the metadata, then writes an
+//! empty heartbeat object named after that value to the store. A higher value in the store means
+//! that another cluster has continued from the same metadata. GC is then suspended until an
+//! operator has verified the metadata against the store.
 
 use std::time::Duration;
 
@@ -23,21 +24,25 @@ use super::marker::{GuardError, StoreGuard};
 use crate::error::{CollectionError, Source, outcome};
 use crate::runtime::leader::LeaderWorker;
 
-/// Looks for heartbeats of others, and has collection wait for `roadstead verify` if there are any.
-/// Returns the settings after that, and the keys of all heartbeats of this cluster.
+/// Checks the store for heartbeats that are ahead of the metadata, and suspends GC until
+/// `roadstead verify` if there are any. Returns the resulting settings and the keys of all
+/// heartbeats of this cluster.
 ///
 /// # Errors
-/// [`CollectionError`] when the metadata or the store do not answer, or the store is another's.
+/// Returns [`CollectionError`] if the metadata or the store is unavailable, or the store belongs to
+/// another cluster.
 pub async fn compare(guard: &StoreGuard) -> Result<(Settings, Vec<ObjectKey>), CollectionError> {
     let metadata = guard.metadata();
     let found = all(guard.store()).await?;
-    // After the listing: earlier settings would not know of a heartbeat left in between.
+    // Read the settings after the listing. Earlier settings could miss a heartbeat written in
+    // between.
     let settings = guard.look().await?;
     let prefix = prefix(&settings);
     let (mut keys, mut last) = (Vec::new(), 0);
     for key in found {
         let number = key.as_str().strip_prefix(&prefix);
-        // They do not exceed that in hundreds of years: a greater one is nobody's.
+        // The counter stays within `u32` for hundreds of years, so a larger number is not a real
+        // heartbeat.
         if let Some(number) = number.and_then(|number| number.parse::<u32>().ok()) {
             last = last.max(u64::from(number));
             keys.push(key);
@@ -66,14 +71,14 @@ pub async fn compare(guard: &StoreGuard) -> Result<(Settings, Vec<ObjectKey>), C
     Ok((metadata.settings().await?, keys))
 }
 
-/// Those of all clusters, and of all their lives.
+/// Lists the heartbeats of all clusters and incarnations.
 async fn all(store: &dyn BlobStore) -> Result<Vec<ObjectKey>, StoreError> {
     let mut listed = store.list(path::HEARTBEATS_PREFIX);
     let mut found = Vec::new();
     while let Some(entry) = listed.next().await {
         match entry {
             Ok(info) => found.push(info.key),
-            // Somebody's file.
+            // Ignore unrelated files.
             Err(StoreError::InvalidKey { .. }) => {}
             Err(error) => return Err(error),
         }
@@ -81,10 +86,11 @@ async fn all(store: &dyn BlobStore) -> Result<Vec<ObjectKey>, StoreError> {
     Ok(found)
 }
 
-/// Those of the life of a cluster that a marker names: others are there as long as it goes on.
+/// Lists the heartbeats of the cluster incarnation that `marker` names. The list keeps changing
+/// while that incarnation is running.
 ///
 /// # Errors
-/// When the store does not list them.
+/// Fails if the store cannot be listed.
 pub async fn of_life(store: &dyn BlobStore, marker: &Marker) -> Result<Vec<ObjectKey>, StoreError> {
     let prefix = path::heartbeats(&marker.cluster_id.to_string(), marker.incarnation);
     let mut found = all(store).await?;
@@ -93,7 +99,7 @@ pub async fn of_life(store: &dyn BlobStore, marker: &Marker) -> Result<Vec<Objec
     Ok(found)
 }
 
-/// The highest heartbeat written under `marker`, or 0.
+/// Returns the highest heartbeat written under `marker`, or 0.
 pub(crate) async fn last_heartbeat(
     store: &dyn BlobStore,
     marker: &Marker,
@@ -105,36 +111,37 @@ pub(crate) async fn last_heartbeat(
     Ok(numbers.max().map_or(0, u64::from))
 }
 
-/// Whether something may be deleted from the store now: it is the cluster's, and nobody else uses
-/// it with a copy of the metadata, as far as heartbeats tell.
+/// Checks that objects may be deleted now: the store belongs to this cluster, and the heartbeats
+/// show no other cluster using it with a copy of the metadata.
 ///
 /// # Errors
-/// [`CollectionError`] where it may not.
+/// Returns [`CollectionError`] if deleting is not safe.
 pub async fn allow_delete(guard: &StoreGuard) -> Result<(), CollectionError> {
     let (settings, _keys) = compare(guard).await?;
     Ok(super::ownership::check_settings(&settings)?)
 }
 
-/// The time between two. After three of them, whoever leaves others has been noticed.
+/// Returns the time between two heartbeats. Another writer is detected within three intervals.
 pub fn interval() -> Duration {
     let usual = milliseconds(HEARTBEAT);
-    // A test does not wait so long.
+    // Tests override the interval with a shorter one.
     Duration::from_millis(bound("ROADSTEAD_HEARTBEAT_MS", usual))
 }
 
-/// Leaves the next heartbeat, and removes the former ones as far as the store takes that.
+/// Writes the next heartbeat, and deletes earlier ones on a best-effort basis.
 ///
 /// # Errors
-/// As [`compare`]; the next one makes good for it.
+/// See [`compare`]. The next heartbeat makes up for a failed one.
 pub async fn leave(guard: &StoreGuard) -> Result<(), CollectionError> {
     let (settings, former) = compare(guard).await?;
-    // Two that beat at the same moment would not see each other if both went on by one.
+    // Use a random step. Two clusters that write at the same moment would not detect each other if
+    // both added one.
     let number = settings.heartbeat + 1 + u64::from(Uuid::new_v4().as_bytes()[0] % 16);
     let change = ChangeSettings {
         heartbeat: Some(number),
         ..ChangeSettings::default()
     };
-    // First here: the store may not be ahead.
+    // Update the metadata first, because the store must never be ahead of it.
     change_settings(guard.metadata(), change).await?;
     // A heartbeat that the archive lacks tells a restore that the archive is out of date.
     let archived = timeout(HEARTBEAT_ARCHIVE_TIMEOUT, guard.metadata().archived()).await;
@@ -144,7 +151,7 @@ pub async fn leave(guard: &StoreGuard) -> Result<(), CollectionError> {
     let store = guard.store();
     let key = ObjectKey::parse(&format!("{}{number}", prefix(&settings)))?;
     store.create(&key).await?.finish().await?;
-    // Few at a time: a store that refuses may take long for each.
+    // Delete only a few at a time, because a failing store may take long for each.
     let former = &former[..former.len().min(HEARTBEATS_DELETED_MAX)];
     for removed in store.delete(former).await {
         if let Err(error) = removed {
@@ -158,10 +165,10 @@ fn prefix(settings: &Settings) -> String {
     path::heartbeats(&settings.cluster_id, settings.incarnation)
 }
 
-/// Changes what is named of the cluster's settings.
+/// Applies `change` to the cluster settings. Fields that it does not set are unchanged.
 ///
 /// # Errors
-/// [`CollectionError`].
+/// Returns [`CollectionError`] if the proposal fails or is refused.
 pub async fn change_settings(
     metadata: &Metadata,
     change: ChangeSettings,

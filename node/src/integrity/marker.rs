@@ -1,8 +1,8 @@
-//! `StoreGuard`: whether the object store is still this cluster's.
+//! `StoreGuard` checks that the object store still belongs to this cluster.
 //!
-//! It compares the marker in the store with what the metadata say. It is an alarm, not a fence: it
-//! catches a store that was unmounted, emptied, swapped or restored under a running node. While it
-//! sounds, nothing is deleted from the store and nothing is pushed to it; pulls go on.
+//! It compares the marker in the store with the metadata. It is an alarm, not a fence: it detects a
+//! store that was unmounted, emptied, swapped or restored under a running node. While the alarm is
+//! raised, deletes from the store and pushes are suspended, but pulls continue.
 //!
 //! A marker with a higher incarnation is different: it proves that the cluster was restored
 //! elsewhere, so this node serves nothing until it sees its own marker again.
@@ -16,7 +16,7 @@ use uuid::Uuid;
 
 use crate::error::{RegistryError, with_causes};
 
-/// The guard. Clones share the alarm.
+/// Checks the store's marker and keeps the resulting alarm. Clones share the alarm.
 #[derive(Debug, Clone)]
 pub struct StoreGuard {
     metadata: Metadata,
@@ -27,21 +27,22 @@ pub struct StoreGuard {
 
 #[derive(Debug, Default)]
 struct Alarm {
-    // Why it sounds, while it does.
+    // The reason for the alarm, while it is raised.
     reason: Option<String>,
-    // Looks that have begun, and the last of them that has ended.
+    // The numbers of the latest check that started and the latest that finished.
     begun: u64,
     ended: u64,
 }
 
 impl Alarm {
-    /// Begins a look, and returns its number.
+    /// Starts a check and returns its number.
     fn begin(&mut self) -> u64 {
         self.begun += 1;
         self.begun
     }
 
-    /// Takes in what a look came to, unless that of a later one is known. Whether it is news.
+    /// Records the result of a check, unless a later check has already finished. Returns whether
+    /// the alarm changed.
     fn end(&mut self, look: u64, reason: Option<&str>) -> bool {
         if look < self.ended {
             return false;
@@ -53,16 +54,16 @@ impl Alarm {
     }
 }
 
-/// What a look at the marker came to.
+/// The reason a marker check failed.
 #[derive(Debug, thiserror::Error)]
 pub enum GuardError {
-    /// The store is not the cluster's.
+    /// The store does not belong to this cluster.
     #[error("{0}")]
     Alarm(String),
-    /// The metadata did not answer.
+    /// The metadata could not be read.
     #[error("{0}")]
     Metadata(#[from] roadstead_cluster::Error),
-    /// The store did not answer, which may pass and is no alarm.
+    /// The store failed with a transient error, which does not raise the alarm.
     #[error("{0}")]
     Store(#[from] roadstead_storage::Error),
 }
@@ -78,7 +79,7 @@ impl From<GuardError> for RegistryError {
 }
 
 impl StoreGuard {
-    /// Guards `store`.
+    /// Creates a guard for `store`.
     pub fn new(metadata: Metadata, store: Arc<dyn BlobStore>) -> Self {
         Self {
             metadata,
@@ -88,10 +89,11 @@ impl StoreGuard {
         }
     }
 
-    /// Reads the marker now, and sounds or ends the alarm. Returns the settings that it fits.
+    /// Reads the marker, and raises or clears the alarm. Returns the settings that the marker
+    /// matches.
     ///
     /// # Errors
-    /// [`GuardError`]; nothing may be deleted then.
+    /// Returns [`GuardError`], in which case nothing may be deleted.
     pub async fn look(&self) -> Result<Settings, GuardError> {
         let settings = self.metadata.settings().await?;
         let own = Uuid::try_parse(&settings.cluster_id).ok();
@@ -100,7 +102,8 @@ impl StoreGuard {
         let found = match self.store.read_marker().await {
             Ok(found) => found,
             Err(error) if error.is_transient() => return Err(error.into()),
-            // Damaged, or not to be read by this process: nobody knows whose the store is.
+            // The marker is corrupt or this process may not read it, so the owner of the store is
+            // unknown.
             Err(error) => {
                 let reason = with_causes(&error);
                 return Err(self.sound(look, format!("cannot read the store marker: {reason}")));
@@ -117,7 +120,7 @@ impl StoreGuard {
                 if self.known().end(look, None) {
                     tracing::info!("store marker restored; accepting pushes");
                 }
-                // A later look may have found another marker meanwhile.
+                // A later check may have found a different marker meanwhile.
                 let alarm = self.alarm().map(GuardError::Alarm);
                 if was_superseded && alarm.is_none() {
                     self.metadata.set_superseded(false);
@@ -154,8 +157,9 @@ impl StoreGuard {
         }
     }
 
-    /// When an operator last restored a node without a data directory. Such a node also restores
-    /// itself at every start, so its settings cannot tell. `None` for other nodes.
+    /// Returns when an operator last restored a node without a data directory. Such a node also
+    /// restores itself at every start, so its settings do not show this. Returns `None` for other
+    /// nodes.
     pub(crate) fn restored_unix_ms(&self) -> Option<u64> {
         self.restored_unix_ms.get().copied()
     }
@@ -164,17 +168,17 @@ impl StoreGuard {
         self.restored_unix_ms.get_or_init(|| unix_ms);
     }
 
-    /// The cluster's metadata.
+    /// Returns the cluster's metadata.
     pub fn metadata(&self) -> &Metadata {
         &self.metadata
     }
 
-    /// The store that is guarded.
+    /// Returns the guarded store.
     pub fn store(&self) -> &dyn BlobStore {
         &*self.store
     }
 
-    /// Why the alarm sounds, if it does.
+    /// Returns the reason for the alarm, if it is raised.
     pub fn alarm(&self) -> Option<String> {
         self.known().reason.clone()
     }
@@ -183,10 +187,10 @@ impl StoreGuard {
         self.alarm.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Whether something may be written to the store.
+    /// Checks that the store may be written to, according to the latest marker check.
     ///
     /// # Errors
-    /// [`RegistryError::StoreChanged`].
+    /// Returns [`RegistryError::StoreChanged`] while the alarm is raised.
     pub fn check(&self) -> Result<(), RegistryError> {
         self.alarm()
             .map_or(Ok(()), |_reason| Err(RegistryError::StoreChanged))
@@ -203,7 +207,7 @@ impl StoreGuard {
     }
 }
 
-/// The marker that `settings` expect in the store.
+/// Returns the marker that `settings` expect in the store.
 pub(crate) fn marker_of(settings: &Settings) -> Option<Marker> {
     Some(Marker {
         cluster_id: Uuid::try_parse(&settings.cluster_id).ok()?,

@@ -1,5 +1,6 @@
-//! The one check that everything with an outside effect passes: replication, webhooks, retention,
-//! cache eviction and deletes. A restored, copied or rolled-back node fails it until it is verified.
+//! The ownership check that guards every operation with an outside effect: replication, webhooks,
+//! retention, cache eviction and deletes. A restored, copied or rolled-back node fails it until it
+//! is verified.
 
 use roadstead_cluster::{Metadata, StoreCheck, read};
 use roadstead_proto::rpc::state::Settings;
@@ -11,8 +12,9 @@ use super::limits::{FIRST_CHECK_TIMEOUT, OWNERSHIP_POLL};
 use super::marker::StoreGuard;
 use crate::error::CollectionError;
 
-/// Set in the incarnation of a rehearsal. The incarnation exists at every feature level, and every
-/// backup and marker carries it. The bit is low enough for JSON numbers to stay exact.
+/// The bit that marks the incarnation of a rehearsal. The incarnation exists at every feature
+/// level, and every backup and marker carries it. The bit is low enough for JSON numbers to stay
+/// exact.
 const REHEARSAL: u64 = 1 << 44;
 
 /// Why this node must have no outside effect.
@@ -40,7 +42,8 @@ impl From<Refusal> for CollectionError {
 
 /// Checks that this node may act. It contacts neither the store nor other nodes.
 pub(crate) async fn check(metadata: &Metadata) -> Result<(), Refusal> {
-    // Before the settings, because this check records a divergence in them.
+    // Wait for the store check before reading the settings, because it records a divergence in
+    // them.
     let store = timeout(FIRST_CHECK_TIMEOUT, metadata.store_check()).await;
     let settings = metadata.read_local(|view| read::settings(view));
     check_settings(&settings.ok().flatten().ok_or(Refusal::Unconfirmed)?)?;
@@ -70,7 +73,7 @@ pub(crate) async fn wait(metadata: &Metadata) {
     }
 }
 
-/// Makes [`check`] fail until the returned task has looked for other users of the store, and
+/// Makes [`check`] fail until the returned task has checked for other users of the store, and
 /// whenever the marker is wrong. Must be called before any worker starts.
 pub(crate) fn watch(guard: StoreGuard) -> impl Future<Output = ()> + Send {
     guard.metadata().set_store_check(StoreCheck::Pending);
@@ -94,8 +97,8 @@ pub(crate) fn is_rehearsal(incarnation: u64) -> bool {
     incarnation & REHEARSAL != 0
 }
 
-/// An incarnation above `last`. The step is random, so that two concurrent restores can tell their
-/// markers apart.
+/// Returns an incarnation above `last`. The step is random, so that two concurrent restores can
+/// tell their markers apart.
 pub(crate) fn next_incarnation(last: u64, for_rehearsal: bool) -> u64 {
     let step = 1 + u64::from(Uuid::new_v4().as_fields().0 >> 8);
     let next = last + step;

@@ -12,11 +12,11 @@ use rustix::net::sockopt::socket_acceptconn;
 use super::tls::Acceptor;
 use crate::config::Address;
 
-/// A listener that is bound and not yet served.
+/// A TCP listener that is bound but not yet served.
 #[derive(Debug)]
 pub struct Bound {
     listener: TcpListener,
-    /// Where it is bound.
+    /// The local address of the listener.
     pub address: SocketAddr,
 }
 
@@ -26,10 +26,10 @@ impl Bound {
         Ok(Self { listener, address })
     }
 
-    /// Binds the first of the addresses that can be bound.
+    /// Resolves `address` and binds the first result that can be bound.
     ///
     /// # Errors
-    /// The error of the last one tried.
+    /// Returns the error of the last attempt.
     pub fn bind(address: &Address) -> io::Result<Self> {
         let mut last = io::Error::new(
             io::ErrorKind::AddrNotAvailable,
@@ -44,12 +44,12 @@ impl Bound {
         Err(last)
     }
 
-    /// The same listener once more, for a server that ends before this one begins.
+    /// Duplicates the listener, for a temporary server that stops before the main one starts.
     pub(crate) fn another(&self) -> io::Result<TcpListener> {
         self.listener.try_clone()
     }
 
-    /// The listener alone, for a server that is not HTTP.
+    /// Returns the underlying listener, for use by another server.
     pub fn into_listener(self) -> TcpListener {
         self.listener
     }
@@ -110,7 +110,7 @@ pub(crate) struct Listener {
 }
 
 impl Listener {
-    /// An unencrypted listener that shares the socket of `bound`.
+    /// Creates an unencrypted listener that shares the socket of `bound`.
     pub(crate) fn plain(bound: &Bound) -> io::Result<Self> {
         let socket = ListenSocket::Tcp(Bound::new(bound.another()?)?);
         Ok(Self { socket, tls: None })
@@ -127,7 +127,7 @@ impl Listener {
         })
     }
 
-    /// The TCP address; `None` for a Unix socket.
+    /// Returns the TCP address, or `None` for a Unix socket.
     pub(crate) fn address(&self) -> Option<SocketAddr> {
         match &self.socket {
             ListenSocket::Tcp(bound) => Some(bound.address),

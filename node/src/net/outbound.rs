@@ -36,8 +36,8 @@ pub(crate) enum Error {
 
 /// Creates a client for the service at `url`.
 ///
-/// `ca` is a PEM file of additional trusted certificates. `configure` sets what depends on the use: a total
-/// `timeout` for short requests, or a `read_timeout` for transfers.
+/// `ca` is a PEM file of additional trusted certificates. `configure` sets the options that depend
+/// on the use: a total `timeout` for short requests, or a `read_timeout` for transfers.
 pub(crate) fn client(
     url: &Url,
     ca: Option<&Path>,
@@ -67,7 +67,7 @@ fn build(
         .pool_idle_timeout(IDLE_TIMEOUT)
         .redirect(Policy::none())
         .tls_backend_preconfigured(verifier(ca)?.config(protocols)?);
-    // As in Go: a proxy cannot reach this machine's loopback interface.
+    // Bypass the proxy, as Go does, because it cannot reach this machine's loopback interface.
     if is_loopback(url) {
         builder = builder.no_proxy();
     }

@@ -28,14 +28,14 @@ type Contents = Result<Vec<Vec<u8>>, String>;
 pub(crate) struct Reloading<T>(Arc<ArcSwap<T>>);
 
 impl<T: Send + Sync + 'static> Reloading<T> {
-    /// Parses the files now and whenever they change. `setting` identifies them in the log,
-    /// the metrics and `cluster status`.
+    /// Parses the files now and whenever they change. `setting` identifies them in the log, the
+    /// metrics and `cluster status`.
     ///
     /// `parse` receives the contents in the order of `paths`. Its errors are logged, so they must
     /// name the file and contain no secret.
     ///
     /// # Errors
-    /// When the first load fails. After a later failure the previous value stays in use.
+    /// Fails if the first load fails. After a later failure, the previous value stays in use.
     pub(crate) fn watch(
         setting: &'static str,
         paths: Vec<PathBuf>,
@@ -78,7 +78,7 @@ impl<T: Send + Sync + 'static> Reloading<T> {
         Ok(Self(value))
     }
 
-    /// The current value.
+    /// Returns the current value.
     pub(crate) fn get(&self) -> Arc<T> {
         self.0.load_full()
     }

@@ -70,7 +70,8 @@ impl Acceptor {
         }
     }
 
-    /// The earliest expiry of a served certificate in Unix seconds; zero while one is missing.
+    /// Returns the earliest expiry of a served certificate in Unix seconds, or zero while one is
+    /// missing.
     pub(crate) fn expires(&self) -> i64 {
         match &self.source {
             Source::Files(certificate) => certificate.get().validity.end,

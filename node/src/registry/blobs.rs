@@ -1,4 +1,4 @@
-//! Blobs that are stored: look, open, mount, delete.
+//! Operations on stored blobs: stat, open, mount and delete.
 
 use std::net::IpAddr;
 use std::ops::Range;
@@ -25,27 +25,27 @@ use super::{Registry, found_or, outage};
 use crate::config::limits::REDIRECT_VALID;
 use crate::error::{RegistryError, outcome};
 
-/// A blob that was asked for.
+/// The result of opening a blob for a client.
 #[derive(Debug)]
 pub enum OpenBlob {
-    /// The store serves it itself, to whoever has this URL.
+    /// The store serves the blob directly at this URL.
     Elsewhere(Url),
-    /// It is being read here.
+    /// This node streams the blob.
     Here {
-        /// Its size, whatever part is read.
+        /// The size of the whole blob, regardless of the requested range.
         size: u64,
-        /// The bytes.
+        /// The reader for the requested bytes.
         reader: BlobReader,
     },
 }
 
-/// Whether a blob can be confirmed without renewing its hold or having it pushed again.
+/// Returns whether a blob can be confirmed without renewing its hold or requiring another push.
 fn needs_no_write(linked: &LinkedBlob) -> bool {
     linked.hold_until_ms.is_none() && !linked.blob.damaged
 }
 
 impl Registry {
-    /// The blob of a repository, as the metadata have it.
+    /// Looks up a repository's blob in the metadata.
     async fn linked_blob(
         &self,
         repository: &RepositoryName,
@@ -61,8 +61,8 @@ impl Registry {
         found_or(seen, || RegistryError::BlobUnknown(digest.clone()))
     }
 
-    /// end-2, `HEAD`: the size of a blob. Who was told that it is there may rely on it for a
-    /// grace, so that its hold is renewed when less remains.
+    /// Returns the size of a blob (end-2, `HEAD`). A client may rely on a successful `HEAD` for one
+    /// grace period, so this renews the hold if less than that remains.
     pub async fn stat_blob(
         &self,
         repository: &RepositoryName,
@@ -70,11 +70,11 @@ impl Registry {
     ) -> Result<u64, RegistryError> {
         let Seen { found, is_local } = self.linked_blob(repository, digest).await?;
         if found.blob.damaged && is_local {
-            // It may have been healed since.
+            // Local state may be stale, and the blob may have been repaired since.
             return Err(outage());
         }
         if found.blob.damaged {
-            // So that clients push it again.
+            // Report the blob as absent, so that clients push it again.
             return Err(RegistryError::BlobUnknown(digest.clone()));
         }
         if let Some(hold_until_ms) = found.hold_until_ms {
@@ -86,7 +86,7 @@ impl Registry {
         Ok(found.blob.size)
     }
 
-    /// Renews a hold of which less than one grace remains.
+    /// Renews a hold that has less than one grace period remaining.
     async fn renew_if_due(
         &self,
         repository: &RepositoryName,
@@ -104,7 +104,8 @@ impl Registry {
         }
     }
 
-    /// Renews the hold of a blob, or the age of an unheld manifest. `false` when it is gone.
+    /// Renews the hold of a blob, or resets the age of an unreferenced manifest. Returns `false` if
+    /// it no longer exists.
     pub(super) async fn renew_hold(
         &self,
         repository: &RepositoryName,
@@ -123,10 +124,10 @@ impl Registry {
         }
     }
 
-    /// end-2, `GET`: opens a blob, or the part of it that `range` picks once the size is known.
+    /// Opens a blob, or the part that `range` selects given the blob's size (end-2, `GET`).
     ///
-    /// Where the client can be sent to the store, the object is not looked at and the range is the
-    /// store's affair.
+    /// If the client is redirected to the store, the object is not checked and the store applies
+    /// the range.
     pub async fn open_blob(
         &self,
         repository: &RepositoryName,
@@ -154,7 +155,8 @@ impl Registry {
                 return Err(outage());
             }
             if found.blob.damaged {
-                // Its bytes may be there and wrong: nobody is served what is known to be that.
+                // The object may exist with the wrong content, and content known to be damaged is
+                // never served.
                 let source = "already marked damaged; `roadstead verify --hash` clears the \
                               mark if the object is intact";
                 let digest = digest.clone();
@@ -166,7 +168,8 @@ impl Registry {
                 .object_key
                 .parse()
                 .map_err(RegistryError::store)?;
-            // Before any redirect, because stores differ in how they treat invalid ranges.
+            // Validate the range before any redirect, because stores differ in how they treat
+            // invalid ranges.
             let range = range(found.blob.size)?;
             let is_suffix = range
                 .as_ref()
@@ -185,11 +188,11 @@ impl Registry {
                     let source = format!("the object {key} has {actual} bytes, not {size}");
                     return Err(self.wrong(digest, &found, &key, source.into()).await);
                 }
-                // It may have been collected since this node was cut off.
+                // The blob may have been collected since this node lost quorum.
                 Err(StorageError::NotFound { .. }) if is_local => return Err(outage()),
                 Err(error @ StorageError::NotFound { .. }) => {
-                    // It may have been collected and pushed again since the record was read: the
-                    // client hears of it only if the record still says the same.
+                    // The blob may have been collected and pushed again since the record was read.
+                    // Report an error only if the record still names the same object.
                     let again = self.linked_blob(repository, digest).await?;
                     if again.is_local {
                         return Err(outage());
@@ -199,7 +202,8 @@ impl Registry {
                     }
                     Seen { found, is_local } = again;
                 }
-                // The range lies within the size that was recorded, so the object is shorter.
+                // The range is within the recorded size, so an unsatisfiable range means that the
+                // object is truncated.
                 Err(
                     error
                     @ (StorageError::Corrupt { .. } | StorageError::RangeUnsatisfiable { .. }),
@@ -209,7 +213,8 @@ impl Registry {
         }
     }
 
-    /// More ranges of a blob that was just opened. Each is opened when it is first polled.
+    /// Returns streams for further ranges of a blob that was just opened. Each is opened when it is
+    /// first polled.
     pub(crate) async fn read_ranges(
         &self,
         repository: &RepositoryName,
@@ -268,8 +273,8 @@ impl Registry {
         Err(Box::pin(self.wrong(digest, &found, &key, source)).await)
     }
 
-    /// A blob, and how long a URL may be valid that a client is sent to for it; `None` where it
-    /// passes through the node.
+    /// Returns a blob and the permitted lifetime of a redirect URL for it. The lifetime is `None`
+    /// if the node must stream the blob.
     async fn blob_to_open(
         &self,
         repository: &RepositoryName,
@@ -288,16 +293,17 @@ impl Registry {
             .await?;
         let seen = Seen { found, is_local };
         let seen = found_or(seen, || RegistryError::BlobUnknown(digest.clone()))?;
-        // While the URL is valid, collection must leave the object there.
+        // GC must not delete the object while the URL is valid.
         let delay = read::reading_delay_ms(&settings.unwrap_or_default());
         let delay = delay.map_or(READING_DELAY, Duration::from_millis);
         let valid_for = delay.min(REDIRECT_VALID);
-        // The store would say that an object is not there, which may be wrong in an outage.
+        // Do not redirect without quorum. The store could report the object as missing, which may
+        // be wrong during an outage.
         let is_sent = valid_for >= REDIRECT_VALID_MIN && !seen.is_local;
         Ok((seen, is_sent.then_some(valid_for)))
     }
 
-    /// Where the store serves an object to clients, if it does.
+    /// Returns the URL at which the store serves an object to clients, if it does.
     async fn redirect(
         &self,
         digest: &Digest,
@@ -308,15 +314,16 @@ impl Registry {
         match self.store.redirect_url_for(key, valid_for?, client).await {
             Ok(url) => url,
             Err(error) => {
-                // If the store is down the client hears of it next, when the blob is opened.
+                // If the store is down, opening the blob will report that to the client.
                 tracing::warn!(%digest, %error, "cannot create a redirect URL; streaming the blob");
                 None
             }
         }
     }
 
-    /// What the store answered to a read does not fit the record. It is asked once more, in another
-    /// way, before the blob counts as damaged: an answer may be wrong where the object is right.
+    /// Handles a read whose result contradicts the metadata. Rechecks the object's size before
+    /// marking the blob damaged, because the store can return a wrong response for an intact
+    /// object.
     async fn wrong(
         &self,
         digest: &Digest,
@@ -324,7 +331,8 @@ impl Registry {
         key: &ObjectKey,
         source: crate::error::Source,
     ) -> RegistryError {
-        // Before and after: a store that was away for a moment has lost nothing.
+        // Check the marker both before and after, because a store that was briefly unavailable has
+        // lost nothing.
         if let Err(error) = self.guard.look().await {
             return error.into();
         }
@@ -340,8 +348,8 @@ impl Registry {
         }
     }
 
-    /// Records that a blob's object is not what it should be: from now on it reads as absent to
-    /// those who ask before they push, and the next push of the digest heals it.
+    /// Marks a blob as damaged. It then appears absent to clients that check before they push, and
+    /// the next push of the digest repairs it.
     async fn damaged(
         &self,
         digest: &Digest,
@@ -353,13 +361,14 @@ impl Registry {
                 digest: digest.clone(),
                 source,
             },
-            // Perhaps the blob is where its store is. Whoever asks next has it looked at again.
+            // The blob may be intact in a store that is unavailable. The next request checks it
+            // again.
             Err(error) => error,
         }
     }
 
     async fn mark_damaged(&self, digest: &Digest, object_key: &str) -> Result<(), RegistryError> {
-        // An unmounted store holds nothing, and is no reason to mark what is asked for meanwhile.
+        // An unmounted store appears empty, which must not cause blobs to be marked.
         self.guard.look().await?;
         let mark = MarkDamaged {
             digest: digest.to_string(),
@@ -370,17 +379,17 @@ impl Registry {
         marked.map(drop).map_err(RegistryError::metadata)
     }
 
-    /// Looks at what is stored under a digest before it is pushed again: the new bytes are kept
-    /// only where there are none, or damaged ones.
+    /// Checks the stored object of a digest before it is pushed again, because the new bytes are
+    /// kept only if the blob is absent or marked damaged.
     pub async fn look_before_push(&self, digest: &Digest) -> Result<(), RegistryError> {
         self.look_at_stored(digest, STORED_LOOK_TIME).await
     }
 
-    /// Looks whether the bytes that are stored under a digest are still there, and marks the blob
-    /// damaged if they are not.
+    /// Checks that the stored object of a digest is still readable, and marks the blob damaged if
+    /// it is not.
     ///
-    /// Files are read to their end, as far as `limit` lets: a disk says only then that it has lost
-    /// something. The store is asked twice before it counts as that.
+    /// Local files are read to the end, for at most `limit`, because only reading reveals disk
+    /// errors. The object must fail twice before it counts as damaged.
     pub async fn look_at_stored(
         &self,
         digest: &Digest,
@@ -402,7 +411,8 @@ impl Registry {
         if matches!(found, Ok(size) if size == blob.size) {
             return Ok(());
         }
-        // Once more, or in another way: the store may have been away for a moment.
+        // Check again, with a different request if the store is remote, because it may have been
+        // briefly unavailable.
         self.guard.look().await?;
         let reason = match self.read_through(&object, limit).await {
             Ok(size) if size == blob.size => return Ok(()),
@@ -410,7 +420,8 @@ impl Registry {
             Err(error @ (StorageError::NotFound { .. } | StorageError::Corrupt { .. })) => {
                 error.to_string()
             }
-            // One machine of a service may refuse what another gives.
+            // This counts only for local files. In a remote store, one server may deny a request
+            // that another allows.
             Err(error @ StorageError::PermissionDenied { .. }) if self.has_files() => {
                 error.to_string()
             }
@@ -421,8 +432,9 @@ impl Registry {
         Ok(())
     }
 
-    /// Reads the last byte of an object that should have this size, and returns the size that it
-    /// has. Some services answer for the size of what they have lost.
+    /// Reads the last byte of an object that should have `size` bytes, and returns its actual size.
+    /// A size request is not enough, because some services report the size of objects that they
+    /// have lost.
     async fn read_end(&self, object: &ObjectKey, size: u64) -> Result<u64, StorageError> {
         let last = size.saturating_sub(1)..size;
         let reader = self.store.read(object, Some(last)).await?;
@@ -431,7 +443,8 @@ impl Registry {
         Ok(stored)
     }
 
-    /// Reads a file to its end; of another object it asks for the first bytes. Returns its size.
+    /// Reads a local file to the end, or only the first chunk of a remote object. Returns the
+    /// object's size.
     async fn read_through(&self, object: &ObjectKey, limit: Duration) -> Result<u64, StorageError> {
         let reader = self.store.read(object, None).await?;
         let size = reader.size();
@@ -445,13 +458,13 @@ impl Registry {
             }
             Ok(())
         };
-        // As far as that goes, it is right.
+        // On timeout, treat the object as intact, because no error has occurred so far.
         timeout(limit, reading).await.unwrap_or(Ok(()))?;
         Ok(size)
     }
 
-    /// end-11: links a blob of another repository. `false` when there is none to link: then the
-    /// client uploads.
+    /// Links a blob from another repository (end-11). Returns `false` if there is none to link, in
+    /// which case the client uploads it.
     pub async fn mount_blob(
         &self,
         repository: &RepositoryName,
@@ -485,7 +498,7 @@ impl Registry {
         Ok(false)
     }
 
-    /// end-10: removes a blob from a repository.
+    /// Removes a blob from a repository (end-10).
     pub async fn delete_blob(
         &self,
         repository: &RepositoryName,

@@ -2,83 +2,87 @@
 
 use std::time::Duration;
 
-/// How long a stored blob is read before the same one is pushed again: a client that waits for more
-/// would be given up by the proxy before it. No test reaches it: it takes a large blob on a slow
-/// disk.
+/// Maximum time spent reading a stored blob before the same digest is pushed again. If the client
+/// waited longer, a proxy in front of the registry would time out. No test reaches it: that would
+/// take a large blob on a slow disk.
 pub const STORED_LOOK_TIME: Duration = Duration::from_secs(10);
 
-/// Repositories that are looked at for a mount without `from`.
+/// Maximum number of source repositories tried for a mount without `from`.
 pub const MOUNT_SOURCES_MAX: usize = 10;
 
-/// How long a manifest, an upload, or a blob that is read, waits for room.
+/// Time that a manifest, an upload or a blob download waits for capacity.
 pub const ROOM_TIME: Duration = Duration::from_secs(10);
 
-/// How long an upload session may be idle before the node lets go of it. The upload lives on: the
+/// Time that an upload session can be idle before the node releases it. The upload remains, and the
 /// next request claims it.
 pub const UPLOAD_IDLE: Duration = Duration::from_secs(60);
 
-/// How long it may be idle where others wait for a place: a client that is at work on an upload
-/// comes back sooner.
+/// Time that a session can be idle while other uploads wait for a slot. An active client sends its
+/// next request sooner.
 pub const UPLOAD_YIELDS: Duration = Duration::from_secs(1);
 
-/// Requests for one upload that may wait while one is at work. A client sends one at a time.
+/// Maximum number of requests that can wait for an upload while one is being processed. A client
+/// sends one at a time.
 pub const UPLOAD_MAILBOX: usize = 8;
 
-/// Manifest writes of one repository that may wait; each takes one write of the log.
+/// Maximum number of pending manifest writes per repository. Each takes one write to the Raft log.
 pub const REPOSITORY_MAILBOX: usize = 256;
 
 /// Larger manifests are written one at a time per repository. Concurrent ones would wait for each
 /// other in the Raft log and time out together.
 pub(crate) const PIPELINED_MANIFEST_BYTES_MAX: usize = 64 << 10;
 
-/// Times that a repository's actor which ends while it is asked is started anew: once is an
-/// accident, and nobody waits for ever. No test reaches it: an actor would have to end again and
-/// again while it is asked.
+/// Maximum number of attempts to reach a repository's actor, which is restarted if it stops during
+/// a request. That can happen once by chance, and the limit keeps a request from waiting forever.
+/// No test reaches it: an actor would have to stop repeatedly during one request.
 pub const REPOSITORY_TRIES: usize = 3;
 
-/// Repositories with an actor on a node at once.
+/// Maximum number of repository actors per node.
 pub const REPOSITORIES_ACTIVE_MAX: usize = 10_000;
 
-/// How long a repository may be idle before its actor ends.
+/// Time that a repository can be idle before its actor stops.
 pub const REPOSITORY_IDLE: Duration = Duration::from_secs(60);
 
-/// Uploads that a node claims at once: each may have to be copied, with buffers of its own. Whoever
-/// wants another one waits.
+/// Maximum number of concurrent upload claims per node. Each may have to copy the upload with its
+/// own buffers. Further claims wait.
 pub const CLAIMS_MAX: usize = 64;
 
-/// Times that a claim is tried when another owner was faster. No test reaches it: others would have
-/// to be faster each time.
+/// Maximum number of attempts to claim an upload when another node wins the race. No test reaches
+/// it: another node would have to win every time.
 pub const CLAIM_TRIES: usize = 5;
 
-/// Deletions that were interrupted and are taken up at once. No test reaches it: so many deletions
-/// would have to be interrupted at once; the rest comes next.
+/// Maximum number of interrupted deletions resumed per scan. The rest follow in the next scan. No
+/// test reaches it: that many deletions would have to be interrupted together.
 pub const DELETIONS_RESUMED: usize = 100;
 
-/// How often interrupted deletions are looked for.
+/// Interval between scans for interrupted deletions.
 pub const DELETIONS_LOOK: Duration = Duration::from_secs(10);
 
-/// How long a reclaimed object stays in a new cluster: longer than a redirect URL is valid.
+/// Default reading delay of a new cluster: how long a collected object stays in the store. It
+/// exceeds the lifetime of a redirect URL.
 pub const READING_DELAY: Duration = Duration::from_secs(60 * 60);
 
-/// Where collection leaves objects for less than this, clients are not redirected: the URL might be
-/// over before a slow client, or one whose clock is off, has followed it.
+/// Minimum reading delay at which clients are redirected. With less, the URL could expire before a
+/// slow client, or one with a skewed clock, has followed it.
 pub const REDIRECT_VALID_MIN: Duration = Duration::from_secs(60);
 
-/// How often an upload that takes in bytes looks whether it is still known: it may have expired or
-/// been cancelled meanwhile, and its bytes would fill the disk for nobody.
+/// Interval at which an upload that is receiving data checks that it still exists. It may have
+/// expired or been cancelled, and its data would then only waste disk space.
 pub const UPLOAD_KNOWN_LOOK: Duration = Duration::from_secs(2);
 
-/// How long the end of an upload waits for a request that is at work on it.
+/// Time that cancelling an upload waits for a request in progress on it.
 pub const CANCEL_WAIT: Duration = Duration::from_secs(2);
 
-/// Characters of an unknown path or a forbidden address that an answer quotes.
+/// Maximum number of characters of an unknown path or a forbidden URL that an error response
+/// quotes.
 pub const QUOTED_PATH_MAX: usize = 200;
 
 /// How often a node writes its pulls to the metadata.
 pub(crate) const PULLS_FLUSH_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Distinct pulled manifests that wait for that. Beyond it, every manifest counts as pulled.
+/// Maximum number of distinct pulled manifests that wait for a flush. Beyond it, every manifest
+/// counts as pulled.
 pub(crate) const PULLS_PENDING_MAX: usize = 100_000;
 
-/// Pulls that one command records.
+/// Maximum number of pulls that one command records.
 pub(crate) const PULLS_PER_COMMAND: usize = 512;

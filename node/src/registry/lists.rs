@@ -1,4 +1,4 @@
-//! Lists: tags, repositories, referrers.
+//! Lists tags, repositories and referrers.
 
 use roadstead_cluster::metadata::View;
 use roadstead_cluster::read::{self, NamedManifest, Page};
@@ -8,7 +8,7 @@ use super::Registry;
 use crate::error::RegistryError;
 
 impl Registry {
-    /// end-8: at most `limit` tags after `last`.
+    /// Lists at most `limit` tags after `last` (end-8).
     pub async fn tags(
         &self,
         repository: &RepositoryName,
@@ -26,7 +26,7 @@ impl Registry {
         found.ok_or_else(|| RegistryError::NameUnknown(repository.clone()))
     }
 
-    /// At most `limit` repositories after `last`.
+    /// Lists at most `limit` repositories after `last`.
     pub async fn catalog(
         &self,
         last: Option<&str>,
@@ -40,7 +40,7 @@ impl Registry {
         Ok(page)
     }
 
-    /// end-12: at most `limit` manifests after `last` whose subject is `subject`.
+    /// Lists at most `limit` manifests after `last` whose subject is `subject` (end-12).
     pub async fn referrers(
         &self,
         repository: &RepositoryName,

@@ -1,4 +1,4 @@
-//! Manifests and tags: pull, push, delete.
+//! Operations on manifests and tags: pull, push and delete.
 
 use bytes::Bytes;
 use roadstead_cluster::metadata::{View, removed};
@@ -15,21 +15,21 @@ use crate::remote::sites::TagTimes;
 /// A manifest as it was pushed.
 #[derive(Debug, Clone)]
 pub struct StoredManifest {
-    /// Its digest.
+    /// The digest of the manifest.
     pub digest: String,
     /// The `Content-Type` that it was pushed with.
     pub media_type: String,
-    /// Its size in bytes.
+    /// The size of the body in bytes.
     pub size: u64,
-    /// The bytes; empty where there are more than were asked for.
+    /// The body, or empty if it is larger than the caller's limit.
     pub body: Bytes,
-    // Since when nothing holds it.
+    // When the manifest became unreferenced, if it is.
     unheld_since_ms: Option<u64>,
-    /// Nobody could decide: it is what this node knew when that began, and a tag may be older.
+    /// Whether it was read from local state without quorum, in which case a tag may be stale.
     pub is_local: bool,
 }
 
-/// What a push of a manifest came to.
+/// The result of a manifest push.
 #[derive(Debug, Clone)]
 pub struct Pushed {
     /// The digest of the manifest.
@@ -38,13 +38,13 @@ pub struct Pushed {
     pub subject: Option<Digest>,
 }
 
-/// Who stores a manifest.
+/// The origin of a manifest that is being stored.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Provenance {
     Client,
-    /// Its content is fetched later, and it may be evicted.
+    /// The pull-through cache. The manifest's content is fetched later, and it may be evicted.
     Cache,
-    /// It does not replace a tag that was pushed later.
+    /// Replication. The manifest does not replace a tag that was pushed later.
     Replica(TagTimes),
 }
 
@@ -53,7 +53,8 @@ fn reference_unknown(reference: &Reference) -> RegistryError {
 }
 
 impl Registry {
-    /// end-3: a manifest by tag or digest, with its body if that has at most `body_max` bytes.
+    /// Returns a manifest by tag or digest (end-3). The body is included only if it has at most
+    /// `body_max` bytes.
     pub async fn manifest(
         &self,
         repository: &RepositoryName,
@@ -68,7 +69,7 @@ impl Registry {
                     let row = read::manifest(view, name, &digest)?;
                     row.map(|row| (digest, row.media_type, row.size, row.unheld_since_ms))
                 }
-                // The tag holds it.
+                // A tagged manifest is always referenced.
                 Reference::Tag(tag) => {
                     let row = read::tag(view, name, tag.as_str())?;
                     row.map(|row| (row.digest, row.media_type, row.size, None))
@@ -91,7 +92,7 @@ impl Registry {
                 is_local: false,
             }))
         };
-        // What a digest names does not change; a tag does.
+        // The content of a digest is immutable, but a tag can move.
         let is_settled =
             matches!(reference, Reference::Digest(_)) || self.policy.reads().are_stale_tags_served;
         let seen = if is_settled {
@@ -116,7 +117,8 @@ impl Registry {
         Ok(StoredManifest { is_local, ..found })
     }
 
-    /// end-3, `HEAD`: who was told that an unheld manifest is there may rely on it.
+    /// Returns a manifest without its body (end-3, `HEAD`). A client may rely on a successful
+    /// `HEAD`, so this renews an unreferenced manifest that is older than the grace period.
     pub async fn stat_manifest(
         &self,
         repository: &RepositoryName,
@@ -136,7 +138,8 @@ impl Registry {
         Ok(found)
     }
 
-    /// end-7: stores a manifest and sets `tags`. With `expected`, the body must have that digest.
+    /// Stores a manifest and sets `tags` (end-7). If `expected` is set, the body must have that
+    /// digest.
     pub async fn put_manifest(
         &self,
         repository: &RepositoryName,
@@ -156,7 +159,7 @@ impl Registry {
         .await
     }
 
-    /// As [`Self::put_manifest`], for any provenance.
+    /// Like [`Self::put_manifest`], but for any provenance.
     pub(crate) async fn put_manifest_from(
         &self,
         provenance: Provenance,
@@ -218,8 +221,8 @@ impl Registry {
         }
     }
 
-    /// When a tag that was just read was pushed, or 0 if it no longer points to `digest`.
-    /// `None` at feature level 1, where a replicated tag has only the time of its arrival.
+    /// Returns when a tag that was just read was pushed, or 0 if it no longer points to `digest`.
+    /// Returns `None` at feature level 1, where a replicated tag has only the time of its arrival.
     pub(crate) fn tag_time(
         &self,
         repository: &RepositoryName,
@@ -239,7 +242,7 @@ impl Registry {
         Ok(Some(row.map_or(0, |row| row.updated_at_unix_ms)))
     }
 
-    /// end-9: deletes a tag, or a manifest with its tags.
+    /// Deletes a tag, or a manifest with its tags (end-9).
     pub async fn delete_manifest(
         &self,
         repository: &RepositoryName,
@@ -275,7 +278,7 @@ impl Registry {
     }
 }
 
-/// The command that stores a manifest without tags.
+/// Builds the command that stores a manifest without tags.
 pub(crate) fn manifest_command(
     policy: &Policy,
     repository: &str,
@@ -303,7 +306,7 @@ pub(crate) fn manifest_command(
     }
 }
 
-/// What the manifest points at, each once, and whether it must exist.
+/// Returns the distinct content that the manifest references, and whether each item must exist.
 fn contents(policy: &Policy, manifest: &Manifest) -> Vec<Content> {
     let mut contents: Vec<Content> = Vec::new();
     let mut known = std::collections::HashMap::new();

@@ -1,4 +1,4 @@
-//! `Policy`: what the configuration allows clients to do.
+//! Defines `Policy`, the configured restrictions on what clients can do.
 
 use std::sync::Arc;
 
@@ -11,7 +11,7 @@ use super::limits::QUOTED_PATH_MAX;
 use crate::config::{Config, Platforms, Reads, Validation};
 use crate::error::RegistryError;
 
-/// The switches and rules that requests are held against.
+/// The settings and rules that requests are checked against.
 #[derive(Debug, Clone)]
 pub struct Policy {
     is_delete_enabled: bool,
@@ -23,17 +23,17 @@ pub struct Policy {
     platforms: Platforms,
     classes: Vec<String>,
     reads: Reads,
-    /// Names on a page of `_catalog` at most.
+    /// The maximum number of names on a page of `_catalog`.
     pub catalog_entries_max: usize,
-    /// Tags on a page at most, where a page size is asked for.
+    /// The maximum number of tags on a page, if the client specifies a page size.
     pub tags_max: usize,
 }
 
 impl Policy {
-    /// Reads the rules out of the configuration.
+    /// Builds the policy from the configuration.
     ///
     /// # Errors
-    /// A sentence that names the key whose regular expression does not compile.
+    /// Returns a message that names the key whose regular expression is invalid.
     pub fn new(config: &Config) -> Result<Self, String> {
         let Validation {
             is_disabled,
@@ -60,12 +60,12 @@ impl Policy {
         })
     }
 
-    /// What is read while nobody can decide.
+    /// Returns the settings for reads without quorum.
     pub fn reads(&self) -> Reads {
         self.reads
     }
 
-    /// Anything may be written.
+    /// Fails if the registry is read-only.
     pub fn check_write(&self) -> Result<(), RegistryError> {
         if self.is_read_only {
             Err(RegistryError::ReadOnly)
@@ -74,7 +74,7 @@ impl Policy {
         }
     }
 
-    /// Things may be deleted.
+    /// Fails if the registry is read-only or deletes are disabled.
     pub fn check_delete(&self) -> Result<(), RegistryError> {
         self.check_write()?;
         if self.is_delete_enabled {
@@ -84,12 +84,12 @@ impl Policy {
         }
     }
 
-    /// Whether clients may be sent to the store for the bytes of a blob.
+    /// Returns whether blob downloads may be redirected to the store.
     pub fn may_redirect(&self) -> bool {
         self.may_redirect
     }
 
-    /// Whether the manifest is refused unless this exists.
+    /// Returns whether the content of `requirement` must exist for the manifest to be accepted.
     pub fn demands(&self, requirement: &Requirement<'_>) -> bool {
         if self.is_validation_disabled || requirement.is_optional {
             return false;
@@ -100,7 +100,7 @@ impl Policy {
         match &self.platforms {
             Platforms::All => true,
             Platforms::None => false,
-            // A child that names no platform cannot be told from those that are wanted.
+            // A child without a platform could be one of the listed platforms, so it is required.
             Platforms::List(wanted) => requirement.platform.is_none_or(|platform| {
                 wanted.iter().any(|wanted| {
                     (wanted.architecture.is_empty() || wanted.architecture == platform.architecture)
@@ -141,7 +141,7 @@ impl Policy {
         Err(RegistryError::Denied(reason))
     }
 
-    /// The `urls` of layers that lie elsewhere, where the configuration has rules for them.
+    /// Checks the `urls` of foreign layers against the configured rules, if there are any.
     pub fn check_urls(&self, manifest: &Manifest) -> Result<(), RegistryError> {
         let has_rules = !self.allowed_urls.is_empty() || !self.denied_urls.is_empty();
         if self.is_validation_disabled || !has_rules {
@@ -162,7 +162,8 @@ impl Policy {
 }
 
 impl Registry {
-    /// A handle that ignores read-only mode, which restricts clients but not the pull-through cache.
+    /// Returns a handle that ignores read-only mode, which restricts clients but not the
+    /// pull-through cache.
     pub(crate) fn writable(&self) -> Self {
         let mut registry = self.clone();
         Arc::make_mut(&mut registry.policy).is_read_only = false;

@@ -52,7 +52,7 @@ impl Pulls {
         self.pending.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Notes that a client pulled a manifest.
+    /// Records that a client pulled a manifest.
     pub(crate) fn record(&self, repository: &str, digest: &str) {
         let manifest = [repository, digest].join("@");
         self.pending().insert(manifest);
@@ -145,7 +145,7 @@ async fn renew_untagged(metadata: &Metadata, manifests: HashSet<String>) -> Resu
     Ok(())
 }
 
-/// The manifests that have no pull recorded after `stale_ms`.
+/// Returns the manifests that have no pull recorded after `stale_ms`.
 fn stale(view: &dyn View, batch: &[String], stale_ms: u64) -> Result<Vec<ManifestName>, Fault> {
     let mut names = Vec::new();
     for (repository, digest) in batch.iter().filter_map(|it| it.split_once('@')) {

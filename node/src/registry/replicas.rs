@@ -1,4 +1,4 @@
-//! What replication asks about this site's images.
+//! The queries that replication makes about this site's images.
 
 use roadstead_cluster::metadata::limits::REMOVED_EVENTS_SEARCHED;
 use roadstead_cluster::metadata::{Fault, View};
@@ -60,8 +60,8 @@ pub(crate) fn head(
     Ok(Some(head))
 }
 
-/// Whether this registry can vouch that an absent tag or manifest was deleted. After a restore it
-/// may have been lost instead, so that another site has the only copy.
+/// Returns whether this registry can confirm that an absent tag or manifest was deleted. After a
+/// restore it may have been lost instead, so that another site has the only copy.
 pub(crate) fn confirms_absence(
     view: &dyn View,
     repository: &str,

@@ -1,8 +1,8 @@
-//! `RepositoryActor`: the order of manifest writes in one repository on this node; and
-//! `Repositories`, the handle.
+//! `RepositoryActor` orders the manifest writes of one repository on this node, and `Repositories`
+//! is the handle to these actors.
 //!
-//! It exists while a repository is active. Writes that do not overlap run concurrently and share
-//! the log's group commit.
+//! An actor exists only while its repository is active. Writes that do not overlap run concurrently
+//! and share the log's group commit.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -26,29 +26,29 @@ use crate::runtime::mailbox::{Mailbox, Undelivered};
 #[cfg(test)]
 mod tests;
 
-/// The actor.
+/// Orders the manifest writes of one repository.
 struct RepositoryActor {
     metadata: Metadata,
     used: Instant,
     order: WriteOrder,
 }
 
-/// Store a manifest and set tags.
+/// A request to store a manifest and set tags.
 #[derive(Message)]
 #[rtype(result = "Result<Response, RegistryError>")]
 struct PutManifest(command::PutManifest, RequestContext);
 
-/// Delete a manifest and its tags.
+/// A request to delete a manifest and its tags.
 #[derive(Message)]
 #[rtype(result = "Result<Response, RegistryError>")]
 struct DeleteManifest(command::DeleteManifest, RequestContext);
 
-/// Delete a tag.
+/// A request to delete a tag.
 #[derive(Message)]
 #[rtype(result = "Result<Response, RegistryError>")]
 struct DeleteTag(command::DeleteTag, RequestContext);
 
-/// End, to make room for another.
+/// A request to stop, which frees a slot for another actor.
 #[derive(Message)]
 #[rtype(result = "()")]
 struct Retire;
@@ -87,7 +87,7 @@ async fn propose(metadata: &Metadata, action: Action) -> Result<Response, Regist
         .map_err(RegistryError::metadata)
 }
 
-/// Goes on with a deletion until it is finished; one that has ended is.
+/// Continues a deletion until it is finished. Also succeeds if it has already finished.
 pub async fn finish_deletion(
     metadata: &Metadata,
     repository: &str,
@@ -169,7 +169,7 @@ impl Handler<DeleteManifest> for RepositoryActor {
     }
 }
 
-/// The repositories that are written to, whichever actor has them.
+/// The handle that routes each write to the actor of its repository.
 #[derive(Clone)]
 pub struct Repositories {
     metadata: Metadata,
@@ -184,7 +184,7 @@ impl std::fmt::Debug for Repositories {
 }
 
 impl Repositories {
-    /// No repository is active yet.
+    /// Creates a handle with no active repositories.
     pub fn new(metadata: Metadata, arbiters: Arbiters) -> Self {
         Self {
             metadata,
@@ -229,8 +229,9 @@ impl Repositories {
         .await
     }
 
-    /// Asks the actor of a repository. One that ended just now, because it was idle, is started
-    /// anew: it had not taken the message in.
+    /// Sends a request to the actor of a repository. If the actor has just stopped because it was
+    /// idle, starts a new one and retries. That is safe because the old actor never received the
+    /// message.
     async fn ask<M>(
         &self,
         repository: &RepositoryName,
@@ -250,15 +251,15 @@ impl Repositories {
         Err(RegistryError::TooMany("writes to this repository"))
     }
 
-    /// The actor of a repository, started if there is none.
+    /// Returns the mailbox of a repository's actor, starting the actor if there is none.
     fn mailbox(&self, name: &RepositoryName) -> Result<Mailbox<RepositoryActor>, RegistryError> {
         let mut active = self.active.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(mailbox) = active.get(name).filter(|mailbox| mailbox.is_open()) {
             return Ok(mailbox.clone());
         }
         if active.len() >= REPOSITORIES_ACTIVE_MAX {
-            // Rarely, and then all that have nothing to do, so that each costs little.
-            // Whoever was about to ask one of them starts it anew.
+            // Evict all idle actors together, so that this happens rarely and the cost is
+            // amortized. A request that was about to use one of them restarts it.
             active.retain(|_, mailbox| {
                 let stays = mailbox.is_open() && !mailbox.is_idle();
                 if !stays {

@@ -16,10 +16,10 @@ use super::upload::{Chunk, Piece};
 use crate::error::RegistryError;
 use crate::runtime::Arbiters;
 
-/// Chunks that may wait between a download and the store.
+/// Maximum number of chunks queued between a download and the store.
 const CHUNKS_WAITING: usize = 4;
 
-/// The registry, as the cache and replication use it.
+/// The registry interface that the cache and replication use.
 #[derive(Clone)]
 pub(crate) struct Transfers {
     pub(crate) registry: Registry,
@@ -31,7 +31,7 @@ impl Transfers {
         &self.registry.metadata
     }
 
-    /// A context that attributes events to a background task.
+    /// Returns a context that attributes events to a background task.
     pub(crate) fn context(&self, agent: &str) -> RequestContext {
         let caller = Caller {
             user_agent: agent.to_owned(),

@@ -1,10 +1,10 @@
-//! `Upload`: one upload of a blob, as its owner works on it.
+//! `Upload` is the state of one blob upload on the node that owns it.
 //!
-//! Bytes go to the object store and through the hasher as they come. An offset is *acknowledged*
-//! when a client may be told it: then the bytes before it are durable in the store and the
-//! metadata know where they are. What lies beyond may be lost or dropped.
+//! Data is written to the object store and hashed as it arrives. An offset is *acknowledged* once
+//! it may be reported to a client: the bytes before it are then durable in the store, and the
+//! metadata records their location. Data beyond that offset may be lost or discarded.
 //!
-//! Not here: who owns the upload (decided in `apply`), and one request at a time (the actor).
+//! Ownership of an upload is decided in `apply`, and the session actor serializes its requests.
 
 use std::sync::Arc;
 
@@ -40,38 +40,38 @@ mod open_sessions;
 mod session;
 mod sessions;
 
-/// A piece of a request's body. A channel that closes without `End` is a body that broke off.
+/// A piece of a request body. If the channel closes without `End`, the body was interrupted.
 #[derive(Debug)]
 pub enum Piece {
-    /// The next bytes.
+    /// The next bytes of the body.
     Data(Bytes),
-    /// The body is whole.
+    /// The body is complete.
     End,
 }
 
 /// The chunk that a request carries.
 #[derive(Debug)]
 pub struct Chunk {
-    /// Where it begins, if the request says so (`Content-Range`).
+    /// The start offset, if the request specifies one (`Content-Range`).
     pub start: Option<u64>,
-    /// How long it is, if the request says so.
+    /// The length, if the request specifies one.
     pub length: Option<u64>,
-    /// The bytes.
+    /// The content of the chunk.
     pub body: mpsc::Receiver<Piece>,
 }
 
-/// What an upload works with.
+/// The dependencies of an upload.
 #[derive(Debug, Clone)]
 pub struct Tools {
-    /// Where uploads are recorded.
+    /// The metadata that records uploads.
     pub metadata: Metadata,
-    /// Where bytes go.
+    /// The store that receives the data.
     pub store: Arc<dyn BlobStore>,
-    /// Whether the store is still the cluster's.
+    /// The guard that checks whether the store still belongs to the cluster.
     pub guard: StoreGuard,
-    /// Whether disks have room.
+    /// The free space monitor.
     pub space: Space,
-    /// Where they are counted.
+    /// The metrics that count uploads and their bytes.
     pub metrics: Arc<Metrics>,
 }
 
@@ -82,23 +82,25 @@ pub struct Upload {
     id: UploadId,
     repository: RepositoryName,
     object_key: ObjectKey,
-    // Where the acknowledged checkpoint is, if not under `object_key`: the row's former key.
+    // The row's former key, if the acknowledged checkpoint is stored there and not under
+    // `object_key`.
     former_key: Option<ObjectKey>,
     epoch: u64,
-    // What is computed as bytes come in.
+    // The hash algorithm applied to incoming data.
     algorithm: Algorithm,
     // `None` before the first byte.
     writer: Option<Box<dyn BlobWriter>>,
-    // `None` when a saved state could not be read: the digest is then computed from the object.
+    // `None` if the saved hash state could not be restored. The digest is then computed from the
+    // object.
     hasher: Option<Hasher>,
-    // Bytes taken in. Invariant: not before `acknowledged.offset`.
+    // The number of bytes received. Invariant: at least `acknowledged.offset`.
     offset: u64,
     acknowledged: Acknowledged,
-    // Counts it as open for as long as it lives.
+    // Counts the upload as open in the metrics until it is dropped.
     _open: UploadOpen,
 }
 
-/// The last state that a client may have been told of.
+/// The latest state that may have been reported to a client.
 #[derive(Debug, Clone, Default)]
 struct Acknowledged {
     offset: u64,
@@ -106,13 +108,13 @@ struct Acknowledged {
     checkpoint: Option<Checkpoint>,
 }
 
-/// Whether an upload can go on after an error.
+/// An upload error, and whether the upload can continue after it.
 #[derive(Debug)]
 pub struct Failure {
-    /// What to answer.
+    /// The error to return to the client.
     pub error: RegistryError,
-    /// Whether the value is still good; otherwise it must be dropped, and the next request claims
-    /// the upload at its acknowledged offset.
+    /// Whether the `Upload` is still usable. If not, it must be dropped, and the next request
+    /// claims the upload at its acknowledged offset.
     pub is_usable: bool,
 }
 
@@ -156,7 +158,7 @@ impl Tools {
         outcome(response).map_err(|refusal| refused(id, refusal))
     }
 
-    /// What is recorded of an upload.
+    /// Reads the metadata row of an upload.
     pub async fn row(&self, id: UploadId) -> Result<state::Upload, RegistryError> {
         let upload = id.to_string();
         let row = self.metadata.read(|view| read::upload(view, &upload)).await;
@@ -164,7 +166,7 @@ impl Tools {
         row.ok_or(RegistryError::UploadUnknown(upload))
     }
 
-    /// Ends an upload, whoever owns it. Its bytes are left to the collector.
+    /// Cancels an upload regardless of its owner. GC deletes its data.
     pub async fn cancel(&self, id: UploadId) -> Result<(), RegistryError> {
         let epoch = self.row(id).await?.epoch;
         let upload = id.to_string();
@@ -173,8 +175,8 @@ impl Tools {
             .map(drop)
     }
 
-    /// end-6 for an upload that is gone: yes, if this very commit happened before and the blob is
-    /// not damaged.
+    /// Handles a retried commit (end-6) for an upload that no longer exists. Succeeds if the same
+    /// commit was applied before and the blob is not damaged.
     pub async fn repeat_commit(
         &self,
         id: UploadId,
@@ -194,7 +196,7 @@ impl Tools {
             return Err(RegistryError::UploadUnknown(upload));
         }
         if is_damaged {
-            // Those who push it anew heal it.
+            // Report the blob as unknown, so that the client repairs it by pushing it again.
             return Err(RegistryError::BlobUnknown(digest.clone()));
         }
         let commit = CommitUpload {
@@ -216,7 +218,7 @@ impl Tools {
 }
 
 impl Upload {
-    /// end-4: records a new upload. Nothing is written to the store yet.
+    /// Records a new upload (end-4). Nothing is written to the store yet.
     pub async fn begin(
         tools: &Tools,
         repository: &RepositoryName,
@@ -252,17 +254,17 @@ impl Upload {
         })
     }
 
-    /// The id.
+    /// Returns the upload ID.
     pub fn id(&self) -> UploadId {
         self.id
     }
 
-    /// The repository that it was begun in.
+    /// Returns the repository in which the upload was started.
     pub fn repository(&self) -> &RepositoryName {
         &self.repository
     }
 
-    /// Takes in the bytes of a chunk. A body that breaks off leaves those that came.
+    /// Appends the data of a chunk. If the body is interrupted, the bytes received so far are kept.
     pub async fn append(&mut self, chunk: Chunk) -> Result<(), Failure> {
         let Chunk {
             start,
@@ -295,8 +297,8 @@ impl Upload {
         }
     }
 
-    /// Has the store hold what came of a body that is not taken in further: nobody knows whether
-    /// there will be more, and memory that it holds is missing to others.
+    /// Flushes the received part of an interrupted body to the store. More data may never arrive,
+    /// and other uploads need the memory that the writer holds.
     async fn break_off(&mut self, reason: RegistryError) -> Failure {
         let stored = match &mut self.writer {
             Some(writer) => writer.checkpoint().await.map(drop),
@@ -308,7 +310,7 @@ impl Upload {
         }
     }
 
-    /// Goes to where the chunk begins: here, or back at what was acknowledged.
+    /// Moves to the start of a chunk, which must be the current offset or the acknowledged one.
     async fn seek(&mut self, start: Option<u64>) -> Result<(), Failure> {
         let acknowledged = self.acknowledged.offset;
         match start.unwrap_or(acknowledged) {
@@ -344,7 +346,7 @@ impl Upload {
             }
         };
         let length = data.len() as u64;
-        // The driver writes behind: the bytes are hashed while it does.
+        // The driver writes in the background, so hashing overlaps with the write.
         match writer.write(data.clone()).await {
             Ok(()) => {}
             Err(error @ roadstead_storage::Error::NoMemory { .. }) => {
@@ -360,7 +362,7 @@ impl Upload {
         Ok(())
     }
 
-    /// Makes everything taken in durable and known, and returns the offset to tell.
+    /// Makes all received data durable, records it, and returns the offset to report to the client.
     pub async fn acknowledge(&mut self) -> Result<u64, Failure> {
         if self.offset != self.acknowledged.offset {
             self.checkpoint().await?;
@@ -370,7 +372,8 @@ impl Upload {
         Ok(self.offset)
     }
 
-    /// Whether the upload is still this one's: it may have expired, been cancelled or claimed.
+    /// Checks that this node still owns the upload, which may have expired, been cancelled or been
+    /// claimed.
     async fn check_known(&self) -> Result<(), Failure> {
         let row = self.tools.row(self.id).await.map_err(Failure::broken)?;
         if row.epoch != self.epoch {
@@ -379,7 +382,7 @@ impl Upload {
         Ok(())
     }
 
-    /// Makes everything taken in durable under this upload's own key, and has it recorded.
+    /// Makes all received data durable under this upload's own key, and records the checkpoint.
     async fn checkpoint(&mut self) -> Result<(), Failure> {
         let Some(writer) = &mut self.writer else {
             return Err(Failure::broken(RegistryError::internal(
@@ -408,13 +411,14 @@ impl Upload {
             hash_state,
             checkpoint: Some(checkpoint),
         };
-        // By the same command it was reclaimed.
+        // The same command reclaimed the former key.
         self.former_key = None;
         let applied = writer.checkpoint_applied().await;
         applied.map_err(|error| Failure::broken(RegistryError::store(error)))
     }
 
-    /// The digest will be of this algorithm: as long as nothing came in, hash with that one.
+    /// Switches to the algorithm of the expected digest, provided that no data has been received
+    /// yet.
     pub fn expect(&mut self, algorithm: Algorithm) {
         if self.offset == 0 {
             self.algorithm = algorithm;
@@ -422,7 +426,8 @@ impl Upload {
         }
     }
 
-    /// end-6: the object is whole; if it has the digest, it becomes a blob of the repository.
+    /// Finishes the object and, if it matches `digest`, links it as a blob of the repository
+    /// (end-6).
     pub async fn commit(mut self, digest: &Digest) -> Result<(), RegistryError> {
         let hasher = self.hasher.take();
         let hasher = hasher.filter(|hasher| hasher.algorithm() == digest.algorithm());
@@ -441,8 +446,8 @@ impl Upload {
                 return self.refuse_content(digest, actual).await;
             }
         }
-        // The request may have taken long, and the store be another one by now, such as the folder
-        // below one that is not mounted any more.
+        // The request may have taken long, and the store may have changed since it began. For
+        // example, an unmounted file system exposes the directory beneath it.
         self.tools.guard.check()?;
         let commit = CommitUpload {
             upload: self.id.to_string(),
@@ -460,7 +465,7 @@ impl Upload {
     async fn refuse_content(self, expected: &Digest, actual: Digest) -> Result<(), RegistryError> {
         let expected = expected.clone();
         match self.cancel().await {
-            // It was sent again, since an answer was lost.
+            // The upload is unknown if the command was retried after its response was lost.
             Ok(()) | Err(RegistryError::UploadUnknown(_)) => {
                 Err(RegistryError::DigestMismatch { expected, actual })
             }
@@ -471,7 +476,7 @@ impl Upload {
     async fn finish(&mut self) -> Result<(), Failure> {
         let writer = match self.writer.take() {
             Some(writer) => writer,
-            // An empty blob is a blob.
+            // An empty blob still needs an object.
             None => {
                 let created = self.tools.store.create(&self.object_key).await;
                 created.map_err(|error| Failure::broken(RegistryError::store(error)))?
@@ -481,7 +486,8 @@ impl Upload {
             Ok(size) => size,
             Err(error) => {
                 let lost = self.lost(error).await;
-                // Its bytes are gone if it has expired meanwhile, and that is the answer then.
+                // If the upload has expired meanwhile, that explains the missing data and is the
+                // error to report.
                 self.check_known().await?;
                 return Err(lost);
             }

@@ -9,11 +9,11 @@ use crate::auth::Principal;
 use crate::config::Action;
 use crate::error::RegistryError;
 
-/// Repository names read in one scan.
+/// Number of repository names read in one scan.
 const SCAN_ROWS: usize = 1_000;
 
 impl Registry {
-    /// At most `limit` visible repositories after `last`. `has_more` ignores hidden ones.
+    /// Lists at most `limit` visible repositories after `last`. `has_more` ignores hidden ones.
     pub(crate) async fn catalog_for(
         &self,
         principal: &Principal,
@@ -39,7 +39,8 @@ impl Registry {
         }
     }
 
-    /// The readable repositories to try for a mount: `from`, or else those that hold the blob.
+    /// Returns the readable repositories to try for a mount: `from`, or else those that contain the
+    /// blob.
     pub(crate) async fn mount_sources(
         &self,
         principal: &Principal,

@@ -39,7 +39,8 @@ pub(crate) async fn run(metadata: Metadata, worker: impl LeaderWorker) {
     drive(leading, worker).await;
 }
 
-/// `leading` waits for leadership and returns the term, or `None` when Raft has stopped.
+/// Runs the steps of `worker`, with back-off after failures. `leading` waits for leadership and
+/// returns the term, or `None` when Raft has stopped.
 async fn drive<W: LeaderWorker, F>(mut leading: impl FnMut() -> F, mut worker: W)
 where
     F: Future<Output = Option<u64>>,
@@ -58,7 +59,7 @@ where
                 delay
             }
             Err(error) => {
-                // Once per outage.
+                // Log only once per outage.
                 if backoff.is_none() {
                     let error = with_causes(&*error);
                     tracing::warn!(

@@ -1,36 +1,38 @@
 //! Limits of the process, derived from its file descriptor limit.
 
-/// Connections that are open at once on a node; further ones wait in the kernel.
+/// Maximum number of open connections per node. Further connections wait in the kernel's backlog.
 pub const CONNECTIONS_MAX: usize = 16_384;
 
-/// Blobs that a node reads at once to send them in chunks: those out of a bucket, and all over
-/// HTTP/2. Each holds two chunks of the store's. Further ones wait, then get 429.
+/// Maximum number of blobs that a node streams in chunks concurrently: those from a bucket, and all
+/// over HTTP/2. Each holds two of the store's chunks in memory. Further requests wait, then get
+/// 429.
 pub const BLOBS_IN_CHUNKS_MAX: usize = 1_024;
 
-/// Upload sessions that are open on a node at once. Idle ones make room for others; where there are
-/// none, those wait, and get 429.
+/// Maximum number of open upload sessions per node. Idle sessions are evicted when the limit is
+/// reached. If none is idle, new uploads wait, then get 429.
 pub const UPLOADS_OPEN_MAX: usize = 2_048;
 
-/// Files that the databases hold open, and a few for the rest of the process.
+/// File descriptors reserved for the databases, plus a few for the rest of the process.
 pub const FILES_RESERVED: u64 = 640;
 
-/// File descriptors without which the node does not start: databases, connections and uploads.
+/// Minimum file descriptor limit at which the node starts. It covers the databases, connections and
+/// uploads.
 pub const FILE_DESCRIPTORS_MIN: u64 = 1_024;
 
-/// What a node takes on at once, so that it never runs out of files: each connection may hold a
-/// socket and a blob, each upload a file, and so may each blob that is read in chunks.
+/// Concurrency limits that keep a node from running out of file descriptors. Each connection can
+/// hold a socket and a blob file. Each upload, and each blob streamed in chunks, can hold one file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Capacity {
-    /// Connections, over all workers.
+    /// The maximum number of connections, across all workers.
     pub connections: usize,
-    /// Upload sessions.
+    /// The maximum number of upload sessions.
     pub uploads: usize,
-    /// Blobs that are sent in chunks.
+    /// The maximum number of blobs streamed in chunks.
     pub in_chunks: usize,
 }
 
 impl Capacity {
-    /// What `files` open files allow; `None` is no limit.
+    /// Returns the capacity for a limit of `files` open files. `None` means unlimited.
     pub fn of(files: Option<u64>) -> Self {
         let spare = files.map_or(u64::MAX, |files| files.saturating_sub(FILES_RESERVED));
         let part = |share: u64, max: usize| {

@@ -1,6 +1,7 @@
-//! `Mailbox`: an actor's address with a bound that answers at once when it is reached.
+//! `Mailbox` wraps an actor's address with a bound that rejects messages immediately when it is
+//! reached.
 //!
-//! actix's own bound makes senders wait; a client is better told to come back.
+//! actix's own bound makes senders wait, but it is better to tell a client to retry.
 
 use std::sync::Arc;
 
@@ -11,7 +12,7 @@ use tokio::sync::Semaphore;
 #[cfg(test)]
 mod tests;
 
-/// An address. Clones share the bound.
+/// A bounded address of an actor. Clones share the bound.
 #[derive(Debug)]
 pub(crate) struct Mailbox<A: Actor> {
     address: Addr<A>,
@@ -19,12 +20,12 @@ pub(crate) struct Mailbox<A: Actor> {
     capacity: usize,
 }
 
-/// Why a message was not answered.
+/// The reason a message got no response.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Undelivered {
-    /// As many messages wait as may.
+    /// The mailbox is at capacity.
     Full,
-    /// The actor has ended.
+    /// The actor has stopped.
     Closed,
 }
 
@@ -39,7 +40,8 @@ impl<A: Actor> Clone for Mailbox<A> {
 }
 
 impl<A: Actor> Mailbox<A> {
-    /// The mailbox of `address`, for `capacity` messages at once, those at work included.
+    /// Creates a mailbox for `address` that holds up to `capacity` messages, including those being
+    /// processed.
     pub(crate) fn new(address: Addr<A>, capacity: usize) -> Self {
         Self {
             address,
@@ -48,7 +50,7 @@ impl<A: Actor> Mailbox<A> {
         }
     }
 
-    /// Sends a message and waits for its answer.
+    /// Sends a message and waits for the response.
     pub(crate) async fn ask<M>(&self, message: M) -> Result<M::Result, Undelivered>
     where
         A: Handler<M>,
@@ -65,7 +67,7 @@ impl<A: Actor> Mailbox<A> {
             .map_err(|_closed| Undelivered::Closed)
     }
 
-    /// Tells the actor something that nobody waits for, such as that it is over.
+    /// Sends a message, such as a stop request, without waiting for a response.
     pub(crate) fn tell<M>(&self, message: M)
     where
         A: Handler<M>,
@@ -76,12 +78,12 @@ impl<A: Actor> Mailbox<A> {
         self.address.do_send(message);
     }
 
-    /// Whether no message waits or is at work.
+    /// Returns whether no message is queued or being processed.
     pub(crate) fn is_idle(&self) -> bool {
         self.places.available_permits() == self.capacity
     }
 
-    /// Whether the actor still lives.
+    /// Returns whether the actor is still running.
     pub(crate) fn is_open(&self) -> bool {
         self.address.connected()
     }

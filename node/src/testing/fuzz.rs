@@ -91,7 +91,7 @@ pub(crate) fn run(samples: &[impl AsRef<[u8]>], check: impl Fn(&[u8]) -> bool) {
     }
 }
 
-/// As [`run`], for a parser of strings.
+/// Like [`run`], but for a parser of strings.
 pub(crate) fn run_text(samples: &[&str], check: impl Fn(&str) -> bool) {
     run(samples, |input| check(&String::from_utf8_lossy(input)));
 }
@@ -104,7 +104,8 @@ fn a_planted_bug_is_found() {
 
 const DIGEST: &str = "sha256:e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855";
 
-/// Whether `text` parses. A parsed value must survive formatting, and an error must have a message.
+/// Returns whether `text` parses. A parsed value must survive formatting, and an error must have a
+/// message.
 fn round_trips<T: FromStr<Err: Display> + Display + Debug + PartialEq>(text: &str) -> bool {
     let parsed = text.parse::<T>();
     match &parsed {

@@ -1,4 +1,4 @@
-//! Finds tags whose image cannot be pulled whole.
+//! Finds tags whose image cannot be pulled completely.
 
 use std::collections::HashSet;
 
@@ -8,13 +8,13 @@ use roadstead_proto::{Manifest, MediaType};
 
 use super::limits::{IMAGE_MANIFESTS_MAX, TAGS_PER_STEP};
 
-/// A tag whose image names content that its repository lacks.
+/// A tag whose image references content that is missing from its repository.
 #[derive(Debug)]
 pub(crate) struct Incomplete {
     pub(crate) repository: String,
     pub(crate) tag: String,
     pub(crate) digest: String,
-    /// What is lacking.
+    /// A description of the missing content.
     pub(crate) detail: String,
 }
 
@@ -27,7 +27,7 @@ pub(crate) struct Scan {
 }
 
 impl Scan {
-    /// Checks the next tags. `None` after the last one.
+    /// Checks the next page of tags. Returns `None` after the last one.
     pub(crate) async fn step(
         &mut self,
         metadata: &Metadata,

@@ -1,4 +1,5 @@
-//! The metrics of `roadstead verify`: what the last one that ended on this node has found.
+//! The metrics of `roadstead verify`: the findings of the last verification that completed on this
+//! node.
 
 use std::fmt;
 use std::time::{SystemTime, UNIX_EPOCH};

@@ -1,4 +1,4 @@
-//! Why a page or an API request failed.
+//! Errors of UI pages and JSON API requests.
 
 use actix_web::ResponseError;
 use actix_web::http::StatusCode;
@@ -23,7 +23,7 @@ pub(crate) enum Failure {
     /// The cluster's state does not allow the request.
     #[error("{0}")]
     Conflict(String),
-    /// Its message may contain causes, so only administrators may get it.
+    /// An admin service failed. The message may contain causes, so only administrators may see it.
     #[error("{}", .0.message())]
     Admin(#[from] Status),
     #[error(transparent)]

@@ -98,7 +98,8 @@ impl Issuer {
             .find(|host| Some(host.name.as_str()) == name)
     }
 
-    /// The certificate for a server name. Other clients, such as probes, get the first host's.
+    /// Returns the certificate for a server name. Clients with an unknown name or none, such as
+    /// probes, get the first host's.
     pub(super) fn certificate(&self, name: Option<&str>) -> Option<Arc<Certificate>> {
         self.host(name)
             .or(self.hosts.first())?
@@ -106,7 +107,7 @@ impl Issuer {
             .load_full()
     }
 
-    /// The handshake configuration, if the client is validating a pending challenge.
+    /// Returns the handshake configuration, if the client is validating a pending challenge.
     pub(super) fn challenge(&self, hello: &ClientHello<'_>) -> Option<Arc<ServerConfig>> {
         hello.alpn()?.find(|protocol| *protocol == PROTOCOL)?;
         self.host(hello.server_name())?.challenge.load_full()
@@ -174,7 +175,8 @@ impl Issuer {
             .map_or(LetsEncrypt::Production.url(), Url::as_str)
     }
 
-    /// Each ACME server has its own account. No host name contains a `+`.
+    /// Returns the path of the account file. Each ACME server has its own account. The name cannot
+    /// collide with a host's file, because no host name contains a `+`.
     fn account_path(&self) -> PathBuf {
         let server = HEXLOWER.encode(&Sha256::digest(self.directory())[..8]);
         self.settings.cache.join(format!("account+{server}.json"))
@@ -244,7 +246,7 @@ fn cached(path: &Path) -> Option<Certificate> {
         .ok()
 }
 
-/// A certificate is renewed in the last third of its lifetime.
+/// Returns whether a certificate is due for renewal, which is in the last third of its lifetime.
 fn is_due(Certificate { validity, .. }: &Certificate) -> bool {
     Utc::now().timestamp() >= validity.end - (validity.end - validity.start) / 3
 }

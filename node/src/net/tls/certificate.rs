@@ -51,7 +51,7 @@ impl Certificate {
     }
 }
 
-/// All certificates of a file: at least one.
+/// Parses all certificates of a file. Fails if there are none.
 pub(super) fn certificates(
     (path, contents): PemFile<'_>,
 ) -> Result<Vec<CertificateDer<'static>>, String> {

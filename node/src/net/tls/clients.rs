@@ -20,7 +20,7 @@ pub(crate) struct PeerIdentity {
 }
 
 impl PeerIdentity {
-    /// `None` unless the subject has exactly one common name.
+    /// Extracts the identity. Returns `None` unless the subject has exactly one common name.
     pub(super) fn of(certificate: &CertificateDer<'_>) -> Option<Self> {
         let (_, certificate) = parse_x509_certificate(certificate).ok()?;
         let text = |value: &AttributeTypeAndValue<'_>| {

@@ -1,4 +1,4 @@
-//! Many repositories, many writes to one, and one that nobody writes to.
+//! Tests the limits on active repositories and pending writes, and the idle timeout.
 
 use std::sync::mpsc;
 use std::time::Duration;
@@ -13,16 +13,17 @@ use super::*;
 use crate::server::bootstrap;
 use crate::testing::until;
 
-/// Repositories over metadata of their own, on this arbiter.
+/// A `Repositories` handle with its own metadata, whose actors run on the given arbiter.
 struct Stage {
     repositories: Repositories,
-    // Raft lives on it. There until the stage is dropped.
+    // The runtime for Raft. It is `Some` until the fixture is dropped.
     runtime: Option<Runtime>,
     _folder: tempfile::TempDir,
 }
 
 impl Drop for Stage {
-    /// A runtime must not wait for its end inside of another.
+    /// Shuts the runtime down in the background, because blocking is not allowed inside another
+    /// runtime.
     fn drop(&mut self) {
         if let Some(runtime) = self.runtime.take() {
             runtime.shutdown_background();
@@ -91,7 +92,7 @@ fn more_writes_than_may_wait_are_told_so() {
             };
             repositories.delete_tag(name, delete)
         });
-        // None is answered before all have asked.
+        // Block the arbiter, so that no write completes before all have been sent.
         let (release, held) = mpsc::channel::<()>();
         arbiter.spawn_fn(move || {
             let _ended = held.recv();
@@ -107,7 +108,7 @@ fn more_writes_than_may_wait_are_told_so() {
 #[test]
 fn a_repository_that_nobody_writes_to_ends() {
     System::new().block_on(async {
-        // Its clock passes by itself when it has nothing to do.
+        // The paused clock advances automatically whenever the runtime is idle.
         let arbiter = Arbiter::with_tokio_rt(|| {
             let paused = Builder::new_current_thread()
                 .enable_all()

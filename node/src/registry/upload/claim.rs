@@ -1,7 +1,8 @@
-//! Taking an upload that this node has no session for, at its acknowledged offset.
+//! Claims an upload that this node has no session for, at its acknowledged offset.
 //!
-//! Who may take it is decided in `apply`, by the epoch. If the former owner let go, its key is
-//! written on; otherwise the bytes move to a fresh key, which nobody else has ever written.
+//! `apply` decides by the epoch which claim succeeds. If the former owner released the upload,
+//! writing continues under the same key. Otherwise the data is copied to a new key that has never
+//! been written.
 
 use roadstead_proto::digest::Hasher;
 use roadstead_proto::rpc::metadata::command::Action;
@@ -16,10 +17,10 @@ use super::{Acknowledged, Tools, Upload};
 use crate::error::RegistryError;
 
 impl Upload {
-    /// Claims the upload that has this row.
+    /// Claims the upload that `row` describes.
     ///
     /// # Errors
-    /// [`RegistryError::UploadMoving`] when another owner was faster.
+    /// Returns [`RegistryError::UploadMoving`] if another node claimed it first.
     pub async fn claim(
         tools: &Tools,
         id: UploadId,
@@ -73,14 +74,15 @@ impl Upload {
             _open: tools.metrics.upload_opened(),
         };
         if is_taken_over {
-            // The checkpoint is the former key's: from here on there has to be one of our own.
+            // The checkpoint refers to the former key, so record one for the new key.
             upload.checkpoint().await.map_err(|failure| failure.error)?;
         }
         Ok(upload)
     }
 }
 
-/// The writer that goes on at the checkpoint, which is under the former key if there is one.
+/// Opens a writer that continues from the checkpoint, which is under the former key if there is
+/// one.
 async fn open_writer(
     tools: &Tools,
     object_key: &ObjectKey,
@@ -93,7 +95,7 @@ async fn open_writer(
     }
 }
 
-/// Whether the store does not have what was acknowledged: somebody else has removed it.
+/// Returns whether the error means that the acknowledged data was removed from the store.
 fn is_lost(error: &roadstead_storage::Error) -> bool {
     use roadstead_storage::Error as E;
     matches!(
@@ -102,8 +104,8 @@ fn is_lost(error: &roadstead_storage::Error) -> bool {
     )
 }
 
-/// Ends an upload that nobody can go on with, so that its client begins another one: unless the
-/// store is away, or somebody else has claimed it since.
+/// Cancels an upload whose data is lost, so that its client starts a new one. Does not cancel it if
+/// the store fails the marker check or another node has claimed the upload since.
 pub(super) async fn lost(
     tools: &Tools,
     id: UploadId,
@@ -124,7 +126,7 @@ pub(super) async fn lost(
     }
 }
 
-/// A claim by this node, with a key that was never used.
+/// Builds a claim by this node, with a new object key.
 pub(super) fn claim_of(tools: &Tools, id: UploadId, epoch_seen: u64) -> ClaimUpload {
     ClaimUpload {
         upload: id.to_string(),

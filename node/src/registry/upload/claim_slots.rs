@@ -1,7 +1,7 @@
-//! `Claims`: which uploads this node is about to take, so that no two requests take one from each
-//! other.
+//! Tracks the uploads that this node is claiming, so that two local requests do not take the same
+//! upload from each other.
 //!
-//! Between nodes the epoch in the metadata decides; this only saves copies.
+//! Between nodes, the epoch in the metadata decides. This module only avoids needless copies.
 
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
@@ -12,26 +12,26 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 
 use crate::registry::limits::CLAIMS_MAX;
 
-/// The uploads that are being claimed. Clones share them.
+/// The set of uploads that are being claimed. Clones share the set.
 #[derive(Debug, Clone)]
 pub(super) struct Claims {
-    // Each with what ends when its claim does.
+    // Each claim in progress, with a channel that closes when it ends.
     under_way: Arc<Mutex<HashMap<UploadId, watch::Receiver<()>>>>,
     places: Arc<Semaphore>,
 }
 
-/// The right to claim an upload, for as long as it lives.
+/// A guard that grants the exclusive right to claim an upload on this node.
 #[derive(Debug)]
 pub(super) struct Claiming {
     id: UploadId,
     claims: Claims,
     _place: Option<OwnedSemaphorePermit>,
-    // Dropped after the id is free again: its end wakes those who wait for that.
+    // Dropped after the ID has been removed from the set, which wakes the waiting requests.
     _end: watch::Sender<()>,
 }
 
 impl Claims {
-    /// None yet.
+    /// Creates an empty set.
     pub(super) fn new() -> Self {
         Self {
             under_way: Arc::default(),
@@ -39,16 +39,17 @@ impl Claims {
         }
     }
 
-    /// Waits until an upload may be claimed. `None`: another request has claimed it meanwhile, or
-    /// has tried to.
+    /// Waits until an upload may be claimed. Returns `None` if another request has claimed it
+    /// meanwhile, or has tried to.
     pub(super) async fn begin(&self, id: UploadId) -> Option<Claiming> {
-        // Before the place: who waits for a copy of the same upload keeps nobody else waiting.
+        // Wait before taking a permit, so that requests waiting for the same upload do not block
+        // other claims.
         if let Some(mut other) = self.other(id) {
-            // An error says that the sender is gone, which is what is waited for.
+            // An error means that the sender was dropped, which is the expected signal.
             let _ = other.changed().await;
             return None;
         }
-        // It is never closed, so that there is one.
+        // The semaphore is never closed, so this always yields a permit.
         let place = Arc::clone(&self.places).acquire_owned().await.ok();
         match self.lock().entry(id) {
             Entry::Occupied(_) => None,

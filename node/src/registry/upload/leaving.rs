@@ -1,5 +1,5 @@
-//! How the work on an upload ends before it is a blob: it is cancelled, let go of for another
-//! owner, or the store does not take it.
+//! The ways in which work on an upload ends without a commit: cancellation, release to another
+//! owner, and store failures.
 
 use roadstead_proto::rpc::metadata::command::Action;
 use roadstead_proto::rpc::metadata::{CancelUpload, ReleaseUpload};
@@ -11,16 +11,18 @@ use crate::integrity::divergence;
 use crate::registry::limits::CANCEL_WAIT;
 
 impl Upload {
-    /// Ends the work on bytes that the store did not take. Where it is full, what was not
-    /// acknowledged makes room at once: it is cut off what was, and the upload can go on with that,
-    /// or all of it is deleted. Otherwise that waits for the collector, and not the client, and
-    /// whoever goes on begins under a fresh key: a service elsewhere may still come to what it has
-    /// refused.
+    /// Handles a failed write to the store.
+    ///
+    /// If the store is full, unacknowledged data is freed immediately: either the upload is
+    /// truncated to its acknowledged offset and can continue, or all of its data is deleted.
+    /// Otherwise cleanup is left to GC so that the client does not wait for it, and the next owner
+    /// continues under a new key, because a remote store may still complete a write that it
+    /// reported as failed.
     pub(super) async fn lost(&mut self, error: roadstead_storage::Error) -> Failure {
         use roadstead_storage::Error as E;
         let is_acknowledged = self.acknowledged.checkpoint.is_some() && self.former_key.is_none();
         let is_full = matches!(error, E::NoSpace { .. });
-        // Without memory nothing was sent.
+        // If no buffer memory was available, nothing was sent.
         let is_settled = if is_full {
             self.tools.store.is_local()
         } else {
@@ -28,7 +30,7 @@ impl Upload {
         };
         let error = RegistryError::store(error);
         if is_settled && is_acknowledged {
-            // A writer that has failed is not asked where it is.
+            // Drop the failed writer, so that `rewind` does not request a checkpoint from it.
             drop(self.writer.take());
             if self.rewind().await.is_ok() {
                 return Failure::usable(error);
@@ -39,11 +41,12 @@ impl Upload {
         Failure::broken(error)
     }
 
-    /// Deletes at once what was written, unless the store takes long. The collector does so again
-    /// before it forgets the key.
+    /// Deletes the written data immediately, unless the store is slow. GC deletes it again before
+    /// it removes the key's record.
     async fn make_room(&mut self) {
         drop(self.writer.take());
-        // Whoever cancels an upload waits for it, and not for longer than for a busy one.
+        // A cancel request waits for this, so stay below the time that it would wait for a busy
+        // upload.
         if timeout(CANCEL_WAIT / 2, self.delete_written())
             .await
             .is_err()
@@ -52,8 +55,8 @@ impl Upload {
         }
     }
 
-    /// Not where others use the store: from a backup or a copy that knows the upload, they may have
-    /// made a blob of it.
+    /// Deletes the upload's object, unless another cluster uses the store. That cluster may have
+    /// committed the upload as a blob, from a backup or copy of the metadata.
     async fn delete_written(&self) {
         if let Err(error) = divergence::allow_delete(&self.tools.guard).await {
             tracing::debug!(%error, upload = %self.id, "deferring deletion of upload data");
@@ -67,8 +70,8 @@ impl Upload {
         }
     }
 
-    /// Leaves an upload that was not finished to whoever tries again, without a copy if it can go
-    /// on.
+    /// Gives up an unfinished upload after an error. Releases it if it is still usable, so that a
+    /// retry needs no copy.
     pub(super) async fn let_go(self, failure: Failure) -> RegistryError {
         let id = self.id;
         if failure.is_usable
@@ -79,7 +82,7 @@ impl Upload {
         failure.error
     }
 
-    /// end-14: forgets the upload, and removes its bytes, which nobody could ever read.
+    /// Cancels the upload and deletes its data, which no client can ever read (end-14).
     pub async fn cancel(mut self) -> Result<(), RegistryError> {
         let cancel = CancelUpload {
             upload: self.id.to_string(),
@@ -92,23 +95,25 @@ impl Upload {
         Ok(())
     }
 
-    /// Lets go at what was acknowledged, so that the next owner goes on without copying.
+    /// Releases the upload at its acknowledged offset, so that the next owner continues without
+    /// copying.
     pub async fn release(mut self) -> Result<(), RegistryError> {
         let Some(acknowledged) = self.acknowledged.checkpoint.take() else {
             // There is nothing durable to hand over.
             return Ok(());
         };
-        // After this nothing of the writer is under way any more.
+        // After this checkpoint, the writer has no writes in flight.
         let newest = match self.writer.take() {
             Some(mut writer) => Some(writer.checkpoint().await.map_err(RegistryError::store)?),
             None => None,
         };
-        // It may know more than the acknowledged one of the same offset, such as what is used up.
+        // At the same offset, the newer checkpoint may still record more than the acknowledged one,
+        // such as which resources are used up.
         let newest = newest.filter(|newest| newest.offset() == self.acknowledged.offset);
         let checkpoint = match (newest, &self.former_key) {
             (Some(newest), _) => newest,
             (None, None) => acknowledged,
-            // Nothing under this key was acknowledged: the next owner takes over the former.
+            // Nothing under this key was acknowledged, so the next owner takes over the former key.
             (None, Some(_)) => return Ok(()),
         };
         let release = ReleaseUpload {

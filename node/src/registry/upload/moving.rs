@@ -1,9 +1,9 @@
-//! Going back to what was acknowledged, and going on under a fresh key.
+//! Rewinds an upload to its acknowledged offset, and moves it to a new key.
 //!
-//! A key is never written twice: where bytes of an attempt may lie under it, or the store takes no
-//! more there, the upload claims a fresh one of its own, which is known before it is written. Until
-//! a checkpoint or the commit on that key is applied, the row keeps the former key and checkpoint,
-//! so a crash in between loses nothing that a client was told.
+//! A key is never written twice. If it may hold data from an earlier attempt, or the store cannot
+//! append to it, the upload claims a new key, which is recorded before it is written. Until a
+//! checkpoint or the commit on the new key is applied, the row keeps the former key and checkpoint,
+//! so a crash in between loses nothing that was acknowledged.
 
 use roadstead_proto::digest::Hasher;
 use roadstead_proto::rpc::metadata::command::Action;
@@ -15,13 +15,13 @@ use super::{Failure, Upload};
 use crate::error::RegistryError;
 
 impl Upload {
-    /// Drops what was not acknowledged.
+    /// Discards the data that was not acknowledged.
     pub(super) async fn rewind(&mut self) -> Result<(), Failure> {
         let Some(checkpoint) = self.acknowledged.checkpoint.clone() else {
             return self.start_over().await;
         };
         if let Some(mut writer) = self.writer.take() {
-            // Nothing that it has sent may arrive later, in the place of what follows.
+            // Wait for writes in flight, so that none arrives late and overwrites later data.
             writer.checkpoint().await.map_err(store_failed)?;
         }
         if self.former_key.is_some() {
@@ -35,7 +35,7 @@ impl Upload {
         Ok(())
     }
 
-    /// Begins anew: nothing was acknowledged.
+    /// Restarts at offset zero under a new key, for an upload with no acknowledged data.
     async fn start_over(&mut self) -> Result<(), Failure> {
         drop(self.writer.take());
         self.claim_fresh_key().await?;
@@ -44,10 +44,12 @@ impl Upload {
         Ok(())
     }
 
-    /// Goes on where a sealed writer ends: what it has stored is whole, and more goes elsewhere.
+    /// Continues under a new key from the end of a sealed writer, whose object is complete and
+    /// cannot be appended to.
     ///
-    /// The row has to name the key that the bytes lie under before they are moved: what a body has
-    /// left that broke off was never recorded, and the row may still name an earlier attempt's.
+    /// The row must name the key that holds the data before the data is moved. Data left by an
+    /// interrupted body was never recorded, so the row may still name the key of an earlier
+    /// attempt.
     pub(super) async fn move_on(&mut self) -> Result<(), Failure> {
         if self.offset != self.acknowledged.offset {
             self.checkpoint().await?;
@@ -57,13 +59,13 @@ impl Upload {
                 "cannot move an upload without a writer",
             )));
         };
-        // That which sealed it, at no cost.
+        // This returns the checkpoint that sealed the writer, at no cost.
         let checkpoint = writer.checkpoint().await.map_err(store_failed)?;
         drop(writer);
         self.take_over(&checkpoint).await
     }
 
-    /// Has the bytes before the checkpoint moved from the key that it is of to a fresh one.
+    /// Moves the data before `checkpoint` from the key that holds it to a new key.
     async fn take_over(&mut self, checkpoint: &Checkpoint) -> Result<(), Failure> {
         let former = self.former_key.as_ref().unwrap_or(&self.object_key).clone();
         let row = self.claim_fresh_key().await?;
@@ -81,7 +83,7 @@ impl Upload {
         Ok(())
     }
 
-    /// Takes a key that was never used, as every claim does of an upload that was not released.
+    /// Claims a key that was never used, like every claim of an upload that was not released.
     async fn claim_fresh_key(&mut self) -> Result<state::Upload, Failure> {
         let claim = claim_of(&self.tools, self.id, self.epoch);
         let claimed = self

@@ -25,8 +25,8 @@ pub(super) struct Session {
     last_use: LastUse,
 }
 
-/// Clones share the table. It uses a lock because an actor would add two thread switches to every
-/// upload request.
+/// The open sessions of this node. Clones share the table. It uses a lock because an actor would
+/// add two thread switches to every upload request.
 #[derive(Clone)]
 pub(super) struct OpenSessions {
     table: Arc<Mutex<Table>>,
@@ -77,7 +77,7 @@ impl OpenSessions {
         session.mailbox.is_open().then(|| session.clone())
     }
 
-    /// The least recently used session, and how long it has been idle.
+    /// Returns the least recently used session, and how long it has been idle.
     pub(super) fn longest_idle(&self) -> Option<(Duration, Session)> {
         let (table, now) = (self.table(), Instant::now());
         let sessions = table.sessions.values().map(|(session, _)| session);

@@ -1,7 +1,7 @@
-//! `UploadSession`: one for each open upload on its owning node.
+//! `UploadSession` is the actor for one open upload on the node that owns it.
 //!
-//! It takes one request at a time, ends when the upload ends or cannot go on, and lets go of an
-//! upload that is idle. What it does is in `crate::registry::upload`.
+//! It handles one request at a time, stops when the upload ends or cannot continue, and releases an
+//! idle upload. The upload logic is in `crate::registry::upload`.
 
 use std::future::Future;
 use std::sync::Arc;
@@ -18,25 +18,25 @@ use super::{Chunk, Failure, Upload};
 use crate::error::RegistryError;
 use crate::registry::limits::{UPLOAD_IDLE, UPLOAD_MAILBOX};
 
-/// The actor.
+/// The actor that serializes the requests for one upload.
 pub(super) struct UploadSession {
     id: UploadId,
-    // Taken out while a request is at work; gone for good when the upload has ended.
+    // `None` while a request is in progress, and permanently once the upload has ended.
     upload: Option<Upload>,
     on_stop: Box<dyn Fn() + Send>,
     last_use: LastUse,
 }
 
-/// When a session was last used. Clones share it.
+/// The time at which a session was last used. Clones share it.
 #[derive(Debug, Clone)]
 pub(super) struct LastUse {
     began: Instant,
-    // In milliseconds since then.
+    // Milliseconds since `began`.
     at: Arc<AtomicU64>,
 }
 
 impl LastUse {
-    /// A request is at work.
+    /// The value of `at` while a request is in progress.
     const NOW: u64 = u64::MAX;
 
     pub(super) fn new() -> Self {
@@ -55,7 +55,7 @@ impl LastUse {
         self.at.store(now_ms, Ordering::Relaxed);
     }
 
-    /// How long nobody has used it.
+    /// Returns how long the session has been idle.
     pub(super) fn idle(&self, now: Instant) -> Duration {
         let now_ms = ms_between(self.began, now);
         Duration::from_millis(now_ms.saturating_sub(self.at.load(Ordering::Relaxed)))
@@ -66,38 +66,38 @@ fn ms_between(began: Instant, now: Instant) -> u64 {
     milliseconds(now.saturating_duration_since(began))
 }
 
-/// end-5: take in a chunk; answers the acknowledged offset.
+/// A request to append a chunk (end-5). The response is the acknowledged offset.
 #[derive(Debug, Message)]
 #[rtype(result = "Result<u64, RegistryError>")]
 pub(super) struct Append(pub(super) Chunk, pub(super) RequestContext);
 
-/// end-6: take in a last chunk, if there is one, and make the upload a blob.
+/// A request to append the final chunk, if there is one, and commit the upload as a blob (end-6).
 #[derive(Debug, Message)]
 #[rtype(result = "Result<(), RegistryError>")]
 pub(super) struct Commit {
-    /// What the content must hash to.
+    /// The expected digest of the content.
     pub(super) digest: Digest,
     /// The chunk that the request carries.
     pub(super) chunk: Chunk,
     pub(super) request: RequestContext,
 }
 
-/// end-13: acknowledge all that came in; answers the offset.
+/// A request to acknowledge all received data (end-13). The response is the offset.
 #[derive(Debug, Message)]
 #[rtype(result = "Result<u64, RegistryError>")]
 pub(super) struct GetStatus;
 
-/// end-14: forget the upload.
+/// A request to cancel the upload (end-14).
 #[derive(Debug, Message)]
 #[rtype(result = "Result<(), RegistryError>")]
 pub(super) struct Cancel;
 
-/// Let go of the upload, so that another owner may go on.
+/// A request to release the upload, so that another owner can continue it.
 #[derive(Debug, Message)]
 #[rtype(result = "Result<(), RegistryError>")]
 pub(super) struct Release;
 
-/// What is left of the upload, and the answer.
+/// The upload, if it can continue, and the result of the request.
 type Worked<T> = (Option<Upload>, Result<T, RegistryError>);
 
 impl UploadSession {
@@ -110,7 +110,7 @@ impl UploadSession {
         }
     }
 
-    /// Works on the upload while later messages wait.
+    /// Runs `work` on the upload while later messages wait.
     fn work<T, F>(&mut self, work: impl FnOnce(Upload) -> F) -> AtomicResponse<Self, Answer<T>>
     where
         T: 'static,
@@ -134,7 +134,7 @@ impl UploadSession {
 
 type Answer<T> = Result<T, RegistryError>;
 
-/// Keeps an upload that can go on.
+/// Converts the result of a request, keeping the upload only if it is still usable.
 fn settle<T>(upload: Upload, result: Result<T, Failure>) -> Worked<T> {
     match result {
         Ok(value) => (Some(upload), Ok(value)),
@@ -148,7 +148,8 @@ impl Actor for UploadSession {
     fn started(&mut self, context: &mut Context<Self>) {
         context.set_mailbox_capacity(UPLOAD_MAILBOX);
         context.run_interval(UPLOAD_IDLE / 4, |actor, context| {
-            // While a request is at work this does not run: the context waits for it.
+            // This never runs during a request, because the actor's context waits for the request
+            // to finish.
             if actor.last_use.idle(Instant::now()) >= UPLOAD_IDLE
                 && let Some(upload) = actor.upload.take()
             {

@@ -19,13 +19,13 @@ use crate::registry::limits::{CANCEL_WAIT, CLAIM_TRIES, ROOM_TIME, UPLOAD_YIELDS
 use crate::runtime::Arbiters;
 use crate::runtime::mailbox::Undelivered;
 
-/// The uploads that clients work on, whichever actor has them.
+/// The handle that routes upload requests to their session actors.
 #[derive(Clone)]
 pub struct Uploads {
     tools: Tools,
     sessions: OpenSessions,
     claims: Claims,
-    // For open sessions.
+    // Permits for open sessions.
     places: Arc<Semaphore>,
 }
 
@@ -47,7 +47,7 @@ fn session_error(undelivered: Undelivered) -> RegistryError {
 }
 
 impl Uploads {
-    /// Allows at most `capacity` open sessions.
+    /// Creates a handle that allows at most `capacity` open sessions.
     pub fn start(tools: Tools, arbiters: Arbiters, capacity: usize) -> Self {
         Self {
             tools,
@@ -57,13 +57,14 @@ impl Uploads {
         }
     }
 
-    /// end-4: begins an upload.
+    /// Starts an upload (end-4).
     pub async fn begin(
         &self,
         repository: &RepositoryName,
         algorithm: Algorithm,
     ) -> Result<UploadId, RegistryError> {
-        // Before anything is recorded: an upload without a session would only wait for its expiry.
+        // Acquire the permit before recording anything. An upload without a session would only
+        // linger until it expires.
         let place = self.find_place().await?;
         let upload = Upload::begin(&self.tools, repository, algorithm).await?;
         let id = upload.id();
@@ -71,8 +72,8 @@ impl Uploads {
         Ok(id)
     }
 
-    /// Waits for a place. Uploads that nobody is at are let go of for it: who began thousands keeps
-    /// nobody else from pushing.
+    /// Acquires a session permit, evicting idle sessions if necessary, so that a client that starts
+    /// thousands of uploads cannot block other pushes.
     async fn find_place(&self) -> Result<OwnedSemaphorePermit, RegistryError> {
         let full = || RegistryError::TooMany("uploads");
         let mut place = pin!(Arc::clone(&self.places).acquire_owned());
@@ -89,16 +90,18 @@ impl Uploads {
         found.unwrap_or_else(|_elapsed| Err(full()))
     }
 
-    /// Has the session end that nobody has used for longest, or waits until one may end.
+    /// Releases the least recently used session, or waits until it has been idle long enough to be
+    /// released.
     async fn make_room(&self) {
         match self.sessions.longest_idle() {
-            // It may be used again by now, and answers when that is done.
+            // The session may be busy again by now, in which case it responds only after that
+            // request.
             Some((idle, session)) if idle >= UPLOAD_YIELDS => {
                 drop(timeout(UPLOAD_YIELDS, session.mailbox.ask(Release)).await);
                 // A full or closed mailbox fails without waiting.
                 tokio::task::yield_now().await;
             }
-            // No other is idle for long enough before this one is.
+            // No other session can become evictable before this one.
             longest => {
                 let idle = longest.map_or(Duration::ZERO, |(idle, _)| idle);
                 sleep(UPLOAD_YIELDS - idle).await;
@@ -106,7 +109,7 @@ impl Uploads {
         }
     }
 
-    /// end-5: takes in a chunk and returns the acknowledged offset.
+    /// Appends a chunk and returns the acknowledged offset (end-5).
     pub async fn append(
         &self,
         repository: &RepositoryName,
@@ -121,8 +124,8 @@ impl Uploads {
             .map_err(session_error)?
     }
 
-    /// end-4b: the whole blob in one request. The client never learns the upload's id, so that a
-    /// failure ends the upload too, also when nobody waits for the answer any more.
+    /// Uploads a whole blob in one request (end-4b). The client never learns the upload ID, so a
+    /// failure also cancels the upload, even if the client has disconnected.
     pub async fn commit_at_once(
         &self,
         repository: &RepositoryName,
@@ -162,7 +165,7 @@ impl Uploads {
         committed
     }
 
-    /// Ends an upload that no client was told of.
+    /// Cancels an upload whose ID no client knows.
     async fn forget(&self, id: UploadId) {
         if let Err(error) = self.cancel_any(id).await
             && !matches!(error, RegistryError::UploadUnknown(_))
@@ -171,7 +174,7 @@ impl Uploads {
         }
     }
 
-    /// end-6: takes in a last chunk and makes the upload a blob.
+    /// Appends the final chunk and commits the upload as a blob (end-6).
     pub async fn commit(
         &self,
         repository: &RepositoryName,
@@ -192,7 +195,7 @@ impl Uploads {
         };
         match session.mailbox.ask(commit).await {
             Ok(Err(RegistryError::UploadMoving)) | Err(Undelivered::Closed) => {
-                // Another request for the same upload has ended it, perhaps with this very commit.
+                // Another request has ended the upload, possibly with this same commit.
                 let repeated = self.tools.repeat_commit(id, repository, digest).await;
                 repeated.map_err(|_| RegistryError::UploadMoving)
             }
@@ -201,8 +204,8 @@ impl Uploads {
         }
     }
 
-    /// end-13: the acknowledged offset. An upload that another node is at, or nobody, is not
-    /// claimed for that: whoever only asks would end the request that is under way there.
+    /// Returns the acknowledged offset (end-13). An upload without a session on this node is not
+    /// claimed, because a status request would then abort a request in progress on another node.
     pub async fn status(
         &self,
         repository: &RepositoryName,
@@ -213,7 +216,8 @@ impl Uploads {
                 return Ok(self.row(repository, id).await?.offset);
             };
             match session.mailbox.ask(GetStatus).await {
-                // It has ended meanwhile: the upload is gone, or somebody has to claim it.
+                // The session has stopped meanwhile, so the upload is either gone or must be
+                // claimed again.
                 Ok(Err(RegistryError::UploadMoving)) | Err(Undelivered::Closed) => {}
                 Ok(answer) => return answer,
                 Err(undelivered) => return Err(session_error(undelivered)),
@@ -222,7 +226,7 @@ impl Uploads {
         Err(RegistryError::UploadMoving)
     }
 
-    /// end-14: forgets the upload.
+    /// Cancels an upload (end-14).
     pub async fn cancel(
         &self,
         repository: &RepositoryName,
@@ -232,9 +236,9 @@ impl Uploads {
         self.cancel_any(id).await
     }
 
-    /// Ends an upload of whichever repository. It is not claimed for that: to claim may mean to
-    /// copy gigabytes. A session that does not answer soon, since a request is at work on it, ends
-    /// when it next has something to record.
+    /// Cancels an upload in any repository. The upload is not claimed first, because that could
+    /// copy gigabytes. A session that is too busy to respond in time stops when it next records
+    /// something.
     pub async fn cancel_any(&self, id: UploadId) -> Result<(), RegistryError> {
         for _ in 0..CLAIM_TRIES {
             let asked = match self.sessions.find(id) {
@@ -253,7 +257,7 @@ impl Uploads {
         Err(RegistryError::UploadMoving)
     }
 
-    /// The open session of an upload, if this node has one.
+    /// Returns the open session of an upload, if this node has one.
     fn find(
         &self,
         repository: &RepositoryName,
@@ -265,7 +269,7 @@ impl Uploads {
         }
     }
 
-    /// The session of an upload; claims the upload if this node has none.
+    /// Returns the session of an upload, claiming the upload if this node has none.
     async fn session(
         &self,
         repository: &RepositoryName,
@@ -278,8 +282,8 @@ impl Uploads {
             let Some(claiming) = self.claims.begin(id).await else {
                 continue;
             };
-            // To take over may mean to copy gigabytes. A client that loses its patience finds the
-            // upload further on when it comes again, so the claim goes on without it.
+            // A takeover may copy gigabytes. Run it in its own task, so that it continues if the
+            // client times out and the client's retry benefits from the progress.
             let (uploads, repository) = (self.clone(), repository.clone());
             let claimed = actix_rt::spawn(async move {
                 let claimed = uploads.claim(&repository, id).await;
@@ -300,11 +304,13 @@ impl Uploads {
             if let Some(session) = self.find(repository, id)? {
                 return Ok(session);
             }
-            // Before it is taken: a claim that ends without a session was a copy for nothing.
+            // Acquire the permit before claiming, because a claim that gets no session wastes a
+            // copy.
             let place = self.find_place().await?;
             let row = self.row(repository, id).await?;
             let row = self.released(id, row).await?;
-            // What was not released is copied: not into what is kept for databases and deletes.
+            // An unreleased upload is copied. The copy must not use the space reserved for the
+            // databases and for deletes.
             let is_copied = !row.released && self.tools.store.is_local();
             let bytes = if is_copied { row.offset } else { 0 };
             let room = self.tools.space.set_aside(bytes)?;
@@ -317,7 +323,8 @@ impl Uploads {
         Err(RegistryError::UploadMoving)
     }
 
-    /// The row of an upload after its owner, if that is another node, was asked to let go.
+    /// Requests that the owner release an upload, if the owner is another node, and returns the
+    /// current row.
     async fn released(
         &self,
         id: UploadId,
@@ -333,7 +340,7 @@ impl Uploads {
         self.tools.row(id).await
     }
 
-    /// What is recorded of an upload of this repository.
+    /// Reads the row of an upload, which must belong to `repository`.
     async fn row(
         &self,
         repository: &RepositoryName,
@@ -346,7 +353,7 @@ impl Uploads {
         Ok(row)
     }
 
-    /// Lets go of an upload that another node has a request for.
+    /// Releases an upload for which another node has received a request.
     pub async fn release(&self, id: UploadId) {
         let Some(session) = self.sessions.find(id) else {
             return;
@@ -358,7 +365,7 @@ impl Uploads {
         }
     }
 
-    /// Lets go of every upload, so that the next life of the node goes on without copying.
+    /// Releases every upload, so that the node can continue them after a restart without copying.
     pub async fn release_all(&self) {
         let sessions = self.sessions.all();
         let releases = sessions.iter().map(|session| session.mailbox.ask(Release));

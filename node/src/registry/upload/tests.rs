@@ -1,4 +1,4 @@
-//! Uploads against real metadata and a store in memory that fails on demand.
+//! Tests uploads against real metadata and an in-memory store with fault injection.
 
 use std::time::Duration;
 
@@ -55,7 +55,7 @@ fn repository() -> RepositoryName {
     "a/b".parse().expect("a name")
 }
 
-/// A chunk whose body ends, or breaks off.
+/// Builds a chunk whose body is complete if `is_whole` is set, and interrupted otherwise.
 async fn chunk(start: Option<u64>, data: &'static [u8], is_whole: bool) -> Chunk {
     let (sender, body) = mpsc::channel(4);
     sender
@@ -72,7 +72,7 @@ async fn chunk(start: Option<u64>, data: &'static [u8], is_whole: bool) -> Chunk
     }
 }
 
-/// Has a whole chunk taken in.
+/// Appends a complete chunk.
 async fn take_in(upload: &mut Upload, start: Option<u64>, data: &'static [u8]) {
     let taken = upload.append(chunk(start, data, true).await).await;
     taken.expect("the chunk fits");
@@ -85,7 +85,7 @@ impl Node {
             .expect("it begins")
     }
 
-    /// One with `abc`, which is durable.
+    /// Starts an upload with `abc` acknowledged.
     async fn acknowledged(&self) -> Upload {
         let mut upload = self.begin().await;
         take_in(&mut upload, None, b"abc").await;
@@ -103,7 +103,7 @@ impl Node {
         row.expect("the state can be read")
     }
 
-    /// Ends an upload as the collector or another node would.
+    /// Cancels an upload as GC or another node would.
     async fn end_elsewhere(&self, upload: &Upload) {
         let row = self.row(upload.id()).await.expect("a row");
         let cancel = CancelUpload {
@@ -114,7 +114,7 @@ impl Node {
         cancelled.await.expect("it is cancelled");
     }
 
-    /// The bytes that the repository has under a digest.
+    /// Reads the content of a blob in the test repository.
     async fn blob(&self, digest: &Digest) -> StoreResult<Bytes> {
         let text = digest.to_string();
         let found = self
@@ -168,7 +168,7 @@ async fn a_broken_body_is_kept_and_can_be_dropped() {
         let failure = upload.append(chunk(None, b"zzz", false).await).await;
         let failure = failure.expect_err("the body broke off");
         assert!(failure.is_usable && matches!(failure.error, RegistryError::BodyBroken));
-        // Without `Content-Range` a request begins at what was acknowledged.
+        // Without `Content-Range`, a request starts at the acknowledged offset.
         take_in(&mut upload, None, b"def").await;
         let content: &[u8] = if acknowledged_first {
             b"abcdef"
@@ -184,8 +184,8 @@ async fn a_broken_body_is_kept_and_can_be_dropped() {
     }
 }
 
-/// Memory that it holds would be missing to others, and what it has sent could arrive later in the
-/// place of what follows.
+/// Otherwise the writer would hold memory that other uploads need, and a late write could overwrite
+/// later data.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_broken_body_is_stored_and_settled_before_the_upload_goes_back() {
     let mut node = node().await;
@@ -377,7 +377,8 @@ async fn a_claim_goes_on_at_the_acknowledged_offset() {
             "a key has one writer"
         );
         if let Some(mut late) = late {
-            // The former owner wakes up: its bytes go nowhere, and its word counts for nothing.
+            // The former owner resumes. Its data goes to an abandoned key, and its checkpoint is
+            // refused.
             late.append(chunk(Some(3), b"LATE", true).await)
                 .await
                 .expect("it does not know");
@@ -427,7 +428,8 @@ async fn an_upload_without_bytes_can_be_claimed_and_committed() {
     assert_eq!(node.blob(&digest).await.unwrap(), "");
 }
 
-/// It was slow. Others have taken the upload over, and what it does not find any more is theirs.
+/// Another owner has taken over the upload during a slow claim, so the data that the claim cannot
+/// find now belongs to that owner.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_late_claim_does_not_end_the_upload_of_the_next_owner() {
     let node = node().await;

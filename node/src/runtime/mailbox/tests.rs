@@ -1,4 +1,5 @@
-//! Mailboxes of the sizes that the node's actors have, before an actor that never answers.
+//! Tests mailboxes with the capacities that the node uses, in front of an actor that never
+//! responds.
 
 use actix::{Context, ResponseFuture};
 use actix_rt::System;
@@ -40,7 +41,7 @@ fn who_finds_no_place_hears_so_at_once() {
             }
             let refused = mailbox.ask(Question).now_or_never();
             assert_eq!(refused, Some(Err(Undelivered::Full)));
-            // Who goes away leaves a place.
+            // A cancelled request frees its slot.
             asking.pop();
             assert_eq!(mailbox.ask(Question).now_or_never(), None);
         }

@@ -86,7 +86,8 @@ impl Console<'_> {
                 let progress = client
                     .run_collection(audited(RunCollectionRequest::default()))
                     .await?;
-                // A refusal follows the progress messages. A long cycle continues without a listener.
+                // A refusal arrives after the progress messages. A long cycle continues after the
+                // stream is dropped.
                 let mut progress = progress.into_inner();
                 let ended = async {
                     while progress.message().await?.is_some() {}

@@ -1,4 +1,4 @@
-//! What the store has no room for, and what becomes of bytes that went to the wrong one.
+//! Tests uploads to a store that is full or belongs to another cluster.
 
 use roadstead_proto::rpc::metadata::MarkDamaged;
 use roadstead_storage::{Filesystem, Marker};
@@ -27,7 +27,7 @@ async fn what_was_acknowledged_goes_on_where_the_store_was_full() {
     let digest = Algorithm::Sha256.digest(b"abcdef");
     let refused = upload.commit(&digest).await;
     assert!(matches!(refused, Err(RegistryError::NoSpace(_))));
-    // Whoever tries again need not copy it.
+    // The retry does not need to copy the data.
     let row = node.row(id).await.expect("it is under way");
     let again = Upload::claim(&node.tools, id, &repository(), &row).await;
     let again = again.expect("it was let go of");
@@ -36,7 +36,7 @@ async fn what_was_acknowledged_goes_on_where_the_store_was_full() {
     assert_eq!(node.blob(&digest).await.unwrap(), "abcdef");
 }
 
-/// What it has refused may still come to be: under a key that is written once.
+/// A remote store may still complete a write that it refused, and a key must be written only once.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_service_that_was_full_gets_another_key() {
     let mut node = node().await;
@@ -52,7 +52,7 @@ async fn a_service_that_was_full_gets_another_key() {
     assert_ne!(again.expect("it can be claimed").object_key, key);
 }
 
-/// The folder of an unmounted store is another, empty one, and a request may take hours.
+/// An unmounted store exposes a different, empty directory, and a request may take hours.
 #[tokio::test(flavor = "multi_thread")]
 async fn bytes_that_went_to_the_store_of_others_become_no_blob() {
     let node = node().await;

@@ -1,12 +1,13 @@
-//! Uploads on a store that cannot append: a small checkpoint is the object itself, and what follows
-//! goes to a fresh key.
+//! Tests uploads on a store that cannot append. A small checkpoint becomes the final object, and
+//! further data goes to a new key.
 
 use roadstead_cluster::garbage;
 use roadstead_proto::rpc::state::object::State;
 
 use super::*;
 
-/// More than every upload here, so that what was not taken over is sealed.
+/// Larger than every upload in these tests, so that a checkpoint seals any upload that was not
+/// taken over.
 const SEALED_BYTES_MAX: usize = 1_000;
 
 async fn sealing_node() -> Node {
@@ -14,7 +15,7 @@ async fn sealing_node() -> Node {
 }
 
 impl Node {
-    /// An upload whose first bytes are acknowledged, and thereby sealed.
+    /// Starts an upload whose first bytes are acknowledged, which seals it.
     async fn sealed(&self) -> Upload {
         let mut upload = self.begin().await;
         take_in(&mut upload, None, b"abc").await;
@@ -37,7 +38,8 @@ impl Node {
         row.expect("the state can be read")?.state
     }
 
-    /// Commits the upload, the first of this content, and looks what became of its keys.
+    /// Commits the upload, which must be the first with this content, and checks the final state of
+    /// its keys.
     async fn commit(&self, upload: Upload, content: &'static [u8], reclaimed: &[ObjectKey]) {
         let (id, key) = (upload.id(), upload.object_key.clone());
         let digest = Algorithm::Sha256.digest(content);
@@ -69,7 +71,7 @@ fn is_sealed(upload: &Upload) -> bool {
         .is_some_and(|writer| writer.is_sealed())
 }
 
-/// A chunk whose body breaks off.
+/// Appends a chunk whose body is interrupted.
 async fn break_off(upload: &mut Upload, start: Option<u64>, data: &'static [u8]) {
     let failure = upload.append(chunk(start, data, false).await).await;
     assert!(failure.expect_err("the body broke off").is_usable);
@@ -133,7 +135,7 @@ async fn what_broke_off_after_the_move_is_dropped_or_kept() {
         let node = sealing_node().await;
         let mut upload = node.sealed().await;
         let mut reclaimed = vec![upload.object_key.clone()];
-        // Each attempt has a key of its own; the acknowledged bytes stay where they are.
+        // Each attempt gets its own key, and the acknowledged data stays under the first.
         for _ in 0..2 {
             break_off(&mut upload, None, b"zzz").await;
             reclaimed.push(upload.object_key.clone());
@@ -156,7 +158,7 @@ async fn what_broke_off_after_the_move_is_dropped_or_kept() {
     node.commit(upload, b"abcdef", &[former]).await;
 }
 
-/// Nothing was acknowledged yet, so that the row knows none of the attempts by itself.
+/// Nothing has been acknowledged yet, so the row has no checkpoint for any of the attempts.
 #[tokio::test(flavor = "multi_thread")]
 async fn attempts_that_broke_off_are_not_mixed_up() {
     let node = sealing_node().await;
@@ -171,7 +173,8 @@ async fn attempts_that_broke_off_are_not_mixed_up() {
     let mut upload = node.begin().await;
     break_off(&mut upload, None, b"ABC").await;
     break_off(&mut upload, Some(3), b"D").await;
-    // Who goes on behind the first three knows them: they are acknowledged by then.
+    // Continuing after the first three bytes has acknowledged them, so this request starts at
+    // offset 3.
     break_off(&mut upload, None, b"XYZ").await;
     take_in(&mut upload, Some(6), b"!").await;
     node.commit(upload, b"ABCXYZ!", &[]).await;
@@ -200,7 +203,7 @@ async fn an_owner_that_is_gone_is_succeeded_wherever_it_was() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_release_hands_over_what_was_acknowledged() {
     let node = sealing_node().await;
-    // Sealed: the next owner goes on sealed, under the same key.
+    // Sealed: the next owner continues under the same key, still sealed.
     let first = node.sealed().await;
     let (id, key) = (first.id(), first.object_key.clone());
     first.release().await.expect("it lets go");
@@ -209,7 +212,8 @@ async fn a_release_hands_over_what_was_acknowledged() {
     take_in(&mut second, Some(3), b"def").await;
     node.commit(second, b"abcdef", &[key]).await;
 
-    // Moved, and nothing acknowledged there: the next owner takes the former key over as well.
+    // Moved, with nothing acknowledged under the new key: the next owner also takes over the former
+    // key.
     let node = sealing_node().await;
     let mut first = node.sealed().await;
     let (id, former) = (first.id(), first.object_key.clone());
@@ -221,7 +225,7 @@ async fn a_release_hands_over_what_was_acknowledged() {
     take_in(&mut second, Some(3), b"def").await;
     node.commit(second, b"abcdef", &[former, moved]).await;
 
-    // Moved, and back at what was acknowledged: the checkpoint of the new key says the same.
+    // Moved, then rewound to the acknowledged offset: the checkpoint of the new key is equivalent.
     let node = sealing_node().await;
     let mut first = node.sealed().await;
     let (id, former) = (first.id(), first.object_key.clone());
