@@ -1,8 +1,8 @@
-//! Cluster time: what the leader stamps commands with.
+//! Cluster time, with which the leader stamps commands.
 //!
-//! It is the cluster time that was applied when the leader's term began, plus the leader's own
-//! monotonic time since, a clock that also counts suspend. No wall clock is looked at, so that
-//! setting one does not end a hold.
+//! It is the cluster time that was applied when the leader's term began, plus the time elapsed
+//! since then on the leader's monotonic clock, including suspend. It never reads the wall clock, so
+//! changing the system time cannot expire a hold.
 
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -23,8 +23,8 @@ struct Term {
 }
 
 impl LeaderClock {
-    /// Cluster time now, in `term`. `base_ms` is asked for once in a term: the cluster time that
-    /// was applied when it began.
+    /// Returns the current cluster time in `term`. Calls `base_ms` once per term to get the cluster
+    /// time that was applied when the term began.
     pub(crate) fn now_ms<E>(
         &self,
         term: u64,
@@ -47,16 +47,16 @@ impl LeaderClock {
     }
 }
 
-/// Time since the machine started, suspend included.
+/// Returns the time since the machine booted, including suspend.
 fn monotonic() -> Duration {
     let now = clock_gettime(ClockId::Boottime);
     let seconds = u64::try_from(now.tv_sec).unwrap_or_default();
     Duration::from_secs(seconds) + Duration::from_nanos(u64::try_from(now.tv_nsec).unwrap_or(0))
 }
 
-/// The wall clock, for people to read.
+/// Returns the wall-clock time in milliseconds since the Unix epoch, for display.
 pub fn unix_ms() -> u64 {
-    // Before 1970 the clock is wrong anyway, and nothing depends on it.
+    // A clock set before 1970 is wrong anyway, and correctness does not depend on it.
     milliseconds(
         SystemTime::now()
             .duration_since(UNIX_EPOCH)
@@ -64,7 +64,7 @@ pub fn unix_ms() -> u64 {
     )
 }
 
-/// A time as metadata and calls have it: in whole milliseconds.
+/// Converts a duration to whole milliseconds, the unit of the metadata and of RPCs.
 pub fn milliseconds(duration: Duration) -> u64 {
     u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }

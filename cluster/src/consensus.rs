@@ -1,6 +1,7 @@
-//! What openraft is told about our types, and their encoding on disk.
+//! The type configuration for openraft, and the on-disk encoding of its types.
 //!
-//! Own protobufs lie on disk, never openraft's structs: its types change between releases.
+//! The stores contain only our own protobuf messages, because openraft's structs change between
+//! releases.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -14,7 +15,7 @@ use roadstead_proto::rpc::metadata::{Command, Response};
 use roadstead_proto::rpc::raft;
 
 openraft::declare_raft_types!(
-    /// The types that Raft works with here.
+    /// The application types that openraft works with.
     pub(crate) TypeConfig:
         D = Proposal,
         R = Response,
@@ -36,23 +37,23 @@ pub(crate) type Applied = (
     StoredMembership<CommittedLeaderId, u64, Peer>,
 );
 
-/// A command on its way through the log.
+/// The command in a log entry.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct Proposal(pub(crate) Command);
 
 impl fmt::Display for Proposal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        // The action may hold a whole manifest: logs get its size, not its bytes.
+        // The action may contain a whole manifest, so log only its size.
         write!(f, "command of {} bytes", self.0.encoded_len())
     }
 }
 
-/// How a node is known to the others.
+/// A node's entry in the Raft membership.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Peer {
-    /// The random identity of its data folder.
+    /// The random instance ID of the node's data directory.
     pub(crate) instance: String,
-    /// Where its Raft port is; empty for a node alone.
+    /// The address of the node's peer port. Empty for a standalone node.
     pub(crate) address: String,
 }
 
@@ -177,7 +178,7 @@ fn decode_membership(membership: &raft::Membership) -> io::Result<Membership> {
     Membership::new(voters, nodes).map_err(|_| invalid("an inconsistent membership"))
 }
 
-/// The state machine's place in the log.
+/// Converts the state machine's log position and membership to a message.
 pub(crate) fn applied_message((last_applied, membership): &Applied) -> raft::Applied {
     let membership = raft::StoredMembership {
         log_id: membership.log_id().as_ref().map(encode_log_id),
@@ -270,7 +271,7 @@ mod tests {
     fn refuses_what_it_cannot_read() {
         assert!(decode_entry(b"\xff").is_err());
         assert!(decode_entry(b"").is_err());
-        // A payload of a kind that comes later: field 99.
+        // Field 99 stands for a payload type from a future version.
         let later = [
             &encode_entry(&Entry {
                 log_id: log_id(1, 1),

@@ -1,4 +1,4 @@
-//! What can go wrong with the metadata, by meaning.
+//! Errors of the metadata service.
 
 use std::error::Error as StdError;
 use std::path::PathBuf;
@@ -7,20 +7,21 @@ use crate::metadata::Fault;
 
 type Source = Box<dyn StdError + Send + Sync>;
 
-/// Why a read or a proposal got no answer. A refusal by the state is not an error.
+/// The reason why a read or proposal failed. A refusal by the state machine is a response, not an
+/// error.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
-    /// There is no leader, or no quorum answers. Trying again later helps.
+    /// There is no leader or no quorum. The caller can retry later.
     #[error("the cluster has no leader or no quorum")]
     Unavailable(#[source] Source),
-    /// No answer in time: whether the command happened is not known.
+    /// The operation timed out. A proposed command may or may not have been applied.
     #[error("the cluster did not respond within {0:?}")]
     TimedOut(std::time::Duration),
-    /// The node has lost its storage or its place and is stopping.
+    /// The node is stopping, because its storage failed or it is no longer a member.
     #[error("the metadata service on this node has stopped")]
     Stopped(#[source] Source),
-    /// The node was removed from its cluster, for ever.
+    /// The node was permanently removed from its cluster.
     #[error(
         "node {0} was removed from its cluster; to rejoin, delete its `cluster.datadir` and start \
          it with `cluster.join`"
@@ -32,7 +33,7 @@ pub enum Error {
     /// The command is too large for the log.
     #[error("a command of {bytes} bytes exceeds the limit of {bytes_max}")]
     TooLarge {
-        /// Its encoded size.
+        /// The encoded size of the command.
         bytes: usize,
         /// The limit.
         bytes_max: usize,
@@ -72,42 +73,42 @@ impl Error {
         backup FILE --config CONFIG` on it, then `roadstead cluster restore`";
 }
 
-/// Why the metadata could not be opened. Each says where, and what to do.
+/// The reason why the metadata could not be opened. Each message names the location and the remedy.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum OpenError {
-    /// The folder cannot be made, read or written.
+    /// The data directory cannot be created, read or written.
     #[error("cannot use the data directory {}: {source}; {hint}", .path.display())]
     Folder {
-        /// The folder or file.
+        /// The affected directory or file.
         path: PathBuf,
-        /// What to do.
+        /// The suggested remedy.
         hint: &'static str,
-        /// What the system said.
+        /// The operating system's error.
         source: std::io::Error,
     },
-    /// Another process has it open.
+    /// Another process has locked the data directory.
     #[error(
         "the data directory {} is in use by another process; stop that process or set a different \
          `cluster.datadir`",
         .0.display()
     )]
     Locked(PathBuf),
-    /// It was written by a version that keeps its data in another way.
+    /// The data directory was written in a format that this version does not support.
     #[error(
         "the data directory {} has format {found}, but this version of roadstead supports only \
          format {supported}; run the version that wrote it",
         .path.display()
     )]
     OtherFormat {
-        /// The folder.
+        /// The data directory.
         path: PathBuf,
-        /// The format found.
+        /// The format of the directory.
         found: u64,
-        /// The one that is known.
+        /// The format that this version supports.
         supported: u64,
     },
-    /// What lies there is damaged.
+    /// The stored metadata is damaged.
     #[error(
         "the metadata in {} is damaged: {reason}; nothing was changed; check the disk. \
          Replace a cluster member: run `roadstead cluster remove`, delete the directory and \
@@ -115,26 +116,26 @@ pub enum OpenError {
         .path.display()
     )]
     Corrupt {
-        /// The folder or file.
+        /// The affected directory or file.
         path: PathBuf,
-        /// What is wrong.
+        /// A description of the damage.
         reason: String,
     },
-    /// What was to be restored is not whole.
+    /// The backup to restore is damaged or truncated.
     #[error("the backup is damaged or truncated: {0}; nothing was changed")]
     Backup(String),
-    /// A folder cannot be made a backup of.
+    /// A stopped node's data directory cannot be backed up.
     #[error("cannot back up {}: {reason}", .path.display())]
     Unsalvageable {
-        /// The folder.
+        /// The data directory.
         path: PathBuf,
-        /// What is in the way.
+        /// The reason why the backup is not possible.
         reason: String,
     },
     /// The cluster refuses this node.
     #[error("this node cannot join the cluster: {0}")]
     Refused(String),
-    /// Other nodes cannot be listened to.
+    /// The peer listener could not be started.
     #[error("cannot listen for peer connections: {0}; check `cluster.listen`")]
     Listen(#[source] std::io::Error),
     /// Raft could not be started.
@@ -145,7 +146,7 @@ pub enum OpenError {
     Metadata(#[from] Error),
 }
 
-/// An error with what it came from, for people.
+/// Formats an error with its direct cause, for operators.
 pub(crate) fn with_source(error: &Error) -> String {
     match error.source() {
         Some(source) => format!("{error}: {source}"),

@@ -1,8 +1,9 @@
-//! How a fresh node comes by its id: it founds the cluster, or joins one.
+//! Gives a new node its ID, by bootstrapping a cluster or joining one.
 //!
-//! Only the first of the sorted `members` founds, and only when every other member has answered
-//! that it is fresh and has the same list: a node whose folder was wiped finds a cluster that knows
-//! its address, and cannot found a second one. All others wait for the cluster and join it.
+//! Only the first of the sorted `members` bootstraps, and only after every other member has
+//! reported that it is new and has the same list. A node whose data directory was wiped therefore
+//! finds the cluster that knows its address, and cannot bootstrap a second one. All other nodes
+//! wait for the cluster and join it.
 
 use futures::future;
 use roadstead_proto::rpc::peer::{IntroduceResponse, JoinRequest};
@@ -15,25 +16,25 @@ use crate::identity::FIRST_NODE;
 use crate::limits::{FORMATION_LOOK, FORMATION_SAID, INTRODUCE_TIME};
 use crate::network::{Place, calls};
 
-/// The place that was found.
+/// The result of bootstrapping or joining.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Found {
     pub(crate) node: u64,
-    /// Empty for the founder: the cluster has none yet.
+    /// Empty on the bootstrapping node, because the cluster has no ID yet.
     pub(crate) cluster_id: String,
 }
 
-/// What to do after a look at the members.
+/// The next action after polling the members.
 #[derive(Debug, PartialEq, Eq)]
 enum Step {
     Found,
-    /// One of these is of a cluster.
+    /// Join through one of these addresses, which belong to cluster members.
     Join(Vec<String>),
-    /// For what.
+    /// Wait, for this reason.
     Wait(String),
 }
 
-/// Waits until the node has founded its cluster or was taken in.
+/// Waits until this node may bootstrap the cluster or has been admitted to it.
 pub(crate) async fn find(place: &Place, cluster: &Cluster) -> Result<Found, OpenError> {
     let mut said = None;
     loop {
@@ -77,7 +78,7 @@ pub(crate) async fn find(place: &Place, cluster: &Cluster) -> Result<Found, Open
     }
 }
 
-/// Waits before the next look, and says now and then for what.
+/// Sleeps until the next poll, and periodically logs the reason for waiting.
 pub(crate) async fn pause(said: &mut Option<Instant>, waits_for: &str) {
     if said.is_none_or(|said| said.elapsed() >= FORMATION_SAID) {
         *said = Some(Instant::now());
@@ -86,7 +87,8 @@ pub(crate) async fn pause(said: &mut Option<Instant>, waits_for: &str) {
     sleep(FORMATION_LOOK).await;
 }
 
-/// Whether this node is where it says that it is. Two that say the same would both found.
+/// Returns whether this node responds at its advertised address. Two nodes that advertise the same
+/// address would otherwise both bootstrap.
 async fn is_reached(place: &Place) -> Result<bool, OpenError> {
     match calls::introduce(&place.address, place).await {
         Ok(answer) if answer.instance == place.instance.to_string() => Ok(true),
@@ -99,7 +101,7 @@ async fn is_reached(place: &Place) -> Result<bool, OpenError> {
     }
 }
 
-/// Whom to ask: everybody else.
+/// Returns the addresses to poll: the node to join, or else all other members.
 fn asked(place: &Place, cluster: &Cluster) -> Result<Vec<String>, OpenError> {
     if let Some(join) = cluster.join.clone().or_else(|| place.invitation()) {
         return Ok(vec![join]);
@@ -154,7 +156,7 @@ fn step(
     })
 }
 
-/// Whether two configurations belong together.
+/// Checks that a peer's configuration is compatible with this node's.
 fn check(place: &Place, address: &str, answer: &IntroduceResponse) -> Result<(), OpenError> {
     let reason = if answer.instance == place.instance.to_string() {
         format!(

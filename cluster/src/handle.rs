@@ -1,6 +1,6 @@
-//! `Metadata`: the handle that proposes commands and reads the state.
+//! `Metadata`, the handle that proposes commands and reads the state.
 //!
-//! Cheap to clone, and usable from any runtime: Raft itself lives where `open` was called.
+//! It is cheap to clone and usable from any runtime. Raft runs on the runtime that called `open`.
 
 mod archive;
 mod backup;
@@ -64,59 +64,59 @@ use crate::store::log::{LogFiles, LogStore};
 use crate::store::machine::StateMachine;
 use crate::store::state::StateStore;
 
-/// Folders below `cluster.datadir` for snapshots that are on their way, and for a state that is
-/// only looked at.
+/// Directories in `cluster.datadir` for snapshots in transit and for temporary copies of the state.
 const SENDING: &str = "sending";
 const RECEIVING: &str = "receiving";
 const SCRATCH: &str = "scratch";
 
-/// How a node opens its metadata.
+/// The options for [`Metadata::open`].
 #[derive(Debug)]
 pub struct Options {
-    /// Folder of the log, the state and the snapshots.
+    /// The directory that contains the log, the state and the snapshots.
     pub datadir: PathBuf,
     /// How long a write or read waits for a leader and a quorum.
     pub proposal_timeout: Duration,
-    /// Log entries after which a snapshot is taken.
+    /// The number of log entries after which a snapshot is taken.
     pub snapshot_after_entries: u64,
-    /// Log entries that stay after a snapshot, for a node that lags a little.
+    /// The number of log entries to keep after a snapshot, so that a slightly lagging follower can
+    /// catch up from the log.
     pub keep_entries: u64,
     /// The highest feature level that this version can apply.
     pub feature_level_max: u64,
-    /// The cluster that the node is of; without it, it is a cluster of one.
+    /// The cluster configuration. `None` runs a standalone node.
     pub cluster: Option<Cluster>,
 }
 
-/// What a node is told about its cluster.
+/// A node's cluster configuration.
 #[derive(Debug)]
 pub struct Cluster {
-    /// `cluster.name`: nodes of another name are refused.
+    /// `cluster.name`. Nodes with a different name are rejected.
     pub name: String,
-    /// `cluster.tls`: what nodes prove themselves by; `None` speaks in the clear.
+    /// `cluster.tls`: the certificates for mutual TLS. `None` uses plaintext.
     pub tls: Option<Arc<Tls>>,
-    /// `cluster.listen`, bound.
+    /// The socket bound to `cluster.listen`.
     pub listener: TcpListener,
-    /// `cluster.advertise`: where the others reach it.
+    /// `cluster.advertise`: the address at which peers reach this node.
     pub address: String,
-    /// `cluster.members`: who forms the cluster at its first start. Empty with `join`.
+    /// `cluster.members`: the nodes that bootstrap the cluster. Empty if `join` is set.
     pub members: Vec<String>,
-    /// `cluster.join`: a node of the cluster that a fresh one joins.
+    /// `cluster.join`: an existing member through which a new node joins.
     pub join: Option<String>,
-    /// Why this node may not found a cluster, if so: for people.
+    /// If set, this node must not bootstrap a cluster, and reports this reason to the operator.
     pub found_refusal: Option<String>,
     /// `cluster.heartbeat` and `cluster.election`, in milliseconds.
     pub timing: Timing,
 }
 
-/// How soon a lost leader is noticed, in milliseconds.
+/// The Raft timeouts that determine how quickly a failed leader is detected, in milliseconds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Timing {
-    /// How often a leader says that it is there.
+    /// The interval between the leader's heartbeats.
     pub heartbeat: u64,
-    /// How long a follower hears nothing before it wants to lead: chance spreads them between
-    /// this,
+    /// The lower bound of the randomized time that a follower waits without hearing from the leader
+    /// before it starts an election. Must exceed [`Self::heartbeat`].
     pub election_min: u64,
-    /// and this. More than [`Self::election_min`], which is more than [`Self::heartbeat`].
+    /// The upper bound of that time. Must exceed [`Self::election_min`].
     pub election_max: u64,
 }
 
@@ -130,23 +130,23 @@ impl Default for Timing {
     }
 }
 
-/// Lets go of an upload that this node has a session for.
+/// Releases an upload for which this node has a session.
 type Release = Arc<dyn Fn(String) -> BoxFuture<'static, ()> + Send + Sync>;
 
 type StateRaft = Raft<TypeConfig, StateMachine>;
 
-/// What is known of the node's place in its cluster.
+/// A node's Raft role and log positions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Status {
-    /// Whether this node leads.
+    /// Whether this node is the leader.
     pub is_leader: bool,
-    /// The present term.
+    /// The current term.
     pub term: u64,
     /// Index of the last entry in the log.
     pub last_log_index: u64,
-    /// Index of the last entry that was applied here.
+    /// Index of the last entry applied on this node.
     pub last_applied_index: u64,
-    /// Index up to which a snapshot exists.
+    /// Index of the last entry in the latest snapshot.
     pub snapshot_index: u64,
     /// Index up to which the log was purged.
     pub purged_index: u64,
@@ -171,7 +171,7 @@ struct Shared {
     clock: LeaderClock,
     serials: Serials,
     boot: AtomicU64,
-    // The term in which this node, leading, has applied its own first entry; 0 before.
+    // The last term in which this node, as the leader, applied its first entry. Initially 0.
     own_entry_in_term: AtomicU64,
     runtime: Handle,
     place: Arc<Place>,
@@ -185,11 +185,11 @@ struct Shared {
     served: Option<Served>,
     release: Mutex<Option<Release>>,
     is_draining: AtomicBool,
-    // Held from when the voters are counted that answer until they are changed.
+    // Held from counting the reachable voters until the membership change completes.
     changing: tokio::sync::Mutex<()>,
-    // Told when somebody wants the node to be drained.
+    // Notified when a drain is requested.
     drains: Notify,
-    // The members that a founder waits for; empty otherwise.
+    // The members that the bootstrapping node waits for. Empty on other nodes and after a restart.
     founded_with: Vec<String>,
 }
 
@@ -202,24 +202,24 @@ impl std::fmt::Debug for Metadata {
 }
 
 impl Metadata {
-    /// Opens the folder and starts Raft. Must be called on a multi-threaded tokio runtime, which
-    /// Raft then lives on. A node that joins knows what the cluster knows after this, and does not
-    /// vote before [`Self::vote`].
+    /// Opens the data directory and starts Raft on the current Tokio runtime, which must be
+    /// multi-threaded. A joining node has caught up when this returns, but remains a learner until
+    /// [`Self::vote`].
     ///
     /// # Errors
-    /// [`OpenError`]; nothing was changed when the folder could not be trusted.
+    /// [`OpenError`]. A data directory that cannot be trusted is left unchanged.
     pub async fn open(options: &Options) -> Result<Self, OpenError> {
         let mut identity = Identity::open(&options.datadir)?;
         let cluster = options.cluster.as_ref();
         let datadir = options.datadir.clone();
-        // What a crash has left of transfers and backups.
+        // Remove the remains of transfers and backups that a crash interrupted.
         for name in [SENDING, RECEIVING, SCRATCH] {
             let path = datadir.join(name);
             crate::store::folder::remove(&path).map_err(|error| open_error(path, error))?;
         }
         let stores = Stores::open(&datadir)?;
         if stores.is_fresh && identity.has_begun() {
-            // It has voted, and would vote again for somebody else.
+            // The node has forgotten its vote and could vote again for another candidate.
             return Err(OpenError::Corrupt {
                 path: datadir,
                 reason:
@@ -262,19 +262,21 @@ impl Metadata {
             mut machine,
             is_fresh,
         } = stores;
-        // Before Raft applies anything.
+        // Set the limit before Raft applies any entry.
         let is_able = machine.set_feature_level_max(options.feature_level_max);
         is_able.map_err(|error| OpenError::Refused(error.to_string()))?;
         machine.heed(Arc::clone(&place.transfers));
         if !is_fresh {
-            // The process may have ended after its first vote and before it said so.
+            // The previous process may have exited between saving its first vote and recording that
+            // in the identity.
             identity.begin()?;
         }
         let identity = Arc::new(identity);
         let log = log.with_votes_said_in(Arc::clone(&identity));
         let (state, log_watch, log_files) = (machine.state(), log.watch(), log.files());
         let config = Arc::new(raft_config(options)?);
-        // Raft starts from what lies on disk: if it cannot, log, state and snapshots contradict.
+        // Raft starts from the stored data, so a failure means that the log, state and snapshots
+        // are inconsistent.
         let network = Network::new(Arc::clone(&place));
         let raft = Raft::new(identity.node, config, network, log, machine)
             .await
@@ -320,13 +322,13 @@ impl Metadata {
         }
         let started = metadata.start(is_fresh).await;
         if started.is_err() {
-            // Nobody else will.
+            // The caller gets no handle with which to stop Raft.
             let _ = metadata.shutdown().await;
         }
         started.map(|()| metadata)
     }
 
-    /// Whether nothing was ever kept in `datadir`, which need not exist.
+    /// Returns whether `datadir` contains no node data. The directory need not exist.
     pub fn is_fresh(datadir: &Path) -> bool {
         Identity::is_fresh(datadir)
     }
@@ -348,25 +350,25 @@ impl Metadata {
         Identity::has_joined(datadir)
     }
 
-    /// The identity of this node's data folder.
+    /// Returns the identity of this node's data directory.
     pub fn identity(&self) -> &Identity {
         &self.shared.identity
     }
 
-    /// Where other nodes reach this one; empty for a node alone.
+    /// Returns the address at which peers reach this node. Empty for a standalone node.
     pub fn address(&self) -> &str {
         &self.shared.place.address
     }
 
-    /// Lets operators reach the administration service where other nodes reach this one.
+    /// Serves the admin API on the peer port.
     pub fn administer(&self, routes: Routes) {
         if let Some(served) = &self.shared.served {
             served.administer(routes);
         }
     }
 
-    /// When the certificate ends that other nodes are shown, in seconds since 1970; `None` where
-    /// nodes speak in the clear.
+    /// Returns the expiry of this node's peer certificate in seconds since the Unix epoch, or
+    /// `None` without TLS.
     pub fn certificate_expires(&self) -> Option<i64> {
         self.shared.place.tls.as_ref().map(|tls| tls.expires())
     }
@@ -376,12 +378,12 @@ impl Metadata {
         self.shared.feature_level_max
     }
 
-    /// The number of this node's present life; 0 before [`Self::set_boot`].
+    /// Returns the boot number of this process, or 0 before [`Self::set_boot`].
     pub fn boot(&self) -> u64 {
         self.shared.boot.load(Ordering::Acquire)
     }
 
-    /// Takes the number that `StartNode` gave: from now on requests carry it.
+    /// Sets the boot number that `StartNode` returned. All later proposals carry it.
     pub fn set_boot(&self, boot: u64) {
         self.shared.boot.store(boot, Ordering::Release);
         // At level 1, an older release may start this node without updating the record.
@@ -390,13 +392,14 @@ impl Metadata {
         }
     }
 
-    /// Says how many bytes of disk the state may take for a while beside what it has: files are
-    /// merged into new ones before the old ones go. Keeps nothing open.
+    /// Returns a function that estimates the temporary disk space for compacting the state, in
+    /// bytes. Compaction writes new files before it deletes the old ones. The function does not
+    /// keep the database open.
     pub fn merging_bytes(&self) -> impl Fn() -> u64 + Send + use<> {
         self.state.merging_bytes()
     }
 
-    /// The node's place in its cluster.
+    /// Returns this node's Raft role and log positions.
     pub fn status(&self) -> Status {
         let data = self.raft.data_metrics().borrow_watched().clone();
         let server = self.raft.server_metrics().borrow_watched().clone();
@@ -411,14 +414,15 @@ impl Metadata {
         }
     }
 
-    /// Ends when Raft has stopped by itself, because its storage failed, or when the node was
-    /// removed from its cluster or halted. The process must end.
+    /// Completes when Raft stops because its storage failed, or when this node is removed from its
+    /// cluster or halted. The process must then exit.
     pub fn failed(&self) -> impl Future<Output = Error> + Send + use<> {
         let (server, metrics) = (self.raft.server_metrics(), self.raft.metrics());
         let (place, halted) = (Arc::clone(&self.shared.place), self.shared.fence.halted());
         async move {
-            // They change seldom and end with Raft. Its other metrics, which say why, are published
-            // at every turn of its loop: whoever waits for those is woken for each entry.
+            // Wait on the server metrics, which rarely change and close when Raft stops. The full
+            // metrics contain the reason, but they are published on every iteration of Raft's loop
+            // and would wake this task for each entry.
             let ended = until(server, |_| None::<Infallible>);
             tokio::select! {
                 biased;
@@ -432,11 +436,11 @@ impl Metadata {
         }
     }
 
-    /// Stops Raft and waits until the databases are closed, so that the folder can be opened again
-    /// by this process. Every other clone must be gone.
+    /// Stops Raft and waits until the databases are closed, so that this process can reopen the
+    /// data directory. All other clones must have been dropped.
     ///
     /// # Errors
-    /// As [`Self::shutdown`], and [`Error::TimedOut`] when something still holds them open.
+    /// As [`Self::shutdown`], and [`Error::TimedOut`] if a database is still in use.
     pub async fn close(self) -> Result<(), Error> {
         self.shutdown().await?;
         let (state, log) = (self.state.watch(), self.log_watch.clone());
@@ -451,10 +455,10 @@ impl Metadata {
         Ok(())
     }
 
-    /// Stops Raft. What was acknowledged is on disk.
+    /// Stops Raft. All acknowledged writes are on disk.
     ///
     /// # Errors
-    /// [`Error::Stopped`] when it did not end by itself.
+    /// [`Error::Stopped`] if Raft did not stop cleanly.
     pub async fn shutdown(&self) -> Result<(), Error> {
         if let Some(served) = &self.shared.served {
             served.stop();
@@ -471,11 +475,11 @@ fn stopped(fatal: Fatal<TypeConfig>) -> Error {
     Error::Stopped(fatal.into())
 }
 
-/// What lies on disk, open.
+/// The open log and state machine of a data directory.
 struct Stores {
     log: LogStore,
     machine: StateMachine,
-    // Nothing was ever written to the log.
+    // Whether the log has never been written.
     is_fresh: bool,
 }
 
@@ -534,12 +538,13 @@ fn place_of(identity: &Identity, datadir: &Path, cluster: Option<&Cluster>) -> P
     place
 }
 
-/// Whether a state was begun in the folder.
+/// Returns whether a state database was ever created in `datadir`.
 fn holds_state(datadir: &Path) -> bool {
     datadir.join("state").join("current").exists()
 }
 
-/// What is damaged has to be restored; what the system refuses has to be allowed.
+/// Distinguishes damaged data, which needs a restore, from operating system errors, which the
+/// operator can fix in place.
 fn open_error(path: PathBuf, source: io::Error) -> OpenError {
     match source.kind() {
         io::ErrorKind::InvalidData => OpenError::Corrupt {
@@ -565,13 +570,15 @@ fn raft_config(options: &Options) -> Result<Config, OpenError> {
         enable_pre_vote: Some(true),
         snapshot_policy: SnapshotPolicy::LogsSinceLast(options.snapshot_after_entries),
         max_in_snapshot_log_to_keep: options.keep_entries,
-        // More than a node may lag before it gets a snapshot instead.
+        // openraft uses this only to decide when a blocking `add_learner` has caught up. It sends a
+        // snapshot when the entries that a follower needs are purged.
         replication_lag_threshold: options.snapshot_after_entries.saturating_mul(2),
         purge_batch_size: ENTRIES_PER_PURGE,
-        // `rollback` excludes such a follower before Raft hears of it.
+        // `rollback` excludes a follower whose log went backwards before Raft sees its response.
         allow_log_reversion: Some(false),
-        // A leader that goes on in its former term cannot tell its own entries from those of its
-        // former life, which it may not have applied again yet: its reads would miss them.
+        // A restarted leader that resumed its previous term could not distinguish its new entries
+        // from those of the previous process, which it may not have reapplied yet. Its reads would
+        // miss them.
         enable_leader_restore: Some(false),
         ..Config::default()
     };

@@ -1,6 +1,7 @@
-//! Who this data folder is: a random instance id, bound to a node id, in a versioned file.
+//! The identity of a data directory: a random instance ID bound to a node ID, stored in a versioned
+//! file.
 //!
-//! The folder is locked for as long as the value lives.
+//! The directory stays locked while the `Identity` exists.
 
 use std::fs::{self, File, OpenOptions, TryLockError};
 use std::io;
@@ -12,8 +13,8 @@ use uuid::Uuid;
 use crate::error::OpenError;
 use crate::store::folder;
 
-/// The format of the whole data folder. Raised when an older version could not read it. The former
-/// ones were never released, and are not read any more.
+/// The format of the whole data directory. It increases when an older version could not read the
+/// directory. Earlier formats were never released and are not supported.
 pub(crate) const FORMAT: u64 = 3;
 
 const FILE: &str = "identity";
@@ -22,25 +23,25 @@ const LOCK: &str = "lock";
 const WRITE_HINT: &str =
     "check that the directory exists or can be created, and that this user has write permission";
 
-/// The first node of a cluster. Others get their id from the cluster that they join.
+/// The ID of the node that bootstraps a cluster. Other nodes receive their IDs when they join.
 pub(crate) const FIRST_NODE: u64 = 1;
 
-/// The identity of a node's data folder.
+/// The identity of a node's data directory.
 #[derive(Debug)]
 pub struct Identity {
-    /// Random, made with the folder; a wiped folder has another one.
+    /// A random ID generated with the directory. A wiped directory gets a new one.
     pub instance: Uuid,
-    /// The node's id in its cluster, never reused; 0 until it is of one.
+    /// The node's ID in its cluster, which is never reused. It is 0 until the node is a member.
     pub node: u64,
-    // Whether a vote was kept in the folder: then a log without one was lost.
+    // Whether a vote was ever saved in the directory. If so, a log without a vote has been lost.
     has_begun: AtomicBool,
     datadir: PathBuf,
-    // Held open: the lock ends with the process, however it ends.
+    // The lock lasts while this file is open, so it is released however the process exits.
     _lock: File,
 }
 
 impl Identity {
-    /// Whether `datadir` holds nothing of a node yet.
+    /// Returns whether `datadir` contains no node data.
     pub(crate) fn is_fresh(datadir: &Path) -> bool {
         [FILE, "log", "state"]
             .iter()
@@ -53,7 +54,7 @@ impl Identity {
         parse(datadir, &text).is_ok_and(|(_, node, _)| node != 0)
     }
 
-    /// Locks `datadir` and reads the identity in it; makes both when they are absent.
+    /// Locks `datadir` and reads its identity. Creates both if they do not exist.
     pub(crate) fn open(datadir: &Path) -> Result<Self, OpenError> {
         let failed = |path: &Path, hint| {
             let path = path.to_owned();
@@ -97,19 +98,19 @@ impl Identity {
         fs::remove_file(self.datadir.join(LOCK))
     }
 
-    /// Binds the folder to the id that the cluster gave.
+    /// Binds the directory to the node ID that the cluster assigned.
     pub(crate) fn settle(&mut self, node: u64) -> Result<(), OpenError> {
         write(&self.datadir, self.instance, node, self.has_begun())?;
         self.node = node;
         Ok(())
     }
 
-    /// Whether a log without a vote was lost.
+    /// Returns whether this node has ever saved a vote.
     pub(crate) fn has_begun(&self) -> bool {
         self.has_begun.load(Ordering::Acquire)
     }
 
-    /// Says that there is a vote from now on, whose loss would be noticed. It is on disk already.
+    /// Records that a vote exists, so that its loss is detected. The vote must already be on disk.
     pub(crate) fn begin(&self) -> Result<(), OpenError> {
         if !self.has_begun() {
             write(&self.datadir, self.instance, self.node, true)?;
@@ -152,7 +153,8 @@ fn lock(datadir: &Path) -> Result<File, OpenError> {
     }
 }
 
-/// A folder with databases but no identity is not ours to begin anew in.
+/// Rejects a directory that has databases but no identity, instead of initializing a new node over
+/// them.
 fn refuse_stray_data(datadir: &Path) -> Result<(), OpenError> {
     for name in ["log", "state"] {
         if datadir.join(name).exists() {

@@ -1,13 +1,13 @@
-//! Replicated metadata: what the registry knows, the same on every node.
+//! The registry's metadata, replicated to every node with Raft.
 //!
-//! A write goes: [`Metadata::propose`] stamps a command with cluster time and gives it to Raft;
-//! the log store puts it on disk (`store::log`), a quorum has it, `store::machine` applies it to
-//! the state with the pure function in [`metadata`] and writes the result in one batch, and only
-//! then the proposer hears. A read goes: [`Metadata::read`] waits until everything acknowledged
-//! before is applied here, then looks at the local state.
+//! [`Metadata::propose`] stamps a command with cluster time and passes it to Raft. The log store
+//! (`store::log`) writes it to disk. Once a quorum has it, `store::machine` applies it with the
+//! pure function in [`metadata`], writes the result in one batch, and only then responds to the
+//! proposer. [`Metadata::read`] waits until every previously acknowledged write is applied on this
+//! node, then queries the local state.
 //!
-//! Architecture invariants: this crate never touches blob bytes; only `consensus`, `store`,
-//! `network` and `handle` name openraft; only `store` names RocksDB.
+//! Architecture invariants: this crate never handles blob content; only `consensus`, `store`,
+//! `network` and `handle` use openraft; only `store` uses RocksDB.
 
 pub mod conditions;
 pub mod image;

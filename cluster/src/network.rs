@@ -1,9 +1,13 @@
-//! How nodes reach each other: gRPC, with a connection for each purpose.
+//! Communication between nodes over gRPC, with a separate connection for each purpose.
 //!
-//! `client` is what Raft sends by and `server` what it hears by; `calls` is what nodes ask of the
-//! leader; `place` says who speaks and who is meant, which every call carries; `tls` is what
-//! connections are made of, and `names` where they lead; `transfer` moves snapshots as files;
-//! `wire` translates. A node alone has no server, and its address is empty.
+//! - `client` sends Raft's messages, and `server` receives them.
+//! - `calls` sends all other requests, mostly to the leader.
+//! - `place` identifies the sender and the recipient of every call.
+//! - `tls` establishes connections, and `names` resolves their addresses.
+//! - `transfer` streams snapshots as files.
+//! - `wire` converts between openraft's types and protobuf messages.
+//!
+//! A standalone node runs no server, and its address is empty.
 
 mod accepted;
 pub(crate) mod calls;

@@ -1,9 +1,9 @@
-//! The numbers of this node's requests: what makes a proposal happen once.
+//! Serial numbers for this node's proposals, with which the state machine deduplicates retries.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, PoisonError};
 
-/// Gives out serials, and knows the lowest that is not answered.
+/// Allocates serials and tracks the lowest outstanding one.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Serials {
     state: Arc<Mutex<State>>,
@@ -15,7 +15,8 @@ struct State {
     outstanding: BTreeSet<u64>,
 }
 
-/// A serial in use. It counts as answered when this is dropped: nobody waits for it any more.
+/// An outstanding serial. Dropping it marks the request as complete, because its proposer no longer
+/// waits.
 #[derive(Debug)]
 pub(crate) struct Serial {
     number: u64,
@@ -23,7 +24,7 @@ pub(crate) struct Serial {
 }
 
 impl Serials {
-    /// The next serial.
+    /// Allocates the next serial.
     pub(crate) fn next(&self) -> Serial {
         let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
         state.last += 1;
@@ -37,12 +38,12 @@ impl Serials {
 }
 
 impl Serial {
-    /// The number, at least 1.
+    /// Returns the number, which is at least 1.
     pub(crate) fn number(&self) -> u64 {
         self.number
     }
 
-    /// The lowest serial that is not answered, this one included.
+    /// Returns the lowest outstanding serial, which may be this one.
     pub(crate) fn lowest_outstanding(&self) -> u64 {
         let state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
         state.outstanding.first().copied().unwrap_or(self.number)

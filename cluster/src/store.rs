@@ -1,9 +1,9 @@
-//! RocksDB: the Raft log, the state and its snapshots. Nothing else names RocksDB.
+//! The Raft log, the state and its snapshots. This is the only module that uses RocksDB.
 //!
 //! ```text
-//! <datadir>/log/                 entries and vote, fsynced before anything is acknowledged
-//! <datadir>/state/<n>/           the state machine; written with the log as its safety net
-//! <datadir>/state/current        which <n> is in use
+//! <datadir>/log/                        entries and vote, fsynced before any acknowledgement
+//! <datadir>/state/<n>/                  the state machine; unsynced, recovered from the log
+//! <datadir>/state/current               the <n> in use
 //! <datadir>/snapshots/<term>-<index>/   one checkpoint of the state, as files
 //! ```
 
@@ -27,15 +27,15 @@ pub(crate) mod transfers;
 #[cfg(test)]
 mod tests;
 
-/// An open database. Its fields are dropped in their order: the sign goes when RocksDB has closed
-/// everything, not when it begins to.
+/// An open database. Fields are dropped in declaration order, so `sign` is dropped only after
+/// RocksDB has finished closing.
 #[derive(Debug)]
 pub(crate) struct Database {
     inner: DB,
     sign: Arc<()>,
 }
 
-/// Tells whether a database is still open.
+/// Reports whether a database is still open.
 #[derive(Debug, Clone)]
 pub(crate) struct Watch(Weak<()>);
 
@@ -51,7 +51,7 @@ impl Database {
         Watch(Arc::downgrade(&self.sign))
     }
 
-    /// Bytes of a table's sorted files; none where RocksDB cannot say.
+    /// Returns the size of a table's SST files in bytes, or 0 if RocksDB cannot report it.
     pub(crate) fn file_bytes(&self, table: &str) -> u64 {
         let table = self.inner.cf_handle(table);
         let bytes = table.and_then(|table| {
@@ -76,7 +76,8 @@ impl Deref for Database {
     }
 }
 
-/// RocksDB's errors as what openraft expects. What RocksDB finds damaged is invalid data.
+/// Converts a RocksDB error to the `io::Error` that openraft expects. Corruption becomes
+/// `InvalidData`.
 pub(crate) fn database_error(error: rocksdb::Error) -> io::Error {
     let kind = match error.kind() {
         rocksdb::ErrorKind::Corruption | rocksdb::ErrorKind::InvalidArgument => {

@@ -1,18 +1,18 @@
-//! A histogram in half a kilobyte, for openraft: it stands in for the crate `base2histogram`, whose
-//! tables take 22 MB of every node. `docs/decisions/0012-a-small-histogram.md` says more.
+//! A half-kilobyte histogram for openraft. It replaces the `base2histogram` crate, whose lookup
+//! tables use 22 MB on every node. See `docs/decisions/0012-a-small-histogram.md`.
 //!
-//! It has what openraft compiles against and no more, and its percentiles are coarser. Roadstead
-//! measures with `prometheus-client`; this is not for it to use.
+//! It implements only the API that openraft compiles against, and its percentiles are coarser.
+//! Roadstead's own metrics use `prometheus-client` instead.
 
 use std::fmt;
 use std::marker::PhantomData;
 
-/// One bucket for zero, and one for each position that the highest bit of a value can have.
+/// One bucket for zero, and one for each possible position of a value's highest set bit.
 const BUCKETS: usize = u64::BITS as usize + 1;
 
-/// How often values of each magnitude were recorded.
+/// Counts recorded values in power-of-two buckets.
 ///
-/// `T` is what the other crate labels windows of time with; openraft has none.
+/// `T` is the label type of time windows in the original crate. openraft does not use labels.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct Histogram<T = ()> {
     counts: [u64; BUCKETS],
@@ -26,7 +26,7 @@ impl<T> Default for Histogram<T> {
 }
 
 impl<T> Histogram<T> {
-    /// A histogram that has seen nothing.
+    /// Creates an empty histogram.
     #[must_use]
     pub const fn new() -> Self {
         Self {
@@ -40,13 +40,13 @@ impl<T> Histogram<T> {
         self.record_n(value, 1);
     }
 
-    /// Records `value` `count` times. A bucket that is full stays so.
+    /// Records `value` `count` times. Bucket counts saturate.
     pub const fn record_n(&mut self, value: u64, count: u64) {
         let bucket = &mut self.counts[(u64::BITS - value.leading_zeros()) as usize];
         *bucket = bucket.saturating_add(count);
     }
 
-    /// What shares of all values were at most.
+    /// Returns an upper bound for each percentile.
     #[must_use]
     pub fn percentile_stats(&self) -> PercentileStats {
         PercentileStats {
@@ -68,7 +68,8 @@ impl<T> Histogram<T> {
             .fold(0, |sum, count| sum.saturating_add(*count))
     }
 
-    /// The largest value of the bucket by which `permille` of all values have come; 0 without any.
+    /// Returns the upper bound of the bucket that contains the `permille` quantile, or 0 if the
+    /// histogram is empty.
     fn at_most(&self, permille: u64) -> u64 {
         let wanted = (u128::from(self.samples()) * u128::from(permille)).div_ceil(1000);
         let mut seen = 0;
@@ -83,11 +84,11 @@ impl<T> Histogram<T> {
     }
 }
 
-/// Shares of all recorded values, from the lowest thousandth to the highest.
+/// Percentiles of the recorded values, from 0.1 to 99.9.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 #[expect(missing_docs, reason = "each is named by its percentile")]
 pub struct PercentileStats {
-    /// How many values were recorded.
+    /// The number of recorded values.
     pub samples: u64,
     pub p0_1: u64,
     pub p1: u64,
@@ -105,25 +106,25 @@ impl fmt::Display for PercentileStats {
     }
 }
 
-/// Histograms beside each other: a line with name and percentiles for each.
+/// Displays several histograms, each as one line with its name and percentiles.
 #[derive(Clone, Debug, Default)]
 pub struct AsciiChart(Vec<(&'static str, Histogram)>);
 
 impl AsciiChart {
-    /// A chart without lines.
+    /// Creates an empty chart.
     #[must_use]
     pub const fn new() -> Self {
         Self(Vec::new())
     }
 
-    /// This chart with one line more.
+    /// Adds a line to the chart.
     #[must_use]
     pub fn add(mut self, name: &'static str, histogram: Histogram) -> Self {
         self.0.push((name, histogram));
         self
     }
 
-    /// This chart with all its details, which it has anyway.
+    /// Returns the chart unchanged, because it always shows all details.
     #[must_use]
     pub const fn detailed(self) -> Self {
         self

@@ -1,9 +1,9 @@
-//! Backups of the metadata, and how a cluster is begun anew from one.
+//! Backs up the metadata, and restores a cluster from a backup.
 //!
-//! A backup is a snapshot with a head, taken of a cluster that decides, or of the one node that is
-//! left of it. A restore makes a data folder of a node that never was, the only one of its cluster:
-//! the former members are removed, and nothing is deleted from the store until it has been compared
-//! with the metadata.
+//! A backup is a snapshot with a header, taken from a cluster with a quorum or from a stopped
+//! surviving node. A restore creates the data directory of a new node that is the cluster's only
+//! member. The former members are removed, and nothing is deleted from the object store until it
+//! has been compared with the metadata.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -28,24 +28,25 @@ use crate::store::log::LogStore;
 use crate::store::machine::StateMachine;
 use crate::store::state::place_in;
 
-/// The format of a backup: it holds the state as a data folder does.
+/// The backup format. It equals the data directory format, because both store the state the same
+/// way.
 pub const BACKUP_FORMAT: u64 = FORMAT;
 
-/// What is restored, and as what.
+/// The target of a restore.
 #[derive(Debug)]
 pub struct Restore<'a> {
-    /// The folder to make, which must not exist.
+    /// The data directory to create. It must not exist.
     pub datadir: &'a Path,
-    /// `cluster.advertise` of the node; empty for a node alone.
+    /// The node's `cluster.advertise`. Empty for a standalone node.
     pub address: String,
 }
 
 impl Metadata {
-    /// The whole state as it is now, everything that was acknowledged before included: a head, and
-    /// the pieces that follow it. It is a copy that later writes do not change.
+    /// Streams a copy of the current state, including every write acknowledged before this call: a
+    /// header followed by snapshot chunks. Later writes do not affect the copy.
     ///
     /// # Errors
-    /// As [`Self::read`], and [`Error::Fault`] when the disk does not take the copy.
+    /// As [`Self::read`], and [`Error::Fault`] if the copy cannot be written to disk.
     pub async fn backup(
         &self,
     ) -> Result<impl Stream<Item = BackupPiece> + Send + 'static + use<>, Error> {
@@ -88,13 +89,15 @@ pub(super) fn pieces(
     pieces.map(|piece| BackupPiece { piece: Some(piece) })
 }
 
-/// All that a node knows which does not run, for when no majority is left to decide: its state, and
-/// the entries of its log behind it. Whether those were committed nobody can say any more; one that
-/// was acknowledged may be among them. A node can start from the folder as before; it is locked
-/// until the last piece.
+/// Backs up a stopped node after the cluster has lost its quorum. The backup contains the node's
+/// state and all later log entries. Without a quorum it is unknown whether those were committed,
+/// and they may include acknowledged writes.
+///
+/// The data directory stays locked until the stream is dropped. A node can then start from it as
+/// before.
 ///
 /// # Errors
-/// [`OpenError`], also when the node runs.
+/// [`OpenError`], also if the node is running.
 pub async fn salvage(
     datadir: &Path,
     name: &str,
@@ -126,7 +129,7 @@ pub async fn salvage(
     Ok(pieces.inspect(move |_piece| _ = &identity))
 }
 
-/// Makes a copy of the state with everything applied that the log holds.
+/// Copies the state and applies all remaining log entries to the copy.
 async fn apply_all(
     mut log: LogStore,
     mut machine: StateMachine,
@@ -143,7 +146,8 @@ async fn apply_all(
         },
         snapshot: present.folder(),
     };
-    // As at a start: a crash may have taken the state, and the last snapshot leads to the log.
+    // As at startup: a crash may have lost recent state, and the log continues from the latest
+    // snapshot.
     if let Some(newest) = machine.get_current_snapshot().await?
         && newest.meta.last_log_id > base.meta.last_log_id
     {
@@ -166,12 +170,12 @@ async fn apply_all(
     Ok((settings, applied))
 }
 
-/// Makes a data folder out of what follows the head of a backup. It is that of a fresh node, the
-/// only one of the cluster; whoever opens it next has to say so by `RestoreCluster` before anything
-/// else.
+/// Creates a data directory from the chunks that follow a backup's header. The directory belongs to
+/// a new node that is the cluster's only member. The first command proposed after opening it must
+/// be `RestoreCluster`.
 ///
 /// # Errors
-/// [`OpenError`]; then the folder is not to be used.
+/// [`OpenError`]. The directory must then not be used.
 pub async fn restore(
     restore: &Restore<'_>,
     pieces: impl Stream<Item = io::Result<BackupPiece>> + Send + Unpin,
@@ -219,7 +223,7 @@ pub async fn restore(
     identity.settle(node)
 }
 
-/// An id that no node of the backup has had.
+/// Returns a node ID that no member in the backup has ever had.
 async fn next_node(datadir: &Path, database: &Path) -> io::Result<u64> {
     let (scratch, database) = (datadir.join(SCRATCH), database.to_owned());
     let found = spawn_blocking(move || {

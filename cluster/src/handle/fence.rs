@@ -1,4 +1,4 @@
-//! What a node does when the object store shows that its metadata is not the latest.
+//! Fences a node when the object store shows that its metadata is out of date.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 

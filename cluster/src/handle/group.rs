@@ -1,4 +1,4 @@
-//! What this node knows of its Raft group: read off Raft's metrics, so that nobody is asked.
+//! This node's view of its Raft group, read from the local Raft metrics without contacting peers.
 
 use std::collections::BTreeSet;
 
@@ -12,7 +12,7 @@ use crate::consensus::{Peer, TypeConfig};
 use crate::error::Error;
 use crate::limits::ALIVE_TIME;
 
-/// Who leads, as far as this node knows.
+/// The current leader, as far as this node knows.
 #[derive(Debug)]
 pub(super) enum Leader {
     Here,
@@ -21,16 +21,16 @@ pub(super) enum Leader {
 }
 
 impl Metadata {
-    /// The present term.
+    /// Returns the current term.
     pub(super) fn term(&self) -> u64 {
         let metrics = self.raft.server_metrics();
         metrics.borrow_watched().vote.leader_id.term
     }
 
-    /// Waits until this node leads.
+    /// Waits until this node is the leader.
     ///
     /// # Errors
-    /// [`Error::Stopped`] when Raft has ended.
+    /// [`Error::Stopped`] if Raft has stopped.
     pub async fn leading(&self) -> Result<(), Error> {
         let metrics = self.raft.server_metrics();
         until(metrics, |server| {
@@ -39,7 +39,7 @@ impl Metadata {
         .await
     }
 
-    /// Whom to ask.
+    /// Returns the leader to send requests to.
     pub(super) fn leader(&self) -> Leader {
         let leader = self.raft.server_metrics().borrow_watched().current_leader;
         match leader {
@@ -52,7 +52,7 @@ impl Metadata {
         }
     }
 
-    /// Where a member is, and which data folder it has.
+    /// Returns a member's address and instance ID.
     pub(super) fn peer_of(&self, node: u64) -> Option<Peer> {
         let metrics = self.raft.server_metrics();
         let server = metrics.borrow_watched();
@@ -60,12 +60,12 @@ impl Metadata {
         membership.get_node(&node).cloned()
     }
 
-    /// Which data folder a member has.
+    /// Returns the instance ID of a member's data directory.
     pub(crate) fn instance_of(&self, node: u64) -> Option<String> {
         self.peer_of(node).map(|peer| peer.instance)
     }
 
-    /// Whether the node is a member, and no later leader can undo that.
+    /// Returns whether the node is in the committed membership, which no later leader can undo.
     pub(super) fn is_settled_member(&self, node: u64) -> bool {
         let metrics = self.raft.server_metrics();
         let server = metrics.borrow_watched();
@@ -73,12 +73,12 @@ impl Metadata {
         committed.get_node(&node).is_some()
     }
 
-    /// Whether the node votes, and no change of that is under way.
+    /// Returns whether the node is a committed voter. False during joint consensus.
     pub(super) fn is_voter(&self, node: u64) -> bool {
         self.settled_voters().contains(&node)
     }
 
-    /// The nodes that vote; none while a change of that is under way.
+    /// Returns the committed voters. Empty during joint consensus.
     pub(super) fn settled_voters(&self) -> BTreeSet<u64> {
         let metrics = self.raft.server_metrics();
         let server = metrics.borrow_watched();
@@ -89,19 +89,19 @@ impl Metadata {
         }
     }
 
-    /// Whether nobody else has a say, changes that are under way included.
+    /// Returns whether this node is the only voter, also counting uncommitted membership changes.
     pub(super) fn is_sole_voter(&self) -> bool {
         let metrics = self.raft.server_metrics();
         self.is_sole_voter_in(&metrics.borrow_watched())
     }
 
-    /// The same, by metrics that are being looked at.
+    /// Like [`Self::is_sole_voter`], for a caller that has already borrowed the metrics.
     pub(super) fn is_sole_voter_in(&self, server: &RaftServerMetrics<TypeConfig>) -> bool {
         let mut voters = server.membership_config.membership().voter_ids();
         voters.next() == Some(self.shared.identity.node) && voters.next().is_none()
     }
 
-    /// Whether a follower has answered lately. Only the leader knows.
+    /// Returns whether a follower has responded recently. Only the leader has this information.
     pub(super) fn is_heard_from(&self, node: u64) -> bool {
         if node == self.shared.identity.node {
             return true;
@@ -114,16 +114,15 @@ impl Metadata {
     }
 }
 
-/// Waits until `look` finds something in the metrics, which it is shown each time that they are
-/// published.
+/// Calls `look` each time the metrics are published, until it returns a value.
 ///
-/// They are locked meanwhile: `look` must not borrow the same ones once more, and Raft waits for
-/// it. Of the three kinds, [`Raft::metrics`](openraft::Raft::metrics) are published last, and at
-/// every turn of Raft's loop: whoever waits for these may look at the others too, which are at
-/// least as new, and does little at each look.
+/// The metrics are locked during the call, so `look` blocks Raft and must not borrow the same
+/// metrics again. Of the three kinds, [`Raft::metrics`](openraft::Raft::metrics) is published last,
+/// and on every iteration of Raft's loop. A caller that waits on it may also read the other kinds,
+/// which are at least as recent, and must keep `look` cheap.
 ///
 /// # Errors
-/// [`Error::Stopped`] when Raft has ended.
+/// [`Error::Stopped`] if Raft has stopped.
 pub(super) async fn until<W, M, T>(
     mut metrics: impl WatchReceiver<W, M>,
     mut look: impl FnMut(&M) -> Option<T>,

@@ -1,4 +1,4 @@
-//! What the leader does for the other nodes.
+//! Operations that run on the leader: appending commands and admitting nodes.
 
 use futures::StreamExt;
 use openraft::errors::{ClientWriteError, RaftError};
@@ -19,20 +19,23 @@ use crate::error::Error;
 use crate::network::calls;
 
 impl Metadata {
-    /// Raft itself, for the services that it is heard by.
+    /// Returns the Raft instance, for the peer server.
     pub(crate) fn raft(&self) -> &StateRaft {
         &self.raft
     }
 
-    /// Stamps a command and writes it, if this node leads.
+    /// Stamps a command with the time, appends it and waits until it is applied. Requires that this
+    /// node is the leader.
     ///
     /// # Errors
-    /// [`Error::Unavailable`]: trying again, perhaps elsewhere, helps. It may have happened.
+    /// [`Error::Unavailable`] if the caller should retry, possibly on a new leader. The command may
+    /// have been applied.
     pub(crate) async fn propose_here(&self, mut command: Command) -> Result<Response, Error> {
         let limit = self.shared.proposal_timeout;
         let deadline = Instant::now() + limit;
         let term = self.term();
-        // Looked at here, since every proposal does: Raft's metrics are for the few that wait.
+        // Check the cached flag first: every proposal passes here, and only the few that must wait
+        // should subscribe to Raft's metrics.
         if !self.has_own_entry(term) {
             timeout_at(deadline, self.begun(term))
                 .await
@@ -55,8 +58,8 @@ impl Metadata {
         }
     }
 
-    /// Waits until an entry of this node's term is applied: until then what the term began with is
-    /// not, and neither is its clock.
+    /// Waits until an entry of `term` is applied. Before that, entries of earlier terms may be
+    /// unapplied, so the base of the term's clock is unknown.
     async fn begun(&self, term: u64) -> Result<(), Error> {
         let is_begun = until(self.raft.metrics(), |_| {
             if self.has_own_entry(term) {
@@ -72,11 +75,11 @@ impl Metadata {
         }
     }
 
-    /// Takes a fresh node in, as one that learns and does not vote yet.
+    /// Admits a new node as a learner. A follower forwards the request to the leader.
     ///
     /// # Errors
-    /// `FailedPrecondition` when it must not be, with what to do; `Unavailable` when it may be
-    /// tried again.
+    /// `FailedPrecondition`, with the remedy, if the node must not join. `Unavailable` if it can
+    /// retry.
     pub(crate) async fn admit(&self, request: JoinRequest) -> Result<JoinResponse, Status> {
         let unavailable = |error: &Error| Status::unavailable(crate::error::with_source(error));
         let leader = match self.leader() {
@@ -92,7 +95,7 @@ impl Metadata {
             let limit = self.shared.proposal_timeout;
             return calls::join(&peer.address, &self.shared.place, request, limit).await;
         }
-        // Nobody joins before the founder has given the cluster its name.
+        // No node may join before the bootstrapping node has assigned the cluster ID.
         let founding = || Status::unavailable("the cluster is still bootstrapping");
         let cluster_id = self.shared.place.cluster_id().ok_or_else(founding)?;
         let admit = AdmitNode {
@@ -118,7 +121,7 @@ impl Metadata {
             instance: request.instance,
             address: request.address,
         };
-        // What is not committed may be undone by the next leader.
+        // Check the committed membership, because the next leader may undo an uncommitted change.
         if !self.is_settled_member(node) {
             let added = self.raft.add_learner(node, peer.clone(), false).await;
             added.map_err(|error| unavailable(&refused(error)))?;

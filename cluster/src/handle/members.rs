@@ -1,7 +1,7 @@
-//! Who is of the cluster, and how that is changed.
+//! Cluster membership: status, changes, leadership transfer and draining.
 //!
-//! A change is asked of any node, and made by the leader. What would leave a cluster that cannot
-//! decide any more is refused before anything is changed.
+//! Any node accepts a change and forwards it to the leader. A change that would leave the cluster
+//! without a quorum is rejected before anything is modified.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
@@ -32,38 +32,38 @@ use crate::network::calls;
 /// The cluster as one node sees it.
 #[derive(Debug)]
 pub struct Members {
-    /// `cluster.name`; empty for a node alone.
+    /// `cluster.name`. Empty for a standalone node.
     pub name: String,
-    /// What is replicated of the cluster itself.
+    /// The replicated cluster settings.
     pub settings: Settings,
-    /// Whether a majority answers now. Without it, the rest may be old.
+    /// Whether a quorum responded. If not, the other fields may be stale.
     pub has_quorum: bool,
-    /// Who leads as far as this node knows.
+    /// The leader, as far as this node knows.
     pub leader: Option<u64>,
-    /// Those that were not removed, by their ids.
+    /// The members that have not been removed, ordered by ID.
     pub members: Vec<MemberStatus>,
 }
 
-/// One of the nodes.
+/// The status of one member.
 #[derive(Debug)]
 pub struct MemberStatus {
-    /// Its id.
+    /// The node ID.
     pub node: u64,
-    /// Where it is reached; empty for a node alone.
+    /// The peer address. Empty for a standalone node.
     pub address: String,
-    /// Whether it votes.
+    /// Whether the member is a voter.
     pub is_voter: bool,
-    /// The highest feature level that it can apply, as it said when it started.
+    /// The highest feature level that the member supports, as reported at its last start.
     pub feature_level_max: u64,
-    /// What it says of itself, or why it says nothing.
+    /// The status that the member reported, or the reason why it is unavailable.
     pub status: Result<NodeStatus, String>,
 }
 
 impl Metadata {
-    /// Looks at every member. Answers without a quorum too.
+    /// Queries the status of every member. Works without a quorum.
     ///
     /// # Errors
-    /// [`Fault`] when the local state cannot be read.
+    /// [`Fault`] if the local state cannot be read.
     pub async fn members(&self) -> Result<Members, Fault> {
         let asked = timeout(DESCRIBE_TIME, self.barrier());
         let (passed, members) = future::join(asked, self.describe_all()).await;
@@ -114,7 +114,8 @@ impl Metadata {
             }
         });
         let mut members = future::join_all(asked).await;
-        // Whose joining or removal was interrupted between its two steps still has its address.
+        // A node whose join or removal was interrupted between its two steps still occupies its
+        // address, so list it too.
         let is_rest = |(node, row): &&(u64, Member)| {
             !row.removed && !peers.iter().any(|(known, _)| known == node)
         };
@@ -137,12 +138,12 @@ impl Metadata {
         Ok(members)
     }
 
-    /// Has the fresh node that waits at an address join this cluster, and waits until it votes.
-    /// Answers its id.
+    /// Invites the new node at `address` to join this cluster, waits until it is a voter, and
+    /// returns its ID.
     ///
     /// # Errors
-    /// `FailedPrecondition` when it is not a fresh one; `Unavailable` when it does not answer, or
-    /// has not caught up yet.
+    /// `FailedPrecondition` if the node already belongs to a cluster. `Unavailable` if it is
+    /// unreachable or has not caught up yet.
     pub async fn add(&self, address: &str) -> Result<u64, Status> {
         let place = &self.shared.place;
         if place.address.is_empty() {
@@ -213,12 +214,12 @@ impl Metadata {
         }
     }
 
-    /// Has the leader change who is of the cluster, votes or leads, and waits until it is done. A
-    /// change that was made before is no error.
+    /// Sends a promotion, removal or leadership transfer to the leader, and waits until it
+    /// completes. Repeating a completed change succeeds.
     ///
     /// # Errors
-    /// `NotFound`, or `FailedPrecondition` with what to do; `Unavailable` when it may be tried
-    /// again.
+    /// `NotFound` for an unknown node, `FailedPrecondition` with the remedy, or `Unavailable` if
+    /// the caller can retry.
     pub async fn change(&self, change: Change) -> Result<(), Status> {
         if let Err(error @ Error::Unavailable(_)) = self.barrier().await {
             return Err(Status::unavailable(format!(
@@ -251,7 +252,7 @@ impl Metadata {
         }
     }
 
-    /// Makes a change, if this node leads.
+    /// Performs a change. Requires that this node is the leader.
     ///
     /// # Errors
     /// As [`Self::change`].
@@ -264,8 +265,8 @@ impl Metadata {
         }
     }
 
-    /// Ends a change whose first half an earlier leader has made: its two majorities are needed for
-    /// everything until then.
+    /// Completes a change that an earlier leader left in joint consensus. Until then, every commit
+    /// needs a majority of both configurations.
     async fn finish_change(&self) -> Result<(), Status> {
         let is_half = {
             let metrics = self.raft.server_metrics();
@@ -276,14 +277,14 @@ impl Metadata {
         if !is_half {
             return Ok(());
         }
-        // Nothing is added to what the first half leads to.
+        // An empty change moves to the target configuration of the joint one.
         let change = ChangeMembers::AddVoterIds(BTreeSet::new());
         self.change_voters(change, "interrupted membership change completed".to_owned())
             .await
     }
 
-    /// Whether a node may vote: with it there have to be enough that answer, or nothing could be
-    /// decided from then on.
+    /// Checks that a node has caught up and that a majority of the resulting voters is reachable.
+    /// Otherwise the promotion would leave the cluster without a quorum.
     async fn check_promotion(&self, node: u64) -> Result<(), Status> {
         let members = self.describe_all().await.map_err(internal)?;
         let Some(status) = answer_of(&members, node) else {
@@ -319,7 +320,8 @@ impl Metadata {
         .await
     }
 
-    /// Both of its steps, whether or not somebody still waits for them.
+    /// Removes a node in a separate task, so that both steps complete even if the caller is
+    /// cancelled.
     async fn remove_here(&self, node: u64) -> Result<(), Status> {
         let metadata = self.clone();
         let removing = async move { metadata.remove(node).await };
@@ -361,13 +363,14 @@ impl Metadata {
             let words = format!("node {node} removed from the membership");
             self.change_voters(change, words).await?;
         }
-        // After it has no vote any more: until then its vote may have been needed.
+        // Mark the node as removed only after it has left the membership. Until then, its vote may
+        // be needed.
         let removed = self.propose(Action::RemoveNode(RemoveNode { node })).await;
         let removed = removed.map_err(|error| Status::unavailable(with_source(&error)));
         removed.map(drop)
     }
 
-    /// Whether enough nodes answer to decide without this one.
+    /// Checks that the remaining voters have a reachable quorum without `node`.
     async fn check_quorum_without(&self, node: u64, voters: &BTreeSet<u64>) -> Result<(), Status> {
         let mut left = voters.clone();
         left.remove(&node);
@@ -376,13 +379,14 @@ impl Metadata {
                 "node {node} is the only voter; add another node before removing it"
             )));
         }
-        // They are asked now: what was heard from a follower lately may have been its last.
+        // Query the members now, because a follower may have failed since its last heartbeat.
         let members = self.describe_all().await;
         let members = members.map_err(internal)?;
         check_quorum(&left, &members, &format!("without node {node}"))
     }
 
-    /// Makes a change that has two steps, to its end whether or not somebody still waits for it.
+    /// Runs a membership change in a separate task, so that both steps of joint consensus complete
+    /// even if the caller is cancelled.
     async fn change_voters(
         &self,
         change: ChangeMembers<u64, Peer>,
@@ -403,11 +407,11 @@ impl Metadata {
         changed.map_err(|error| Status::unavailable(with_source(&refused(error))))
     }
 
-    /// Lets another voter lead, if this node does: `to`, or with 0 the one that lags least.
-    /// Answers who leads then.
+    /// Transfers leadership from this node to `to`, or to the most up-to-date reachable voter if
+    /// `to` is 0. Returns the new leader.
     ///
     /// # Errors
-    /// `FailedPrecondition` when nobody can; `Unavailable` when it was not taken over in time.
+    /// `FailedPrecondition` if no suitable voter exists. `Unavailable` if the transfer times out.
     pub async fn hand_over(&self, to: u64) -> Result<u64, Status> {
         let own = self.shared.identity.node;
         if to == own {
@@ -464,10 +468,10 @@ impl Metadata {
         })
     }
 
-    /// Leaves, in order: hands over if this node leads and another can. What cannot be handed over
-    /// is left to an election.
+    /// Prepares for a graceful shutdown. A leader persists cluster time and transfers leadership to
+    /// another voter. If that fails, the remaining voters hold an election.
     pub async fn leave(&self) {
-        // Without a quorum nothing is written, and the node stops all the same.
+        // Without a quorum the write cannot complete, and the node must stop anyway.
         let _elapsed = timeout(TRANSFER_TIME, self.keep_time()).await;
         if !self.status().is_leader || self.is_sole_voter() {
             return;
@@ -477,10 +481,10 @@ impl Metadata {
         }
     }
 
-    /// Has a member finish what it is at, and stop.
+    /// Requests that a member finish its current work and stop.
     ///
     /// # Errors
-    /// `NotFound`, or what the connection says.
+    /// `NotFound` for an unknown node, or `Unavailable` if it is unreachable.
     pub async fn drain(&self, node: u64) -> Result<(), Status> {
         if node == self.shared.identity.node {
             self.drain_here();
@@ -501,39 +505,39 @@ impl Metadata {
         self.shared.drains.notify_one();
     }
 
-    /// Ends when somebody wants this node to be drained.
+    /// Completes when a drain of this node is requested.
     pub async fn drained(&self) {
         self.shared.drains.notified().await;
     }
 
-    /// Says that the node finishes what it is at.
+    /// Marks this node as draining in its status.
     pub fn set_draining(&self) {
         self.shared.is_draining.store(true, Ordering::Release);
     }
 
-    /// A hash over everything that is applied here, and the entry up to which that is. It reads all
-    /// of the state, and blocks meanwhile.
+    /// Returns the last applied index and a hash of the state at that index. Blocks while it reads
+    /// the whole state.
     ///
     /// # Errors
-    /// [`Fault`].
+    /// [`Fault`] if the state cannot be read.
     pub fn hash_state(&self) -> Result<(u64, Digest), Fault> {
         self.state.hash()
     }
 
-    /// Whether the node was removed, as far as is applied here.
+    /// Returns whether the local state marks the node as removed.
     pub(crate) fn is_removed(&self, node: u64) -> Result<bool, Fault> {
         let row = self.state.view(|view| read::member(view, node))?;
         Ok(row.is_some_and(|row| row.removed))
     }
 }
 
-/// What a member says of itself, if it answers.
+/// Returns the status that a member reported, or `None` if it did not respond.
 fn answer_of(members: &[MemberStatus], node: u64) -> Option<&NodeStatus> {
     let member = members.iter().find(|member| member.node == node)?;
     member.status.as_ref().ok()
 }
 
-/// Whether enough of those who are to vote answer. `when` says what would make them the voters.
+/// Checks that a majority of `voters` responded. `when` describes the change in the error message.
 fn check_quorum(
     voters: &BTreeSet<u64>,
     members: &[MemberStatus],

@@ -1,8 +1,9 @@
-//! Commands and reads, on every node: what this node cannot do itself it asks of the leader.
+//! Proposals and reads. A follower forwards both to the leader.
 //!
-//! A command that was sent and not answered is sent again: its origin, or its own checks, make it
-//! happen once. A read waits for a barrier: the leader says, confirmed by a quorum, how far the
-//! state has to be. One barrier serves all readers that arrived before it began.
+//! A command that gets no response is sent again. Its origin or its own preconditions ensure that
+//! it takes effect once. A read waits for a barrier: the leader returns a quorum-confirmed read
+//! index, which this node must have applied. One barrier serves all readers that arrived before it
+//! began.
 
 use std::pin::pin;
 use std::sync::atomic::Ordering;
@@ -30,12 +31,13 @@ use crate::error::Error;
 use crate::limits::{ASK_TIME, COMMAND_BYTES_MAX, LEADER_TIME, RETRY_AFTER};
 use crate::metadata::{Fault, View, events, level, read};
 
-/// Readers that wait for a barrier.
+/// The readers that are waiting for a barrier, and the outage that their attempts have observed.
 #[derive(Debug, Default)]
 pub(super) struct Rounds {
     waiting: Vec<oneshot::Sender<Result<u64, NoBarrier>>>,
     is_running: bool,
-    // Since when nobody could say how far the state has to be; `None` when somebody could last.
+    // The start of the current outage. `None` if the last request for a read index reached a
+    // quorum.
     outage_since: Option<Instant>,
     // When the pending request for a read index was sent.
     asked_at: Option<Instant>,
@@ -60,16 +62,17 @@ impl Rounds {
     }
 }
 
-/// What was looked at, and where that was taken from.
+/// The result of a read that may have fallen back to local state.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Seen<T> {
-    /// What was found.
+    /// The result of the query.
     pub found: T,
-    /// Nobody could decide: it is what this node knew when that began.
+    /// Whether the read used local state because there was no quorum. The result may be as old as
+    /// the outage.
     pub is_local: bool,
 }
 
-/// Why a barrier was not passed; all that waited for it hear the same.
+/// The reason why a barrier failed. Every waiting reader receives a clone.
 #[derive(Debug, Clone)]
 pub(super) enum NoBarrier {
     Unavailable(String),
@@ -90,13 +93,13 @@ impl From<NoBarrier> for Error {
 }
 
 impl Metadata {
-    /// Waits until everything acknowledged before this call is applied here, then looks at the
-    /// state at one moment.
+    /// Performs a linearizable read: waits until every write acknowledged before this call is
+    /// applied on this node, then runs `look` on a snapshot of the state.
     ///
-    /// `look` runs in place: point reads and short scans only.
+    /// `look` runs inline, so it must be limited to point reads and short scans.
     ///
     /// # Errors
-    /// [`Error::Unavailable`] without a quorum, [`Error::Fault`] when `look` fails.
+    /// [`Error::Unavailable`] without a quorum, or [`Error::Fault`] if `look` fails.
     pub async fn read<T>(
         &self,
         look: impl FnOnce(&dyn View) -> Result<T, Fault>,
@@ -128,7 +131,8 @@ impl Metadata {
         Ok(self.state.latest(look)?)
     }
 
-    /// What the whole cluster has settled; the default before it is founded.
+    /// Reads the replicated cluster settings. Returns the defaults before the cluster is
+    /// bootstrapped.
     ///
     /// # Errors
     /// As [`Self::read`].
@@ -137,12 +141,13 @@ impl Metadata {
         Ok(settings.unwrap_or_default())
     }
 
-    /// As [`Self::read`]; but when nobody has been able to decide for `local_after`, looks at what
-    /// this node knows, for what does not change. It may be as old as the outage, and what is not
-    /// found there may exist.
+    /// Reads immutable content. Works like [`Self::read`], but falls back to local state once there
+    /// has been no quorum for `local_after`. A local result may be as old as the outage, so content
+    /// that it lacks may still exist.
     ///
     /// # Errors
-    /// As [`Self::read`]. A node that merely lags is [`Error::Unavailable`].
+    /// As [`Self::read`]. A node that only lags behind the leader returns [`Error::Unavailable`]
+    /// instead of falling back.
     pub async fn read_settled<T>(
         &self,
         local_after: Duration,
@@ -153,17 +158,17 @@ impl Metadata {
         Ok(Seen { found, is_local })
     }
 
-    /// Waits for a barrier; answers whether an outage that lasts for so long is why there is none.
+    /// Waits for a barrier. Returns `true` instead if there has been no quorum for `local_after`.
     async fn barrier_or_outage(&self, local_after: Duration) -> Result<bool, Error> {
         let began = Instant::now();
         let mut barrier = pin!(self.barrier());
         loop {
             let since = match self.outage_of(local_after)? {
-                // Somebody looks for a quorum all the time, and says when there is one.
+                // The barrier task keeps retrying, and clears the outage when it reaches a quorum.
                 Some((_, true)) => return Ok(true),
                 Some((since, false)) => since,
                 None if began.elapsed() < local_after => began,
-                // The first question may not have been given up yet.
+                // The first request for a read index may not have timed out yet.
                 None => {
                     let latest = began + (ASK_TIME + RETRY_AFTER).saturating_sub(local_after);
                     latest.min(self.rounds().asked_at.unwrap_or_else(Instant::now))
@@ -186,8 +191,8 @@ impl Metadata {
         }
     }
 
-    /// Since when a barrier is being sought and nobody can decide, if so, and whether that is for
-    /// as long as this.
+    /// Returns the start of the current outage, if any, and whether it has lasted for
+    /// `local_after`.
     fn outage_of(&self, local_after: Duration) -> Result<Option<(Instant, bool)>, Error> {
         if self.shared.place.is_removed() {
             return Err(self.shared.place.exclusion());
@@ -199,18 +204,19 @@ impl Metadata {
         Ok(since.map(|since| (since, since.elapsed() >= local_after)))
     }
 
-    /// Proposes a command and waits until it is applied; a refusal is part of the answer.
+    /// Proposes a command and waits until it is applied. A refusal is returned as a response.
     ///
-    /// It happens once, however often it has to be proposed, and whoever leads.
+    /// The command takes effect at most once, despite retries and leader changes.
     ///
     /// # Errors
-    /// [`Error::TimedOut`]: it may or may not happen. [`Error::TooLarge`] and
-    /// [`Error::FeatureLevel`] and [`Error::Superseded`]: it does not. [`Error::Stopped`]: this
-    /// node is ending.
-    /// [`Error::Unarchived`]: it happened, but a restore may not include it.
+    /// - [`Error::TimedOut`]: the command may or may not be applied.
+    /// - [`Error::TooLarge`], [`Error::FeatureLevel`] and [`Error::Superseded`]: it was not
+    ///   proposed.
+    /// - [`Error::Stopped`]: this node is stopping.
+    /// - [`Error::Unarchived`]: it was applied, but a restore may not include it.
     ///
     /// # Cancel safety
-    /// When the future is dropped the command may or may not happen.
+    /// If the future is dropped, the command may or may not be applied.
     pub async fn propose(&self, action: Action) -> Result<Response, Error> {
         if is_acknowledged(&action) {
             self.check_owner()?;
@@ -294,8 +300,8 @@ impl Metadata {
         }
     }
 
-    /// Asks the owner of an upload to let go of it, so that its bytes need not be moved. Whether
-    /// it did is seen in the upload's row.
+    /// Requests that the owner of an upload release it, so that its data need not be copied. The
+    /// upload's row shows whether the owner did.
     pub async fn ask_release(&self, owner: u64, upload: &str) {
         if owner == self.shared.identity.node {
             return;
@@ -311,7 +317,7 @@ impl Metadata {
         }
     }
 
-    /// Has uploads let go of by this, when another node asks.
+    /// Sets the handler that releases an upload when a peer requests it.
     pub fn on_release(
         &self,
         release: impl Fn(String) -> BoxFuture<'static, ()> + Send + Sync + 'static,
@@ -319,7 +325,8 @@ impl Metadata {
         self.set_release(Some(Arc::new(release)));
     }
 
-    /// Whoever lets go of uploads may hold the metadata: forgotten in the end, so that they close.
+    /// Replaces the release handler. Shutdown clears it, because it may hold a `Metadata` that
+    /// would keep the databases open.
     pub(super) fn set_release(&self, release: Option<Release>) {
         let kept = self.shared.release.lock();
         *kept.unwrap_or_else(PoisonError::into_inner) = release;
@@ -335,7 +342,7 @@ impl Metadata {
         }
     }
 
-    /// Cluster time as the leader would stamp it now.
+    /// Returns the leader's current cluster time.
     ///
     /// # Errors
     /// As [`Self::read`].
@@ -346,30 +353,31 @@ impl Metadata {
         }
     }
 
-    /// Writes cluster time down, if this node leads. The next term goes on from what was written:
-    /// whatever waits for its time to come would wait anew for what is lost. It may fail.
+    /// Persists cluster time if this node is the leader. The next term resumes from the last
+    /// persisted value, so time that is not persisted delays every pending deadline. A failure is
+    /// only logged.
     pub(super) async fn keep_time(&self) {
         if !self.status().is_leader {
             return;
         }
-        // Every command brings the time, and this one brings nothing else.
+        // Every command carries the time, and this one changes nothing else.
         let nothing = Action::ChangeSettings(ChangeSettings::default());
         if let Err(error) = self.propose(nothing).await {
             tracing::warn!(%error, "failed to persist cluster time");
         }
     }
 
-    /// What this node, the leader of this term, stamps now. Its state must hold what the term began
-    /// with.
+    /// Returns cluster time on this node, the leader of `term`. All entries of earlier terms must
+    /// be applied.
     pub(super) fn clock_here(&self, term: u64) -> Result<u64, Error> {
         let applied = || self.state.view(|view| read::now_ms(view));
         Ok(self.shared.clock.now_ms(term, applied)?)
     }
 
-    /// Waits until the local state holds everything that was acknowledged before. Answers cluster
-    /// time, unless nobody had to be asked.
+    /// Waits until the local state contains every write acknowledged before this call. Returns the
+    /// leader's cluster time, or `None` if no read index was needed.
     pub(super) async fn barrier(&self) -> Result<Option<u64>, Error> {
-        // Seeded only where a node votes: before, it would not find what it needs to start.
+        // Inject this fault only on voters. A joining node needs the barrier to catch up and start.
         let is_mistaken =
             mistake("reads-without-barrier") && self.is_voter(self.shared.identity.node);
         if self.is_alone() || is_mistaken {
@@ -392,7 +400,7 @@ impl Metadata {
         match timeout(limit, passed).await {
             Ok(Ok(passed)) => Ok(Some(passed?)),
             Ok(Err(_)) => Err(Error::Stopped("the read barrier task has stopped".into())),
-            // It came while a barrier was being sought in vain for those before it.
+            // This reader arrived while an earlier round was still failing to reach a quorum.
             Err(elapsed) => Err(Error::Unavailable(elapsed.into())),
         }
     }
@@ -409,7 +417,8 @@ impl Metadata {
                 let waiting = std::mem::take(&mut rounds.waiting);
                 rounds.is_running = !waiting.is_empty();
                 if waiting.is_empty() {
-                    // Nobody looks any more, so that nobody would notice its end.
+                    // Without readers there are no more attempts, so the end of the outage would go
+                    // unnoticed.
                     rounds.outage_since = None;
                 }
                 waiting
@@ -419,7 +428,7 @@ impl Metadata {
             }
             let passed = self.round().await;
             for reader in waiting {
-                // Some do not wait any more.
+                // The reader may have timed out or been cancelled.
                 let _ = reader.send(passed.clone());
             }
         }
@@ -445,7 +454,7 @@ impl Metadata {
                     let asked = self.shared.calls.read_index(&leader, ASK_TIME).await;
                     let answer = asked.map(|answer| (answer.index, answer.now_ms));
                     answer.map_err(|status| match status.code() {
-                        // It has a quorum, and has not applied what that has.
+                        // The leader has a quorum, but has not applied all committed entries yet.
                         Code::Aborted => Error::TimedOut(ASK_TIME),
                         _ => Error::Unavailable(status.into()),
                     })
@@ -459,7 +468,7 @@ impl Metadata {
                     return match timeout_at(deadline, self.applied(index)).await {
                         Ok(Ok(())) => Ok(now_ms),
                         Ok(Err(error)) => Err(NoBarrier::Stopped(reason_of(&error))),
-                        // The node lags.
+                        // This node lags behind the leader.
                         Err(_elapsed) => Err(NoBarrier::TimedOut(limit)),
                     };
                 }
@@ -472,7 +481,7 @@ impl Metadata {
         }
     }
 
-    /// Waits until the state holds the entry.
+    /// Waits until the entry at `index` is applied.
     async fn applied(&self, index: u64) -> Result<(), Error> {
         until(self.raft.data_metrics(), |metrics| {
             let applied = metrics.last_applied?;
@@ -481,7 +490,8 @@ impl Metadata {
         .await
     }
 
-    /// How far the state has to be for a read that begins now, and cluster time: of the leader.
+    /// Returns the index that a read starting now must wait for, and cluster time. Requires that
+    /// this node is the leader.
     pub(crate) async fn read_index_here(&self) -> Result<(u64, u64), Error> {
         let term = self.term();
         let deadline = Instant::now() + LEADER_TIME;
@@ -494,7 +504,8 @@ impl Metadata {
             RaftError::Fatal(fatal) => stopped(fatal),
             RaftError::APIError(error) => Error::Unavailable(error.into()),
         })?;
-        // The clock goes on from what the term began with, which must be applied here.
+        // The clock resumes from the state at the start of the term, so that state must be applied
+        // here.
         match timeout_at(deadline, self.applied(read.index())).await {
             Ok(applied) => applied?,
             Err(_elapsed) => return Err(Error::TimedOut(LEADER_TIME)),
@@ -505,8 +516,8 @@ impl Metadata {
         Ok((read.index(), self.clock_here(term)?))
     }
 
-    /// Whether this node is the only voter, leads, and has applied the first entry of its term:
-    /// then everything that was ever acknowledged is applied here, and nobody has to be asked.
+    /// Returns whether this node is the only voter, is the leader, and has applied the first entry
+    /// of its term. Every acknowledged write is then applied locally, so a read needs no barrier.
     pub(super) fn is_alone(&self) -> bool {
         let term = {
             let metrics = self.raft.server_metrics();
@@ -519,7 +530,7 @@ impl Metadata {
         self.has_own_entry(term)
     }
 
-    /// Whether the first entry of this term, which this node leads, is applied.
+    /// Returns whether the first entry of `term`, which this node leads, is applied.
     pub(super) fn has_own_entry(&self, term: u64) -> bool {
         if self.shared.own_entry_in_term.load(Ordering::Acquire) == term {
             return true;
@@ -533,8 +544,8 @@ impl Metadata {
     }
 }
 
-/// Whether an attempt failed since nobody can decide, as far as this node can see. Who is refused,
-/// or asks a leader that lags, is in no outage.
+/// Returns whether an attempt failed because this node cannot reach a quorum. A rejected request or
+/// a lagging leader is not an outage.
 fn is_outage(error: &Error) -> bool {
     let Error::Unavailable(source) = error else {
         return false;
@@ -548,7 +559,8 @@ fn is_outage(error: &Error) -> bool {
     })
 }
 
-/// What an error came from, where that is known: who hears it knows what has failed.
+/// Returns the error's cause if it has one. The caller wraps it in a new error, which would repeat
+/// the outer message.
 fn reason_of(error: &Error) -> String {
     let source = std::error::Error::source(error);
     source.map_or_else(|| error.to_string(), ToString::to_string)
@@ -558,8 +570,8 @@ fn nobody() -> Error {
     Error::Unavailable("this node knows of no leader".into())
 }
 
-/// Upload and collection commands are idempotent by themselves, and so are those of the cluster's
-/// own start, which has no boot number yet. Every other command happens for a request.
+/// Returns whether a command needs an origin to be deduplicated. Upload and garbage collection
+/// commands are idempotent. So are the startup commands, which have no boot number yet.
 fn needs_origin(action: &Action) -> bool {
     match action {
         Action::FoundCluster(_)

@@ -1,5 +1,5 @@
-//! Snapshots that are asked for, and a log that is made shorter by them. Raft takes others by
-//! itself, by the number of entries.
+//! On-demand snapshots and log truncation. Raft also takes snapshots automatically, based on the
+//! number of entries.
 
 use std::time::Duration;
 
@@ -13,17 +13,19 @@ use crate::limits::{LOG_BYTES_MAX, LOG_BYTES_SENDING_MAX};
 use crate::metadata::Fault;
 
 impl Metadata {
-    /// Writes a snapshot of what is applied now, and waits for it. Answers its last entry.
+    /// Takes a snapshot that includes everything applied so far, and returns the index of its last
+    /// entry.
     ///
     /// # Errors
-    /// [`Error::Stopped`], and [`Error::TimedOut`] when it takes longer than `limit`.
+    /// [`Error::Stopped`], or [`Error::TimedOut`] after `limit`.
     pub async fn take_snapshot(&self, limit: Duration) -> Result<u64, Error> {
         let applied = self.state.applied();
         let (applied, _) = applied.map_err(|error| Error::Fault(Fault::Read(error.into())))?;
         let wanted = applied.map_or(0, |last| last.index);
         let taken = async {
             self.shared.place.transfers.wait().await;
-            // Raft hears of it a little later, and would take none before.
+            // Raft learns of applied entries with a short delay, and would not take the snapshot
+            // before then.
             let heard = until(self.raft.data_metrics(), |metrics| {
                 let last = metrics.last_applied.as_ref();
                 (last.map_or(0, |last| last.index) >= wanted).then_some(())
@@ -34,7 +36,8 @@ impl Metadata {
                 if taken >= wanted {
                     return Ok(taken);
                 }
-                // Raft passes over this while one is being made, which may end before `wanted`.
+                // Raft ignores the trigger while it builds a snapshot, and that snapshot may end
+                // before `wanted`.
                 self.raft.trigger().snapshot().await.map_err(stopped)?;
                 let newer = until(self.raft.data_metrics(), |metrics| {
                     metrics.snapshot.filter(|snapshot| snapshot.index > taken)
@@ -46,9 +49,11 @@ impl Metadata {
         taken.map_err(|_elapsed| Error::TimedOut(limit))?
     }
 
-    /// Snapshots and purges a log that is large though its entries are few: by themselves they are
-    /// purged by their number, and one may have megabytes. Where the disk `is_short` it does so in
-    /// any case: log and last snapshot keep what was deleted since. To be called now and then.
+    /// Takes a snapshot and purges the log if it uses too much disk. Raft purges only by the number
+    /// of entries, and one entry can be megabytes. Call this periodically.
+    ///
+    /// If `is_short`, free disk space is low and the log is purged regardless of its size, because
+    /// the log and the last snapshot still contain deleted data.
     ///
     /// # Errors
     /// As [`Self::take_snapshot`].

@@ -1,4 +1,4 @@
-//! What a node does from when it is open until it votes: it founds, campaigns, or joins.
+//! The startup sequence, from opening Raft until this node is a voter.
 
 use openraft::ChangeMembers;
 use roadstead_proto::rpc::peer::change_request::Change;
@@ -13,11 +13,11 @@ use crate::limits::ASK_TIME;
 use crate::metadata::read;
 
 impl Metadata {
-    /// Makes a fresh founder the only voter; makes a node that is alone campaign at once; has one
-    /// that has joined catch up.
+    /// Initializes a new cluster with this node as its only voter, starts an election if this node
+    /// is the only voter, or catches up with an existing cluster.
     pub(super) async fn start(&self, is_fresh: bool) -> Result<(), OpenError> {
         let node = self.shared.identity.node;
-        // Raft answers once it has begun. Before that, its metrics know of no members.
+        // Wait until Raft has started. Before that, its metrics list no members.
         let begun = self.raft.with_raft_state(|_| ()).await;
         begun.map_err(|error| OpenError::Raft(error.into()))?;
         if is_fresh && node == FIRST_NODE {
@@ -26,7 +26,7 @@ impl Metadata {
             initialized.map_err(|error| OpenError::Raft(error.into()))?;
         }
         if !is_fresh && self.is_sole_voter() {
-            // Nobody else could lead: do not wait for an election timeout.
+            // No other node can become the leader, so skip the election timeout.
             let elected = self.raft.trigger().elect(false).await;
             elected.map_err(|error| OpenError::Raft(error.into()))?;
         }
@@ -38,9 +38,9 @@ impl Metadata {
             self.check_rollback()?;
             return self.learn_cluster();
         }
-        // At once: where it was before, the others would look for it without an end.
+        // Check this before catching up: the leader would send to the registered address forever.
         self.expect_known_address()?;
-        // What takes no longer than usual is not worth a line.
+        // Starting the timer now keeps a catch-up of normal duration out of the log.
         self.catch_up(&mut Some(Instant::now())).await?;
         self.check_rollback()?;
         self.settle_address().await?;
@@ -66,7 +66,7 @@ impl Metadata {
             .map_err(|error| super::open_error(self.shared.datadir.clone(), error))
     }
 
-    /// Waits until everything is applied here that was acknowledged before.
+    /// Waits until every previously acknowledged write is applied on this node.
     async fn catch_up(&self, said: &mut Option<Instant>) -> Result<(), OpenError> {
         loop {
             match self.barrier().await {
@@ -77,18 +77,18 @@ impl Metadata {
         }
     }
 
-    /// Has a node vote that has joined. From now on the others may need it, so that whatever could
-    /// end it is to be looked at before.
+    /// Promotes this node to voter after it has joined. The quorum may depend on it from then on,
+    /// so run every startup check that can fail before this call.
     ///
     /// # Errors
-    /// [`OpenError`] when it was removed, or has stopped.
+    /// [`OpenError`] if the node was removed or has stopped.
     pub async fn vote(&self) -> Result<(), OpenError> {
         if self.shared.served.is_none() {
             return Ok(());
         }
         let mut said = Some(Instant::now());
         loop {
-            // Who was removed, or has promoted this node, is heard of by this.
+            // Catching up also reveals whether this node was removed or already promoted.
             self.catch_up(&mut said).await?;
             if self.is_voter(self.shared.identity.node) {
                 return Ok(());
@@ -99,7 +99,8 @@ impl Metadata {
         }
     }
 
-    /// A member of a cluster that nobody can reach could still win its elections.
+    /// Rejects a member of a larger cluster that has no peer listener. It could still win
+    /// elections, although no peer can reach it.
     fn refuse_silence(&self) -> Result<(), OpenError> {
         let others = {
             let applied = self.state.applied();
@@ -119,8 +120,8 @@ impl Metadata {
         )))
     }
 
-    /// Refuses another address than the one by which the others know this node. Where it was
-    /// removed while it did not run, it has not heard of that, and takes them to know it still.
+    /// Rejects an advertised address that differs from the registered one. A node that was removed
+    /// while it was down has not learned that yet, so it is checked against its former address.
     fn expect_known_address(&self) -> Result<(), OpenError> {
         let own = self.shared.place.peer();
         match self.peer_of(self.shared.identity.node) {
@@ -132,12 +133,13 @@ impl Metadata {
                     known.address, own.address
                 )))
             }
-            // Nobody knows one of a node that was removed. It hears of that elsewhere.
+            // A node that knows it was removed has no registered address. Its removal is reported
+            // elsewhere.
             _ => Ok(()),
         }
     }
 
-    /// Has the others know where this node is, if it was alone until now.
+    /// Registers this node's advertised address if it changed, which only a sole voter may do.
     async fn settle_address(&self) -> Result<(), OpenError> {
         self.expect_known_address()?;
         let (node, own) = (self.shared.identity.node, self.shared.place.peer());
@@ -165,36 +167,37 @@ impl Metadata {
         }
     }
 
-    /// Takes the cluster's id from the state, if it was founded.
+    /// Loads the cluster ID from the state, if the cluster is bootstrapped.
     fn learn_cluster(&self) -> Result<(), OpenError> {
         let settings = self.state.view(|view| read::settings(view));
         let settings = settings.map_err(Error::Fault)?;
-        // Whoever joined before the founder has marked its store could mark another one.
+        // A node that joined before the bootstrapping node wrote the marker could mark a different
+        // store.
         if let Some(settings) = settings.filter(|settings| settings.marker_written) {
             self.founded(&settings.cluster_id, settings.incarnation);
         }
         Ok(())
     }
 
-    /// Says that the cluster was founded and has this id: from now on others may join.
+    /// Records that the cluster is bootstrapped with this ID, which allows other nodes to join.
     pub fn founded(&self, cluster_id: &str, incarnation: u64) {
         let life = format!("{cluster_id}/{incarnation}");
         self.shared.place.set_cluster_id(&life);
     }
 
-    /// Waits until all members that this node has founded the cluster with vote, or were removed;
-    /// does not wait in any later life.
+    /// Waits until every member that this node bootstrapped the cluster with is a voter or was
+    /// removed. Returns immediately on other nodes and after a restart.
     pub async fn formed(&self) {
         let founders = self.shared.founded_with.len();
         let (mut voters, mut expected) = (0, founders);
         while voters < expected {
             let news = until(self.raft.metrics(), |_| {
-                // None while a change is in its first half.
+                // This is 0 during joint consensus.
                 let vote = self.settled_voters().len();
                 let found = (vote, founders.saturating_sub(self.count_removed()));
                 (vote > 0 && found != (voters, expected)).then_some(found)
             });
-            // Where Raft has ended, there is nothing to wait for.
+            // If Raft has stopped, there is nothing to wait for.
             let Ok(found) = news.await else { return };
             (voters, expected) = found;
             if voters < expected {
@@ -205,7 +208,7 @@ impl Metadata {
 
     fn count_removed(&self) -> usize {
         let members = self.state.view(|view| read::members(view));
-        // A state that cannot be read ends the node by itself.
+        // An unreadable state stops the node anyway.
         let members = members.unwrap_or_default();
         members.iter().filter(|(_, member)| member.removed).count()
     }

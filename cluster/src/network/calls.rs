@@ -1,4 +1,4 @@
-//! What a node asks of others, mostly of the leader. Connections are kept.
+//! Requests to other nodes, mostly to the leader. Connections to members are reused.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -24,7 +24,7 @@ use crate::consensus::Peer;
 use crate::context::Span;
 use crate::limits::{INTRODUCE_TIME, MESSAGE_BYTES_MAX};
 
-/// Asks other nodes.
+/// The client for requests to other members.
 #[derive(Debug)]
 pub(crate) struct Calls {
     place: Arc<Place>,
@@ -82,20 +82,20 @@ async fn in_time<T>(
     }
 }
 
-/// Asks whoever is at an address who that is.
+/// Requests the identity of the node at `address`.
 pub(crate) async fn introduce(address: &str, place: &Place) -> Result<IntroduceResponse, Status> {
     let mut client = client(address, place)?;
     in_time(INTRODUCE_TIME, client.introduce(IntroduceRequest {})).await
 }
 
-/// Tells the fresh node at an address whom to join.
+/// Invites the new node at `address` to join through the member at `join`.
 pub(crate) async fn invite(address: &str, place: &Place, join: String) -> Result<(), Status> {
     let mut client = client(address, place)?;
     let invited = in_time(INTRODUCE_TIME, client.invite(InviteRequest { join })).await;
     invited.map(drop)
 }
 
-/// Asks the cluster of whoever is at an address to take this node in.
+/// Requests admission to the cluster of the node at `address`.
 pub(crate) async fn join(
     address: &str,
     place: &Place,

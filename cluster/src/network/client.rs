@@ -1,5 +1,5 @@
-//! What Raft sends by. Each client has a connection of its own, so that heartbeats do not wait
-//! behind entries, nor entries behind a snapshot.
+//! Raft's outgoing transport. Each client has its own connection, so that heartbeats do not queue
+//! behind entries, or entries behind a snapshot.
 
 use std::io;
 use std::sync::Arc;
@@ -29,7 +29,7 @@ use crate::consensus::{Peer, TypeConfig, Vote, encode_log_id, vote_message};
 use crate::limits::{ALIVE_ANSWERED, ALIVE_ASKED, CONNECT_TIME, MESSAGE_BYTES_MAX};
 use crate::store::snapshot::{SnapshotFolder, SnapshotOf};
 
-/// Makes clients.
+/// The factory for Raft's clients.
 #[derive(Debug, Clone)]
 pub(crate) struct Network {
     place: Arc<Place>,
@@ -41,8 +41,8 @@ impl Network {
     }
 }
 
-/// A connection to an address, made when it is first needed and again when it broke. A name is
-/// looked up each time.
+/// Creates a channel that connects on first use and reconnects after a failure. Each connection
+/// attempt resolves the name again.
 pub(super) fn connection(
     address: &str,
     tls: Option<Arc<Tls>>,
@@ -79,7 +79,7 @@ impl RaftNetworkFactory<TypeConfig> for Network {
     }
 }
 
-/// Speaks to one node.
+/// Sends Raft's messages to one node.
 #[derive(Debug)]
 pub(crate) struct Client {
     place: Arc<Place>,
@@ -87,8 +87,8 @@ pub(crate) struct Client {
     raft: Result<RaftClient<Channel>, Unreachable<TypeConfig>>,
 }
 
-/// Whoever does not answer, or not what can be understood, is not reached: it is tried again, and
-/// less and less often.
+/// Reports a peer as unreachable, so that Raft retries after a backoff. This covers both missing
+/// and malformed responses.
 fn unreachable(error: &(impl std::error::Error + 'static)) -> Unreachable<TypeConfig> {
     Unreachable::new(error)
 }
@@ -105,7 +105,7 @@ impl Client {
         checked.map_err(|reason| unreachable(&AnyError::error(reason)))
     }
 
-    /// One question and its answer, in time.
+    /// Sends one request and waits for its response, within Raft's timeout.
     async fn ask<T, A>(
         &self,
         option: &RPCOption,
@@ -150,8 +150,8 @@ impl NetStreamAppend<TypeConfig> for Client {
     {
         Box::pin(async move {
             let mut input = input;
-            // Raft waits after a failure before it gives the first request. A call that did not
-            // wait for that would be refused again and again, without a pause.
+            // After a failure, Raft delays the first request. Opening the call before that request
+            // arrives would bypass the backoff and retry in a tight loop.
             let Some(first) = input.next().await else {
                 return Ok(Box::pin(stream::empty()) as BoxStream<'s, _>);
             };

@@ -1,9 +1,9 @@
-//! Where the names of nodes lead, also while nobody answers who knows that.
+//! Resolves the host names of peers, and tolerates DNS outages.
 //!
-//! A lookup takes seconds where the first server that is asked is gone, perhaps with the machine
-//! whose loss has the others elect a leader: an election does not wait so long. So a name that was
-//! looked up before leads to where it led then. The lookup goes on meanwhile, for the next time.
-//! Invariant: each name is looked up once at a time.
+//! A lookup takes seconds if the first DNS server is down, possibly on the same machine whose
+//! failure caused an election. An election cannot wait that long, so a name that resolved before
+//! falls back to its cached addresses. The lookup continues in the background and updates the
+//! cache. Each name has at most one lookup in flight.
 
 use std::collections::HashMap;
 use std::io;
@@ -26,17 +26,18 @@ struct Name {
     looking: Option<Looking>,
 }
 
-/// As many as nodes and operators' commands have named, which is as many as there were members.
+/// The cache. It has one entry per address that a node or an operator's command has used, so it is
+/// bounded by the number of past and present members.
 static NAMES: LazyLock<Mutex<HashMap<String, Name>>> = LazyLock::new(Mutex::default);
 
 fn names() -> MutexGuard<'static, HashMap<String, Name>> {
     NAMES.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// The addresses of a host, each with the port.
+/// Resolves a host to socket addresses with `port`.
 ///
 /// # Errors
-/// When the name leads nowhere and never did.
+/// If the lookup fails and the name has no cached addresses.
 pub(super) async fn look_up(host: &str, port: u16) -> io::Result<Addresses> {
     let name = host.to_owned();
     let looking = async move { Ok(lookup_host((name, port)).await?.collect()) };
@@ -64,7 +65,7 @@ async fn known_or(
     found.map_err(|error| io::Error::new(error.kind(), error.to_string()))
 }
 
-/// Looks a name up, whether or not somebody waits for it, and remembers where it leads.
+/// Starts a lookup that updates the cache even if no caller waits for it.
 fn look(
     name: String,
     looking: impl Future<Output = io::Result<Addresses>> + Send + 'static,
@@ -106,7 +107,7 @@ mod tests {
             Ok(vec![SocketAddr::from(([127, 0, 0, 1], 3))])
         };
         assert_eq!(known_or("a:1".to_owned(), late).await.unwrap(), address(2));
-        // Nobody else looks meanwhile.
+        // No second lookup starts while the first is in flight.
         assert_eq!(ask(answer(4)).await, address(2));
         sleep_until(deadline + Duration::from_secs(1)).await;
         assert_eq!(ask(refusal()).await, address(3), "the late answer counts");

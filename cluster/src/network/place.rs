@@ -1,8 +1,9 @@
-//! Who this node is, and whether a call is meant for it.
+//! This node's identity on the network, and the check that a call is addressed to it.
 //!
-//! Every call between nodes names the cluster and both sides, each by its id and the random
-//! identity of its data folder: a node whose folder was replaced is another one, whatever its
-//! address. The headers are `roadstead-cluster`, `roadstead-from` and `roadstead-to`.
+//! Every call between members names the cluster, the sender and the recipient, in the headers
+//! `roadstead-cluster`, `roadstead-from` and `roadstead-to`. A node is identified by its ID and the
+//! random instance ID of its data directory. A node whose directory was replaced is therefore a
+//! different node, even at the same address.
 
 use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
@@ -24,22 +25,22 @@ const CLUSTER: &str = "roadstead-cluster";
 const FROM: &str = "roadstead-from";
 const TO: &str = "roadstead-to";
 
-/// This node, as others see it.
+/// This node's identity and the state that its peer clients and server share.
 #[derive(Debug)]
 pub(crate) struct Place {
-    /// `cluster.name`; empty for a node alone.
+    /// `cluster.name`. Empty for a standalone node.
     pub(crate) name: String,
-    /// The identity of the data folder.
+    /// The instance ID of the data directory.
     pub(crate) instance: Uuid,
-    /// `cluster.advertise`; empty for a node alone.
+    /// `cluster.advertise`. Empty for a standalone node.
     pub(crate) address: String,
     /// `cluster.members`, sorted.
     pub(crate) members: Vec<String>,
-    /// The folder for snapshots while they are sent.
+    /// The directory for snapshots that are being sent.
     pub(crate) sending: PathBuf,
-    /// Snapshots on their way to others.
+    /// Tracks outgoing snapshot transfers.
     pub(crate) transfers: Arc<Transfers>,
-    /// `cluster.tls`; `None` speaks in the clear.
+    /// `cluster.tls`. `None` uses plaintext.
     pub(crate) tls: Option<Arc<Tls>>,
     /// The highest feature level that this node supports.
     pub(crate) feature_level_max: u64,
@@ -53,13 +54,13 @@ pub(crate) struct Place {
     rolled_back: OnceLock<()>,
     node: OnceLock<u64>,
     cluster_id: OnceLock<String>,
-    // Whom an operator has this node join.
+    // The member through which an operator invited this node to join.
     invitation: watch::Sender<Option<String>>,
-    // Whether another node has said that this one was removed.
+    // Whether a peer has reported that this node was removed or rolled back.
     is_removed: watch::Sender<bool>,
 }
 
-/// One side of a call.
+/// The sender or the recipient of a call.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Side {
     pub(crate) node: u64,
@@ -67,7 +68,7 @@ pub(crate) struct Side {
 }
 
 impl Side {
-    /// A node of the membership.
+    /// Identifies a node of the membership.
     pub(crate) fn of(node: u64, peer: &Peer) -> Self {
         Self {
             node,
@@ -110,7 +111,7 @@ impl Place {
         }
     }
 
-    /// The same, with a folder for what it sends, and by TLS.
+    /// Sets the directory for outgoing snapshots and the TLS configuration.
     pub(crate) fn with(self, sending: PathBuf, tls: Option<Arc<Tls>>) -> Self {
         Self {
             sending,
@@ -119,29 +120,29 @@ impl Place {
         }
     }
 
-    /// The id; `None` until the node is of a cluster.
+    /// Returns the node ID, or `None` until the node is a member.
     pub(crate) fn node(&self) -> Option<u64> {
         self.node.get().copied()
     }
 
-    /// Takes the id that the cluster gave. It is never changed.
+    /// Sets the node ID that the cluster assigned. It never changes.
     pub(crate) fn set_node(&self, node: u64) {
-        // A second one is the same: it was read from the folder that keeps it.
+        // A second call passes the same ID, because the data directory stores it.
         let _ = self.node.set(node);
     }
 
-    /// The cluster; `None` until it was founded and this node knows.
+    /// Returns the cluster ID, or `None` until this node learns that the cluster is bootstrapped.
     pub(crate) fn cluster_id(&self) -> Option<&str> {
         self.cluster_id.get().map(String::as_str)
     }
 
-    /// Takes the cluster's id. It is never changed.
+    /// Sets the cluster ID. It never changes.
     pub(crate) fn set_cluster_id(&self, cluster_id: &str) {
-        // A second one is the same: both come from the replicated state.
+        // A second call passes the same ID, because both come from the replicated state.
         let _ = self.cluster_id.set(cluster_id.to_owned());
     }
 
-    /// Takes an invitation, if the node is still fresh.
+    /// Accepts an invitation, unless this node is already a member.
     pub(crate) fn invite(&self, join: String) -> Result<(), Status> {
         if let Some(node) = self.node() {
             return Err(refused(format!(
@@ -152,13 +153,14 @@ impl Place {
         Ok(())
     }
 
-    /// Whom this node was told to join last.
+    /// Returns the address in the latest invitation.
     pub(crate) fn invitation(&self) -> Option<String> {
         self.invitation.borrow().clone()
     }
 
-    /// Looks at why a call was refused: the cluster may have removed this node. The sentence counts
-    /// and not the code, which whatever lies between the nodes may make up.
+    /// Checks whether a peer rejected a call because this node was removed or rolled back. It
+    /// compares the message and not the status code, which a proxy between the nodes could also
+    /// produce.
     pub(crate) fn heed(&self, refusal: &Status) {
         let is_removed = |node| refusal.message() == removed(node).message();
         if self.node().is_some_and(is_removed) {
@@ -173,10 +175,10 @@ impl Place {
         }
     }
 
-    /// Ends when this node was removed, with its id.
+    /// Waits until this node is removed, and returns its ID.
     pub(crate) async fn removed(&self) -> u64 {
         let mut is_removed = self.is_removed.subscribe();
-        // The sender lives as long as this value.
+        // This cannot fail, because `self` owns the sender.
         let _ = is_removed.wait_for(|is_removed| *is_removed).await;
         self.node().unwrap_or_default()
     }
@@ -194,7 +196,7 @@ impl Place {
         *self.is_removed.borrow()
     }
 
-    /// How the others know this node.
+    /// Returns this node's entry for the Raft membership.
     pub(crate) fn peer(&self) -> Peer {
         Peer {
             instance: self.instance.to_string(),
@@ -209,12 +211,13 @@ impl Place {
         })
     }
 
-    /// A request with its headers: from this node to that one.
+    /// Builds a request with the headers that address it from this node to `to`.
     pub(crate) fn addressed<T>(&self, message: T, to: &Side) -> tonic::Request<T> {
         let mut request = tonic::Request::new(message);
         let headers = request.metadata_mut();
         let mut put = |name: &'static str, text: String| {
-            // Ids are numbers and UUIDs; anything else would not have been admitted.
+            // IDs are numbers and UUIDs, which are valid header values. No other ID would have been
+            // admitted.
             if let Ok(value) = AsciiMetadataValue::try_from(text) {
                 headers.insert(name, value);
             }
@@ -229,7 +232,7 @@ impl Place {
         request
     }
 
-    /// Who calls, if the call is meant for this node.
+    /// Checks that a call is addressed to this node, and returns its sender.
     pub(crate) fn check(&self, headers: &MetadataMap) -> Result<Side, Status> {
         let text = |name| headers.get(name).and_then(|value| value.to_str().ok());
         let side = |name| {
@@ -240,7 +243,7 @@ impl Place {
         };
         let (from, to) = (side(FROM)?, side(TO)?);
         let Some(own) = self.own_side() else {
-            // One that has just joined is often called before it has heard its id.
+            // The leader often calls a joining node before the node has received its ID.
             return Err(Status::unavailable(
                 "this node has not joined a cluster yet",
             ));
@@ -260,14 +263,15 @@ impl Place {
     }
 }
 
-/// The caller was removed from the cluster, which is final. Nothing else is answered so.
+/// Returns the error for a caller that was permanently removed from the cluster. No other error
+/// uses this message.
 ///
 /// Peers of every release compare this message, so its wording must not change.
 pub(super) fn removed(node: u64) -> Status {
     Status::permission_denied(format!("node {node} was removed from the cluster"))
 }
 
-/// The call is not meant for this node, or comes from one that is not of the cluster.
+/// Logs and returns the error for a call that is misaddressed or comes from outside the cluster.
 pub(super) fn refused(reason: String) -> Status {
     tracing::warn!(reason, "peer request rejected");
     Status::failed_precondition(reason)
@@ -298,7 +302,8 @@ mod tests {
             let refused = other.check(call.metadata()).expect_err("another is meant");
             assert_eq!(refused.code(), tonic::Code::FailedPrecondition, "{refused}");
         }
-        // Who does not know its cluster yet learns it by what is replicated.
+        // A node that does not know its cluster ID yet must accept calls, because it learns the ID
+        // through replication.
         assert!(place(2, 2, "").check(call.metadata()).is_ok());
     }
 

@@ -1,5 +1,5 @@
-//! What other nodes are answered. It is served before the node has a place in a cluster: until then
-//! it only says who it is.
+//! The peer server. It starts before the node is a cluster member, and until then it only reports
+//! its identity and accepts invitations.
 
 use std::convert::Infallible;
 use std::io;
@@ -46,7 +46,7 @@ use crate::limits::{
 };
 use crate::store::state::position_in;
 
-/// The services of a node.
+/// The implementation of the Raft and peer services.
 #[derive(Debug, Clone)]
 pub(crate) struct Server {
     place: Arc<Place>,
@@ -54,7 +54,7 @@ pub(crate) struct Server {
     receiving: PathBuf,
 }
 
-/// The services while they are served.
+/// The handle to a running peer server.
 #[derive(Debug)]
 pub(crate) struct Served {
     metadata: Arc<RwLock<Option<Metadata>>>,
@@ -63,7 +63,7 @@ pub(crate) struct Served {
 }
 
 impl Served {
-    /// From now on the node answers for its cluster.
+    /// Starts to serve the calls that need Raft and the metadata.
     pub(crate) fn open(&self, metadata: Metadata) {
         *self
             .metadata
@@ -71,12 +71,12 @@ impl Served {
             .unwrap_or_else(PoisonError::into_inner) = Some(metadata);
     }
 
-    /// From now on the node is administered here too.
+    /// Starts to serve the admin API on the peer port.
     pub(crate) fn administer(&self, routes: Routes) {
         self.administration.set(Some(routes));
     }
 
-    /// Lets go of everything; calls that are under way end by themselves.
+    /// Releases the metadata and stops the server. Calls in progress may finish.
     pub(crate) fn stop(&self) {
         *self
             .metadata
@@ -87,7 +87,7 @@ impl Served {
     }
 }
 
-/// The administration service, which belongs to another crate and begins later.
+/// Forwards to the admin service, which another crate implements and starts later.
 #[derive(Debug, Clone, Default)]
 struct Administration {
     routes: Arc<RwLock<Option<Routes>>>,
@@ -122,8 +122,7 @@ impl Service<http::Request<AxumBody>> for Administration {
 }
 
 impl Server {
-    /// Serves on the runtime that this is called on. What snapshots bring is kept in `receiving`
-    /// while they arrive.
+    /// Starts the server on the current runtime. Incoming snapshots are written to `receiving`.
     pub(crate) fn start(
         listener: TcpListener,
         place: Arc<Place>,
@@ -154,8 +153,8 @@ impl Server {
             .add_routes(router.into())
             .serve_with_incoming_shutdown(incoming, is_told(stopped.clone()));
         tokio::spawn(async move {
-            // Whoever has a connection is told to make another. A stop does not wait for streams
-            // that have no end.
+            // A graceful shutdown tells connected peers to reconnect. Limit the wait, because
+            // replication streams never end.
             let ended = async {
                 is_told(stopped).await;
                 sleep(SERVED_STOP_TIME).await;
@@ -180,8 +179,8 @@ impl Server {
         metadata.clone().ok_or_else(absent)
     }
 
-    /// What answers a call of Raft that is meant for this node. Who calls may have joined without
-    /// this node having heard of it, and must be answered all the same: its vote may be needed.
+    /// Validates the headers of a Raft call and returns the metadata. An unknown caller is
+    /// accepted: it may have joined before this node learned of it, and its vote may be needed.
     fn answering(&self, headers: &MetadataMap) -> Result<Metadata, Status> {
         let from = self.place.check(headers)?;
         self.place
@@ -203,7 +202,8 @@ impl Server {
         }
     }
 
-    /// What answers a call that only a member may make.
+    /// Validates a call that only a known member may make. Returns the metadata and the caller's
+    /// ID.
     fn answering_member(&self, headers: &MetadataMap) -> Result<(Metadata, u64), Status> {
         let metadata = self.answering(headers)?;
         let from = self.place.check(headers)?;
@@ -217,9 +217,9 @@ impl Server {
     }
 }
 
-/// Ends when the node is about to stop.
+/// Completes when the server is told to stop.
 async fn is_told(mut stopped: watch::Receiver<bool>) {
-    // Its end means the same.
+    // A dropped sender also means that the server must stop.
     let _ = stopped.wait_for(|is_stopping| *is_stopping).await;
 }
 
@@ -249,8 +249,8 @@ fn check_forwarded(command: &Command, from: u64) -> Result<(), Status> {
     Ok(())
 }
 
-/// A snapshot that holds what its head says. Another one must not reach Raft, which would put it
-/// in the place of the state.
+/// Checks that a snapshot matches its header. A mismatched snapshot must not reach Raft, which
+/// would replace the state with it.
 async fn checked(
     received: transfer::Kept,
     vote: &Vote,
@@ -282,7 +282,7 @@ impl Raft for Server {
         request: Request<Streaming<AppendRequest>>,
     ) -> Result<Response<Self::AppendStream>, Status> {
         let metadata = self.answering(request.metadata())?;
-        // What follows a message that is lost or broken is not looked at: the sender begins anew.
+        // End the stream at the first lost or malformed message. The sender then opens a new one.
         let requests = request.into_inner().scan((), |(), message| {
             let message = message.inspect_err(|status| {
                 tracing::debug!(%status, "replication stream interrupted");
@@ -329,7 +329,8 @@ impl Raft for Server {
         let received = transfer::receive(&self.receiving, request.into_inner()).await;
         let (head, received) = received.map_err(|error| broken(&error))?;
         let (vote, applied) = wire::head_of(head).map_err(|error| broken(&error))?;
-        // Whoever calls may go away: what arrived is needed until it is installed.
+        // Install in a separate task: the caller may disconnect, and the received files must exist
+        // until the installation completes.
         let installing = tokio::spawn(async move {
             let (received, applied) = checked(received, &vote, applied).await?;
             let snapshot = Snapshot {

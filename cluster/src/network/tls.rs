@@ -1,8 +1,9 @@
-//! Connections between nodes, and of operators: TLS on both sides, or in the clear.
+//! Connections from peers and operators, with mutual TLS or in plaintext.
 //!
-//! Whoever has a certificate of the CA is believed; which node it is, and of which cluster, every
-//! call says (`place`). The files are looked at for each new connection, so that certificates are
-//! renewed without a restart; connections that exist go on with what they began with.
+//! Any certificate issued by the CA is trusted. The headers of each call identify the node and its
+//! cluster (see `place`). The files are checked for changes on every new connection, so
+//! certificates can be renewed without a restart. Existing connections keep their original
+//! certificates.
 
 use std::fmt;
 use std::io;
@@ -36,18 +37,18 @@ use super::names;
 use crate::conditions::Reload;
 use crate::limits::{ACCEPT_PAUSE, HANDSHAKE_TIME, HANDSHAKES_MAX};
 
-/// The files that a node, or an operator, is known by, in PEM.
+/// The PEM files with which a node or an operator authenticates.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TlsFiles {
-    /// Certificates of the CA.
+    /// The CA certificates.
     pub ca: PathBuf,
-    /// The own certificate, with what leads from it to the CA.
+    /// The certificate, followed by any intermediate certificates.
     pub certificate: PathBuf,
-    /// The private key of that.
+    /// The certificate's private key.
     pub key: PathBuf,
 }
 
-/// Why files cannot be used.
+/// The reason why a TLS file cannot be used.
 #[derive(Debug, thiserror::Error)]
 #[error("cannot use {}: {reason}", .path.display())]
 pub struct TlsError {
@@ -55,7 +56,7 @@ pub struct TlsError {
     reason: String,
 }
 
-/// What both sides of a connection prove themselves by. It is read again when the files change.
+/// The mutual TLS configuration for servers and clients. It is reloaded when the files change.
 pub struct Tls {
     files: TlsFiles,
     loaded: Mutex<Loaded>,
@@ -64,11 +65,11 @@ pub struct Tls {
 
 #[derive(Clone)]
 struct Loaded {
-    // When each file was changed, as far as is known.
+    // The modification time of each file, if known.
     changed: [Option<SystemTime>; 3],
     server: Arc<ServerConfig>,
     client: Arc<ClientConfig>,
-    // Seconds since 1970.
+    // The certificate's expiry, in seconds since the Unix epoch.
     expires: i64,
 }
 
@@ -81,10 +82,10 @@ impl fmt::Debug for Tls {
 }
 
 impl Tls {
-    /// Reads the files.
+    /// Loads the files.
     ///
     /// # Errors
-    /// [`TlsError`], with the file and what is wrong with it.
+    /// [`TlsError`], which names the file and the problem.
     pub fn open(files: TlsFiles) -> Result<Self, TlsError> {
         let loaded = Mutex::new(load(&files)?);
         Ok(Self {
@@ -94,10 +95,10 @@ impl Tls {
         })
     }
 
-    /// Whether others that reach this node at a host will believe it.
+    /// Checks that peers will accept the certificate when they connect to `host`.
     ///
     /// # Errors
-    /// [`TlsError`] when the certificate is for other hosts, or has ended.
+    /// [`TlsError`] if the certificate is not valid for `host` or has expired.
     pub fn check(&self, host: &str) -> Result<(), TlsError> {
         let path = &self.files.certificate;
         let chain = certificates(path)?;
@@ -122,13 +123,13 @@ impl Tls {
         Ok(())
     }
 
-    /// When the own certificate ends, in seconds since 1970.
+    /// Returns the certificate's expiry in seconds since the Unix epoch.
     pub fn expires(&self) -> i64 {
         self.current().expires
     }
 
-    /// What the files hold now. Files that cannot be used, as while they are being written, are
-    /// passed over until they can.
+    /// Returns the configuration, after reloading it if the files changed. While the files are
+    /// unusable, for example half written, it keeps the previous configuration.
     fn current(&self) -> Loaded {
         let mut loaded = self.loaded.lock().unwrap_or_else(PoisonError::into_inner);
         let changed = changed(&self.files);
@@ -193,7 +194,7 @@ fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, TlsError> {
 }
 
 fn load(files: &TlsFiles) -> Result<Loaded, TlsError> {
-    // Before they are read: what changes meanwhile is read again.
+    // Get the times before reading, so that a concurrent change causes another reload.
     let changed = changed(files);
     let trusted = certificates(&files.ca)?;
     let chain = certificates(&files.certificate)?;
@@ -216,7 +217,8 @@ fn load(files: &TlsFiles) -> Result<Loaded, TlsError> {
         .map_err(unfit)?
         .with_client_auth_cert(chain, key)
         .map_err(unfit)?;
-    // A session that goes on shows no certificate, which may have ended since.
+    // Disable resumption: a resumed session presents no certificate, and the original one may have
+    // expired.
     server.session_storage = Arc::new(NoServerSessionStorage {});
     server.send_tls13_tickets = 0;
     client.resumption = Resumption::disabled();
@@ -235,7 +237,8 @@ fn expiry(chain: &[CertificateDer<'_>]) -> Option<i64> {
     Some(leaf.validity().not_after.timestamp())
 }
 
-/// Connections that are as they should be. Those that are not are refused, and said in the log.
+/// Accepts connections and performs their handshakes. A failed handshake is logged and its
+/// connection is closed.
 pub(super) fn incoming(
     listener: TcpListener,
     tls: Option<Arc<Tls>>,
@@ -245,7 +248,8 @@ pub(super) fn incoming(
             match listener.accept().await {
                 Ok(accepted) => return Some((accepted, listener)),
                 Err(error) => {
-                    // Too many open files: some are closed in a moment.
+                    // The usual cause is the open file limit, which clears when other connections
+                    // close.
                     tracing::warn!(%error, "failed to accept a peer connection");
                     sleep(ACCEPT_PAUSE).await;
                 }
@@ -273,14 +277,14 @@ pub(super) fn incoming(
         .filter_map(std::future::ready)
 }
 
-/// Makes connections to nodes.
+/// Opens connections to nodes.
 #[derive(Debug, Clone)]
 pub struct Connector {
     tls: Option<Arc<Tls>>,
 }
 
 impl Connector {
-    /// Connects by TLS, or in the clear.
+    /// Creates a connector that uses TLS, or plaintext if `tls` is `None`.
     pub fn new(tls: Option<Arc<Tls>>) -> Self {
         Self { tls }
     }
@@ -316,12 +320,12 @@ impl Service<Uri> for Connector {
     }
 }
 
-/// A connection, of either side.
+/// An incoming or outgoing connection.
 #[derive(Debug)]
 pub enum Connection {
-    /// In the clear.
+    /// A plaintext connection.
     Plain(TcpStream),
-    /// Both sides have shown a certificate.
+    /// A connection on which both sides have presented a certificate.
     Tls(Box<TlsStream<TcpStream>>),
 }
 

@@ -1,8 +1,8 @@
-//! Snapshots on their way from one node to another: as files, each with its digest, and never as a
-//! whole in memory.
+//! Streams snapshots between nodes, file by file with a digest for each. A snapshot is never held
+//! in memory as a whole.
 //!
-//! What arrives is kept beside the snapshots until it is whole; a transfer that is cut off, or that
-//! is not what was sent, leaves nothing.
+//! Incoming files are kept in a temporary directory until the snapshot is complete. An interrupted
+//! or corrupt transfer leaves nothing behind.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -25,15 +25,15 @@ use crate::store::folder;
 use crate::store::snapshot::SnapshotFolder;
 use crate::store::state::position_in;
 
-/// The pieces of a snapshot, whose folder is kept until they have been sent. They end early when a
-/// file cannot be read.
+/// Streams the chunks of a snapshot, and keeps its directory until they are sent. The stream ends
+/// early if a file cannot be read.
 pub(super) fn pieces(
     head: SnapshotHead,
     snapshot: Kept,
 ) -> impl Stream<Item = SnapshotPiece> + Send + 'static {
     let (sender, receiver) = mpsc::channel(SNAPSHOT_PIECES_AHEAD);
     tokio::spawn(async move {
-        // Without its end the receiver does not take it.
+        // The receiver rejects a stream without the final chunk.
         if let Err(error) = send(head, &snapshot.folder().database(), &sender).await {
             tracing::warn!(%error, "failed to send snapshot");
         }
@@ -75,20 +75,20 @@ async fn send(head: SnapshotHead, database: &Path, sender: &mpsc::Sender<Piece>)
     give(Piece::End(count)).await
 }
 
-/// A folder with a snapshot that nobody else removes. It goes with the value.
+/// A private directory with a snapshot. It is removed when this value is dropped.
 #[derive(Debug)]
 pub(crate) struct Kept {
     path: PathBuf,
 }
 
 impl Kept {
-    /// A fresh one below `root`.
+    /// Picks a new directory name in `root`.
     pub(crate) fn below(root: &Path) -> Self {
         let path = root.join(Uuid::new_v4().simple().to_string());
         Self { path }
     }
 
-    /// The same snapshot once more, which is sent even if the node's own makes way for a newer one.
+    /// Copies a snapshot, so that it can be sent even if a newer snapshot replaces the original.
     pub(super) fn of(root: &Path, snapshot: &SnapshotFolder) -> io::Result<Self> {
         let kept = Self::below(root);
         folder::copy_database(&snapshot.database(), &kept.folder().database())?;
@@ -99,7 +99,7 @@ impl Kept {
         SnapshotFolder::at(&self.path)
     }
 
-    /// Where its database is to be put, which nothing is yet.
+    /// Creates the directory and returns the path for its database, which does not exist yet.
     pub(crate) fn place(&self) -> io::Result<PathBuf> {
         folder::create(&self.path)?;
         Ok(self.folder().database())
@@ -118,7 +118,7 @@ fn wrong(reason: impl Into<String>) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, reason.into())
 }
 
-/// Takes in a whole snapshot, into a folder of its own below `root`.
+/// Receives a complete snapshot into a new directory in `root`.
 pub(crate) async fn receive<E: std::fmt::Display>(
     root: &Path,
     mut pieces: impl Stream<Item = Result<SnapshotPiece, E>> + Unpin,
@@ -171,18 +171,18 @@ pub(crate) async fn receive<E: std::fmt::Display>(
                 _ => return Err(wrong(format!("{name} is truncated"))),
             }
         }
-        // Installing it copies and syncs it.
+        // No fsync is needed here, because the installation copies and syncs the files.
         file.flush().await?;
         count += 1;
     }
 }
 
-/// The pieces of a copy of the state, for a backup.
+/// Streams the chunks of a copy of the state, for a backup.
 pub(crate) fn sent(
     applied: &Applied,
     kept: Kept,
 ) -> impl Stream<Item = SnapshotPiece> + Send + 'static + use<> {
-    // It comes of no leader: nobody takes it for what another node sends.
+    // A backup has no vote, so no node accepts it as a snapshot from a leader.
     let head = SnapshotHead {
         vote: None,
         applied: Some(applied_message(applied)),
@@ -191,7 +191,7 @@ pub(crate) fn sent(
     pieces(head, kept)
 }
 
-/// Takes in the copy of a backup, which holds what its head says.
+/// Receives the state in a backup, and checks that it matches its header.
 pub(crate) async fn received(
     root: &Path,
     pieces: impl Stream<Item = io::Result<BackupPiece>> + Unpin,
@@ -220,7 +220,7 @@ pub(crate) async fn received(
     Ok((applied, kept))
 }
 
-/// A name that stays within its folder.
+/// Checks that a file name cannot escape its directory.
 fn plain(name: &str) -> io::Result<&str> {
     let is_plain = !name.is_empty() && !name.starts_with('.') && !name.contains(['/', '\\', '\0']);
     if is_plain {

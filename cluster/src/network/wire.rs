@@ -1,4 +1,5 @@
-//! What Raft says, as messages. What does not decode is an error, never a guess.
+//! Converts between Raft's messages and protobuf. A message that does not decode is an error;
+//! missing fields are never guessed.
 
 use std::io;
 
@@ -54,8 +55,8 @@ pub(super) fn append_of(
     })
 }
 
-/// An entry whose command this version can apply. One that it cannot has lost its action when it
-/// was read, and must not be kept like that.
+/// Decodes an entry, and rejects a command that this version does not support. Decoding has dropped
+/// such a command's action, so it must not be stored.
 fn known_entry(entry: raft::Entry) -> io::Result<Entry> {
     if let Some(raft::entry::Payload::Command(command)) = &entry.payload
         && command.action.is_none()

@@ -1,4 +1,4 @@
-//! Folders and files that must survive a crash: made, linked, renamed and synced.
+//! Crash-safe operations on directories and files.
 
 use std::fs::{self, File};
 use std::io::{self, Write};
@@ -6,14 +6,15 @@ use std::path::Path;
 
 use roadstead_crash::{Point, point};
 
-/// Makes a folder and its parents, and syncs the parent of each so that the names stay.
+/// Creates a directory and its ancestors, and syncs the parent of each so that they survive a
+/// crash.
 ///
 /// # Errors
-/// As [`fs::create_dir`], and when a parent that was made cannot be synced.
+/// As [`fs::create_dir`], or if the parent of a new directory cannot be synced.
 pub fn create(folder: &Path) -> io::Result<()> {
     if folder.is_dir() {
-        // Who made it may not have come to the sync. Where its parent cannot be read or synced, it
-        // was somebody else, long ago.
+        // The process that created it may have crashed before the sync. If the parent cannot be
+        // read or synced, the directory was created earlier by another user or program.
         return match sync_parent(folder) {
             Err(error)
                 if matches!(
@@ -40,7 +41,7 @@ pub fn create(folder: &Path) -> io::Result<()> {
     }
 }
 
-/// Replaces a small file whole: a reader after a crash sees the old or the new content.
+/// Replaces a small file atomically. After a crash it has either the old or the new content.
 pub(crate) fn replace_file(path: &Path, content: &[u8]) -> io::Result<()> {
     let fresh = path.with_extension("new");
     let mut file = File::create(&fresh)?;
@@ -52,12 +53,12 @@ pub(crate) fn replace_file(path: &Path, content: &[u8]) -> io::Result<()> {
     sync_parent(path)
 }
 
-/// Syncs a folder: the names in it stay.
+/// Syncs a directory, which makes its entries durable.
 pub(crate) fn sync(folder: &Path) -> io::Result<()> {
     File::open(folder)?.sync_all()
 }
 
-/// Syncs the folder that holds `path`, so that its name stays.
+/// Syncs the directory that contains `path`, which makes its entry durable.
 pub(crate) fn sync_parent(path: &Path) -> io::Result<()> {
     match path.parent() {
         Some(parent) if !parent.as_os_str().is_empty() => sync(parent),
@@ -65,7 +66,7 @@ pub(crate) fn sync_parent(path: &Path) -> io::Result<()> {
     }
 }
 
-/// Syncs every file of a folder, and the folder.
+/// Syncs every file in a directory, and the directory itself.
 pub(crate) fn sync_files(folder: &Path) -> io::Result<()> {
     for entry in fs::read_dir(folder)? {
         File::open(entry?.path())?.sync_all()?;
@@ -73,8 +74,8 @@ pub(crate) fn sync_files(folder: &Path) -> io::Result<()> {
     sync(folder)
 }
 
-/// Copies a closed RocksDB: tables are never changed, so that they are linked where the file
-/// system can; everything else is copied.
+/// Copies a closed RocksDB database. SST files are immutable, so they are hard-linked if the file
+/// system supports it.
 pub(crate) fn copy_database(source: &Path, target: &Path) -> io::Result<()> {
     create(target)?;
     for entry in fs::read_dir(source)? {
@@ -91,7 +92,7 @@ pub(crate) fn copy_database(source: &Path, target: &Path) -> io::Result<()> {
     sync_files(target)
 }
 
-/// Removes a folder with everything in it, if it is there.
+/// Removes a directory recursively, if it exists.
 pub(crate) fn remove(folder: &Path) -> io::Result<()> {
     match fs::remove_dir_all(folder) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),

@@ -1,8 +1,8 @@
 //! The Raft log and vote in RocksDB.
 //!
-//! Promise: what openraft is told to be on disk is on disk. One thread flushes: it takes all that
-//! waits, syncs the write-ahead log once, and tells everybody. A vote, an append, a truncation and
-//! a purge share that one write-ahead log, so that they are ordered.
+//! A write is reported to openraft as flushed only after an fsync. One thread does group commit: it
+//! collects all pending writes, syncs the write-ahead log once, and notifies every waiter. Votes,
+//! appends, truncations and purges share that write-ahead log, which orders them.
 
 use std::fmt::Debug;
 use std::io;
@@ -37,22 +37,23 @@ const VOTE: &[u8] = b"vote";
 const PURGED: &[u8] = b"purged";
 const COMMITTED: &[u8] = b"committed";
 
-/// The log. Clones share it.
+/// The Raft log. Clones share the database.
 #[derive(Debug, Clone)]
 pub(crate) struct LogStore {
-    // Dropped first: whoever waits for the database to be closed may open the folder.
+    // Dropped first, to release the directory lock before a caller that waits for the database to
+    // close reopens the directory.
     identity: Option<Arc<Identity>>,
     database: Arc<Database>,
     flusher: Arc<Flusher>,
     recorder: Arc<Recorder>,
 }
 
-/// What the log takes of its disk. It keeps the log open only while it is at work.
+/// Access to the log's files. It keeps the log open only during a call.
 #[derive(Debug, Clone)]
 pub(crate) struct LogFiles(Weak<Database>);
 
 impl LogFiles {
-    /// Bytes of the entries' files.
+    /// Returns the size of the entries' SST files in bytes.
     pub(crate) fn bytes(&self) -> u64 {
         let database = self.0.upgrade();
         database.map_or(0, |database| database.file_bytes(ENTRIES))
@@ -77,7 +78,7 @@ impl LogFiles {
         Ok(entries)
     }
 
-    /// Writes the files anew, without what was purged. Blocks.
+    /// Rewrites the files without the purged entries. Blocks until it is done.
     pub(crate) fn compact(&self) {
         if let Some(database) = self.0.upgrade()
             && let Some(table) = database.cf_handle(ENTRIES)
@@ -87,7 +88,7 @@ impl LogFiles {
     }
 }
 
-/// The thread that flushes, and the way to it.
+/// The flush thread and its queue.
 #[derive(Debug)]
 struct Flusher {
     // `None` only while it is being dropped.
@@ -96,8 +97,8 @@ struct Flusher {
 }
 
 impl Drop for Flusher {
-    /// Waits for the thread: it holds the database, which has to be closed before the process
-    /// ends.
+    /// Joins the thread, because it holds the database, which must be closed before the process
+    /// exits.
     fn drop(&mut self) {
         drop(self.flushes.take());
         if let Some(thread) = self.thread.take()
@@ -108,7 +109,7 @@ impl Drop for Flusher {
     }
 }
 
-/// Somebody who waits for what was written so far to be on disk.
+/// A waiter for all earlier writes to become durable.
 enum Flush {
     Append(IOFlushed<TypeConfig>),
     Write(oneshot::Sender<io::Result<()>>),
@@ -118,14 +119,14 @@ impl Flush {
     fn complete(self, result: io::Result<()>) {
         match self {
             Self::Append(callback) => callback.io_completed(result),
-            // A waiter that is gone needs no answer.
+            // The waiter may have been cancelled.
             Self::Write(waiter) => drop(waiter.send(result)),
         }
     }
 }
 
 impl LogStore {
-    /// Opens the log in `folder`, which is made if it is absent.
+    /// Opens the log in `folder`, creating it if necessary.
     pub(crate) fn open(folder: &Path) -> io::Result<Self> {
         torn::mend(folder)?;
         let cache = options::log_cache();
@@ -156,9 +157,9 @@ impl LogStore {
         Ok(log)
     }
 
-    /// Forgets what follows a hole. RocksDB may have begun another file while the end of the former
-    /// one was not synced, and a loss of power leaves what it likes of either. Nobody was promised
-    /// what comes behind: an fsync covers everything before it.
+    /// Truncates the log at the first gap. RocksDB may start a new write-ahead log before the end
+    /// of the previous one is synced, and a power failure can lose any part of either. No entry
+    /// after a gap was acknowledged, because an fsync covers all earlier writes.
     fn cut_behind_hole(&self) -> io::Result<()> {
         let table = self.table(ENTRIES)?;
         let first = self.purged()?.map_or(0, |purged| purged.index + 1);
@@ -182,14 +183,14 @@ impl LogStore {
         Ok(())
     }
 
-    /// Has the folder's identity say that there is a vote once one is on disk. This node takes part
-    /// in nothing before that: neither a vote nor an entry is acknowledged without one.
+    /// Records the first durable vote in `identity`. Before that vote, this node has not
+    /// participated in Raft: it acknowledges neither a vote nor an entry without saving one.
     pub(crate) fn with_votes_said_in(mut self, identity: Arc<Identity>) -> Self {
         self.identity = Some(identity);
         self
     }
 
-    /// Tells whether the database is still open somewhere.
+    /// Returns a handle that reports whether the database is still open.
     pub(crate) fn watch(&self) -> Watch {
         self.database.watch()
     }
@@ -202,13 +203,13 @@ impl LogStore {
         LogFiles(Arc::downgrade(&self.database))
     }
 
-    /// For tests that look at what RocksDB takes.
+    /// Exposes the database to tests that measure RocksDB's resource use.
     #[cfg(test)]
     pub(crate) fn database(&self) -> &DB {
         &self.database
     }
 
-    /// How many writes may wait for the flusher.
+    /// Returns the capacity of the flush queue.
     #[cfg(test)]
     pub(crate) fn flushes_waiting_max(&self) -> usize {
         let flushes = self.flusher.flushes.as_ref();
@@ -243,7 +244,7 @@ impl LogStore {
         self.log_id(PURGED)
     }
 
-    /// Where the log ends; the last purged entry if it has no other.
+    /// Returns the ID of the last entry, or of the last purged entry if the log is empty.
     pub(crate) fn last(&self) -> io::Result<Option<LogId>> {
         Ok(self.last_entry()?.or(self.purged()?))
     }
@@ -268,7 +269,7 @@ impl LogStore {
         }
     }
 
-    /// Writes, and waits until it is on disk.
+    /// Writes a batch and waits until it is on disk.
     async fn write_durably(&self, batch: WriteBatch) -> io::Result<()> {
         self.database.write(batch).map_err(database_error)?;
         let (waiter, flushed) = oneshot::channel();
@@ -302,7 +303,8 @@ impl LogStore {
         Ok(entries)
     }
 
-    /// Whether others come before this entry that were not purged. They may be purged meanwhile.
+    /// Returns whether unpurged entries should precede `index`. A concurrent purge may have removed
+    /// the start of the range being read.
     fn is_behind_others(&self, index: u64) -> io::Result<bool> {
         if let Some(purged) = self.purged()? {
             return Ok(index > purged.index + 1);
@@ -319,7 +321,7 @@ fn flusher_is_gone<E>(_: E) -> io::Error {
     io::Error::other("the Raft log flush thread has stopped")
 }
 
-/// The flusher: as long as one waits, it takes all that do, syncs once, and tells them.
+/// Runs the flush thread: takes all pending requests, syncs once, and completes them.
 fn flush_all(database: &DB, mut waiting: mpsc::Receiver<Flush>, recorder: &Recorder) {
     let mut group = Vec::new();
     while let Some(first) = waiting.blocking_recv() {
@@ -334,9 +336,9 @@ fn flush_all(database: &DB, mut waiting: mpsc::Receiver<Flush>, recorder: &Recor
             observer.fsync(started.elapsed());
         }
         point(Point::LogFlushed);
-        // The newest first: what is told of it covers the others.
+        // Complete the newest first, because its notification covers the older ones.
         for flush in group.drain(..).rev() {
-            // The text is enough: each waiter needs an error of its own.
+            // Each waiter needs its own error, so copy the message.
             flush.complete(
                 result.as_ref().copied().map_err(|error| {
                     io::Error::other(format!("cannot write the Raft log: {error}"))
@@ -344,7 +346,7 @@ fn flush_all(database: &DB, mut waiting: mpsc::Receiver<Flush>, recorder: &Recor
             );
         }
         if result.is_err() {
-            // A later sync may succeed over pages that were lost: nothing is promised any more.
+            // A later fsync could succeed although pages were lost, so acknowledge nothing more.
             return;
         }
     }
@@ -396,7 +398,8 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         batch.put_cf(self.table(META)?, VOTE, encode_vote(vote));
         point(Point::VoteSave);
         self.write_durably(batch).await?;
-        // Not before: the other way round, a loss of power in between would look like a lost log.
+        // Update the identity after the vote is durable. In the opposite order, a power failure in
+        // between would look like a lost log.
         match &self.identity {
             Some(identity) => {
                 self.recorder.vote(identity.node, vote);
@@ -407,7 +410,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     }
 
     async fn save_committed(&mut self, committed: Option<LogId>) -> io::Result<()> {
-        // A hint that spares a restarted node some work; losing it does no harm, so no sync.
+        // This is only a hint that speeds up a restart. Losing it is harmless, so it is not synced.
         let Some(committed) = committed else {
             return Ok(());
         };
@@ -436,7 +439,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
             batch.put_cf(self.table(ENTRIES)?, key, encode_entry(&entry));
         }
         point(Point::LogAppend);
-        // Readable when this returns; the callback is for when it is on disk.
+        // The entries are readable when this returns. The callback reports when they are on disk.
         self.database.write(batch).map_err(database_error)?;
         point(Point::LogAppended);
         self.flush(Flush::Append(callback)).await
@@ -460,11 +463,12 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         let mut batch = WriteBatch::default();
         let mark = encode_log_id(&upto).encode_to_vec();
         batch.put_cf(self.table(META)?, PURGED, mark);
-        // From the very first: a loss of power may have brought back what the last purge removed.
+        // Delete from index 0, because a power failure may have undone the previous purge.
         let (first, end) = (0_u64.to_be_bytes(), (upto.index + 1).to_be_bytes());
         batch.delete_range_cf(self.table(ENTRIES)?, first, end);
         point(Point::LogPurge);
-        // Not synced: if it is lost, the entries and the former mark come back together.
+        // No sync is needed. If this write is lost, the entries and the previous purge marker
+        // reappear together.
         self.database.write(batch).map_err(database_error)?;
         point(Point::LogPurged);
         Ok(())

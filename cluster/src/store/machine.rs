@@ -1,7 +1,7 @@
-//! The state machine as openraft drives it: an adapter around the pure `apply`.
+//! Adapts the pure `apply` function to openraft's state machine interface.
 //!
-//! Entries are applied one after the other over one transaction; the changes and the position go
-//! to the database in one batch, and only then the proposers are answered.
+//! Entries are applied in order within one transaction. The changes and the log position are
+//! written to the database in one batch, and only then do the proposers receive their responses.
 
 use std::io;
 use std::path::Path;
@@ -26,19 +26,19 @@ use crate::limits::{BATCH_BYTES_MAX, BATCH_ENTRIES_MAX};
 use crate::metadata::transaction::Changes;
 use crate::metadata::{Fault, Transaction, View, apply, keys, read};
 
-/// The adapter.
+/// The state machine that openraft drives.
 #[derive(Debug)]
 pub(crate) struct StateMachine {
     state: StateStore,
     snapshots: Snapshots,
     applied: Applied,
-    // What this version knows the meaning of.
+    // The highest feature level that this node can apply.
     feature_level_max: u64,
     transfers: Arc<Transfers>,
 }
 
-/// Makes a snapshot while entries go on to be applied. Its position is that of the checkpoint,
-/// which may be a later one than when openraft asked.
+/// Builds a snapshot while entries continue to be applied. The snapshot has the position of its
+/// checkpoint, which may be later than when openraft requested it.
 #[derive(Debug, Clone)]
 pub(crate) struct Builder {
     state: StateStore,
@@ -52,7 +52,7 @@ impl Builder {
     }
 }
 
-/// One entry and who waits for its answer.
+/// An entry, with its responder if a proposer is waiting.
 pub(super) type Waiting = (Entry, Option<ApplyResponder<TypeConfig>>);
 
 impl StateMachine {
@@ -70,17 +70,17 @@ impl StateMachine {
         })
     }
 
-    /// Applies nothing at a higher feature level from now on: entries may mean something else
-    /// there, and rows hold what this version would lose.
+    /// Refuses to apply entries above this feature level. They may have a different meaning, and
+    /// their rows may contain fields that this version would drop.
     ///
     /// # Errors
-    /// When the state is at a higher one already.
+    /// If the state is already at a higher level.
     pub(crate) fn set_feature_level_max(&mut self, level: u64) -> io::Result<()> {
         self.feature_level_max = level;
         self.check_feature_level()
     }
 
-    /// Makes no snapshot while these are awaited.
+    /// Defers snapshots while one of these transfers is in progress.
     pub(crate) fn heed(&mut self, transfers: Arc<Transfers>) {
         self.transfers = transfers;
     }
@@ -102,7 +102,7 @@ impl StateMachine {
         Ok(())
     }
 
-    /// The state, for readers.
+    /// Returns the state store, for readers.
     pub(crate) fn state(&self) -> StateStore {
         self.state.clone()
     }
@@ -114,11 +114,11 @@ impl StateMachine {
         }
     }
 
-    /// Makes a snapshot if the log, which ends at `end`, does not lead to the state.
+    /// Takes a snapshot if the log, which ends at `end`, is behind the state.
     ///
-    /// A node that follows applies what others have on disk, maybe before it has it itself, and a
-    /// loss of power may leave the state and not the end of the log. openraft then goes on behind
-    /// the state with an empty log, and the snapshot before that would not lead there.
+    /// A follower may apply entries that a quorum has synced before it has synced them itself. A
+    /// power failure can then keep the state and lose the end of the log. openraft restarts after
+    /// the state with an empty log, which would leave a gap after the previous snapshot.
     pub(crate) fn stand_in_for_log(&self, end: Option<LogId>) -> io::Result<()> {
         if end < self.applied.0 {
             self.builder().build()?;
@@ -126,7 +126,7 @@ impl StateMachine {
         Ok(())
     }
 
-    /// Applies and writes a batch, then answers.
+    /// Applies and writes a batch, then responds to its proposers.
     fn apply_batch(&mut self, batch: Vec<Waiting>) -> io::Result<()> {
         point(Point::Apply);
         let mut applied = self.applied.clone();
@@ -161,7 +161,7 @@ impl StateMachine {
     }
 }
 
-/// An entry and those that come with it, as many as are written at once.
+/// Collects `first` and the entries that are ready after it, up to the batch limits.
 pub(super) fn batch(
     first: Waiting,
     entries: &mut (impl Stream<Item = io::Result<Waiting>> + Unpin),
@@ -177,7 +177,7 @@ pub(super) fn batch(
         if batch.len() >= BATCH_ENTRIES_MAX || bytes >= BATCH_BYTES_MAX {
             break;
         }
-        // Only what is there already: nobody waits for a fuller batch.
+        // Take only entries that are ready. Never wait for a fuller batch.
         next = entries.next().now_or_never().flatten().transpose()?;
     }
     Ok(batch)
@@ -240,7 +240,8 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         let applied = (meta.last_log_id, meta.last_membership.clone());
         let expected = applied.clone();
         spawn_blocking(move || {
-            // Kept before it is used: after a crash openraft asks for it again.
+            // Save the snapshot before installing it, because openraft requests it again after a
+            // crash.
             let kept = snapshots.keep(&applied, &snapshot)?;
             state.install(&kept.database())
         })

@@ -1,4 +1,4 @@
-//! How RocksDB is set up. What it may use is in `limits.rs`.
+//! RocksDB's configuration. Its resource limits are in `limits.rs`.
 
 use rocksdb::{
     BlockBasedIndexType, BlockBasedOptions, Cache, DBCompressionType, DBRecoveryMode, Options,
@@ -14,37 +14,37 @@ use crate::limits::{
 use crate::metadata::Table;
 use crate::metadata::keys::{Front, first_parts};
 
-/// The table that every database of RocksDB has. Ours keep nothing in it, but it is opened with the
-/// settings of the others: disk for a write-ahead log is taken in advance by the largest write
-/// buffer of all, and this table's own would be 64 MB.
+/// RocksDB's default column family. It is empty, but it is opened with the same options as the
+/// others: RocksDB preallocates the write-ahead log based on the largest write buffer, and the
+/// default is 64 MB.
 pub(crate) const UNUSED: &str = rocksdb::DEFAULT_COLUMN_FAMILY_NAME;
 
 /// The table file format of the first release. Pinned so that a RocksDB update cannot produce files
 /// that prevent a rollback, or snapshots that an older member cannot read.
 const TABLE_FORMAT_VERSION: i32 = 7;
 
-/// Settings of the state machine's database, which counts in `unwritten`.
+/// Returns the options of the state database, whose memtables are accounted in `unwritten`.
 pub(crate) fn state_database(unwritten: &WriteBufferManager) -> Options {
     let mut options = database();
     options.set_write_buffer_manager(unwritten);
     options
 }
 
-/// For a look at a database that is not ours yet, and must be there.
+/// Returns the options for inspecting an existing database without taking it over.
 pub(crate) fn reading() -> Options {
     Options::default()
 }
 
-/// Counts what all tables of the state have not written out, and has it written out beyond a
-/// bound. Who writes does not wait here but in `state.rs`: a writer that RocksDB makes wait
-/// (`allow_stall`) is not told when the writing out fails, and a full disk would hold it for ever.
+/// Creates the manager that accounts for the state's memtables and flushes them above a limit.
+/// Writers wait in `state.rs` instead of here: a writer stalled by RocksDB (`allow_stall`) is not
+/// woken when a flush fails, so a full disk would block it forever.
 pub(crate) fn state_unwritten() -> WriteBufferManager {
     WriteBufferManager::new_write_buffer_manager(STATE_UNWRITTEN_BYTES, false)
 }
 
-/// Settings of each of its tables, which share one cache. Where a table is sought by the front of
-/// its keys, its filters hold that and not the whole keys. `None` is a table of ours that the state
-/// machine does not know.
+/// Returns the options of a state table. All tables share `cache`. If a table is searched by key
+/// prefix, its Bloom filters contain prefixes instead of whole keys. `None` is a column family that
+/// the state machine does not use.
 pub(crate) fn state_table(cache: &Cache, of: Option<Table>) -> Options {
     let sought_by = of.and_then(Table::sought_by);
     let mut blocks = blocks(cache);
@@ -54,23 +54,24 @@ pub(crate) fn state_table(cache: &Cache, of: Option<Table>) -> Options {
     blocks.set_whole_key_filtering(sought_by.is_none());
     let mut options = table(&blocks);
     if of == Some(Table::Tags) {
-        // A pull finds what it asks for, and so the filter of the oldest files is only one more
-        // block to read. A push, which asks in vain, reads a block of rows instead.
+        // Pulls usually find their key, so the filter of the last level would only cost an extra
+        // block read. A push that misses reads a data block instead.
         options.set_optimize_filters_for_hits(true);
     } else {
-        // Not for tags: a first pull would look into one level more.
+        // Tags keep the defaults, because a first pull would have to search one more level.
         options.set_max_bytes_for_level_base(FIRST_LEVEL_BYTES);
         options.set_target_file_size_base(TABLE_FILE_BYTES);
         options.set_target_file_size_multiplier(FILE_GROWTH);
     }
     if of.is_some_and(Table::is_queue) {
-        // Each look at a queue would go over the marks of all that was removed, until there are
-        // enough files for them to be merged.
+        // Otherwise every scan of a queue would skip over all tombstones until there are enough
+        // files to trigger a compaction.
         options.add_compact_on_deletion_collector_factory(QUEUE_ROWS, QUEUE_ROWS_REMOVED, 0.0);
     }
     if let Some(front) = sought_by {
-        // A name stands for one function for ever: filters on disk were made by it. Another
-        // function needs another name, and files with the old one are read unfiltered.
+        // Never change the function behind a name, because the filters on disk were built with it.
+        // A new function needs a new name, and files with the old name are then read without their
+        // filters.
         options.set_prefix_extractor(match front {
             Front::One => extractor::<1>("first-part"),
             Front::Two => extractor::<2>("first-two-parts"),
@@ -87,28 +88,28 @@ fn extractor<const PARTS: usize>(name: &str) -> SliceTransform {
     )
 }
 
-/// The state's cache. Of RocksDB's two kinds it is the one whose readers do not wait for each
-/// other; with 0 it finds the sizes of blocks out by itself.
+/// Creates the state's block cache. Unlike RocksDB's LRU cache, it does not make readers wait for
+/// each other. The 0 makes it estimate block sizes automatically.
 pub(crate) fn state_cache() -> Cache {
     Cache::new_hyper_clock_cache(STATE_CACHE_BYTES, 0)
 }
 
-/// Settings of the log's database.
+/// Returns the options of the log database.
 pub(crate) fn log_database() -> Options {
     let mut options = database();
     options.set_db_write_buffer_size(LOG_UNWRITTEN_BYTES);
-    // An entry that was fsynced and then damaged in the middle of the log must stop the node. Only
-    // a torn tail, which nobody was told of, may be cut off.
+    // Damage to an fsynced entry in the middle of the log must stop the node. Only a torn tail,
+    // which was never acknowledged, may be truncated.
     options.set_wal_recovery_mode(DBRecoveryMode::TolerateCorruptedTailRecords);
     options
 }
 
-/// The log's cache.
+/// Creates the log's block cache.
 pub(crate) fn log_cache() -> Cache {
     Cache::new_lru_cache(LOG_CACHE_BYTES)
 }
 
-/// Settings of each of the log's tables, which share one cache.
+/// Returns the options of a log table. All tables share `cache`.
 pub(crate) fn log_table(cache: &Cache) -> Options {
     table(&blocks(cache))
 }
@@ -131,11 +132,11 @@ fn blocks(cache: &Cache) -> BlockBasedOptions {
     blocks.set_format_version(TABLE_FORMAT_VERSION);
     blocks.set_block_cache(cache);
     blocks.set_cache_index_and_filter_blocks(true);
-    // Most tables are a few small files: to find their filters should cost nothing.
+    // Most tables consist of a few small files, so pin their filters to make lookups cheap.
     blocks.set_pin_l0_filter_and_index_blocks_in_cache(true);
     blocks.set_bloom_filter(10.0, false);
-    // Index and filter of a large file are hundreds of kilobytes, and those of a million blobs more
-    // than the cache holds. In parts, a lookup that finds neither there reads a few kilobytes.
+    // The index and filter of a large file take hundreds of kilobytes, and those of a million blobs
+    // exceed the cache. With partitions, a cache miss reads only a few kilobytes.
     blocks.set_index_type(BlockBasedIndexType::TwoLevelIndexSearch);
     blocks.set_partition_filters(true);
     blocks.set_metadata_block_size(INDEX_PART_BYTES);

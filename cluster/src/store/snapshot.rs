@@ -1,8 +1,9 @@
-//! Snapshots: folders with a checkpoint of the state, never a buffer in memory.
+//! Snapshots, stored as directories with a checkpoint of the state. They are never buffered in
+//! memory.
 //!
-//! A folder is complete when it has its final name: it is filled under another one, synced and
-//! renamed, and it loses that name before its files go. The newest is kept; openraft purges the log
-//! only up to it.
+//! A directory with a final name is always complete. It is filled under a temporary name, synced
+//! and renamed, and it is renamed again before its files are deleted. Only the newest snapshot is
+//! kept, and openraft never purges the log beyond it.
 
 use std::fs;
 use std::io;
@@ -17,32 +18,32 @@ use crate::consensus::{
     Applied, CommittedLeaderId, Peer, SnapshotMeta, decode_applied, encode_applied,
 };
 
-/// The file with the position of the snapshot, beside the database's own files.
+/// The file with the snapshot's log position, next to the database directory.
 const POSITION: &str = "position";
 const DATABASE: &str = "database";
 
-/// What is not a snapshot yet, and what the names end with that are none any more.
+/// The name of a snapshot that is being created, and the extension of one that is being removed.
 const PARTIAL: &str = "new.partial";
 const OBSOLETE: &str = "obsolete";
 
 /// A snapshot with its position.
 pub(crate) type SnapshotOf = Snapshot<CommittedLeaderId, u64, Peer, SnapshotFolder>;
 
-/// A folder on this machine that holds a snapshot.
+/// A local directory that contains a snapshot.
 #[derive(Debug, Clone)]
 pub(crate) struct SnapshotFolder {
     path: PathBuf,
 }
 
 impl SnapshotFolder {
-    /// A folder that may have come from elsewhere.
+    /// Refers to the snapshot at `path`, which may have been received from another node.
     pub(crate) fn at(path: &Path) -> Self {
         Self {
             path: path.to_owned(),
         }
     }
 
-    /// The database inside.
+    /// Returns the path of the snapshot's database.
     pub(crate) fn database(&self) -> PathBuf {
         self.path.join(DATABASE)
     }
@@ -52,13 +53,14 @@ impl SnapshotFolder {
 #[derive(Debug, Clone)]
 pub(crate) struct Snapshots {
     root: PathBuf,
-    /// Held while one is made, since what else lies there is removed then.
+    /// Held while a snapshot is created, because that removes everything else in `root`.
     making: Arc<Mutex<()>>,
     newest: Arc<Mutex<Option<SnapshotOf>>>,
 }
 
 impl Snapshots {
-    /// The snapshots below `root`; what a crash left half made or half removed goes.
+    /// Opens the snapshots in `root`, and removes any that a crash left partly created or partly
+    /// removed.
     pub(crate) fn open(root: &Path) -> io::Result<Self> {
         folder::create(root)?;
         let mut newest = None::<SnapshotOf>;
@@ -77,7 +79,8 @@ impl Snapshots {
                 newest = Some(Snapshot { meta, snapshot });
             }
         }
-        // Who made the newest may not have come to this, and the log is purged by it.
+        // The process that created the newest snapshot may have crashed before this sync, and log
+        // purges rely on that snapshot.
         folder::sync(root)?;
         Ok(Self {
             root: root.to_owned(),
@@ -86,7 +89,8 @@ impl Snapshots {
         })
     }
 
-    /// Makes a snapshot. `fill` puts the database into a folder, and says which position it has.
+    /// Creates a snapshot. `fill` writes the database to the given path and returns its log
+    /// position.
     pub(crate) fn create(
         &self,
         fill: impl FnOnce(&Path) -> io::Result<Applied>,
@@ -101,7 +105,8 @@ impl Snapshots {
         if let Some(newest) = self.newest()
             && newest.meta.last_log_id >= meta.last_log_id
         {
-            // One position is one state, and a later one may have been installed meanwhile.
+            // The same position implies the same state, and a later snapshot may have been
+            // installed concurrently.
             folder::remove(&partial)?;
             return Ok(newest);
         }
@@ -121,7 +126,7 @@ impl Snapshots {
         Ok(made)
     }
 
-    /// Makes a snapshot that came from elsewhere one of this node's own.
+    /// Saves a received snapshot as one of this node's own.
     pub(crate) fn keep(
         &self,
         applied: &Applied,
@@ -147,7 +152,8 @@ impl Snapshots {
         Ok(())
     }
 
-    /// Removes a snapshot, or what was one: half of it must never have the name of a whole one.
+    /// Removes a snapshot or a leftover. A snapshot is renamed first, so that a partial one never
+    /// has a final name.
     fn remove(&self, path: &Path) -> io::Result<()> {
         if path.extension().is_some() {
             return folder::remove(path);
@@ -163,7 +169,7 @@ impl Snapshots {
         folder::remove(&obsolete)
     }
 
-    /// The newest snapshot.
+    /// Returns the newest snapshot.
     pub(crate) fn newest(&self) -> Option<SnapshotOf> {
         self.lock_newest().clone()
     }
@@ -222,7 +228,8 @@ mod tests {
             assert_eq!(newest(&snapshots), Some(index));
             assert_eq!(fs::read_dir(root.path()).unwrap().count(), 1);
         }
-        // Later ones stay: a snapshot may have been installed while another was made.
+        // An older snapshot never replaces a newer one, which may have been installed while the
+        // older one was built.
         for index in [9, 7] {
             create(&snapshots, index);
             assert_eq!(newest(&snapshots), Some(9));

@@ -1,7 +1,8 @@
-//! The state machine's database, and which of its generations is in use.
+//! The state machine's database and its generations.
 //!
-//! Writes are not synced one by one: the log is, and is kept until a snapshot has the state on
-//! disk. An installed snapshot becomes a new generation; readers of the old one finish first.
+//! Writes are not synced individually. The log is synced, and is kept until a snapshot has made the
+//! state durable. Installing a snapshot creates a new generation, and the old one is removed after
+//! its readers finish.
 
 use std::fmt;
 use std::fs;
@@ -25,22 +26,22 @@ use crate::metadata::transaction::Changes;
 use crate::metadata::view::Row;
 use crate::metadata::{Fault, Table, View};
 
-/// The column family of the position in the log.
+/// The column family that stores the applied log position.
 const RAFT: &str = "raft";
 const APPLIED: &[u8] = b"applied";
 
 /// The file that names the generation in use.
 const CURRENT: &str = "current";
 
-/// The state. Clones share it.
+/// The state database. Clones share it.
 #[derive(Debug, Clone)]
 pub(crate) struct StateStore {
     root: PathBuf,
     generation: Arc<RwLock<Arc<Generation>>>,
 }
 
-/// One database. Its fields are dropped in their order: first the database closes, then its
-/// folder goes if it is done with.
+/// One generation of the database. Fields are dropped in declaration order, so the database closes
+/// before an obsolete directory is removed.
 struct Generation {
     number: u64,
     database: Database,
@@ -57,12 +58,12 @@ impl fmt::Debug for Generation {
 }
 
 fn current(generation: &RwLock<Arc<Generation>>) -> Arc<Generation> {
-    // A panic while the lock is held aborts the process; the pointer is whole in any case.
+    // A panic aborts the process, and the pointer is valid even if the lock is poisoned.
     let guard = generation.read().unwrap_or_else(PoisonError::into_inner);
     Arc::clone(&guard)
 }
 
-/// The folder of a generation.
+/// The directory of a generation. It is removed on drop if it is obsolete.
 #[derive(Debug)]
 struct Files {
     path: PathBuf,
@@ -81,7 +82,7 @@ impl Drop for Files {
 }
 
 impl StateStore {
-    /// Opens the generation in use below `root`; the first one if there is none.
+    /// Opens the current generation in `root`, or creates the first one.
     pub(crate) fn open(root: &Path) -> io::Result<Self> {
         folder::create(root)?;
         let mut number = match fs::read_to_string(root.join(CURRENT)) {
@@ -102,7 +103,8 @@ impl StateStore {
                 "state database lost writes, probably in a power failure; rebuilding it from the \
                  last snapshot and the Raft log"
             );
-            // Another than any that there is: what was being installed may lie there in part.
+            // Use an unused number, because an interrupted installation may have left a partial
+            // generation.
             number = highest(root)? + 1;
             folder::replace_file(&root.join(CURRENT), format!("{number}\n").as_bytes())?;
         }
@@ -114,7 +116,7 @@ impl StateStore {
         Ok(store)
     }
 
-    /// What a crash in the middle of an installation has left.
+    /// Removes all other generations, which an interrupted installation may have left.
     fn remove_others(&self, number: u64) -> io::Result<()> {
         for entry in fs::read_dir(&self.root)? {
             let entry = entry?;
@@ -126,7 +128,7 @@ impl StateStore {
         Ok(())
     }
 
-    /// Tells whether the generation in use is still open somewhere.
+    /// Returns a handle that reports whether the current generation is still open.
     pub(crate) fn watch(&self) -> Watch {
         self.current().database.watch()
     }
@@ -145,25 +147,25 @@ impl StateStore {
         }
     }
 
-    /// What is not written out, in bytes, as RocksDB counts it.
+    /// Returns the size of the memtables in bytes, as RocksDB accounts for it.
     #[cfg(test)]
     pub(crate) fn unwritten_bytes(&self) -> usize {
         self.current().unwritten.get_usage()
     }
 
-    /// For tests that look at what RocksDB takes.
+    /// Exposes the database to tests that measure RocksDB's resource use.
     #[cfg(test)]
     pub(crate) fn with_database<T>(&self, look: impl FnOnce(&DB) -> T) -> T {
         look(&self.current().database)
     }
 
-    /// Has everything written out.
+    /// Flushes all memtables.
     #[cfg(test)]
     pub(crate) fn write_out(&self) -> io::Result<()> {
         self.current().write_out()
     }
 
-    /// Looks at the state as it is at one moment.
+    /// Runs a query on a consistent snapshot of the state.
     pub(crate) fn view<T>(&self, look: impl FnOnce(&dyn View) -> T) -> T {
         let generation = self.current();
         let snapshot = generation.database.snapshot();
@@ -176,8 +178,8 @@ impl StateStore {
         })
     }
 
-    /// A hash over all rows of all tables as they are at one moment, and the last applied entry.
-    /// Equal states have equal hashes, however they came to be.
+    /// Returns the last applied index and a hash of all rows at that index. Equal states have equal
+    /// hashes, regardless of their history.
     pub(crate) fn hash(&self) -> Result<(u64, Digest), Fault> {
         let generation = self.current();
         let snapshot = generation.database.snapshot();
@@ -208,7 +210,8 @@ impl StateStore {
         Ok((index.map_or(0, |log_id| log_id.index), hasher.finish()))
     }
 
-    /// Looks at the newest state without a snapshot: for the one who writes.
+    /// Runs a query on the latest state without a snapshot. The result is consistent only for the
+    /// writer.
     pub(crate) fn latest<T>(&self, look: impl FnOnce(&dyn View) -> T) -> T {
         look(&LatestView {
             generation: &self.current(),
@@ -216,13 +219,13 @@ impl StateStore {
         })
     }
 
-    /// How far the state is.
+    /// Returns the applied log position and membership.
     pub(crate) fn applied(&self) -> io::Result<Applied> {
         applied_in(&self.current().database)
     }
 
-    /// Writes changes and the position that they lead to, in one batch. Waits while too much is
-    /// not written out.
+    /// Writes changes and their log position in one batch. Blocks for a flush if the memtables are
+    /// full.
     pub(crate) fn write(&self, changes: Changes, applied: &Applied) -> io::Result<()> {
         let generation = self.current();
         if generation.unwritten.get_usage() >= STATE_UNWRITTEN_BYTES {
@@ -241,8 +244,8 @@ impl StateStore {
         generation.database.write(batch).map_err(database_error)
     }
 
-    /// Puts a copy of the state on disk under `target`, which must not exist. The state may change
-    /// meanwhile: returns which position the copy has.
+    /// Writes a durable copy of the state to `target`, which must not exist. The state may change
+    /// concurrently, so this returns the position of the copy.
     pub(crate) fn checkpoint(&self, target: &Path) -> io::Result<Applied> {
         let generation = self.current();
         let checkpoint = Checkpoint::new(&generation.database).map_err(database_error)?;
@@ -253,7 +256,7 @@ impl StateStore {
         position_in(target)
     }
 
-    /// Takes a copy of the database in `source` as the state.
+    /// Replaces the state with a copy of the database in `source`.
     pub(crate) fn install(&self, source: &Path) -> io::Result<()> {
         let number = self.current().number + 1;
         let target = self.root.join(number.to_string());
@@ -271,16 +274,16 @@ impl StateStore {
     }
 }
 
-/// The position of a whole state in a folder, which is not changed by looking.
+/// Returns the log position of the state database in `folder`, without modifying it.
 ///
 /// # Errors
-/// When it cannot be opened, or its position cannot be read.
+/// If the database cannot be opened or its position cannot be read.
 pub(crate) fn position_in(folder: &Path) -> io::Result<Applied> {
     let database = DB::open_cf_for_read_only(&options::reading(), folder, [RAFT], false);
     applied_in(&database.map_err(database_error)?)
 }
 
-/// How far a state is; one that nothing was applied to has no row for it.
+/// Returns the log position of a state. The row is absent until an entry is applied.
 fn applied_in(database: &DB) -> io::Result<Applied> {
     let table = table_in(database, RAFT)?;
     let row = database.get_cf(table, APPLIED).map_err(database_error)?;
@@ -293,10 +296,10 @@ fn table_in<'d>(database: &'d DB, name: &str) -> io::Result<&'d ColumnFamily> {
     database.cf_handle(name).ok_or_else(absent)
 }
 
-/// Gives a whole state in a folder another position.
+/// Overwrites the log position of the state database in `folder`.
 ///
 /// # Errors
-/// When it cannot be opened or written.
+/// If the database cannot be opened or written.
 pub(crate) fn place_in(folder: &Path, applied: &Applied) -> io::Result<()> {
     let cache = options::state_cache();
     let tables = descriptors(&cache, folder);
@@ -311,8 +314,8 @@ pub(crate) fn place_in(folder: &Path, applied: &Applied) -> io::Result<()> {
     Ok(())
 }
 
-/// Every column family by its name, with the table whose settings it has; `None` where the state
-/// machine does not know it.
+/// Returns the name of every column family, with the table whose options it uses. `None` marks a
+/// family that the state machine does not use.
 fn tables() -> impl Iterator<Item = (&'static str, Option<Table>)> {
     let own = Table::homes().map(|table| (table.name(), Some(table)));
     let others = [RAFT, options::UNUSED].map(|name| (name, None));
@@ -331,7 +334,7 @@ fn descriptors(cache: &Cache, path: &Path) -> Vec<ColumnFamilyDescriptor> {
         .collect()
 }
 
-/// The highest number that a folder has.
+/// Returns the highest generation number in `root`.
 fn highest(root: &Path) -> io::Result<u64> {
     let mut highest = 0;
     for entry in fs::read_dir(root)? {
@@ -342,7 +345,7 @@ fn highest(root: &Path) -> io::Result<u64> {
     Ok(highest)
 }
 
-/// The least key that is above every key with this prefix, if there is one.
+/// Returns the smallest key greater than every key with this prefix, if one exists.
 fn after_all(prefix: &[u8]) -> Option<Vec<u8>> {
     let last = prefix.iter().rposition(|byte| *byte < u8::MAX)?;
     let mut end = prefix[..=last].to_vec();
@@ -351,10 +354,10 @@ fn after_all(prefix: &[u8]) -> Option<Vec<u8>> {
 }
 
 impl Generation {
-    /// Whether nothing is missing between what its write-ahead logs hold.
+    /// Returns whether there is no gap between the generation's write-ahead logs.
     fn is_gapless(root: &Path, number: u64) -> io::Result<bool> {
         match torn::is_gapless(&root.join(number.to_string())) {
-            // It was never opened.
+            // The generation has never been opened.
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(true),
             gapless => gapless,
         }
@@ -381,7 +384,7 @@ impl Generation {
         })
     }
 
-    /// Waits until all tables are written out, or one of them cannot be.
+    /// Flushes all memtables, and waits until that completes or fails.
     fn write_out(&self) -> io::Result<()> {
         let tables = tables().map(|(name, _)| self.table(name));
         let tables = tables.collect::<io::Result<Vec<_>>>()?;
@@ -390,14 +393,14 @@ impl Generation {
             .map_err(database_error)
     }
 
-    /// Bytes of the sorted files of all tables.
+    /// Returns the size of all SST files in bytes.
     fn file_bytes(&self) -> u64 {
         tables()
             .map(|(name, _)| self.database.file_bytes(name))
             .sum()
     }
 
-    /// The column family that the rows of a table are in.
+    /// Returns the column family that stores a table's rows.
     fn home(&self, table: Table) -> io::Result<&ColumnFamily> {
         self.table(table.home().name())
     }
@@ -426,11 +429,12 @@ impl Generation {
         let namespace_len = table.stored_key(&[]).len();
         let (prefix, from) = (&*table.stored_key(prefix), &*table.stored_key(from));
         let end = end.map(|end| table.stored_key(end).into_owned());
-        // Without it the last step of a scan goes over all that was deleted behind the prefix.
+        // Without an upper bound, the last step of a scan skips over every tombstone after the
+        // prefix.
         if let Some(end) = end.or_else(|| after_all(prefix)) {
             at.set_iterate_upper_bound(end);
         }
-        // Filters may be asked only for what all keys have that are sought.
+        // The prefix filter is valid only if all keys in the scan share a complete filter prefix.
         let front = table.sought_by().and_then(|front| front.of(prefix));
         at.set_total_order_seek(front.is_none());
         let family = self.home(table);
@@ -454,11 +458,11 @@ impl Generation {
     }
 }
 
-/// The state as it was when the view was made.
+/// A view of the state at the time the view was created.
 struct SnapshotView<'a> {
     generation: &'a Generation,
     snapshot: &'a Snapshot<'a>,
-    /// For single rows: a scan takes options of its own.
+    /// The options for point reads. Each scan creates its own.
     at: ReadOptions,
 }
 
@@ -476,8 +480,8 @@ impl View for SnapshotView<'_> {
     ) -> Result<Vec<Row>, Fault> {
         let mut at = ReadOptions::default();
         at.set_snapshot(self.snapshot);
-        // Whoever walks over all tags pushes nothing out that is pulled. A pull asks only whether
-        // there is any row.
+        // A long scan, such as a tag listing, must not evict the blocks that pulls need. A pull
+        // only checks whether any row exists.
         at.fill_cache(limit == 1);
         self.generation.scan(table, prefix, from, None, limit, at)
     }
@@ -495,7 +499,7 @@ impl View for SnapshotView<'_> {
     }
 }
 
-/// The state as it is at each read.
+/// A view in which each read sees the latest state.
 struct LatestView<'a> {
     generation: &'a Generation,
     at: ReadOptions,

@@ -1,4 +1,5 @@
-//! openraft's own suite on our stores, and what other tests of them share.
+//! Runs openraft's storage test suite on our stores, and provides helpers for the other store
+//! tests.
 
 use std::sync::Arc;
 use std::thread;
@@ -29,7 +30,7 @@ mod families;
 mod filters;
 mod torn;
 
-/// A fresh state, and how far it is.
+/// Opens an empty state and returns it with its log position.
 fn opened() -> (TempDir, StateStore, Applied) {
     let folder = tempfile::tempdir().expect("a temporary folder");
     let state = StateStore::open(folder.path()).expect("the state opens");
@@ -50,7 +51,7 @@ async fn a_vote_that_is_kept_is_said_in_the_identity() {
     assert!(Identity::open(folder.path()).unwrap().has_begun());
 }
 
-/// How often RocksDB did this on behalf of `work`, which stays on this thread.
+/// Returns a RocksDB performance counter for `work`, which must run on this thread.
 fn counted(metric: PerfMetric, work: impl FnOnce()) -> u64 {
     set_perf_stats(PerfStatsLevel::EnableCount);
     let mut context = PerfContext::default();
@@ -81,7 +82,7 @@ fn entry_of(index: u64, action: Action) -> Entry {
     }
 }
 
-/// This version would take them for what they meant before.
+/// This version would apply them with the meaning of the lower level.
 #[tokio::test]
 async fn entries_of_a_higher_feature_level_are_not_applied() {
     let folder = tempfile::tempdir().unwrap();
@@ -103,7 +104,7 @@ async fn entries_of_a_higher_feature_level_are_not_applied() {
     assert_eq!(applied.map(|log_id| log_id.index), Some(0));
 }
 
-/// A node that receives one may stand still for long, and the log grows meanwhile.
+/// The receiver may stall for a long time, while the log keeps growing.
 #[tokio::test]
 async fn no_snapshot_is_made_while_one_is_sent_unless_room_is_short() {
     let folder = tempfile::tempdir().unwrap();
@@ -120,7 +121,7 @@ async fn no_snapshot_is_made_while_one_is_sent_unless_room_is_short() {
     assert!(machine.try_create_snapshot_builder(false).await.is_some());
 }
 
-/// Whoever applied what comes after a hole would never be like the others again.
+/// A node that applied the entries after a gap would diverge permanently.
 #[tokio::test]
 async fn a_log_with_a_hole_is_not_read() {
     let folder = tempfile::tempdir().unwrap();
@@ -136,7 +137,7 @@ async fn a_log_with_a_hole_is_not_read() {
     assert!(log.try_get_log_entries(0..4).await.is_err());
 }
 
-/// A look at a queue does not go over all that was ever in it.
+/// A scan of a queue must not skip over the tombstones of all former rows.
 #[test]
 fn what_has_left_a_queue_is_not_passed_over_again() {
     const ROWS: u64 = 2_000;
@@ -162,7 +163,7 @@ fn what_has_left_a_queue_is_not_passed_over_again() {
     }
 }
 
-/// Tags and the bodies of manifests are in one column family.
+/// Tags and manifest bodies share a column family.
 #[test]
 fn neighbours_in_a_column_family_are_told_apart() {
     let (_folder, state, applied) = opened();
@@ -189,7 +190,7 @@ fn neighbours_in_a_column_family_are_told_apart() {
     }
 }
 
-/// A snapshot is made while entries are applied.
+/// Snapshots are taken while entries are being applied.
 #[test]
 fn copy_of_a_changing_state_is_of_one_position() {
     let (_folder, state, (_, membership)) = opened();

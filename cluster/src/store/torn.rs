@@ -1,14 +1,14 @@
-//! What a loss of power leaves of RocksDB's own logs: they are cut off where they are torn, and one
-//! that begins behind something lost is noticed.
+//! Recovers RocksDB's write-ahead logs after a power failure: truncates torn logs, and detects gaps
+//! between logs.
 //!
-//! A file system may keep the length of a file and lose pages of what was not synced, which then
-//! read as zeros. RocksDB cuts off a record that the end of the file has cut short. A record with
-//! such a hole it takes for damage and does not open, and a hole that begins between two records
-//! it passes over: what comes behind would follow on what is lost.
+//! A file system may keep a file's length but lose unsynced pages, which then read as zeros.
+//! RocksDB truncates a record that is cut short by the end of the file. However, it treats a record
+//! with such a hole as corruption and refuses to open. It also skips a hole that begins between two
+//! records, and so would apply later writes on top of lost ones.
 //!
-//! An fsync covers everything before it, so nobody was promised what begins with a hole. What is
-//! cut off is kept beside the logs all the same: a disk may lose what it had. Other damage is left
-//! for RocksDB to refuse: there may be promises behind it.
+//! An fsync covers all earlier writes, so nothing from a hole onward was acknowledged. The
+//! truncated data is still saved next to the logs, because a disk may lose synced data. Other
+//! damage is left for RocksDB to reject, because acknowledged writes may follow it.
 
 use std::fs::{self, File};
 use std::io::{self, Read, Seek, SeekFrom};
@@ -17,8 +17,9 @@ use std::path::{Path, PathBuf};
 
 use crc_fast::{CrcAlgorithm, checksum};
 
-// The format is that of RocksDB's `db/log_format.h`: blocks, in each of them records that begin
-// with a checksum, a length and a type. A write is one record, or several that follow each other.
+// The format is defined in RocksDB's `db/log_format.h`. A log consists of blocks of records, and
+// each record begins with a checksum, a length and a type. A write is one record or several
+// consecutive ones.
 const BLOCK: usize = 32 << 10;
 const HEADER: usize = 7;
 const WHOLE: u8 = 1;
@@ -26,27 +27,27 @@ const FIRST: u8 = 2;
 const MIDDLE: u8 = 3;
 const LAST: u8 = 4;
 
-/// What each write begins with (`db/write_batch.cc`): the number of its first row, and how many
-/// there are.
+/// The size of a write batch's header (`db/write_batch.cc`): the sequence number of its first row,
+/// and the row count.
 const WRITE_HEADER: usize = 12;
 
-/// What a disk writes whole or not at all, so that a hole goes on to the end of one.
+/// The unit that a disk writes atomically. A hole therefore extends to the end of a sector.
 const SECTOR: usize = 512;
 
-/// The file that keeps what was cut off last.
+/// The file that keeps the most recently truncated data.
 const TORN: &str = "torn";
 
-/// Mends the folder of a closed database, if there is one: the list of its tables, and the newest
-/// write-ahead log that holds a write, with the empty ones behind it. Older logs are synced before
-/// anything in a newer one is promised: a hole in them may be damage, and is left for RocksDB to
-/// refuse.
+/// Repairs the closed database in `folder`, if there is one. It checks the `MANIFEST`, the newest
+/// write-ahead log that contains a write, and any empty logs after it. Older logs are synced before
+/// a write in a newer one is acknowledged, so a hole in them may be damage and is left for RocksDB
+/// to reject.
 pub(crate) fn mend(folder: &Path) -> io::Result<()> {
     let current = match fs::read_to_string(folder.join("CURRENT")) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
         current => current?,
     };
     let tables = folder.join(current.trim());
-    // One that is missing is RocksDB's to complain of.
+    // RocksDB reports a missing `MANIFEST` itself.
     if tables.exists() {
         mend_log(&tables)?;
     }
@@ -58,11 +59,11 @@ pub(crate) fn mend(folder: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// Whether each write-ahead log of a closed database begins where the one before it ends.
+/// Returns whether each write-ahead log of a closed database begins where the previous one ends.
 ///
-/// RocksDB syncs a log that it has ended a little after it has begun the next. A loss of power
-/// between the two may leave the next one and not the former or its end, which nobody notices who
-/// reads them one after the other. It does not begin another log while one holds no write.
+/// RocksDB syncs a finished log shortly after it starts the next. A power failure in between may
+/// keep the new log and lose all or the end of the previous one, which a sequential replay does not
+/// detect. RocksDB never starts a new log while the current one is empty.
 pub(crate) fn is_gapless(folder: &Path) -> io::Result<bool> {
     let logs = write_ahead_logs(folder)?;
     let logs = logs.iter().map(|log| Ok(Contents::read(log)?.rows));
@@ -74,13 +75,13 @@ pub(crate) fn is_gapless(folder: &Path) -> io::Result<bool> {
     }))
 }
 
-/// What a log holds, up to the first record that is not as it was written.
+/// A summary of a log, up to its first invalid record.
 #[derive(Default)]
 struct Contents {
-    /// The numbers of the rows written; `None` where there is no write. It says nothing of the list
-    /// of tables, whose records are no writes.
+    /// The sequence numbers of the written rows, or `None` if the log contains no write.
+    /// Meaningless for the `MANIFEST`, whose records are not write batches.
     rows: Option<Range<u64>>,
-    /// Where the record begins that has a hole, if that is what has ended it.
+    /// The offset of the first invalid record, if that record has a hole.
     torn_at: Option<u64>,
 }
 
@@ -125,7 +126,7 @@ impl Contents {
     }
 }
 
-/// By their age, the oldest first.
+/// Returns the paths of the write-ahead logs, oldest first.
 fn write_ahead_logs(folder: &Path) -> io::Result<Vec<PathBuf>> {
     let mut logs = Vec::new();
     for file in fs::read_dir(folder)? {
@@ -141,7 +142,7 @@ fn write_ahead_logs(folder: &Path) -> io::Result<Vec<PathBuf>> {
     Ok(logs.into_iter().map(|(_, path)| path).collect())
 }
 
-/// Cuts a log off where it is torn, and returns the numbers of the rows that it holds.
+/// Truncates a log where it is torn, and returns the sequence numbers of its rows.
 fn mend_log(path: &Path) -> io::Result<Option<Range<u64>>> {
     let contents = Contents::read(path)?;
     if let Some(length) = contents.torn_at {
@@ -166,7 +167,7 @@ fn cut(path: &Path, length: u64) -> io::Result<()> {
     log.sync_all()
 }
 
-/// The records of a block with their kinds, up to the first that is not as it was written.
+/// Iterates over the type and payload of each record in a block, up to the first invalid one.
 struct Records<'b> {
     block: &'b [u8],
     at: usize,
@@ -177,8 +178,8 @@ impl<'b> Records<'b> {
         Self { block, at: 0 }
     }
 
-    /// Where the record begins that has ended them. Less than a header is what fills a block up, or
-    /// the end of a file in the middle of one.
+    /// Returns the offset of the invalid record that ended the iteration. A remainder shorter than
+    /// a header is block padding or the end of the file.
     fn broken_at(&self) -> Option<usize> {
         (self.at + HEADER <= self.block.len()).then_some(self.at)
     }
@@ -190,7 +191,7 @@ impl<'b> Iterator for Records<'b> {
     fn next(&mut self) -> Option<Self::Item> {
         let (sum, rest) = self.block.get(self.at..)?.split_at_checked(4)?;
         let length = length(self.block.get(self.at..self.at + HEADER)?);
-        // The sum is over the kind and what follows.
+        // The checksum covers the type and the payload.
         let checked = rest.get(2..HEADER - 4 + length)?;
         if masked_checksum(checked) != sum {
             return None;
@@ -205,13 +206,15 @@ fn length(header: &[u8]) -> usize {
     usize::from(u16::from_le_bytes([header[4], header[5]]))
 }
 
-/// The checksum of a type and what follows it, as it is written: turned, since a log may hold logs.
+/// Returns the checksum of a type and payload in its stored form. RocksDB masks checksums, because
+/// a payload may itself contain checksums.
 fn masked_checksum(bytes: &[u8]) -> [u8; 4] {
     let sum = checksum(CrcAlgorithm::Crc32Iscsi, bytes) as u32;
     sum.rotate_right(15).wrapping_add(0xa282_ead8).to_le_bytes()
 }
 
-/// Whether the record at `at` has a hole: nothing but zeros in its part of a sector.
+/// Returns whether the record at `at` has a hole: a sector that is all zeros, not counting bytes
+/// before the record.
 fn is_torn(block: &[u8], at: usize) -> bool {
     let end = (at + HEADER + length(&block[at..])).min(block.len());
     let sectors = (at / SECTOR..end.div_ceil(SECTOR)).map(|number| number * SECTOR);

@@ -1,4 +1,4 @@
-//! The bounds of log, state and machine under load.
+//! Checks the resource bounds of the log, the state and the state machine under load.
 
 use std::fs::{DirEntry, File};
 use std::io::{self, Read};
@@ -33,7 +33,7 @@ const ROWS: u64 = 200_000;
 const ROW_BYTES: usize = 600;
 const ROWS_PER_WRITE: u64 = 200;
 
-/// Bytes that nothing makes smaller.
+/// Returns incompressible bytes.
 fn row(seed: u64) -> Vec<u8> {
     let mut state = seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1;
     let words = (0..ROW_BYTES / 8).flat_map(|_| {
@@ -45,7 +45,7 @@ fn row(seed: u64) -> Vec<u8> {
     words.collect()
 }
 
-/// What each of these tables says.
+/// Returns an integer property of each table.
 fn each(database: &DB, tables: &[&str], property: &str) -> Vec<usize> {
     let of = |table: &&str| {
         let table = database.cf_handle(table).expect("the table is there");
@@ -62,26 +62,26 @@ fn buffers(database: &DB, tables: &[&str]) -> usize {
         .sum()
 }
 
-/// The cache is one for all tables, within its bound, and filled.
+/// Asserts that all tables share one cache, which is well filled and within its bound.
 #[track_caller]
 fn check_cache(database: &DB, tables: &[&str], bytes_max: usize) {
     let capacities = each(database, tables, "rocksdb.block-cache-capacity");
     assert_eq!(capacities, vec![bytes_max; tables.len()]);
     let used = each(database, tables, "rocksdb.block-cache-usage");
-    // One table is asked after the other, and the cache goes on meanwhile.
+    // The tables are queried one after another, and the usage can change in between.
     let is_same = |bytes: &usize| bytes.abs_diff(used[0]) < bytes_max / 100;
     assert!(used.iter().all(is_same), "{used:?}");
     let expected = bytes_max / 2..=bytes_max + bytes_max / 8;
     assert!(expected.contains(&used[0]), "{used:?} of {bytes_max}");
 }
 
-/// Where in the state a row lies: each table has its share.
+/// Returns the table and key of a row. Rows are spread evenly over the tables.
 fn place(number: u64) -> (Table, Vec<u8>) {
     let table = Table::ALL[number as usize % Table::ALL.len()];
     (table, number.to_be_bytes().to_vec())
 }
 
-/// All rows, as many in each write as may be there at once.
+/// Returns all rows, in batches of `ROWS_PER_WRITE`.
 fn writes() -> impl Iterator<Item = Changes> {
     (0..ROWS).step_by(ROWS_PER_WRITE as usize).map(|first| {
         let numbers = first..first + ROWS_PER_WRITE;
@@ -99,7 +99,7 @@ fn memory_of_the_state_is_bounded() {
         state.write(changes, &applied).unwrap();
         most = most.max(state.unwritten_bytes());
     }
-    // A write and the beginnings of what comes after may lie on top.
+    // One write and the newly allocated memtables may exceed the limit.
     let expected = STATE_UNWRITTEN_BYTES / 2..=STATE_UNWRITTEN_BYTES + (4 << 20);
     assert!(expected.contains(&most), "{most} bytes were not written");
     state.view(|view| {
@@ -115,7 +115,7 @@ fn memory_of_the_state_is_bounded() {
 fn tables_with_few_rows_take_little() {
     let (_folder, state, applied) = opened();
     let tables = Table::homes().count();
-    // More than RocksDB has room for without taking any.
+    // Write more than fits in a memtable's inline block, so that each one allocates.
     let numbers = 0..4 * Table::ALL.len() as u64;
     let rows = numbers.map(|number| (place(number), Some(row(number))));
     state.write(rows.collect(), &applied).unwrap();
@@ -124,8 +124,8 @@ fn tables_with_few_rows_take_little() {
     assert!(expected.contains(&taken), "{taken} bytes are taken");
 }
 
-/// Puts pipes in the place of the next files of tables, and gives their reading ends: a table that
-/// is written out waits when a pipe is full, and fails when nobody reads it any more.
+/// Creates FIFOs in place of the next SST files, and returns their read ends. A flush blocks when
+/// its FIFO is full, and fails when the reader closes it.
 fn hold_up_tables(folder: &Path) -> Vec<(PathBuf, File)> {
     let number = |file: io::Result<DirEntry>| {
         let name = file.unwrap().file_name();
@@ -161,7 +161,7 @@ fn who_waits_for_the_state_to_be_written_out_hears_that_it_failed() {
         let failed = writes().find_map(|changes| writer.write(changes, &applied).err());
         result.send(failed).unwrap();
     });
-    // A table is being written out, and there is no room for another write.
+    // Wait until a flush is in progress and the memtables are full.
     let (began, mut is_writing) = (Instant::now(), false);
     while !is_writing || state.unwritten_bytes() < STATE_UNWRITTEN_BYTES {
         assert!(ended.recv_timeout(Duration::from_millis(10)).is_err());
@@ -180,11 +180,11 @@ fn who_waits_for_the_state_to_be_written_out_hears_that_it_failed() {
     assert!(failed.to_string().contains("roken pipe"), "{failed}");
 }
 
-/// Bytes of the files in `folder` whose names end so.
+/// Returns the total size of the files in `folder` whose names end with `end`.
 fn bytes_of(folder: &Path, end: &str) -> u64 {
     let files = std::fs::read_dir(folder).unwrap().map(Result::unwrap);
     let files = files.filter(|file| file.file_name().to_string_lossy().ends_with(end));
-    // One that is just being removed has none.
+    // A file that is being removed counts as empty.
     files
         .map(|file| file.metadata().map_or(0, |of| of.len()))
         .sum()
@@ -200,8 +200,8 @@ fn write_ahead_log_is_bounded() {
     for number in 0..WRITE_AHEAD_BYTES * 5 / 4 / ROW_BYTES as u64 {
         let key = number.to_be_bytes();
         if number % ROWS_PER_WRITE == 0 {
-            // Few rows that are never written out for themselves keep all of the log. They would
-            // be, were there too much that waits to be.
+            // A table with too few rows to be flushed pins the whole write-ahead log. Wait for
+            // pending flushes, because a backlog would cause that table to be flushed too.
             while each(database, &["entries"], "rocksdb.num-immutable-mem-table") != [0] {
                 assert!(began.elapsed() < Duration::from_secs(60), "{number}");
                 thread::yield_now();
@@ -224,7 +224,7 @@ fn notes_of_rocksdb_are_bounded() {
     }
     let log = LogStore::open(folder.path()).unwrap();
     let meta = log.database().cf_handle("meta").unwrap();
-    // Each is noted with a kilobyte or two.
+    // Each flush adds one or two kilobytes to the info log.
     for number in 0..1_000_u64 {
         log.database()
             .put_cf(meta, b"key", number.to_be_bytes())
@@ -242,7 +242,7 @@ fn notes_of_rocksdb_are_bounded() {
     assert!(expected.contains(&largest), "{bytes:?}");
 }
 
-/// These change no answer, so RocksDB is asked for what it goes by: it keeps that in a file.
+/// These options affect no query result, so the test reads them from RocksDB's `OPTIONS` file.
 #[test]
 fn rocksdb_goes_by_what_it_was_told() {
     let (folder, _state, _applied) = opened();
@@ -300,7 +300,7 @@ fn memory_of_the_log_is_bounded() {
     check_cache(database, &tables, LOG_CACHE_BYTES);
 }
 
-/// How many of the entries go into each batch.
+/// Returns the number of entries in each batch.
 async fn batches(entries: Vec<Entry>) -> Vec<usize> {
     let mut waiting =
         stream::iter(entries).map(|entry| Ok((entry, None)) as std::io::Result<Waiting>);
@@ -319,7 +319,7 @@ async fn a_batch_of_entries_is_bounded() {
         batches(small).await,
         [BATCH_ENTRIES_MAX, BATCH_ENTRIES_MAX, rest]
     );
-    // The second of them reaches the bound.
+    // The second entry of each batch reaches the limit.
     let large = (0..5)
         .map(|index| entry(index, vec![0; BATCH_BYTES_MAX / 2]))
         .collect();
@@ -346,7 +346,7 @@ async fn writes_that_wait_for_the_flusher_are_bounded() {
     assert_eq!(log.flushes_waiting_max(), FLUSHES_WAITING_MAX);
 }
 
-/// A scan ends where its prefix does, or where it is told to, however much was deleted behind that.
+/// A scan stops at the end of its prefix or at its upper bound, however many tombstones follow.
 #[test]
 fn scan_does_not_go_over_what_was_deleted_behind_it() {
     let (_folder, state, applied) = opened();

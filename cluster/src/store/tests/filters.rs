@@ -1,4 +1,4 @@
-//! Tables that are sought by the front of their keys: a filter spares reading and hides nothing.
+//! Tables that are searched by key prefix: their Bloom filters save reads and never hide a row.
 
 use proptest::collection::vec;
 use proptest::prelude::{
@@ -16,15 +16,15 @@ use crate::metadata::transaction::Changes;
 use crate::metadata::view::{Memory, Row};
 use crate::metadata::{Table, View};
 
-/// Fronts that are sought: rows have only those of the lower half.
+/// The number of prefixes that are searched. Only the lower half has rows.
 const FRONTS: usize = 60;
 
-/// What a row has in every one of these tables: the number of its front, what comes behind that,
-/// and its value, or none if it is removed.
+/// A change to the same row in each of these tables: the prefix number, the key suffix, and the
+/// value, or `None` for a deletion.
 type Change = (usize, u8, Option<u8>);
 
-/// What the store goes through: rows lie in what is not written out, in fresh files, in merged
-/// ones.
+/// An operation on the store. Together they leave rows in memtables, flushed files and compacted
+/// files.
 #[derive(Debug, Clone)]
 enum Step {
     Write(Vec<Change>),
@@ -47,7 +47,7 @@ fn sought() -> impl Iterator<Item = (Table, Front)> {
     tables.filter_map(|table| table.sought_by().map(|front| (table, front)))
 }
 
-/// What keys begin with: some are the beginnings of others, but for the separator.
+/// Returns a key prefix. Without the separator, some would be prefixes of others.
 fn front_of(front: Front, number: usize) -> Vec<u8> {
     let digest = |number: usize| Algorithm::Sha256.digest(&number.to_be_bytes());
     let text = match front {
@@ -82,7 +82,7 @@ fn scan(view: &dyn View, table: Table, prefix: &[u8], from: &[u8], limit: usize)
     view.scan(table, prefix, from, limit).expect("it is read")
 }
 
-/// Has both views give the same rows, whatever they are asked for.
+/// Checks that both views return the same rows for every kind of query.
 fn check(view: &dyn View, expected: &Memory) -> Result<(), TestCaseError> {
     for (table, front) in sought() {
         for number in 0..FRONTS {
@@ -114,7 +114,7 @@ fn configuration() -> ProptestConfig {
         "/src/store/tests/filters.proptest-regressions"
     );
     ProptestConfig {
-        // Each opens all tables.
+        // Each case opens all tables, which is slow.
         cases: 16,
         failure_persistence: Some(Box::new(FileFailurePersistence::Direct(seeds))),
         ..ProptestConfig::default()
@@ -154,7 +154,7 @@ fn seeking_what_is_not_there_reads_no_rows() {
     const SOUGHT: usize = 1_000;
     const BEHIND: u8 = 3;
     let (_folder, state, applied) = opened();
-    // Filters of many parts, and fronts whose rows lie on both sides of where a part ends.
+    // Create filters with many partitions, and prefixes whose rows span a partition boundary.
     for behind in 0..BEHIND {
         let rows = (0..FRONTS).map(|number| {
             let key = key(Front::One, number, behind);
@@ -175,6 +175,6 @@ fn seeking_what_is_not_there_reads_no_rows() {
         })
     };
     assert_eq!(rejected(0, BEHIND), 0, "they are there");
-    // One in a hundred is taken for one that may be there.
+    // The false positive rate is about 1%.
     assert!(rejected(FRONTS, 0) > SOUGHT as u64 * 9 / 10);
 }

@@ -1,4 +1,4 @@
-//! Write-ahead logs after a loss of power: holes in what was not synced, and damage elsewhere.
+//! Write-ahead logs after a power failure: holes in unsynced data, and damage elsewhere.
 
 use std::fs;
 use std::io;
@@ -20,7 +20,7 @@ const PAGE: usize = 4 << 10;
 const SYNCED: u64 = 20;
 const ENTRIES: u64 = 40;
 
-/// What a copy of the log's folder holds while the log is open.
+/// A copy of a database's files, taken while it is open.
 struct Copied {
     files: Vec<(PathBuf, Vec<u8>)>,
     wal: usize,
@@ -33,7 +33,7 @@ impl Copied {
             .map(|file| file.unwrap().path());
         let files = paths.map(|path| (path.file_name().unwrap().into(), fs::read(path).unwrap()));
         let mut files: Vec<(PathBuf, Vec<u8>)> = files.collect();
-        // The oldest write-ahead log is the one that is meant.
+        // The tests modify the oldest write-ahead log.
         files.sort();
         let is_wal =
             |(name, _): &(PathBuf, Vec<u8>)| name.extension().is_some_and(|end| end == "log");
@@ -48,7 +48,7 @@ impl Copied {
         self.files[self.wal].1.len()
     }
 
-    /// Another folder, in whose write-ahead log something has changed.
+    /// Writes the files to a new directory, with `change` applied to the write-ahead log.
     fn with(&self, change: impl FnOnce(&mut Vec<u8>)) -> (TempDir, PathBuf) {
         let folder = tempfile::tempdir().unwrap();
         for (name, bytes) in &self.files {
@@ -62,8 +62,9 @@ impl Copied {
     }
 }
 
-/// A log of which nothing was written out, as it was when half of it was synced and later. Its
-/// manifests have from less than a sector to more than a block of these bytes.
+/// Returns two copies of a log that was never flushed to SST files: one with the half that counts
+/// as synced, and one with all entries. The manifests consist of `byte`, and range from less than a
+/// sector to more than a block.
 async fn written(byte: u8) -> (Copied, Copied) {
     let folder = tempfile::tempdir().unwrap();
     let mut log = LogStore::open(folder.path()).unwrap();
@@ -77,7 +78,7 @@ async fn written(byte: u8) -> (Copied, Copied) {
     (append(0..SYNCED).await, append(SYNCED..ENTRIES).await)
 }
 
-/// The numbers of the entries that a folder holds.
+/// Returns the indexes of the entries in the log in `folder`.
 async fn entries(folder: &Path) -> io::Result<Vec<u64>> {
     let mut log = LogStore::open(folder)?;
     let found = log.try_get_log_entries(..).await?;
@@ -95,7 +96,8 @@ async fn a_log_with_holes_in_what_was_not_synced_ends_before_the_first() {
         for lost in [1, 9] {
             let hole = (page * PAGE).max(from)..((page + lost) * PAGE).min(to);
             let (folder, wal) = written.with(|wal| wal[hole].fill(0));
-            // RocksDB had begun the next one, of which nothing had come to the disk, or too little.
+            // RocksDB had started the next write-ahead log, but none or too little of it reached
+            // the disk.
             let begun = [&[0; PAGE][..], &written.files[written.wal].1[..20]];
             if let Some(begun) = begun.get(page % 3) {
                 fs::write(wal.with_file_name("999999.log"), begun).unwrap();
@@ -118,14 +120,15 @@ async fn append(log: &mut LogStore, numbers: std::ops::Range<u64>) {
     }
 }
 
-/// Has RocksDB go on in another log, and need the former one for the entries.
+/// Makes RocksDB switch to a new write-ahead log while it still needs the previous one for the
+/// entries.
 async fn begin_another(log: &mut LogStore) {
     log.save_vote(&Vote::new(1, 1)).await.unwrap();
     let meta = log.database().cf_handle("meta").unwrap();
     log.database().flush_cf(meta).unwrap();
 }
 
-/// RocksDB reads its logs one after the other, whatever is missing in between.
+/// RocksDB replays its write-ahead logs in order and does not detect a gap between them.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_log_that_lost_what_came_before_the_rest_ends_there() {
     for purged in [false, true] {
@@ -133,7 +136,7 @@ async fn a_log_that_lost_what_came_before_the_rest_ends_there() {
         let mut log = LogStore::open(folder.path()).unwrap();
         append(&mut log, 0..3).await;
         if purged {
-            // Then the hole begins right behind the mark.
+            // The gap then begins directly after the purge marker.
             log.purge(entry(2, Vec::new()).log_id).await.unwrap();
         }
         let earlier = Copied::of(folder.path());
@@ -151,7 +154,8 @@ async fn a_log_that_lost_what_came_before_the_rest_ends_there() {
     }
 }
 
-/// Purges are not synced: one may be lost, and the next one not. What it leaves is no hole.
+/// Purges are not synced, so one may be lost while the next survives. The entries that reappear
+/// must not count as a gap.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_lost_purge_takes_nothing_with_it() {
     let folder = tempfile::tempdir().unwrap();
@@ -166,7 +170,7 @@ async fn a_lost_purge_takes_nothing_with_it() {
     assert_eq!(entries(holed.path()).await.unwrap(), [6, 7, 8]);
 }
 
-/// The disk may have lost what it said that it has: what is cut off can still be looked at.
+/// The disk may have lost synced data, so the truncated part is kept for inspection.
 #[tokio::test(flavor = "multi_thread")]
 async fn what_is_cut_off_is_kept() {
     let (_, written) = written(1).await;
@@ -184,7 +188,7 @@ async fn a_list_of_tables_with_a_hole_in_its_end_is_mended() {
     let (folder, wal) = written.with(|_wal| {});
     let current = fs::read_to_string(folder.path().join("CURRENT")).unwrap();
     let list = wal.with_file_name(current.trim());
-    // A record that was being written: its header came to the disk, and the next page did not.
+    // A partly written record: its header reached the disk, but the next page did not.
     let mut bytes = fs::read(&list).unwrap();
     bytes.extend([1, 2, 3, 4, 200, 1, 1]);
     bytes.resize(bytes.len() + 2 * PAGE, 0);
@@ -214,7 +218,7 @@ async fn a_damaged_log_is_refused_and_left_as_it_is() {
     assert_eq!(fs::read(&wal).unwrap(), before);
 }
 
-/// The state is not synced: it may lose the end of one log and keep the one after it.
+/// The state is not synced, so it may lose the end of one write-ahead log and keep the next.
 #[test]
 fn a_state_that_lost_what_came_before_the_rest_is_made_anew() {
     let (folder, state, _) = opened();
@@ -230,7 +234,7 @@ fn a_state_that_lost_what_came_before_the_rest_is_made_anew() {
     write(1);
     let earlier = copied();
     write(2);
-    // RocksDB goes on in another log, and needs the first one for the other tables.
+    // RocksDB switches to a new write-ahead log, and still needs the first for the other tables.
     state.with_database(|database| {
         let other = database.cf_handle(Table::ALL[1].name()).unwrap();
         database.flush_cf(other).unwrap();
@@ -238,13 +242,13 @@ fn a_state_that_lost_what_came_before_the_rest_is_made_anew() {
     write(3);
     let written = copied();
 
-    // How far the state is, and how many of the three rows it has.
+    // Returns the state's applied index, and how many of the three rows it has.
     let open = |change: &dyn Fn(&mut Vec<u8>)| {
         let (files, _) = written.with(change);
         let root = tempfile::tempdir().unwrap();
         fs::write(root.path().join("current"), "1\n").unwrap();
         fs::rename(files.path(), root.path().join("1")).unwrap();
-        // What the same loss of power has left of a state that was being installed.
+        // The same power failure interrupted a snapshot installation.
         let leftover = root.path().join("2");
         fs::create_dir(&leftover).unwrap();
         fs::write(leftover.join("CURRENT"), "MANIFEST-000005\n").unwrap();
