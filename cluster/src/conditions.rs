@@ -18,7 +18,7 @@ pub fn set_authentication(authentication: Authentication) {
     *lock(&AUTHENTICATION) = authentication;
 }
 
-/// The value of the latest [`set_authentication`].
+/// Returns the value last passed to [`set_authentication`].
 pub fn authentication() -> Authentication {
     *lock(&AUTHENTICATION)
 }
@@ -40,20 +40,20 @@ impl Reload {
         Self(status)
     }
 
-    /// The files' current contents are in effect.
+    /// Records that the files' current contents are in effect.
     pub fn succeeded(&self) {
         lock(&self.0).error.clear();
     }
 
-    /// The previous contents stay in effect. Returns whether the error is new. It must contain no
-    /// secret.
+    /// Records a failed reload, after which the previous contents stay in effect. Returns whether
+    /// the error is new. `error` must not contain secrets.
     pub fn failed(&self, error: &str) -> bool {
         let error = &error[..error.floor_char_boundary(RELOAD_ERROR_BYTES_MAX)];
         std::mem::replace(&mut lock(&self.0).error, error.to_owned()) != error
     }
 }
 
-/// One status for each setting. A setting that has several files reports the first failure.
+/// Returns one status for each setting. A setting that has several files reports the first failure.
 pub(crate) fn reloads() -> Vec<ReloadStatus> {
     let mut by_setting = BTreeMap::<String, String>::new();
     for status in lock(&RELOADS).iter().filter_map(Weak::upgrade) {

@@ -26,13 +26,13 @@ pub struct Holds {
 }
 
 impl Holds {
-    /// Whether anything needs the manifest.
+    /// Returns whether anything needs the manifest.
     pub fn any(self) -> bool {
         self != Self::default()
     }
 }
 
-/// One manifest and what belongs to it.
+/// A manifest with its platform manifests and attachments.
 #[derive(Debug, Clone)]
 #[non_exhaustive]
 pub struct Image {
@@ -45,11 +45,11 @@ pub struct Image {
     pub needed: Activity,
     /// The digests of the manifest, its platform manifests and their referrers, in order.
     pub members: Vec<String>,
-    /// The tags, such as `sha256-<hex>.sig`, that go when the manifest does.
+    /// The tags, such as `sha256-<hex>.sig`, that are removed with the manifest.
     pub attached_tags: Vec<Removal>,
 }
 
-/// Reads the image of a manifest; `None` if the repository does not contain it.
+/// Reads the image of a manifest. Returns `None` if the repository does not contain the manifest.
 pub fn find(view: &dyn View, repository: &str, digest: &str) -> Result<Option<Image>, Fault> {
     let (graph, root) = Graph::around(view, repository, digest)?;
     Ok(graph.describe(root))

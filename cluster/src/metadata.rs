@@ -1,13 +1,15 @@
-//! The replicated state machine: what the registry knows, as a pure function.
+//! The replicated state machine that holds the registry's metadata.
 //!
-//! Architecture invariant: `apply` depends on the state and the command alone. Nothing below this
-//! module reads a clock, draws a random number, does I/O of its own, awaits, iterates a hash map
-//! or looks at local configuration. A test holds this (`tests/tests/tidy.rs`).
+//! Architecture invariant: `apply` depends only on the state and the command. No code in this
+//! module reads a clock, generates random numbers, performs its own I/O, awaits, iterates over a
+//! hash map or reads local configuration. `tests/tests/tidy.rs` enforces this.
 //!
-//! In reading order: which tables there are (`keys`), how they are read and changed (`view`,
-//! `transaction`), what a command does (`apply` and one file per group of commands), what must
-//! hold afterwards (`invariant`), and what is asked of the state (`read`, and `garbage` for the
-//! collector).
+//! In reading order:
+//! - `keys` defines the tables.
+//! - `view` and `transaction` read and change them.
+//! - `apply` executes commands, with one file for each group of commands.
+//! - `invariant` checks the resulting state.
+//! - `read` provides queries, and `garbage` those of the garbage collector.
 
 pub mod keys;
 pub mod transaction;

@@ -33,11 +33,12 @@ pub struct Now {
 pub struct Expiry {
     /// The tag and the effect of its removal.
     pub tag: ExpiredTag,
-    /// The tag and all that only it keeps. They must be applied in one command, in this order.
+    /// The removals of the tag and of all that only it keeps. They must be applied in one command,
+    /// in this order.
     pub removals: Vec<Removal>,
 }
 
-/// What a plan needs to know from outside the metadata.
+/// The inputs to a plan that come from outside the metadata.
 #[derive(Debug, Clone, Default)]
 #[non_exhaustive]
 pub struct Facts {
@@ -57,7 +58,7 @@ pub struct Plan {
     pub undated: Vec<String>,
 }
 
-/// The union of the rules that match a repository; `None` if there are none.
+/// Returns the union of the rules that match a repository, or `None` if none matches.
 pub fn rule_for(policy: &Policy, repository: &str) -> Option<RetentionRule> {
     let matches = |pattern: &String| wildcard::matches_repository(pattern, repository);
     let mut union = None::<RetentionRule>;
@@ -89,7 +90,8 @@ fn is_pinned(rule: &RetentionRule, immutability: &Immutability, tag: &str) -> bo
     immutability.covers(tag) || rule.keep_tags.iter().any(|it| wildcard::matches(it, tag))
 }
 
-/// The expired tags of a repository, oldest first, as [`plan_with`] finds them without [`Facts`].
+/// Returns the expired tags of a repository, oldest first, as [`plan_with`] finds them without
+/// [`Facts`].
 pub fn plan(
     view: &dyn View,
     policy: &Policy,

@@ -1,4 +1,4 @@
-//! The references within one repository, on which removals are simulated by reference counting.
+//! The reference graph of one repository. Removals are simulated on it by reference counting.
 
 mod load;
 
@@ -21,12 +21,13 @@ type Id = usize;
 /// A tag and its manifest.
 pub(crate) struct Tagged {
     pub(crate) name: String,
-    /// Cluster time. Absent if the tag was imported, or pushed at feature level 1.
+    /// The tag's arrival in cluster time. Absent if the tag was imported, or pushed at feature
+    /// level 1.
     pub(crate) arrived_at_ms: Option<u64>,
     pub(crate) updated_at_unix_ms: u64,
     /// See [`crate::retention::push_time`].
     pub(crate) push_time: Option<u64>,
-    /// Whether it was last pushed here, so that its arrival is its push.
+    /// Whether the tag was last pushed to this registry, so that its arrival time is its push time.
     pub(crate) is_local: bool,
     manifest: Id,
 }
@@ -40,7 +41,7 @@ struct Node {
     /// Whether it has a referrer or an attached tag, either of which may be a signature.
     has_attachment: bool,
     tags: u32,
-    /// Its tags that are not attached to a manifest.
+    /// The number of its tags that are not attached to another manifest.
     ordinary_tags: u32,
     references: u32,
     contents: Box<[Id]>,
@@ -72,7 +73,7 @@ impl Graph {
         id
     }
 
-    /// A manifest and its children at any depth.
+    /// Returns a manifest and its children at any depth.
     fn image(&self, root: Id) -> Vec<Id> {
         let (mut image, mut visited, mut next) = (vec![root], HashSet::new(), 0);
         while let Some(&id) = image.get(next) {
@@ -83,7 +84,7 @@ impl Graph {
         image
     }
 
-    /// Why a manifest is needed. Every removal that the registry decides on starts here.
+    /// Returns why a manifest is needed. Every removal that the registry initiates is decided here.
     fn holds(&self, id: Id) -> Holds {
         let node = &self.nodes[id];
         let is_tagged = |part: &Id| *part != id && self.nodes[*part].ordinary_tags > 0;
@@ -112,8 +113,8 @@ impl Graph {
         })
     }
 
-    /// Discounts the tags in `expired`, except those of each index whose signature may cover a tag
-    /// that stays. Those are dropped from the list.
+    /// Stops counting the tags in `expired`, except those of an index whose signature may cover a
+    /// remaining tag. Such tags are kept, and dropped from `expired`.
     pub(crate) fn keep_signed_indexes(&mut self, expired: &mut Vec<Tagged>) {
         for tag in expired.iter() {
             self.nodes[tag.manifest].ordinary_tags -= 1;
@@ -127,12 +128,12 @@ impl Graph {
         }
     }
 
-    /// The digest that a tag points to.
+    /// Returns the digest that a tag points to.
     pub(crate) fn digest(&self, tag: &Tagged) -> &str {
         &self.nodes[tag.manifest].digest
     }
 
-    /// The most recent activity of a tag's manifest and its children at any depth.
+    /// Returns the most recent activity of a tag's manifest and its children at any depth.
     pub(crate) fn image_activity(&self, tag: &Tagged) -> Activity {
         self.activity_of(tag.manifest)
     }

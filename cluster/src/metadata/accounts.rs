@@ -16,8 +16,8 @@ use super::transaction::Transaction;
 use super::view::{Fault, View, ViewExt};
 use super::{events, keys, read};
 
-/// The feature level from which accounts record their admission, robots their creator, and the
-/// audit log sign-ins and the credential of each caller.
+/// The feature level from which accounts record their admission, robots record their creator, and
+/// the audit log records sign-ins and the credential of each caller.
 pub const PROVENANCE_LEVEL: u64 = 3;
 
 const SIGN_IN: &str = "SignIn";
@@ -37,18 +37,12 @@ pub(super) fn required_level(command: &ChangeAccount) -> u64 {
     }
 }
 
-/// A user's account, including expired credentials.
-///
-/// # Errors
-/// [`Fault`].
+/// Returns a user's account, including expired credentials.
 pub fn get<V: View + ?Sized>(view: &V, user: &str) -> Result<Option<Account>, Fault> {
     view.row(&keys::accounts::account(user))
 }
 
-/// At most `limit` accounts whose user names sort after `last`.
-///
-/// # Errors
-/// [`Fault`].
+/// Returns at most `limit` accounts whose user names sort after `last`.
 pub fn list<V: View + ?Sized>(
     view: &V,
     last: &str,
@@ -102,12 +96,13 @@ pub(super) fn change<V: View + ?Sized>(
     Ok(events::record_admin_call(transaction, &call))
 }
 
-/// Whether an audit entry records a change that users can make without any access to repositories.
+/// Returns whether an audit entry records a change that users can make without access to any
+/// repository.
 pub fn is_self_service(call: &AdminCall) -> bool {
     [SIGN_IN, SIGN_OUT, CREATE_TOKEN, REVOKE_TOKEN].contains(&call.method.as_str())
 }
 
-/// The method and the details that the audit log records for a change.
+/// Returns the method and the details that the audit log records for a change.
 fn audit_entry(change: &Change, has_provenance: bool) -> Option<(&'static str, String)> {
     Some(match change {
         Change::CreateToken(create) => {
@@ -131,7 +126,7 @@ fn audit_entry(change: &Change, has_provenance: bool) -> Option<(&'static str, S
     })
 }
 
-/// The account after a change, or `None` if the change deletes it.
+/// Returns the account after a change, or `None` if the change deletes it.
 fn changed(account: Option<Account>, change: &Change) -> Result<Option<Account>, Reason> {
     let mut account = match (account, change) {
         (Some(account), _) => account,

@@ -11,14 +11,15 @@ use super::refusal::done;
 use super::transaction::Transaction;
 use super::view::{Fault, View, ViewExt};
 
-/// The recorded activity of a manifest.
+/// Returns the recorded activity of a manifest.
 pub fn of<V: View + ?Sized>(view: &V, repository: &str, digest: &str) -> Result<Activity, Fault> {
     Ok(view
         .row(&keys::policy::activity(repository, digest))?
         .unwrap_or_default())
 }
 
-/// The cluster time before which pulls are unknown. Any manifest may have been pulled then.
+/// Returns the cluster time before which pulls are unknown. Any manifest may have been pulled until
+/// then.
 pub fn recorded_since_ms<V: View + ?Sized>(view: &V) -> Result<u64, Fault> {
     Ok(view
         .row(&keys::policy::pulls_since())?
@@ -26,7 +27,7 @@ pub fn recorded_since_ms<V: View + ?Sized>(view: &V) -> Result<u64, Fault> {
         .value)
 }
 
-/// How far a recorded pull time may lag behind the last pull under this policy.
+/// Returns how far a recorded pull time may lag behind the last pull under this policy.
 pub fn pull_resolution_ms(policy: &Policy) -> u64 {
     let windows = policy
         .retention
@@ -38,7 +39,8 @@ pub fn pull_resolution_ms(policy: &Policy) -> u64 {
     resolutions.fold(PULL_RESOLUTION_MS, u64::min)
 }
 
-/// How far a recorded pull time may lag behind the last pull under the policy and `gc.untagged`.
+/// Returns how far a recorded pull time may lag behind the last pull under the current policy and
+/// `gc.untagged`.
 pub fn resolution_ms<V: View + ?Sized>(view: &V) -> Result<u64, Fault> {
     let policy = super::policy::current(view)?.policy.unwrap_or_default();
     let untagged_ms = super::untagged_age_ms(&super::read::settings(view)?.unwrap_or_default());

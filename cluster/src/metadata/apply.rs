@@ -1,4 +1,4 @@
-//! `apply`: what a command does to the state. One line for each command.
+//! The entry point of the state machine, which dispatches each command to its handler.
 
 use roadstead_proto::rpc::metadata::command::Action;
 use roadstead_proto::rpc::metadata::refusal::Reason;
@@ -13,20 +13,20 @@ use super::{
     membership, policy, read, repository, request, retention, robot, signing_key, upload, usage,
 };
 
-/// When a command happens: the same on every replica.
+/// The time at which a command is applied. It is the same on every replica.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Moment {
-    /// Cluster time: the greatest that was ever stamped.
+    /// Cluster time: the highest timestamp of any command so far.
     pub(super) now_ms: u64,
-    /// The proposer's wall clock, for people to read.
+    /// The leader's wall-clock time, used for push times and for display.
     pub(super) unix_ms: u64,
 }
 
-/// Applies one command. Deterministic: the outcome depends on the state and the command alone.
+/// Applies one command. The outcome depends only on the state and the command.
 ///
 /// # Errors
-/// A [`Fault`]: the state cannot be read, is corrupt, or the command is unknown. The node must
-/// stop, and must not write the transaction.
+/// Returns a [`Fault`] if the state is unreadable or corrupt, or the command is unknown. The node
+/// must then stop without writing the transaction.
 pub fn apply<V: View + ?Sized>(
     transaction: &mut Transaction<'_, V>,
     command: &Command,
@@ -144,7 +144,8 @@ fn dispatch<V: View + ?Sized>(
     }
 }
 
-/// Cluster time never goes back, whatever a new leader's clock says.
+/// Advances cluster time to the command's timestamp. Cluster time never decreases, even if a new
+/// leader's clock is behind.
 fn advance_clock<V: View + ?Sized>(
     transaction: &mut Transaction<'_, V>,
     command: &Command,

@@ -1,4 +1,4 @@
-//! Commands about blobs that are stored: mount, delete, renew, mark damaged.
+//! Commands that mount, delete, renew or mark stored blobs.
 
 use roadstead_proto::rpc::metadata::refusal::Reason;
 use roadstead_proto::rpc::metadata::{DeleteBlob, MarkDamaged, MountBlob, RenewHold, Response};
@@ -15,7 +15,7 @@ use super::transaction::Transaction;
 use super::view::{Fault, View, ViewExt};
 use super::{keys, manifest, usage};
 
-/// end-11: links a blob of another repository, whose bytes stay where they are.
+/// Links a blob from another repository without copying its content (OCI end-11).
 pub(super) fn mount<V: View + ?Sized>(
     transaction: &mut Transaction<'_, V>,
     moment: Moment,
@@ -29,7 +29,7 @@ pub(super) fn mount<V: View + ?Sized>(
     let is_readable = source.is_some_and(|row| !row.deleting)
         && transaction.has(&keys::link(&mount.from, &mount.digest))?;
     let blob = transaction.row(&keys::blob(&mount.digest))?;
-    // A damaged blob is to be pushed again, not spread.
+    // A damaged blob must be pushed again, so it is not mounted into more repositories.
     let Some(blob) = blob.filter(|blob| is_readable && !blob.damaged) else {
         return Ok(refuse_naming(
             Reason::BlobUnknown,
@@ -49,7 +49,7 @@ pub(super) fn mount<V: View + ?Sized>(
     Ok(done())
 }
 
-/// end-10: removes the blob from this repository, unless a manifest there needs it.
+/// Removes a blob from the repository, unless a manifest there references it (OCI end-10).
 pub(super) fn delete<V: View + ?Sized>(
     transaction: &mut Transaction<'_, V>,
     moment: Moment,
@@ -72,7 +72,8 @@ pub(super) fn delete<V: View + ?Sized>(
     Ok(done())
 }
 
-/// Somebody is about to be told that these exist: refused if one of them is gone by now.
+/// Renews the holds of blobs and manifests before a client is told that they exist. If any no
+/// longer exist, returns a refusal that lists them, and still renews the others.
 pub(super) fn renew_hold<V: View + ?Sized>(
     transaction: &mut Transaction<'_, V>,
     moment: Moment,
@@ -96,8 +97,8 @@ pub(super) fn renew_hold<V: View + ?Sized>(
     })
 }
 
-/// The object under this key is missing or wrong, or right after all: if the digest still lies
-/// there.
+/// Marks a blob as damaged, or clears the mark. Refuses the command unless the blob is still stored
+/// under the object key that was checked.
 pub(super) fn mark_damaged<V: View + ?Sized>(
     transaction: &mut Transaction<'_, V>,
     mark: &MarkDamaged,

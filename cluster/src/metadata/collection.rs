@@ -1,4 +1,5 @@
-//! Commands of the collector. Each checks again what the collector saw: it may have slept.
+//! Garbage collection commands. Each rechecks its preconditions, because the state may have changed
+//! since the collector scanned it.
 
 use roadstead_proto::rpc::metadata::response::Outcome;
 use roadstead_proto::rpc::metadata::{
@@ -15,7 +16,7 @@ use super::transaction::Transaction;
 use super::view::{Fault, View, ViewExt};
 use super::{deletion, keys, removed, upload};
 
-/// Removes links that no manifest references and whose hold is over; the others stay.
+/// Removes the given links if no manifest references them and their hold has expired.
 pub(super) fn condemn<V: View + ?Sized>(
     transaction: &mut Transaction<'_, V>,
     moment: Moment,
@@ -52,7 +53,7 @@ pub(super) fn condemn_if<V: View + ?Sized>(
     Ok(answer(Outcome::Condemned(condemned)))
 }
 
-/// Drops the rows of reclaimed objects that are gone from the store.
+/// Removes the rows of reclaimed objects that have been deleted from the store.
 pub(super) fn forget<V: View + ?Sized>(
     transaction: &mut Transaction<'_, V>,
     forget: &Forget,
@@ -68,7 +69,8 @@ pub(super) fn forget<V: View + ?Sized>(
     Ok(done())
 }
 
-/// Ends uploads that have the epoch and the age; the others go on.
+/// Ends the given uploads if their epoch is unchanged and they have been idle for the configured
+/// age.
 pub(super) fn expire_uploads<V: View + ?Sized>(
     transaction: &mut Transaction<'_, V>,
     moment: Moment,
@@ -90,8 +92,9 @@ pub(super) fn expire_uploads<V: View + ?Sized>(
     Ok(answer(Outcome::Expired(expired)))
 }
 
-/// Deletes manifests that nothing held for the age in the settings; the others stay. One with a
-/// living subject leaves `unheld` until that subject goes, so that nobody looks at it again.
+/// Deletes the given manifests if they have been unheld for the configured age. A referrer whose
+/// subject exists is instead removed from the `unheld` index until that subject is deleted, so that
+/// the collector does not scan it again.
 pub(super) fn expire_manifests<V: View + ?Sized>(
     transaction: &mut Transaction<'_, V>,
     moment: Moment,
@@ -102,7 +105,8 @@ pub(super) fn expire_manifests<V: View + ?Sized>(
     expire_unheld(transaction, moment, &expire.manifests, before_ms)
 }
 
-/// Deletes the manifests that nothing has held since `before_ms`; none without that time.
+/// Deletes the manifests that have been unheld since `before_ms` or earlier. Deletes none if
+/// `before_ms` is `None`.
 pub(super) fn expire_unheld<V: View + ?Sized>(
     transaction: &mut Transaction<'_, V>,
     moment: Moment,
@@ -136,15 +140,16 @@ pub(super) fn expire_unheld<V: View + ?Sized>(
     Ok(answer(Outcome::Expired(expired)))
 }
 
-/// How long a manifest stays that nothing holds, in milliseconds; `None`: for ever. Never less than
-/// a hold, so that who was told of it can use it for a grace.
+/// Returns how long an unheld manifest is kept, in milliseconds, or `None` if it never expires. The
+/// result is never shorter than a hold, so a client that has seen the manifest can use it for one
+/// grace period.
 pub fn untagged_age_ms(settings: &Settings) -> Option<u64> {
     let untagged = settings.untagged.as_ref()?;
     let hold_ms = settings.grace_ms.saturating_mul(2);
     (untagged.age_ms > 0).then_some(untagged.age_ms.max(hold_ms))
 }
 
-/// Whether the manifest refers to one that the repository holds.
+/// Returns whether the manifest's subject exists in the repository and is not being deleted.
 pub(super) fn has_living_subject<V: View + ?Sized>(
     view: &V,
     repository: &str,

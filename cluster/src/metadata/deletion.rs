@@ -1,7 +1,7 @@
-//! Deletions that may take several commands, each of bounded work.
+//! Deletions that may span several commands, each of which does a bounded amount of work.
 //!
-//! From the first of them what is deleted reads as absent; a row in `deletions` stays until the
-//! last, so that whoever finds it can go on.
+//! The target reads as absent from the first command on. A row in `deletions` remains until the
+//! last command, so that any node can resume the deletion.
 
 use roadstead_proto::rpc::metadata::refusal::Reason;
 use roadstead_proto::rpc::metadata::{ContinueDeletion, DeleteManifest, Response};
@@ -18,7 +18,7 @@ use super::transaction::Transaction;
 use super::view::{Fault, View, ViewExt};
 use super::{immutability, keys, repository};
 
-/// end-9 by digest: the manifest and the tags of the repository that point at it.
+/// Deletes a manifest and the repository's tags that point to it (OCI end-9, by digest).
 pub(super) fn delete_manifest<V: View + ?Sized>(
     transaction: &mut Transaction<'_, V>,
     moment: Moment,
@@ -38,7 +38,8 @@ pub(super) fn delete_manifest<V: View + ?Sized>(
     begin(transaction, moment, repository, digest, row)
 }
 
-/// From now on the manifest reads as absent; if little hangs on it, it is gone in this very step.
+/// Marks a manifest as being deleted, so that it reads as absent, and runs the first step. That
+/// step completes the deletion if the manifest has few tags and referrers.
 pub(super) fn begin<V: View + ?Sized>(
     transaction: &mut Transaction<'_, V>,
     moment: Moment,
@@ -52,7 +53,7 @@ pub(super) fn begin<V: View + ?Sized>(
     step(transaction, moment, repository, digest, Deletion::default())
 }
 
-/// Goes on with a deletion; one that has ended is finished.
+/// Runs the next step of a deletion. Reports the deletion as finished if it is not in progress.
 pub(super) fn go_on<V: View + ?Sized>(
     transaction: &mut Transaction<'_, V>,
     moment: Moment,
@@ -69,7 +70,8 @@ pub(super) fn go_on<V: View + ?Sized>(
     }
 }
 
-/// Removes some tags, then tells some referrers, and in the end removes the manifest.
+/// Runs one bounded step. A deletion removes the tags, then releases the referrers, and finally
+/// removes the manifest.
 fn step<V: View + ?Sized>(
     transaction: &mut Transaction<'_, V>,
     moment: Moment,
@@ -98,8 +100,8 @@ fn step<V: View + ?Sized>(
     Ok(deletion(true))
 }
 
-/// The subject holds its referrers no longer: those that nothing else holds are unheld from now.
-/// Returns the last one that was told if more follow.
+/// Releases a batch of the subject's referrers. Those that nothing else holds count as unheld from
+/// now. Returns the last released referrer if more remain.
 fn tell_referrers<V: View + ?Sized>(
     transaction: &mut Transaction<'_, V>,
     moment: Moment,

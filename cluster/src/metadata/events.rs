@@ -34,7 +34,7 @@ pub struct Bounds {
     pub last: u64,
 }
 
-/// The range of events in the log.
+/// Returns the range of events in the log.
 pub fn bounds<V: View + ?Sized>(view: &V) -> Result<Bounds, Fault> {
     Ok(Bounds {
         trimmed: view.row(&keys::trimmed_events())?.unwrap_or_default().value,
@@ -50,13 +50,13 @@ fn gaps<V: View + ?Sized>(view: &V) -> Result<u64, Fault> {
     Ok(view.row(&keys::evicted_events())?.unwrap_or_default().value)
 }
 
-/// The number of events in the log.
+/// Returns the number of events in the log.
 pub fn length<V: View + ?Sized>(view: &V) -> Result<u64, Fault> {
     let Bounds { trimmed, last } = bounds(view)?;
     Ok((last - trimmed).saturating_sub(gaps(view)?))
 }
 
-/// The events after `start`, up to and including `end`, oldest first.
+/// Returns the events after `start`, up to and including `end`, oldest first.
 pub fn between<V: View + ?Sized>(view: &V, start: u64, end: u64) -> Result<Vec<Event>, Fault> {
     let [from, to] = [start, end].map(|it| keys::event(it.saturating_add(1)));
     let limit = usize::try_from(end.saturating_sub(start)).unwrap_or(usize::MAX);
@@ -70,7 +70,7 @@ pub fn between<V: View + ?Sized>(view: &V, start: u64, end: u64) -> Result<Vec<E
         .collect()
 }
 
-/// The oldest event that follows `position`.
+/// Returns the oldest event that follows `position`.
 fn next<V: View + ?Sized>(view: &V, position: u64) -> Result<Option<Event>, Fault> {
     match view.row(&keys::event(position + 1))? {
         None if position < last(view)? => Ok(after(view, position, 1)?.pop()),
@@ -78,7 +78,7 @@ fn next<V: View + ?Sized>(view: &V, position: u64) -> Result<Option<Event>, Faul
     }
 }
 
-/// A caller without the fields that a feature level lacks.
+/// Returns a copy of `caller` without the fields that the feature level does not support.
 pub(crate) fn caller_at(level: u64, caller: &Caller) -> Caller {
     let mut caller = caller.clone();
     if level < PROVENANCE_LEVEL {
@@ -87,14 +87,14 @@ pub(crate) fn caller_at(level: u64, caller: &Caller) -> Caller {
     caller
 }
 
-/// Up to `limit` events that follow `position`, oldest first.
+/// Returns up to `limit` events that follow `position`, oldest first.
 pub fn after<V: View + ?Sized>(view: &V, position: u64, limit: usize) -> Result<Vec<Event>, Fault> {
     let from = keys::event(position.saturating_add(1));
     let rows = view.rows(&Prefix::whole(Table::Events), from.bytes(), limit)?;
     Ok(rows.into_iter().map(|(_, event)| event).collect())
 }
 
-/// Up to `limit` events that changed a tag and precede event `before`, newest first.
+/// Returns up to `limit` events that changed a tag and precede event `before`, newest first.
 pub fn tag_history<V: View + ?Sized>(
     view: &V,
     repository: &str,
@@ -113,12 +113,12 @@ fn stored<V: View + ?Sized>(view: &V, sequence: u64) -> Result<Event, Fault> {
         .ok_or_else(|| Fault::Corrupt(format!("event {sequence} is missing")))
 }
 
-/// The cursor of one consumer.
+/// Returns the cursor of one consumer.
 pub fn cursor<V: View + ?Sized>(view: &V, name: &str) -> Result<Option<Cursor>, Fault> {
     view.row(&keys::cursor(name))
 }
 
-/// All cursors, by name.
+/// Returns all cursors, ordered by name.
 pub fn cursors<V: View + ?Sized>(view: &V) -> Result<Vec<(String, Cursor)>, Fault> {
     let rows = view.rows(&Prefix::whole(Table::Cursors), &[], CURSORS_MAX)?;
     let named = rows
@@ -127,7 +127,7 @@ pub fn cursors<V: View + ?Sized>(view: &V) -> Result<Vec<(String, Cursor)>, Faul
     Ok(named.collect())
 }
 
-/// The events that `trim` would remove, oldest first.
+/// Returns the events that `trim` would remove, oldest first.
 pub fn trimmable<V: View + ?Sized>(view: &V, trim: &TrimEvents) -> Result<Vec<Event>, Fault> {
     let Bounds { trimmed, last } = bounds(view)?;
     let positions = cursors(view)?.into_iter().map(|(_, row)| row.position);
@@ -147,7 +147,7 @@ pub fn trimmable<V: View + ?Sized>(view: &V, trim: &TrimEvents) -> Result<Vec<Ev
     Ok(events)
 }
 
-/// An event for [`Transaction::emit`].
+/// Builds an event for [`Transaction::emit`].
 pub(super) fn event(kind: Kind, repository: &str, digest: &str) -> Event {
     Event {
         kind: kind.into(),
@@ -276,7 +276,8 @@ pub(super) fn trim<V: View + ?Sized>(
     Ok(done())
 }
 
-/// Keeps the newest event, so that a consumer behind the end of the log always finds one to pass.
+/// Removes the given events, except the newest in the log. A consumer that is behind therefore
+/// always has an event to advance to.
 pub(super) fn evict<V: View + ?Sized>(
     transaction: &mut Transaction<'_, V>,
     evict: &EvictEvents,
@@ -322,8 +323,8 @@ fn remove<V: View + ?Sized>(transaction: &mut Transaction<'_, V>, event: &Event)
     }
 }
 
-/// The log's gaps are counted, cursors point into it, and the tag history indexes exactly its tag
-/// changes.
+/// Checks that the log's gaps are counted, that cursors point into the log, and that the tag
+/// history indexes exactly the log's tag changes.
 pub(super) fn check<V: View + ?Sized>(view: &V, broken: &mut Vec<String>) -> Result<(), Fault> {
     let Bounds { trimmed, last } = bounds(view)?;
     let events = after(view, 0, usize::MAX)?;

@@ -37,7 +37,7 @@ pub(super) fn expire_manifests<V: View + ?Sized>(
     expire_unheld(transaction, moment, &force.manifests, Some(force.before_ms))
 }
 
-/// Whether the link's hold began at or before `before_ms`.
+/// Returns whether the link's hold began at or before `before_ms`.
 fn is_held_since(link: &Link, settings: &Settings, now_ms: u64, before_ms: u64) -> bool {
     // A hold from feature level 1 records only its end. If that implies a start in the future, it
     // predates a reduction of the grace period, and counts as old.
@@ -50,10 +50,7 @@ fn is_held_since(link: &Link, settings: &Settings, now_ms: u64, before_ms: u64) 
     }
 }
 
-/// The link, if `ForceCondemn` with `before_ms` would remove it.
-///
-/// # Errors
-/// [`Fault`].
+/// Returns the link if `ForceCondemn` with `before_ms` would remove it.
 pub fn removable_link<V: View + ?Sized>(
     view: &V,
     repository: &str,
@@ -74,15 +71,12 @@ pub fn removable_link<V: View + ?Sized>(
 pub struct UnreferencedBlob {
     /// Its size in bytes.
     pub size: u64,
-    /// When its last hold ends, in cluster time.
+    /// The cluster time at which its last hold ends.
     pub held_until_ms: u64,
 }
 
-/// The link's blob, if all of its links are removable and that would free its object. Only the
-/// blob's first link reports it, so that a sum over links counts each blob once.
-///
-/// # Errors
-/// [`Fault`].
+/// Returns the link's blob if all of its links are removable and removing them would free its
+/// object. Only the blob's first link reports it, so that a sum over links counts each blob once.
 pub fn removable_blob<V: View + ?Sized>(
     view: &V,
     link: &LinkName,
@@ -113,9 +107,6 @@ pub fn removable_blob<V: View + ?Sized>(
 }
 
 /// Counts the manifests that are not referrers of an existing subject.
-///
-/// # Errors
-/// [`Fault`].
 pub fn count_without_subject<V: View + ?Sized>(
     view: &V,
     manifests: &[ManifestName],

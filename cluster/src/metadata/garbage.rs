@@ -1,7 +1,9 @@
-//! What the collector, `verify`, the sweep and operators ask of the state. Nothing here changes it.
+//! Read-only queries for the garbage collector, `verify`, the orphan sweep and operators.
 //!
-//! Each function looks at a page of bounded length and says where the next one begins. Nothing
-//! promises that what was seen is still so when a command arrives: `apply` checks again.
+//! Each scan reads a page of bounded length and returns the start of the next page. A result may be
+//! stale by the time a command based on it is applied, so `apply` checks again.
+//!
+//! A query returns a [`Fault`] if the state is unreadable or corrupt.
 
 use roadstead_proto::rpc::metadata::{LinkName, ManifestName, UploadName};
 use roadstead_proto::rpc::state::{Blob, Object, Presence, Reclaimed, Repository, Upload, object};
@@ -11,19 +13,19 @@ use super::keys::{self, Prefix};
 use super::read::is_deleting;
 use super::view::{Fault, View, ViewExt};
 
-/// Rows that a page looks at, of which its reader may pass over nearly all.
+/// The number of scanned rows after which a filtered page ends, even if it is not full.
 const LOOKED_AT_PER_PAGE: usize = 256;
 
-/// A page, and the key at which the next one begins; `None` after the last.
+/// One page of a scan.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Page<T> {
-    /// The items, in the order of their keys.
+    /// The items, in key order.
     pub items: Vec<T>,
-    /// Where to go on.
+    /// The key at which the next page starts, or `None` after the last page.
     pub next: Option<Vec<u8>>,
 }
 
-/// Rows of a table that is ordered by time, from `from` on, up to the time `until_ms`.
+/// Scans a time-ordered table from the key `from` up to and including the time `until_ms`.
 fn due<V: View + ?Sized>(
     view: &V,
     prefix: &Prefix<Presence>,
@@ -31,7 +33,7 @@ fn due<V: View + ?Sized>(
     until_ms: u64,
     limit: usize,
 ) -> Result<Page<(u64, Vec<u8>)>, Fault> {
-    // No text that follows the time goes on so.
+    // UTF-8 never contains 0xFF, so this bound sorts after every key with that time.
     let end = [&until_ms.to_be_bytes()[..], &[u8::MAX]].concat();
     let found = view.scan_to(prefix.table(), from, &end, limit)?;
     let last = found.last().filter(|_| found.len() == limit);
@@ -57,19 +59,16 @@ fn pair(rest: &[u8]) -> Result<(String, String), Fault> {
     Ok((repository, digest))
 }
 
-/// A link that nothing needs.
+/// An unreferenced link whose hold has expired.
 #[derive(Debug, Clone, PartialEq)]
 pub struct DueLink {
-    /// The link.
+    /// The link's repository and digest.
     pub name: LinkName,
-    /// When its hold ended, in cluster time.
+    /// The cluster time at which the hold ended.
     pub since_ms: u64,
 }
 
-/// Links without a reference whose hold ends at `now_ms` or before.
-///
-/// # Errors
-/// [`Fault`]; so for all of these.
+/// Returns a page of unreferenced links whose hold ends at or before `now_ms`.
 pub fn due_links<V: View + ?Sized>(
     view: &V,
     from: &[u8],
@@ -91,18 +90,15 @@ pub fn due_links<V: View + ?Sized>(
 /// A reclaimed object.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ReclaimedObject {
-    /// The key.
+    /// The object's key in the store.
     pub object_key: String,
-    /// Since when, in cluster time.
+    /// The cluster time at which the object was reclaimed.
     pub since_ms: u64,
-    /// Its bytes, as far as the metadata know.
+    /// The size in bytes, as recorded in the metadata.
     pub size: u64,
 }
 
-/// Objects that were reclaimed at `until_ms` or before.
-///
-/// # Errors
-/// [`Fault`].
+/// Returns a page of objects that were reclaimed at or before `until_ms`.
 pub fn reclaimed<V: View + ?Sized>(
     view: &V,
     from: &[u8],
@@ -112,7 +108,7 @@ pub fn reclaimed<V: View + ?Sized>(
     let page = due(view, &keys::all_reclaimable(), from, until_ms, limit)?;
     let objects = page.items.into_iter().map(|(since_ms, key)| {
         let object_key = keys::last_part(&key);
-        // Whoever asks will delete it: an index alone is no reason for that.
+        // The caller will delete the object, so confirm its state instead of trusting the index.
         let state = object(view, &object_key)?.and_then(|row| row.state);
         let Some(object::State::Reclaimed(Reclaimed { size, .. })) = state else {
             let reason = format!("{object_key} is queued for deletion, but its state is {state:?}");
@@ -130,11 +126,9 @@ pub fn reclaimed<V: View + ?Sized>(
     })
 }
 
-/// Manifests that are held by nothing since `until_ms` or longer, of the repositories that
-/// `is_for` is true for. A page has few, or none, where most are of others.
-///
-/// # Errors
-/// [`Fault`].
+/// Returns a page of manifests that have been unheld since `until_ms` or earlier, in the
+/// repositories that `is_for` accepts. A page may be short or empty if most scanned manifests are
+/// in other repositories.
 pub fn unheld<V: View + ?Sized>(
     view: &V,
     from: &[u8],
@@ -166,7 +160,7 @@ pub fn unheld<V: View + ?Sized>(
     }
 }
 
-/// A page of all rows of a table, by the text that their keys are.
+/// Returns a page of a table whose keys are names, with the name of each row.
 fn all<V: View + ?Sized, R: prost::Message + Default>(
     view: &V,
     prefix: &Prefix<R>,
@@ -184,7 +178,7 @@ fn all<V: View + ?Sized, R: prost::Message + Default>(
     })
 }
 
-/// Where the rows begin that come after the one named `last`, of those that a name is the key of.
+/// Returns the start key for the rows after `last`, in a table whose keys are names.
 pub fn after(last: &str) -> Vec<u8> {
     if last.is_empty() {
         Vec::new()
@@ -193,10 +187,7 @@ pub fn after(last: &str) -> Vec<u8> {
     }
 }
 
-/// Repositories, by name; those that are being deleted are among them.
-///
-/// # Errors
-/// [`Fault`].
+/// Returns a page of repositories in name order, including those that are being deleted.
 pub fn repositories<V: View + ?Sized>(
     view: &V,
     from: &[u8],
@@ -205,18 +196,12 @@ pub fn repositories<V: View + ?Sized>(
     all(view, &keys::repositories(), from, limit)
 }
 
-/// A repository, also while it is being deleted.
-///
-/// # Errors
-/// [`Fault`].
+/// Returns a repository, even if it is being deleted.
 pub fn repository<V: View + ?Sized>(view: &V, name: &str) -> Result<Option<Repository>, Fault> {
     view.row(&keys::repository(name))
 }
 
-/// Uploads in progress, by id.
-///
-/// # Errors
-/// [`Fault`].
+/// Returns a page of uploads in progress, ordered by ID.
 pub fn uploads<V: View + ?Sized>(
     view: &V,
     from: &[u8],
@@ -225,10 +210,7 @@ pub fn uploads<V: View + ?Sized>(
     all(view, &keys::uploads(), from, limit)
 }
 
-/// Uploads that stood still since `until_ms` or longer.
-///
-/// # Errors
-/// [`Fault`].
+/// Returns the uploads in one page that have been idle since `until_ms` or earlier.
 pub fn idle_uploads<V: View + ?Sized>(
     view: &V,
     from: &[u8],
@@ -246,10 +228,7 @@ pub fn idle_uploads<V: View + ?Sized>(
     })
 }
 
-/// Blobs, by digest.
-///
-/// # Errors
-/// [`Fault`].
+/// Returns a page of blobs, ordered by digest.
 pub fn blobs<V: View + ?Sized>(
     view: &V,
     from: &[u8],
@@ -258,47 +237,38 @@ pub fn blobs<V: View + ?Sized>(
     all(view, &keys::blobs(), from, limit)
 }
 
-/// A blob, whichever repositories hold it.
-///
-/// # Errors
-/// [`Fault`].
+/// Returns a blob's record, regardless of which repositories link it.
 pub fn blob<V: View + ?Sized>(view: &V, digest: &str) -> Result<Option<Blob>, Fault> {
     view.row(&keys::blob(digest))
 }
 
-/// What the metadata say of an object key; `None` when they do not know it.
-///
-/// # Errors
-/// [`Fault`].
+/// Returns the state of an object key, or `None` if the metadata has no record of it.
 pub fn object<V: View + ?Sized>(view: &V, object_key: &str) -> Result<Option<Object>, Fault> {
     view.row(&keys::object(object_key))
 }
 
-/// How many rows wait, and the time of the oldest.
+/// The length of a queue and the time of its oldest row.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Waiting {
-    /// Rows, counted up to the limit that was asked for.
+    /// The number of rows, capped at the requested limit.
     pub count: u64,
     /// The cluster time in the first row's key.
     pub oldest_ms: Option<u64>,
 }
 
-/// What waits for collection, counted up to a limit each.
+/// The queues of the garbage collector, each counted up to a limit.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Backlog {
-    /// Links without a reference, whose holds may still last; the time is the end of a hold.
+    /// Unreferenced links, including those with an active hold, ordered by the end of the hold.
     pub links: Waiting,
-    /// Reclaimed objects; the time is since when.
+    /// Reclaimed objects, ordered by the time of reclamation.
     pub objects: Waiting,
-    /// Manifests that no tag or index holds; the time is since when. One with a living subject is
-    /// among them until somebody has looked at it.
+    /// Manifests that no tag or index holds, ordered by when they became unheld. Referrers of an
+    /// existing subject are included until the collector has checked them.
     pub manifests: Waiting,
 }
 
-/// Counts what waits, up to `limit` rows each.
-///
-/// # Errors
-/// [`Fault`].
+/// Counts up to `limit` rows in each of the garbage collector's queues.
 pub fn backlog<V: View + ?Sized>(view: &V, limit: usize) -> Result<Backlog, Fault> {
     let count = |prefix: &Prefix<Presence>| -> Result<Waiting, Fault> {
         let found = view.keys(prefix, &[], limit)?;
@@ -318,39 +288,37 @@ pub fn backlog<V: View + ?Sized>(view: &V, limit: usize) -> Result<Backlog, Faul
 /// Why a digest is kept in one repository.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Kept {
-    /// The repository.
+    /// The repository's name.
     pub repository: String,
-    /// Manifests there that point at it, the first few.
+    /// The first few manifests in the repository that reference the digest.
     pub referenced_by: Vec<String>,
-    /// Tags there that point at it, the first few.
+    /// The first few tags in the repository that point to the digest.
     pub tags: Vec<String>,
-    /// Until when its link is held without a reference, in cluster time; for a blob.
+    /// For an unreferenced blob, the cluster time at which its hold ends.
     pub hold_until_ms: Option<u64>,
-    /// Since when nothing holds it, in cluster time; for a manifest.
+    /// For an unheld manifest, the cluster time at which it became unheld.
     pub unheld_since_ms: Option<u64>,
-    /// The subject that holds it, if it has one that is there; for a manifest.
+    /// For a manifest whose subject exists, the digest of that subject, which holds it.
     pub subject: Option<String>,
-    /// Whether it goes in any case: the manifest is being deleted, or the whole repository.
+    /// Whether the manifest or its whole repository is being deleted, regardless of any hold.
     pub is_deleting: bool,
 }
 
-/// What is known of a digest.
+/// The metadata's records of one digest.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Explanation {
     /// The blob record.
     pub blob: Option<Blob>,
-    /// Whether some repository holds a manifest of this digest.
+    /// Whether any repository contains a manifest with this digest.
     pub is_manifest: bool,
-    /// Where it is kept, the first few repositories.
+    /// The first few repositories that contain the digest.
     pub kept: Vec<Kept>,
-    /// Whether there are more repositories, or more names in one of them, than named.
+    /// Whether the list of repositories, or a list within one of them, was truncated.
     pub has_more: bool,
 }
 
-/// Why a digest is kept: at most `limit` repositories, and as many names in each.
-///
-/// # Errors
-/// [`Fault`].
+/// Explains why a digest is kept. Lists at most `limit` repositories, and at most `limit` tags and
+/// manifests in each.
 pub fn explain<V: View + ?Sized>(
     view: &V,
     digest: &str,

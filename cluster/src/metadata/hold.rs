@@ -1,7 +1,8 @@
-//! Links and their holds: which repository holds which blob, and how long without a manifest.
+//! Links and holds. A link records that a repository contains a blob, and its hold protects it
+//! while no manifest references it.
 //!
-//! A link that no manifest of its repository references has a hold and a row in `candidates`
-//! under the hold's end; a referenced link has no such row. Every function here keeps that true.
+//! An unreferenced link has a row in `candidates`, keyed by the end of its hold. A referenced link
+//! has no such row. Every function in this module maintains that invariant.
 
 use bytes::Bytes;
 use roadstead_proto::rpc::state::{Link, Object, Presence, Reclaimed, Repository, object};
@@ -12,8 +13,11 @@ use super::transaction::Transaction;
 use super::view::{Fault, View, ViewExt};
 use super::{import, keys, usage};
 
-/// Twice the grace: a hold that is renewed when less than one grace remains lasts one grace at
-/// least. Returns the start of the hold, which feature level 1 does not record, and its end.
+/// Returns the start and end of a new hold. The start is `None` at feature level 1, which does not
+/// record it.
+///
+/// A hold lasts two grace periods. It is renewed when less than one remains, so a client can always
+/// rely on at least one.
 fn new_hold<V: View + ?Sized>(
     transaction: &Transaction<'_, V>,
     moment: Moment,
@@ -28,7 +32,7 @@ fn new_hold<V: View + ?Sized>(
     ))
 }
 
-/// The repository's row, or what it is to be if there is none. Writes nothing.
+/// Returns the repository's row, or a new row if there is none. Writes nothing.
 pub(super) fn repository_or_new<V: View + ?Sized>(
     transaction: &Transaction<'_, V>,
     moment: Moment,
@@ -43,7 +47,7 @@ pub(super) fn repository_or_new<V: View + ?Sized>(
         .unwrap_or_else(fresh))
 }
 
-/// Links a blob into a repository, or renews its hold if it is there.
+/// Links a blob into a repository, or renews its hold if it is already linked.
 pub(super) fn link<V: View + ?Sized>(
     transaction: &mut Transaction<'_, V>,
     moment: Moment,
@@ -61,7 +65,7 @@ pub(super) fn link<V: View + ?Sized>(
     };
     transaction.put(&keys::link(repository, digest), &link);
     transaction.put(&keys::linked_in(digest, repository), &Presence {});
-    // A manifest may have come before its blob, where validation is disabled.
+    // If validation is disabled, a manifest may already reference the blob.
     if !transaction.any(&keys::references(repository, digest))? {
         transaction.put(
             &keys::candidate(hold_until_ms, repository, digest),
@@ -77,7 +81,7 @@ pub(super) fn link<V: View + ?Sized>(
     usage::count(transaction, repository, digest)
 }
 
-/// Renews the hold of a link without references. Returns whether there is a link at all.
+/// Renews the hold of an unreferenced link. Returns whether the link exists, referenced or not.
 pub(super) fn renew<V: View + ?Sized>(
     transaction: &mut Transaction<'_, V>,
     moment: Moment,
@@ -92,7 +96,7 @@ pub(super) fn renew<V: View + ?Sized>(
         transaction.delete(&keys::candidate(link.hold_until_ms, repository, digest));
         let (since_ms, until_ms) = new_hold(transaction, moment)?;
         link.held_since_ms = since_ms;
-        // A grace that was lowered since does not take back what a client was told before.
+        // Lowering the grace period must not shorten a hold that a client already relies on.
         link.hold_until_ms = until_ms.max(link.hold_until_ms);
         transaction.put(&key, &link);
         transaction.put(
@@ -103,8 +107,8 @@ pub(super) fn renew<V: View + ?Sized>(
     Ok(true)
 }
 
-/// A manifest of the repository begins to reference the blob: it is no candidate any more.
-/// Call it before the reference is written.
+/// Removes a link from `candidates` because a manifest of the repository now references it. Call
+/// this before writing the reference.
 pub(super) fn retain<V: View + ?Sized>(
     transaction: &mut Transaction<'_, V>,
     repository: &str,
@@ -116,8 +120,8 @@ pub(super) fn retain<V: View + ?Sized>(
     Ok(())
 }
 
-/// Removes a link that has no references. With the last one goes the blob record, and its object
-/// is reclaimed. Returns whether an object was.
+/// Removes an unreferenced link. Removing a blob's last link also deletes the blob record and
+/// reclaims its object. Returns whether an object was queued for deletion.
 pub(super) fn unlink<V: View + ?Sized>(
     transaction: &mut Transaction<'_, V>,
     moment: Moment,
@@ -147,8 +151,8 @@ pub(super) fn unlink<V: View + ?Sized>(
     import::reclaim_unless_protected(transaction, moment, &blob)
 }
 
-/// Nothing names the object any more: it waits for its deletion. `size` is what the store is rid
-/// of then, in bytes, as far as the metadata know.
+/// Queues an object that nothing references for deletion. `size` is the number of bytes that the
+/// deletion frees, as recorded in the metadata.
 pub(super) fn reclaim<V: View + ?Sized>(
     transaction: &mut Transaction<'_, V>,
     moment: Moment,

@@ -25,7 +25,7 @@ impl Immutability {
         Self(rules)
     }
 
-    /// Whether a tag with this name is immutable.
+    /// Returns whether a tag with this name is immutable.
     pub fn covers(&self, tag: &str) -> bool {
         let any = |patterns: &[String]| patterns.iter().any(|it| wildcard::matches(it, tag));
         self.0
@@ -34,13 +34,13 @@ impl Immutability {
     }
 }
 
-/// The rules in effect for a repository.
+/// Returns the rules in effect for a repository.
 pub fn immutability<V: View + ?Sized>(view: &V, repository: &str) -> Result<Immutability, Fault> {
     let policy = view.row(&keys::policy::immutability())?.unwrap_or_default();
     Ok(Immutability::new(policy.immutability, repository))
 }
 
-/// Whether a tag with this name is immutable.
+/// Returns whether a tag with this name is immutable in the repository.
 pub fn is_immutable<V: View + ?Sized>(
     view: &V,
     repository: &str,
@@ -114,7 +114,8 @@ pub(super) fn check_repository_deletion<V: View + ?Sized>(
     search(view, &rules, &keys::tags(repository), &mut 0)
 }
 
-/// Searches keys that end with a tag. Refuses without naming one if there are too many to examine.
+/// Searches keys that end with a tag for an immutable tag. If there are too many to examine,
+/// returns a refusal that names no tag.
 fn search<V: View + ?Sized, R>(
     view: &V,
     rules: &Immutability,

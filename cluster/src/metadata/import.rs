@@ -26,18 +26,19 @@ use super::{hold, keys, manifest, read, retention};
 /// The feature level that importing requires.
 pub const LEVEL: u64 = 2;
 
-/// The feature level at which an imported tag has a push time apart from the time of its link.
+/// The feature level from which an imported tag has a push time separate from the time of its link
+/// file.
 pub const PUSH_TIME_LEVEL: u64 = 3;
 
 /// The feature level at which an export can leave marks before the first import.
 const EARLY_MARKS_LEVEL: u64 = 3;
 
-/// The state of the import; its phase is `None` before the first.
+/// Returns the state of the import. The phase is `None` before the first import.
 pub fn state<V: View + ?Sized>(view: &V) -> Result<Import, Fault> {
     Ok(view.row(&keys::import::state())?.unwrap_or_default())
 }
 
-/// Whether a tag is as the import left it, so that the import may change it.
+/// Returns whether a tag is unchanged since the import wrote it, so that the import may change it.
 pub fn owns_tag(mark: Option<&ImportMark>, tag: Option<&Tag>) -> bool {
     mark.map(|mark| (&mark.digest, mark.tagged_at_unix_ms))
         == tag.map(|tag| (&tag.digest, Some(tag.updated_at_unix_ms)))
@@ -47,7 +48,7 @@ fn is_open(import: &Import) -> bool {
     (Phase::Images..=Phase::Imported).contains(&import.phase())
 }
 
-/// Whether an export into the registry's own store can mark what it writes.
+/// Returns whether an export into the registry's own store can mark what it writes.
 pub fn accepts_export_marks<V: View + ?Sized>(view: &V) -> Result<bool, Fault> {
     Ok(match state(view)?.phase() {
         Phase::None => read::feature_level(view)? >= EARLY_MARKS_LEVEL,
@@ -55,14 +56,14 @@ pub fn accepts_export_marks<V: View + ?Sized>(view: &V) -> Result<bool, Fault> {
     })
 }
 
-/// Whether an entry can do no more than leave a mark. A tag entry also needs a blob that cannot be
+/// Returns whether an entry can do no more than leave a mark. A tag entry also needs a blob that cannot be
 /// adopted, which prevents the tag from being created.
 fn is_only_a_mark(entry: &ImportEntry) -> bool {
     let blobs = Vec::from_iter((entry.kind() == Kind::Tag).then(AdoptedBlob::default));
     !entry.digest.is_empty() && entry.manifests.is_empty() && entry.blobs == blobs
 }
 
-/// Whether an object still belongs to Distribution and must not be deleted.
+/// Returns whether an object still belongs to Distribution and must not be deleted.
 pub(super) fn protects<V: View + ?Sized>(view: &V, object_key: &str) -> Result<bool, Fault> {
     let import = state(view)?;
     Ok(is_open(&import) && object_key.starts_with(&import.prefix))
@@ -275,7 +276,7 @@ pub(super) fn reclaim_unless_protected<V: View + ?Sized>(
     Ok(true)
 }
 
-/// No file of Distribution is queued for deletion before the import is finalized.
+/// Checks that none of Distribution's files is queued for deletion before the import is finalized.
 pub(super) fn check<V: View + ?Sized>(view: &V, broken: &mut Vec<String>) -> Result<(), Fault> {
     for key in view.keys(&keys::all_reclaimable(), &[], usize::MAX)? {
         let object_key = keys::last_part(keys::split_number(&key).unwrap_or_default().1);

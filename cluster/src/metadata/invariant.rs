@@ -1,6 +1,6 @@
-//! What must hold in every state, checked as a whole. For tests.
+//! Checks of the invariants that every state must satisfy, for use in tests.
 //!
-//! The names follow `ARCHITECTURE.md`. A check reads every row, so that it is not for a hot path.
+//! The terms follow `ARCHITECTURE.md`. A check reads every row, so it must not run on a hot path.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,10 +9,10 @@ use roadstead_proto::rpc::state::{self, object};
 use super::keys::{self, Prefix};
 use super::view::{Fault, View, ViewExt};
 
-/// Returns a sentence for everything that does not hold.
+/// Returns a description of each violated invariant.
 ///
 /// # Errors
-/// [`Fault`], when a row does not even decode.
+/// Returns a [`Fault`] if a row cannot be read or decoded.
 pub fn check<V: View + ?Sized>(view: &V) -> Result<Vec<String>, Fault> {
     let mut broken = Vec::new();
     check_blobs(view, &mut broken)?;
@@ -35,7 +35,8 @@ fn all<V: View + ?Sized, R: prost::Message + Default>(
     view.rows(&Prefix::whole(table), &[], usize::MAX)
 }
 
-/// A link has a blob record and its mirror; a record counts its links; its object is live.
+/// Checks that each link has a blob record and a reverse index entry, and that each blob record has
+/// the correct link count and a live object.
 fn check_blobs<V: View + ?Sized>(view: &V, broken: &mut Vec<String>) -> Result<(), Fault> {
     let mut linked: BTreeMap<String, u64> = BTreeMap::new();
     for (key, _) in all::<_, state::Link>(view, keys::Table::Links)? {
@@ -79,7 +80,7 @@ fn check_blobs<V: View + ?Sized>(view: &V, broken: &mut Vec<String>) -> Result<(
     Ok(())
 }
 
-/// A link is a candidate, at the end of its hold, exactly while no manifest references it.
+/// Checks that exactly the unreferenced links are candidates, each keyed by the end of its hold.
 fn check_candidates<V: View + ?Sized>(view: &V, broken: &mut Vec<String>) -> Result<(), Fault> {
     let mut expected = BTreeSet::new();
     for (key, link) in all::<_, state::Link>(view, keys::Table::Links)? {
@@ -97,7 +98,7 @@ fn check_candidates<V: View + ?Sized>(view: &V, broken: &mut Vec<String>) -> Res
     Ok(())
 }
 
-/// Every object is named by exactly what its state says.
+/// Checks that each object's state matches the upload, blob or queue entry that refers to it.
 fn check_objects<V: View + ?Sized>(view: &V, broken: &mut Vec<String>) -> Result<(), Fault> {
     let mut reclaimed = BTreeSet::new();
     for (key, object) in all::<_, state::Object>(view, keys::Table::Objects)? {
@@ -150,7 +151,8 @@ fn check_objects<V: View + ?Sized>(view: &V, broken: &mut Vec<String>) -> Result
     Ok(())
 }
 
-/// A manifest has its body, mirror and contents; what it points at has a reference, and only that.
+/// Checks that each manifest has its body and reverse index entry, and that the reference rows
+/// match the manifests' contents exactly.
 fn check_manifests<V: View + ?Sized>(view: &V, broken: &mut Vec<String>) -> Result<(), Fault> {
     let (mut references, mut referrers, mut held_in) = (BTreeSet::new(), BTreeSet::new(), 0);
     let unheld = view.keys(&keys::all_unheld(), &[], usize::MAX)?;
@@ -221,8 +223,8 @@ fn check_manifests<V: View + ?Sized>(view: &V, broken: &mut Vec<String>) -> Resu
     check_left_over(view, broken)
 }
 
-/// An unheld manifest without a row in `unheld` has a subject that will lead the collector back to
-/// it, or goes with its repository.
+/// Returns whether an unheld manifest without a row in `unheld` can still be removed: either the
+/// deletion of its subject will queue it again, or its repository is being deleted.
 fn will_be_told<V: View + ?Sized>(
     view: &V,
     repository: &str,
@@ -241,7 +243,7 @@ fn will_be_told<V: View + ?Sized>(
     Ok(!subject.deleting || last.as_str() < digest)
 }
 
-/// What belongs to a manifest goes with it.
+/// Checks that no row that belongs to a manifest outlives the manifest.
 fn check_left_over<V: View + ?Sized>(view: &V, broken: &mut Vec<String>) -> Result<(), Fault> {
     for table in [
         keys::Table::Activity,
@@ -266,7 +268,7 @@ fn check_left_over<V: View + ?Sized>(view: &V, broken: &mut Vec<String>) -> Resu
     Ok(())
 }
 
-/// A tag points at a manifest of its repository, and the mirror agrees.
+/// Checks that each tag points to a manifest of its repository and matches the reverse index.
 fn check_tags<V: View + ?Sized>(view: &V, broken: &mut Vec<String>) -> Result<(), Fault> {
     let mut mirrors = BTreeSet::new();
     for (key, row) in all::<_, state::Tag>(view, keys::Table::Tags)? {
@@ -301,7 +303,8 @@ fn check_tags<V: View + ?Sized>(view: &V, broken: &mut Vec<String>) -> Result<()
     Ok(())
 }
 
-/// Counters equal their recount; a repository that is being deleted is listed as that.
+/// Checks that each repository's counters equal a recount, and that a repository has a row in
+/// `deletions` exactly while it is being deleted.
 fn check_counters<V: View + ?Sized>(view: &V, broken: &mut Vec<String>) -> Result<(), Fault> {
     let mut counted: BTreeMap<String, [u64; 3]> = BTreeMap::new();
     let tables = [
@@ -331,7 +334,8 @@ fn check_counters<V: View + ?Sized>(view: &V, broken: &mut Vec<String>) -> Resul
     Ok(())
 }
 
-/// The counts are exact, and each signing key belongs to a different current member.
+/// Checks that the account and robot counts are exact, and that each signing key belongs to a
+/// different current member.
 fn check_credentials<V: View + ?Sized>(view: &V, broken: &mut Vec<String>) -> Result<(), Fault> {
     let accounts = all::<_, state::Account>(view, keys::Table::Accounts)?.len() as u64;
     let count = view

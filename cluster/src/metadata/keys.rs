@@ -1,9 +1,9 @@
-//! Every key of the state machine, and the row that lies under it. No other file encodes a key.
+//! The keys of the state machine and the type of the row under each. No other module encodes a key.
 //!
-//! Text parts are joined by a zero byte, which no name, tag, digest or object key contains, so
-//! that rows of one repository lie together and in the order of the next part. The bodies of
-//! manifests have a one there: a repository's come right after its tags in the column family that
-//! both are in. Numbers are big endian, so that they sort as numbers.
+//! Text parts are joined by a zero byte, which no name, tag, digest or object key contains. The
+//! rows of one repository are therefore contiguous and ordered by the next part. Keys of manifest
+//! bodies use the byte 1 instead, so that a repository's bodies directly follow its tags in the
+//! column family that they share. Numbers are big-endian, so that they sort numerically.
 
 pub mod accounts;
 pub mod import;
@@ -15,7 +15,7 @@ use std::marker::PhantomData;
 use roadstead_proto::rpc::metadata::Response;
 use roadstead_proto::rpc::state;
 
-/// A table: rows of one kind, in the column family of its [`home`](Self::home).
+/// A table of rows of one kind, stored in the column family of its [`home`](Self::home).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[allow(missing_docs, reason = "each table is described where its key is made")]
 pub enum Table {
@@ -98,11 +98,11 @@ impl Table {
         Self::Activity,
     ];
 
-    /// The home of every table added since the first release, which left this column family empty
-    /// and cannot open a database that has additional ones.
+    /// The home of every table added since the first release. That release left this column family
+    /// empty, and cannot open a database that has additional column families.
     const SHARED_HOME: Self = Self::Cursors;
 
-    /// The lowest feature level at which the table may be written.
+    /// Returns the lowest feature level at which the table may be written.
     pub fn feature_level(self) -> u64 {
         match self {
             Self::Repositories
@@ -144,10 +144,10 @@ impl Table {
         }
     }
 
-    /// The table whose column family this one's rows are in: most have their own.
+    /// Returns the table whose column family stores this table's rows. Most tables have their own.
     ///
-    /// A pull by tag reads a tag and then a body. Where a repository is small both are in one
-    /// block, and who pulls what nobody has pulled lately waits for one read of the disk, not two.
+    /// A pull by tag reads a tag and then a manifest body. In a small repository both are in the
+    /// same block, so a pull with a cold cache needs one disk read instead of two.
     pub fn home(self) -> Self {
         match self {
             Self::ManifestBodies => Self::Tags,
@@ -157,7 +157,8 @@ impl Table {
         }
     }
 
-    /// A key as stored on disk. In the shared column family, it is prefixed with the table's name.
+    /// Returns a key as stored on disk. In the shared column family, it is prefixed with the
+    /// table's name.
     pub(crate) fn stored_key(self, key: &[u8]) -> Cow<'_, [u8]> {
         if self.home() == Self::SHARED_HOME {
             [self.name().as_bytes(), key].join(&SEPARATOR).into()
@@ -166,12 +167,12 @@ impl Table {
         }
     }
 
-    /// The tables that column families are named after.
+    /// Returns the tables that column families are named after.
     pub fn homes() -> impl Iterator<Item = Self> {
         Self::ALL.into_iter().filter(|table| table.home() == *table)
     }
 
-    /// Whether a key of the column family is of this table.
+    /// Returns whether a key in the table's column family belongs to this table.
     pub fn owns(self, key: &[u8]) -> bool {
         match self {
             Self::Tags => key.contains(&SEPARATOR),
@@ -180,7 +181,7 @@ impl Table {
         }
     }
 
-    /// The name, which is stored on disk and never changes.
+    /// Returns the table's name, which is stored on disk and must never change.
     pub fn name(self) -> &'static str {
         match self {
             Self::Repositories => "repositories",
@@ -222,14 +223,14 @@ impl Table {
         }
     }
 
-    /// Whether rows go from its beginning, where it is looked for the next: whoever keeps the table
-    /// should leave nothing there of those that have gone.
+    /// Returns whether the table is a queue, whose rows are both read and deleted at the front. The
+    /// storage engine should compact its tombstones promptly, because every scan has to skip them.
     pub fn is_queue(self) -> bool {
         matches!(self, Self::Candidates | Self::Reclaimable | Self::Unheld)
     }
 
-    /// With which part of its keys it is asked whether the table has any row: whoever keeps the
-    /// table can have a filter for that.
+    /// Returns the key prefix by which existence checks search the table, if any. The storage
+    /// engine can build a prefix filter on it.
     pub fn sought_by(self) -> Option<Front> {
         match self {
             Self::LinkedIn => Some(Front::One),
@@ -239,7 +240,7 @@ impl Table {
     }
 }
 
-/// Text parts that a key begins with.
+/// The number of leading text parts in a key prefix.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[allow(missing_docs, reason = "each name says how many")]
 pub enum Front {
@@ -248,7 +249,8 @@ pub enum Front {
 }
 
 impl Front {
-    /// These parts of `key` with the separators behind them; `None` if it has no more than these.
+    /// Returns these leading parts of `key`, including the separator after each. Returns `None` if
+    /// the key has too few separators.
     pub fn of(self, key: &[u8]) -> Option<&[u8]> {
         match self {
             Self::One => first_parts::<1>(key),
@@ -257,15 +259,16 @@ impl Front {
     }
 }
 
-/// Between the text parts of a key.
+/// The separator between the text parts of a key.
 const SEPARATOR: u8 = 0;
 
-/// The same in the keys of bodies: above the former and below every character of a name, so that
-/// they follow the tags of their repository and precede the next one's.
+/// The separator in the keys of manifest bodies. It sorts above `SEPARATOR` and below every
+/// character of a name, so bodies follow their repository's tags and precede the next repository's.
 const BODY_SEPARATOR: u8 = 1;
 
-/// So many text parts of `key` with the separators behind them; `None` if it has fewer. A function
-/// for each number, since RocksDB takes no closure with a value.
+/// Returns the first `PARTS` text parts of `key`, including the separator after each, or `None` if
+/// the key has too few separators. The count is a const parameter because RocksDB accepts only
+/// closures that capture nothing.
 pub fn first_parts<const PARTS: usize>(key: &[u8]) -> Option<&[u8]> {
     let mut separators = (0..key.len()).filter(|at| key[*at] == SEPARATOR);
     let last = separators.nth(PARTS - 1)?;
@@ -280,7 +283,7 @@ pub struct Key<R> {
     row: PhantomData<fn() -> R>,
 }
 
-/// The keys of one table that begin alike, whose rows are of type `R`.
+/// A key prefix in one table, whose rows are of type `R`.
 #[derive(Debug)]
 pub struct Prefix<R>(Key<R>);
 
@@ -293,18 +296,18 @@ impl<R> Key<R> {
         }
     }
 
-    /// The table.
+    /// Returns the key's table.
     pub fn table(&self) -> Table {
         self.table
     }
 
-    /// The key inside the table.
+    /// Returns the encoded key within its table.
     pub fn bytes(&self) -> &[u8] {
         &self.bytes
     }
 }
 
-/// The first key that is greater than this one.
+/// Returns the smallest key that is greater than `key`.
 pub fn after(key: &[u8]) -> Vec<u8> {
     [key, &[0]].concat()
 }
@@ -314,27 +317,28 @@ impl<R> Prefix<R> {
         Self(Key::new(table, bytes))
     }
 
-    /// Every row of a table, whatever its key.
+    /// Returns the empty prefix, which matches every row of a table.
     pub fn whole(table: Table) -> Self {
         Self::new(table, Vec::new())
     }
 
-    /// The table.
+    /// Returns the prefix's table.
     pub fn table(&self) -> Table {
         self.0.table
     }
 
-    /// What the keys begin with.
+    /// Returns the encoded prefix.
     pub fn bytes(&self) -> &[u8] {
         &self.0.bytes
     }
 
-    /// The key that would follow this prefix with `rest`: where a page goes on.
+    /// Returns the key that consists of this prefix followed by `rest`, as the start of a page.
     pub fn at(&self, rest: &str) -> Vec<u8> {
         [self.bytes(), rest.as_bytes()].concat()
     }
 
-    /// Where a listing goes on whose last name was this; it begins where that is empty.
+    /// Returns the start key for a listing that resumes after the name `last`. If `last` is empty,
+    /// the listing starts at the beginning.
     pub fn behind(&self, last: &str) -> Vec<u8> {
         match last {
             "" => Vec::new(),
@@ -347,7 +351,7 @@ fn join<const PARTS: usize>(parts: [&str; PARTS]) -> Vec<u8> {
     parts.map(str::as_bytes).join(&SEPARATOR)
 }
 
-/// All of `parts`, and whatever follows after a separator.
+/// Joins `parts` and appends a separator, to match every key that has further parts.
 fn join_prefix<const PARTS: usize>(parts: [&str; PARTS]) -> Vec<u8> {
     let mut bytes = join(parts);
     bytes.push(SEPARATOR);
@@ -362,19 +366,20 @@ fn is_separator(byte: &u8) -> bool {
     [SEPARATOR, BODY_SEPARATOR].contains(byte)
 }
 
-/// Whether text can be a part of a key: it is not empty and contains no separator.
+/// Returns whether text can be part of a key: it is not empty and contains no separator.
 pub(super) fn is_valid_part(text: &str) -> bool {
     !text.is_empty() && !text.as_bytes().iter().any(is_separator)
 }
 
-/// The text parts of a key, in order. Keys are written by this file only, so they are text.
+/// Returns the text parts of a key, in order. Only this module encodes keys, so the parts are valid
+/// text.
 pub fn parts(key: &[u8]) -> Vec<String> {
     key.split(is_separator)
         .map(|part| String::from_utf8_lossy(part).into_owned())
         .collect()
 }
 
-/// The text parts of a key that has exactly `PARTS` of them, without copying.
+/// Returns the text parts of a key that has exactly `PARTS` of them, without copying.
 pub fn split<const PARTS: usize>(key: &[u8]) -> Option<[&str; PARTS]> {
     let mut found = str::from_utf8(key).ok()?.split(char::from(SEPARATOR));
     let mut parts = [""; PARTS];
@@ -384,193 +389,195 @@ pub fn split<const PARTS: usize>(key: &[u8]) -> Option<[&str; PARTS]> {
     found.next().is_none().then_some(parts)
 }
 
-/// The last text part of a key.
+/// Returns the last text part of a key.
 pub fn last_part(key: &[u8]) -> String {
     let part = key.rsplit(is_separator).next().unwrap_or_default();
     String::from_utf8_lossy(part).into_owned()
 }
 
-/// The number that a key begins with, and the rest of it.
+/// Splits a key into its leading number and the remainder.
 pub fn split_number(key: &[u8]) -> Option<(u64, &[u8])> {
     let (number, rest) = key.split_first_chunk::<8>()?;
     Some((u64::from_be_bytes(*number), rest))
 }
 
-/// A repository.
+/// Returns the key of a repository.
 pub fn repository(name: &str) -> Key<state::Repository> {
     Key::new(Table::Repositories, join([name]))
 }
 
-/// All repositories, by name.
+/// Returns the prefix of all repositories, which are ordered by name.
 pub fn repositories() -> Prefix<state::Repository> {
     Prefix::new(Table::Repositories, Vec::new())
 }
 
-/// What a tag points at.
+/// Returns the key of a tag.
 pub fn tag(repository: &str, tag: &str) -> Key<state::Tag> {
     Key::new(Table::Tags, join([repository, tag]))
 }
 
-/// The tags of a repository, in ASCII order.
+/// Returns the prefix of a repository's tags, which are in ASCII order.
 pub fn tags(repository: &str) -> Prefix<state::Tag> {
     Prefix::new(Table::Tags, join_prefix([repository]))
 }
 
-/// The tags of a repository whose names begin with `start`.
+/// Returns the prefix of a repository's tags whose names begin with `start`.
 pub fn tags_beginning(repository: &str, start: &str) -> Prefix<state::Tag> {
     Prefix::new(Table::Tags, join([repository, start]))
 }
 
-/// That a tag points at a manifest.
+/// Returns the key of the reverse index entry from a manifest to one of its tags.
 pub fn tagged_by(repository: &str, digest: &str, tag: &str) -> Key<state::Presence> {
     Key::new(Table::TaggedBy, join([repository, digest, tag]))
 }
 
-/// The tags that point at a manifest.
+/// Returns the prefix of the tags that point to a manifest.
 pub fn tags_of(repository: &str, digest: &str) -> Prefix<state::Presence> {
     Prefix::new(Table::TaggedBy, join_prefix([repository, digest]))
 }
 
-/// A manifest in a repository.
+/// Returns the key of a manifest in a repository.
 pub fn manifest(repository: &str, digest: &str) -> Key<state::Manifest> {
     Key::new(Table::Manifests, join([repository, digest]))
 }
 
-/// The manifests of a repository.
+/// Returns the prefix of a repository's manifests.
 pub fn manifests(repository: &str) -> Prefix<state::Manifest> {
     Prefix::new(Table::Manifests, join_prefix([repository]))
 }
 
-/// That a repository holds a manifest: for `gc explain`.
+/// Returns the key of the reverse index entry from a manifest to a repository that contains it.
+/// `gc explain` uses this index.
 pub fn manifest_in(digest: &str, repository: &str) -> Key<state::Presence> {
     Key::new(Table::ManifestIn, join([digest, repository]))
 }
 
-/// The repositories that hold a manifest.
+/// Returns the prefix of the repositories that contain a manifest.
 pub fn holders_of_manifest(digest: &str) -> Prefix<state::Presence> {
     Prefix::new(Table::ManifestIn, join_prefix([digest]))
 }
 
-/// The exact bytes of a manifest in a repository.
+/// Returns the key of a manifest's exact bytes in a repository.
 pub fn manifest_body(repository: &str, digest: &str) -> Key<state::ManifestBody> {
     let parts = [repository, digest].map(str::as_bytes);
     Key::new(Table::ManifestBodies, parts.join(&BODY_SEPARATOR))
 }
 
-/// What a manifest points at.
+/// Returns the key of the list of digests that a manifest references.
 pub fn contents(repository: &str, digest: &str) -> Key<state::Contents> {
     Key::new(Table::Contents, join([repository, digest]))
 }
 
-/// That a manifest is being deleted in steps; with an empty digest, the whole repository.
+/// Returns the key of a manifest's deletion in progress. An empty digest denotes the deletion of
+/// the whole repository.
 pub fn deletion(repository: &str, digest: &str) -> Key<state::Deletion> {
     Key::new(Table::Deletions, join([repository, digest]))
 }
 
-/// Everything that is being deleted in steps.
+/// Returns the prefix of all deletions in progress.
 pub fn deletions() -> Prefix<state::Deletion> {
     Prefix::new(Table::Deletions, Vec::new())
 }
 
-/// A blob: where its bytes are.
+/// Returns the key of a blob record, which maps the digest to an object key.
 pub fn blob(digest: &str) -> Key<state::Blob> {
     Key::new(Table::Blobs, join([digest]))
 }
 
-/// All blobs, by digest.
+/// Returns the prefix of all blobs, which are ordered by digest.
 pub fn blobs() -> Prefix<state::Blob> {
     Prefix::new(Table::Blobs, Vec::new())
 }
 
-/// A remembered commit.
+/// Returns the key of the record of a recently committed upload.
 pub fn committed(upload: &str, digest: &str) -> Key<state::Committed> {
     Key::new(Table::Committed, join([upload, digest]))
 }
 
-/// All remembered commits.
+/// Returns the prefix of all records of committed uploads.
 pub fn all_committed() -> Prefix<state::Committed> {
     Prefix::new(Table::Committed, Vec::new())
 }
 
-/// That a repository holds a blob.
+/// Returns the key of a link, which records that a repository contains a blob.
 pub fn link(repository: &str, digest: &str) -> Key<state::Link> {
     Key::new(Table::Links, join([repository, digest]))
 }
 
-/// The blobs that a repository holds.
+/// Returns the prefix of a repository's links.
 pub fn links(repository: &str) -> Prefix<state::Link> {
     Prefix::new(Table::Links, join_prefix([repository]))
 }
 
-/// That a blob is linked in a repository: where it can be found.
+/// Returns the key of the reverse index entry from a blob to a repository that links it.
 pub fn linked_in(digest: &str, repository: &str) -> Key<state::Presence> {
     Key::new(Table::LinkedIn, join([digest, repository]))
 }
 
-/// The repositories that hold a blob.
+/// Returns the prefix of the repositories that link a blob.
 pub fn holders_of_blob(digest: &str) -> Prefix<state::Presence> {
     Prefix::new(Table::LinkedIn, join_prefix([digest]))
 }
 
-/// That a manifest of the repository points at a blob or child.
+/// Returns the key that records a manifest's reference to a blob or child manifest.
 pub fn reference(repository: &str, content: &str, manifest: &str) -> Key<state::Presence> {
     Key::new(Table::References, join([repository, content, manifest]))
 }
 
-/// The manifests of a repository that point at a blob or child.
+/// Returns the prefix of a repository's manifests that reference a blob or child manifest.
 pub fn references(repository: &str, content: &str) -> Prefix<state::Presence> {
     Prefix::new(Table::References, join_prefix([repository, content]))
 }
 
-/// That a manifest has this subject.
+/// Returns the key that records that `manifest` is a referrer of `subject`.
 pub fn referrer(repository: &str, subject: &str, manifest: &str) -> Key<state::Presence> {
     Key::new(Table::Referrers, join([repository, subject, manifest]))
 }
 
-/// The manifests whose subject this is.
+/// Returns the prefix of a subject's referrers.
 pub fn referrers(repository: &str, subject: &str) -> Prefix<state::Presence> {
     Prefix::new(Table::Referrers, join_prefix([repository, subject]))
 }
 
-/// The life of an object key.
+/// Returns the key of an object's lifecycle state.
 pub fn object(object_key: &str) -> Key<state::Object> {
     Key::new(Table::Objects, join([object_key]))
 }
 
-/// An upload in progress.
+/// Returns the key of an upload in progress.
 pub fn upload(upload: &str) -> Key<state::Upload> {
     Key::new(Table::Uploads, join([upload]))
 }
 
-/// All uploads in progress.
+/// Returns the prefix of all uploads in progress.
 pub fn uploads() -> Prefix<state::Upload> {
     Prefix::new(Table::Uploads, Vec::new())
 }
 
-/// A link without a reference, by the time at which its hold is over.
+/// Returns the queue key of an unreferenced link, ordered by the end of its hold.
 pub fn candidate(eligible_at_ms: u64, repository: &str, digest: &str) -> Key<state::Presence> {
     let bytes = number_then(eligible_at_ms, &join([repository, digest]));
     Key::new(Table::Candidates, bytes)
 }
 
-/// All candidates, the oldest first.
+/// Returns the prefix of all candidates, which are ordered oldest first.
 pub fn candidates() -> Prefix<state::Presence> {
     Prefix::new(Table::Candidates, Vec::new())
 }
 
-/// A manifest that neither a tag nor an index holds, by the time since when. It is missing while
-/// the collector knows that a subject holds the manifest.
+/// Returns the queue key of a manifest that no tag or index holds, ordered by when it became
+/// unheld. The row is absent while the collector knows that a subject holds the manifest.
 pub fn unheld(since_ms: u64, repository: &str, digest: &str) -> Key<state::Presence> {
     let bytes = number_then(since_ms, &join([repository, digest]));
     Key::new(Table::Unheld, bytes)
 }
 
-/// All of these, those that are unheld for the longest time first.
+/// Returns the prefix of all queued unheld manifests, which are ordered oldest first.
 pub fn all_unheld() -> Prefix<state::Presence> {
     Prefix::new(Table::Unheld, Vec::new())
 }
 
-/// A reclaimed object, by the time at which it was reclaimed.
+/// Returns the queue key of a reclaimed object, ordered by when it was reclaimed.
 pub fn reclaimable(since_ms: u64, object_key: &str) -> Key<state::Presence> {
     Key::new(
         Table::Reclaimable,
@@ -578,18 +585,18 @@ pub fn reclaimable(since_ms: u64, object_key: &str) -> Key<state::Presence> {
     )
 }
 
-/// All reclaimed objects, the oldest first.
+/// Returns the prefix of all reclaimed objects, which are ordered oldest first.
 pub fn all_reclaimable() -> Prefix<state::Presence> {
     Prefix::new(Table::Reclaimable, Vec::new())
 }
 
-/// The answer to a request.
+/// Returns the key of the recorded response to a request.
 pub fn request(node: u64, boot: u64, serial: u64) -> Key<Response> {
     let bytes = [node.to_be_bytes(), boot.to_be_bytes(), serial.to_be_bytes()].concat();
     Key::new(Table::Requests, bytes)
 }
 
-/// The boot and serial in the key of a request.
+/// Returns the boot and serial numbers in a request key.
 pub fn request_parts(key: &[u8]) -> Option<(u64, u64)> {
     let (_node, rest) = split_number(key)?;
     let (boot, rest) = split_number(rest)?;
@@ -597,38 +604,38 @@ pub fn request_parts(key: &[u8]) -> Option<(u64, u64)> {
     Some((boot, serial))
 }
 
-/// The answers to the requests of a node.
+/// Returns the prefix of the recorded responses to a node's requests.
 pub fn requests(node: u64) -> Prefix<Response> {
     Prefix::new(Table::Requests, node.to_be_bytes().to_vec())
 }
 
-/// A node of the cluster.
+/// Returns the key of a cluster member.
 pub fn member(node: u64) -> Key<state::Member> {
     Key::new(Table::Members, node.to_be_bytes().to_vec())
 }
 
-/// All nodes, by id.
+/// Returns the prefix of all members, which are ordered by ID.
 pub fn members() -> Prefix<state::Member> {
     Prefix::new(Table::Members, Vec::new())
 }
 
-/// What the whole cluster agrees on.
+/// Returns the key of the cluster-wide settings.
 pub fn settings() -> Key<state::Settings> {
     Key::new(Table::Settings, Vec::new())
 }
 
-/// Cluster time.
+/// Returns the key of the cluster time.
 pub fn clock() -> Key<state::Clock> {
     Key::new(Table::Clock, Vec::new())
 }
 
-/// A named counter.
+/// Returns the key of a named counter.
 pub fn counter(name: &str) -> Key<state::Counter> {
     Key::new(Table::Counters, join([name]))
 }
 
-/// When the registry removed a blob or manifest. Rows are grouped by period, oldest first. Feature
-/// level 3.
+/// Returns the key of the time at which the registry removed a blob or manifest. Rows are grouped
+/// by period, oldest first. Feature level 3.
 pub fn removed(period: u64, repository: &str, digest: &str) -> Key<state::Counter> {
     let period = format!("{period:016x}");
     Key::new(
@@ -637,75 +644,77 @@ pub fn removed(period: u64, repository: &str, digest: &str) -> Key<state::Counte
     )
 }
 
-/// All records of removals.
+/// Returns the prefix of all records of removals.
 pub fn all_removed() -> Prefix<state::Counter> {
     Prefix::new(Table::Counters, join_prefix(["removed"]))
 }
 
-/// The number of robot accounts.
+/// Returns the key of the number of robot accounts.
 pub fn robot_count() -> Key<state::Counter> {
     counter("robots")
 }
 
-/// A robot account.
+/// Returns the key of a robot account.
 pub fn robot(name: &str) -> Key<state::Robot> {
     Key::new(Table::Robots, join([name]))
 }
 
-/// All robot accounts, by name.
+/// Returns the prefix of all robot accounts, which are ordered by name.
 pub fn robots() -> Prefix<state::Robot> {
     Prefix::whole(Table::Robots)
 }
 
-/// A public key that verifies tokens.
+/// Returns the key of the row for a token-signing public key.
 pub fn signing_key(key_id: &str) -> Key<state::SigningKey> {
     Key::new(Table::SigningKeys, join([key_id]))
 }
 
-/// All public keys that verify tokens, by key ID.
+/// Returns the prefix of all token-signing public keys, which are ordered by key ID.
 pub fn signing_keys() -> Prefix<state::SigningKey> {
     Prefix::whole(Table::SigningKeys)
 }
 
-/// An entry of the event log.
+/// Returns the key of an entry in the event log.
 pub fn event(sequence: u64) -> Key<state::Event> {
     Key::new(Table::Events, sequence.to_be_bytes().to_vec())
 }
 
-/// The sequence number of the newest event.
+/// Returns the key of the newest event's sequence number.
 pub fn last_event() -> Key<state::Counter> {
     counter("last_event")
 }
 
-/// The number of events removed from the start of the log.
+/// Returns the key of the number of events removed from the start of the log.
 pub fn trimmed_events() -> Key<state::Counter> {
     counter("trimmed_events")
 }
 
-/// The number of events missing between the oldest and the newest one. Feature level 3.
+/// Returns the key of the number of events missing between the oldest and the newest one. Feature
+/// level 3.
 pub fn evicted_events() -> Key<state::Counter> {
     counter("evicted_events")
 }
 
-/// The position of a consumer in the event log.
+/// Returns the key of a consumer's position in the event log.
 pub fn cursor(name: &str) -> Key<state::Cursor> {
     Key::new(Table::Cursors, join([name]))
 }
 
-/// Marks an event as a change of a tag. The number is inverted so that the newest sorts first.
+/// Returns the key that marks an event as a change of a tag. The sequence number is inverted so
+/// that the newest sorts first.
 pub fn tag_change(repository: &str, tag: &str, sequence: u64) -> Key<state::Presence> {
     let mut bytes = join_prefix([repository, tag]);
     bytes.extend((!sequence).to_be_bytes());
     Key::new(Table::TagHistory, bytes)
 }
 
-/// The sequence number in a [`tag_change`] key; 0 if the key is too short.
+/// Returns the sequence number in a [`tag_change`] key, or 0 if the key is too short.
 pub fn tag_change_sequence(key: &[u8]) -> u64 {
     key.last_chunk()
         .map_or(0, |bytes| !u64::from_be_bytes(*bytes))
 }
 
-/// The changes of a tag, newest first.
+/// Returns the prefix of a tag's changes, which are ordered newest first.
 pub fn tag_changes(repository: &str, tag: &str) -> Prefix<state::Presence> {
     Prefix::new(Table::TagHistory, join_prefix([repository, tag]))
 }

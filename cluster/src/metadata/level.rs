@@ -13,7 +13,7 @@ pub(crate) const BASE_LEVEL: u64 = 1;
 /// The highest feature level that this release supports.
 pub const FEATURE_LEVEL: u64 = 3;
 
-/// The feature level that introduced a command.
+/// Returns the feature level that introduced a command.
 pub(crate) fn required_by(action: &Action) -> u64 {
     match action {
         Action::EvictEvents(_) => 3,

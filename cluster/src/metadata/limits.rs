@@ -1,35 +1,35 @@
-//! The bounds of one `apply`: unbounded work is done in steps.
+//! Bounds on the work of one `apply`. Larger operations are split into steps.
 //!
-//! These are part of the state machine's meaning: every replica must use the same ones for an
-//! entry, for ever. Changing one is a new command variant.
+//! These limits are part of the state machine's semantics: every replica must always use the same
+//! values for a given log entry. Changing one requires a new command variant.
 
 /// Tags that one step of a manifest's deletion removes.
 pub const TAGS_PER_DELETION_STEP: usize = 256;
 
-/// Referrers that one such step tells that their subject goes.
+/// Referrers that one step of a manifest's deletion releases.
 pub const REFERRERS_PER_DELETION_STEP: usize = 256;
 
 /// Manifests that one step of a repository's deletion removes.
 pub const MANIFESTS_PER_DELETION_STEP: usize = 64;
 
-/// Blobs and children that such a step lets go of before it ends; the last manifest may go beyond,
-/// as one that is deleted by itself may.
+/// References to blobs and child manifests after which a step of a repository's deletion ends. The
+/// step's last manifest may exceed the limit, as the deletion of a single manifest may.
 pub const CONTENTS_PER_DELETION_STEP: usize = 1_024;
 
-/// Links that such a step removes.
+/// Links that one step of a repository's deletion removes.
 pub const LINKS_PER_DELETION_STEP: usize = 256;
 
-/// Manifests that a refused blob deletion names, as the HTTP answer promises.
+/// Referencing manifests that a refused blob deletion lists, as documented for the HTTP response.
 pub const REFERENCES_NAMED_MAX: usize = 10;
 
-/// Answered requests that one command drops, of earlier boots and of this one each: it adds one, so
-/// more than one is enough to shrink.
+/// Recorded responses that one command drops, counted separately for earlier boots and the current
+/// one. A command adds one response, so any limit above one lets the table shrink.
 pub const REQUESTS_DROPPED_MAX: usize = 16;
 
-/// Remembered commits that one commit looks at, and drops when they have expired.
+/// Commit records that one commit examines and, if they have expired, drops.
 pub const COMMITTED_SWEPT_MAX: usize = 4;
 
-/// How long a commit is remembered, in milliseconds.
+/// How long the record of a committed upload is kept, in milliseconds.
 pub const COMMITTED_FOR_MS: u64 = 60 * 60 * 1000;
 
 /// User accounts in a cluster.
@@ -83,7 +83,8 @@ pub const ROWS_PER_SCAN: usize = 256;
 /// Tags that a deletion examines for immutable ones. If it affects more, it is refused.
 pub const IMMUTABILITY_TAGS_MAX: usize = 100_000;
 
-/// The same for the indexes that contain a manifest.
+/// Parent indexes that a manifest's deletion examines for immutable tags. If there are more, it is
+/// refused.
 pub const IMMUTABILITY_INDEXES_MAX: usize = 10_000;
 
 /// Age at which a recorded pull time is refreshed, unless a retention rule needs a finer one.

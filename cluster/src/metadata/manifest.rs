@@ -1,8 +1,8 @@
-//! Commands about manifests and tags.
+//! Commands for manifests and tags.
 //!
-//! A manifest is *held* while a tag points at it or an index of its repository contains it.
-//! `unheld_since_ms` says since when that is not so, for policies that expire such manifests; a row
-//! in `unheld` under that time leads the collector to it.
+//! A manifest is *held* while a tag points to it or an index in its repository contains it.
+//! Otherwise, `unheld_since_ms` records when it became unheld, for the policies that expire such
+//! manifests. The collector finds it through a row in `unheld` that is keyed by that time.
 
 use roadstead_proto::rpc::metadata::refusal::Reason;
 use roadstead_proto::rpc::metadata::{DeleteTag, PutManifest, Response, SetTag};
@@ -21,7 +21,7 @@ use super::{activity, immutability, keys, policy, removed, usage};
 /// The feature level from which replicas record their push time and origin.
 pub(crate) const ORIGIN_LEVEL: u64 = 3;
 
-/// end-7: the manifest is stored and the tags point at it, or nothing changes.
+/// Stores a manifest and points its tags to it, atomically (OCI end-7).
 pub(super) fn put<V: View + ?Sized>(
     transaction: &mut Transaction<'_, V>,
     moment: Moment,
@@ -99,7 +99,7 @@ pub(super) fn put<V: View + ?Sized>(
     for (blob, _) in uncounted {
         usage::count(transaction, repository, blob)?;
     }
-    // A tag of this push holds it, so that nobody has to look for another; what nothing holds
+    // A tag in this push holds the manifest, which saves a lookup. A manifest that nothing holds
     // counts as unheld from now.
     let is_held = !put.tags.is_empty() || is_held(transaction, repository, digest)?;
     let since_ms = (!is_held).then_some(moment.now_ms);
@@ -109,8 +109,9 @@ pub(super) fn put<V: View + ?Sized>(
     Ok(done())
 }
 
-/// Whether a replicated push brings nothing newer. It then emits no event, which ends any loop
-/// between sites. Equal times are ordered by digest, so that all sites choose the same value.
+/// Returns whether a replicated push contains nothing newer. Such a push emits no event, which ends
+/// any loop between sites. Equal times are ordered by digest, so that all sites choose the same
+/// value.
 fn is_superseded<V: View + ?Sized>(
     view: &V,
     put: &PutManifest,
@@ -186,7 +187,7 @@ fn pushed(repository: &str, manifest: &Tag) -> Event {
     }
 }
 
-/// Everything that must be there and is not, or is damaged.
+/// Returns the digests of required content that is missing or damaged.
 fn missing_contents<V: View + ?Sized>(
     transaction: &Transaction<'_, V>,
     moment: Moment,
@@ -217,7 +218,7 @@ fn missing_contents<V: View + ?Sized>(
     Ok(missing)
 }
 
-/// Writes the rows of a manifest that the repository did not hold, and returns its own.
+/// Writes the rows of a manifest that is new to the repository, and returns its `Manifest` row.
 fn store<V: View + ?Sized>(
     transaction: &mut Transaction<'_, V>,
     moment: Moment,
@@ -267,8 +268,8 @@ fn store<V: View + ?Sized>(
     Ok(row)
 }
 
-/// Points a tag at a manifest of the repository, which the caller settles. Returns whether the tag
-/// is new, which the caller counts.
+/// Points a tag to a manifest of the repository, and returns whether the tag is new. The caller
+/// must update that manifest's unheld state and the repository's tag count.
 fn set_tag<V: View + ?Sized>(
     transaction: &mut Transaction<'_, V>,
     moment: Moment,
@@ -295,7 +296,7 @@ fn set_tag<V: View + ?Sized>(
     Ok(false)
 }
 
-/// A tag points at the manifest no longer, which begins to be unheld if that was its last one.
+/// Removes the reverse index entry of a tag. The manifest becomes unheld if nothing else holds it.
 fn let_go<V: View + ?Sized>(
     transaction: &mut Transaction<'_, V>,
     moment: Moment,
@@ -311,7 +312,7 @@ fn let_go<V: View + ?Sized>(
     settle(transaction, moment, repository, digest)
 }
 
-/// Removes a tag; the manifest stays, and begins to be unheld if that was its last one.
+/// Removes a tag. The manifest remains, and becomes unheld if nothing else holds it.
 pub(super) fn remove_tag<V: View + ?Sized>(
     transaction: &mut Transaction<'_, V>,
     moment: Moment,
@@ -335,7 +336,7 @@ pub(super) fn remove_tag<V: View + ?Sized>(
     let_go(transaction, moment, repository, digest, tag)
 }
 
-/// Whether a tag points at the manifest or an index contains it.
+/// Returns whether a tag points to the manifest or an index contains it.
 fn is_held<V: View + ?Sized>(
     transaction: &Transaction<'_, V>,
     repository: &str,
@@ -345,7 +346,7 @@ fn is_held<V: View + ?Sized>(
         || transaction.any(&keys::references(repository, digest))?)
 }
 
-/// Brings `unheld_since_ms` in line with whether the manifest is held.
+/// Updates `unheld_since_ms` to match whether the manifest is held.
 pub(super) fn settle<V: View + ?Sized>(
     transaction: &mut Transaction<'_, V>,
     moment: Moment,
@@ -364,7 +365,7 @@ pub(super) fn settle<V: View + ?Sized>(
     Ok(())
 }
 
-/// Writes since when a manifest is unheld, and where the collector looks for it.
+/// Sets a manifest's `unheld_since_ms` and the matching row in the `unheld` queue.
 fn set_unheld<V: View + ?Sized>(
     transaction: &mut Transaction<'_, V>,
     repository: &str,
@@ -382,8 +383,8 @@ fn set_unheld<V: View + ?Sized>(
     transaction.put(&keys::manifest(repository, digest), &row);
 }
 
-/// An unheld manifest was seen or pushed again: it counts as unheld from now. Returns whether
-/// there is such a manifest at all.
+/// Resets the unheld time of a manifest to now, if it is unheld. Returns whether the manifest
+/// exists, held or not.
 pub(super) fn renew_unheld<V: View + ?Sized>(
     transaction: &mut Transaction<'_, V>,
     moment: Moment,
@@ -400,7 +401,7 @@ pub(super) fn renew_unheld<V: View + ?Sized>(
     Ok(true)
 }
 
-/// end-9 by tag.
+/// Deletes a tag (OCI end-9, by tag).
 pub(super) fn delete_tag<V: View + ?Sized>(
     transaction: &mut Transaction<'_, V>,
     moment: Moment,
@@ -420,8 +421,8 @@ pub(super) fn delete_tag<V: View + ?Sized>(
     Ok(done())
 }
 
-/// Removes the rows of a manifest without tags, and lets go of all that it points at. Returns how
-/// much that was.
+/// Removes the rows of an untagged manifest and releases the content that it references. Returns
+/// the number of references.
 pub(super) fn remove<V: View + ?Sized>(
     transaction: &mut Transaction<'_, V>,
     moment: Moment,
@@ -450,7 +451,7 @@ pub(super) fn remove<V: View + ?Sized>(
             continue;
         }
         usage::release(transaction, repository, content)?;
-        // A new hold begins when the last manifest goes.
+        // A new hold begins when the last referencing manifest is removed.
         renew(transaction, moment, repository, content)?;
         settle(transaction, moment, repository, content)?;
     }

@@ -1,4 +1,4 @@
-//! Commands about the cluster itself: its founding, its nodes, its settings.
+//! Commands for the cluster itself: bootstrap, membership and settings.
 
 use roadstead_proto::rpc::metadata::refusal::Reason;
 use roadstead_proto::rpc::metadata::response::Outcome;
@@ -14,10 +14,10 @@ use super::transaction::Transaction;
 use super::view::{Fault, View, ViewExt};
 use super::{keys, policy, read, signing_key, usage};
 
-/// The id of the node that founds a cluster.
+/// The ID of the node that bootstraps a cluster.
 const FOUNDER: u64 = 1;
 
-/// The first command. A second founding by the same founder is a retry.
+/// Bootstraps the cluster. This is the first command; a repeat with the same cluster ID is a retry.
 pub(super) fn found<V: View + ?Sized>(
     transaction: &mut Transaction<'_, V>,
     found: &FoundCluster,
@@ -40,7 +40,7 @@ pub(super) fn found<V: View + ?Sized>(
     }
 }
 
-/// A fresh node gets an id that none has had. The founder has the first.
+/// Assigns a new node an ID that has never been used. The bootstrap node has the first ID.
 pub(super) fn admit_node<V: View + ?Sized>(
     transaction: &mut Transaction<'_, V>,
     admit: &AdmitNode,
@@ -62,7 +62,8 @@ pub(super) fn admit_node<V: View + ?Sized>(
             });
         }
         if !member.removed && member.address == admit.address {
-            // Two folders under one address: the former one has to be removed first.
+            // Two data directories cannot share an address, so the old member must be removed
+            // first.
             return Ok(refuse(Reason::IdentityMismatch));
         }
         highest = highest.max(node);
@@ -79,8 +80,8 @@ pub(super) fn admit_node<V: View + ?Sized>(
     Ok(answer(Outcome::Admitted(Admitted { node })))
 }
 
-/// From now on no request with the node's number happens, no node answers it, and another may have
-/// its address. What it has under way for uploads ends by their epochs.
+/// Marks a member as removed. From then on, commands with its origin are refused, no peer responds
+/// to it, and its address can be reused. Its pending upload commands are fenced by upload epochs.
 pub(super) fn remove_node<V: View + ?Sized>(
     transaction: &mut Transaction<'_, V>,
     node: u64,
@@ -98,7 +99,7 @@ pub(super) fn remove_node<V: View + ?Sized>(
     Ok(done())
 }
 
-/// The cluster begins a new life from a backup, in which nobody of the former one takes part.
+/// Starts a new incarnation of the cluster from a backup, and removes all previous members.
 pub(super) fn restore<V: View + ?Sized>(
     transaction: &mut Transaction<'_, V>,
     restore: &RestoreCluster,
@@ -108,7 +109,7 @@ pub(super) fn restore<V: View + ?Sized>(
         return Ok(refuse(Reason::IdentityMismatch));
     }
     if settings.incarnation == restore.incarnation {
-        // A repeated one must not remove who has joined since.
+        // A retry must not remove the members that have joined since.
         return Ok(done());
     }
     if transaction.row(&keys::member(restore.node))?.is_some() {
@@ -126,7 +127,7 @@ pub(super) fn restore<V: View + ?Sized>(
         transaction.put(&keys::member(node), &removed);
         signing_key::remove(transaction, node)?;
     }
-    // Before it starts for the first time: nobody else may be given its id.
+    // Register the restored node before its first start, so that no other node gets its ID.
     let member = Member {
         instance: restore.instance.clone(),
         address: restore.address.clone(),
@@ -136,7 +137,8 @@ pub(super) fn restore<V: View + ?Sized>(
     Ok(done())
 }
 
-/// What the metadata name was looked for in the store, and nobody else used it: deletes may go on.
+/// Records that the store was verified against the metadata, which allows deletions to resume.
+/// Refuses the command if another divergence was detected since the verification began.
 pub(super) fn confirm_verified<V: View + ?Sized>(
     transaction: &mut Transaction<'_, V>,
     confirm: &ConfirmVerified,
@@ -152,8 +154,9 @@ pub(super) fn confirm_verified<V: View + ?Sized>(
     Ok(done())
 }
 
-/// A node begins a new life: from now on no request with the number of an earlier one happens. What
-/// that has under way for uploads ends by their epochs.
+/// Records the start of a node and increments its boot number. From then on, commands with an
+/// earlier boot in their origin are refused. Pending upload commands of earlier boots are fenced by
+/// upload epochs.
 pub(super) fn start_node<V: View + ?Sized>(
     transaction: &mut Transaction<'_, V>,
     start: &StartNode,
@@ -188,7 +191,7 @@ pub(super) fn start_node<V: View + ?Sized>(
     Ok(answer(Outcome::Started(Started { boot })))
 }
 
-/// From now on a store without the marker is an alarm.
+/// Records that the marker was written. From then on, a missing marker raises an alarm.
 pub(super) fn confirm_marker<V: View + ?Sized>(
     transaction: &mut Transaction<'_, V>,
     confirm: &ConfirmMarker,
@@ -202,7 +205,7 @@ pub(super) fn confirm_marker<V: View + ?Sized>(
     Ok(done())
 }
 
-/// Changes what is named, and nothing else.
+/// Changes the settings that the command specifies, and leaves the others unchanged.
 pub(super) fn change_settings<V: View + ?Sized>(
     transaction: &mut Transaction<'_, V>,
     change: &ChangeSettings,
@@ -221,7 +224,7 @@ pub(super) fn change_settings<V: View + ?Sized>(
         settings.verify_due = true;
         settings.outruns += 1;
     }
-    // Never back: a node that led before may be late.
+    // The counter never decreases, because a command from a former leader may arrive late.
     settings.heartbeat = settings.heartbeat.max(change.heartbeat.unwrap_or_default());
     if let Some(upload_age_ms) = change.upload_age_ms {
         settings.upload_age_ms = Some(upload_age_ms);
@@ -236,7 +239,7 @@ pub(super) fn change_settings<V: View + ?Sized>(
     Ok(done())
 }
 
-/// Raises the level, if every member that is still there can apply it.
+/// Raises the feature level if every current member supports the new level.
 pub(super) fn raise_feature_level<V: View + ?Sized>(
     transaction: &mut Transaction<'_, V>,
     moment: Moment,

@@ -22,12 +22,12 @@ pub(super) fn is_enabled<V: View + ?Sized>(view: &V) -> Result<bool, Fault> {
     Ok(read::feature_level(view)? >= LEVEL)
 }
 
-/// The revision of the document; 0 if none was ever applied.
+/// Returns the revision of the document, or 0 if none was ever applied.
 pub fn revision<V: View + ?Sized>(view: &V) -> Result<u64, Fault> {
     Ok(view.row(&keys::revision())?.unwrap_or_default().value)
 }
 
-/// The document in effect.
+/// Returns the document in effect.
 pub fn current<V: View + ?Sized>(view: &V) -> Result<StoredPolicy, Fault> {
     Ok(view.row(&keys::document())?.unwrap_or_default())
 }

@@ -1,6 +1,7 @@
-//! Questions that are asked of the state. Nothing here changes it.
+//! Read-only queries of the state.
 //!
-//! What is being deleted reads as absent.
+//! Manifests and repositories that are being deleted read as absent. A query returns a [`Fault`] if
+//! the state is unreadable or corrupt.
 
 use bytes::Bytes;
 use roadstead_proto::rpc::state::{
@@ -10,35 +11,36 @@ use roadstead_proto::rpc::state::{
 use super::keys;
 use super::view::{Fault, View, ViewExt};
 
-/// A blob as one repository holds it.
+/// A blob as linked in one repository.
 #[derive(Debug, Clone, PartialEq)]
 pub struct LinkedBlob {
-    /// The blob: size, object key, damage.
+    /// The blob record, with its size, object key and damage mark.
     pub blob: Blob,
-    /// Until when the link stays, if no manifest references it.
+    /// The cluster time at which the link's hold ends, or `None` if a manifest references the blob.
     pub hold_until_ms: Option<u64>,
 }
 
-/// A manifest with its name, as lists hold it.
+/// A manifest with its digest, as returned in listings.
 #[derive(Debug, Clone, PartialEq)]
 pub struct NamedManifest {
-    /// The digest.
+    /// The manifest's digest.
     pub digest: String,
-    /// The row.
+    /// The manifest's row.
     pub manifest: Manifest,
 }
 
-/// A part of a list.
+/// One page of a listing.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Page<T> {
     /// The items, in order.
     pub items: Vec<T>,
-    /// Whether more follow.
+    /// Whether more items follow.
     pub has_more: bool,
 }
 
 impl<T> Page<T> {
-    /// The first `limit` of `items`, of which one more than that was asked for.
+    /// Truncates `items` to `limit`. The caller fetches one extra item to reveal whether more
+    /// follow.
     fn cut(mut items: Vec<T>, limit: usize) -> Self {
         let has_more = items.len() > limit;
         items.truncate(limit);
@@ -46,20 +48,14 @@ impl<T> Page<T> {
     }
 }
 
-/// The repository, if it exists.
-///
-/// # Errors
-/// [`Fault`]; so for all of these.
+/// Returns a repository, if it exists.
 pub fn repository<V: View + ?Sized>(view: &V, name: &str) -> Result<Option<Repository>, Fault> {
     Ok(view
         .row(&keys::repository(name))?
         .filter(|row| !row.deleting))
 }
 
-/// At most `limit` names of repositories that come after `last` in ASCII order.
-///
-/// # Errors
-/// [`Fault`].
+/// Returns at most `limit` repository names that follow `last` in ASCII order.
 pub fn repositories<V: View + ?Sized>(
     view: &V,
     last: Option<&str>,
@@ -68,7 +64,7 @@ pub fn repositories<V: View + ?Sized>(
     let prefix = keys::repositories();
     let mut from = last.map_or_else(Vec::new, |last| keys::after(last.as_bytes()));
     let mut names = Vec::new();
-    // Repositories that are being deleted are passed over, so that a page may take several looks.
+    // Repositories that are being deleted are skipped, so a page may need several scans.
     loop {
         let wanted = limit.saturating_add(1).saturating_sub(names.len());
         let rows = view.rows(&prefix, &from, wanted)?;
@@ -84,17 +80,14 @@ pub fn repositories<V: View + ?Sized>(
     }
 }
 
-/// Whether a whole repository is being deleted: it reads as absent and refuses writes. The table
-/// that is asked is almost always empty.
+/// Returns whether a whole repository is being deleted, in which case it reads as absent and
+/// refuses writes. The table that this reads is almost always empty.
 pub(super) fn is_deleting<V: View + ?Sized>(view: &V, repository: &str) -> Result<bool, Fault> {
     view.has(&keys::deletion(repository, ""))
 }
 
-/// At most `limit` tags of a repository that come after `last` in ASCII order; `None` if there is
-/// no such repository.
-///
-/// # Errors
-/// [`Fault`].
+/// Returns at most `limit` tags that follow `last` in ASCII order, or `None` if the repository does
+/// not exist.
 pub fn tags<V: View + ?Sized>(
     view: &V,
     repository: &str,
@@ -107,7 +100,7 @@ pub fn tags<V: View + ?Sized>(
     let prefix = keys::tags(repository);
     let from = last.map_or_else(Vec::new, |last| keys::after(&prefix.at(last)));
     let found = view.keys(&prefix, &from, limit.saturating_add(1))?;
-    // A repository with tags exists; only without any is its own row asked for.
+    // A repository with tags exists, so its own row is read only if no tag was found.
     if found.is_empty() && !view.has(&keys::repository(repository))? {
         return Ok(None);
     }
@@ -115,11 +108,8 @@ pub fn tags<V: View + ?Sized>(
     Ok(Some(Page::cut(tags, limit)))
 }
 
-/// A tag whose manifest can be pulled, with what its row says of that: what is asked for most takes
-/// no lookup of the manifest's own row.
-///
-/// # Errors
-/// [`Fault`].
+/// Returns a tag whose manifest can be pulled. The row includes the manifest's media type and size,
+/// so the most frequent request needs no lookup of the manifest's row.
 pub fn tag<V: View + ?Sized>(view: &V, repository: &str, tag: &str) -> Result<Option<Tag>, Fault> {
     if is_deleting(view, repository)? {
         return Ok(None);
@@ -127,15 +117,12 @@ pub fn tag<V: View + ?Sized>(view: &V, repository: &str, tag: &str) -> Result<Op
     let Some(row) = view.row(&keys::tag(repository, tag))? else {
         return Ok(None);
     };
-    // A manifest that is being deleted may have tags that are still to go.
+    // A manifest that is being deleted may still have tags that await removal.
     let is_deleting = view.has(&keys::deletion(repository, &row.digest))?;
     Ok((!is_deleting).then_some(row))
 }
 
-/// A manifest of a repository.
-///
-/// # Errors
-/// [`Fault`].
+/// Returns a manifest of a repository.
 pub fn manifest<V: View + ?Sized>(
     view: &V,
     repository: &str,
@@ -149,10 +136,7 @@ pub fn manifest<V: View + ?Sized>(
         .filter(|row| !row.deleting))
 }
 
-/// The bytes of a manifest that the repository holds.
-///
-/// # Errors
-/// [`Fault`].
+/// Returns the body of a manifest, which must exist in the repository.
 pub fn manifest_body<V: View + ?Sized>(
     view: &V,
     repository: &str,
@@ -166,10 +150,7 @@ pub fn manifest_body<V: View + ?Sized>(
     }
 }
 
-/// A blob of a repository.
-///
-/// # Errors
-/// [`Fault`].
+/// Returns a blob that is linked in a repository.
 pub fn blob<V: View + ?Sized>(
     view: &V,
     repository: &str,
@@ -190,16 +171,13 @@ pub fn blob<V: View + ?Sized>(
     }))
 }
 
-/// The record of a blob that has a link, or gets one.
+/// Returns the record of a blob that is linked or about to be linked. A missing record is a fault.
 pub(super) fn linked_blob<V: View + ?Sized>(view: &V, digest: &str) -> Result<Blob, Fault> {
     let absent = || Fault::Corrupt(format!("{digest} is linked but has no blob record"));
     view.row(&keys::blob(digest))?.ok_or_else(absent)
 }
 
-/// At most `limit` repositories that hold a blob, in order.
-///
-/// # Errors
-/// [`Fault`].
+/// Returns at most `limit` repositories that link a blob, in name order.
 pub fn holders_of_blob<V: View + ?Sized>(
     view: &V,
     digest: &str,
@@ -209,10 +187,7 @@ pub fn holders_of_blob<V: View + ?Sized>(
     Ok(found.iter().map(|key| keys::last_part(key)).collect())
 }
 
-/// At most `limit` manifests whose subject is `subject` and whose digest comes after `last`.
-///
-/// # Errors
-/// [`Fault`].
+/// Returns at most `limit` referrers of `subject` whose digests sort after `last`.
 pub fn referrers<V: View + ?Sized>(
     view: &V,
     repository: &str,
@@ -223,7 +198,7 @@ pub fn referrers<V: View + ?Sized>(
     let prefix = keys::referrers(repository, subject);
     let mut from = last.map_or_else(Vec::new, |last| keys::after(&prefix.at(last)));
     let mut items = Vec::new();
-    // Manifests that are being deleted are passed over, so that a page may take several looks.
+    // Manifests that are being deleted are skipped, so a page may need several scans.
     loop {
         let wanted = limit.saturating_add(1).saturating_sub(items.len());
         let found = view.keys(&prefix, &from, wanted)?;
@@ -243,27 +218,18 @@ pub fn referrers<V: View + ?Sized>(
     }
 }
 
-/// An upload in progress.
-///
-/// # Errors
-/// [`Fault`].
+/// Returns an upload in progress.
 pub fn upload<V: View + ?Sized>(view: &V, upload: &str) -> Result<Option<Upload>, Fault> {
     view.row(&keys::upload(upload))
 }
 
-/// Whether a commit of this upload under this digest is remembered.
-///
-/// # Errors
-/// [`Fault`].
+/// Returns whether there is a record that this upload was committed with this digest.
 pub fn is_committed<V: View + ?Sized>(view: &V, upload: &str, digest: &str) -> Result<bool, Fault> {
     view.has(&keys::committed(upload, digest))
 }
 
-/// At most `limit` deletions that are under way, as (repository, digest); the digest of a whole
-/// repository's is empty.
-///
-/// # Errors
-/// [`Fault`].
+/// Returns at most `limit` deletions in progress, as pairs of repository and digest. The digest is
+/// empty for the deletion of a whole repository.
 pub fn deletions<V: View + ?Sized>(view: &V, limit: usize) -> Result<Vec<(String, String)>, Fault> {
     let found = view.keys(&keys::deletions(), &[], limit)?;
     Ok(found
@@ -273,35 +239,27 @@ pub fn deletions<V: View + ?Sized>(view: &V, limit: usize) -> Result<Vec<(String
         .collect())
 }
 
-/// What the whole cluster agrees on; `None` before it was founded.
-///
-/// # Errors
-/// [`Fault`].
+/// Returns the cluster-wide settings, or `None` before the cluster is bootstrapped.
 pub fn settings<V: View + ?Sized>(view: &V) -> Result<Option<Settings>, Fault> {
     view.row(&keys::settings())
 }
 
-/// How long a reclaimed object stays in the store: for whoever still reads it, and for backups.
-/// `None` until a node has set it.
+/// Returns how long a reclaimed object stays in the store, for downloads in progress and for
+/// backups. Returns `None` until a node has set the reading delay.
 pub fn reading_delay_ms(settings: &Settings) -> Option<u64> {
     let delay_ms = settings.reading_delay_ms?;
     Some(delay_ms.max(settings.backup_retention_ms))
 }
 
-/// A node that is of the cluster, or was.
-///
-/// # Errors
-/// [`Fault`].
+/// Returns a current or removed member.
 pub fn member<V: View + ?Sized>(view: &V, node: u64) -> Result<Option<Member>, Fault> {
     view.row(&keys::member(node))
 }
 
-/// All nodes that are of the cluster or were, by their ids.
-///
-/// # Errors
-/// [`Fault`].
+/// Returns all current and removed members, ordered by ID.
 pub fn members<V: View + ?Sized>(view: &V) -> Result<Vec<(u64, Member)>, Fault> {
-    // Members are few: a Raft group has a handful, and removed ones are counted in dozens.
+    // No limit is needed: a Raft group has a handful of members, and at most dozens of removed
+    // ones.
     let rows = view.rows(&keys::members(), &[], usize::MAX)?;
     let numbered = rows.into_iter().map(|(key, member)| {
         let number = keys::split_number(&key);
@@ -312,34 +270,22 @@ pub fn members<V: View + ?Sized>(view: &V) -> Result<Vec<(u64, Member)>, Fault> 
     numbered.collect()
 }
 
-/// The greatest cluster time that was applied.
-///
-/// # Errors
-/// [`Fault`].
+/// Returns the latest applied cluster time.
 pub fn now_ms<V: View + ?Sized>(view: &V) -> Result<u64, Fault> {
     Ok(view.row(&keys::clock())?.unwrap_or_default().now_ms)
 }
 
-/// The cluster's feature level; 0 before it is bootstrapped.
-///
-/// # Errors
-/// [`Fault`].
+/// Returns the cluster's feature level, or 0 before the cluster is bootstrapped.
 pub fn feature_level<V: View + ?Sized>(view: &V) -> Result<u64, Fault> {
     Ok(settings(view)?.map_or(0, |settings| settings.feature_level))
 }
 
-/// A robot account, even if it has expired.
-///
-/// # Errors
-/// [`Fault`].
+/// Returns a robot account, even if it has expired.
 pub fn robot<V: View + ?Sized>(view: &V, name: &str) -> Result<Option<Robot>, Fault> {
     view.row(&keys::robot(name))
 }
 
-/// At most `limit` robot accounts whose names sort after `last`.
-///
-/// # Errors
-/// [`Fault`].
+/// Returns at most `limit` robot accounts whose names sort after `last`.
 pub fn robots<V: View + ?Sized>(
     view: &V,
     last: Option<&str>,
@@ -354,10 +300,7 @@ pub fn robots<V: View + ?Sized>(
     Ok(Page::cut(named.collect(), limit))
 }
 
-/// The token-signing public key of a current member.
-///
-/// # Errors
-/// [`Fault`].
+/// Returns the token-signing public key of a current member.
 pub fn signing_key<V: View + ?Sized>(view: &V, key_id: &str) -> Result<Option<SigningKey>, Fault> {
     view.row(&keys::signing_key(key_id))
 }

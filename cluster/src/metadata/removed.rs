@@ -54,7 +54,7 @@ pub(super) fn trim<V: View + ?Sized>(
     Ok(())
 }
 
-/// Whether the removal of a blob or manifest is recorded and has not expired.
+/// Returns whether the removal of a blob or manifest is recorded and has not expired.
 pub(super) fn is_recent<V: View + ?Sized>(
     view: &V,
     moment: Moment,

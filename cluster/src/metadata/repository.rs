@@ -18,7 +18,8 @@ use super::transaction::Transaction;
 use super::view::{Fault, View, ViewExt};
 use super::{immutability, keys, removed};
 
-/// From now on the repository reads as absent and refuses writes.
+/// Marks a repository as being deleted and runs the first step. From then on, the repository reads
+/// as absent and refuses writes.
 pub(super) fn delete<V: View + ?Sized>(
     transaction: &mut Transaction<'_, V>,
     moment: Moment,
@@ -38,7 +39,8 @@ pub(super) fn delete<V: View + ?Sized>(
     step(transaction, moment, &delete.repository, Deletion::default())
 }
 
-/// Removes some tags; when there are none, some manifests; then some links; then the repository.
+/// Runs one bounded step. A deletion removes all tags, then all manifests, then all links, and
+/// finally the repository's row.
 pub(super) fn step<V: View + ?Sized>(
     transaction: &mut Transaction<'_, V>,
     moment: Moment,
@@ -59,7 +61,7 @@ pub(super) fn step<V: View + ?Sized>(
     Ok(deletion(is_finished))
 }
 
-/// Removes some tags behind the last one. Returns whether there are more.
+/// Removes a batch of the tags after `last`. Returns whether more remain.
 fn remove_tags<V: View + ?Sized>(
     transaction: &mut Transaction<'_, V>,
     moment: Moment,
@@ -74,7 +76,8 @@ fn remove_tags<V: View + ?Sized>(
     transaction.any_behind(&tags, last)
 }
 
-/// The same for manifests, which have no tags any more.
+/// Removes a batch of the manifests after `last`, all of which are untagged by now. Returns whether
+/// more remain.
 fn remove_manifests<V: View + ?Sized>(
     transaction: &mut Transaction<'_, V>,
     moment: Moment,
@@ -86,7 +89,7 @@ fn remove_manifests<V: View + ?Sized>(
     let mut contents = 0;
     for key in transaction.keys(&manifests, &from, MANIFESTS_PER_DELETION_STEP)? {
         *last = keys::last_part(&key);
-        // Its own deletion may have begun before that of the repository.
+        // The manifest's own deletion may have begun before that of the repository.
         transaction.delete(&keys::deletion(repository, last));
         removed::note(transaction, moment, repository, last)?;
         announce_untagged(transaction, moment, repository, last)?;
@@ -98,7 +101,8 @@ fn remove_manifests<V: View + ?Sized>(
     transaction.any_behind(&manifests, last)
 }
 
-/// From feature level 3, reports an untagged image, which no event for a tag leads replication to.
+/// From feature level 3, emits a deletion event for an untagged image, because replication cannot
+/// find it through a tag event.
 fn announce_untagged<V: View + ?Sized>(
     transaction: &mut Transaction<'_, V>,
     moment: Moment,
@@ -117,7 +121,8 @@ fn announce_untagged<V: View + ?Sized>(
     Ok(())
 }
 
-/// The same for links, which no manifest references any more.
+/// Removes a batch of the links after `last`, all of which are unreferenced by now. Returns whether
+/// more remain.
 fn remove_links<V: View + ?Sized>(
     transaction: &mut Transaction<'_, V>,
     moment: Moment,

@@ -1,7 +1,8 @@
-//! Requests happen once, however often their command is proposed.
+//! Request deduplication: a request is executed at most once, however often it is proposed.
 //!
-//! A node numbers its requests; the answer to each is kept until the node says, in a later
-//! command, that every lower number has been answered. A repeated number gets the kept answer.
+//! Each node gives its requests serial numbers. The response to a request is kept until the node
+//! reports, in a later command, that its lowest outstanding serial is higher. A repeated serial
+//! gets the recorded response.
 
 use roadstead_proto::rpc::metadata::refusal::Reason;
 use roadstead_proto::rpc::metadata::{Origin, Response};
@@ -13,8 +14,8 @@ use super::transaction::Transaction;
 use super::view::{Fault, View, ViewExt};
 use super::{Table, keys};
 
-/// Looks a request up and drops a few that are answered. Returns its answer if it was answered
-/// before or must not happen any more; `None` when it is to be executed.
+/// Looks up a request and drops a few responses that are no longer needed. Returns the recorded
+/// response for a retry, a refusal for a stale request, or `None` if the request must be executed.
 pub(super) fn admit<V: View + ?Sized>(
     transaction: &mut Transaction<'_, V>,
     origin: &Origin,
@@ -33,13 +34,13 @@ pub(super) fn admit<V: View + ?Sized>(
         transaction.put(&key, &member);
     }
     if origin.serial < member.lowest_serial {
-        // Its answer is gone, so whether it happened is not known here any more.
+        // The response may have been dropped, so it is unknown whether the request was executed.
         return Ok(Some(refuse(Reason::SerialForgotten)));
     }
     transaction.row(&keys::request(origin.node, origin.boot, origin.serial))
 }
 
-/// Keeps the answer to a request.
+/// Records the response to a request.
 pub(super) fn remember<V: View + ?Sized>(
     transaction: &mut Transaction<'_, V>,
     origin: &Origin,
@@ -51,12 +52,12 @@ pub(super) fn remember<V: View + ?Sized>(
     );
 }
 
-/// Nodes begin to number their requests with it in every boot.
+/// The serial number of a node's first request in each boot.
 const FIRST_SERIAL: u64 = 1;
 
-/// Drops the first few answers of the node that nobody will ask for: first those of earlier boots,
-/// which are looked for from where the last look ended, then those of this boot by their numbers,
-/// without a look, whether they are there or not.
+/// Drops a bounded number of the node's responses that can no longer be requested. Responses of
+/// earlier boots come first, and are found by a scan that resumes where the previous one ended.
+/// Responses of the current boot are then deleted by serial, without checking that they exist.
 fn drop_answered<V: View + ?Sized>(
     transaction: &mut Transaction<'_, V>,
     node: u64,

@@ -11,8 +11,8 @@ use super::transaction::Transaction;
 use super::view::{Fault, View, ViewExt};
 use super::{activity, deletion, keys, manifest, policy, read, removed};
 
-/// The digest that a tag such as `sha256-<hex>.sig` is attached to. Cosign and the OCI referrers
-/// tag schema use such tags.
+/// Returns the digest that a tag such as `sha256-<hex>.sig` is attached to. Cosign and the OCI
+/// referrers tag schema use such tags.
 pub(crate) fn attached_to(tag: &str) -> Option<String> {
     let (algorithm, hex) = tag.split('.').next()?.split_once('-')?;
     let is_digest = matches!(algorithm, "sha256" | "sha512")
@@ -21,13 +21,15 @@ pub(crate) fn attached_to(tag: &str) -> Option<String> {
     is_digest.then(|| format!("{algorithm}:{hex}"))
 }
 
-/// Whether a tag is `sha256-<hex>` of its own manifest. `cosign copy` gives every manifest one.
+/// Returns whether a tag is `sha256-<hex>` of its own manifest. `cosign copy` gives every manifest
+/// such a tag.
 pub(crate) fn is_alias(tag: &str, digest: &str) -> bool {
     tag.split_once('-')
         .is_some_and(|parts| Some(parts) == digest.split_once(':'))
 }
 
-/// An imported tag was pushed at its wall-clock time rather than now, and its pulls are unknown.
+/// Records that an imported tag was pushed at its wall-clock time rather than now, and that its
+/// pulls are unknown.
 pub(super) fn note_imported<V: View + ?Sized>(
     transaction: &mut Transaction<'_, V>,
     moment: Moment,
@@ -67,7 +69,8 @@ pub(super) fn apply<V: View + ?Sized>(
                 totals.tags += 1;
             }
         } else if let Some(row) = read::manifest(transaction, repository, digest)?
-            // Only what this command made unheld: anything else has changed since the plan.
+            // Delete only manifests that this command made unheld. Any other has changed since the
+            // plan was made.
             && row.unheld_since_ms == Some(moment.now_ms)
             && !has_living_subject(transaction, repository, &row)?
         {
@@ -87,7 +90,7 @@ fn is_still_expired<V: View + ?Sized>(
     if let Some(subject) = attached_to(&removal.tag)
         && let Some(row) = read::manifest(view, repository, &subject)?
     {
-        // An alias is removed just before its manifest, once nothing else holds that.
+        // An alias is removed just before its manifest, once nothing else holds the manifest.
         let tags = keys::tags_of(repository, &subject);
         if !is_alias(&removal.tag, &removal.digest)
             || view.keys(&tags, &[], 2)?.len() > 1

@@ -1,7 +1,7 @@
-//! `Transaction`: the changes of commands that are not written yet, over a view.
+//! Transactions, which buffer the changes of commands on top of a view.
 //!
-//! It reads its own changes, so that many commands can be applied one after the other and
-//! written at once.
+//! A transaction reads its own changes, so many commands can be applied in sequence and then
+//! written in one batch.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +11,7 @@ use roadstead_proto::rpc::state::Event;
 use super::keys::{Key, Table};
 use super::view::{Fault, Row, View};
 
-/// Changed rows: `None` is a removed one.
+/// Changed rows by table and key. `None` marks a deleted row.
 pub type Changes = BTreeMap<(Table, Vec<u8>), Option<Vec<u8>>>;
 
 /// An ordered overlay on a view.
@@ -24,7 +24,7 @@ pub struct Transaction<'a, V: View + ?Sized> {
 }
 
 impl<'a, V: View + ?Sized> Transaction<'a, V> {
-    /// No changes, over `view`.
+    /// Creates an empty transaction on top of `view`.
     pub fn new(view: &'a V) -> Self {
         Self {
             view,
@@ -40,7 +40,7 @@ impl<'a, V: View + ?Sized> Transaction<'a, V> {
         self.change(key.table(), key.bytes().to_vec(), Some(encoded));
     }
 
-    /// Removes a row, if it is there.
+    /// Removes a row, if it exists.
     pub fn delete<R>(&mut self, key: &Key<R>) {
         self.delete_raw(key.table(), key.bytes().to_vec());
     }
@@ -55,7 +55,7 @@ impl<'a, V: View + ?Sized> Transaction<'a, V> {
         self.changes.insert((table, key), row);
     }
 
-    /// The highest feature level among the tables changed since the previous call.
+    /// Returns the highest feature level among the tables changed since the previous call.
     pub(super) fn take_written_level(&mut self) -> u64 {
         std::mem::take(&mut self.written_level)
     }
@@ -65,12 +65,12 @@ impl<'a, V: View + ?Sized> Transaction<'a, V> {
         self.emitted.push(event);
     }
 
-    /// The events emitted since the previous call.
+    /// Returns the events emitted since the previous call.
     pub(super) fn take_emitted(&mut self) -> Vec<Event> {
         std::mem::take(&mut self.emitted)
     }
 
-    /// The changes, to be written.
+    /// Consumes the transaction and returns the changes to write.
     pub fn into_changes(self) -> Changes {
         self.changes
     }
@@ -97,7 +97,7 @@ impl<V: View + ?Sized> View for Transaction<'_, V> {
             .range((table, start)..)
             .take_while(|((at, key), _)| *at == table && key.starts_with(prefix))
             .collect();
-        // Each removed row may hide one of the view's, so that many more are asked for.
+        // Each deleted row may hide one of the view's rows, so fetch that many extra.
         let removed = changed.iter().filter(|(_, row)| row.is_none()).count();
         let stored = self
             .view

@@ -1,7 +1,8 @@
-//! Commands about uploads: who may write which object, how far it is, and when it becomes a blob.
+//! Commands for uploads: their ownership, their progress and their commit as blobs.
 //!
-//! Every command carries the epoch that its sender knows. A claim raises it, so whatever a former
-//! owner still proposes is refused, and whatever it still writes hits a key that nobody uses.
+//! Every command carries the epoch that its sender knows. A claim increments the epoch, so later
+//! commands from a former owner are refused, and its later writes go to a key that is no longer in
+//! use.
 
 use bytes::Bytes;
 use roadstead_proto::rpc::metadata::refusal::Reason;
@@ -23,7 +24,7 @@ use super::transaction::Transaction;
 use super::view::{Fault, View, ViewExt};
 use super::{Table, import, keys, usage};
 
-/// The upload's row, if it has this epoch; otherwise the answer.
+/// Returns the upload's row if it has this epoch, and otherwise the refusal.
 fn current<V: View + ?Sized>(
     transaction: &Transaction<'_, V>,
     upload: &str,
@@ -47,7 +48,7 @@ fn put_uploading<V: View + ?Sized>(
     transaction.put(&keys::object(object_key), &object);
 }
 
-/// The former key of a take-over is needed no longer.
+/// Reclaims the object that the upload used before a takeover, if there is one.
 fn let_go_of_former<V: View + ?Sized>(
     transaction: &mut Transaction<'_, V>,
     moment: Moment,
@@ -60,7 +61,7 @@ fn let_go_of_former<V: View + ?Sized>(
     }
 }
 
-/// A session begins. No object is created before this is applied.
+/// Starts an upload session. No object is created before this command is applied.
 pub(super) fn begin<V: View + ?Sized>(
     transaction: &mut Transaction<'_, V>,
     moment: Moment,
@@ -95,7 +96,8 @@ pub(super) fn begin<V: View + ?Sized>(
     Ok(done())
 }
 
-/// Bytes are durable up to an offset that a client will be told.
+/// Records that the upload is durable up to an offset, before that offset is reported to the
+/// client.
 pub(super) fn checkpoint<V: View + ?Sized>(
     transaction: &mut Transaction<'_, V>,
     moment: Moment,
@@ -117,7 +119,8 @@ pub(super) fn checkpoint<V: View + ?Sized>(
     Ok(done())
 }
 
-/// The owner lets go at a checkpoint: the next one may write on under the same key.
+/// Records a checkpoint and releases the upload, so that the next owner can continue under the same
+/// key.
 pub(super) fn release<V: View + ?Sized>(
     transaction: &mut Transaction<'_, V>,
     moment: Moment,
@@ -141,7 +144,8 @@ pub(super) fn release<V: View + ?Sized>(
     Ok(response)
 }
 
-/// Another owner takes the upload: under its key if it was released, else under a fresh one.
+/// Transfers an upload to a new owner. It keeps its key if it was released, and otherwise moves to
+/// a fresh key.
 pub(super) fn claim<V: View + ?Sized>(
     transaction: &mut Transaction<'_, V>,
     moment: Moment,
@@ -151,7 +155,7 @@ pub(super) fn claim<V: View + ?Sized>(
         return Ok(refuse(Reason::UploadUnknown));
     };
     if row.epoch != claim.epoch_seen {
-        // The fresh key is random, so only a retry of the claim that took it knows it.
+        // The fresh key is random, so only a retry of the claim that set it can match.
         let is_retry = Some(row.epoch) == claim.epoch_seen.checked_add(1)
             && row.owner == claim.owner
             && row.object_key == claim.fresh_key;
@@ -172,7 +176,8 @@ pub(super) fn claim<V: View + ?Sized>(
         if row.former_key.is_empty() {
             row.former_key = abandoned;
         } else {
-            // The key of a claimer that came to no checkpoint; the bytes are still the former's.
+            // The previous claimant recorded no checkpoint, so the data is still under
+            // `former_key`.
             reclaim(transaction, moment, &abandoned, Bytes::new(), 0);
         }
     }
@@ -187,7 +192,7 @@ fn claimed(row: Upload) -> Response {
     answer(Outcome::Claimed(Claimed { upload: Some(row) }))
 }
 
-/// The object is whole and has this digest: it becomes a blob of the repository.
+/// Commits a complete upload with a verified digest, and links the blob into the repository.
 pub(super) fn commit<V: View + ?Sized>(
     transaction: &mut Transaction<'_, V>,
     moment: Moment,
@@ -257,7 +262,8 @@ pub(super) fn commit<V: View + ?Sized>(
     Ok(done())
 }
 
-/// The answer to a commit that happened before: yes, as long as its link is there.
+/// Returns the response to a repeated commit, which succeeds as long as the link exists. Returns
+/// `None` if there is no matching, unexpired record of the commit.
 fn remembered<V: View + ?Sized>(
     transaction: &mut Transaction<'_, V>,
     moment: Moment,
@@ -276,8 +282,8 @@ fn remembered<V: View + ?Sized>(
     Ok(Some(if is_linked { done() } else { unknown() }))
 }
 
-/// Remembers a commit and drops a few expired ones. Upload ids are random, so the rows that
-/// follow this one are a random sample: of those in the table about a quarter are expired.
+/// Records a commit and drops a few expired records. Upload IDs are random, so the rows that follow
+/// this one are a random sample. In a steady state, about a quarter of the table has expired.
 fn remember_commit<V: View + ?Sized>(
     transaction: &mut Transaction<'_, V>,
     moment: Moment,
@@ -303,7 +309,7 @@ fn remember_commit<V: View + ?Sized>(
     Ok(())
 }
 
-/// The client does not want it any more, or its bytes turned out to be wrong.
+/// Cancels an upload, because the client aborted it or its content is invalid.
 pub(super) fn cancel<V: View + ?Sized>(
     transaction: &mut Transaction<'_, V>,
     moment: Moment,
@@ -317,7 +323,7 @@ pub(super) fn cancel<V: View + ?Sized>(
     Ok(done())
 }
 
-/// The upload will never become a blob: its objects go.
+/// Ends an upload without creating a blob, and reclaims its objects.
 pub(super) fn end<V: View + ?Sized>(
     transaction: &mut Transaction<'_, V>,
     moment: Moment,

@@ -18,12 +18,12 @@ use super::transaction::Transaction;
 use super::view::{Fault, View, ViewExt};
 use super::{keys, policy};
 
-/// The usage and quota of a prefix. The empty prefix is the whole registry.
+/// Returns the usage and quota of a prefix. The empty prefix is the whole registry.
 pub fn prefix<V: View + ?Sized>(view: &V, prefix: &str) -> Result<PrefixUsage, Fault> {
     Ok(view.row(&keys::policy::usage(prefix))?.unwrap_or_default())
 }
 
-/// Every prefix that has a quota.
+/// Returns every prefix that has a quota.
 pub fn quotas<V: View + ?Sized>(view: &V) -> Result<Vec<(String, PrefixUsage)>, Fault> {
     let quotas = policy::current(view)?.policy.unwrap_or_default().quotas;
     let rows = quotas
@@ -32,12 +32,13 @@ pub fn quotas<V: View + ?Sized>(view: &V) -> Result<Vec<(String, PrefixUsage)>, 
     rows.collect()
 }
 
-/// Whether sizes include all content that was written before feature level 2.
+/// Returns whether sizes include all content that was written before feature level 2.
 pub fn is_complete<V: View + ?Sized>(view: &V) -> Result<bool, Fault> {
     Ok(policy::is_enabled(view)? && !view.has(&keys::policy::backfill())?)
 }
 
-/// The prefixes that contain a repository, from its own name to the empty prefix.
+/// Returns the prefixes that contain a repository, from its own name to the empty prefix. Prefixes
+/// with more than `PREFIX_DEPTH_MAX` components are omitted.
 pub fn prefixes_of(repository: &str) -> impl Iterator<Item = &str> {
     let depth = repository.split('/').count();
     let parents = repository
@@ -78,7 +79,7 @@ pub(super) fn check_quotas<V: View + ?Sized>(
     Ok(None)
 }
 
-/// The linked blobs of a manifest that do not count for its repository, with their sizes.
+/// Returns the linked blobs of a manifest that do not count for its repository, with their sizes.
 pub(super) fn uncounted<'p, V: View + ?Sized>(
     view: &V,
     put: &'p PutManifest,
@@ -143,7 +144,8 @@ pub(super) fn recount<V: View + ?Sized>(
     Ok(())
 }
 
-/// Changes the size of a repository, and of each prefix under which no other one counts the blob.
+/// Changes the size of a repository, and of each prefix under which no other repository counts the
+/// blob.
 fn resize<V: View + ?Sized>(
     transaction: &mut Transaction<'_, V>,
     repository: &str,

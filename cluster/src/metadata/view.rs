@@ -1,6 +1,6 @@
-//! `View`: a point-in-time look at the tables, wherever they lie.
+//! Point-in-time views of the tables, independent of where they are stored.
 //!
-//! In production a RocksDB snapshot; in tests a `BTreeMap`.
+//! A view is a RocksDB snapshot in production, and a `BTreeMap` in tests.
 
 use std::collections::BTreeMap;
 
@@ -12,17 +12,17 @@ use super::keys::{Key, Prefix, Table};
 /// One key and its encoded row.
 pub type Row = (Vec<u8>, Vec<u8>);
 
-/// Why the state cannot be read or a command cannot be applied. The node has to stop: to go on
-/// would be to differ from the other replicas.
+/// A failure to read the state or to apply a command. The node must stop, because continuing would
+/// make it diverge from the other replicas.
 #[derive(Debug, thiserror::Error)]
 pub enum Fault {
-    /// The database failed.
+    /// A database read failed.
     #[error("cannot read the metadata database")]
     Read(#[source] Box<dyn std::error::Error + Send + Sync>),
-    /// A row does not decode, or contradicts another.
+    /// A row cannot be decoded, or contradicts another row.
     #[error("the metadata is corrupt: {0}")]
     Corrupt(String),
-    /// The log holds a command that this binary does not know.
+    /// The log contains a command that this binary does not support.
     #[error(
         "the Raft log contains a command that this version of roadstead does not support; upgrade \
          this node"
@@ -30,19 +30,19 @@ pub enum Fault {
     UnknownCommand,
 }
 
-/// Reads the tables as they were at one moment.
+/// A consistent, read-only view of the tables at one point in time.
 pub trait View {
-    /// The row under `key`.
+    /// Returns the encoded row under `key`.
     ///
     /// # Errors
-    /// [`Fault::Read`].
+    /// Returns [`Fault::Read`] if the database fails.
     fn get(&self, table: Table, key: &[u8]) -> Result<Option<Vec<u8>>, Fault>;
 
-    /// At most `limit` rows in the order of their keys: those that begin with `prefix`, and whose
-    /// key is `from` or greater.
+    /// Returns, in key order, at most `limit` rows whose keys begin with `prefix` and are at least
+    /// `from`.
     ///
     /// # Errors
-    /// [`Fault::Read`].
+    /// Returns [`Fault::Read`] if the database fails.
     fn scan(
         &self,
         table: Table,
@@ -51,11 +51,11 @@ pub trait View {
         limit: usize,
     ) -> Result<Vec<Row>, Fault>;
 
-    /// At most `limit` rows in the order of their keys: those whose key is `from` or greater, and
-    /// less than `end`. A database does not walk over what was removed behind that.
+    /// Returns, in key order, at most `limit` rows whose keys are at least `from` and less than
+    /// `end`. The upper bound lets a database avoid iterating over the tombstones beyond it.
     ///
     /// # Errors
-    /// [`Fault::Read`].
+    /// Returns [`Fault::Read`] if the database fails.
     fn scan_to(
         &self,
         table: Table,
@@ -69,12 +69,10 @@ pub trait View {
     }
 }
 
-/// Typed reading, the same for every view.
+/// Typed reads, available on every view. They return a [`Fault`] if a row cannot be read or
+/// decoded.
 pub trait ViewExt: View {
-    /// The row under `key`.
-    ///
-    /// # Errors
-    /// [`Fault`].
+    /// Returns the row under `key`.
     fn row<R: Message + Default>(&self, key: &Key<R>) -> Result<Option<R>, Fault> {
         match self.get(key.table(), key.bytes())? {
             Some(bytes) => decode(key.table(), bytes).map(Some),
@@ -82,47 +80,33 @@ pub trait ViewExt: View {
         }
     }
 
-    /// Whether there is a row under `key`.
-    ///
-    /// # Errors
-    /// [`Fault`].
+    /// Returns whether a row exists under `key`.
     fn has<R>(&self, key: &Key<R>) -> Result<bool, Fault> {
         Ok(self.get(key.table(), key.bytes())?.is_some())
     }
 
-    /// Whether any key begins with `prefix`.
-    ///
-    /// # Errors
-    /// [`Fault`].
+    /// Returns whether any key begins with `prefix`.
     fn any<R>(&self, prefix: &Prefix<R>) -> Result<bool, Fault> {
         Ok(!self
             .scan(prefix.table(), prefix.bytes(), &[], 1)?
             .is_empty())
     }
 
-    /// The same, where the row of `removed` was removed just now. What goes in the order of its
-    /// keys leaves a trail over which the database walks from the first: this looks behind it
-    /// before.
+    /// Returns whether any key still begins with `prefix` just after `removed` was deleted.
     ///
-    /// # Errors
-    /// [`Fault`].
+    /// Deleting rows in key order leaves tombstones that a scan from the start must skip, so this
+    /// first searches from `removed` onward.
     fn any_left<R>(&self, prefix: &Prefix<R>, removed: &Key<R>) -> Result<bool, Fault> {
         let behind = self.scan(prefix.table(), prefix.bytes(), removed.bytes(), 1)?;
         Ok(!behind.is_empty() || self.any(prefix)?)
     }
 
-    /// Whether any key begins with `prefix` and goes on with more than `last`.
-    ///
-    /// # Errors
-    /// [`Fault`].
+    /// Returns whether any key begins with `prefix` and has a remainder that sorts after `last`.
     fn any_behind<R>(&self, prefix: &Prefix<R>, last: &str) -> Result<bool, Fault> {
         Ok(!self.keys(prefix, &prefix.behind(last), 1)?.is_empty())
     }
 
-    /// At most `limit` keys that begin with `prefix`, the first being `from` or greater.
-    ///
-    /// # Errors
-    /// [`Fault`].
+    /// Returns at most `limit` keys that begin with `prefix` and are at least `from`.
     fn keys<R>(
         &self,
         prefix: &Prefix<R>,
@@ -133,10 +117,7 @@ pub trait ViewExt: View {
         Ok(rows.into_iter().map(|(key, _)| key).collect())
     }
 
-    /// As [`Self::keys`], with the rows.
-    ///
-    /// # Errors
-    /// [`Fault`].
+    /// Returns the same keys as [`Self::keys`], with their decoded rows.
     fn rows<R: Message + Default>(
         &self,
         prefix: &Prefix<R>,
@@ -152,7 +133,7 @@ pub trait ViewExt: View {
 
 impl<V: View + ?Sized> ViewExt for V {}
 
-/// Takes the row over, so that a field of bytes is a part of it and no copy.
+/// Decodes a row. Takes ownership of the buffer, so that byte fields share it instead of copying.
 fn decode<R: Message + Default>(table: Table, row: Vec<u8>) -> Result<R, Fault> {
     R::decode(Bytes::from(row)).map_err(|error| {
         Fault::Corrupt(format!(
@@ -162,7 +143,7 @@ fn decode<R: Message + Default>(table: Table, row: Vec<u8>) -> Result<R, Fault> 
     })
 }
 
-/// The tables in memory: for tests, and as the specification of a view.
+/// An in-memory view, used in tests and as the reference implementation.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Memory {
     rows: BTreeMap<(Table, Vec<u8>), Vec<u8>>,

@@ -12,15 +12,16 @@ use crate::metadata::{Fault, View, events, keys, policy};
 /// The user to whom removals by retention are attributed.
 pub const USER: &str = "system:retention";
 
-/// Whether retention caused an event.
+/// Returns whether retention caused an event.
 pub fn caused(event: &Event) -> bool {
     event.caller.as_ref().is_some_and(|it| it.user == USER)
 }
 
-/// Whether retention removed this very push of a tag, and `last` has no free slot for it.
-/// `pushed_unix_ms` is its push time, if that is known.
+/// Returns whether retention removed this exact push of a tag, and `last` has no free slot for it.
+/// `pushed_unix_ms` is the push time, if known.
 ///
-/// The tag history is the record. Once it is trimmed, the tag is copied and removed once more.
+/// The check relies on the tag history. After the history is trimmed, the tag is copied and removed
+/// once more.
 pub fn has_expired(
     view: &dyn View,
     repository: &str,

@@ -4,7 +4,8 @@ use roadstead_proto::rpc::state::Tag;
 
 use crate::image::graph::Tagged;
 
-/// When a tag was pushed to its first registry, in Unix milliseconds; `None` if that is unknown.
+/// Returns when a tag was pushed to its first registry, in Unix milliseconds, or `None` if that is
+/// unknown.
 ///
 /// Below feature level 3, a replica's time may be that of its arrival here or at an earlier site,
 /// and the row does not record which.

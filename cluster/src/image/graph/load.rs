@@ -15,7 +15,7 @@ use crate::metadata::view::ViewExt;
 use crate::metadata::{Fault, View, activity, read};
 use crate::retention::push_time;
 
-/// Tags that are read for each manifest of one image.
+/// The maximum number of tags read for each manifest of an image.
 const TAGS_READ: usize = 16;
 
 impl Graph {
@@ -66,8 +66,8 @@ impl Graph {
         Ok((graph, tags))
     }
 
-    /// Reads one manifest with its children and referrers. Counts of tags and references are exact
-    /// only as to whether they are zero, so the result cannot simulate removals.
+    /// Reads one manifest with its children and referrers. The counts of tags and references only
+    /// distinguish zero from nonzero, so the result cannot be used to simulate removals.
     pub(in crate::image) fn around(
         view: &dyn View,
         repository: &str,
@@ -86,7 +86,7 @@ impl Graph {
         Ok((graph, root))
     }
 
-    /// Returns the manifest's children and referrers.
+    /// Adds a manifest to the graph and returns its children and referrers.
     fn read_manifest(
         &mut self,
         view: &dyn View,
@@ -158,7 +158,8 @@ impl Graph {
         }
     }
 
-    /// Returns the tag unless it is attached to a manifest.
+    /// Adds a tag to the graph. Returns it unless it is attached to a manifest or its own manifest
+    /// is absent.
     fn add_tag(
         &mut self,
         name: &str,

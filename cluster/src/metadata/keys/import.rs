@@ -5,12 +5,12 @@ use roadstead_proto::rpc::state::{Import, ImportMark};
 
 use super::{Key, Prefix, Table, join, join_prefix};
 
-/// The state of the import.
+/// Returns the key of the import's state.
 pub fn state() -> Key<Import> {
     Key::new(Table::Import, Vec::new())
 }
 
-/// The last imported value of a link file.
+/// Returns the key of the last imported value of a link file.
 pub fn mark(repository: &str, kind: Kind, name: &str) -> Key<ImportMark> {
     Key::new(
         Table::ImportMarks,
@@ -18,7 +18,7 @@ pub fn mark(repository: &str, kind: Kind, name: &str) -> Key<ImportMark> {
     )
 }
 
-/// The marks of a repository's tags.
+/// Returns the prefix of the marks of a repository's tags.
 pub fn tag_marks(repository: &str) -> Prefix<ImportMark> {
     Prefix::new(
         Table::ImportMarks,

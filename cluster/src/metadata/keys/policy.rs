@@ -5,45 +5,46 @@ use roadstead_proto::rpc::state;
 
 use super::{Key, Prefix, Table, counter, join, join_prefix};
 
-/// The policy document.
+/// Returns the key of the policy document.
 pub fn document() -> Key<StoredPolicy> {
     Key::new(Table::Policy, join(["document"]))
 }
 
-/// A copy of the document's immutability rules, so that pushes do not decode the rest.
+/// Returns the key of a copy of the document's immutability rules, which spares pushes from
+/// decoding the rest.
 pub fn immutability() -> Key<Policy> {
     Key::new(Table::Policy, join(["immutability"]))
 }
 
-/// The position of the usage backfill, while one is in progress.
+/// Returns the key of the usage backfill's position. The row exists only during a backfill.
 pub fn backfill() -> Key<state::UsageBackfill> {
     Key::new(Table::Policy, join(["backfill"]))
 }
 
-/// A copy of the document's revision.
+/// Returns the key of a copy of the document's revision.
 pub fn revision() -> Key<state::Counter> {
     counter("policy_revision")
 }
 
-/// The usage and quota of a prefix. The empty prefix is the whole registry.
+/// Returns the key of a name prefix's usage and quota. The empty prefix is the whole registry.
 pub fn usage(prefix: &str) -> Key<state::PrefixUsage> {
     Key::new(Table::Usage, join([prefix]))
 }
 
-/// The bytes with which a blob counts for a repository. The name ends with a slash, so that one
-/// seek covers a repository and those below it.
+/// Returns the key of the size with which a blob counts for a repository. The name ends with a
+/// slash, so that one seek covers a repository and those below it.
 pub fn counted(digest: &str, repository: &str) -> Key<state::Counter> {
     let mut bytes = join([digest, repository]);
     bytes.push(b'/');
     Key::new(Table::Counted, bytes)
 }
 
-/// The repository in a [`counted`] key.
+/// Returns the repository in a [`counted`] key.
 pub fn counted_repository(key: &[u8]) -> String {
     super::last_part(key.strip_suffix(b"/").unwrap_or(key))
 }
 
-/// The repositories under a prefix for which a blob counts.
+/// Returns the key prefix of the repositories under `prefix` for which a blob counts.
 pub fn counted_under(digest: &str, prefix: &str) -> Prefix<state::Counter> {
     match prefix {
         "" => Prefix::new(Table::Counted, join_prefix([digest])),
@@ -51,22 +52,22 @@ pub fn counted_under(digest: &str, prefix: &str) -> Prefix<state::Counter> {
     }
 }
 
-/// The most recent use of a manifest.
+/// Returns the key of a manifest's most recent use.
 pub fn activity(repository: &str, digest: &str) -> Key<state::Activity> {
     Key::new(Table::Activity, join([repository, digest]))
 }
 
-/// The activity of a repository's manifests.
+/// Returns the prefix of the activity of a repository's manifests.
 pub fn activity_in(repository: &str) -> Prefix<state::Activity> {
     Prefix::new(Table::Activity, join_prefix([repository]))
 }
 
-/// The contents of a repository's manifests.
+/// Returns the prefix of the contents of a repository's manifests.
 pub fn contents_in(repository: &str) -> Prefix<state::Contents> {
     Prefix::new(Table::Contents, join_prefix([repository]))
 }
 
-/// The cluster time since which pulls have been recorded without a gap.
+/// Returns the key of the cluster time since which pulls have been recorded without a gap.
 pub fn pulls_since() -> Key<state::Counter> {
     counter("pulls_since")
 }

@@ -13,7 +13,7 @@ use crate::metadata::{Fault, Table, Transaction, View, activity, keys};
 
 const TABLES: [Table; 3] = [Table::Links, Table::Manifests, Table::TaggedBy];
 
-/// Called when the feature level is raised.
+/// Starts a backfill if any repository exists. Called when the feature level is raised.
 pub(in crate::metadata) fn begin<V: View + ?Sized>(
     transaction: &mut Transaction<'_, V>,
     moment: Moment,

@@ -8,7 +8,8 @@ use crate::metadata::keys::{self, Prefix};
 use crate::metadata::view::ViewExt;
 use crate::metadata::{Fault, Table, View, policy};
 
-/// Only linked blobs count, all referenced ones do, and sizes and limits equal their sources.
+/// Checks that only linked blobs count, that all referenced blobs count, and that sizes and limits
+/// equal their sources.
 pub(in crate::metadata) fn check<V: View + ?Sized>(
     view: &V,
     broken: &mut Vec<String>,
