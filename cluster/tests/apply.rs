@@ -1,9 +1,9 @@
-//! Each command of the state machine: what it answers and which rows it changes.
+//! Tests of each state machine command: its response and the rows that it changes.
 //!
-//! A test is data: the commands that came before, the command, and a snapshot of its answer and of
-//! every row that it changed, in the notation of `apply/notation.rs`. After every command the
-//! invariants are checked as well. `UPDATE_EXPECT=1` rewrites the snapshots: read them, they are
-//! the specification.
+//! A test consists of the preceding commands and the command under test, in the notation of
+//! `apply/notation.rs`, and a snapshot of the response and every changed row. The invariants are
+//! also checked after every command. `UPDATE_EXPECT=1` rewrites the snapshots. Review them, because
+//! they are the specification.
 
 #[path = "apply/machine.rs"]
 mod machine;

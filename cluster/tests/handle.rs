@@ -1,6 +1,7 @@
-//! The handle on a real folder: restarts, snapshots, purges, retries, damage.
+//! Tests of the `Metadata` handle on a real data directory: restarts, snapshots, log purges,
+//! retries and corruption.
 //!
-//! Each test opens its own temporary folder with Raft and RocksDB, as a node does.
+//! Each test opens its own temporary directory with Raft and RocksDB, as a node does.
 
 use std::fs::File;
 use std::io::Read;
@@ -29,7 +30,7 @@ fn options(folder: &Path) -> Options {
     }
 }
 
-/// Opens a node and takes it through what every start proposes.
+/// Opens a node and proposes the commands of a normal startup.
 async fn start(folder: &Path) -> Metadata {
     start_with(&options(folder)).await
 }
@@ -75,7 +76,7 @@ fn put_manifest(tag: &str) -> Action {
     })
 }
 
-/// It is not synced: a power cut may take all of it.
+/// Simulates a power failure. The state's write-ahead log is not synced, so all of it may be lost.
 fn remove_write_ahead_log_of_the_state(folder: &Path) {
     let mut removed = 0;
     for entry in std::fs::read_dir(folder.join("state/1")).expect("the state is there") {
@@ -93,7 +94,7 @@ async fn tag(metadata: &Metadata, tag: &str) -> Option<String> {
     row.expect("the state can be read").map(|row| row.digest)
 }
 
-/// Polls a condition that another task brings about.
+/// Polls until another task makes the condition true.
 async fn until(what: &str, mut holds: impl FnMut() -> bool) {
     let deadline = Instant::now() + Duration::from_secs(30);
     while !holds() {
@@ -128,7 +129,7 @@ async fn the_log_is_purged_behind_a_snapshot_and_nothing_is_lost() {
         propose(&first, put_manifest(&format!("t{number:03}"))).await;
     }
     until("a snapshot is taken", || first.status().snapshot_index > 50).await;
-    // It is purged by 256 entries at once.
+    // The log is purged in batches of 256 entries.
     assert_eq!(first.status().purged_index, 0);
     for number in 200..600 {
         propose(&first, put_manifest(&format!("t{number:03}"))).await;
@@ -163,7 +164,8 @@ async fn a_state_that_lost_its_newest_writes_is_made_whole_by_the_log() {
     second.shutdown().await.unwrap();
 }
 
-/// As a loss of power may leave it behind a follower, which applies what others have on disk.
+/// A power failure can leave a follower in this state, because a follower applies entries that are
+/// durable on other nodes.
 #[tokio::test(flavor = "multi_thread")]
 async fn state_that_is_ahead_of_its_log_can_still_be_made_anew() {
     let folder = tempfile::tempdir().unwrap();
@@ -192,7 +194,7 @@ async fn state_that_is_ahead_of_its_log_can_still_be_made_anew() {
     fourth.shutdown().await.unwrap();
 }
 
-/// openraft is already making one then, which ends before what was applied meanwhile.
+/// openraft may already be building a snapshot, which lacks the entries applied since it began.
 #[tokio::test(flavor = "multi_thread")]
 async fn snapshot_that_is_asked_for_has_all_that_was_applied() {
     let folder = tempfile::tempdir().unwrap();
@@ -347,13 +349,13 @@ async fn damage_is_named_and_left_alone() {
     }
 }
 
-/// `LOG_BYTES_MAX`.
+/// Exercises `LOG_BYTES_MAX`.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_log_of_few_large_entries_is_shortened() {
     let folder = tempfile::tempdir().unwrap();
     let metadata = start(folder.path()).await;
     let put = || {
-        // Bytes that nothing makes smaller.
+        // Random bytes are incompressible.
         let mut body = vec![0; 11 << 20];
         let mut random = File::open("/dev/urandom").unwrap();
         random.read_exact(&mut body).unwrap();
@@ -376,7 +378,7 @@ async fn a_log_of_few_large_entries_is_shortened() {
     }
     let purged = shorten(false).await;
     assert!(purged >= 14);
-    // As when something was deleted to make room.
+    // When disk space is low, as after a deletion to free space, even a small log is purged.
     propose(&metadata, put()).await;
     assert_eq!(shorten(false).await, purged);
     assert_eq!(shorten(true).await, purged + 1);

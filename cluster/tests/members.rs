@@ -1,5 +1,5 @@
-//! Several nodes in one process, over real connections: they form one cluster, agree on what was
-//! written, and go on without one of them.
+//! Tests of several nodes in one process, over real connections. The nodes form a cluster, agree on
+//! writes, and tolerate the loss of a member.
 
 use std::net::TcpListener;
 use std::time::Duration;
@@ -16,10 +16,10 @@ use uuid::Uuid;
 
 const DIGEST: &str = "sha256:e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855";
 
-/// What no step of a test takes, however busy the machine is.
+/// An upper bound for any step of a test, even on a busy machine.
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// A node that is to be started.
+/// The data directory and address of a node that a test starts.
 struct Site {
     folder: TempDir,
     address: String,
@@ -54,7 +54,7 @@ impl Site {
     }
 }
 
-/// Opens a node, and takes it through what every start proposes.
+/// Opens a node and proposes the commands of a normal startup.
 async fn start(options: Options) -> Result<Metadata, OpenError> {
     let metadata = Metadata::open(&options).await?;
     drop(options);
@@ -114,7 +114,7 @@ async fn has(metadata: &Metadata, tag: &str) -> bool {
     found.expect("there is a quorum").is_some()
 }
 
-/// Starts as many fresh nodes at once as form a cluster together.
+/// Starts `count` new nodes concurrently, so that they form one cluster.
 async fn cluster(count: usize) -> (Vec<Site>, Vec<Metadata>) {
     let (sites, listeners): (Vec<_>, Vec<_>) = (0..count).map(|_| Site::new()).unzip();
     let members: Vec<_> = sites.iter().map(|site| site.address.clone()).collect();
@@ -138,7 +138,7 @@ async fn stop(nodes: Vec<Metadata>) {
     }
 }
 
-/// Binds the address of a node again, once whoever had it has let go.
+/// Binds a node's address again, as soon as the previous listener has released it.
 async fn bind_again(address: &str) -> TcpListener {
     let mut look = tokio::time::interval(Duration::from_millis(20));
     let bound = async {
@@ -183,7 +183,8 @@ async fn three_nodes_form_one_cluster_and_agree() {
     stop(nodes).await;
 }
 
-/// `MESSAGE_BYTES_MAX`: what the log takes can be sent, to the leader and to the others.
+/// Exercises `MESSAGE_BYTES_MAX`: any command that the log accepts can be sent to the leader and to
+/// the followers.
 #[tokio::test(flavor = "multi_thread")]
 async fn largest_command_reaches_every_node() {
     let (_sites, nodes) = cluster(3).await;
@@ -209,7 +210,7 @@ async fn two_of_three_go_on_and_the_third_catches_up_by_snapshot() {
     let (sites, mut nodes) = cluster(3).await;
     let lost = leader(&nodes);
     nodes.remove(lost).close().await.expect("it stops");
-    // More than are kept in the log, so that a snapshot has to be sent.
+    // Write more entries than the log keeps, so that the leader must send a snapshot.
     for number in 0..120 {
         put(&nodes[number % 2], &format!("t{number}")).await;
     }
@@ -259,7 +260,7 @@ async fn node_joins_a_cluster_of_one() {
     stop(nodes).await;
 }
 
-/// A node that has joined the cluster of another, and does not vote yet.
+/// Joins a node to the cluster of `other`, and stops it before it becomes a voter.
 async fn joined_and_stopped(other: &Site) -> Site {
     let (site, listener) = Site::new();
     let options = site.options(listener, &[], Some(&other.address));
@@ -269,7 +270,7 @@ async fn joined_and_stopped(other: &Site) -> Site {
     site
 }
 
-/// It may find yet that its store is not the cluster's, and end.
+/// A node that has just joined may still find that its store is not the cluster's, and exit.
 #[tokio::test(flavor = "multi_thread")]
 async fn nobody_needs_a_node_that_has_only_joined() {
     let (sites, nodes) = cluster(1).await;
@@ -281,12 +282,13 @@ async fn nobody_needs_a_node_that_has_only_joined() {
     stop(nodes).await;
 }
 
-/// Once it voted, it would take its vote with it.
+/// If the node became a voter, it would count toward quorum at an address that is no longer its
+/// own.
 #[tokio::test(flavor = "multi_thread")]
 async fn node_that_has_another_address_before_it_votes_is_refused() {
     let (sites, nodes) = cluster(1).await;
     let site = joined_and_stopped(&sites[0]).await;
-    // The former one still leads there.
+    // The old address still reaches the node.
     let listener = bind_again(&site.address).await;
     let mut options = site.options(listener, &[], None);
     if let Some(cluster) = &mut options.cluster {
@@ -300,10 +302,10 @@ async fn node_that_has_another_address_before_it_votes_is_refused() {
     stop(nodes).await;
 }
 
-/// As one that cannot use its store: it would be waited for without an end.
+/// A node that cannot use its store never becomes a voter, so the wait for it would never end.
 #[tokio::test(flavor = "multi_thread")]
 async fn founder_does_not_wait_for_who_was_removed() {
-    // The first by its address founds.
+    // The node with the lowest address bootstraps the cluster.
     let mut sites = [Site::new(), Site::new()];
     sites.sort_by(|(site, _), (other, _)| site.address.cmp(&other.address));
     let [(first, first_listener), (second, second_listener)] = sites;
@@ -319,7 +321,7 @@ async fn founder_does_not_wait_for_who_was_removed() {
     stop(vec![joined, founder]).await;
 }
 
-/// Without either there would be enough that answer, and without both there are not.
+/// Either removal alone leaves a reachable quorum, but both together do not.
 #[tokio::test(flavor = "multi_thread")]
 async fn of_two_removals_at_once_the_second_sees_what_the_first_has_left() {
     let (_sites, mut nodes) = cluster(4).await;
@@ -342,7 +344,7 @@ async fn of_two_removals_at_once_the_second_sees_what_the_first_has_left() {
     stop(nodes).await;
 }
 
-/// As when the leader was lost between the two steps of a joining, or of a removal.
+/// This state occurs if the leader fails between the two steps of a join or a removal.
 #[tokio::test(flavor = "multi_thread")]
 async fn what_was_joined_by_half_is_shown_and_can_be_removed() {
     let (_sites, nodes) = cluster(1).await;
@@ -390,7 +392,7 @@ async fn node_that_was_alone_becomes_the_first_of_a_cluster() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn address_that_the_others_do_not_know_is_refused() {
-    // Three, so that the others go on, and send what is new to where it was.
+    // With three nodes, the other two keep a quorum and send new entries to the old address.
     let (sites, mut nodes) = cluster(3).await;
     let last = nodes.pop().expect("three of them");
     last.close().await.expect("it stops");
@@ -451,7 +453,7 @@ async fn lists_that_differ_are_refused() {
         second.address.clone(),
         "127.0.0.1:1".to_owned(),
     ];
-    // Whoever looks first is refused, and the other waits for it in vain.
+    // The node that checks first is refused, and the other would wait for it indefinitely.
     let refused = async {
         tokio::select! {
             refused = start(first.options(first_listener, &other, None)) => refused,
@@ -499,7 +501,7 @@ async fn folder_that_lost_its_log_and_state_does_not_vote_again() {
     stop(nodes).await;
 }
 
-/// What does not change is read from the local state while nobody can decide, and only then.
+/// Immutable content is read from the local state during a loss of quorum, and only then.
 #[tokio::test(flavor = "multi_thread")]
 async fn local_reads_begin_and_end_with_an_outage() {
     const SOON: Duration = Duration::from_millis(300);

@@ -1,13 +1,13 @@
-//! The model test: random commands are applied to the state machine and to a naive model of the
-//! registry (`model/naive.rs`), written independently of it.
+//! The model test applies random commands to the state machine and to a naive, independently
+//! written model of the registry (`model/naive.rs`).
 //!
-//! After each command both have the same answer and show the same facts, the state's own
-//! invariants hold (`metadata::invariant`), and so do the architecture invariants
-//! (`model/architecture.rs`). At the end the same commands are applied again in other ways - from
-//! scratch, in batches, from a copy of the state in the middle - and must give the same state.
+//! After each command, both must return the same response and show the same facts. The state's own
+//! invariants (`metadata::invariant`) and the architecture invariants (`model/architecture.rs`)
+//! must also hold. At the end, the commands are applied again from scratch, in batches, and from a
+//! copy of an intermediate state. Each run must yield the same state.
 //!
-//! A failure prints the shrunk steps; its seed is kept in `model.proptest-regressions`.
-//! `PROPTEST_CASES` sets how many histories are tried.
+//! A failure prints the shrunk steps, and its seed is saved in `model.proptest-regressions`.
+//! `PROPTEST_CASES` sets the number of histories.
 
 #[path = "model/actions.rs"]
 mod actions;
@@ -83,7 +83,7 @@ proptest! {
     }
 }
 
-/// Applies random steps one by one and checks each. Returns their commands and the last state.
+/// Applies random steps one at a time and checks each. Returns their commands and the final state.
 fn follow(
     steps: &[Step],
     mut seen: impl FnMut(&Command, &Response, [&Facts; 2]),
@@ -125,7 +125,7 @@ fn follow(
     Ok((scenario.commands, state))
 }
 
-/// The command as it comes back from the log.
+/// Returns the command after a round trip through its log encoding.
 fn decoded(command: &Command) -> Result<Command, TestCaseError> {
     let decoded = Command::decode(command.encode_to_vec().as_slice());
     let decoded = decoded.expect("a command that decodes");
@@ -141,7 +141,7 @@ fn apply_one(state: &mut Memory, command: &Command) -> Response {
     response
 }
 
-/// Applies commands, as many in one transaction as `sizes` say in turn.
+/// Applies commands in transactions whose sizes cycle through `sizes`.
 fn apply_all(mut state: Memory, commands: &[Command], sizes: &[usize]) -> Memory {
     let mut rest = commands;
     for size in sizes.iter().cycle() {
@@ -160,7 +160,7 @@ fn apply_all(mut state: Memory, commands: &[Command], sizes: &[usize]) -> Memory
     state
 }
 
-/// The state as a snapshot carries it: row by row.
+/// Copies the state row by row, as a snapshot does.
 fn copy(state: &Memory) -> Memory {
     let mut copied = Memory::default();
     for table in Table::ALL {
@@ -172,8 +172,8 @@ fn copy(state: &Memory) -> Memory {
     copied
 }
 
-/// What the random commands reach, from one fixed seed: a checker that never sees a case does not
-/// check it.
+/// Lists the outcomes that the random commands reach from a fixed seed, because the model test
+/// cannot check a case that it never generates.
 #[test]
 fn random_commands_reach_every_outcome() {
     let mut runner = TestRunner::deterministic();
@@ -227,8 +227,8 @@ fn random_commands_reach_every_outcome() {
     .assert_eq(&lines);
 }
 
-/// What a command came to; of a request, only what is peculiar to requests, because a repeated
-/// serial gets the answer of another command.
+/// Classifies the result of a command. For a command with an origin, reports only deduplication
+/// refusals, because a repeated serial gets the response of another command.
 fn outcome(
     command: &Command,
     response: &Response,
@@ -252,7 +252,7 @@ fn outcome(
             _ => "objects",
         },
         Outcome::Expired(expired) if expired.count > 0 => "expired",
-        // A living subject was found.
+        // The manifest's subject still exists.
         Outcome::Expired(_) if after.unheld.len() < before.unheld.len() => "parked",
         Outcome::Expired(_) => "nothing",
     };

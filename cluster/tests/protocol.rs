@@ -1,16 +1,17 @@
-//! The protocol of uploads, manifests and garbage collection, checked by a model checker.
+//! Model checking of the protocol for uploads, manifests and garbage collection.
 //!
-//! The model (`protocol/world.rs`) is a world of uploaders, claimers, a mounter, a client that
-//! relies on a `HEAD`, collectors that crash or sleep, and a sweep, around the real tables, the
-//! real `apply` and an object store. `stateright` goes through every interleaving of each scenario
-//! (`protocol/scenario.rs`) and looks at every state (`protocol/properties.rs`). Time has no end:
-//! `protocol/relative.rs`. For each seeded mistake (`protocol/mistake.rs`) a property must fail.
+//! The model (`protocol/world.rs`) runs the real tables and the real `apply` with a simulated
+//! object store. Its actors are uploaders, claimants, a mounter, a client that relies on a `HEAD`,
+//! collectors that crash or stall, and a sweep. `stateright` explores every interleaving of each
+//! scenario (`protocol/scenario.rs`) and checks every state (`protocol/properties.rs`). Time is
+//! unbounded; see `protocol/relative.rs`. Each seeded bug (`protocol/mistake.rs`) must violate a
+//! property.
 //!
-//! Not here: that `apply` does what it says, which `model.rs` and `apply.rs` test, and that nodes
-//! do what the model's actors do, which only tests with real processes can show.
+//! `model.rs` and `apply.rs` test that `apply` meets its specification. Only tests with real
+//! processes can show that nodes behave like the model's actors.
 //!
-//! `cargo test ... --test protocol -- --nocapture` prints how many states there were, and how each
-//! mistake comes to harm.
+//! `cargo test ... --test protocol -- --nocapture` prints the number of states, and a
+//! counterexample for each seeded bug.
 
 mod protocol {
     mod cases;

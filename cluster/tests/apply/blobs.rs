@@ -1,4 +1,4 @@
-//! Mounting, deleting, renewing and damaging stored blobs.
+//! Mounting, deleting and renewing stored blobs, and marking them as damaged.
 
 use expect_test::expect;
 use roadstead_cluster::metadata::keys;
@@ -6,7 +6,7 @@ use roadstead_proto::rpc::state::{Deletion, Repository};
 
 use super::machine::{Machine, check};
 
-/// Marks a repository without a step of its deletion.
+/// Marks a repository as being deleted, without running a deletion step.
 pub(crate) fn mark_deleting(machine: &mut Machine, name: &str) {
     let row = Repository {
         deleting: true,

@@ -1,4 +1,4 @@
-//! Chains of claims: who may write which key.
+//! Successive claims of an upload, and which owner may write to which key.
 
 use expect_test::expect;
 
@@ -188,8 +188,9 @@ fn of_two_claims_the_first_wins() {
     );
 }
 
-/// A resumed key does not tell a repeat from another claim of the same owner, so both are refused:
-/// the owner claims again, with the epoch that it finds, under a fresh key.
+/// If a claim resumed under the old key, a retry is indistinguishable from another claim by the
+/// same owner, so both are refused. The owner must claim again, with the current epoch and a fresh
+/// key.
 #[test]
 fn a_repeated_claim_that_resumed_is_refused() {
     check(

@@ -1,4 +1,4 @@
-//! Founding, nodes, the marker, settings and feature levels.
+//! Bootstrap, membership, the marker, settings and feature levels.
 
 use expect_test::{Expect, expect};
 
@@ -305,7 +305,7 @@ fn settings_change_what_is_named_and_nothing_else() {
     );
 }
 
-/// A node that led before may be late.
+/// A command from a former leader may arrive late.
 #[test]
 fn heartbeats_never_go_back() {
     check(

@@ -1,4 +1,4 @@
-//! Condemning links and forgetting reclaimed objects. The collector may have slept.
+//! Condemning links and forgetting reclaimed objects. The collector's commands may be stale.
 
 use expect_test::expect;
 

@@ -1,4 +1,4 @@
-//! Commits: an upload becomes a blob, once, and is remembered for an hour.
+//! Commits, which turn an upload into a blob exactly once and are recorded for an hour.
 
 use expect_test::expect;
 

@@ -90,7 +90,7 @@ fn a_deletion_that_has_ended_or_never_began_is_finished() {
     );
 }
 
-/// A manifest with `count` tags, of which its deletion has removed the first.
+/// Returns a state in which a manifest with `count` tags has had one deletion step.
 fn begun(count: usize) -> Machine {
     let mut machine = Machine::after(&format!(
         "push d in a
@@ -145,8 +145,8 @@ fn more_tags_go_in_steps_and_the_manifest_with_the_last() {
     .assert_eq(&machine.steps("@7 continue m in a"));
 }
 
-/// What is removed lies in the way of whoever looks from the first: a step would take the longer
-/// the more went before.
+/// A scan from the start has to skip the tombstones of earlier steps, so each step would be slower
+/// than the previous one.
 #[test]
 fn a_step_looks_behind_what_was_removed() {
     let machine = begun(2 * TAGS_PER_DELETION_STEP + 1);

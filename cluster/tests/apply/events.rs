@@ -20,7 +20,7 @@ fn lines(events: &[Event]) -> Vec<String> {
     events.iter().map(render::event).collect()
 }
 
-/// The position of a cursor and the number of events dropped for it.
+/// Returns the position of a cursor and the number of events dropped for it.
 fn cursor(machine: &Machine, name: &str) -> (u64, u64) {
     let row = events::cursor(&machine.state, name).expect("the cursor is readable");
     let row = row.expect("the cursor exists");

@@ -1,4 +1,4 @@
-//! Deleting manifests that nothing holds. The collector may have slept.
+//! Expiry of unheld manifests. The collector's commands may be stale.
 
 use expect_test::expect;
 use roadstead_cluster::metadata::limits::TAGS_PER_DELETION_STEP;

@@ -1,4 +1,4 @@
-//! Questions of the collector, page by page: how many, from where, up to when, and where to go on.
+//! The collector's paginated queries: page size, start key, time bound and continuation.
 
 use prost::Message;
 use roadstead_cluster::metadata::garbage::{self, Backlog, DueLink, Page, Waiting};
@@ -8,7 +8,7 @@ use roadstead_proto::rpc::state::{Presence, object};
 
 use super::machine::Machine;
 
-/// The pages from the first to the last, each gone on from where the one before said.
+/// Collects all pages, starting each at the key that the previous one returned.
 fn pages<T>(mut page: impl FnMut(&[u8]) -> Result<Page<T>, Fault>) -> Vec<Vec<T>> {
     let (mut pages, mut from) = (Vec::new(), Vec::new());
     loop {
@@ -41,7 +41,8 @@ fn texts<T>(pages: Vec<Vec<T>>, text: fn(T) -> String) -> Vec<Vec<String>> {
     pages.into_iter().map(page).collect()
 }
 
-/// Five rows that wait since 10, 10, 20, 256 and 300: the last two sort by number, not by text.
+/// Returns a state with five candidates, due at 10, 10, 20, 256 and 300. The last two check that
+/// times sort numerically rather than as text.
 fn with_links() -> Machine {
     Machine::after(
         "settings 0
@@ -59,16 +60,16 @@ fn with_links() -> Machine {
 fn due_links_come_in_pages_the_oldest_first() {
     let state = with_links().state;
     let all = ["a/d2", "b/d1", "a/d3", "a/d4", "a/b/d5"];
-    // How many a page, and up to when: the pages.
+    // Each case is the page size, the time bound and the expected pages.
     let cases: [(usize, u64, &[&[&str]]); 11] = [
         (9, u64::MAX, &[&all]),
         (6, u64::MAX, &[&all]),
-        // A full page does not know that it is the last.
+        // A full page always has a continuation, even if no rows remain.
         (5, u64::MAX, &[&all, &[]]),
         (4, u64::MAX, &[&all[..4], &all[4..]]),
         (2, u64::MAX, &[&all[..2], &all[2..4], &all[4..]]),
         (1, 20, &[&all[..1], &all[1..2], &all[2..3], &[]]),
-        // A page on which something is not due yet is the last.
+        // A page that reaches a row which is not yet due is the last.
         (2, 20, &[&all[..2], &all[2..3]]),
         (3, 19, &[&all[..2]]),
         (2, 19, &[&all[..2], &[]]),
@@ -300,7 +301,7 @@ fn why_a_digest_is_kept_is_explained() {
     let referrer = explain("r", 9).kept;
     assert_eq!(referrer[0].subject.as_deref(), Some("m"));
     assert_eq!(referrer[0].unheld_since_ms, None, "the subject holds it");
-    // The other repository does not hold the subject.
+    // The other repository does not contain the subject.
     assert_eq!(referrer[1].subject, None);
     assert_eq!(referrer[1].unheld_since_ms, Some(10));
 

@@ -1,4 +1,4 @@
-//! Ending uploads that stand still. The collector may have slept.
+//! Expiry of idle uploads. The collector's commands may be stale.
 
 use expect_test::expect;
 

@@ -1,4 +1,4 @@
-//! What happens in a repository while it is being deleted: nothing is written any more.
+//! The behavior of a repository while it is being deleted, when it accepts no new content.
 
 use expect_test::expect;
 use roadstead_cluster::metadata::limits::TAGS_PER_DELETION_STEP;
@@ -6,7 +6,8 @@ use roadstead_cluster::metadata::limits::TAGS_PER_DELETION_STEP;
 use super::machine::Machine;
 use super::render;
 
-/// A repository `a` with one tag more than a step removes, which has begun to be deleted.
+/// Returns a state in which the deletion of repository `a` has begun. The repository had one more
+/// tag than a step removes.
 fn begun(given: &str) -> Machine {
     let many = TAGS_PER_DELETION_STEP + 1;
     let mut machine = Machine::after(given);
@@ -69,7 +70,7 @@ fn a_repository_that_is_being_deleted_takes_no_writes() {
         refused BLOB_UNKNOWN d m
     "#]]
     .assert_eq(&text);
-    // The other one is as it was.
+    // The other repository is unaffected.
     let text = machine.steps("renew d other in b\n unlink d in b\n delete other in b");
     assert_eq!(text.matches("done\n").count(), 2, "{text}");
     assert_eq!(text.matches("finished\n").count(), 1, "{text}");

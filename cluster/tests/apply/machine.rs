@@ -1,4 +1,4 @@
-//! The state machine in memory, driven by lines of the notation.
+//! An in-memory state machine, driven by commands in the test notation.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -12,7 +12,7 @@ use roadstead_proto::rpc::metadata::{Command, Response};
 
 use super::{notation, render};
 
-/// A state that counts for each prefix how often somebody looks from its first row on.
+/// A view that counts, for each prefix, the scans that start at its first row.
 struct Counted<'a> {
     state: &'a Memory,
     searches: RefCell<BTreeMap<(Table, Vec<u8>), usize>>,
@@ -38,7 +38,7 @@ impl View for Counted<'_> {
     }
 }
 
-/// What every test begins with: a grace of 100, so that a hold lasts 200, and two nodes.
+/// The setup of every test: two nodes and a grace period of 100, so that a hold lasts 200.
 const FOUNDING: &str = "
     found cluster 100 1
     start 1 instance1
@@ -52,13 +52,14 @@ pub(crate) struct Machine {
     now_ms: u64,
 }
 
-/// After `given`, the commands have the answers and change the rows that `expected` says.
+/// Applies `given` and then `commands`, and compares the responses and row changes of `commands`
+/// with `expected`.
 pub(crate) fn check(given: &str, commands: &str, expected: Expect) {
     expected.assert_eq(&Machine::after(given).steps(commands));
 }
 
 impl Machine {
-    /// A founded cluster in which the commands of `given` happened.
+    /// Returns a bootstrapped cluster to which the commands in `given` have been applied.
     pub(crate) fn after(given: &str) -> Self {
         let mut machine = Self::default();
         machine.given(FOUNDING);
@@ -66,8 +67,8 @@ impl Machine {
         machine
     }
 
-    /// Applies commands that must not be refused. `push DIGEST in REPOSITORY` stands for an upload
-    /// of its own, `u-DIGEST-REPOSITORY` at `k-DIGEST-REPOSITORY`, that is begun and committed.
+    /// Applies commands that must not be refused. `push DIGEST in REPOSITORY` is shorthand for
+    /// beginning and committing the upload `u-DIGEST-REPOSITORY` at the key `k-DIGEST-REPOSITORY`.
     pub(crate) fn given(&mut self, lines: &str) {
         for line in commands(lines).flat_map(expand) {
             let response = self.apply(&line);
@@ -76,7 +77,7 @@ impl Machine {
         }
     }
 
-    /// As `given`, for many commands: the invariants are checked once, at the end.
+    /// Like `given`, but checks the invariants only once, at the end. Use it for many commands.
     pub(crate) fn given_many(&mut self, lines: impl IntoIterator<Item = String>) {
         for line in lines.into_iter().flat_map(|line| expand(&line)) {
             let response = self.apply_unchecked(&line);
@@ -86,7 +87,7 @@ impl Machine {
         self.check_invariants("many commands");
     }
 
-    /// Applies commands and says what each answered and changed.
+    /// Applies commands and renders the response and row changes of each.
     pub(crate) fn steps(&mut self, lines: &str) -> String {
         let count = commands(lines).count();
         let steps = commands(lines).map(|line| {
@@ -107,7 +108,7 @@ impl Machine {
         format!("{}\n{changes}", render::response(&response))
     }
 
-    /// Applies one line; afterwards the invariants hold.
+    /// Applies one line and then checks the invariants.
     pub(crate) fn apply(&mut self, line: &str) -> Response {
         let response = self.apply_unchecked(line);
         self.check_invariants(line);
@@ -134,8 +135,8 @@ impl Machine {
         response
     }
 
-    /// How often at most a command would look from the first on for the same rows. Nothing is
-    /// changed.
+    /// Returns the highest number of times that a command would scan any one prefix from its start.
+    /// Does not change the state.
     pub(crate) fn searches(&self, line: &str) -> usize {
         let view = Counted {
             state: &self.state,
@@ -146,7 +147,7 @@ impl Machine {
         view.searches.into_inner().into_values().max().unwrap_or(0)
     }
 
-    /// Writes a row that no command can write yet.
+    /// Writes a row directly, to set up a state without commands.
     pub(crate) fn put<R: prost::Message>(&mut self, key: &Key<R>, row: &R) {
         let mut transaction = Transaction::new(&self.state);
         transaction.put(key, row);

@@ -1,4 +1,4 @@
-//! Putting manifests: what they need, what they hold, what refers to them.
+//! Storing manifests: their required content, their references and their referrers.
 
 use expect_test::expect;
 

@@ -1,4 +1,4 @@
-//! Commands as text. One line is one command:
+//! A text notation for commands, with one command per line:
 //!
 //! ```text
 //! [@now] [node.boot#serial[/lowest]] command
@@ -31,9 +31,9 @@
 //! A setting is `reading MS`, `uploads MS`, `untagged MS`, `only REPOSITORY` (of `untagged`),
 //! `paused` or `resumed`.
 //!
-//! A content is a blob (`d1`) or a child manifest (`m1*`); with `?` it may be absent. A tag `t*300`
-//! stands for 300 tags. Without `@now` a command is stamped with the time of the one before it.
-//! Wall clocks read 1000 more than cluster time.
+//! A content is a blob (`d1`) or a child manifest (`m1*`), and a trailing `?` makes it optional.
+//! The tag `t*300` stands for 300 tags. Without `@now`, a command has the timestamp of the previous
+//! one. Wall-clock time is the timestamp plus 1000.
 
 use std::collections::VecDeque;
 
@@ -43,16 +43,16 @@ use roadstead_proto::rpc::metadata::{
 };
 use roadstead_proto::rpc::state::{Grant, Owner, Untagged};
 
-/// What a wall clock reads when cluster time is zero.
+/// The wall-clock time at cluster time zero.
 pub(crate) const UNIX_OFFSET_MS: u64 = 1000;
 
-/// The size of every blob that is committed.
+/// The size of every committed blob.
 pub(crate) const BLOB_SIZE: u64 = 9;
 
-/// Words for the reader only.
+/// Words that only aid readability, and that the parser ignores.
 const FILLERS: [&str; 7] = ["in", "at", "by", "as", "from", "to", "of"];
 
-/// Reads a command; `now_ms` is the time of the one before.
+/// Parses a command. `now_ms` is the time of the previous command.
 pub(crate) fn parse(line: &str, now_ms: u64) -> Command {
     let mut words = Words::new(line);
     let now_ms = words.stamp().unwrap_or(now_ms);
@@ -325,7 +325,7 @@ fn content_action(name: &str, words: &mut Words) -> Option<Action> {
     })
 }
 
-/// The words of one line that are not read yet.
+/// The unread words of one line.
 struct Words {
     left: VecDeque<String>,
 }
@@ -353,14 +353,14 @@ impl Words {
         self.left.pop_front().map(|word| number(&word))
     }
 
-    /// The next word, if it is a number.
+    /// Consumes the next word if it is a number.
     fn leading_number(&mut self) -> Option<u64> {
         let number = self.left.front()?.parse().ok()?;
         self.left.pop_front();
         Some(number)
     }
 
-    /// The word after the next one, if that is `name`.
+    /// If the next word is `name`, consumes it and returns the value that follows.
     fn setting(&mut self, name: &str) -> Option<String> {
         self.left.front().filter(|word| *word == name)?;
         self.left.pop_front();
@@ -371,7 +371,7 @@ impl Words {
         self.left.drain(..).collect()
     }
 
-    /// The words up to the next of `ends`.
+    /// Consumes the words before the next occurrence of any of `ends`.
     fn until(&mut self, ends: &[&str]) -> Vec<String> {
         let is_end = |word: &String| ends.contains(&word.as_str());
         let count = self.left.iter().position(is_end);

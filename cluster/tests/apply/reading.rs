@@ -1,5 +1,4 @@
-//! Questions that are asked of the state: what is being deleted reads as absent; lists come in
-//! pages.
+//! Queries of the state. Content that is being deleted reads as absent, and listings are paginated.
 
 use roadstead_cluster::metadata::keys;
 use roadstead_cluster::metadata::limits::TAGS_PER_DELETION_STEP;
@@ -86,7 +85,7 @@ fn referrers_come_in_pages_without_those_that_are_being_deleted() {
     assert_eq!(referrers(&machine, Some("r3"), 3), page(&["r4"], false));
     machine.given("delete r1 in a\n delete r2 in a");
     assert_eq!(referrers(&machine, None, 9), page(&["r3", "r4"], false));
-    // A page without items could not be gone on from.
+    // A client could not continue from an empty page.
     assert_eq!(referrers(&machine, None, 1), page(&["r3"], true));
     machine.given("delete r4 in a");
     assert_eq!(referrers(&machine, None, 1), page(&["r3"], false));

@@ -1,4 +1,4 @@
-//! Answers and rows as text, to be read in a snapshot. Wall clock times are written `u1000`.
+//! Renders responses and rows as text for snapshots. Wall-clock times are written as `u1000`.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +8,7 @@ use roadstead_proto::rpc::metadata::response::Outcome;
 use roadstead_proto::rpc::metadata::{Refusal, Response};
 use roadstead_proto::rpc::state::{self, object};
 
-/// Every row of the state: `table key` to its value.
+/// Renders every row of the state, as a map from `table key` to the value.
 pub(crate) fn rows(view: &impl View) -> BTreeMap<String, String> {
     let mut lines = BTreeMap::new();
     for table in Table::ALL {
@@ -21,7 +21,7 @@ pub(crate) fn rows(view: &impl View) -> BTreeMap<String, String> {
     lines
 }
 
-/// What became of the rows: `+` is new, `~` has a new value, `-` is gone.
+/// Renders the changed rows: `+` was added, `~` was modified and `-` was deleted.
 pub(crate) fn changes(
     before: &BTreeMap<String, String>,
     after: &BTreeMap<String, String>,
@@ -44,7 +44,7 @@ pub(crate) fn changes(
     lines.into_iter().map(|(_, line)| line).collect()
 }
 
-/// An answer.
+/// Renders a response.
 pub(crate) fn response(response: &Response) -> String {
     match response.outcome.as_ref().expect("an outcome") {
         Outcome::Refusal(refusal) => refusal_text(refusal),
@@ -105,7 +105,7 @@ fn bytes_text(bytes: &[u8]) -> String {
     String::from_utf8_lossy(bytes).into_owned()
 }
 
-/// `name`, if it is so.
+/// Renders `name` if the flag is set.
 fn flag(is_so: bool, name: &str) -> String {
     if is_so {
         format!(" {name}")
@@ -114,7 +114,7 @@ fn flag(is_so: bool, name: &str) -> String {
     }
 }
 
-/// `name value`, if there is one.
+/// Renders `name value` unless the value is empty.
 fn part(name: &str, value: &str) -> String {
     if value.is_empty() {
         String::new()
@@ -237,7 +237,7 @@ fn object(row: state::Object) -> String {
     }
 }
 
-/// `offset 5 c5 h-c5` is an offset with its checkpoint and hash state.
+/// Renders an upload. `offset 5 c5 h-c5` is an offset with its checkpoint and hash state.
 fn upload(row: &state::Upload) -> String {
     let owner = row.owner.expect("an owner");
     let states = [&row.checkpoint, &row.hash_state].map(|state| part("", &bytes_text(state)));

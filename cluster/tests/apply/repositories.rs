@@ -235,7 +235,7 @@ fn a_deletion_of_a_manifest_may_end_before_that_of_its_repository() {
     assert_eq!(steps_left(&mut machine), 1);
 }
 
-/// The lines of a snapshot that say what was asked and answered.
+/// Returns only the command and response lines of a snapshot.
 fn answers(text: &str) -> String {
     let is_answer = |line: &&str| !line.starts_with(['+', '-', '~']);
     text.lines()
@@ -244,7 +244,7 @@ fn answers(text: &str) -> String {
         .collect()
 }
 
-/// The rows that name a repository, whatever the table, except for remembered commits.
+/// Returns the rows whose keys contain a repository's name, except commit records and object rows.
 fn rows_of(machine: &Machine, repository: &str) -> Vec<String> {
     let rows = render::rows(&machine.state);
     let names = rows.into_keys().filter(|name| {
@@ -256,7 +256,8 @@ fn rows_of(machine: &Machine, repository: &str) -> Vec<String> {
     names.collect()
 }
 
-/// Goes on to the end, as whoever comes after a crash does. Returns how many steps it took.
+/// Continues the deletion until it finishes, as a node does after a crash. Returns the number of
+/// steps.
 fn steps_left(machine: &mut Machine) -> usize {
     for step in 1..100 {
         if render::response(&machine.apply("continue-repository a")) == "finished" {
@@ -293,7 +294,7 @@ fn tags_of_many_manifests_go_in_steps_before_the_manifests() {
     assert_eq!(count(&machine), [2, 2 * many as u64 + 1, 1]);
     machine.given("delete-repository a");
     assert_eq!(count(&machine), [2, many as u64 + 1, 1]);
-    // What lost its tags is unheld, but nobody may take it.
+    // A manifest that lost its tags is unheld, but must not expire during the deletion.
     machine.given("settings untagged 1\n @900 expire a/m");
     machine.given("continue-repository a");
     assert_eq!(count(&machine), [2, 1, 1]);
@@ -333,7 +334,8 @@ fn manifests_go_in_steps_whatever_parked_them() {
     let all = |line: fn(usize) -> String| (0..2 * step).map(line);
     machine.given_many(all(|number| format!("put r{number:03} in a subject m")));
     machine.given_many(all(|number| format!("@300 expire a/r{number:03}")));
-    // The subject sorts first and goes first; its referrers are not told, because they go too.
+    // The subject sorts first and is removed first. Its referrers are not released, because they
+    // are removed too.
     let response = machine.apply("@400 delete-repository a");
     assert_eq!(render::response(&response), "to be continued");
     assert_eq!(count(&machine), [step as u64 + 1, 0, 1]);
@@ -358,7 +360,8 @@ fn a_step_ends_when_its_manifests_have_let_enough_go() {
         all.collect()
     };
     let mut machine = Machine::after("");
-    // Two make a step full, to the last one; the third is one more than fits.
+    // The first two manifests fill a step exactly. The third leaves room for one more reference, so
+    // the fourth is removed in the same step.
     for name in ["m1", "m2"] {
         let half = contents(CONTENTS_PER_DELETION_STEP / 2);
         machine.given(&format!("put {name} in a of {half}"));
@@ -385,7 +388,7 @@ fn links_go_in_steps_and_the_last_link_of_a_blob_reclaims_its_object() {
     let text = machine.steps("@7 delete-repository a");
     assert!(text.starts_with("to be continued\n"), "{text}");
     assert_eq!(count(&machine), [0, 0, step as u64 + 1]);
-    // Neither the one that `b` holds nor a key that is new.
+    // Each removed link reclaims its object, except for the blob that `b` also links.
     assert_eq!(text.matches("= reclaimed 7 size 9").count(), step - 1);
     machine.given("continue-repository a");
     assert_eq!(count(&machine), [0, 0, 1]);
@@ -429,8 +432,8 @@ fn as_many_links_as_one_step_removes_go_at_once() {
     assert_eq!(render::response(&response), "finished");
 }
 
-/// A crash between two steps loses nothing: the state says how to go on, and a step that is
-/// repeated, late or from another node, does no harm.
+/// A crash between two steps loses nothing, because the state records where to resume. A step that
+/// is repeated, late or from another node is harmless.
 #[test]
 fn a_deletion_that_was_left_is_found_and_ends() {
     let many = 2 * TAGS_PER_DELETION_STEP + 1;
@@ -439,7 +442,7 @@ fn a_deletion_that_was_left_is_found_and_ends() {
     let listed = read::deletions(&machine.state, 9).unwrap();
     assert_eq!(listed, [("a".to_owned(), String::new())]);
     assert_eq!(steps_left(&mut machine), 2);
-    // A late step does not touch what was made since.
+    // A late step does not affect content that was created since.
     machine.given("put m in a tags x");
     expect![[r#"
         finished

@@ -1,4 +1,4 @@
-//! A request happens once, however often it is proposed.
+//! Request deduplication: a request is executed at most once, however often it is proposed.
 
 use expect_test::expect;
 use roadstead_cluster::metadata::keys;
@@ -192,7 +192,7 @@ fn an_outstanding_request_keeps_its_answer_while_others_go() {
     );
 }
 
-/// How many answers to node 1 are kept.
+/// Returns the number of recorded responses for node 1.
 fn kept(machine: &Machine) -> usize {
     let rows = machine.state.keys(&keys::requests(1), &[], usize::MAX);
     rows.expect("the state can be read").len()
@@ -216,7 +216,7 @@ fn one_command_drops_sixteen_answers_at_most() {
 #[test]
 fn numbers_that_never_came_are_passed_over() {
     let mut machine = Machine::after("1.1#1 settings");
-    // Those between found no leader, and were given up.
+    // The serials in between found no leader and were abandoned.
     for serial in 1_000..1_100 {
         machine.given(&format!("1.1#{serial}/{serial} settings"));
     }

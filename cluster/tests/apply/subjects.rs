@@ -1,4 +1,5 @@
-//! A living subject holds its referrers: the collector parks them until it is deleted.
+//! A subject holds its referrers while it exists. The collector *parks* such a referrer: it removes
+//! the referrer from the `unheld` queue until the subject is deleted.
 
 use expect_test::expect;
 use roadstead_cluster::metadata::garbage;
@@ -302,7 +303,7 @@ fn a_referrer_that_is_being_deleted_is_told_nothing() {
     .assert_eq(&machine.steps("@7 delete m in a"));
 }
 
-/// A subject with `count` referrers that were all parked at 300.
+/// Returns a state with one subject and `count` referrers, all parked at time 300.
 fn with_referrers(count: usize) -> Machine {
     let mut machine = Machine::after("settings untagged 300\n put m in a tags x");
     let all = |line: fn(usize) -> String| (0..count).map(line);
@@ -312,7 +313,7 @@ fn with_referrers(count: usize) -> Machine {
     machine
 }
 
-/// How many manifests the collector would find.
+/// Returns the number of manifests in the `unheld` queue.
 fn waiting(machine: &Machine) -> u64 {
     let backlog = garbage::backlog(&machine.state, usize::MAX).expect("a backlog");
     backlog.manifests.count
@@ -332,12 +333,12 @@ fn more_referrers_come_back_in_steps_and_the_subject_goes_with_the_last() {
     let mut machine = with_referrers(2 * step + 1);
     let response = machine.apply("@1000 delete m in a");
     assert_eq!(render::response(&response), "to be continued");
-    // And the subject itself, which has lost its tag.
+    // The count includes the subject itself, which has lost its tag.
     assert_eq!(waiting(&machine), step as u64 + 1);
     let rows = render::rows(&machine.state);
     assert_eq!(rows["deletions a/m"], "tag x told r255");
 
-    // The subject is as good as gone, and one that comes now is not overlooked.
+    // The subject can no longer be pushed, and a referrer that arrives now is still queued.
     let text = machine.steps(
         "@1010 put m in a
          put r100x in a subject m

@@ -1,4 +1,4 @@
-//! Tags: set, moved, deleted, and counted.
+//! Setting, moving, deleting and counting tags.
 
 use expect_test::expect;
 

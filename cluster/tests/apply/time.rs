@@ -1,4 +1,4 @@
-//! Cluster time never goes back, and unknown commands stop the node.
+//! Cluster time never decreases, and an unknown command stops the node.
 
 use expect_test::expect;
 use roadstead_cluster::metadata::{Fault, Transaction, apply};

@@ -1,4 +1,4 @@
-//! Uploads under one owner: begin, checkpoint, release, cancel.
+//! Beginning, checkpointing, releasing and cancelling an upload that has a single owner.
 
 use expect_test::expect;
 

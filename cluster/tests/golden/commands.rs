@@ -1,4 +1,4 @@
-//! Commands and answers.
+//! Golden encodings of commands and responses.
 
 use expect_test::expect;
 use roadstead_proto::rpc::metadata::command::Action;
@@ -14,8 +14,8 @@ use roadstead_proto::rpc::state::{AdminCall, Grant, Owner, Untagged, Upload};
 
 use crate::encoded;
 
-/// The place of an action in the list of samples, and how many there are. A new variant gets the
-/// next number and a sample.
+/// Returns the index of an action in the list of samples, which has `ACTIONS` entries. A new
+/// variant needs the next index and a sample.
 fn place(action: &Action) -> usize {
     match action {
         Action::FoundCluster(_) => 0,
@@ -606,7 +606,7 @@ fn commands_are_encoded_as_ever() {
     .assert_eq(&lines);
 }
 
-/// What was added to a command later: without it, the command is encoded as before.
+/// Covers fields that were added to a command later. Without them, its encoding is unchanged.
 #[test]
 fn settings_that_came_later_are_encoded_as_ever() {
     let change = rpc::ChangeSettings {
@@ -645,7 +645,7 @@ fn settings_that_came_later_are_encoded_as_ever() {
     expect!["08ac02"].assert_eq(&encoded(&verified));
 }
 
-/// The deletion of a repository goes on by the command that a manifest's goes on by.
+/// Repository deletions and manifest deletions are continued by the same command.
 #[test]
 fn the_next_step_of_a_repository_is_encoded_as_ever() {
     let step = rpc::ContinueDeletion {
@@ -693,7 +693,8 @@ fn upload() -> Upload {
     }
 }
 
-/// As `place`, of answers.
+/// Returns the name of an outcome. As in `place`, the exhaustive match forces an update for each
+/// new variant.
 fn outcome_name(outcome: &Outcome) -> &'static str {
     match outcome {
         Outcome::Refusal(_) => "Refusal",

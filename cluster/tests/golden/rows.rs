@@ -1,4 +1,4 @@
-//! Tables, keys and rows.
+//! Golden table names, and golden encodings of keys and rows.
 
 use std::fmt::Debug;
 
@@ -17,7 +17,7 @@ fn text(text: &str) -> String {
     text.to_owned()
 }
 
-/// A key, and the row that lies under it.
+/// Renders a key and its row.
 fn line<R: Message + Default + PartialEq + Debug>(key: &Key<R>, row: &R) -> String {
     let (table, key) = (key.table().name(), hex(key.bytes()));
     let row = encoded(row);
@@ -35,7 +35,7 @@ fn presence(key: &Key<state::Presence>) -> String {
     line(key, &state::Presence {})
 }
 
-/// The samples of a table. A new table does not compile until it has one.
+/// Renders the samples of a table. A new table does not compile until it has one.
 fn samples(table: Table) -> String {
     let (repository, digest) = ("a/b", "sha256:d");
     match table {
@@ -303,7 +303,7 @@ fn manifests(repository: &str) -> String {
     line(&keys::manifest(repository, "sha256:m"), &row)
 }
 
-/// Without a referrer: none was told yet.
+/// Renders deletion rows. An empty `last_referrer` means that no referrer has been released yet.
 fn deletions(repository: &str) -> String {
     let told = state::Deletion {
         last_referrer: text("sha256:r"),

@@ -1,4 +1,4 @@
-//! What each command does, in the simplest words.
+//! The naive model's implementation of each command.
 
 use roadstead_proto::rpc::metadata::command::Action;
 use roadstead_proto::rpc::metadata::refusal::Reason;
@@ -8,7 +8,7 @@ use roadstead_proto::rpc::metadata::{self as rpc, Response};
 use crate::facts::{BlobFacts, Life, Name};
 use crate::naive::{Manifest, Naive, Object, Upload, name, no, no_because_of, outcome, yes};
 
-/// As many tags go in one step of a deletion.
+/// The number of tags that one deletion step removes.
 const TAGS_PER_STEP: usize = 256;
 
 const HOUR_MS: u64 = 3_600_000;
@@ -61,7 +61,7 @@ impl Naive {
         };
         self.follow(&before);
         match response.outcome {
-            // The answer is the row as it is when everything is settled.
+            // The response contains the row after all consequences have been applied.
             Some(Outcome::Claimed(_)) => self.claimed(action),
             _ => response,
         }
@@ -100,7 +100,7 @@ impl Naive {
         yes()
     }
 
-    /// Why nobody may do this to the upload, if so.
+    /// Returns the refusal for a command on an unknown upload or with a stale epoch.
     fn refusal(&self, upload: &str, epoch: u64) -> Option<Response> {
         match self.uploads.get(upload) {
             None => Some(no(Reason::UploadUnknown)),
@@ -144,7 +144,7 @@ impl Naive {
                 return no(Reason::KeyUsed);
             }
             let abandoned = std::mem::replace(&mut upload.key, claim.fresh_key.clone());
-            // The first key that has a checkpoint, or may have, is what is read from.
+            // The data is read from the first key that has, or may have, a checkpoint.
             upload.former.get_or_insert(abandoned);
         }
         upload.is_released = false;
@@ -174,7 +174,7 @@ impl Naive {
             return no(Reason::Deleting);
         }
         let upload = self.uploads.remove(&commit.upload).expect("an upload");
-        // The object is whole: nothing unfinished is left of it.
+        // The object is complete, so no unfinished write remains.
         let object = self.objects.get_mut(&upload.key).expect("its object");
         object.checkpoint.clear();
         object.size = commit.size;
@@ -218,7 +218,7 @@ impl Naive {
         yes()
     }
 
-    /// Whether the blob can be read in the repository.
+    /// Returns whether the blob can be read in the repository.
     fn is_readable(&self, link: &Name) -> bool {
         self.links.contains_key(link) && !self.doomed.contains(&link.0)
     }
@@ -282,7 +282,7 @@ impl Naive {
         }
     }
 
-    /// Somebody saw the manifest: if nothing holds it, that is so from now.
+    /// Resets the unheld time of a manifest to now, if it is unheld.
     fn renew_unheld(&mut self, at: &Name) {
         if self.is_living(at)
             && let Some(manifest) = self.manifests.get_mut(at)
@@ -384,7 +384,7 @@ impl Naive {
         outcome(Outcome::Deletion(rpc::Deletion { is_finished }))
     }
 
-    /// What was said about a manifest is worth nothing by itself from now on.
+    /// Releases the referrers of a deleted subject, so that their own age starts now.
     fn tell_referrers(&mut self, subject: &Name) {
         let all = self.manifests.iter();
         let told = all.filter(|(at, it)| at.0 == subject.0 && it.subject == subject.1);
@@ -402,7 +402,8 @@ impl Naive {
         self.empty(repository)
     }
 
-    /// Tags go in steps; there are never enough of other things in this world to need one.
+    /// Runs one step of a repository's deletion. Only tags need several steps, because the model
+    /// never has enough manifests or links.
     fn empty(&mut self, repository: &str) -> Response {
         let mut is_finished = true;
         if self.doomed.contains(repository) {
@@ -442,7 +443,7 @@ impl Naive {
         outcome(Outcome::Expired(rpc::Expired { count }))
     }
 
-    /// Many at once are as one after the other.
+    /// Expires a batch, with the same result as expiring its manifests one at a time.
     fn expire_manifests(&mut self, expire: &rpc::ExpireManifests) -> Response {
         let mut count = 0;
         for named in &expire.manifests {

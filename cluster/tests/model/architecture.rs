@@ -1,5 +1,5 @@
-//! The architecture invariants, as sentences about one step: how it was, the command, how it is.
-//! They know nothing of the model's predictions.
+//! The architecture invariants, as assertions about one step: the previous state, the command and
+//! the next state. They do not use the model's predictions.
 
 use std::collections::BTreeSet;
 
@@ -9,10 +9,10 @@ use roadstead_proto::rpc::metadata::command::Action;
 
 use crate::facts::{Facts, Life};
 
-/// Watches the steps of one history.
+/// Checks the successive steps of one history.
 #[derive(Debug, Default)]
 pub(crate) struct Watch {
-    /// Keys that were forgotten.
+    /// Object keys whose records were removed by `Forget`.
     gone: BTreeSet<String>,
 }
 
@@ -34,7 +34,8 @@ impl Watch {
         self.keys_move_forward_only(before, action, after)
     }
 
-    /// An object key has one writer, once: `Uploading`, `Live`, `Reclaimed`, gone.
+    /// Checks that an object key has one writer, once. Its state only moves from `Uploading`
+    /// through `Live` and `Reclaimed` to forgotten.
     fn keys_move_forward_only(
         &mut self,
         before: &Facts,
@@ -71,7 +72,7 @@ fn time_never_goes_back(before: &Facts, after: &Facts) -> Result<(), TestCaseErr
     Ok(())
 }
 
-/// Written before linked, unlinked before deleted.
+/// Checks that objects are written before they are linked, and unlinked before they are deleted.
 fn no_blob_record_names_what_is_not_live(after: &Facts) -> Result<(), TestCaseError> {
     for (digest, blob) in &after.blobs {
         let life = after.objects.get(&blob.object_key);
@@ -85,7 +86,8 @@ fn no_blob_record_names_what_is_not_live(after: &Facts) -> Result<(), TestCaseEr
     Ok(())
 }
 
-/// What a client has seen can be used for at least one grace, whatever the collector thinks.
+/// Checks that a blob stays usable for at least one grace period after a client has seen it,
+/// regardless of what the collector proposes.
 fn links_go_only_without_reference_and_hold(
     before: &Facts,
     action: &Action,
@@ -98,7 +100,7 @@ fn links_go_only_without_reference_and_hold(
         let is_right = match action {
             Action::Condemn(_) => hold.is_some_and(|until| until <= after.now_ms),
             Action::DeleteBlob(_) => hold.is_some(),
-            // Whoever deletes a whole repository asks nobody.
+            // A repository deletion overrides references and holds.
             Action::DeleteRepository(delete) => delete.repository == link.0,
             Action::ContinueDeletion(_) => before.doomed.contains(&link.0),
             _ => false,
@@ -112,8 +114,9 @@ fn links_go_only_without_reference_and_hold(
     Ok(())
 }
 
-/// The collector takes nothing that somebody may still need: neither a tag nor a living subject
-/// holds it, and its age is longer than what a client that saw it was promised.
+/// Checks that the collector removes no manifest that may still be needed. Neither a tag nor an
+/// existing subject may hold it, and it must have been unheld for longer than a client was
+/// promised.
 fn manifests_expire_only_without_tag_subject_and_visitor(
     before: &Facts,
     action: &Action,
@@ -182,7 +185,8 @@ fn acknowledged_offsets_never_go_back(before: &Facts, after: &Facts) -> Result<(
     for (id, was) in &before.uploads {
         if let Some(is) = after.uploads.get(id) {
             prop_assert!(is.offset >= was.offset, "{id} went back to {}", is.offset);
-            // The bytes up to there are readable: of the former key, or of this one.
+            // The data up to the offset must be readable, under either the former or the current
+            // key.
             prop_assert!(
                 is.offset == 0 || !is.checkpoint.is_empty(),
                 "{id} lost its bytes"

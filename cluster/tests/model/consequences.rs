@@ -1,10 +1,10 @@
-//! What follows from what is there, worked out for everything after every command.
+//! The derived state of the naive model, which is recomputed in full after every command.
 
 use crate::facts::Life;
 use crate::naive::{Naive, Object};
 
 impl Naive {
-    /// Draws the conclusions of a command; `before` is how it was.
+    /// Applies the consequences of a command. `before` is the state before the command.
     pub(crate) fn follow(&mut self, before: &Self) {
         self.forget_blobs_without_links();
         self.hold_links_that_lost_their_manifests(before);

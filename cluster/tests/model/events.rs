@@ -9,14 +9,14 @@ use roadstead_proto::rpc::state::event::Kind;
 
 use crate::facts::{Facts, Name};
 
-/// The manifests that a client can pull.
+/// Returns the manifests that a client can pull.
 fn visible(facts: &Facts) -> BTreeSet<Name> {
     let manifests = facts.manifests.iter();
     let visible = manifests.filter(|(name, it)| !it.deleting && !facts.doomed.contains(&name.0));
     visible.map(|(name, _)| name.clone()).collect()
 }
 
-/// Replaying the events on the tags and manifests before a command gives those after it.
+/// Checks that replaying a command's events on the previous tags and manifests yields the new ones.
 pub(crate) fn check(before: &Facts, emitted: &[Event], after: &Facts) -> Result<(), TestCaseError> {
     if after
         .settings

@@ -1,5 +1,5 @@
-//! What can be seen of a state: the things that a client, the collector or an operator asks for.
-//! The state machine's tables and the naive model are both brought into this form and compared.
+//! The observable state: everything that a client, the collector or an operator can query. The
+//! state machine's tables and the naive model are both converted to this form and compared.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,7 +13,7 @@ use roadstead_proto::rpc::state::{self, object};
 /// Two names: a repository and a tag or digest, or an upload and a digest.
 pub(crate) type Name = (String, String);
 
-/// The life of an object key.
+/// The lifecycle state of an object key.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Life {
     Uploading(String),
@@ -39,26 +39,26 @@ pub(crate) struct BlobFacts {
     pub(crate) damaged: bool,
 }
 
-/// Everything that can be seen.
+/// The complete observable state.
 #[derive(Debug, Default, Clone, PartialEq)]
 pub(crate) struct Facts {
     pub(crate) now_ms: u64,
     pub(crate) settings: Option<state::Settings>,
-    /// Boot and highest feature level of each node, and whether it was removed.
+    /// Each node's boot number and highest feature level, and whether it was removed.
     pub(crate) nodes: BTreeMap<u64, (u64, u64, bool)>,
-    /// How many manifests, tags and links each repository says it has.
+    /// Each repository's counters of manifests, tags and links.
     pub(crate) repositories: BTreeMap<String, [u64; 3]>,
-    /// Those that are being deleted.
+    /// The repositories that are being deleted.
     pub(crate) doomed: BTreeSet<String>,
     pub(crate) tags: BTreeMap<Name, String>,
     pub(crate) manifests: BTreeMap<Name, ManifestFacts>,
-    /// Manifests that the collector would find, and since when nothing holds them.
+    /// The manifests in the collector's queue, with the time at which each became unheld.
     pub(crate) unheld: BTreeSet<(u64, Name)>,
     pub(crate) bodies: BTreeMap<Name, Vec<u8>>,
-    /// For a repository and a subject, the manifests that a list of referrers shows.
+    /// The referrers that are listed for each repository and subject.
     pub(crate) referrers: BTreeMap<Name, Vec<String>>,
     pub(crate) blobs: BTreeMap<String, BlobFacts>,
-    /// The end of a link's hold, while no manifest references it.
+    /// The end of each link's hold, or `None` while a manifest references it.
     pub(crate) links: BTreeMap<Name, Option<u64>>,
     pub(crate) objects: BTreeMap<String, Life>,
     pub(crate) uploads: BTreeMap<String, state::Upload>,
@@ -74,7 +74,7 @@ fn rows<R: prost::Message + Default>(view: &impl View, table: Table) -> Vec<(Vec
     view.rows(&prefix, &[], usize::MAX).expect("rows")
 }
 
-/// Nothing of a repository that is being deleted can be read any more.
+/// Asserts that no content of a repository that is being deleted can be read.
 fn must_read_as_absent(view: &impl View, repository: &str) {
     assert_eq!(read::repository(view, repository).expect("a look"), None);
     let listed = read::repositories(view, None, usize::MAX).expect("a page");
@@ -99,7 +99,7 @@ fn must_read_as_absent(view: &impl View, repository: &str) {
 }
 
 impl Facts {
-    /// Looks at a state.
+    /// Reads the facts from a state.
     pub(crate) fn of(view: &impl View) -> Self {
         let mut facts = Self {
             now_ms: read::now_ms(view).expect("a clock"),
@@ -194,7 +194,7 @@ impl Facts {
         }
     }
 
-    /// Compares one kind of fact after the other, so that a difference is short to read.
+    /// Compares one field at a time, so that a failure prints a short diff.
     pub(crate) fn must_equal(&self, predicted: &Self) -> Result<(), TestCaseError> {
         prop_assert_eq!(self.now_ms, predicted.now_ms);
         prop_assert_eq!(&self.settings, &predicted.settings);

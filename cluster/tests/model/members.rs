@@ -1,4 +1,4 @@
-//! What commands about the cluster itself do, naively.
+//! The naive model's implementation of the commands for bootstrap, membership and settings.
 
 use roadstead_proto::rpc::metadata::refusal::Reason;
 use roadstead_proto::rpc::metadata::response::Outcome;

@@ -1,8 +1,9 @@
-//! The naive model: facts of the domain in plain maps, and what a command does to them in the
-//! simplest words. It has no mirrors, counters, candidates or rows to keep in step. What the state
-//! machine writes down at each place, the model works out afterwards from what is there
-//! (`consequences.rs`): an object that nobody names is reclaimed, a blob that nobody links is
-//! gone, a link that lost its last manifest has a new hold.
+//! The naive model keeps the registry's facts in plain maps and implements each command in the
+//! simplest way. It has no reverse indexes, counters or queues to keep consistent.
+//!
+//! The state machine updates derived state as part of each change, whereas the model recomputes it
+//! afterwards (`consequences.rs`): an unreferenced object is reclaimed, an unlinked blob is
+//! removed, and a link that lost its last manifest gets a new hold.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -29,16 +30,17 @@ pub(crate) struct Manifest {
     pub(crate) subject: String,
     pub(crate) unheld_since_ms: Option<u64>,
     pub(crate) is_doomed: bool,
-    /// The collector came, found a living subject, and will not come again.
+    /// Whether the collector found that the subject exists, and removed the manifest from its
+    /// queue.
     pub(crate) is_parked: bool,
 }
 
 #[derive(Debug, Clone)]
 pub(crate) struct Object {
     pub(crate) life: Life,
-    /// The last checkpoint that was written on this key.
+    /// The last checkpoint that was recorded for this key.
     pub(crate) checkpoint: Vec<u8>,
-    /// How many bytes on this key anybody was told of.
+    /// The number of acknowledged bytes under this key.
     pub(crate) size: u64,
 }
 
@@ -47,7 +49,7 @@ pub(crate) struct Upload {
     pub(crate) repository: String,
     pub(crate) algorithm: String,
     pub(crate) key: String,
-    /// The key whose bytes a claimer has not taken over yet.
+    /// The previous key, whose data the new owner has not yet taken over.
     pub(crate) former: Option<String>,
     pub(crate) owner: Option<state::Owner>,
     pub(crate) epoch: u64,
@@ -59,13 +61,13 @@ pub(crate) struct Upload {
     pub(crate) last_claim: Option<rpc::ClaimUpload>,
 }
 
-/// What is so, in plain maps.
+/// The state of the model.
 #[derive(Debug, Default, Clone)]
 pub(crate) struct Naive {
     pub(crate) now_ms: u64,
     pub(crate) settings: Option<state::Settings>,
     pub(crate) nodes: BTreeMap<u64, Node>,
-    /// Every answer that a request ever got; never dropped here.
+    /// The response to every request. The model never drops them.
     pub(crate) answers: BTreeMap<(u64, u64, u64), Response>,
     pub(crate) repositories: BTreeSet<String>,
     /// Repositories that are being deleted.
@@ -73,11 +75,11 @@ pub(crate) struct Naive {
     pub(crate) tags: BTreeMap<Name, String>,
     pub(crate) manifests: BTreeMap<Name, Manifest>,
     pub(crate) blobs: BTreeMap<String, BlobFacts>,
-    /// Until when a link was last held.
+    /// The end of each link's latest hold.
     pub(crate) links: BTreeMap<Name, u64>,
     pub(crate) objects: BTreeMap<String, Object>,
     pub(crate) uploads: BTreeMap<String, Upload>,
-    /// Where and when an upload became a digest.
+    /// The repository and time of each commit, by upload and digest.
     pub(crate) commits: BTreeMap<Name, (String, u64)>,
     /// When the registry last removed a link or manifest, from feature level 3.
     pub(crate) removed: BTreeMap<Name, u64>,
@@ -109,7 +111,7 @@ pub(crate) fn name(first: &str, second: &str) -> Name {
 }
 
 impl Naive {
-    /// Predicts the answer to a command, and remembers what is so afterwards.
+    /// Predicts the response to a command, and updates the model.
     pub(crate) fn execute(&mut self, command: &Command) -> Response {
         self.now_ms = self.now_ms.max(command.now_ms);
         let action = command.action.as_ref().expect("an action");
@@ -125,7 +127,8 @@ impl Naive {
         answer
     }
 
-    /// The answer to a request that must not happen now.
+    /// Returns the response to a request that must not be executed, because it is stale or
+    /// repeated.
     fn answer_of(&mut self, origin: &Origin) -> Option<Response> {
         let node = self.nodes.get_mut(&origin.node);
         let Some(node) = node.filter(|node| node.boot == origin.boot && !node.is_removed) else {
@@ -144,7 +147,7 @@ impl Naive {
         self.now_ms + 2 * grace
     }
 
-    /// The manifests of a repository that point at `digest`.
+    /// Returns the manifests of a repository that reference `digest`.
     pub(crate) fn pointing_at(&self, repository: &str, digest: &str) -> Vec<String> {
         let manifests = self.manifests.iter().filter(|((at, _), manifest)| {
             at == repository && manifest.contents.iter().any(|it| it.digest == digest)
@@ -162,7 +165,7 @@ impl Naive {
         self.tags.iter().any(is_tagged) || self.is_referenced(manifest)
     }
 
-    /// Every object key that was used and is not forgotten, with its state.
+    /// Returns every object key that was used and is not yet forgotten, with its state.
     pub(crate) fn objects(&self) -> Vec<(&String, &Life)> {
         self.objects
             .iter()
@@ -170,12 +173,12 @@ impl Naive {
             .collect()
     }
 
-    /// The key of a blob.
+    /// Returns the object key of a blob.
     pub(crate) fn key_of(&self, digest: &str) -> Option<String> {
         self.blobs.get(digest).map(|blob| blob.object_key.clone())
     }
 
-    /// The manifest with the most tags.
+    /// Returns the manifest with the most tags.
     pub(crate) fn largest_manifest(&self) -> Option<Name> {
         let count = |at: &Name| {
             let tags = self.tags.iter();
@@ -185,7 +188,7 @@ impl Naive {
         self.manifests.keys().max_by_key(|at| count(at)).cloned()
     }
 
-    /// Manifests whose deletion has begun, and repositories, under an empty digest.
+    /// Returns the deletions in progress. A repository's deletion has an empty digest.
     pub(crate) fn begun_deletions(&self) -> Vec<Name> {
         let manifests = self.manifests.iter().filter(|(_, it)| it.is_doomed);
         let repositories = self.doomed.iter().map(|repository| name(repository, ""));
@@ -195,24 +198,24 @@ impl Naive {
             .collect()
     }
 
-    /// When an upload that stands still is over.
+    /// Returns when an upload expires if it stays idle.
     pub(crate) fn upload_due_ms(&self, upload: &Upload) -> Option<u64> {
         let age_ms = self.settings.as_ref()?.upload_age_ms?;
         (age_ms > 0).then_some(upload.updated_at_ms + age_ms)
     }
 
-    /// When a manifest that nothing holds is over.
+    /// Returns when an unheld manifest expires.
     pub(crate) fn manifest_due_ms(&self, manifest: &Manifest) -> Option<u64> {
         let settings = self.settings.as_ref()?;
         let age_ms = settings.untagged.as_ref()?.age_ms;
         if age_ms == 0 {
             return None;
         }
-        // Nothing goes sooner than a hold would end.
+        // A manifest is kept for at least the duration of a hold.
         Some(manifest.unheld_since_ms? + age_ms.max(2 * settings.grace_ms))
     }
 
-    /// Every time at which something will be over.
+    /// Returns every upcoming time at which an upload, manifest or hold expires.
     pub(crate) fn due_times(&self) -> Vec<u64> {
         let uploads = self.uploads.values().map(|it| self.upload_due_ms(it));
         let manifests = self.manifests.values().map(|it| self.manifest_due_ms(it));
@@ -221,7 +224,7 @@ impl Naive {
         times.filter(|due_ms| *due_ms >= self.now_ms).collect()
     }
 
-    /// Whether the manifest can be read.
+    /// Returns whether the manifest can be read.
     pub(crate) fn is_living(&self, manifest: &Name) -> bool {
         !self.doomed.contains(&manifest.0)
             && self.manifests.get(manifest).is_some_and(|it| !it.is_doomed)
@@ -245,7 +248,7 @@ impl Naive {
         }
     }
 
-    /// What should be seen now.
+    /// Returns the facts that the state machine should show now.
     pub(crate) fn facts(&self) -> Facts {
         let mut facts = Facts {
             now_ms: self.now_ms,

@@ -27,7 +27,7 @@ struct History {
     state: Memory,
     oracle: Oracle,
     commands: Vec<Command>,
-    /// A plan that is applied after other commands, and when it was made.
+    /// A plan that will be applied after other commands, and the time at which it was made.
     delayed: Option<(rpc::ApplyRetention, u64)>,
     reached: BTreeSet<String>,
 }
@@ -157,7 +157,7 @@ impl History {
         }
     }
 
-    /// The command for a repository, and the bytes that its preview reports.
+    /// Returns the retention command for a repository, and the bytes that its preview reports.
     fn plan(&self, repository: &str) -> (rpc::ApplyRetention, u64) {
         let now = retention::Now {
             cluster_ms: self.oracle.now_ms,
@@ -174,7 +174,8 @@ impl History {
         (command, bytes)
     }
 
-    /// A fresh plan removes exactly what the rules do not keep, and its preview is exact.
+    /// Checks that a fresh plan removes exactly what the rules do not keep, and that its preview is
+    /// exact.
     fn run_retention(&mut self, repository: &str) {
         let (plan, bytes) = self.plan(repository);
         let before = self.oracle.size(|name| name == repository);
@@ -188,7 +189,7 @@ impl History {
         assert!(matches!(outcome, Outcome::Removed(it) if it.tags + it.manifests == planned));
     }
 
-    /// A stale plan removes nothing that was used or became protected since.
+    /// Checks that a stale plan removes nothing that has since been used or become protected.
     fn delay_retention(&mut self, repository: &str) {
         let Some((plan, planned_ms)) = self.delayed.take() else {
             self.delayed = Some((self.plan(repository).0, self.oracle.now_ms));

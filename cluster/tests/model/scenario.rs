@@ -1,4 +1,5 @@
-//! Turns steps into commands, knowing the world from the naive model, never from the state machine.
+//! Converts steps to commands. It reads the current state from the naive model, never from the
+//! state machine.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,7 +16,7 @@ use crate::universe::{self, BLOBS, REPOSITORIES, TAGS, UPLOADS, Validation, pick
 
 const NODES: [u64; 3] = [1, 2, 3];
 
-/// A wall clock that has nothing to do with cluster time.
+/// A wall-clock time that is unrelated to cluster time.
 const UNIX_MS: u64 = 1_700_000_000_000;
 
 #[derive(Debug, Default)]
@@ -24,19 +25,20 @@ pub(crate) struct Scenario {
     pub(crate) commands: Vec<Command>,
     /// The last serial of each node's boot.
     serials: BTreeMap<(u64, u64), u64>,
-    /// Every key that a command ever named as fresh.
+    /// Every object key that has been generated as a fresh key.
     drawn: BTreeSet<String>,
 }
 
 impl Scenario {
-    /// A founded cluster with two nodes, in which uploads and manifests expire.
+    /// Returns the commands that bootstrap a two-node cluster in which uploads and manifests
+    /// expire.
     pub(crate) fn founding() -> [Action; 4] {
         let start = |node| start(node, true, 3);
         let ages = settings(None, Some(300), Some(150), None);
         [found(true), start(1), start(2), ages]
     }
 
-    /// Notes a command and predicts its answer.
+    /// Records a command and predicts its response.
     pub(crate) fn execute(&mut self, command: &Command) -> Response {
         self.commands.push(command.clone());
         self.naive.execute(command)
@@ -71,8 +73,8 @@ impl Scenario {
         }
     }
 
-    /// An earlier command, unless it would use a key that was forgotten meanwhile: keys are random
-    /// and a reclaimed one is kept for longer than any command is repeated.
+    /// Returns an earlier command to repeat, unless its object key has since been forgotten. That
+    /// cannot happen in production, where keys are random and a reclaimed key outlives every retry.
     fn repeated(&self, kind: &Kind) -> Option<Command> {
         let Kind::Repeat { back } = kind else {
             return None;
@@ -113,7 +115,7 @@ impl Scenario {
         Some(Owner { node, boot })
     }
 
-    /// An upload's id, epoch and offset, the epoch moved by `shift`.
+    /// Returns an upload's ID, its epoch plus `shift`, and its offset.
     fn upload(&self, number: u8, shift: i64) -> (String, u64, u64) {
         let id = pick(&UPLOADS, number);
         let upload = self.naive.uploads.get(id);
@@ -122,7 +124,7 @@ impl Scenario {
     }
 
     fn origin(&mut self, asker: &Asker, action: &Action) -> Option<Origin> {
-        // These are never sent as requests.
+        // These commands never have an origin.
         if matches!(
             action,
             Action::FoundCluster(_)
@@ -211,7 +213,8 @@ impl Scenario {
     fn content_action(&self, kind: &Kind) -> Action {
         match kind {
             Kind::Damage { digest, is_current } => {
-                // A draw of its own would change all that follow it.
+                // Reuse a bit of `digest`, because drawing another random value would change all
+                // later ones.
                 let sound = *digest & 0x80 != 0;
                 let digest = pick(&BLOBS, *digest).to_owned();
                 let current = self.naive.key_of(&digest).filter(|_| *is_current);
@@ -268,7 +271,7 @@ impl Scenario {
                     uploads: names.collect(),
                 })
             }
-            // Nothing to repeat: the collector looks at everything.
+            // There is no command to repeat, so condemn all links instead.
             Kind::Repeat { .. } => condemn(u8::MAX),
             other => fixed(other),
         }
@@ -276,7 +279,7 @@ impl Scenario {
 
     fn claim(&mut self, upload: u8, epoch: i64, key: &KeyChoice, node: u8) -> Action {
         let (upload, epoch_seen, _) = self.upload(upload, epoch);
-        // Keys are random: nobody draws the one that the upload has.
+        // Real keys are random, so a claim never generates the upload's current key.
         let row = self.naive.uploads.get(&upload);
         let own = row.map(|row| row.key.clone());
         let drawn = Some(self.key(key)).filter(|key| Some(key) != own.as_ref());
@@ -379,7 +382,7 @@ fn admit(number: u8, level_max: u64) -> Action {
     })
 }
 
-/// Commands that are the same in every world.
+/// Builds the commands that do not depend on the current state.
 fn fixed(kind: &Kind) -> Action {
     match kind {
         Kind::Mount { from, to, digest } => Action::MountBlob(rpc::MountBlob {

@@ -1,5 +1,6 @@
-//! Random steps, and the commands that they become in a world as it is at that point. A step says
-//! "the upload's epoch, or one less": so most commands are meaningful and some are stale.
+//! Random steps, which become commands relative to the current state. A step specifies, for
+//! example, "the upload's epoch, or one less", so that most commands are meaningful and some are
+//! stale.
 
 use proptest::collection::vec;
 use proptest::prelude::{Just, Strategy, any, prop_oneof};
@@ -10,20 +11,20 @@ use crate::universe::Validation;
 #[derive(Debug, Clone)]
 pub(crate) enum KeyChoice {
     Fresh,
-    /// One that is in use or reclaimed.
+    /// A key that is in use or reclaimed.
     Used(u8),
 }
 
-/// Who asks.
+/// The origin of a command.
 #[derive(Debug, Clone)]
 pub(crate) enum Asker {
     Nobody,
-    /// The next serial of the node, `lag` above the lowest outstanding one.
+    /// The node's next serial. `lag` sets how far the lowest outstanding serial trails it.
     Next {
         node: u8,
         lag: u64,
     },
-    /// An earlier serial of the node's present boot.
+    /// An earlier serial of the node's current boot.
     Earlier {
         node: u8,
         back: u64,
@@ -95,13 +96,14 @@ pub(crate) enum Kind {
         manifest: u8,
         tags: usize,
     },
-    /// `is_largest`: of the manifests that are there, the one with the most tags.
+    /// With `is_largest`, deletes the existing manifest that has the most tags.
     Delete {
         repository: u8,
         manifest: u8,
         is_largest: bool,
     },
-    /// `is_begun`: a deletion that has begun, if there is one, be it of a repository.
+    /// With `is_begun`, continues a manifest or repository deletion that is in progress, if there
+    /// is one.
     Continue {
         repository: u8,
         manifest: u8,
@@ -129,7 +131,7 @@ pub(crate) enum Kind {
     Remove {
         node: u8,
     },
-    /// `is_same`: of this cluster.
+    /// With `is_same`, uses this cluster's ID.
     Restore {
         is_same: bool,
         incarnation: u64,
@@ -146,15 +148,15 @@ pub(crate) enum Kind {
         untagged_age_ms: Option<u64>,
         is_paused: Option<bool>,
     },
-    /// Which uploads, and how far the epoch is moved.
+    /// Each entry selects an upload and an offset from its epoch.
     ExpireUploads {
         uploads: Vec<(u8, i64)>,
     },
-    /// Repositories and manifests.
+    /// Each entry selects a repository and a manifest.
     ExpireManifests {
         manifests: Vec<(u8, u8)>,
     },
-    /// `is_largest`: the repository of the manifest with the most tags.
+    /// With `is_largest`, deletes the repository of the manifest that has the most tags.
     DeleteRepository {
         repository: u8,
         is_largest: bool,
@@ -165,18 +167,18 @@ pub(crate) enum Kind {
     Marker {
         incarnation: u64,
     },
-    /// An earlier command, word for word.
+    /// An exact repeat of an earlier command.
     Repeat {
         back: usize,
     },
 }
 
-/// What a command is stamped with.
+/// The timestamp of a command.
 #[derive(Debug, Clone)]
 pub(crate) enum Time {
-    /// How far cluster time moves, or how far the stamp lies behind.
+    /// An offset from the current cluster time. A negative offset gives a stale timestamp.
     By(i64),
-    /// One of the times at which something will be over, or as many milliseconds before.
+    /// `before_ms` before one of the upcoming expiry times.
     Due { number: u8, before_ms: u64 },
 }
 
@@ -187,7 +189,7 @@ pub(crate) struct Step {
     pub(crate) kind: Kind,
 }
 
-/// Sequences of at most `count` steps.
+/// Generates sequences of at most `count` steps.
 pub(crate) fn sequences(count: usize) -> impl Strategy<Value = Vec<Step>> {
     vec(step(), 1..=count)
 }
@@ -198,7 +200,8 @@ fn step() -> impl Strategy<Value = Step> {
     (time(), asker(), kinds).prop_map(|(time, asker, kind)| Step { time, asker, kind })
 }
 
-/// In steps of ten, as holds are, so that time often is exactly the end of one.
+/// Generates times in multiples of ten, like hold durations, so that they often fall exactly on the
+/// end of a hold.
 fn time() -> impl Strategy<Value = Time> {
     let tens = prop_oneof![
         60 => Just(0),
@@ -228,7 +231,7 @@ fn key() -> impl Strategy<Value = KeyChoice> {
     prop_oneof![8 => Just(KeyChoice::Fresh), 1 => any::<u8>().prop_map(KeyChoice::Used)]
 }
 
-/// The present epoch, or one beside it.
+/// Generates an offset from the current epoch: usually 0, and sometimes -1 or 1.
 fn epoch() -> impl Strategy<Value = i64> {
     prop_oneof![12 => Just(0), 1 => Just(-1), 1 => Just(1)]
 }
@@ -278,7 +281,7 @@ fn manifests() -> impl Strategy<Value = Kind> {
         1 => Just(Validation::BlobsOnly),
         1 => Just(Validation::Off),
     ];
-    // Around one step's tags, and around two.
+    // Tag counts near the limits of one and of two deletion steps.
     let many = prop_oneof![255..258_usize, 511..530_usize];
     let put = (byte(), byte(), byte(), validation);
     prop_oneof![

@@ -1,5 +1,6 @@
-//! A small world in which random commands meet each other: two repositories, four blobs, five
-//! manifests whose contents never change, as a digest demands, four uploads, three nodes.
+//! A small set of names, so that random commands interact: two repositories, four blobs, five
+//! manifests, four uploads and three nodes. A manifest's contents never change, as its digest
+//! requires.
 
 use roadstead_proto::rpc::metadata::{Content, LinkName, PutManifest};
 
@@ -8,7 +9,8 @@ pub(crate) const BLOBS: [&str; 4] = ["d0", "d1", "d2", "d3"];
 pub(crate) const UPLOADS: [&str; 4] = ["u0", "u1", "u2", "u3"];
 pub(crate) const TAGS: [&str; 3] = ["x", "y", "z"];
 
-/// A manifest, what it points at (`m..` are children), and its subject.
+/// A manifest, the content that it references (names starting with `m` are children), and its
+/// subject.
 type Pattern = (&'static str, &'static [&'static str], &'static str);
 
 const MANIFESTS: [Pattern; 5] = [
@@ -19,7 +21,7 @@ const MANIFESTS: [Pattern; 5] = [
     ("m4", &["d3", "m2"], "m9"),
 ];
 
-/// One of `all`, whatever the number.
+/// Selects an element of `all` for any number, by wrapping around.
 pub(crate) fn pick<T: Copy>(all: &[T], number: u8) -> T {
     all[usize::from(number) % all.len()]
 }
@@ -32,7 +34,7 @@ pub(crate) fn body(manifest: &str) -> Vec<u8> {
     format!("body of {manifest}").into_bytes()
 }
 
-/// What a registry insists on when a manifest is pushed.
+/// The content that must exist when a manifest is pushed.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Validation {
     Full,
@@ -75,7 +77,7 @@ pub(crate) fn put(
     }
 }
 
-/// The links that the bits of `mask` choose, all of them existing or not.
+/// Returns the links that the bits of `mask` select, whether or not they exist.
 pub(crate) fn links(mask: u8) -> Vec<LinkName> {
     let all = REPOSITORIES
         .iter()

@@ -1,5 +1,5 @@
-//! The hard cases of the protocol. Some state of a scenario must show each that it is said to meet,
-//! so that a scenario that has become harmless is noticed.
+//! The hard cases of the protocol. A scenario must reach every case that it lists, so that a
+//! scenario which no longer exercises them fails.
 
 use super::client::Client;
 use super::collector::{Collector, Sweep};
@@ -106,7 +106,7 @@ fn is_condemning(world: &World, is_sought: impl Fn(Hold) -> bool) -> bool {
     })
 }
 
-/// What the collectors have still to delete.
+/// Returns the keys that each collector has yet to delete.
 fn deleting(world: &World) -> impl Iterator<Item = Set> {
     let collectors = world.collectors.into_iter();
     collectors.filter_map(|collector| match collector {

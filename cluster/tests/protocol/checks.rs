@@ -1,4 +1,4 @@
-//! The checks: that scenarios hold, and that seeded mistakes are seen.
+//! Checks that every scenario satisfies the properties, and that every seeded bug is detected.
 
 use std::time::{Duration, Instant};
 
@@ -22,10 +22,11 @@ use super::scenario::{
 use super::universe::{NOW_MS, Set, TICK_MS};
 use super::world::{Action, Protocol};
 
-/// Far more than any scenario takes: a check that was cut off must not pass.
+/// Far longer than any scenario takes. A check that reaches this deadline fails.
 const DEADLINE: Duration = Duration::from_secs(600);
 
-/// Looks at every state of the scenario: all properties hold, and all its hard cases are met.
+/// Explores every state of a scenario, and asserts that all properties hold and all its hard cases
+/// are reached.
 #[expect(
     clippy::print_stdout,
     reason = "shown by `--nocapture`: what silence stands for"
@@ -106,14 +107,14 @@ fn a_forced_run_that_ignores_references_is_seen() {
     );
 }
 
-/// With the mistake, the property fails: the shortest way to that is printed.
+/// Asserts that the seeded bug violates the named property, and prints the shortest counterexample.
 #[expect(
     clippy::print_stdout,
     reason = "shown by `--nocapture`: how the mistake does harm"
 )]
 fn fails(scenario: Scenario, mistake: Mistake, name: &'static str) {
     let mistake = Some(mistake);
-    // One thread looks at states in the order of their distance.
+    // A single thread visits states in order of depth, so the counterexample is the shortest.
     let checker = Protocol::new(Scenario {
         mistake,
         ..scenario
@@ -129,7 +130,7 @@ fn fails(scenario: Scenario, mistake: Mistake, name: &'static str) {
     let path = path.unwrap_or_else(|| panic!("{mistake:?} is not seen in {states} states"));
     let condition = checker.model().property(name).condition;
     let mut actions: Vec<Action> = Vec::new();
-    // The checker goes on for a moment after the first discovery.
+    // The checker runs briefly past the first violation, so cut the path there.
     for (world, action) in path.into_vec() {
         if !condition(checker.model(), &world) {
             break;
@@ -185,7 +186,7 @@ fn a_cluster_that_never_sweeps_is_seen() {
     fails(PUSHES, Mistake::NoSweep, GARBAGE_ENDS);
 }
 
-/// Any command of the model, of whom and what the bytes say.
+/// Builds an arbitrary command of the model from random bytes.
 fn command(kind: u8, which: u8, epoch: u8) -> Command {
     let (upload, repository, manifest) = (which % 2, which % 2, which % 4);
     let (key, links, keys) = (
@@ -239,8 +240,9 @@ fn configuration() -> ProptestConfig {
 proptest! {
     #![proptest_config(configuration())]
 
-    /// The model's tables, in which now is always the same, against real ones, in which time
-    /// passes: every command has the same answer, and seen from now they are the same.
+    /// Compares the model's tables, in which the current time is fixed, with real tables, in which
+    /// time advances. Every command must have the same outcome, and the rows must be equal relative
+    /// to the current time.
     #[test]
     fn time_as_a_distance_from_now_is_as_good_as_time(
         kinds in vec((any::<u8>(), any::<u8>(), 1..4_u8), 1..120),

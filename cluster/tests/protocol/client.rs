@@ -1,21 +1,21 @@
-//! Clients that rely on what they were told: that a blob is there, by `HEAD`, by a mount or by a
-//! commit, and that a manifest may name it within a grace.
+//! Clients that learn from a `HEAD`, a mount or a commit that a blob exists, and then rely on being
+//! able to reference it in a manifest within one grace period.
 
 use super::command::Command;
 use super::facts::Hold;
 use super::mistake::Mistake;
 use super::world::{Action, Harm, Protocol, World};
 
-/// Where the repository of `HEAD` is in the list: mounts are from it too.
+/// The index of the repository that `HEAD` targets, which is also the source of mounts.
 const FIRST: u8 = 0;
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash)]
 pub(super) enum Client {
     #[default]
     Waiting,
-    /// Its node saw that the hold has less than a grace left, and is going to renew it.
+    /// The node found less than one grace period left on the hold, and is about to renew it.
     Renewing,
-    /// It was told, so many ticks ago, that the blob is there.
+    /// The client was told `ago` ticks ago that the blob exists.
     Told { ago: u8 },
 }
 
@@ -24,7 +24,8 @@ impl Client {
         Self::Told { ago: 0 }
     }
 
-    /// After a grace it does not matter how long ago it was.
+    /// Advances the client's age by one tick. Ages beyond the grace period are equivalent, so it is
+    /// capped there.
     pub(super) fn grow_older(&mut self, grace: u8) {
         if let Self::Told { ago } = self {
             *ago = grace.min(*ago + 1);
@@ -39,7 +40,7 @@ impl Protocol {
         if self.scenario.head.is_some() {
             match world.head {
                 Client::Waiting if is_linked => actions.push(Action::Head),
-                // 404: it asks again, or for ever.
+                // After a 404, the client retries, possibly forever.
                 Client::Waiting => {}
                 Client::Renewing => actions.push(Action::RenewHold),
                 Client::Told { .. } => actions.push(Action::PutManifestAfterHead),
@@ -91,7 +92,8 @@ impl Protocol {
         }
     }
 
-    /// What the node does that is asked: it looks, and renews a hold that is short.
+    /// Models the node's handling of `HEAD`: it reads the link, and renews the hold if less than
+    /// one grace period remains.
     fn head(&self, world: &World) -> Client {
         let renews = self.scenario.mistake != Some(Mistake::HeadRenewsNothing);
         match world.metadata.facts.links[usize::from(FIRST)] {
@@ -103,7 +105,7 @@ impl Protocol {
         }
     }
 
-    /// A client pushes a manifest that names the blob; the next time it begins anew.
+    /// Pushes a manifest that references the blob. The client then starts over.
     pub(super) fn put_manifest(&self, world: &mut World, client: Client, manifest: u8) {
         if self.propose(world, Command::PutManifest { manifest }) {
             world.acknowledged.insert(manifest);

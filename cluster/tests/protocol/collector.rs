@@ -1,5 +1,5 @@
-//! The collector and the sweep. Both may crash or sleep between any two steps; of a collector that
-//! sleeps there is a successor at work, until both are.
+//! The collector and the sweep. Both may crash or stall between any two steps. A stalled collector
+//! is replaced by a successor, and may later resume concurrently with it.
 
 use super::command::Command;
 use super::facts::Object;
@@ -11,11 +11,12 @@ use super::world::{Action, Protocol, World};
 pub(super) enum Collector {
     #[default]
     Idle,
-    /// It has read which links are due.
+    /// The collector has read which links are due.
     Condemning { links: Set },
     /// A forced run has read which links are unreferenced.
     Forcing { links: Set },
-    /// It has read which keys are reclaimed for long enough, and has still to delete some.
+    /// The collector has read which keys are past the reading delay, and has yet to delete those in
+    /// `left`.
     Deleting { keys: Set, left: Set },
 }
 
@@ -26,18 +27,18 @@ pub(super) enum Sweep {
     Listed {
         keys: Set,
     },
-    /// It has looked up what it listed: these have no row.
+    /// The sweep has looked up the keys that it listed, and those in `left` have no row.
     Deleting {
         left: Set,
     },
-    /// Seeded mistake: it looked first, and these had a row.
+    /// Seeded bug: the sweep looked up keys before listing, and those in `known` had a row.
     LookedUp {
         known: Set,
     },
 }
 
 impl Protocol {
-    /// What a collector can do next, its crash last.
+    /// Adds the possible next actions of a collector, with its crash last.
     pub(super) fn collector_actions(&self, world: &World, number: u8, actions: &mut Vec<Action>) {
         let facts = &world.metadata.facts;
         match world.collectors[usize::from(number)] {
@@ -129,7 +130,7 @@ impl Protocol {
         }
     }
 
-    /// What the sweep can do next, its crash last.
+    /// Adds the possible next actions of the sweep, with its crash last.
     pub(super) fn sweep_actions(&self, world: &World, actions: &mut Vec<Action>) {
         let begins_with_look = self.scenario.mistake == Some(Mistake::LookUpBeforeList);
         match world.sweep {
@@ -170,8 +171,8 @@ impl Protocol {
         };
     }
 
-    /// The keys that are not the sweep's affair: an upload's, a blob's, and those that are left to
-    /// collection.
+    /// Returns the keys that the sweep must not delete: those of uploads and blobs, and reclaimed
+    /// keys, which the collector deletes.
     fn known(&self, world: &World) -> Set {
         let facts = &world.metadata.facts;
         let is_mistaken = self.scenario.mistake == Some(Mistake::SweepTakesFormerKey);

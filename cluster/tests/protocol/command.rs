@@ -1,5 +1,5 @@
-//! The commands of the model, small enough to be part of a key, and the real ones that they are.
-//! Not their meaning: that is in `apply` alone, and for seeded mistakes in `mistake.rs`.
+//! The model's commands, which are small enough to be part of a hash key, and their conversion to
+//! real commands. Their semantics are defined only by `apply`, and for seeded bugs by `mistake.rs`.
 
 use roadstead_proto::rpc::metadata::command::Action;
 use roadstead_proto::rpc::metadata::{
@@ -11,7 +11,8 @@ use roadstead_proto::rpc::state::Owner;
 
 use super::universe::{DIGEST, KEYS, MANIFESTS, NOW_MS, REPOSITORIES, Set, UPLOADS};
 
-/// Numbers are places in the lists of `universe.rs`; an owner is the number of its session.
+/// A command of the model. Numbers are indexes into the lists in `universe.rs`, and an owner is the
+/// number of its session.
 #[rustfmt::skip]
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(super) enum Command {
@@ -29,13 +30,13 @@ pub(super) enum Command {
     /// With `--older-than 0s`, which removes the most.
     ForceCondemn { links: Set },
     Forget { keys: Set },
-    /// Any command that is stamped a tick later; this one changes nothing else.
+    /// A command that is stamped one tick later and changes nothing else.
     Advance,
-    /// Seeded mistake: as `Condemn`, but it believes what the collector saw.
+    /// Seeded bug: like `Condemn`, but without rechecking the links.
     CondemnUnchecked { links: Set },
-    /// Seeded mistake: as `ClaimUpload`, but the key is kept though nobody released it.
+    /// Seeded bug: like `ClaimUpload`, but keeps the key even if the upload was not released.
     ClaimKeepingKey { upload: u8, epoch_seen: u8, owner: u8 },
-    /// Seeded mistake: as `CommitUpload`, but one that is remembered is believed.
+    /// Seeded bug: like `CommitUpload`, but a recorded commit succeeds without checking its link.
     CommitBelieved { upload: u8, epoch: u8, repository: u8 },
 }
 
@@ -49,7 +50,8 @@ fn owner(session: u8) -> Option<Owner> {
 }
 
 impl Command {
-    /// What lies in the log; of a seeded mistake, the command that it is a mistaken reading of.
+    /// Returns the real command. For a seeded bug, this is the command that the bug executes
+    /// incorrectly.
     pub(super) fn action(self) -> Action {
         match self {
             Self::BeginUpload {

@@ -1,4 +1,4 @@
-//! What the actors and the properties of the model ask of the tables, read from the real rows.
+//! The facts that the model's actors and properties need, read from the real rows.
 
 use roadstead_cluster::metadata::keys::Prefix;
 use roadstead_cluster::metadata::view::{Memory, ViewExt};
@@ -9,11 +9,11 @@ use super::universe::{
     DIGEST, KEYS, MANIFESTS, NOW_MS, READING_DELAY, REPOSITORIES, Set, TICK_MS, UPLOADS, number_of,
 };
 
-/// The link of the blob in a repository.
+/// The state of the blob's link in a repository.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Hold {
     Referenced,
-    /// Ticks that remain of its hold.
+    /// The link is unreferenced, and its hold has this many ticks left.
     Remaining(u64),
 }
 
@@ -36,15 +36,15 @@ pub(super) struct Upload {
 pub(super) struct Facts {
     pub(super) links: [Option<Hold>; REPOSITORIES.len()],
     pub(super) manifests: Set,
-    /// The key of the blob.
+    /// The object key of the blob.
     pub(super) blob: Option<u8>,
     pub(super) objects: [Option<Object>; KEYS.len()],
     pub(super) uploads: [Option<Upload>; UPLOADS.len()],
-    /// Repositories whose link is a candidate with a hold that is over.
+    /// Repositories whose link is a candidate with an expired hold.
     pub(super) due: Set,
     /// Keys that have been reclaimed for at least the reading delay.
     pub(super) reclaimable: Set,
-    /// What the state machine's own invariants say against it.
+    /// Violations of the state machine's own invariants.
     pub(super) broken: Vec<String>,
 }
 
@@ -53,7 +53,8 @@ fn rows<R: prost::Message + Default>(state: &Memory, table: Table) -> Vec<(Vec<u
     rows.expect("rows that decode")
 }
 
-/// The times and the rest of all keys of the table that are no later than `until_ms`.
+/// Returns the keys of a time-ordered table up to and including `until_ms`, without their time
+/// prefix.
 fn until(state: &Memory, table: Table, until_ms: u64) -> Vec<Vec<u8>> {
     let scanned = state.scan(table, &[], &[], usize::MAX).expect("a scan");
     let rest = |(key, _): (Vec<u8>, Vec<u8>)| {
@@ -111,7 +112,7 @@ impl Facts {
         facts
     }
 
-    /// Repositories whose link is a candidate, held or not.
+    /// Returns the repositories whose link is a candidate, regardless of its hold.
     pub(super) fn unreferenced(&self) -> Set {
         let links = (0..).zip(self.links);
         links
@@ -119,7 +120,7 @@ impl Facts {
             .collect()
     }
 
-    /// Keys that are reclaimed, for however long.
+    /// Returns all reclaimed keys, regardless of the reading delay.
     pub(super) fn reclaimed(&self) -> Set {
         let objects = (0..).zip(self.objects);
         objects

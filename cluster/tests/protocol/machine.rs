@@ -1,7 +1,8 @@
-//! The state machine of the model: the real tables and the real `apply`, and what they come to.
+//! The model's state machine, which memoizes the real `apply` on the real tables.
 //!
-//! Every state of the tables is kept once and every command is applied to it once, whatever the
-//! rest of the model's world: so the model's states are small, and real rows are affordable.
+//! Each distinct state of the tables is stored once, and each command is applied to it once,
+//! regardless of the rest of the world. This keeps the model's states small enough to use real
+//! rows.
 
 use std::collections::HashMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -20,7 +21,7 @@ use super::mistake::{condemn_unchecked, pretended_release};
 use super::relative;
 use super::universe::{NOW_MS, TICK_MS};
 
-/// One state of the tables. Two with the same number are the same.
+/// One interned state of the tables. States with the same number are equal.
 pub(super) struct Metadata {
     number: u32,
     pub(super) rows: relative::Rows,
@@ -53,10 +54,10 @@ impl Metadata {
     }
 }
 
-/// Where a command led, and whether it was done rather than refused.
+/// The state after a command, and whether the command succeeded rather than being refused.
 type Applied = (Arc<Metadata>, bool);
 
-/// Two threads take locks: with so many shards they rarely meet.
+/// Enough shards that the checker's two threads rarely contend for a lock.
 const SHARDS: usize = 64;
 
 pub(super) struct Machine {
@@ -67,7 +68,7 @@ pub(super) struct Machine {
 }
 
 impl Machine {
-    /// A cluster whose grace is so many ticks.
+    /// Creates a state machine whose grace period is `grace` ticks.
     pub(super) fn new(grace: u8) -> Self {
         Self {
             grace_ms: u64::from(grace) * TICK_MS,
@@ -77,12 +78,12 @@ impl Machine {
         }
     }
 
-    /// How many states of the tables were met.
+    /// Returns the number of distinct table states seen so far.
     pub(super) fn count(&self) -> u32 {
         self.count.load(Ordering::Relaxed)
     }
 
-    /// The state after founding, as production has it.
+    /// Returns the state after bootstrap, as in production.
     pub(super) fn founding(&self) -> Memory {
         let mut state = Memory::default();
         let found = Action::FoundCluster(FoundCluster {
@@ -94,7 +95,7 @@ impl Machine {
         state
     }
 
-    /// The state after founding.
+    /// Returns the interned state after bootstrap.
     pub(super) fn founded(&self) -> Arc<Metadata> {
         self.known(&self.founding())
     }
@@ -116,7 +117,7 @@ impl Machine {
         applied
     }
 
-    /// The one that stands for all states that are equal seen from now.
+    /// Interns a state. States that are equal relative to the current time share one instance.
     fn known(&self, state: &Memory) -> Arc<Metadata> {
         let rows = relative::rows(state);
         let mut hasher = DefaultHasher::new();
@@ -180,7 +181,8 @@ fn set_level(state: &mut Memory, level: u64) {
     state.write(changes);
 }
 
-/// As production does it, without Raft. Whether it was done rather than refused.
+/// Applies a command as production does, but without Raft. Returns whether it succeeded rather than
+/// being refused.
 pub(super) fn execute(state: &mut Memory, now_ms: u64, action: Action) -> bool {
     let command = rpc::Command {
         now_ms,

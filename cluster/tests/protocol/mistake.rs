@@ -1,4 +1,4 @@
-//! Seeded mistakes: each must make a property fail, so that the silence of the checker counts.
+//! Seeded bugs. Each must violate a property, which shows that a passing check is meaningful.
 
 use roadstead_cluster::metadata::view::{Memory, ViewExt};
 use roadstead_cluster::metadata::{Transaction, keys};
@@ -10,29 +10,30 @@ use super::universe::NOW_MS;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Mistake {
-    /// An upload is given a key that was in use before and is forgotten.
+    /// An upload reuses a key that was used before and has been forgotten.
     ReusedKey,
-    /// `Condemn` believes what the collector saw.
+    /// `Condemn` does not recheck the links that the collector read.
     NoSecondCheck,
     /// `ForceCondemn` overrides references as well as holds.
     ForceIgnoresReferences,
-    /// The sweep looks keys up first and lists then.
+    /// The sweep looks up keys before it lists the store.
     LookUpBeforeList,
     /// A claim keeps the key of an upload that was not released.
     ClaimKeepsKey,
-    /// The owner releases while a write is unanswered.
+    /// The owner releases the upload while a write is in flight.
     ReleaseUnanswered,
-    /// The sweep takes the key that an upload was taken over from.
+    /// The sweep deletes the key that an upload used before a takeover.
     SweepTakesFormerKey,
-    /// A commit that is repeated is answered as it was the first time, whatever has become of it.
+    /// A repeated commit gets the original response, even if its link has since been removed.
     RepeatBelieved,
-    /// `HEAD` says 200 whatever remains of the hold.
+    /// `HEAD` returns 200 without renewing the hold, however little of it remains.
     HeadRenewsNothing,
-    /// Nobody sweeps.
+    /// The sweep never runs.
     NoSweep,
 }
 
-/// `Condemn` without its second look: rows go as the collector saw them, referenced or held.
+/// Executes `Condemn` without its recheck, so it also removes links that are now referenced or
+/// held.
 pub(super) fn condemn_unchecked(transaction: &mut Transaction<'_, Memory>, condemn: &Condemn) {
     for name in &condemn.links {
         let (repository, digest) = (&name.repository, &name.digest);
@@ -73,7 +74,7 @@ pub(super) fn condemn_unchecked(transaction: &mut Transaction<'_, Memory>, conde
     }
 }
 
-/// The release that a mistaken claim pretends to have seen: what the row says, let go.
+/// Builds the release that a faulty claim wrongly assumes, from the upload's current row.
 pub(super) fn pretended_release(state: &Memory, claim: &ClaimUpload) -> Action {
     let row = state.row(&keys::upload(&claim.upload));
     let row = row.expect("an upload that decodes").unwrap_or_default();

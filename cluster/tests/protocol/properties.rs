@@ -1,4 +1,4 @@
-//! What must hold in every state of the model.
+//! The properties that must hold in every state of the model.
 
 use std::collections::HashMap;
 use std::sync::{Arc, RwLock};
@@ -12,7 +12,7 @@ use super::scenario::Scenario;
 use super::universe::{KEYS, MANIFESTS, Set};
 use super::world::{Harm, Protocol, Stored, World};
 
-/// The properties, by name; the last one is of liveness.
+/// The names of the properties. The last is a liveness property.
 pub(super) const MANIFESTS_HAVE_BYTES: &str = "no acknowledged manifest names bytes that are gone";
 pub(super) const WRITTEN_BEFORE_LINKED: &str = "written before linked, unlinked before deleted";
 pub(super) const ONE_WRITER: &str = "no key that is in use is written by another";
@@ -38,7 +38,7 @@ pub(super) fn all(scenario: &Scenario) -> Vec<Property<Protocol>> {
             !world.is_harmed(Harm::BytesLost)
         }),
         Property::always(GRACE_KEPT, |protocol: &Protocol, world: &World| {
-            // The only guarantee that a forced run gives up.
+            // This is the only guarantee that a forced run gives up.
             protocol.scenario.forces || !world.is_harmed(Harm::PromiseBroken)
         }),
         Property::always(SOUND, |_, world: &World| {
@@ -65,14 +65,14 @@ fn manifests_have_bytes(_: &Protocol, world: &World) -> bool {
     world.acknowledged.without(facts.manifests).is_empty() && facts.manifests.iter().all(has_bytes)
 }
 
-/// Whether all garbage went, from tables and a store in which everybody stopped. It depends on
-/// nothing else, so that it is found out once for each pair of these.
+/// A cache of whether all garbage is eventually removed once every actor stops. The result depends
+/// only on the tables and the store, so it is computed once for each pair.
 #[derive(Default)]
 pub(super) struct Endings(RwLock<HashMap<(u32, [Stored; KEYS.len()]), bool>>);
 
-/// Liveness, as a property of single states: if at this moment every client and every collector
-/// died for ever, one new collector, which nothing disturbs, would leave what manifests name and
-/// nothing else. It holds in every state, so that there is none from which garbage is kept.
+/// Checks liveness as a property of a single state. If every client and collector stopped
+/// permanently now, one new, undisturbed collector must leave exactly the content that manifests
+/// reference. Because this holds in every state, no state leaks garbage.
 fn garbage_ends(protocol: &Protocol, world: &World) -> bool {
     let key = (world.metadata.number(), world.store);
     let known = protocol
@@ -91,20 +91,20 @@ fn garbage_ends(protocol: &Protocol, world: &World) -> bool {
 }
 
 impl Protocol {
-    /// The world long after everybody stopped.
+    /// Returns the world long after every actor has stopped and a new collector has taken over.
     fn ending(&self, metadata: Arc<Metadata>, store: [Stored; KEYS.len()]) -> World {
         let mut world = self.beginning(metadata);
         world.store = store;
         for upload in 0..world.metadata.facts.uploads.len() as u8 {
             self.cancel(&mut world, upload);
         }
-        // Holds run out, then reading delays, with some ticks to spare.
+        // Allow time for holds and then reading delays to expire, with a few spare ticks.
         let ticks = 2 * self.scenario.grace + 4;
         for _ in 0..ticks {
             world = self.exhausted(world, |world, actions| {
                 self.collector_actions(world, 0, actions);
             });
-            // Once: it lists whatever there is, for ever.
+            // Start only one sweep, because it would otherwise list the store again forever.
             let is_first = std::cell::Cell::new(true);
             world = self.exhausted(world, |world, actions| {
                 if is_first.replace(false) || world.sweep != Sweep::Idle {
@@ -116,13 +116,14 @@ impl Protocol {
         world
     }
 
-    /// Takes the first of the steps that there are until there is none.
+    /// Repeatedly takes the first available step until there is none.
     fn exhausted(
         &self,
         mut world: World,
         steps: impl Fn(&World, &mut Vec<<Self as Model>::Action>),
     ) -> World {
-        // Far more than any of them takes: one that goes on for ever leaves garbage.
+        // The bound is far higher than any actor needs. An actor that never finishes leaves
+        // garbage, which fails the property.
         for _ in 0..100 {
             let mut actions = Vec::new();
             steps(&world, &mut actions);
@@ -135,7 +136,7 @@ impl Protocol {
     }
 }
 
-/// What manifests name is there, and nothing else.
+/// Returns whether exactly the content that manifests reference remains.
 fn is_clean(world: &World) -> bool {
     let facts = &world.metadata.facts;
     let is_needed = !facts.manifests.is_empty();

@@ -1,9 +1,10 @@
-//! Cluster time as a distance from now, so that time can go on for ever in finitely many states.
+//! Represents cluster time relative to the current time, so that unbounded time needs only finitely
+//! many states.
 //!
-//! After each command all times in the tables are moved so that now is always `NOW_MS`, and those
-//! whose exact value no rule asks for any more are clamped: a hold that is over is over, however
-//! long. What such a state allows is what the real one allows, because rules only compare times
-//! with now. Nothing else of the rows is touched.
+//! After each command, all times in the tables are shifted so that the current time is always
+//! `NOW_MS`. Times whose exact value no longer matters are clamped: for example, all expired holds
+//! are equivalent. The result allows the same behavior as the real state, because rules only
+//! compare times with the current time. Nothing else in the rows is changed.
 
 use prost::Message;
 use roadstead_cluster::metadata::view::{Memory, ViewExt};
@@ -12,13 +13,13 @@ use roadstead_proto::rpc::state::{Clock, Committed, Link, Manifest, Object, Uplo
 
 use super::universe::{NOW_MS, READING_DELAY, TICK_MS};
 
-/// A row of a table, under its key.
+/// A row with its table and key.
 type Row = ((Table, Vec<u8>), Vec<u8>);
 
 /// The rows of all tables, in order.
 pub(super) type Rows = Vec<Row>;
 
-/// Moves a time, but not below `floor`.
+/// Shifts times so that `clock_ms` becomes `NOW_MS`, and clamps them to a floor.
 struct Shift {
     clock_ms: u64,
 }
@@ -39,7 +40,7 @@ impl Shift {
     }
 }
 
-/// The rows of `state`, seen from now.
+/// Returns the rows of `state`, with times relative to the current time.
 pub(super) fn rows(state: &Memory) -> Rows {
     let clock = state.row(&keys::clock()).expect("a clock that decodes");
     let shift = Shift {
@@ -52,12 +53,12 @@ pub(super) fn rows(state: &Memory) -> Rows {
             rows.extend(moved(&shift, state, table, key, row));
         }
     }
-    // Times that were clamped to the same one are no order any more.
+    // Clamping can make times equal, which changes the order of the keys.
     rows.sort_unstable();
     rows
 }
 
-/// One row; none if it is of no consequence any more.
+/// Shifts the times in one row. Returns `None` if the row no longer has any effect.
 fn moved(shift: &Shift, state: &Memory, table: Table, key: Vec<u8>, row: Vec<u8>) -> Option<Row> {
     let (key, row) = match table {
         Table::Clock => (key, Clock { now_ms: NOW_MS }.encode_to_vec()),
@@ -72,7 +73,7 @@ fn moved(shift: &Shift, state: &Memory, table: Table, key: Vec<u8>, row: Vec<u8>
             let mut committed: Committed = decoded(&row);
             committed.expires_at_ms = shift.hold(committed.expires_at_ms);
             if committed.expires_at_ms <= NOW_MS {
-                // An expired row answers as an absent one does.
+                // An expired row behaves like an absent one.
                 return None;
             }
             (key, committed.encode_to_vec())
@@ -88,11 +89,12 @@ fn moved(shift: &Shift, state: &Memory, table: Table, key: Vec<u8>, row: Vec<u8>
         }
         Table::Manifests => {
             let mut manifest: Manifest = decoded(&row);
-            // Whether it is held matters; since when, only to policies that are not modelled.
+            // Only whether the manifest is held matters. The time is used only by policies that are
+            // not modelled.
             manifest.unheld_since_ms = manifest.unheld_since_ms.map(|_| NOW_MS);
             (key, manifest.encode_to_vec())
         }
-        // As in the row of the manifest.
+        // This must match the time in the manifest's row.
         Table::Unheld => (numbered(&key, |_since| NOW_MS), row),
         Table::Repositories
         | Table::Tags
@@ -138,7 +140,8 @@ fn moved_link(shift: &Shift, state: &Memory, key: &[u8], link: Link) -> Vec<u8> 
     let parts = keys::parts(key);
     let references = keys::references(&parts[0], &parts[1]);
     let is_referenced = state.any(&references).expect("a scan");
-    // A reference suspends the hold: when the last one goes a new hold begins, which is no shorter.
+    // A reference suspends the hold. Removing the last reference starts a new hold, which ends no
+    // earlier.
     let hold_until_ms = if is_referenced {
         NOW_MS
     } else {
@@ -158,7 +161,7 @@ fn moved_object(shift: &Shift, mut object: Object) -> Vec<u8> {
     object.encode_to_vec()
 }
 
-/// The state with these rows.
+/// Builds the state that has these rows.
 pub(super) fn state(rows: &Rows) -> Memory {
     let mut state = Memory::default();
     let rows = rows.iter().cloned();

@@ -1,5 +1,5 @@
-//! Who takes part in a check. All of a scenario's interleavings are looked at, so that each has as
-//! many actors as can be afforded, and no more.
+//! The actors of each check. Every interleaving of a scenario is explored, so each scenario has
+//! only as many actors as is affordable.
 
 use super::cases::{
     Case, DELETES_FORGOTTEN, EMPTIED, FORMER_KEY, MOVED_MEANWHILE, ORPHAN, PUSH_RETRIED,
@@ -7,34 +7,34 @@ use super::cases::{
 };
 use super::mistake::Mistake;
 
-/// How a session comes to its upload.
+/// How a session obtains its upload.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Start {
     Begin,
-    /// It takes an upload that another session began.
+    /// The session claims an upload that another session began.
     Claim,
 }
 
-/// What one session may do.
+/// The actions that one session may take.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Plan {
     pub(super) start: Start,
     pub(super) upload: u8,
     pub(super) repository: u8,
-    /// The key that it brings along.
+    /// The fresh object key that the session proposes.
     pub(super) key: u8,
-    /// The manifest that it pushes after the blob.
+    /// The manifest that the session pushes after the blob.
     pub(super) manifest: u8,
-    /// Whether it makes checkpoints, after which it may release the upload.
+    /// Whether the session records checkpoints, after which it may release the upload.
     pub(super) checkpoints: bool,
-    /// Whether an attempt to write may stay unanswered, and reach the store at any later time.
+    /// Whether a write may get no response and reach the store at any later time.
     pub(super) leaves_attempts: bool,
 }
 
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Scenario {
     pub(super) name: &'static str,
-    /// In ticks.
+    /// The grace period, in ticks.
     pub(super) grace: u8,
     pub(super) sessions: &'static [Plan],
     /// The manifest that is pushed after a `HEAD` of the blob in the first repository.
@@ -43,18 +43,19 @@ pub(super) struct Scenario {
     pub(super) mount: Option<u8>,
     /// Whether clients delete manifests.
     pub(super) deletes: bool,
-    /// Whether uploads may be cancelled at any time, by their client or for their age.
+    /// Whether uploads may end at any time, by cancellation or expiry.
     pub(super) cancels: bool,
-    /// Whether the answer to a claim or a commit may be lost, so that it is proposed again.
+    /// Whether the response to a claim or a commit may be lost, so that the command is proposed
+    /// again.
     pub(super) loses_answers: bool,
-    /// Collectors at work at once: one that sleeps is replaced, and wakes up.
+    /// The number of concurrent collectors. A stalled collector is replaced, and may later resume.
     pub(super) collectors: usize,
     /// Whether collectors may also run `gc run --older-than 0s`.
     pub(super) forces: bool,
     pub(super) mistake: Option<Mistake>,
-    /// The hard cases that are in it.
+    /// The hard cases that the scenario must reach.
     pub(super) meets: &'static [Case],
-    /// States that there are at least: a model that shrinks unnoticed proves nothing.
+    /// The minimum number of states, so that the model cannot shrink unnoticed.
     pub(super) states_min: usize,
 }
 
@@ -85,9 +86,9 @@ const fn claim(fresh_key: u8) -> Plan {
     }
 }
 
-/// Two uploaders of one digest in two repositories, a mounter from one to the other, a `HEAD` and
-/// then a manifest, manifests deleted, uploads cancelled, answers lost, attempts that come late, a
-/// collector and another that woke up late, and the sweep.
+/// Two uploads of one digest to two repositories, a mount from one to the other, and a `HEAD`
+/// followed by a manifest. Manifests are deleted, uploads are cancelled, responses are lost and
+/// writes are delayed. Two collectors, one of which resumes late, run with the sweep.
 pub(super) const PUSHES: Scenario = Scenario {
     name: "pushes",
     grace: 1,
@@ -119,8 +120,8 @@ pub(super) const PUSHES: Scenario = Scenario {
     states_min: 13_000_000,
 };
 
-/// The same with nothing lost or cancelled, but a grace of two ticks: so a client may use what it
-/// saw in an earlier one, and a hold may be renewed when it is not over.
+/// Like `PUSHES`, without losses or cancellations, but with a grace period of two ticks. A client
+/// can then use what it saw in an earlier tick, and a hold can be renewed before it expires.
 pub(super) const GRACE: Scenario = Scenario {
     name: "grace",
     grace: 2,
@@ -140,8 +141,8 @@ pub(super) const GRACE: Scenario = Scenario {
     ..PUSHES
 };
 
-/// An upload that two others claim one after the other, released or not; it may be cancelled, and
-/// an attempt to write may come late.
+/// An upload, released or not, that two other sessions claim in turn. It may be cancelled, and a
+/// write may be delayed.
 pub(super) const CLAIMS: Scenario = Scenario {
     name: "claims",
     sessions: &[OWNER, claim(1), claim(2)],
@@ -155,7 +156,8 @@ pub(super) const CLAIMS: Scenario = Scenario {
     ..PUSHES
 };
 
-/// The same with answers lost, so that claims and commits are proposed again, but none cancelled.
+/// Like `CLAIMS`, without cancellations, but with lost responses, so that claims and commits are
+/// proposed again.
 pub(super) const CLAIMS_AGAIN: Scenario = Scenario {
     name: "claims again",
     cancels: false,
@@ -164,8 +166,8 @@ pub(super) const CLAIMS_AGAIN: Scenario = Scenario {
     ..CLAIMS
 };
 
-/// An upload that is claimed while another of the same digest is pushed, a mount between their
-/// repositories, and manifests deleted.
+/// An upload that is claimed while another upload of the same digest is pushed, with a mount
+/// between their repositories and manifest deletions.
 pub(super) const CLAIM_AND_PUSH: Scenario = Scenario {
     name: "claim and push",
     sessions: &[OWNER, claim(1), push(1, 1, 2, 1)],
@@ -184,8 +186,8 @@ pub(super) const CLAIM_AND_PUSH: Scenario = Scenario {
     ..CLAIMS
 };
 
-/// An upload that is claimed beside a collector and another that woke up late, a `HEAD` of its blob
-/// and then a manifest, and manifests deleted.
+/// An upload that is claimed while two collectors run, one of which resumes late. A `HEAD` of its
+/// blob is followed by a manifest, and manifests are deleted.
 pub(super) const CLAIM_BESIDE_COLLECTORS: Scenario = Scenario {
     name: "claim beside collectors",
     sessions: &[OWNER, claim(1)],
@@ -228,7 +230,7 @@ pub(super) const FORCED: Scenario = Scenario {
     ..PUSHES
 };
 
-/// The same with one collector and no mount, small enough for every test run.
+/// Like `FORCED`, with one collector and no mount, which is small enough for every test run.
 pub(super) const FORCED_ALONE: Scenario = Scenario {
     name: "forced_alone",
     mount: None,

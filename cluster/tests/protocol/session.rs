@@ -1,5 +1,5 @@
-//! Upload sessions: owners of uploads, of which each writes to the key that it was given, and may
-//! be slow, or stop for ever, between any two steps.
+//! Upload sessions, which own uploads. Each writes to the key that it was assigned, and may stall
+//! or stop permanently between any two steps.
 
 use super::client::Client;
 use super::command::Command;
@@ -12,17 +12,17 @@ use super::world::{Action, Harm, Protocol, Stored, World};
 enum Phase {
     #[default]
     Waiting,
-    /// It has read the epoch of an upload that it is going to claim.
+    /// The session has read the epoch of an upload that it is about to claim.
     Looked,
-    /// It was given a fresh key, to which the bytes under `former` have to be copied.
+    /// The session was assigned a fresh key, to which it must copy the data under `former`.
     Claimed {
         former: u8,
     },
-    /// It was given a key under which it has not written yet.
+    /// The session was assigned a key and has not yet written to it.
     Begun,
     Writing,
     Finished,
-    /// The client heard 201, and pushes a manifest next.
+    /// The client received 201, and pushes a manifest next.
     Committed(Client),
     Ended,
 }
@@ -32,7 +32,7 @@ pub(super) struct Session {
     phase: Phase,
     epoch: u8,
     key: u8,
-    /// An attempt to write is on its way to the store.
+    /// Whether a write is in flight to the store.
     is_attempting: bool,
 }
 
@@ -181,7 +181,7 @@ impl Protocol {
         }
     }
 
-    /// The upload's row as it is now.
+    /// Returns the current row of the session's upload.
     fn row(&self, world: &World, session: u8) -> Option<Upload> {
         world.metadata.facts.uploads[usize::from(self.plan(session).upload)]
     }
@@ -217,7 +217,8 @@ impl Protocol {
         }
     }
 
-    /// Done or refused, it does not write again: what of its writes is on its way was answered.
+    /// Releases the upload. The session never writes again, even if the command is refused, and it
+    /// has no write in flight.
     fn release(&self, world: &mut World, number: u8) {
         let command = Command::ReleaseUpload {
             upload: self.plan(number).upload,
@@ -271,7 +272,8 @@ impl Protocol {
             return;
         };
         if world.store[usize::from(former)] == Stored::Nothing {
-            // A claimer that was itself claimed from may come too late; the present owner may not.
+            // The data may be gone for a claimant that was itself superseded, but never for the
+            // current owner.
             if self
                 .row(world, number)
                 .is_some_and(|row| row.epoch == session.epoch)

@@ -1,25 +1,25 @@
-//! The small world of the model: one digest in two repositories, and the names of all that is
-//! around it. Numbers stand for names in the model's states, so that these are small.
+//! The names in the model: one digest in two repositories, with its uploads, keys and manifests.
+//! The model's states use indexes instead of names, to stay small.
 
-/// What can be linked to, and pushed to. A mount goes from the first to the second.
+/// The repositories. A mount goes from the first to the second.
 pub(super) const REPOSITORIES: [&str; 2] = ["a", "b"];
-/// The one blob: every upload has the same bytes.
+/// The only blob. Every upload has the same content.
 pub(super) const DIGEST: &str = "d";
 pub(super) const UPLOADS: [&str; 2] = ["u0", "u1"];
-/// Object keys; who is given which is the scenario's choice.
+/// The object keys, which the scenario assigns to sessions.
 pub(super) const KEYS: [&str; 3] = ["k0", "k1", "k2"];
 /// Manifests that contain the blob, each with its repository.
 pub(super) const MANIFESTS: [(u8, &str); 4] = [(0, "m0"), (1, "m1"), (1, "m2"), (0, "m3")];
 
-/// How far cluster time moves at once: so little that a hold of two steps is over before the commit
-/// that made it is forgotten, which takes an hour.
+/// The length of one tick of cluster time. It is short enough that a hold of two ticks expires
+/// before the record of its commit does, which takes an hour.
 pub(super) const TICK_MS: u64 = 25 * 60 * 1000;
-/// Cluster time in every state of the model: see `relative.rs`.
+/// Cluster time in every state of the model. See `relative.rs`.
 pub(super) const NOW_MS: u64 = 100 * TICK_MS;
-/// How long a reclaimed object stays, in ticks.
+/// How long a reclaimed object stays in the store, in ticks.
 pub(super) const READING_DELAY: u64 = 1;
 
-/// A set of small numbers: of keys, repositories or manifests.
+/// A bit set of the indexes of keys, repositories or manifests.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) struct Set(u8);
 
@@ -67,7 +67,7 @@ impl std::fmt::Debug for Set {
     }
 }
 
-/// Where a name is in its list.
+/// Returns the index of a name in its list.
 pub(super) fn number_of(names: &[&str], name: &str) -> u8 {
     let position = names.iter().position(|known| *known == name);
     position.expect("a name of this world") as u8

@@ -1,4 +1,4 @@
-//! The model: every state of the world, the steps that lead on from it, and what each changes.
+//! The model: the states of the world, the actions that each enables, and their effects.
 
 use std::sync::Arc;
 
@@ -14,30 +14,30 @@ use super::scenario::Scenario;
 use super::session::Session;
 use super::universe::{KEYS, Set};
 
-/// As many as a scenario can have.
+/// The maximum numbers of sessions and collectors in a scenario.
 pub(super) const SESSIONS: usize = 3;
 pub(super) const COLLECTORS: usize = 2;
 
-/// What lies under a key in the object store.
+/// The content under a key in the object store.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) enum Stored {
     #[default]
     Nothing,
-    /// Unfinished: it cannot be read, but it can be gone on from.
+    /// An unfinished object, which cannot be read but can be resumed.
     Part,
     Whole,
 }
 
-/// What must never happen, noted when it does.
+/// A safety violation, recorded when it occurs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Harm {
-    /// A session wrote to a key that was given to another after it.
+    /// A session wrote to a key that had since been assigned to another session.
     WrittenByAnother,
-    /// An object was deleted that an upload or a blob still had.
+    /// An object was deleted while an upload or a blob still used it.
     DeletedInUse,
-    /// Bytes that a client was told of are gone.
+    /// Data that was acknowledged to a client was lost.
     BytesLost,
-    /// A manifest was refused less than a grace after its blob was seen.
+    /// A manifest was refused less than one grace period after its blob was seen.
     PromiseBroken,
 }
 
@@ -45,42 +45,43 @@ pub(super) enum Harm {
 pub(super) struct World {
     pub(super) metadata: Arc<Metadata>,
     pub(super) store: [Stored; KEYS.len()],
-    /// Which session was given the key last: the only one that may write to it.
+    /// The session to which each key was last assigned, which is the only one that may write to it.
     pub(super) writers: [Option<u8>; KEYS.len()],
     pub(super) sessions: [Session; SESSIONS],
     pub(super) head: Client,
     pub(super) mounter: Client,
     pub(super) collectors: [Collector; COLLECTORS],
     pub(super) sweep: Sweep,
-    /// Manifests that a client heard 201 of, and nobody deleted since.
+    /// Manifests that were acknowledged with 201 and have not been deleted since.
     pub(super) acknowledged: Set,
     pub(super) harms: Set,
 }
 
-/// Those of commands are named after them; a number is a session, collector, upload or manifest.
+/// A step of the model. Steps that propose a command are named after it. The number identifies a
+/// session, collector, upload or manifest.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Action {
     BeginUpload(u8),
-    /// The first bytes go to the store.
+    /// A session writes its first data to the store.
     Write(u8),
-    /// Bytes go to the store, and no answer comes.
+    /// A session sends a write to the store and gets no response.
     Attempt(u8),
-    /// They arrive.
+    /// That write reaches the store.
     AttemptArrives(u8),
     CheckpointUpload(u8),
     ReleaseUpload(u8),
-    /// Another owner reads the upload's epoch.
+    /// A prospective owner reads the upload's epoch.
     LookAtUpload(u8),
     ClaimUpload(u8),
     ClaimUploadUnanswered(u8),
-    /// The bytes up to the checkpoint are copied to the fresh key.
+    /// The data up to the checkpoint is copied to the fresh key.
     TakeOver(u8),
-    /// The object is whole.
+    /// A session completes its object.
     Finish(u8),
     CommitUpload(u8),
     CommitUploadUnanswered(u8),
     CancelUpload(u8),
-    /// By a session.
+    /// A session pushes its manifest.
     PutManifest(u8),
 
     Head,
@@ -106,7 +107,7 @@ pub(super) enum Action {
     DeleteOrphan,
     SweepCrashes,
 
-    /// A tick of cluster time passes.
+    /// Cluster time advances by one tick.
     Advance,
 }
 
@@ -119,7 +120,7 @@ impl World {
         self.harms.contains(harm as u8)
     }
 
-    /// A session's bytes arrive at the store.
+    /// Applies a session's write to the store.
     pub(super) fn write(&mut self, session: u8, key: u8, stored: Stored) {
         if self.writers[usize::from(key)] != Some(session) {
             self.harm(Harm::WrittenByAnother);
@@ -128,7 +129,7 @@ impl World {
         *object = stored.max(*object);
     }
 
-    /// Somebody deletes whatever lies under the key.
+    /// Deletes the object under a key, if there is one.
     pub(super) fn delete(&mut self, key: u8) {
         match self.metadata.facts.objects[usize::from(key)] {
             Some(Object::Uploading | Object::Live) => self.harm(Harm::DeletedInUse),
@@ -137,7 +138,7 @@ impl World {
         self.store[usize::from(key)] = Stored::Nothing;
     }
 
-    /// The keys under which anything lies.
+    /// Returns the keys that have a complete or partial object.
     pub(super) fn stored(&self) -> Set {
         let keys = (0..).zip(self.store);
         keys.filter(|(_, stored)| *stored != Stored::Nothing)
@@ -162,14 +163,14 @@ impl Protocol {
         }
     }
 
-    /// Proposes a command and waits until it is applied. Whether it was done.
+    /// Proposes a command and waits until it is applied. Returns whether it succeeded.
     pub(super) fn propose(&self, world: &mut World, command: Command) -> bool {
         let (metadata, is_done) = self.machine.apply(&world.metadata, command);
         world.metadata = metadata;
         is_done
     }
 
-    /// Nobody has done anything yet.
+    /// Returns the initial world, in which no actor has taken a step.
     pub(super) fn beginning(&self, metadata: Arc<Metadata>) -> World {
         World {
             metadata,
@@ -195,7 +196,7 @@ impl Protocol {
         world.mounter.grow_older(grace);
     }
 
-    /// The world after a step.
+    /// Returns the world after a step.
     pub(super) fn step(&self, world: &World, action: Action) -> World {
         let mut world = world.clone();
         match action {
@@ -237,8 +238,8 @@ impl Protocol {
 
             Action::Advance => self.advance(&mut world),
         }
-        // It does not matter which of the collectors it is that sleeps. Idle ones come last, so
-        // that a single one stays the first.
+        // Collectors are interchangeable, so sort them to merge symmetric states. Idle ones sort
+        // last, so that a single collector stays at index 0.
         world
             .collectors
             .sort_unstable_by(|one, other| other.cmp(one));

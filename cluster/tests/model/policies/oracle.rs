@@ -33,12 +33,12 @@ fn name(digest: &str) -> char {
     digest.chars().last().expect("a digest")
 }
 
-/// Cosign's tag for manifest 0.
+/// Returns cosign's signature tag for manifest 0.
 pub(super) fn signature_tag() -> String {
     digest('0').replace(':', "-") + ".sig"
 }
 
-/// The contents need not exist, as in a pull-through cache.
+/// Builds a manifest push whose contents need not exist, as in a pull-through cache.
 pub(super) fn put(repository: String, number: u8, tags: Vec<String>) -> PutManifest {
     let (name, contents, subject) = pick(&MANIFESTS, number);
     let content = |it: char| Content {
@@ -88,7 +88,7 @@ impl Repository {
             || subject.any(|it| self.manifests.contains_key(&it))
     }
 
-    /// A manifest and its children at any depth.
+    /// Returns a manifest and its children at any depth.
     fn image(&self, root: char) -> BTreeSet<char> {
         let mut image = BTreeSet::from([root]);
         for (name, contents, _) in MANIFESTS.iter().rev() {
@@ -331,7 +331,7 @@ impl Oracle {
         self.replace(name, after);
     }
 
-    /// Follows what a stale plan removed, and checks that each removal was safe.
+    /// Mirrors the removals of a stale plan, and checks that each was safe.
     pub(super) fn accept_removals(&mut self, name: &str, facts: &Facts, planned_ms: u64) {
         let (before, mut after) = (self.get(name), self.get(name));
         after
