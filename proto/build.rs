@@ -28,13 +28,13 @@ fn main() -> Result<(), Box<dyn Error>> {
     let mut prost = prost_build::Config::new();
     // Maps must iterate in one order on every node: `apply` is deterministic.
     prost.btree_map(["."]);
-    // A manifest's body is shared, not copied, between log, state and answer.
+    // The log, the state and responses share a manifest's body instead of copying it.
     prost.bytes(["."]);
     // Keeps commands, and the futures that hold them, small.
     prost.boxed(".roadstead.metadata.v1.Command.caller");
     tonic_prost_build::configure().compile_fds_with_config(descriptors, prost)?;
 
-    // For reflection, which wants the comments too.
+    // The descriptor set for gRPC reflection includes the comments.
     let mut compiler = protox::Compiler::new(["proto"])?;
     compiler.include_source_info(true).include_imports(true);
     compiler.open_file("proto/admin.proto")?;

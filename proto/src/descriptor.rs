@@ -1,4 +1,4 @@
-//! `Descriptor`: what a manifest says of the content that it points at.
+//! Descriptors, with which a manifest references content.
 //!
 //! <https://github.com/opencontainers/image-spec/blob/main/descriptor.md>
 
@@ -8,7 +8,7 @@ use serde::{Deserialize, Deserializer, Serialize};
 
 use crate::{Digest, MediaType};
 
-/// A pointer to content, as manifests and indexes hold them.
+/// A reference to content in a manifest or index.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Descriptor {
@@ -19,46 +19,46 @@ pub struct Descriptor {
         deserialize_with = "any_media_type"
     )]
     pub media_type: MediaType,
-    /// Its digest.
+    /// The digest of the content.
     #[serde(alias = "Digest")]
     pub digest: Digest,
-    /// Its size in bytes, or 0 if that is absent or -1, which some tools write for "unknown".
+    /// The size in bytes, or 0 if the field is absent or -1, which some tools write for "unknown".
     #[serde(alias = "Size", default, deserialize_with = "signed_size")]
     pub size: u64,
-    /// Where else the content may be fetched.
+    /// Alternative URLs from which the content may be downloaded.
     #[serde(
         default,
         deserialize_with = "null_as_default",
         skip_serializing_if = "Vec::is_empty"
     )]
     pub urls: Vec<String>,
-    /// Free annotations.
+    /// Arbitrary key-value metadata.
     #[serde(
         default,
         deserialize_with = "annotations",
         skip_serializing_if = "BTreeMap::is_empty"
     )]
     pub annotations: BTreeMap<String, String>,
-    /// The platform that an index entry is for.
+    /// The platform of an index entry.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub platform: Option<Platform>,
-    /// The type of an artifact, in an index entry or an answer about referrers.
+    /// The type of an artifact, in an index entry or a referrers response.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub artifact_type: Option<String>,
 }
 
-/// The part of an index entry's platform that validation looks at.
+/// The fields of an index entry's platform that validation uses.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Platform {
-    /// `amd64`, `arm64` and so on.
+    /// The CPU architecture, such as `amd64` or `arm64`.
     #[serde(default, deserialize_with = "null_as_default")]
     pub architecture: String,
-    /// `linux`, `windows` and so on.
+    /// The operating system, such as `linux` or `windows`.
     #[serde(default, deserialize_with = "null_as_default")]
     pub os: String,
 }
 
-/// Go encodes an absent list or map as `null`.
+/// Deserializes `null` as the default value, because Go encodes an absent list or map as `null`.
 pub(crate) fn null_as_default<'de, D, T>(deserializer: D) -> Result<T, D::Error>
 where
     D: Deserializer<'de>,
@@ -67,7 +67,7 @@ where
     Ok(Option::deserialize(deserializer)?.unwrap_or_default())
 }
 
-/// Go reads a `null` value as an empty string.
+/// Deserializes annotations. A `null` value becomes an empty string, as it does in Go.
 pub(crate) fn annotations<'de, D: Deserializer<'de>>(
     deserializer: D,
 ) -> Result<BTreeMap<String, String>, D::Error> {

@@ -1,7 +1,7 @@
-//! `Digest`: the name of a blob or manifest by its content, and the hashers that compute it.
+//! Content digests, which identify blobs and manifests, and the hashers that compute them.
 //!
-//! Grammar: <https://github.com/opencontainers/image-spec/blob/main/descriptor.md#digests>.
-//! Only registered algorithms are accepted: a digest that cannot be checked is worth nothing.
+//! Grammar: <https://github.com/opencontainers/image-spec/blob/main/descriptor.md#digests>. Only
+//! registered algorithms are accepted, because the registry must be able to verify every digest.
 
 use std::fmt;
 use std::str::FromStr;
@@ -11,7 +11,7 @@ use sha2::{Digest as _, Sha256, Sha512};
 
 use crate::limits::{DIGEST_BYTES_MAX, QUOTED_MAX};
 
-/// First byte of an encoded hash state: written by the 0.11 line of `sha2`.
+/// The first byte of an encoded hash state. Version 1 is the format of `sha2` 0.11.
 const HASH_STATE_VERSION: u8 = 1;
 
 /// A registered digest algorithm.
@@ -28,7 +28,7 @@ impl Algorithm {
     /// Every algorithm that is supported, in the order in which errors list them.
     pub const ALL: [Self; 2] = [Self::Sha256, Self::Sha512];
 
-    /// The name as it stands before the colon.
+    /// Returns the algorithm's name, as it appears before the colon.
     pub fn name(self) -> &'static str {
         match self {
             Self::Sha256 => "sha256",
@@ -36,7 +36,7 @@ impl Algorithm {
         }
     }
 
-    /// Number of hexadecimal digits of the encoded part.
+    /// Returns the number of hexadecimal digits in the encoded part.
     pub fn hex_digits(self) -> usize {
         match self {
             Self::Sha256 => 64,
@@ -44,7 +44,7 @@ impl Algorithm {
         }
     }
 
-    /// The digest of `content`.
+    /// Computes the digest of `content`.
     pub fn digest(self, content: &[u8]) -> Digest {
         let mut hasher = Hasher::new(self);
         hasher.update(content);
@@ -69,26 +69,26 @@ impl FromStr for Algorithm {
     }
 }
 
-/// Why a text is not a digest.
+/// An error from parsing a digest.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum DigestError {
-    /// There is no `algorithm:encoded` in it.
+    /// The text does not have the form `algorithm:encoded`.
     #[error(
         "`{0}` is not a digest; expected `algorithm:hex`, such as `sha256:` followed by 64 \
          hexadecimal digits"
     )]
     Malformed(String),
-    /// The algorithm is not one that this registry computes.
+    /// The registry does not support the algorithm.
     #[error("digest algorithm `{0}` is not supported; use sha256 or sha512")]
     UnsupportedAlgorithm(String),
-    /// The encoded part has another length than the algorithm's.
+    /// The encoded part has the wrong length for the algorithm.
     #[error("a {algorithm} digest must have {expected} hexadecimal digits, not {actual}")]
     WrongLength {
-        /// The algorithm named.
+        /// The digest's algorithm.
         algorithm: Algorithm,
-        /// Digits that it needs.
+        /// The required number of digits.
         expected: usize,
-        /// Digits found.
+        /// The actual number of digits.
         actual: usize,
     },
     /// The encoded part is not lower-case hexadecimal.
@@ -100,22 +100,22 @@ pub enum DigestError {
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Digest {
     algorithm: Algorithm,
-    // Invariant: `<algorithm>:<lower-case hexadecimal digits>`, as long as the algorithm demands.
+    // Invariant: `<algorithm>:<lower-case hexadecimal digits>`, with the algorithm's digit count.
     text: Box<str>,
 }
 
 impl Digest {
-    /// The algorithm.
+    /// Returns the digest's algorithm.
     pub fn algorithm(&self) -> Algorithm {
         self.algorithm
     }
 
-    /// The whole text, `algorithm:hex`.
+    /// Returns the whole digest, `algorithm:hex`.
     pub fn as_str(&self) -> &str {
         &self.text
     }
 
-    /// The hexadecimal digits after the colon.
+    /// Returns the hexadecimal digits after the colon.
     pub fn hex(&self) -> &str {
         &self.text[self.algorithm.name().len() + 1..]
     }
@@ -178,7 +178,7 @@ impl<'de> serde::Deserialize<'de> for Digest {
     }
 }
 
-/// A digest in the making. Its state can be saved, and taken up again on another node.
+/// An incremental hasher. Its state can be saved and then restored on another node.
 #[derive(Debug, Clone)]
 pub enum Hasher {
     /// Computes SHA-256.
@@ -188,7 +188,7 @@ pub enum Hasher {
 }
 
 impl Hasher {
-    /// A hasher that has seen nothing.
+    /// Creates a hasher with no input.
     pub fn new(algorithm: Algorithm) -> Self {
         match algorithm {
             Algorithm::Sha256 => Self::Sha256(Sha256::new()),
@@ -196,7 +196,7 @@ impl Hasher {
         }
     }
 
-    /// The algorithm that it computes.
+    /// Returns the hasher's algorithm.
     pub fn algorithm(&self) -> Algorithm {
         match self {
             Self::Sha256(_) => Algorithm::Sha256,
@@ -204,7 +204,7 @@ impl Hasher {
         }
     }
 
-    /// Takes in the next bytes of the content.
+    /// Hashes the next bytes of the content.
     pub fn update(&mut self, bytes: &[u8]) {
         match self {
             Self::Sha256(hasher) => roadstead_sha256::update(hasher, bytes),
@@ -212,7 +212,7 @@ impl Hasher {
         }
     }
 
-    /// The digest of all that was taken in.
+    /// Returns the digest of all input.
     pub fn finish(self) -> Digest {
         let algorithm = self.algorithm();
         let mut text = String::with_capacity(DIGEST_BYTES_MAX);
@@ -228,7 +228,7 @@ impl Hasher {
         }
     }
 
-    /// The state, encoded: a version byte, an algorithm byte, then `sha2`'s serialized state.
+    /// Encodes the state as a version byte, an algorithm byte and the serialized state of `sha2`.
     pub fn save(&self) -> Vec<u8> {
         let (algorithm, state) = match self {
             Self::Sha256(hasher) => (0, hasher.serialize().to_vec()),
@@ -239,8 +239,8 @@ impl Hasher {
         encoded
     }
 
-    /// Goes on from a saved state. `None` when it was written by a version that is not readable
-    /// any more, or is damaged: then the content has to be hashed anew.
+    /// Restores a hasher from a saved state. Returns `None` if the state is damaged or has an
+    /// unsupported version, in which case the caller must hash the content again.
     pub fn restore(encoded: &[u8]) -> Option<Self> {
         match encoded {
             [HASH_STATE_VERSION, 0, state @ ..] => Sha256::deserialize(state.try_into().ok()?)
@@ -262,7 +262,7 @@ fn push_hex(text: &mut String, bytes: &[u8]) {
     }
 }
 
-/// The beginning of what a user sent, so that errors and logs stay bounded.
+/// Truncates user input, so that errors and logs stay bounded.
 pub(crate) fn shorten(text: &str) -> String {
     match text.char_indices().nth(QUOTED_MAX) {
         Some((end, _)) => format!("{}…", &text[..end]),
@@ -352,7 +352,8 @@ mod tests {
         assert!(Hasher::restore(&[&[9], &saved[1..]].concat()).is_none());
     }
 
-    /// The encoding is on disk for as long as an upload lives: it must not change unnoticed.
+    /// Saved states stay on disk for the lifetime of an upload, so the encoding must not change
+    /// unnoticed.
     #[test]
     fn saved_state_has_golden_bytes() {
         let mut hasher = Hasher::new(Algorithm::Sha256);

@@ -1,54 +1,54 @@
-//! `ErrorCode`: the codes of the distribution specification and of Distribution.
+//! The error codes of the OCI distribution specification and of Distribution.
 //!
-//! Which HTTP status goes with which is decided in `node/src/http/error.rs`, not here.
+//! `node/src/http/error.rs` maps errors to HTTP statuses.
 
 use std::fmt;
 
-/// A code in the `errors` of an answer.
+/// A code in the `errors` array of a response.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum ErrorCode {
-    /// A blob that the repository does not hold.
+    /// The repository does not contain the blob.
     BlobUnknown,
-    /// An upload that cannot go on as asked.
+    /// The upload cannot continue as requested.
     BlobUploadInvalid,
-    /// An upload session that does not exist here.
+    /// The upload session does not exist.
     BlobUploadUnknown,
-    /// A digest outside the grammar, of an unknown algorithm, or that the content does not have.
+    /// The digest is malformed, uses an unsupported algorithm, or does not match the content.
     DigestInvalid,
-    /// A manifest that names content which the repository does not hold.
+    /// The manifest references content that the repository does not contain.
     ManifestBlobUnknown,
-    /// A manifest that does not parse or contradicts itself.
+    /// The manifest is malformed or inconsistent.
     ManifestInvalid,
-    /// A manifest that the repository does not hold.
+    /// The repository does not contain the manifest.
     ManifestUnknown,
-    /// A repository name outside the grammar.
+    /// The repository name is malformed.
     NameInvalid,
-    /// A repository that does not exist.
+    /// The repository does not exist.
     NameUnknown,
-    /// A page size that is not a number, or too large.
+    /// The page size is not a number, or is too large.
     PaginationNumberInvalid,
-    /// A chunk or range that does not fit (Distribution's code).
+    /// The chunk or byte range is invalid. This code is specific to Distribution.
     RangeInvalid,
-    /// A length that does not fit.
+    /// The length is invalid or does not match the content.
     SizeInvalid,
-    /// A tag outside the grammar.
+    /// The tag is malformed.
     TagInvalid,
-    /// Credentials are missing or wrong.
+    /// Credentials are missing or invalid.
     Unauthorized,
-    /// The user may not do this.
+    /// The user lacks permission for the operation.
     Denied,
-    /// The operation is not supported, or not by this configuration.
+    /// The operation is not supported, or is disabled by the configuration.
     Unsupported,
-    /// Slow down.
+    /// The client exceeded a limit and should slow down.
     TooManyRequests,
-    /// The registry cannot do this now; try again.
+    /// The registry is temporarily unavailable, and the client should retry.
     Unavailable,
-    /// A defect of the registry.
+    /// An internal error occurred.
     Unknown,
 }
 
 impl ErrorCode {
-    /// The code as the answer spells it.
+    /// Returns the code as it appears in a response.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::BlobUnknown => "BLOB_UNKNOWN",

@@ -12,7 +12,7 @@ const PATTERN_BYTES_MAX: usize = 255;
 #[derive(Clone)]
 pub struct RepositoryGlob(GlobMatcher);
 
-/// Why a text is not a [`RepositoryGlob`].
+/// An error from parsing a [`RepositoryGlob`].
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("invalid repository pattern {pattern:?}: {reason}")]
 pub struct GlobError {
@@ -21,12 +21,12 @@ pub struct GlobError {
 }
 
 impl RepositoryGlob {
-    /// Whether the pattern matches the whole name.
+    /// Returns whether the pattern matches the whole name.
     pub fn matches(&self, repository: &str) -> bool {
         self.0.is_match(repository)
     }
 
-    /// The pattern as written.
+    /// Returns the pattern as written.
     pub fn as_str(&self) -> &str {
         self.0.glob().glob()
     }

@@ -1,10 +1,10 @@
-//! The nouns of the registry and the wires between its parts.
+//! The registry's validated domain types and its protobuf definitions.
 //!
-//! A value of one of these types is valid: text is parsed at the edge, once, and inner functions
-//! never check it again. Names are the OCI specification's.
+//! Every value of these types is valid: text is parsed once at the boundary, and inner functions
+//! never check it again. Names follow the OCI specification.
 //!
-//! Architecture invariant: nothing here does I/O, reads a clock or knows HTTP, Raft or an object
-//! store.
+//! Architecture invariant: this crate performs no I/O, reads no clock, and does not depend on HTTP,
+//! Raft or an object store.
 
 pub mod digest;
 pub mod glob;

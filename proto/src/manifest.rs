@@ -1,7 +1,7 @@
-//! `Manifest`: what the registry must know of a pushed manifest.
+//! Parsing of OCI image manifests and indexes, and of Docker schema 2 manifests and lists.
 //!
-//! What is stored and served is the bytes as they came; this is what was read out of them once,
-//! at the push. OCI image manifests and indexes, Docker schema 2 manifests and lists.
+//! The registry stores and serves the original bytes. This module extracts the fields that the
+//! registry needs, once, when the manifest is pushed.
 //! <https://github.com/opencontainers/image-spec/blob/main/manifest.md>
 
 use std::collections::BTreeMap;
@@ -20,20 +20,20 @@ use crate::{Descriptor, Digest, MediaType};
 /// A parsed manifest.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Manifest {
-    /// Its type: one of [`MANIFESTS`].
+    /// The media type, which is one of [`MANIFESTS`].
     pub media_type: MediaType,
-    /// What it points at.
+    /// The content that the manifest references.
     pub content: Content,
     /// The manifest that this one refers to. It need not exist.
     pub subject: Option<Descriptor>,
-    /// The type of the artifact, as the referrers API shows it: its own `artifactType`, else the
-    /// config's media type.
+    /// The artifact type as the referrers API reports it: the manifest's `artifactType`, or else
+    /// the config's media type.
     pub artifact_type: Option<String>,
-    /// Its annotations.
+    /// The manifest's annotations.
     pub annotations: BTreeMap<String, String>,
 }
 
-/// What a manifest points at.
+/// The content that a manifest references.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Content {
     /// An image or artifact: a config and layers, all of them blobs.
@@ -45,56 +45,57 @@ pub enum Content {
     },
     /// An index or list of manifests.
     Index {
-        /// The children.
+        /// The index's entries.
         manifests: Vec<Descriptor>,
     },
 }
 
-/// Why bytes are not a manifest that can be stored.
+/// The reason why a manifest is rejected.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ManifestError {
-    /// Not JSON, or not of the shape that the type demands.
+    /// The body is not JSON, or lacks the structure that its media type requires.
     #[error("cannot parse the manifest: {0}")]
     Malformed(String),
-    /// Nested deeper than [`NESTING_MAX`].
+    /// The JSON is nested deeper than [`NESTING_MAX`].
     #[error("the manifest is nested more than {NESTING_MAX} levels deep")]
     TooDeep,
-    /// More than [`DESCRIPTORS_MAX`] descriptors.
+    /// The manifest has more than [`DESCRIPTORS_MAX`] descriptors.
     #[error("the manifest has {0} descriptors; the limit is {DESCRIPTORS_MAX}")]
     TooManyDescriptors(usize),
-    /// A type that is not stored as a manifest.
+    /// The media type is not a supported manifest type.
     #[error(
         "manifests of type `{0}` are not supported; use an OCI image manifest or index, or a \
          Docker schema 2 manifest or manifest list"
     )]
     UnsupportedMediaType(String),
-    /// The `Content-Type` and the `mediaType` inside disagree.
+    /// The `Content-Type` header and the manifest's `mediaType` field differ.
     #[error("the Content-Type is `{header}` but the mediaType in the manifest is `{body}`")]
     MediaTypeMismatch {
-        /// What the request said.
+        /// The request's `Content-Type`.
         header: String,
-        /// What the manifest says.
+        /// The manifest's `mediaType`.
         body: String,
     },
-    /// Both an image and an index, or neither: clients could read it in two ways.
+    /// The manifest has a field of another manifest type, so clients could interpret it in two
+    /// ways.
     #[error("the manifest is ambiguous: its media type does not allow `{0}`")]
     Ambiguous(&'static str),
-    /// A part that the type demands is absent.
+    /// A field that the media type requires is missing.
     #[error("the manifest has no `{0}`")]
     Missing(&'static str),
 }
 
-/// One thing that must exist before a manifest may be stored.
+/// Content that must exist before a manifest may be stored.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Requirement<'a> {
-    /// Its digest.
+    /// The digest of the content.
     pub digest: &'a Digest,
-    /// Whether it is a manifest or a blob.
+    /// Whether the content is a manifest rather than a blob.
     pub is_manifest: bool,
-    /// Whether an index names it. That may be a blob too: BuildKit keeps its cache as an index of
-    /// layers.
+    /// Whether the content is an index entry. An entry may also be a blob: BuildKit stores its
+    /// cache as an index of layers.
     pub is_child: bool,
-    /// Whether the content may lie elsewhere, so that it need not exist here.
+    /// Whether the content may be stored elsewhere, so that it need not exist in this registry.
     pub is_optional: bool,
     /// The platform of an index entry.
     pub platform: Option<&'a Platform>,
@@ -112,7 +113,8 @@ impl<'a> Requirement<'a> {
     }
 }
 
-/// The fields of all types. Go reads field names in any letter case, so some tools capitalize them.
+/// The fields of all manifest types. Go matches field names case-insensitively, so some tools
+/// capitalize them.
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct Document {
@@ -126,7 +128,7 @@ struct Document {
     layers: Option<Vec<Descriptor>>,
     #[serde(alias = "Manifests")]
     manifests: Option<Vec<Descriptor>>,
-    // Only in schema 1; such a document must not pass for another type.
+    // Present only in schema 1, which must not be accepted as another type.
     fs_layers: Option<IgnoredAny>,
     subject: Option<Descriptor>,
     artifact_type: Option<String>,
@@ -134,7 +136,7 @@ struct Document {
     annotations: BTreeMap<String, String>,
 }
 
-/// An empty string counts as absent.
+/// Deserializes a manifest's `mediaType`. An empty string counts as absent.
 fn own_media_type<'de, D: Deserializer<'de>>(
     deserializer: D,
 ) -> Result<Option<MediaType>, D::Error> {
@@ -160,10 +162,11 @@ fn refuse_hidden_list(body: &[u8]) -> Result<(), ManifestError> {
 }
 
 impl Manifest {
-    /// Parses `body`, which was pushed with the `Content-Type` `declared`, if there was one.
+    /// Parses `body`. `declared` is the request's `Content-Type`, if it had one.
     ///
     /// # Errors
-    /// Any [`ManifestError`]; nothing about the body is trusted.
+    /// Returns a [`ManifestError`] if the body is not a valid manifest. The body is treated as
+    /// untrusted.
     pub fn parse(body: &[u8], declared: Option<&MediaType>) -> Result<Self, ManifestError> {
         if nesting(body) > NESTING_MAX {
             return Err(ManifestError::TooDeep);
@@ -189,7 +192,7 @@ impl Manifest {
         document.into_manifest(media_type)
     }
 
-    /// Everything that it points at, in order, duplicates included; the subject is not part.
+    /// Returns all referenced content in order, including duplicates but excluding the subject.
     pub fn requirements(&self) -> Vec<Requirement<'_>> {
         match &self.content {
             Content::Image { config, layers } => std::iter::once(config)
@@ -210,7 +213,7 @@ impl Manifest {
         }
     }
 
-    /// The layers, which alone may carry `urls`; none for an index.
+    /// Returns the layers, which are the only descriptors that may have `urls`. An index has none.
     pub fn layers(&self) -> &[Descriptor] {
         match &self.content {
             Content::Image { layers, .. } => layers,
@@ -220,7 +223,7 @@ impl Manifest {
 }
 
 impl Document {
-    /// The one type that header and body agree on.
+    /// Determines the media type, on which the header and the body must agree.
     fn media_type(&self, declared: Option<&MediaType>) -> Result<MediaType, ManifestError> {
         let sniffed = if self.manifests.is_some() {
             OCI_IMAGE_INDEX
@@ -234,8 +237,8 @@ impl Document {
                     body: shorten(body.as_str()),
                 });
             }
-            // Docker's types say so themselves. The same bytes would else be of two types, and the
-            // first push would decide for all later ones.
+            // Docker manifests must declare their own type. Otherwise the same bytes could have two
+            // types, and the first push would decide for all later ones.
             (Some(header), None)
                 if matches!(header.as_str(), DOCKER_MANIFEST | DOCKER_MANIFEST_LIST) =>
             {
@@ -301,7 +304,7 @@ impl Document {
     }
 }
 
-/// The deepest nesting of objects and arrays, whatever the text is otherwise.
+/// Returns the maximum nesting depth of objects and arrays. The input need not be valid JSON.
 fn nesting(body: &[u8]) -> usize {
     let (mut depth, mut deepest) = (0usize, 0usize);
     let (mut in_string, mut escaped) = (false, false);
@@ -392,7 +395,7 @@ mod tests {
     fn accepts_null_where_go_writes_it() {
         let manifest = parse(&image(r#","annotations":null,"subject":null"#), None).unwrap();
         assert!(manifest.annotations.is_empty() && manifest.subject.is_none());
-        // BuildKit writes an image without layers so.
+        // BuildKit writes `null` for an image without layers.
         let manifest = parse(&image("").replace("[]", "null"), Some(OCI_IMAGE_MANIFEST)).unwrap();
         assert!(manifest.layers().is_empty());
         let index = r#"{"schemaVersion":2,"manifests":null}"#;
@@ -400,7 +403,7 @@ mod tests {
         assert!(index.requirements().is_empty());
     }
 
-    /// BuildKit pushes its cache as one.
+    /// BuildKit pushes its cache as an index of blobs.
     #[test]
     fn index_may_name_blobs() {
         let layer = descriptor("application/vnd.oci.image.layer.v1.tar+gzip");

@@ -1,4 +1,4 @@
-//! `MediaType`: the type of a manifest or blob, and the few that the registry must know.
+//! Media types of manifests and blobs, including the few that the registry interprets.
 
 use std::fmt;
 use std::str::FromStr;
@@ -14,7 +14,7 @@ pub const OCI_IMAGE_INDEX: &str = "application/vnd.oci.image.index.v1+json";
 pub const DOCKER_MANIFEST: &str = "application/vnd.docker.distribution.manifest.v2+json";
 /// Docker manifest list.
 pub const DOCKER_MANIFEST_LIST: &str = "application/vnd.docker.distribution.manifest.list.v2+json";
-/// The types of manifest that can be pushed.
+/// The manifest types that can be pushed.
 pub const MANIFESTS: [&str; 4] = [
     OCI_IMAGE_MANIFEST,
     OCI_IMAGE_INDEX,
@@ -26,13 +26,14 @@ pub const MANIFESTS: [&str; 4] = [
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct MediaType(Box<str>);
 
-/// The text is not a media type.
+/// An error from parsing a media type.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("`{0}` is not a media type; expected `type/subtype`")]
 pub struct MediaTypeError(String);
 
 impl MediaType {
-    /// The type of a descriptor, where tools write anything or nothing.
+    /// Parses a descriptor's media type leniently, because tools write arbitrary or empty values
+    /// there.
     pub(crate) fn lenient(text: &str) -> Result<Self, MediaTypeError> {
         match text.parse() {
             Err(_) if text.len() <= MEDIA_TYPE_BYTES_MAX && !text.contains(char::is_control) => {
@@ -46,12 +47,13 @@ impl MediaType {
         Self(Box::default())
     }
 
-    /// The type as text.
+    /// Returns the media type as a string.
     pub fn as_str(&self) -> &str {
         &self.0
     }
 
-    /// Whether a layer of this type lies elsewhere, so that the registry may never hold it.
+    /// Returns whether layers of this type are stored elsewhere, so that they may never be pushed
+    /// to the registry.
     pub fn is_non_distributable(&self) -> bool {
         self.0
             .starts_with("application/vnd.oci.image.layer.nondistributable.v1.")
@@ -62,7 +64,7 @@ impl MediaType {
 impl FromStr for MediaType {
     type Err = MediaTypeError;
 
-    /// Parses a media type; parameters (`; charset=…`) are dropped, they are not part of it.
+    /// Parses a media type and drops its parameters, such as `; charset=…`.
     fn from_str(text: &str) -> Result<Self, MediaTypeError> {
         let essence = text.split(';').next().unwrap_or_default().trim();
         let is_token = |part: &str| {

@@ -12,13 +12,13 @@ use crate::limits::NAME_BYTES_MAX;
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct RepositoryName(Box<str>);
 
-/// Why a text is not a repository name.
+/// An error from parsing a repository name.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum NameError {
-    /// Nothing was given.
+    /// The name is empty.
     #[error("a repository name must not be empty")]
     Empty,
-    /// It has more than [`NAME_BYTES_MAX`] bytes.
+    /// The name has more than [`NAME_BYTES_MAX`] bytes.
     #[error("a repository name must have at most 255 characters, not {0}")]
     TooLong(usize),
     /// A component does not follow the grammar.
@@ -30,7 +30,7 @@ pub enum NameError {
 }
 
 impl RepositoryName {
-    /// The name as text.
+    /// Returns the name as a string.
     pub fn as_str(&self) -> &str {
         &self.0
     }
@@ -53,7 +53,8 @@ impl FromStr for RepositoryName {
     }
 }
 
-/// One path component: runs of letters and digits with single separators between them.
+/// Returns whether a path component is valid: runs of letters and digits, joined by single
+/// separators.
 fn is_component(component: &str) -> bool {
     let mut rest = component;
     loop {

@@ -1,7 +1,7 @@
-//! `Tag` and `Reference`: the ways to name a manifest inside a repository.
+//! Tags and references, which identify a manifest within a repository.
 //!
-//! A tag is mutable, a digest is not: functions take one or the other, and only the HTTP layer
-//! sees a `Reference`.
+//! A tag is mutable and a digest is not, so functions take one or the other. Only the HTTP layer
+//! handles a `Reference`.
 
 use std::fmt;
 use std::str::FromStr;
@@ -13,7 +13,7 @@ use crate::limits::TAG_BYTES_MAX;
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Tag(Box<str>);
 
-/// The text is not a tag.
+/// An error from parsing a tag.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error(
     "`{0}` is not a tag; expected 1 to 128 letters, digits, `_`, `.` or `-`, not starting with \
@@ -22,7 +22,7 @@ pub struct Tag(Box<str>);
 pub struct TagError(String);
 
 impl Tag {
-    /// The tag as text.
+    /// Returns the tag as a string.
     pub fn as_str(&self) -> &str {
         &self.0
     }
@@ -59,19 +59,19 @@ impl fmt::Debug for Tag {
 /// The `<reference>` of the specification: a tag or a digest.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Reference {
-    /// By tag.
+    /// A reference by tag.
     Tag(Tag),
-    /// By digest.
+    /// A reference by digest.
     Digest(Digest),
 }
 
-/// Why a text is neither.
+/// An error from parsing a reference.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ReferenceError {
-    /// It has no colon, so it was meant as a tag.
+    /// The text has no colon and is not a valid tag.
     #[error(transparent)]
     Tag(#[from] TagError),
-    /// It has a colon, so it was meant as a digest.
+    /// The text has a colon and is not a valid digest.
     #[error(transparent)]
     Digest(#[from] DigestError),
 }

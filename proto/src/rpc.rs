@@ -1,7 +1,7 @@
-//! Generated protobuf types, nothing else. The `.proto` files are their documentation.
+//! Generated protobuf types. The `.proto` files document them.
 //!
-//! Each package has its version as a module, because generated code names it; the present version
-//! is what the rest of the code uses.
+//! Each package has a module for its version, because generated code refers to it by that path.
+//! Other code uses the re-export of the current version.
 
 #![allow(
     missing_docs,
@@ -19,11 +19,11 @@ pub mod admin {
         include!(concat!(env!("OUT_DIR"), "/roadstead.admin.v1.rs"));
     }
 
-    /// The service's description, encoded, for reflection.
+    /// The encoded file descriptor set, for gRPC reflection.
     pub const DESCRIPTOR: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/admin.bin"));
 }
 
-/// Commands and answers of the state machine.
+/// Commands and responses of the state machine.
 pub mod metadata {
     pub use v1::*;
     pub mod v1 {
@@ -31,7 +31,7 @@ pub mod metadata {
     }
 }
 
-/// What nodes say to each other.
+/// The protocol between nodes.
 pub mod peer {
     pub use v1::*;
     pub mod v1 {

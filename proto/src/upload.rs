@@ -1,21 +1,21 @@
-//! `UploadId` and `ContentRange`: the nouns of an upload session.
+//! The types of an upload session: its ID and the byte range of a chunk.
 
 use std::fmt;
 use std::str::FromStr;
 
 use uuid::Uuid;
 
-/// The identifier of an upload session: a random UUID that a `Location` carries.
+/// The ID of an upload session: a random UUID that is sent in the `Location` header.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct UploadId(Uuid);
 
-/// The text is not an upload id.
+/// An error from parsing an upload ID.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("invalid upload ID; use the `Location` header of the previous response")]
 pub struct UploadIdError;
 
 impl UploadId {
-    /// The id with this value.
+    /// Creates an upload ID from a UUID.
     pub fn new(value: Uuid) -> Self {
         Self(value)
     }
@@ -25,8 +25,8 @@ impl FromStr for UploadId {
     type Err = UploadIdError;
 
     fn from_str(text: &str) -> Result<Self, UploadIdError> {
-        // Only the form that we write: `Uuid` would also take braces and no dashes, and then one
-        // upload would have several names.
+        // Accept only the canonical form. `Uuid` also accepts braces and omitted dashes, which
+        // would give one upload several IDs.
         match Uuid::try_parse(text) {
             Ok(value) if text == value.as_hyphenated().to_string() => Ok(Self(value)),
             _ => Err(UploadIdError),
@@ -46,7 +46,7 @@ impl fmt::Debug for UploadId {
     }
 }
 
-/// The `Content-Range` of a chunk: `<start>-<end>`, both inclusive (end-5).
+/// The `Content-Range` of a chunk: `<start>-<end>`, both inclusive (OCI end-5).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ContentRange {
     /// Offset of the first byte.
@@ -55,7 +55,7 @@ pub struct ContentRange {
     end: u64,
 }
 
-/// The text is not such a range.
+/// An error from parsing a `Content-Range`.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error(
     "invalid Content-Range; expected `<start>-<end>`, byte offsets with start not greater than \
@@ -64,7 +64,7 @@ pub struct ContentRange {
 pub struct ContentRangeError;
 
 impl ContentRange {
-    /// Number of bytes that the range covers: at least one.
+    /// Returns the number of bytes in the range, which is at least one.
     pub fn length(&self) -> u64 {
         self.end - self.start + 1
     }
@@ -73,7 +73,7 @@ impl ContentRange {
 impl FromStr for ContentRange {
     type Err = ContentRangeError;
 
-    /// Parses `0-99`. `bytes 0-99/100` and `bytes=0-99` are taken too, as some clients send them.
+    /// Parses `0-99`. Also accepts `bytes 0-99/100` and `bytes=0-99`, which some clients send.
     fn from_str(text: &str) -> Result<Self, ContentRangeError> {
         let text = text.trim();
         let text = text
@@ -90,7 +90,7 @@ impl FromStr for ContentRange {
     }
 }
 
-/// Digits only: `u64::from_str` would also take a sign.
+/// Parses digits only, because `u64::from_str` would also accept a sign.
 fn parse_offset(text: &str) -> Result<u64, ContentRangeError> {
     if text.bytes().all(|b| b.is_ascii_digit()) {
         text.parse().map_err(|_| ContentRangeError)

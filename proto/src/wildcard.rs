@@ -3,7 +3,7 @@
 //! The state machine matches patterns on every push, so it cannot compile them, and the results
 //! must not change with a library's version.
 
-/// Whether a pattern with `*` and `?` matches a whole tag or path component.
+/// Returns whether a pattern with `*` and `?` matches a whole tag or path component.
 pub fn matches(pattern: &str, text: &str) -> bool {
     let accepts = |wanted, found| wanted == b'?' || wanted == found;
     matches_items(pattern.bytes(), text.bytes(), b'*', accepts)
@@ -17,7 +17,8 @@ pub fn matches_repository(pattern: &str, repository: &str) -> bool {
     matches_items(components, repository.split('/'), "**", matches)
 }
 
-/// On a mismatch, lets the most recent `star` absorb one more item.
+/// Matches a sequence against a pattern. On a mismatch, the most recent `star` absorbs one more
+/// item.
 fn matches_items<T: Copy + PartialEq>(
     mut pattern: impl Iterator<Item = T> + Clone,
     mut text: impl Iterator<Item = T> + Clone,
@@ -49,7 +50,7 @@ mod tests {
     use super::*;
     use crate::RepositoryGlob;
 
-    /// Every path of one to three of these components.
+    /// Returns every path of one to three of these components.
     fn paths(components: &[&str]) -> Vec<String> {
         let mut paths = Vec::new();
         for a in components {

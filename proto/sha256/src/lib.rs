@@ -1,10 +1,10 @@
-//! SHA-256 over long content, with the state of `sha2` and the speed of AWS-LC.
+//! SHA-256 for large inputs, using the state of `sha2` and the speed of AWS-LC.
 //!
-//! `sha2` can save its state, which an upload needs between requests, but it is slow on processors
-//! without instructions for SHA. AWS-LC is fast on all, see decision 0014. It is no hasher of its
-//! own: beginning, end and what is saved are `sha2`'s.
+//! `sha2` can serialize its state, which an upload needs between requests, but it is slow on CPUs
+//! without SHA instructions. AWS-LC is fast on all CPUs; see decision 0014. This crate is not a
+//! separate hasher: `sha2` still initializes, finalizes and serializes the state.
 //!
-//! There is one call into C in it, which is unsafe code; `node/malloc` has the only other.
+//! It contains one unsafe call into C. The only other one is in `node/malloc`.
 
 use aws_lc_sys::SHA256_TransformBlocks;
 use sha2::digest::common::hazmat::SerializableState;
@@ -12,16 +12,16 @@ use sha2::{Digest, Sha256};
 
 const BLOCK_BYTES: usize = 64;
 
-/// Below this the way there and back costs more than it saves.
+/// Below this input size, converting the state to and from AWS-LC costs more than it saves.
 const LONG_BYTES: usize = 1024;
 
-/// Takes in `content`, as [`Digest::update`] does.
+/// Hashes `content`, with the same result as [`Digest::update`].
 pub fn update(hasher: &mut Sha256, content: &[u8]) {
     if content.len() < LONG_BYTES {
         return hasher.update(content);
     }
-    // What `sha2` saves: eight words, the number of blocks taken in, the length of the begun block,
-    // and that block. All numbers are little-endian.
+    // The serialized state of `sha2` consists of eight words, the number of processed blocks, the
+    // length of the partial block, and that block. All numbers are little-endian.
     let begun = usize::from(hasher.serialize()[40]);
     let (head, rest) = content.split_at((BLOCK_BYTES - begun) % BLOCK_BYTES);
     hasher.update(head);
@@ -43,20 +43,20 @@ pub fn update(hasher: &mut Sha256, content: &[u8]) {
     }
     match Sha256::deserialize(&saved) {
         Ok(advanced) => *hasher = advanced,
-        // It refuses a begun block that is too long; there is none.
+        // Deserialization fails only if the partial block is too long, and there is none here.
         Err(_) => hasher.update(blocks.as_flattened()),
     }
     hasher.update(tail);
 }
 
-/// Takes whole blocks into the eight words of a state.
+/// Runs the compression function over whole blocks, updating the eight-word state.
 #[allow(
     unsafe_code,
     reason = "AWS-LC has no safe interface that takes a saved state"
 )]
 fn compress(state: &mut [u32; 8], blocks: &[[u8; BLOCK_BYTES]]) {
-    // SAFETY: it reads that many blocks of 64 bytes, reads and writes eight words of state, and
-    // keeps neither pointer.
+    // SAFETY: The function reads `blocks.len()` blocks of 64 bytes, reads and writes eight words of
+    // state, and retains neither pointer.
     unsafe {
         SHA256_TransformBlocks(state.as_mut_ptr(), blocks.as_ptr().cast(), blocks.len());
     }
@@ -66,7 +66,7 @@ fn compress(state: &mut [u32; 8], blocks: &[[u8; BLOCK_BYTES]]) {
 mod tests {
     use super::*;
 
-    /// At every offset in a block, and around every length where the way changes.
+    /// Covers every offset within a block, and the lengths around which the code path changes.
     #[test]
     fn agrees_with_sha2_wherever_it_begins_and_ends() {
         let content: Vec<u8> = (0..8192u32).map(|n| (n * n / 7 % 251) as u8).collect();
@@ -89,7 +89,8 @@ mod tests {
         }
     }
 
-    /// Hashes that were not computed by `sha2`: `yes a | tr -d '\n' | head -c 1000000 | sha256sum`.
+    /// The expected hash is independent of `sha2`: `yes a | tr -d '\n' | head -c 1000000 |
+    /// sha256sum`.
     #[test]
     fn hashes_a_million_times_a() {
         let mut hasher = Sha256::new();
