@@ -1,9 +1,10 @@
-//! A crash loses nothing that was acknowledged: kills at random moments and at every crash point,
-//! with what was not fsynced kept or lost, and fsyncs left out to see that these tests notice.
+//! Crash tests: no acknowledged write may be lost. The registry is killed at random times and at
+//! every crash point, with and without losing unsynced data. Further tests suppress fsyncs to
+//! verify that the suite detects the loss.
 //!
-//! `make crash` runs it; `make test` does not, because it takes minutes and needs FUSE.
-//! `ROADSTEAD_CRASH_SEED` repeats the choices of a run, and `ROADSTEAD_CRASH_KILLS` says how many
-//! random kills there are on each file system.
+//! Run them with `make crash`. `make test` skips them because they take minutes and need FUSE.
+//! `ROADSTEAD_CRASH_SEED` reproduces a run's random choices, and `ROADSTEAD_CRASH_KILLS` sets the
+//! number of random kills per file system.
 
 mod crash {
     mod checks;

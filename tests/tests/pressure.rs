@@ -1,7 +1,7 @@
-//! What a node does when its machine is short of something: room on disk, a disk that answers,
-//! memory, connections, a clock that is right; and each limit that can be reached from outside.
+//! Tests a node under resource pressure (full or stalled disks, memory, connections, clock skew),
+//! and every limit that clients can reach.
 //!
-//! `make pressure` runs it. It needs root, for small file systems of its own.
+//! Run them with `make pressure`. They need root to mount small file systems.
 
 mod pressure {
     mod clock;

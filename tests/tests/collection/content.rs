@@ -1,5 +1,5 @@
-//! What the clients push: few layers and configurations, so that several push the same ones, they
-//! fall out of use, and they are pushed again.
+//! The content that clients push. There are few layers and configs, so that several clients push
+//! the same ones, and each falls out of use and is pushed again.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -9,18 +9,18 @@ use roadstead_tests::fixture::{self, CONFIG, Document, LAYER};
 use roadstead_tests::{Chance, fixture::digest};
 use serde_json::json;
 
-/// Layers there are.
+/// The number of distinct layers.
 const LAYERS: usize = 240;
-/// Configurations there are.
+/// The number of distinct configs.
 const CONFIGS: usize = 60;
-/// Of the layers, those that are in fashion at once.
+/// The number of layers that are popular at any time.
 const FASHION: usize = 8;
-/// Steps of a client after which the fashion changes.
+/// The number of client steps after which the set of popular layers changes.
 const FASHION_STEPS: usize = 60;
-/// Bytes of the largest layer.
+/// The size of the largest layer in bytes.
 const LARGEST: usize = 64 << 10;
 
-/// All content, by its digest.
+/// All blob content, by digest.
 #[derive(Debug)]
 pub(super) struct Contents {
     layers: Vec<Digest>,
@@ -28,7 +28,7 @@ pub(super) struct Contents {
     bytes: BTreeMap<Digest, Vec<u8>>,
 }
 
-/// A manifest or an index, and what it points at.
+/// An image manifest or index, and the digests that it references.
 #[derive(Debug)]
 pub(super) struct Manifest {
     pub(super) document: Document,
@@ -47,7 +47,7 @@ impl Contents {
             digest
         };
         let layer = |number: usize| {
-            // Most are small, one in 16 is large.
+            // Most layers are small, and one in 16 is large.
             let length = 1024 + (LARGEST - 1024) / (1 + number % 16).pow(2);
             fixture::random(number as u64, length)
         };
@@ -68,7 +68,7 @@ impl Contents {
         self.bytes.get(digest).expect("it is one of the contents")
     }
 
-    /// A layer, which is one in fashion in half of the cases.
+    /// Picks a layer. Half of the time it is one of the currently popular layers.
     pub(super) fn layer(&self, chance: &mut Chance, steps: usize) -> Digest {
         let which = if chance.percent(50) {
             (steps / FASHION_STEPS * FASHION + chance.below(FASHION)) % LAYERS
@@ -82,7 +82,7 @@ impl Contents {
         self.configs[chance.below(CONFIGS)].clone()
     }
 
-    /// An image of these blobs, the first of which is its configuration.
+    /// Builds an image manifest from these blobs, the first of which is the config.
     pub(super) fn image(&self, blobs: Vec<Digest>, subject: Option<&Manifest>) -> Arc<Manifest> {
         let describe = |digest: &Digest, media_type| {
             fixture::describe(media_type, digest, self.bytes(digest).len())
@@ -104,7 +104,7 @@ impl Contents {
         })
     }
 
-    /// An index over these images.
+    /// Builds an index of these images.
     pub(super) fn index(&self, children: &[Arc<Manifest>], number: u64) -> Arc<Manifest> {
         let described: Vec<_> = children
             .iter()
@@ -123,7 +123,7 @@ impl Contents {
 }
 
 impl Manifest {
-    /// Everything that it points at.
+    /// Returns every digest that the manifest references.
     pub(super) fn about(&self) -> Vec<Digest> {
         let all = self.blobs.iter().chain(&self.children).chain(&self.subject);
         all.cloned().collect()

@@ -1,5 +1,5 @@
-//! Two copies of the same metadata beside one store: a machine that is rolled back, or a copy of
-//! one that runs while the original does. What either has pushed is garbage to the other.
+//! Two copies of the same metadata with one store: a rolled-back machine, or a clone that runs
+//! alongside the original. Each copy sees the other's pushes as orphans.
 
 use std::fs;
 use std::path::PathBuf;
@@ -11,24 +11,25 @@ use roadstead_tests::folder::copy;
 use roadstead_tests::wait::{LONG, poll, until};
 use roadstead_tests::{Registry, Setup, folder};
 
-/// Several times as long as the collector would need.
+/// Several times as long as the collector would need to delete something.
 const WAIT: Duration = Duration::from_secs(6);
 
 const GC: &str = "grace: 1s\nreadingdelay: 0s\nsweep: 1s";
 
-/// Writes heartbeats often. It has no archive, which would make it refuse an old data directory.
+/// Prepares a registry with frequent divergence checks. The archive is disabled, because it would
+/// make the registry reject an old data directory.
 fn prepare(setup: Setup) -> Registry {
     let setup = setup.with_debug().with("gc", GC);
     let setup = setup.with("archive", "enabled: false");
     Registry::prepare(setup.variable("ROADSTEAD_HEARTBEAT_MS", "500"))
 }
 
-/// The heartbeats in the store.
+/// Returns the divergence check's heartbeat files in the store.
 pub(super) fn heartbeats(registry: &Registry) -> Vec<PathBuf> {
     folder::files(&registry.data().join("roadstead/v1/heartbeats"))
 }
 
-/// Waits until there is another one than these, and they are gone.
+/// Waits until a new heartbeat file has replaced those in `last`.
 #[track_caller]
 pub(super) fn next_heartbeat(registry: &Registry, last: &[PathBuf]) {
     until("there is another heartbeat", LONG, || {
@@ -37,7 +38,7 @@ pub(super) fn next_heartbeat(registry: &Registry, last: &[PathBuf]) {
     });
 }
 
-/// Pushes, and waits until the store shows that the metadata have gone on.
+/// Pushes an image, then waits until the next heartbeat records that the metadata has advanced.
 fn push(registry: &Registry, tag: &str, seed: u64) -> Image {
     let image = registry.repository("copied/app").push_image(tag, seed);
     next_heartbeat(registry, &heartbeats(registry));
@@ -75,7 +76,7 @@ fn what_was_pushed_after_a_rollback_point_waits_for_a_person() {
     let pulled = repository.get_manifest("before").expect(200);
     assert_eq!(pulled.body, before.manifest.bytes());
     nothing_is_deleted(&registry);
-    // Whoever has seen what it is may let it go.
+    // An operator who has reviewed the orphans with `verify` can have them deleted.
     ask(&registry, &["verify"]).ended(8);
     ask(&registry, &["gc", "run", "--sweep"]).ended(0);
     until("it is collected", LONG, || {
@@ -101,7 +102,7 @@ fn nothing_is_deleted_while_a_copy_runs_beside_the_original() {
     push(&original, "original", 2);
     copied.run();
     copied.says(&["metadata diverged"]);
-    // Until then it would take for garbage what the copy is given.
+    // Until the original detects the divergence, it would collect the copy's pushes as orphans.
     original.says(&["metadata diverged"]);
     let image = copied.repository("copied/app").push_image("copy", 3);
 
@@ -112,7 +113,7 @@ fn nothing_is_deleted_while_a_copy_runs_beside_the_original() {
     }
     nothing_is_deleted(&original);
 
-    // The copy is the one to stay: what the original has pushed since is garbage now.
+    // Keep the copy. The original's pushes since the divergence are now garbage.
     assert!(original.stop().success());
     until("the copy is alone", LONG, || {
         (ask(&copied, &["verify"]).code == Some(8)).then_some(())

@@ -1,16 +1,15 @@
-//! Deletes repositories as an operator does: by the binary's own command.
+//! Deletes repositories through the CLI, as an operator would.
 
 use roadstead_tests::process;
 
-/// The exit code that says that there is no such repository: nobody has pushed there since it was
-/// deleted.
+/// The CLI exit code for an unknown repository, which has had no push since its last deletion.
 const NOT_THERE: i32 = 5;
 
-/// What came of it.
+/// The outcome of a deletion.
 #[derive(Debug)]
 pub(super) enum Deletion {
     Done,
-    /// There was nobody to ask, or no answer.
+    /// The command failed, presumably because the registry was down.
     Unanswered(String),
     Refused(String),
 }
@@ -18,7 +17,7 @@ pub(super) enum Deletion {
 /// Runs `roadstead repository delete`.
 #[derive(Debug)]
 pub(super) struct Deleter {
-    /// Where the registry is administered.
+    /// The address of the admin API.
     pub(super) address: String,
 }
 

@@ -1,4 +1,4 @@
-//! The end of a run: the store holds exactly what the manifests that are there need.
+//! The final check: the store contains exactly the blobs that the remaining manifests reference.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
@@ -9,22 +9,22 @@ use roadstead_tests::{Registry, wait};
 use super::measured::{WAITING, collected, waiting};
 use super::worker::{Cut, Worker};
 
-/// Longer than abandoned uploads live, and than collection takes to look at everything.
+/// Longer than the lifetime of an abandoned upload plus a full GC cycle.
 const QUIET: Duration = Duration::from_secs(90);
 
-/// What was counted.
+/// Statistics from the final check.
 #[derive(Debug)]
 pub(super) struct Counted {
     pub(super) objects: usize,
     pub(super) manifests: usize,
-    /// Objects that the last process deleted because their time had come.
+    /// Objects that the last process deleted when they became due.
     pub(super) deleted: f64,
-    /// Those that it found and nothing named.
+    /// Orphans that the last process's sweeps deleted.
     pub(super) orphans: f64,
     pub(super) took: Duration,
 }
 
-/// Waits until collection has nothing left, and counts object by object.
+/// Waits until GC has nothing left to do, then checks every object.
 pub(super) fn check(registry: &Registry, workers: &mut [Worker<'_>]) -> Result<Counted, String> {
     let began = Instant::now();
     let settled = wait::poll(QUIET, || match settle(workers) {
@@ -34,7 +34,7 @@ pub(super) fn check(registry: &Registry, workers: &mut [Worker<'_>]) -> Result<C
     });
     settled.unwrap_or_else(|| Err("manifests that nothing holds are still there".to_owned()))?;
     let expected = expected(workers);
-    // A look at names only, until that fits; then each is read.
+    // Poll the cheap object count until it matches, and only then read each object.
     let is_quiet = wait::poll(QUIET, || {
         let objects = registry.objects();
         let is_right = objects.finished == expected.len() && objects.partial == 0;
@@ -54,7 +54,8 @@ pub(super) fn check(registry: &Registry, workers: &mut [Worker<'_>]) -> Result<C
         ));
     }
     let [deleted, orphans] = ["objects", "orphans"].map(|kind| collected(registry, kind));
-    // The sweep is for what crashes leave, and must not hide that others leave their work to it.
+    // The sweep is for crash leftovers. Too many orphans mean that normal deletion is leaking
+    // objects.
     if orphans * 50.0 > deleted + 100.0 {
         return Err(format!(
             "{orphans} orphans, and {deleted} objects deleted in time"
@@ -80,7 +81,7 @@ fn told(cut: Cut) -> String {
     }
 }
 
-/// Whether every manifest is either there for ever or gone.
+/// Returns whether every manifest is either permanently retained or gone.
 fn settle(workers: &mut [Worker<'_>]) -> Result<bool, String> {
     let mut is_settled = true;
     for worker in workers {
@@ -89,7 +90,7 @@ fn settle(workers: &mut [Worker<'_>]) -> Result<bool, String> {
     Ok(is_settled)
 }
 
-/// The blobs that manifests need.
+/// Returns the blobs that the remaining manifests reference.
 fn expected(workers: &[Worker<'_>]) -> BTreeSet<Digest> {
     let records = workers.iter().flat_map(|worker| &worker.records);
     let manifests = records.flat_map(|record| record.present(Instant::now()));
@@ -98,7 +99,7 @@ fn expected(workers: &[Worker<'_>]) -> BTreeSet<Digest> {
         .collect()
 }
 
-/// Each object is read and hashed: there is one of each expected digest, and no other.
+/// Hashes every object, and checks that there is exactly one per expected digest and no others.
 fn compare(
     registry: &Registry,
     expected: &BTreeSet<Digest>,

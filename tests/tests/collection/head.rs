@@ -1,4 +1,4 @@
-//! What `HEAD` has shown can be used for the length of the grace, however old it was.
+//! A blob stays usable for one grace period after a successful `HEAD`, regardless of its age.
 
 use std::thread;
 use std::time::{Duration, Instant};
@@ -10,13 +10,13 @@ use roadstead_tests::{Registry, Repository, Setup, folder, wait};
 const GRACE: Duration = Duration::from_secs(3);
 const HOLD: Duration = Duration::from_secs(6);
 
-/// What a manifest needs to be taken, on a busy machine.
+/// The time reserved for a manifest push on a busy machine.
 const SPARE: Duration = Duration::from_millis(250);
 
-/// Attempts that a busy machine may spoil.
+/// The number of attempts, since a busy machine can invalidate the timing of one.
 const ATTEMPTS: usize = 5;
 
-/// Longer than the collector takes once a time is over.
+/// Longer than the collector needs once a hold has expired.
 const SOON: Duration = Duration::from_secs(20);
 
 fn setup() -> Setup {
@@ -24,7 +24,7 @@ fn setup() -> Setup {
     Setup::default().with_debug().with("gc", gc)
 }
 
-/// A pause that a scenario is made of.
+/// Sleeps until `time`. These delays are part of the scenario.
 fn wait_until(time: Instant) {
     let left = time.saturating_duration_since(Instant::now());
     let _ = wait::poll(left, || None::<()>);
@@ -34,8 +34,8 @@ fn document(digest: &Digest, size: usize) -> Document {
     fixture::image(&fixture::describe(CONFIG, digest, size), &[])
 }
 
-/// Pushes a blob, asks for it at this age, and uses it as late as was promised. `None` when the
-/// machine was too busy for it to count.
+/// Pushes a blob, sends `HEAD` at this age, and references the blob just before the grace period
+/// ends. Returns `None` if the machine was too slow for the result to count.
 fn attempt(repository: &Repository, seed: u64, age: Duration) -> Option<()> {
     let content = fixture::random(seed, 2000);
     let pushed = Instant::now();
@@ -45,7 +45,7 @@ fn attempt(repository: &Repository, seed: u64, age: Duration) -> Option<()> {
     let answer = repository.head_blob(&digest);
     let answered = Instant::now();
     if answered >= pushed + HOLD {
-        // It may have been collected, or not: then it can be used.
+        // The hold has expired, so 404 is valid. If the blob still exists, it must be usable.
         if answer.status == 404 {
             return Some(());
         }
@@ -95,7 +95,7 @@ fn a_blob_that_is_asked_for_stays_and_goes_when_nobody_asks() {
         let mut objects = folder::digests(&registry.data()).into_iter();
         objects.any(|(_, found)| found == *digest)
     };
-    // Every look lets it stay for a grace at least.
+    // Each `HEAD` keeps the blob for at least another grace period.
     let mut last = pushed;
     for _ in 0..6 {
         wait_until(last + GRACE - SPARE);
@@ -108,7 +108,7 @@ fn a_blob_that_is_asked_for_stays_and_goes_when_nobody_asks() {
             assert!(is_stored(&alone), "it was collected early");
         }
     }
-    // Nobody has asked for the other one.
+    // The other blob was never requested.
     assert!(
         !is_stored(&alone),
         "it is still there after {:?}",

@@ -1,18 +1,18 @@
-//! What was asked and answered about each digest, for a failure to show.
+//! A log of requests and responses by digest, for failure messages.
 
 use std::time::Instant;
 
 use roadstead_proto::Digest;
 use roadstead_tests::Recent;
 
-/// Events that are kept: minutes of a run.
+/// The number of events to keep, which covers several minutes of a run.
 const KEPT: usize = 200_000;
-/// Events of a failure's digests that are shown.
+/// The maximum number of events shown for a failure.
 const SHOWN: usize = 60;
-/// Characters of a digest, with its algorithm.
+/// The length of a digest, including the `sha256:` prefix.
 const LENGTH: usize = 71;
 
-/// One request and its answer.
+/// One request and its response.
 #[derive(Debug)]
 pub(super) struct Event {
     pub(super) sent: Instant,
@@ -20,13 +20,13 @@ pub(super) struct Event {
     pub(super) repository: String,
     pub(super) what: &'static str,
     pub(super) digest: Digest,
-    /// Others that it is about, such as the blobs of a manifest.
+    /// Other digests involved, such as the blobs of a manifest.
     pub(super) about: Vec<Digest>,
-    /// The status, or 0 where no answer came.
+    /// The status code, or 0 if there was no response.
     pub(super) status: u16,
 }
 
-/// The last events of all clients.
+/// The recent events of all clients.
 #[derive(Debug)]
 pub(super) struct History(Recent<Event>);
 
@@ -43,7 +43,7 @@ impl History {
         self.0.note(event);
     }
 
-    /// The last of what happened to the digests that a text names.
+    /// Formats the recent events for the digests that appear in `text`.
     pub(super) fn of_text(&self, text: &str) -> String {
         let begins = text.match_indices("sha256:");
         let named = begins.filter_map(|(start, _)| text.get(start..start + LENGTH)?.parse().ok());
@@ -53,7 +53,7 @@ impl History {
         self.of(&digests)
     }
 
-    /// The last of what happened to these digests, in any repository.
+    /// Formats the recent events for these digests, in all repositories.
     pub(super) fn of(&self, digests: &[Digest]) -> String {
         let is_about = |event: &Event| {
             digests.contains(&event.digest) || event.about.iter().any(|of| digests.contains(of))
@@ -76,7 +76,7 @@ impl History {
     }
 }
 
-/// Enough of a digest to tell it from others.
+/// Abbreviates a digest to eight hex digits.
 pub(super) fn short(digest: &Digest) -> String {
     digest.as_str().chars().skip(7).take(8).collect()
 }

@@ -1,5 +1,5 @@
-//! A marker that changes under a running node: collection stops with an alarm, and goes on when
-//! the marker is back.
+//! When the marker changes under a running node, GC stops and raises an alarm. It resumes when the
+//! marker is restored.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
@@ -11,19 +11,19 @@ use roadstead_tests::{Registry, Setup, fixture, folder};
 use super::copied::{heartbeats, next_heartbeat};
 use super::measured::alarm_is;
 
-/// Several times as long as the collector would need.
+/// Several times as long as the collector would need to delete something.
 const WAIT: Duration = Duration::from_secs(6);
 
-/// What is done to the marker.
+/// A change to the marker.
 #[derive(Debug, Clone, Copy)]
 enum Change {
-    /// It is another cluster's.
+    /// It names another cluster.
     Foreign,
-    /// It makes no sense.
+    /// It is malformed.
     Broken,
-    /// The registry may not read it.
+    /// The registry has no permission to read it.
     Unreadable,
-    /// It is not there.
+    /// It is deleted.
     Gone,
 }
 
@@ -38,7 +38,7 @@ fn change(registry: &Registry, change: Change) -> String {
     let write = |text: &str| fs::write(&path, text).expect("the marker can be written");
     match change {
         Change::Foreign => {
-            // Another id of the same form: every digit of it is another one.
+            // Produce a well-formed ID in which every digit differs.
             let other = |line: &str| match line.split_once(' ') {
                 Some(("cluster", id)) => format!("cluster {}", shift(id)),
                 _ => line.to_owned(),
@@ -68,12 +68,12 @@ fn shift(id: &str) -> String {
 
 fn restore(registry: &Registry, text: &str) {
     let path = registry.data().join(folder::MARKER);
-    // It may be gone.
+    // The marker may have been deleted.
     let _ = fs::remove_file(&path);
     fs::write(path, text).expect("the marker can be written");
 }
 
-/// With something to delete, so that the marker is looked at before that.
+/// Runs the scenario with garbage pending, so that the marker is checked before a deletion.
 fn collection_stops_and_goes_on(kind: Change) {
     let registry = Registry::start_unprivileged(setup());
     let repository = registry.repository("marker/app");
@@ -87,7 +87,7 @@ fn collection_stops_and_goes_on(kind: Change) {
     alarm_is(&registry, true);
     registry.says(&["pushes and garbage collection are suspended"]);
 
-    // Pushes are refused, and told why.
+    // Pushes are rejected with the reason.
     let begun = repository.request("POST", "blobs/uploads/").send();
     let refusal = begun.refused_somehow(503);
     assert!(refusal.message.contains("store"), "{refusal}");
@@ -99,7 +99,7 @@ fn collection_stops_and_goes_on(kind: Change) {
     repository
         .put_manifest("other", &image.manifest)
         .refused_somehow(503);
-    // Pulls go on.
+    // Pulls still work.
     assert_eq!(
         repository.get_manifest("kept").expect(200).body,
         image.manifest.bytes()
@@ -109,7 +109,7 @@ fn collection_stops_and_goes_on(kind: Change) {
         repository.get_blob(&layer).expect(200).body,
         image.layers[0]
     );
-    // Nothing is deleted, though its time is over.
+    // Nothing is deleted, although the hold has expired.
     let changed = poll(WAIT, || {
         let found = folder::digests(&registry.data());
         (found != before).then_some(found)
@@ -146,7 +146,7 @@ fn a_marker_that_is_gone_stops_collection() {
     collection_stops_and_goes_on(Change::Gone);
 }
 
-/// Nothing is to be deleted: the marker is looked at from time to time.
+/// The marker is also checked periodically when there is nothing to delete.
 #[test]
 fn a_marker_is_missed_where_nothing_is_collected() {
     let gc = "grace: 1h\nsweep: 24h";
@@ -163,13 +163,13 @@ fn a_marker_is_missed_where_nothing_is_collected() {
     repository.push_image("latest", 1);
 }
 
-/// A store that is not mounted says that everything is gone, and what it says is not believed. No
-/// sweep comes that would find the bytes.
+/// An unmounted store reports every object as missing, which must not count as a successful
+/// deletion. No sweep runs here that could clean up the data instead.
 #[test]
 fn bytes_of_an_upload_that_ends_while_the_store_is_away_are_deleted_when_it_is_back() {
     let gc = "grace: 1s\nreadingdelay: 0s\nsweep: 24h";
     let registry = Registry::start(Setup::default().with("gc", gc));
-    // It would make the folder anew that is moved away.
+    // Wait for the first heartbeat, which would otherwise recreate the directory after it is moved.
     next_heartbeat(&registry, &[]);
     let repository = registry.repository("marker/away");
     let mut upload = repository.start_upload();
@@ -185,8 +185,8 @@ fn bytes_of_an_upload_that_ends_while_the_store_is_away_are_deleted_when_it_is_b
     });
 }
 
-/// The same for whoever goes on with an upload that no session holds. To ask how far it is needs no
-/// store.
+/// The same applies when a client resumes an upload that has no active session. Querying the offset
+/// does not need the store.
 #[test]
 fn an_upload_that_is_gone_on_with_while_the_store_is_away_goes_on_when_it_is_back() {
     let mut registry = Registry::start(Setup::default().with_debug());

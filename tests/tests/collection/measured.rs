@@ -1,12 +1,12 @@
-//! What the registry's metrics say of collection.
+//! Reads the registry's GC metrics.
 
 use roadstead_tests::wait::{self, LONG};
 use roadstead_tests::{Client, Registry};
 
-/// What waits for collection, by the metric's labels.
+/// The `kind` labels of `roadstead_gc_waiting`.
 pub(super) const WAITING: [&str; 3] = ["links", "objects", "manifests"];
 
-/// The value of a metric, by its name and labels; `None` while it is not shown.
+/// Returns the value of a metric by name and labels, or `None` if it is not available.
 pub(super) fn metric(registry: &Registry, name: &str) -> Option<f64> {
     let client = Client::new(&registry.debug_address());
     let answer = client.request("GET", "/metrics").try_send().ok()?;
@@ -17,7 +17,7 @@ pub(super) fn metric(registry: &Registry, name: &str) -> Option<f64> {
     value?.parse().ok()
 }
 
-/// How much waits of one kind.
+/// Returns the number of items of one kind that await collection.
 pub(super) fn waiting(registry: &Registry, kind: &str) -> Option<f64> {
     metric(
         registry,
@@ -25,13 +25,13 @@ pub(super) fn waiting(registry: &Registry, kind: &str) -> Option<f64> {
     )
 }
 
-/// How much was collected of one kind, since the process has started.
+/// Returns the number of items of one kind collected since the process started.
 pub(super) fn collected(registry: &Registry, kind: &str) -> f64 {
     let name = format!("roadstead_gc_collected_total{{kind=\"{kind}\"}}");
     metric(registry, &name).unwrap_or_default()
 }
 
-/// Waits until the alarm sounds, or has ended.
+/// Waits until the store alarm is raised or cleared.
 #[track_caller]
 pub(super) fn alarm_is(registry: &Registry, sounds: bool) {
     let expected = if sounds { 1.0 } else { 0.0 };

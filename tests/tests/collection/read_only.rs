@@ -1,4 +1,4 @@
-//! A registry that is read-only collects nothing.
+//! A read-only registry collects nothing.
 
 use std::time::Duration;
 
@@ -8,7 +8,7 @@ use roadstead_tests::{Registry, Setup, folder};
 
 use super::measured::{collected, metric};
 
-/// Longer than twice the grace and a sweep.
+/// Longer than twice the grace period plus a sweep interval.
 const WAIT: Duration = Duration::from_secs(12);
 
 fn text(read_only: bool) -> String {
@@ -48,7 +48,7 @@ fn read_only_collects_nothing() {
     let mut upload = repository.start_upload();
     upload.patch(b"half of it").expect(202);
     assert!(registry.stop().success());
-    // What a crash may have left.
+    // An orphan, such as a crash may leave.
     let orphan = registry.data().join("roadstead/v1/objects/00");
     std::fs::create_dir_all(&orphan).expect("a folder can be made");
     let orphan = orphan.join("00000000-0000-4000-8000-000000000000");
@@ -73,7 +73,8 @@ fn read_only_collects_nothing() {
         .expect(200);
     assert_eq!(upload.status().status, 204);
 
-    // All of it would have gone. Cluster time stood still, as nothing was written meanwhile.
+    // Once the registry is writable, all of it is collected. Cluster time did not advance in
+    // read-only mode, because nothing was written.
     registry.write_config(&registry.fill_in(&text(false)));
     registry.restart();
     until("what nothing holds is collected", LONG, || {

@@ -1,8 +1,9 @@
-//! What a client knows of a repository in which nobody else writes, and until when that must hold.
+//! A client's model of a repository that only it writes to, including how long each item must
+//! exist.
 //!
-//! Collection takes things away by itself, so that nothing here is known for ever, unless a tag
-//! holds it. Each time is the earliest at which something may go: it counts from when the request
-//! was sent, and is compared with when an answer had come.
+//! GC removes content in the background, so nothing is guaranteed permanently unless a tag retains
+//! it. Each deadline is the earliest time at which an item may be collected. To be conservative, it
+//! is computed from when a request was sent, and compared with when a response arrived.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -12,45 +13,46 @@ use roadstead_proto::Digest;
 
 use super::content::Manifest;
 
-/// `gc.grace` of the stress.
+/// The stress test's `gc.grace`.
 pub(super) const GRACE: Duration = Duration::from_secs(1);
-/// How long a blob stays after a push, a mount, or its last manifest.
+/// How long a blob is kept after a push, a mount, or the removal of its last manifest.
 pub(super) const HOLD: Duration = Duration::from_secs(2);
-/// `age` of `gc.untagged`, which is no shorter than a hold.
+/// `gc.untagged.age`, which is at least as long as a hold.
 pub(super) const AGE: Duration = Duration::from_secs(2);
-/// The registry counts in milliseconds, and cuts off the rest.
+/// Allows for the registry truncating times to milliseconds.
 pub(super) const MARGIN: Duration = Duration::from_millis(5);
 
 /// Longer than any run.
 const FOR_EVER: Duration = Duration::from_secs(30 * 24 * 60 * 60);
-/// Deleted manifests that are remembered, to be pushed again.
+/// The number of deleted manifests that are remembered so that they can be pushed again.
 const GONE_MAX: usize = 24;
-/// How long a blob is remembered after it may have gone, to be asked for then.
+/// How long a blob is remembered after its deadline, so that it can be requested around expiry.
 const REMEMBERED: Duration = Duration::from_secs(2);
 
-/// A manifest that is there.
+/// A manifest that is known to exist.
 #[derive(Debug)]
 struct Held {
     manifest: Arc<Manifest>,
-    // Nothing that happened later than this began its age.
+    // A lower bound for the time from which its age is counted.
     since: Instant,
 }
 
-/// One repository.
+/// The model of one repository.
 #[derive(Debug)]
 pub(super) struct Record {
     pub(super) name: String,
     for_ever: Instant,
     pub(super) tags: BTreeMap<String, Digest>,
-    /// Tags that may be or not, since an answer did not come.
+    /// Tags in an unknown state, because a request got no response.
     pub(super) unsure_tags: BTreeSet<String>,
     manifests: BTreeMap<Digest, Held>,
-    /// Manifests that may be there or not: an answer did not come, or their age is over.
+    /// Manifests that may or may not exist, because a request got no response or their age has
+    /// expired.
     pub(super) unsure: BTreeMap<Digest, Arc<Manifest>>,
     /// Indexes that stay after the run, because they have a referrer and a tagged child.
     pub(super) signed: BTreeSet<Digest>,
     pub(super) gone: VecDeque<Arc<Manifest>>,
-    // Until when a blob stays that no manifest needs.
+    // The deadline until which each blob is kept even if no manifest references it.
     promised: BTreeMap<Digest, Instant>,
 }
 
@@ -69,7 +71,8 @@ impl Record {
         }
     }
 
-    /// Until when the manifest must be there; in the past when that is not known.
+    /// Returns the time until which the manifest must exist, or a past time if there is no
+    /// guarantee.
     pub(super) fn lives_until(&self, digest: &Digest) -> Instant {
         let Some(held) = self.manifests.get(digest) else {
             return self.for_ever - FOR_EVER;
@@ -83,7 +86,8 @@ impl Record {
                 until = until.max(self.lives_until(parent) + AGE);
             }
         }
-        // A subject holds its referrers. None of these is a child or subject of its own subject.
+        // A subject retains its referrers. The recursion ends because no referrer here has its own
+        // subject as a child or referrer.
         match &held.manifest.subject {
             Some(subject) if self.manifests.contains_key(subject) => {
                 until.max(self.lives_until(subject) + AGE)
@@ -92,7 +96,7 @@ impl Record {
         }
     }
 
-    /// Until when the blob must be there; in the past when that is not known.
+    /// Returns the time until which the blob must exist, or a past time if there is no guarantee.
     pub(super) fn blob_until(&self, digest: &Digest) -> Instant {
         let promised = self.promised.get(digest).copied();
         let naming = self.naming(digest).map(|of| self.lives_until(of) + HOLD);
@@ -106,7 +110,8 @@ impl Record {
         naming.map(|(digest, _)| digest)
     }
 
-    /// Whether a manifest that is there until then names the blob; `None` where that is not known.
+    /// Returns whether a manifest that exists until `until` references the blob, or `None` if that
+    /// is unknown.
     pub(super) fn is_referenced(&self, blob: &Digest, until: Instant) -> Option<bool> {
         let mut naming = self.naming(blob).map(|digest| self.lives_until(digest));
         if naming.any(|lives| lives > until) {
@@ -118,23 +123,23 @@ impl Record {
         (!is_named).then_some(false)
     }
 
-    /// Somebody was told that the blob stays until then.
+    /// Records that the blob is guaranteed to exist until `until`.
     pub(super) fn promise(&mut self, blob: &Digest, until: Instant) {
         let known = self.promised.entry(blob.clone()).or_insert(until);
         *known = until.max(*known);
     }
 
-    /// The client has deleted the blob, or is about to.
+    /// Drops the blob's guarantee, because it is gone or about to be deleted.
     pub(super) fn take_back(&mut self, blob: &Digest) {
         self.promised.remove(blob);
     }
 
-    /// Blobs that are remembered, and until when they were promised.
+    /// Returns the remembered blobs and their deadlines.
     pub(super) fn promised(&self) -> impl Iterator<Item = (&Digest, &Instant)> {
         self.promised.iter()
     }
 
-    /// Manifests that are there, and must be until then at least.
+    /// Returns the manifests that must exist at least until `until`.
     pub(super) fn present(&self, until: Instant) -> Vec<Arc<Manifest>> {
         let all = self.manifests.iter();
         let present = all.filter(|(digest, _)| self.lives_until(digest) > until);
@@ -148,7 +153,7 @@ impl Record {
         held.or_else(|| self.unsure.get(digest)).map(Arc::clone)
     }
 
-    /// Whether a child of the manifest, at any depth, has a tag.
+    /// Returns whether a child of the manifest, at any depth, has a tag.
     pub(super) fn has_tagged_child(&self, manifest: &Manifest) -> bool {
         manifest.children.iter().any(|child| {
             self.tags_of(child).next().is_some()
@@ -158,16 +163,16 @@ impl Record {
         })
     }
 
-    /// Whether an index that is there, or may be, contains it.
+    /// Returns whether an index that exists, or may exist, contains the manifest.
     pub(super) fn is_child(&self, digest: &Digest) -> bool {
         let held = self.manifests.values().map(|held| &held.manifest);
         let mut all = held.chain(self.unsure.values());
         all.any(|manifest| manifest.children.contains(digest))
     }
 
-    /// The manifest was there at this time or later, and its age did not begin before.
+    /// Records that the manifest exists and that its age is counted from `since` or later.
     pub(super) fn found(&mut self, manifest: &Arc<Manifest>, since: Instant) {
-        // What may have gone meanwhile is not held by what has just come.
+        // Expire first: the new manifest does not retain content that may already be gone.
         self.lapse(Instant::now());
         self.unsure.remove(&manifest.digest);
         self.gone.retain(|gone| gone.digest != manifest.digest);
@@ -179,7 +184,7 @@ impl Record {
         held.since = since.max(held.since);
     }
 
-    /// It may be that the manifest is put, if it is not known to be there.
+    /// Marks the manifest as possibly existing, unless it is already known to exist.
     pub(super) fn may_come(&mut self, manifest: &Arc<Manifest>) {
         if !self.manifests.contains_key(&manifest.digest) {
             let unsure = self.unsure.entry(manifest.digest.clone());
@@ -187,7 +192,8 @@ impl Record {
         }
     }
 
-    /// The tag leads elsewhere from now, or nowhere, once an answer comes. Returns where it led.
+    /// Marks a tag as unknown while a request to move or delete it is pending. Returns its former
+    /// target.
     pub(super) fn loosen(&mut self, tag: &str, sent: Instant) -> Option<Digest> {
         let former = self.tags.remove(tag);
         if let Some(held) = former.as_ref().and_then(|of| self.manifests.get_mut(of)) {
@@ -197,7 +203,7 @@ impl Record {
         former
     }
 
-    /// Where the tag leads is known.
+    /// Records the tag's confirmed target, or its absence.
     pub(super) fn fasten(&mut self, tag: &str, target: Option<Digest>) {
         self.unsure_tags.remove(tag);
         match target {
@@ -206,7 +212,8 @@ impl Record {
         };
     }
 
-    /// The manifest is there until this time, and nobody knows about later.
+    /// Records that the manifest is guaranteed only until `at`, and is in an unknown state
+    /// afterwards.
     pub(super) fn may_go(&mut self, digest: &Digest, at: Instant) {
         let tags: Vec<_> = self.tags_of(digest).collect();
         for tag in tags {
@@ -227,7 +234,7 @@ impl Record {
         self.unsure.insert(digest.clone(), manifest);
     }
 
-    /// The manifest is not there.
+    /// Records that the manifest does not exist.
     pub(super) fn went(&mut self, digest: &Digest) {
         if let Some(manifest) = self.unsure.remove(digest) {
             self.gone.push_back(manifest);
@@ -245,7 +252,7 @@ impl Record {
         tags.map(|(tag, _)| tag.clone())
     }
 
-    /// What may have gone by now is not known to be there any more.
+    /// Marks everything whose deadline has passed as unknown.
     pub(super) fn lapse(&mut self, now: Instant) {
         let times = self.manifests.keys();
         let times: Vec<_> = times
@@ -258,7 +265,7 @@ impl Record {
         self.promised.retain(|_, until| *until + REMEMBERED > now);
     }
 
-    /// The repository is about to be deleted.
+    /// Marks everything as unknown, because the repository is about to be deleted.
     pub(super) fn may_vanish(&mut self, sent: Instant) {
         let all: Vec<_> = self.manifests.keys().cloned().collect();
         for digest in all {
@@ -267,7 +274,7 @@ impl Record {
         self.promised.clear();
     }
 
-    /// Nothing is there.
+    /// Records that the repository has been deleted.
     pub(super) fn vanished(&mut self) {
         *self = Self::new(std::mem::take(&mut self.name), self.for_ever - FOR_EVER);
     }

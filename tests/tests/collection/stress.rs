@@ -1,5 +1,5 @@
-//! Many clients that push the same things, take them away and push them again, while the collector
-//! runs flat out and the process is killed now and then.
+//! Many clients push, delete and re-push the same content while GC runs at full speed and the
+//! registry is killed periodically.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread;
@@ -17,14 +17,14 @@ use super::verifier::verify;
 use super::worker::{Common, Counts, Worker};
 
 const CLIENTS: usize = 8;
-/// Repositories of each client, in which nobody else writes.
+/// The number of repositories per client. Each has only one writer.
 const REPOSITORIES: usize = 2;
 
-/// Longer than all operations take: reaching it means that something hangs.
+/// A timeout longer than any run. Reaching it indicates a hang.
 const RUN_MAX: Duration = Duration::from_secs(6 * 60 * 60);
-/// The longest time between the operation at which a kill is due and the kill.
+/// The maximum delay between the operation at which a kill is due and the kill.
 const DELAY: Duration = Duration::from_millis(300);
-/// The longest time that a process has before it is killed while it starts.
+/// The maximum delay before a starting process is killed.
 const BIRTH: Duration = Duration::from_millis(200);
 
 const COLLECTION: &str = "\
@@ -114,7 +114,7 @@ fn stress_leaves_exactly_what_manifests_need() {
     }
 }
 
-/// Has the clients work, and kills the registry meanwhile.
+/// Runs the clients while killing the registry periodically.
 fn run(
     registry: &mut Registry,
     common: &Common,
@@ -129,7 +129,7 @@ fn run(
                     let over = Over(&common.is_over);
                     let worked = worker.work();
                     if worked.is_ok() {
-                        // The others go on.
+                        // Let the other workers continue.
                         std::mem::forget(over);
                     }
                     worked
@@ -183,7 +183,7 @@ fn kill_now_and_then(
         });
         match come {
             Some(false) => {}
-            // A client has found something wrong, and says what.
+            // A client has found a violation and reports it itself.
             Some(true) => return Ok(()),
             None => return Err(format!("after {RUN_MAX:?} there were not {due} operations")),
         }
@@ -201,7 +201,7 @@ fn kill_now_and_then(
     Ok(())
 }
 
-/// Nothing is unknown after the last kill.
+/// Resolves all unknown outcomes after the last kill.
 fn settle(workers: &mut [Worker<'_>]) -> Result<(), String> {
     workers.iter_mut().try_for_each(Worker::come_back)
 }

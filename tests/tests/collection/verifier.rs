@@ -1,4 +1,4 @@
-//! Compares store and metadata as an operator does, again and again while everything runs.
+//! Runs `roadstead verify` repeatedly during the stress test.
 
 use std::time::Duration;
 
@@ -7,10 +7,11 @@ use serde_json::Value;
 
 use super::worker::{Common, count};
 
-/// The longest time between two.
+/// The maximum delay between two runs.
 const REST: Duration = Duration::from_millis(500);
 
-/// Verifies until the clients are done. What is pushed or collected meanwhile is no damage.
+/// Verifies until the clients finish. Concurrent pushes and collection must not be reported as
+/// damage.
 pub(super) fn verify(common: &Common, mut chance: Chance) -> Result<(), String> {
     while common.is_under_way() {
         wait::some_time(&mut chance, REST);
@@ -21,7 +22,7 @@ pub(super) fn verify(common: &Common, mut chance: Chance) -> Result<(), String> 
         let events = String::from_utf8_lossy(&output.stdout);
         let last = events.lines().last().unwrap_or_default();
         let last: Value = serde_json::from_str(last).unwrap_or_default();
-        // A kill has cut it off.
+        // A kill interrupted the run.
         let Some(report) = last.get("report") else {
             continue;
         };

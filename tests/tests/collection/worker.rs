@@ -1,4 +1,4 @@
-//! A client of the stress: it owns repositories, works in them, and knows what must be there.
+//! A stress test client. It operates on its own repositories and tracks what they must contain.
 
 mod deletes;
 mod looks;
@@ -18,61 +18,62 @@ use super::deleter::Deleter;
 use super::history::{Event, History};
 use super::record::{MARGIN, Record};
 
-/// How often a client may be cut off while it looks at what is left after a kill.
+/// How many times a client's recovery check after a kill may be interrupted by another kill.
 const RETURNS_MAX: usize = 50;
-/// Steps of a client between two deletions of a repository, about.
+/// The average number of client steps between two repository deletions.
 const STEPS_PER_REPOSITORY: usize = 400;
 
-/// What all clients share.
+/// State shared by all clients.
 #[derive(Debug)]
 pub(super) struct Common {
     pub(super) contents: Contents,
     pub(super) history: History,
     pub(super) client: Client,
     pub(super) deleter: Deleter,
-    /// The names of all repositories, from which anybody may mount.
+    /// The names of all repositories, which any client may mount from.
     pub(super) names: Vec<String>,
     pub(super) operations: AtomicU64,
     pub(super) operations_max: u64,
     pub(super) requests: AtomicU64,
-    /// Raised before each kill, and again when the registry is back: odd while it may be down.
+    /// Incremented before each kill and again after the restart, so it is odd while the registry
+    /// may be down.
     pub(super) downs: AtomicU64,
     pub(super) is_over: AtomicBool,
     pub(super) counts: Counts,
 }
 
 impl Common {
-    /// Whether the clients have more to do.
+    /// Returns whether the clients have more work to do.
     pub(super) fn is_under_way(&self) -> bool {
         !self.is_over.load(Ordering::Acquire)
             && self.operations.load(Ordering::Acquire) < self.operations_max
     }
 }
 
-/// What happened how often, so that a run shows what it tried.
+/// Operation counters that show what a run covered.
 #[derive(Debug, Default)]
 pub(super) struct Counts {
-    /// A blob was asked for with `HEAD` and not there, and was pushed.
+    /// Blobs pushed.
     pub(super) pushed: AtomicU64,
-    /// It was there.
+    /// Blobs found by `HEAD`.
     pub(super) found: AtomicU64,
-    /// A blob was there in the last part of its hold, or beyond.
+    /// Blobs that still existed near or after the end of their hold.
     pub(super) found_late: AtomicU64,
-    /// It was gone by then.
+    /// Blobs that were gone at that point.
     pub(super) missed_late: AtomicU64,
-    /// A manifest was taken that named a blob whose time ended just then.
+    /// Manifests accepted just as the hold of a referenced blob expired.
     pub(super) met: AtomicU64,
     pub(super) mounted: AtomicU64,
     pub(super) manifests: AtomicU64,
     pub(super) expired: AtomicU64,
     pub(super) pulled: AtomicU64,
     pub(super) repositories: AtomicU64,
-    /// Store and metadata were compared meanwhile.
+    /// Completed runs of `verify`.
     pub(super) verified: AtomicU64,
 }
 
 impl Counts {
-    /// Panics if a run that was long enough has not tried everything.
+    /// Asserts that a sufficiently long run has covered every kind of operation.
     pub(super) fn have_all(&self, operations: u64) {
         const ENOUGH: u64 = 10_000;
         let tried = [
@@ -96,16 +97,16 @@ impl Counts {
     }
 }
 
-/// Why a step did not come to its end.
+/// The reason why a step did not complete.
 #[derive(Debug)]
 pub(super) enum Cut {
-    /// The registry did not answer.
+    /// The registry did not respond.
     Gone(String),
-    /// It answered what it must not.
+    /// The registry returned an incorrect response.
     Wrong(String),
 }
 
-/// An answer, and when it was asked for and had come.
+/// A response, with the times at which the request was sent and the response arrived.
 #[derive(Debug)]
 pub(super) struct Seen {
     answer: Answer,
@@ -118,20 +119,20 @@ impl Seen {
         self.answer.status
     }
 
-    /// Whether the answer came while what must hold until then still had to hold.
+    /// Returns whether the response arrived before the deadline `until`.
     fn is_before(&self, until: Instant) -> bool {
         self.answered + MARGIN < until
     }
 }
 
-/// A client at work.
+/// The state of one client.
 #[derive(Debug)]
 pub(super) struct Worker<'a> {
     pub(super) common: &'a Common,
     pub(super) records: Vec<Record>,
     pub(super) chance: Chance,
     steps: usize,
-    // Whether the step under way has sent something.
+    // Whether the current step has sent a request.
     has_asked: Cell<bool>,
 }
 
@@ -152,7 +153,7 @@ impl<'a> Worker<'a> {
         }
     }
 
-    /// Works until all clients together have done enough.
+    /// Runs until the clients have reached the total number of operations.
     pub(super) fn work(&mut self) -> Result<(), String> {
         let common = self.common;
         while common.is_under_way() {
@@ -177,7 +178,7 @@ impl<'a> Worker<'a> {
         Ok(())
     }
 
-    /// Waits until the registry is back, and looks at everything.
+    /// Waits until the registry is ready again, then checks all of this client's repositories.
     pub(super) fn come_back(&mut self) -> Result<(), String> {
         let common = self.common;
         for _ in 0..RETURNS_MAX {
@@ -186,7 +187,7 @@ impl<'a> Worker<'a> {
                 (is_over || common.client.is_ready()).then_some(is_over)
             });
             match ready {
-                // Somebody else has found something wrong.
+                // Another thread has found a violation.
                 Some(true) => return Ok(()),
                 Some(false) => {}
                 None => return Err(format!("not ready after {LONG:?}")),
@@ -200,7 +201,7 @@ impl<'a> Worker<'a> {
         Err("it was never there for long enough to look at it".to_owned())
     }
 
-    /// One operation.
+    /// Performs one random operation.
     fn step(&mut self) -> Result<(), Cut> {
         self.steps += 1;
         let now = Instant::now();
@@ -235,12 +236,12 @@ impl<'a> Worker<'a> {
         self.common.client.repository(&self.records[which].name)
     }
 
-    /// A request for a path below the repository.
+    /// Builds a request for a path under the repository.
     fn request(&self, which: usize, method: &str, path: &str) -> Request {
         self.repository(which).request(method, path)
     }
 
-    /// Sends a request and notes it in the history.
+    /// Sends a request and records it in the history.
     fn ask(
         &self,
         which: usize,
@@ -270,7 +271,7 @@ impl<'a> Worker<'a> {
         })
     }
 
-    /// What is wrong, with everything that happened to what it is about.
+    /// Builds a violation that includes the deadlines and history of the digests involved.
     fn wrong(&self, which: usize, what: &str, seen: &Seen, about: &[Digest]) -> Cut {
         let record = &self.records[which];
         let now = seen.answered;
@@ -295,7 +296,7 @@ impl<'a> Worker<'a> {
         self.wrong(which, "an answer that nobody expects", seen, about)
     }
 
-    /// A manifest that is there for half a second more at least.
+    /// Picks a manifest that must exist for at least another half second.
     fn some_manifest(&mut self, which: usize) -> Option<std::sync::Arc<Manifest>> {
         const ENOUGH: Duration = Duration::from_millis(500);
         let present = self.records[which].present(Instant::now() + ENOUGH);

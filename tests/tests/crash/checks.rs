@@ -1,4 +1,5 @@
-//! What must hold after a restart, whatever happened before, and what is learned by looking.
+//! Checks the invariants that must hold after any restart, and resolves unknown outcomes in the
+//! model.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,14 +8,14 @@ use roadstead_tests::{Answer, Repository};
 
 use super::record::{Ending, OpenUpload, Record};
 
-/// A look at one client's repository: complaints are collected, so that a failure shows them all.
+/// A check of one client's repository. It collects violations so that a failure shows all of them.
 #[derive(Debug)]
 struct Look<'a> {
     repository: &'a Repository,
     complaints: Vec<String>,
 }
 
-/// Looks at everything that a client knows of, and settles what was unknown.
+/// Checks everything in a client's model, resolves unknown outcomes, and returns the violations.
 pub(super) fn check(record: &mut Record, repository: &Repository) -> Vec<String> {
     let mut look = Look {
         repository,
@@ -45,7 +46,8 @@ impl Look<'_> {
         }
     }
 
-    /// Whether it is there, with these bytes.
+    /// Returns whether the path exists with the expected content, or `None` after reporting a
+    /// violation.
     fn is_there(&mut self, path: &str, expected: &[u8]) -> Option<bool> {
         let answer = self.ask("GET", path)?;
         match answer.status {
@@ -98,7 +100,7 @@ impl Look<'_> {
         }
     }
 
-    /// What refers to a manifest is listed with it, whether that is there or not.
+    /// Checks that referrers are listed, whether or not their subject exists.
     fn referrers(&mut self, record: &Record) {
         let mut known = BTreeMap::<_, BTreeSet<_>>::new();
         for (digest, manifest) in &record.manifests {
@@ -113,7 +115,7 @@ impl Look<'_> {
             };
             match answer.status {
                 200 => {}
-                // Nothing is left of the repository.
+                // The repository is empty.
                 404 if known.is_empty() => continue,
                 _ => {
                     self.complain(answer.to_string());
@@ -182,8 +184,8 @@ impl Look<'_> {
         }
     }
 
-    /// An upload goes on from what was acknowledged, unless it may have ended. One that was
-    /// cancelled is gone.
+    /// Checks that each upload resumes from its acknowledged offset, unless it may have ended, and
+    /// that canceled uploads are gone.
     fn uploads(&mut self, record: &mut Record) {
         for upload in &record.cancelled {
             match upload.request("GET").try_send() {
@@ -200,7 +202,7 @@ impl Look<'_> {
         }
     }
 
-    /// Whether it is still open.
+    /// Checks one upload and returns whether it is still open.
     fn upload(&mut self, record: &Record, open: &mut OpenUpload) -> Option<bool> {
         let answer = match open.upload.request("GET").try_send() {
             Ok(answer) => answer,
@@ -231,7 +233,7 @@ impl Look<'_> {
             self.complain(format!("an upload without an offset: {answer}"));
             return None;
         };
-        // Nothing and one byte look the same.
+        // `0-0` is ambiguous: it means zero bytes or one byte.
         let offset = if end == 0 { 0 } else { end + 1 };
         if !(open.acknowledged..=open.sent).contains(&offset) {
             let (least, most) = (open.acknowledged, open.sent);

@@ -1,6 +1,6 @@
-//! What a client does until its registry is gone: it pushes, tags, deletes and uploads in pieces.
+//! A client that pushes, tags, deletes and uploads in chunks until the registry is killed.
 //!
-//! Before each request it notes what may happen, after the answer what did.
+//! It records the possible outcomes before each request, and the actual outcome after the response.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -12,27 +12,27 @@ use serde_json::Value;
 
 use super::record::{Ending, Manifest, OpenUpload, Possible, Record};
 
-/// Manifests that one client has before it rather deletes.
+/// The number of manifests at which a client starts to favor deletes.
 const MANIFESTS_MAX: usize = 5;
-/// Tags that one client uses.
+/// The number of tags per client.
 const TAGS: usize = 6;
-/// Uploads that one client has open.
+/// The maximum number of open uploads per client.
 const UPLOADS_MAX: usize = 2;
-/// Layers that all clients share, so that several push the same one.
+/// The number of layers that all clients share, so that several push the same one.
 const SHARED_LAYERS: usize = 6;
-/// Parts that an upload is sent in.
+/// The number of chunks per upload.
 const PARTS: usize = 3;
 
-/// Why a client has ended.
+/// The reason why a client stopped.
 #[derive(Debug)]
 pub(super) enum Cut {
-    /// The registry did not answer.
+    /// The registry did not respond.
     Gone,
-    /// It answered what it must not.
+    /// The registry returned an incorrect response.
     Wrong(String),
 }
 
-/// A client at work.
+/// The state of one client.
 #[derive(Debug)]
 pub(super) struct Worker<'a> {
     pub(super) repository: Repository,
@@ -50,7 +50,7 @@ fn send(request: Request, expected: u16) -> Result<Answer, Cut> {
 }
 
 impl Worker<'_> {
-    /// Works until the registry is gone, or nobody wants more.
+    /// Runs until the registry stops responding or `is_over` is set.
     pub(super) fn work(&mut self, is_over: &AtomicBool) -> Result<(), String> {
         while !is_over.load(Ordering::Acquire) {
             match self.step() {
@@ -116,7 +116,7 @@ impl Worker<'_> {
         self.put_manifest(&digest)
     }
 
-    /// A manifest for a new one to refer to, now and then.
+    /// Occasionally picks an existing manifest as the subject of a new one.
     fn some_subject(&mut self) -> Option<(Digest, Value)> {
         if !self.chance.percent(30) {
             return None;
@@ -159,7 +159,7 @@ impl Worker<'_> {
         format!("tag-{}", self.chance.below(TAGS))
     }
 
-    /// Puts a manifest that the record has under some tag.
+    /// Pushes a manifest from the model under a random tag.
     fn put_manifest(&mut self, digest: &Digest) -> Result<(), Cut> {
         let tag = self.any_tag();
         self.record.tag(&tag).or(Some(digest.clone()));
@@ -238,7 +238,7 @@ impl Worker<'_> {
         Ok(())
     }
 
-    /// Begins an upload, or goes on with one.
+    /// Starts, continues or cancels an upload.
     fn upload(&mut self) -> Result<(), Cut> {
         if self.record.uploads.len() < UPLOADS_MAX {
             let begun = send(self.repository.request("POST", "blobs/uploads/"), 202)?;
@@ -273,7 +273,7 @@ impl Worker<'_> {
         Ok(())
     }
 
-    /// Sends the next part, or closes the upload.
+    /// Sends the next chunk, or completes the upload.
     fn go_on(&mut self, which: usize) -> Result<(), Cut> {
         let open = &mut self.record.uploads[which];
         let (begin, whole) = (open.acknowledged, open.content.len());

@@ -1,11 +1,11 @@
-//! A disk that has lost the bytes of a blob, and says so only when they are read.
+//! A disk error that makes a blob unreadable, and that surfaces only when the blob is read.
 
 use roadstead_tests::asked::ask;
 use roadstead_tests::fixture::{digest, random};
 use roadstead_tests::wait::{LONG, until};
 use roadstead_tests::{Registry, Repository, Setup, Volume, folder};
 
-/// Pushes a blob, and has the disk lose it.
+/// Pushes a blob and makes its file unreadable.
 fn lose(repository: &Repository, volume: &mut Volume, content: &[u8]) {
     let pushed = repository.push_blob(content);
     let stored = folder::digests(&volume.path().join("data"));
@@ -26,12 +26,12 @@ fn the_next_push_heals_it() {
     let contents = [1, 2, 3].map(|seed| random(seed, 300_000));
     let [unmissed, missed, verified] = &contents;
 
-    // Though nobody has noticed it.
+    // A push repairs the blob even if the damage has not been detected.
     lose(&repository, &mut volume, unmissed);
     repository.push_blob(unmissed);
     assert!(repository.get_blob(&digest(unmissed)).expect(200).body == *unmissed);
 
-    // Who asks before a push is told that it is needed, once somebody has missed it.
+    // After a failed pull, `HEAD` returns 404, so that clients push the blob again.
     lose(&repository, &mut volume, missed);
     let path = format!("blobs/{}", digest(missed));
     assert!(repository.request("GET", &path).try_send().is_err());

@@ -1,4 +1,5 @@
-//! What was deleted before the answer does not come back: nobody would ever look for it again.
+//! Data deleted before an acknowledgment must not reappear after a power loss, because nothing
+//! would delete it again.
 
 use roadstead_tests::folder::{self, Objects};
 

@@ -1,4 +1,5 @@
-//! A first start that is cut short at each crash point: the next one founds the cluster or goes on.
+//! Interrupts the first start at each crash point. The next start must bootstrap the cluster or
+//! resume.
 
 use std::os::unix::process::ExitStatusExt;
 
@@ -9,7 +10,7 @@ use super::points::{KILL, is_of_founding};
 use super::seed;
 use super::stage::Stage;
 
-/// How often each point is tried: the first start passes most of them a few times.
+/// The number of hits to try per crash point. The first start reaches most points a few times.
 const PASSAGES: usize = 4;
 
 #[test]
@@ -20,7 +21,7 @@ fn first_start_that_is_cut_short_is_gone_on_with() {
         for passage in 1..=PASSAGES {
             let mut stage = Stage::on_volume(Chance::new(chance.number()));
             if !is_cut_short(&mut stage, *point, passage) {
-                // It is not passed so often.
+                // The first start does not reach the point this many times.
                 break;
             }
             killed_at.push(*point);
@@ -28,7 +29,7 @@ fn first_start_that_is_cut_short_is_gone_on_with() {
     }
     let kills = killed_at.len();
     assert!(kills > 20, "only {kills} points are passed at the start");
-    // Nobody else kills at these.
+    // No other test covers these points.
     for point in Point::ALL.iter().filter(|point| is_of_founding(**point)) {
         let name = point.name();
         assert!(
@@ -38,7 +39,7 @@ fn first_start_that_is_cut_short_is_gone_on_with() {
     }
 }
 
-/// What is not synced when a process is killed is still there for the next one, which relies on it.
+/// Unsynced data survives a process kill. The next process relies on it, and so must sync it.
 #[test]
 fn names_that_a_killed_start_left_are_synced_by_the_next() {
     let seed = seed::take();
@@ -64,15 +65,15 @@ fn first_start_relies_on_no_log_that_is_not_flushed() {
     let mut chance = seed.chance();
     for passage in 1..=2 {
         let mut stage = Stage::on_volume(Chance::new(chance.number())).merciless();
-        // As long as a slow disk may take.
+        // Simulate a slow disk.
         stage.registry.variable("ROADSTEAD_CRASH_AFTER_MS", "500");
         let flushes = is_cut_short(&mut stage, Point::LogFlush, passage);
         assert!(flushes, "the log is not flushed {passage} times");
     }
 }
 
-/// Whether the first start comes to the point so often: then it is killed there and loses power.
-/// The next start has to serve in any case.
+/// Kills the first start at the given hit of a crash point, simulates a power loss, and asserts
+/// that the next start serves. Returns whether the point was reached that many times.
 fn is_cut_short(stage: &mut Stage, point: Point, passage: usize) -> bool {
     let aim = format!("{}:{passage}", point.name());
     let is_killed = is_killed(stage, &aim);
@@ -80,7 +81,8 @@ fn is_cut_short(stage: &mut Stage, point: Point, passage: usize) -> bool {
     is_killed
 }
 
-/// Whether the start comes to the crash point: otherwise it is ready.
+/// Starts the registry. Returns `true` if it was killed at the crash point, or `false` if it became
+/// ready.
 fn is_killed(stage: &mut Stage, aim: &str) -> bool {
     stage.registry.variable("ROADSTEAD_CRASH", aim);
     let ended = stage.spawn_until_ready_or_ended();

@@ -1,4 +1,4 @@
-//! Kills at random moments, under eight clients.
+//! Kills the registry at random times while eight clients write.
 
 use std::time::Duration;
 
@@ -7,13 +7,13 @@ use roadstead_tests::{Chance, wait};
 use super::seed::{self, kills};
 use super::stage::Stage;
 
-/// Kills after which a run begins anew with an empty folder, so that long runs stay small.
+/// The number of kills after which a run restarts with an empty directory, to bound its size.
 const KILLS_PER_FOLDER: usize = 60;
 
-/// The longest time that a registry has before it is killed while it serves.
+/// The maximum time that the registry serves before it is killed.
 const LIFE: Duration = Duration::from_millis(700);
 
-/// The longest time that it has before it is killed while it starts.
+/// The maximum delay before a starting registry is killed.
 const BIRTH: Duration = Duration::from_millis(150);
 
 #[track_caller]
@@ -45,15 +45,15 @@ fn run(stage: &mut Stage, kills: usize) -> Result<(), String> {
         stage.lose_power();
         repaired += usize::from(stage.was_repaired());
     }
-    // What was written before a kill stays. Now and then one leaves an empty log of a database that
-    // looks like a lost one.
+    // A kill without a power loss keeps all written data, so repairs must be rare. Occasionally one
+    // leaves an empty database log, which looks like lost writes.
     if stage.volume.is_none() && repaired > 1 + kills / 10 {
         return Err(format!(
             "{repaired} of {kills} kills left something to repair"
         ));
     }
     stage.start_and_check()?;
-    // Once more after an orderly end: nothing was only in memory.
+    // Check again after a clean shutdown, to show that nothing existed only in memory.
     let status = stage.registry.stop();
     if !status.success() {
         return Err(format!("ended with {status}\n{}", stage.registry.logs()));
@@ -71,8 +71,8 @@ fn kills_with_unsynced_writes_lost_lose_nothing_acknowledged() {
     survives(|chance| Stage::on_volume(chance).with_many_snapshots());
 }
 
-/// The state is not synced, because it can be made again: from the newest snapshot, and from the
-/// log, which is purged only up to there.
+/// The state database is not synced, because it can be rebuilt from the newest snapshot and the
+/// log, which is purged only up to that snapshot.
 #[test]
 fn kills_with_the_state_lost_lose_nothing_acknowledged() {
     survives(|chance| {

@@ -1,7 +1,8 @@
-//! These tests notice a missing fsync: each kind is left out in turn, and something must be lost.
+//! Verifies that the crash tests detect a missing fsync. Each kind of fsync is suppressed in turn,
+//! which must cause data loss.
 //!
-//! The file system leaves it out, so that RocksDB's are tried as well.
-//! `docs/durability.md` lists the fsyncs that no test covers.
+//! The file system suppresses them, so RocksDB's fsyncs are covered too. `docs/durability.md` lists
+//! the fsyncs that no test covers.
 
 use std::time::Duration;
 
@@ -10,12 +11,12 @@ use roadstead_tests::wait;
 use super::seed;
 use super::stage::Stage;
 
-/// Kills after which a mistake must have been noticed.
+/// The number of kills within which a missing fsync must be detected.
 const KILLS_MAX: usize = 12;
 
 const LIFE: Duration = Duration::from_millis(500);
 
-/// What to forget: kind and path, as `Volume::ignore` takes them.
+/// The fsyncs to suppress: a kind and a path pattern, as passed to `Volume::ignore`.
 type Mistake = (&'static str, &'static str);
 
 const OF_THE_STORE: [Mistake; 6] = [
@@ -40,11 +41,12 @@ const OF_THE_METADATA: [Mistake; 10] = [
     ("file", "root/roadstead/metadata/state/1/*.dbtmp"),
 ];
 
-/// Noticed only where the state is lost too, which the snapshots stand in for.
+/// Detected only if the state database is also lost, so that it must be rebuilt from a snapshot.
 const OF_SNAPSHOTS: [Mistake; 1] = [("folder", "root/roadstead/metadata/snapshots")];
 
-/// What is lost without it, or nothing. A complaint counts only when power was lost before it and
-/// an fsync was left out: a registry that never starts notices nothing.
+/// Returns the violations that suppressing the fsync causes, if any. A violation counts only after
+/// a power loss and at least one suppressed fsync, so that a registry that never starts does not
+/// pass.
 fn noticed((kind, pattern): Mistake, mut stage: Stage) -> Option<String> {
     let volume = stage.volume.as_mut().expect("it is on a volume");
     volume.ignore(kind, pattern);
@@ -52,7 +54,7 @@ fn noticed((kind, pattern): Mistake, mut stage: Stage) -> Option<String> {
         let lived = stage
             .start_and_check()
             .and_then(|()| stage.work(|_, chance| wait::some_time(chance, LIFE)));
-        // It may have failed while it was starting.
+        // The registry may still be running if its start failed.
         stage.registry.kill();
         let volume = stage.volume.as_mut().expect("it is on a volume");
         let ignored = volume.ignored();

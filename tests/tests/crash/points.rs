@@ -1,4 +1,4 @@
-//! A kill at each crash point, and then a loss of power.
+//! Kills the registry at each crash point, then simulates a power loss.
 
 use std::os::unix::process::ExitStatusExt;
 
@@ -11,7 +11,7 @@ use super::stage::Stage;
 /// SIGKILL.
 pub(super) const KILL: i32 = 9;
 
-/// Where a point is passed once in a while and not with every request.
+/// Returns whether a point is reached only occasionally, as opposed to on every request.
 fn is_rare(point: Point) -> bool {
     matches!(
         point,
@@ -36,8 +36,8 @@ fn is_rare(point: Point) -> bool {
     )
 }
 
-/// The marker is written when a cluster is founded: `first_start` kills there, and says so if it
-/// is not.
+/// Returns whether a point is reached only during bootstrap, when the marker is written.
+/// `first_start` covers these points and fails if they are not reached.
 pub(super) fn is_of_founding(point: Point) -> bool {
     matches!(point, Point::MarkerRename | Point::MarkerRenamed)
 }
@@ -49,7 +49,7 @@ fn kill_at_each_point_loses_nothing_acknowledged() {
     let points = Point::ALL.iter().copied();
     for point in points.filter(|point| !is_of_founding(*point)) {
         let most = if is_rare(point) { 1 } else { 80 };
-        // Each start deletes heartbeats first.
+        // Skip the first hits, because each start begins by deleting heartbeat files.
         let first = if matches!(point, Point::ObjectDelete | Point::ObjectDeleted) {
             5
         } else {
@@ -69,14 +69,14 @@ fn kill_at_each_point_loses_nothing_acknowledged() {
     }
 }
 
-/// What the first life of a node has made must be durable before the log behind it goes: no later
-/// start has synced its folders once more.
+/// Files created in a node's first run must be durable before the log is purged, although no
+/// restart has synced their directories again.
 #[test]
 fn kill_after_a_purge_in_the_first_life_loses_nothing_acknowledged() {
     let seed = seed::take();
     let stage = Stage::on_volume(seed.chance()).with_many_snapshots();
     let mut stage = stage.merciless();
-    // By the second purge the first one is synced.
+    // By the second purge, the first one has been synced.
     let aim = format!("{}:2", Point::LogPurged.name());
     stage.registry.variable("ROADSTEAD_CRASH", &aim);
     let killed = kill_at(&mut stage);
@@ -86,8 +86,8 @@ fn kill_after_a_purge_in_the_first_life_loses_nothing_acknowledged() {
     }
 }
 
-/// A former snapshot loses its name and then its files. If the files can go first, half of one has
-/// the name of a whole one.
+/// An old snapshot is renamed before its files are deleted. If the deletions could become durable
+/// first, a partial snapshot would keep the name of a complete one.
 #[test]
 fn kills_behind_removed_snapshots_leave_none_that_is_half_removed() {
     const KILLS: usize = 40;
@@ -107,7 +107,7 @@ fn kills_behind_removed_snapshots_leave_none_that_is_half_removed() {
     }
 }
 
-/// Runs until the registry kills itself, and loses power.
+/// Runs until the registry kills itself at the crash point, then simulates a power loss.
 fn kill_at(stage: &mut Stage) -> Result<(), String> {
     stage.spawn_until_ready_or_ended();
     let status = stage.work(|registry, _| wait::poll(LONG, || registry.try_wait()))?;

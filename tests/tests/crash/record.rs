@@ -1,7 +1,7 @@
-//! What one client knows of its repository, in which nobody else writes.
+//! A client's model of a repository that only it writes to.
 //!
-//! A request without an answer may have happened or not: from then on two things are possible,
-//! until somebody looks. Everything else is known.
+//! A request without a response may or may not have taken effect, so both outcomes remain possible
+//! until a check resolves them. Everything else is known exactly.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,7 @@ use roadstead_proto::Digest;
 use roadstead_tests::Upload;
 use roadstead_tests::fixture::Document;
 
-/// What may be the case: one thing if it is known.
+/// A set of possible values, which has one element if the value is known.
 #[derive(Debug, Clone)]
 pub(super) struct Possible<T>(Vec<T>);
 
@@ -18,14 +18,14 @@ impl<T: Clone + PartialEq> Possible<T> {
         Self(vec![value])
     }
 
-    /// From now on this is possible too.
+    /// Adds a possible value.
     pub(super) fn or(&mut self, value: T) {
         if !self.admits(&value) {
             self.0.push(value);
         }
     }
 
-    /// It is this.
+    /// Sets the known value.
     pub(super) fn settle(&mut self, value: T) {
         self.0 = vec![value];
     }
@@ -55,26 +55,26 @@ pub(super) struct Manifest {
     pub(super) is_there: Possible<bool>,
 }
 
-/// How an upload was to end when the answer did not come.
+/// The final request of an upload, if it got no response.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Ending {
     Commit,
     Cancel,
 }
 
-/// An upload that is not finished.
+/// An unfinished upload.
 #[derive(Debug)]
 pub(super) struct OpenUpload {
     pub(super) upload: Upload,
     pub(super) content: Vec<u8>,
-    /// What the registry has said that it has.
+    /// The number of bytes that the registry has acknowledged.
     pub(super) acknowledged: usize,
-    /// What it may have.
+    /// The number of bytes sent, which the registry may have stored.
     pub(super) sent: usize,
     pub(super) ending: Option<Ending>,
 }
 
-/// One client's knowledge.
+/// The model of one client's repository.
 #[derive(Debug, Default)]
 pub(super) struct Record {
     pub(super) name: String,
@@ -82,11 +82,11 @@ pub(super) struct Record {
     pub(super) manifests: BTreeMap<Digest, Manifest>,
     pub(super) blobs: BTreeMap<Digest, Blob>,
     pub(super) uploads: Vec<OpenUpload>,
-    /// Uploads whose cancellation was acknowledged since the last look.
+    /// Uploads whose cancellation was acknowledged since the last check.
     pub(super) cancelled: Vec<Upload>,
-    /// Writes that were acknowledged.
+    /// The number of acknowledged writes.
     pub(super) acknowledged: usize,
-    // Makes content new.
+    // A counter that makes content unique.
     serial: u64,
 }
 
@@ -99,7 +99,7 @@ impl Record {
         }
     }
 
-    /// A number that this client has not had.
+    /// Returns a number that this client has not used before.
     pub(super) fn serial(&mut self) -> u64 {
         self.serial += 1;
         self.serial
@@ -110,7 +110,7 @@ impl Record {
         self.tags.entry(tag.to_owned()).or_insert_with(unset)
     }
 
-    /// The blob of this content, which need not be there.
+    /// Returns the existence state of a blob, adding it as absent if it is new.
     pub(super) fn blob(&mut self, digest: &Digest, content: &[u8]) -> &mut Possible<bool> {
         let entry = self.blobs.entry(digest.clone());
         let blob = entry.or_insert_with(|| Blob {
@@ -120,14 +120,14 @@ impl Record {
         &mut blob.is_there
     }
 
-    /// Manifests that are there.
+    /// Returns the manifests that are known to exist.
     pub(super) fn present(&self) -> Vec<Digest> {
         let manifests = self.manifests.iter();
         let present = manifests.filter(|(_, manifest)| manifest.is_there.is(&true));
         present.map(|(digest, _)| digest.clone()).collect()
     }
 
-    /// Blobs that are there and that no manifest names, nor may name.
+    /// Returns the existing blobs that no possibly existing manifest references.
     pub(super) fn unreferenced(&self) -> Vec<Digest> {
         let is_named = |digest: &Digest| {
             let mut manifests = self.manifests.values();
@@ -139,7 +139,7 @@ impl Record {
         free.map(|(digest, _)| digest.clone()).collect()
     }
 
-    /// Tags that lead somewhere.
+    /// Returns the tags that have a known target.
     pub(super) fn set_tags(&self) -> Vec<(String, Digest)> {
         let tags = self.tags.iter();
         let set = tags.filter_map(|(tag, target)| match target.0.as_slice() {
@@ -149,7 +149,7 @@ impl Record {
         set.collect()
     }
 
-    /// Forgets what is known to be absent: somebody has looked since it was deleted.
+    /// Forgets items whose absence a check has confirmed.
     pub(super) fn tidy(&mut self) {
         self.cancelled.clear();
         self.tags.retain(|_, target| !target.is(&None));

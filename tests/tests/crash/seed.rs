@@ -1,16 +1,16 @@
-//! The seed of a run, and how long the run is to be.
+//! The seed and length of a run.
 
 use roadstead_tests::seed::{Seed, number};
 
-/// Random kills on each file system if nobody says how many.
+/// The default number of random kills per file system.
 const KILLS_SHORT: usize = 50;
 
-/// The one that the environment gives, or a new one.
+/// Returns the seed from the environment, or a new one.
 pub(super) fn take() -> Seed {
     Seed::take("ROADSTEAD_CRASH_SEED", "crash")
 }
 
-/// How many random kills a file system gets.
+/// Returns the number of random kills per file system.
 pub(super) fn kills() -> usize {
     let given = number("ROADSTEAD_CRASH_KILLS").and_then(|kills| usize::try_from(kills).ok());
     given.unwrap_or(KILLS_SHORT)

@@ -1,4 +1,4 @@
-//! A registry on a folder or volume, its clients, and the ways in which it ends.
+//! The crash test fixture: a registry on a directory or volume, its clients, and ways to crash it.
 
 use std::fs;
 use std::process::ExitStatus;
@@ -14,33 +14,33 @@ use super::record::Record;
 
 const CLIENTS: u64 = 8;
 
-/// A registry that is killed, and what its clients know.
+/// A registry under test and its clients' models.
 #[derive(Debug)]
 pub(super) struct Stage {
-    // Dropped in this order: nobody may use a volume that is unmounted.
+    // The registry must be dropped first, so that the volume is not in use when it is unmounted.
     pub(super) registry: Registry,
     pub(super) volume: Option<Volume>,
     records: Vec<Record>,
     pub(super) chance: Chance,
-    // How many of a hundred losses of power take everything that was not fsynced.
+    // The percentage of power losses that discard all unsynced data.
     whole_losses: usize,
     loses_state: bool,
 }
 
 impl Stage {
-    /// On an ordinary folder, where what was written before the kill stays.
+    /// Uses an ordinary directory, where all written data survives a kill.
     pub(super) fn on_folder(chance: Chance) -> Self {
         Self::new(None, chance)
     }
 
-    /// On a volume that loses with each kill what was not fsynced.
+    /// Uses a volume that loses unsynced data on each kill.
     pub(super) fn on_volume(chance: Chance) -> Self {
         Self::new(Some(Volume::mount()), chance)
     }
 
     fn new(volume: Option<Volume>, mut chance: Chance) -> Self {
         let root = match &volume {
-            // Below the volume, so that the root of the store has to be made durable too.
+            // Use a subdirectory, so that the store's root must be made durable too.
             Some(volume) => volume.path().join("root").display().to_string(),
             None => "{folder}/data".to_owned(),
         };
@@ -49,7 +49,7 @@ impl Stage {
             .with("storage", "delete:\n  enabled: true")
             .with("http", "addr: 127.0.0.1:{port}");
         let records = (0..CLIENTS).map(|client| {
-            // Apart from each other, and from the layers that they share.
+            // Keep each client's content distinct from the others' and from the shared layers.
             let serial = chance.number() | 1 << 40;
             Record::new(format!("crash/{client}"), serial)
         });
@@ -63,44 +63,45 @@ impl Stage {
         }
     }
 
-    /// Has snapshots taken and logs purged all the time.
+    /// Makes the registry take snapshots and purge its log very often.
     pub(super) fn with_many_snapshots(mut self) -> Self {
         self.registry.variable("ROADSTEAD_SNAPSHOT_AFTER", "300");
         self.registry.variable("ROADSTEAD_LOG_KEPT", "20");
         self
     }
 
-    /// Has each kill take everything that was not fsynced, never only a part of it.
+    /// Makes each power loss discard all unsynced data.
     pub(super) fn merciless(mut self) -> Self {
         self.whole_losses = 100;
         self
     }
 
-    /// Has each kill take only a part.
+    /// Makes each power loss discard only a random part of the unsynced data.
     pub(super) fn merciful(mut self) -> Self {
         self.whole_losses = 0;
         self
     }
 
-    /// Has the state go with each loss of power, all of it: log and snapshot are enough.
+    /// Deletes the state database on each power loss. The log and snapshot must suffice to rebuild
+    /// it.
     pub(super) fn losing_the_state(mut self) -> Self {
         self.loses_state = true;
         self
     }
 
-    /// Starts the registry on what is there and looks at everything.
+    /// Starts the registry on the existing data and checks it against the models.
     pub(super) fn start_and_check(&mut self) -> Result<(), String> {
         self.registry.try_run()?;
         self.check()
     }
 
-    /// Whether the last start found a log with a hole, or a state that it could not use.
+    /// Returns whether the last start found a gap in the log or an unusable state database.
     pub(super) fn was_repaired(&self) -> bool {
         let said = self.registry.stderr();
         said.contains("state database lost writes") || said.contains("log at a gap")
     }
 
-    /// Starts the registry, which may end before it is ready, and returns how, if it has.
+    /// Starts the registry. Returns its exit status if it exits before it becomes ready.
     pub(super) fn spawn_until_ready_or_ended(&mut self) -> Option<ExitStatus> {
         self.registry.spawn();
         let client = self.registry.client();
@@ -112,7 +113,7 @@ impl Stage {
         })
     }
 
-    /// Looks at everything that the clients know of.
+    /// Checks the registry against every client's model.
     pub(super) fn check(&mut self) -> Result<(), String> {
         let registry = &self.registry;
         let complaints: Vec<_> = thread::scope(|scope| {
@@ -138,7 +139,7 @@ impl Stage {
         ))
     }
 
-    /// Has the clients work until `end` returns, after which the registry is gone.
+    /// Runs the clients until `end` returns, then kills the registry.
     pub(super) fn work<T>(
         &mut self,
         end: impl FnOnce(&mut Registry, &mut Chance) -> T,
@@ -170,7 +171,7 @@ impl Stage {
         })
     }
 
-    /// The power goes: nothing runs any more, and what was not fsynced is lost.
+    /// Simulates a power loss: kills the registry and, on a volume, discards unsynced data.
     pub(super) fn lose_power(&mut self) {
         self.registry.kill();
         let Some(volume) = &mut self.volume else {
@@ -187,7 +188,7 @@ impl Stage {
         }
     }
 
-    /// Writes that clients were told of.
+    /// Returns the number of acknowledged writes.
     pub(super) fn acknowledged(&self) -> usize {
         self.records.iter().map(|record| record.acknowledged).sum()
     }

@@ -1,6 +1,6 @@
-//! A clock that is set back by a day while a node runs, and while it is down.
+//! The clock is set back by a day, both while a node runs and across a restart.
 //!
-//! By libfaketime, since the machine's own clock is not a test's to set.
+//! Uses libfaketime, because a test must not set the system clock.
 
 use std::fs;
 
@@ -17,7 +17,7 @@ fn a_clock_that_is_set_back_a_day_changes_nothing_for_clients() {
     let before = repository.push_image("before", 1);
     let mut upload = repository.start_upload();
     upload.patch(b"half of it").expect(202);
-    // Such as `Sun, 22 Nov 2026`, of the header that every answer has.
+    // The date from the `Date` header, such as `Sun, 22 Nov 2026`.
     let day = || registry.client().get("/v2/").header("date")[..16].to_owned();
     let today = day();
 
@@ -35,7 +35,7 @@ fn a_clock_that_is_set_back_a_day_changes_nothing_for_clients() {
     }
     repository.get_blob(&digest).expect(200);
 
-    // Started with the clock a day behind what it has written before.
+    // Restart with the clock a day behind the node's latest writes.
     fs::write(clock.path(), "-2d").unwrap();
     registry.restart();
     let repository = registry.repository("team/app");

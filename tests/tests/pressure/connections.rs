@@ -1,4 +1,4 @@
-//! A thousand idle connections and two hundred slow ones: others are served as before.
+//! A thousand idle connections and two hundred slow ones must not slow down other clients.
 
 use std::io::Write;
 use std::net::TcpStream;
@@ -14,10 +14,10 @@ use roadstead_tests::{Registry, Repository, Setup};
 const IDLE: usize = 1_000;
 const SLOW: usize = 200;
 const ROUNDS: usize = 200;
-/// Between two bytes of a slow connection.
+/// The delay between bytes on a slow connection.
 const PAUSE: Duration = Duration::from_millis(20);
 
-/// The median of how long a push and a pull take.
+/// Returns the median duration of a push followed by a pull.
 fn median(repository: &Repository, seed: u64) -> Duration {
     let mut taken: Vec<Duration> = (0..ROUNDS)
         .map(|round| {
@@ -32,7 +32,7 @@ fn median(repository: &Repository, seed: u64) -> Duration {
     taken[ROUNDS / 2]
 }
 
-/// One request on a connection that stays open.
+/// Asserts that a request on a persistent connection succeeds.
 #[track_caller]
 fn is_answered(connection: &mut Raw) {
     connection.send("GET /v2/ HTTP/1.1\r\nHost: r\r\n\r\n");
@@ -45,16 +45,16 @@ fn idle_and_slow_connections_do_not_slow_down_others() {
     let repository = registry.repository("team/app");
     let large = random(1, 8 << 20);
     let large = repository.push_blob(&large);
-    // Once for warmth.
+    // Warm up.
     median(&repository, 1 << 20);
     let alone = median(&repository, 2 << 20);
 
     let address = registry.address();
     let mut idle: Vec<_> = (0..IDLE).map(|_| Raw::connect(&address)).collect();
-    // It has accepted them, and holds them.
+    // Make sure that the registry has accepted every connection and keeps it open.
     idle.iter_mut().for_each(is_answered);
     let connect = || TcpStream::connect(&address).expect("it accepts");
-    // Half of the slow ones send a body byte by byte, half read an answer byte by byte.
+    // Half of the slow clients send a body one byte at a time, and half read a response that way.
     let mut sending = Vec::new();
     let mut reading = Vec::new();
     for number in 0..SLOW {
@@ -93,8 +93,9 @@ fn idle_and_slow_connections_do_not_slow_down_others() {
         let _over = Over(&is_over);
         median(&repository, 3 << 20)
     });
-    // It shows that nobody waits for them, which would take a multiple of the pause between their
-    // bytes, and not that they cost nothing: twice is noise on a machine that does other things.
+    // This shows that requests do not wait for slow clients, which would take a multiple of
+    // `PAUSE`. It does not show that slow clients are free: a factor of two is noise on a shared
+    // machine.
     assert!(
         busy < alone * 2 + Duration::from_millis(5),
         "{busy:?} with them, {alone:?} without"

@@ -1,4 +1,4 @@
-//! Disks that are nearly full, and full.
+//! Full and nearly full disks.
 
 use std::fs;
 use std::time::Duration;
@@ -9,7 +9,7 @@ use roadstead_tests::wait::{LONG, last, until};
 use roadstead_tests::{Mount, Registry, Repository, Setup};
 use serde_json::json;
 
-/// A registry whose blobs, and metadata, lie where they are told to.
+/// Returns a setup that stores blobs and metadata on the given mounts.
 fn on(blobs: &Mount, metadata: &Mount, reserve: &str) -> Setup {
     let storage = format!(
         "filesystem:\n  rootdirectory: {}\ndelete:\n  enabled: true\nreserve: {reserve}",
@@ -104,7 +104,7 @@ fn an_upload_ends_at_the_reserve_and_goes_on_from_there() {
     let mut upload = repository.start_upload();
     let filler = disk.path().join("filler");
     fs::write(&filler, vec![0; 190 << 20]).unwrap();
-    // There is room for it, but not for it and the reserve.
+    // The blob fits on the disk, but not without using the reserve.
     let refused = content
         .chunks(CHUNK)
         .enumerate()
@@ -137,7 +137,7 @@ fn a_full_disk_of_blobs_fails_the_push_and_nothing_else() {
     let mut upload = repository.start_upload();
     let answer = upload.request("PATCH").body(content.clone()).send();
     answer.refused(503, "UNAVAILABLE").names("out of space");
-    // What was acknowledged of it is still there, and it can be given up.
+    // The upload still exists with its acknowledged data, and can be canceled.
     assert!(upload.offset() < content.len());
     upload.cancel().expect(204);
     repository.get_manifest("kept").expect(200);
@@ -147,14 +147,14 @@ fn a_full_disk_of_blobs_fails_the_push_and_nothing_else() {
     repository.push_image("later", 2);
 
     let filler = blobs.fill();
-    // The metadata takes the upload, the disk of blobs takes none of its bytes.
+    // The upload can be started in the metadata, but none of its data fits on the blob disk.
     let content = random(10, 1 << 20);
     let upload = repository.start_upload();
     let answer = upload.put(digest(&content).as_str(), &content);
     answer.refused(503, "UNAVAILABLE").names("out of space");
     repository.get_blob(&digest(&content)).expect(404);
     repository.get_manifest("later").expect(200);
-    // A start on a full disk is how an operator gets to delete something.
+    // The node must start on a full disk, so that an operator can delete content.
     registry.restart();
     let repository = registry.repository("team/app");
     repository.get_manifest("later").expect(200);
@@ -171,7 +171,7 @@ fn a_full_disk_of_blobs_fails_the_push_and_nothing_else() {
     repository.get_manifest("latest").expect(200);
 }
 
-/// The last bytes of a push are on their way to the disk when the client has sent all of it.
+/// The final bytes are still being written when the client finishes sending.
 #[test]
 fn a_push_that_just_does_not_fit_leaves_nothing() {
     let blobs = Mount::memory(16 << 20);
@@ -190,7 +190,8 @@ fn a_push_that_just_does_not_fit_leaves_nothing() {
     }
 }
 
-/// As the kernel leaves a file system after an error of the disk, and an operator a backup.
+/// The kernel remounts a file system read-only after a disk error, and operators mount backups that
+/// way.
 #[test]
 fn a_store_that_is_mounted_read_only_is_pulled_from() {
     let blobs = Mount::memory(64 << 20);
@@ -203,7 +204,7 @@ fn a_store_that_is_mounted_read_only_is_pulled_from() {
     blobs.set_read_only(true);
     registry.run();
     let repository = registry.repository("team/app");
-    // For twenty looks at the store's health, of which one that fails would refuse every request.
+    // Wait for twenty health checks of the store. A single failed check would reject every request.
     let is_refused = || repository.get_manifest("kept").status != 200;
     assert!(last(Duration::from_secs(1), is_refused));
     let layer = &image.layers[0];
@@ -217,7 +218,7 @@ fn a_store_that_is_mounted_read_only_is_pulled_from() {
     registry.repository("team/app").push_image("later", 2);
 }
 
-/// Its files are merged after deletes, which takes room before it gives any.
+/// Deletes trigger a compaction, which needs space before it frees any.
 #[test]
 fn a_disk_full_of_metadata_takes_the_deletes_that_make_room() {
     const MANIFESTS_MAX: usize = 200;
@@ -227,7 +228,7 @@ fn a_disk_full_of_metadata_takes_the_deletes_that_make_room() {
     let registry = Registry::start(on(&blobs, &metadata, "2%"));
     let repository = registry.repository("team/app");
     let push = |number: usize| {
-        // As hexadecimal digits, half of it is lost on whoever packs it.
+        // Hex-encoded random bytes compress to about half their size at best.
         let filling = random(number as u64, 1_000_000);
         let filling: String = filling.iter().map(|byte| format!("{byte:02x}")).collect();
         let manifest = index(&[]).with("annotations", json!({ "filling": filling }));
@@ -254,8 +255,9 @@ fn a_full_disk_of_metadata_loses_nothing_that_was_acknowledged() {
     let image = repository.push_content(1);
     let filler = metadata.fill();
 
-    // Until the log cannot take another entry, which ends the node: what it holds is on disk. Many
-    // wait for it then, and each goes when it likes.
+    // Write until the log cannot take another entry, which makes the node exit. Everything
+    // acknowledged is on disk. Many concurrent writes are waiting on the log at that point, and
+    // they end in any order.
     let bounded = 2_000;
     let push = |client: usize| {
         let mut acknowledged = Vec::new();

@@ -1,6 +1,6 @@
-//! Each count of the node's limits that can be reached from outside in seconds, and one more.
+//! Reaches and exceeds each count or size limit that a client can hit within seconds.
 //!
-//! Times are in `times.rs`; what cannot be seen from outside is tested beside its code.
+//! Timeouts are tested in `times.rs`. Limits that are not externally visible have unit tests.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -14,10 +14,10 @@ use roadstead_tests::wait::{LONG, poll, until};
 use roadstead_tests::{Client, Registry, Repository, Setup};
 use serde_json::json;
 
-/// How many clients push at once where it is only about numbers.
+/// The number of concurrent clients for bulk pushes.
 const CLIENTS: usize = 8;
 
-/// A manifest that refers to another, and to nothing else.
+/// Builds a manifest that has a subject and no other references.
 fn referrer(subject: &Document, number: usize, padding: usize) -> Document {
     let annotations = json!({ "number": number.to_string(), "padding": "x".repeat(padding) });
     fixture::index(&[])
@@ -41,7 +41,7 @@ fn push_referrers(repository: &Repository, subject: &Document, numbers: std::ops
     });
 }
 
-/// Up to where a snapshot of the metadata exists.
+/// Returns the log index of the latest metadata snapshot.
 fn snapshot_index(registry: &Registry) -> u64 {
     let metrics = Client::new(&registry.debug_address()).get("/metrics");
     let text = String::from_utf8(metrics.expect(200).body.to_vec()).expect("metrics are text");
@@ -51,7 +51,7 @@ fn snapshot_index(registry: &Registry) -> u64 {
     index.expect("the snapshot is measured") as u64
 }
 
-/// `SNAPSHOT_AFTER_ENTRIES`, `REFERRERS_PER_PAGE` and `REFERRERS_LOOKED_AT_MAX`.
+/// Tests `SNAPSHOT_AFTER_ENTRIES`, `REFERRERS_PER_PAGE` and `REFERRERS_LOOKED_AT_MAX`.
 #[test]
 fn ten_thousand_referrers_come_in_pages_and_a_snapshot_is_taken() {
     const REFERRERS: usize = 10_050;
@@ -66,7 +66,7 @@ fn ten_thousand_referrers_come_in_pages_and_a_snapshot_is_taken() {
         (snapshot_index(&registry) >= 9_900).then_some(())
     });
 
-    // A page holds a thousand.
+    // A page holds 1,000 referrers.
     let (mut found, mut pages) = (BTreeSet::new(), Vec::new());
     let mut answer = repository.referrers(&subject.digest(), "").expect(200);
     loop {
@@ -83,7 +83,7 @@ fn ten_thousand_referrers_come_in_pages_and_a_snapshot_is_taken() {
     assert_eq!(found.len(), REFERRERS);
     assert_eq!(pages, [[1_000; 10].as_slice(), &[50]].concat());
 
-    // One request looks at ten thousand, give or take those that it reads at once.
+    // One request scans 10,000 referrers, give or take one batch.
     let none = repository.referrers(&subject.digest(), "?artifactType=application/vnd.none");
     let none = none.expect(200);
     assert_eq!(none.json()["manifests"], json!([]));
@@ -94,7 +94,7 @@ fn ten_thousand_referrers_come_in_pages_and_a_snapshot_is_taken() {
     assert_eq!(rest.next_page(), None);
 }
 
-/// `REFERRERS_BYTES_MAX` and `REFERRERS_PER_READ`.
+/// Tests `REFERRERS_BYTES_MAX` and `REFERRERS_PER_READ`.
 #[test]
 fn large_referrers_come_two_at_a_time_and_few_are_in_memory() {
     const REFERRERS: usize = 80;
@@ -116,7 +116,7 @@ fn large_referrers_come_two_at_a_time_and_few_are_in_memory() {
     assert!(peak <= RESIDENT_KIB_MAX, "{peak} KiB were resident");
 }
 
-/// `TAGS_PER_READ`.
+/// Tests `TAGS_PER_READ`.
 #[test]
 fn a_whole_list_of_tags_is_sent_in_parts() {
     const TAGS: usize = 2_500;
@@ -148,13 +148,13 @@ fn a_whole_list_of_tags_is_sent_in_parts() {
     assert_eq!(parts, [250; 10]);
 }
 
-/// `UPLOADS_OPEN_MAX` and `UPLOAD_YIELDS`.
+/// Tests `UPLOADS_OPEN_MAX` and `UPLOAD_YIELDS`.
 #[test]
 fn so_many_uploads_are_open_and_not_one_more() {
     const UPLOADS: usize = 2_048;
     let registry = Registry::start(Setup::default());
     let repository = registry.repository("many/uploads");
-    // With some bytes, so that it has a file.
+    // Send some data, so that the upload has an open file.
     let begin = || {
         let mut upload = repository.start_upload();
         upload.patch(b"some").expect(202);
@@ -177,8 +177,8 @@ fn so_many_uploads_are_open_and_not_one_more() {
         files.filter(is_partial).count()
     };
     assert_eq!(open(), UPLOADS);
-    // Nobody is at them, so that they make room, and go on when somebody is. Another may have ended
-    // before it is known that one has.
+    // Idle uploads are evicted to make room, and resume on their next request. A further upload may
+    // be evicted before the previous eviction is observed.
     for _ in 0..3 {
         begin();
         assert!((UPLOADS - 6..=UPLOADS).contains(&open()), "{}", open());
@@ -186,7 +186,8 @@ fn so_many_uploads_are_open_and_not_one_more() {
     assert_eq!(first.offset(), 4);
 }
 
-/// `FILE_DESCRIPTORS_MIN`, `FILES_RESERVED`, and the part of the rest that is for uploads.
+/// Tests `FILE_DESCRIPTORS_MIN`, `FILES_RESERVED`, and the share of the remaining descriptors for
+/// uploads.
 #[test]
 fn few_files_are_divided() {
     let mut few = Registry::prepare(Setup::default().descriptors(1_023));
@@ -204,12 +205,13 @@ fn few_files_are_divided() {
     });
     let _at_work: Vec<_> = at_work.collect();
     let refused = repository.request("POST", "blobs/uploads/").send();
-    // `RETRY_AFTER_SECONDS`.
+    // The value of `RETRY_AFTER_SECONDS`.
     assert_eq!(refused.header("retry-after"), "1");
     refused.refused(429, "TOOMANYREQUESTS").names("uploads");
 }
 
-/// `CONNECTIONS_MAX`, or what of it the files allow: the others wait, and come next.
+/// Tests `CONNECTIONS_MAX`, as reduced by the descriptor limit. Excess connections wait and are
+/// served later.
 #[test]
 fn more_connections_than_may_be_open_wait_for_their_turn() {
     const CONNECTIONS: usize = 300;
@@ -223,7 +225,7 @@ fn more_connections_than_may_be_open_wait_for_their_turn() {
                 raw.send("GET /v2/ HTTP/1.1\r\nHost: here\r\n\r\n");
                 assert_eq!(raw.answer().status, 200);
                 served.fetch_add(1, Ordering::SeqCst);
-                // Open until all have seen that there is no more room.
+                // Keep the connection open until the limit has been checked.
                 until("the others have waited", LONG, || {
                     is_over.load(Ordering::SeqCst).then_some(())
                 });
@@ -242,7 +244,7 @@ fn more_connections_than_may_be_open_wait_for_their_turn() {
     assert_eq!(served.load(Ordering::SeqCst), CONNECTIONS);
 }
 
-/// `UPLOAD_MAILBOX`: one request is at work and seven wait.
+/// Tests `UPLOAD_MAILBOX`: one request is in progress and seven are queued.
 #[test]
 fn more_requests_for_an_upload_than_may_wait_are_told_so() {
     const WAITING: usize = 8;
@@ -279,7 +281,7 @@ fn more_requests_for_an_upload_than_may_wait_are_told_so() {
     assert_eq!(answered.load(Ordering::SeqCst), WAITING - 1);
 }
 
-/// `QUOTED_MAX`, `QUOTED_PATH_MAX`, `QUOTED_METHOD_MAX` and `REQUEST_ID_BYTES_MAX`.
+/// Tests `QUOTED_MAX`, `QUOTED_PATH_MAX`, `QUOTED_METHOD_MAX` and `REQUEST_ID_BYTES_MAX`.
 #[test]
 fn answers_quote_only_the_beginning_of_what_was_wrong() {
     let registry = Registry::start(Setup::default());
@@ -295,7 +297,7 @@ fn answers_quote_only_the_beginning_of_what_was_wrong() {
         words.map(str::len).max().unwrap_or_default()
     };
     let quoted = |method: &str, path: &str| quoted_with(method, path, "bytes=0-");
-    // A path begins with what is known of it.
+    // The quoted path includes its `/v2/` prefix, which counts toward the limit.
     let path = quoted("GET", &format!("/v2/{long}/what"));
     assert!((150..=200).contains(&path), "{path} of a path");
     assert_eq!(quoted("GET", &format!("/v2/a/blobs/uploads/{long}")), 80);
@@ -313,7 +315,7 @@ fn answers_quote_only_the_beginning_of_what_was_wrong() {
     }
 }
 
-/// `MOUNT_SOURCES_MAX`: more repositories than are looked at hold the blob.
+/// Tests `MOUNT_SOURCES_MAX`: more repositories contain the blob than a mount examines.
 #[test]
 fn a_blob_that_many_hold_is_mounted_without_from() {
     let registry = Registry::start(Setup::default());

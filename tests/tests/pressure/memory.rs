@@ -1,6 +1,6 @@
-//! 64 uploads of 100 MB at once, in at most 256 MB: half by one request, half in two. As much is
-//! enough for many clients who take nothing of large answers. And many uploads to a disk that takes
-//! nothing hold no more than they may.
+//! Memory bounds. 64 concurrent uploads of 100 MB, half in one request and half in two, fit in 256
+//! MB. So do many clients that never read large responses. Uploads to a stalled disk buffer a
+//! bounded amount of data.
 
 use std::thread;
 use std::time::{Duration, Instant};
@@ -17,15 +17,15 @@ const BYTES: usize = 100_000_000;
 /// 256 MB.
 const RESIDENT_KIB_MAX: u64 = 250_000;
 
-/// A blob of which only the first bytes differ from one upload to the next.
+/// Returns the first bytes of a blob, which are the only ones that differ between uploads.
 fn head(number: usize) -> [u8; 8] {
     (number as u64).to_be_bytes()
 }
 
-/// Sends a request whose body nobody copies.
+/// Sends a request without copying its body.
 fn send(address: &str, request: &str, body: &[&[u8]]) -> RawAnswer {
     let mut connection = Raw::connect(address);
-    // All of them end at the same moment, on the same disk.
+    // All uploads finish at the same time on the same disk, so allow extra time.
     connection.set_limit(LONG * 5);
     let length: usize = body.iter().map(|part| part.len()).sum();
     connection.send(format!(
@@ -38,7 +38,7 @@ fn send(address: &str, request: &str, body: &[&[u8]]) -> RawAnswer {
     connection.answer()
 }
 
-/// Closes an upload with this as its last bytes.
+/// Completes an upload with these final bytes.
 fn put(address: &str, upload: &Upload, digest: &Digest, body: &[&[u8]]) {
     let path = upload.path();
     let joint = if path.contains('?') { '&' } else { '?' };
@@ -46,7 +46,7 @@ fn put(address: &str, upload: &Upload, digest: &Digest, body: &[&[u8]]) {
     assert_eq!(answer.status, 201, "{answer:?}");
 }
 
-/// Sends all of it, which the registry has to have on disk before it answers.
+/// Sends the whole body in a `PATCH`. The registry must write it to disk before it responds.
 fn patch(address: &str, upload: &mut Upload, body: &[&[u8]]) {
     let answer = send(address, &format!("PATCH {}", upload.path()), body);
     assert_eq!(answer.status, 202, "{answer:?}");
@@ -100,7 +100,7 @@ fn sixty_four_uploads_at_once_fit_into_256_mb() {
     }
 }
 
-/// `ANSWER_BYTES_AT_WORK` and `ANSWER_PIECE_BYTES`.
+/// Tests `ANSWER_BYTES_AT_WORK` and `ANSWER_PIECE_BYTES`.
 #[test]
 fn large_manifests_that_nobody_takes_wait_within_256_mb() {
     const CLIENTS: usize = 200;
@@ -121,7 +121,8 @@ fn large_manifests_that_nobody_takes_wait_within_256_mb() {
     let answers: Vec<_> = asked.iter_mut().map(begun).collect();
     let count = |status| answers.iter().filter(|found| **found == status).count();
     assert_eq!(count(200) + count(429), CLIENTS, "{answers:?}");
-    // How many find no room depends on how much the kernel takes for a client that reads nothing.
+    // The number of rejections depends on how much the kernel buffers for a client that does not
+    // read.
     assert!(count(200) >= 16, "{answers:?}");
     let peak = registry.peak_resident_kib();
     assert!(peak <= RESIDENT_KIB_MAX, "{peak} KiB were resident");
@@ -133,13 +134,13 @@ fn large_manifests_that_nobody_takes_wait_within_256_mb() {
     assert_eq!(pulled.body, manifest.bytes());
 }
 
-/// `BODIES_AHEAD_MAX`, and `BATCHES_MAX` of the filesystem store.
+/// Tests `BODIES_AHEAD_MAX`, and `BATCHES_MAX` of the filesystem store.
 #[test]
 fn many_uploads_to_a_disk_that_stalls_hold_little() {
-    // With more, what the kernel holds for them is so much that it drops packets.
+    // With more uploads, the kernel's socket buffers grow so large that it drops packets.
     const UPLOADS: usize = 500;
     const KIB_MAX: u64 = 500 << 10;
-    // More than an upload that waits for the disk may hold.
+    // Larger than an upload may buffer while it waits for the disk.
     let body = random(1, 2 << 20);
     let disk = Mount::ext4(4 << 30);
     let setup = Setup::empty().with("http", "addr: 127.0.0.1:{port}");
@@ -150,15 +151,15 @@ fn many_uploads_to_a_disk_that_stalls_hold_little() {
     let uploads: Vec<_> = (0..UPLOADS).map(|_| repository.start_upload()).collect();
 
     thread::scope(|scope| {
-        // Last, so that a failure thaws it before it waits for the clients.
+        // Declared last, so that a panic thaws the disk before the scope joins the clients.
         let frozen = disk.freeze();
         for mut upload in uploads {
             let (address, body) = (&address, &body);
             scope.spawn(move || patch(address, &mut upload, &[body]));
         }
         let (mut peak, mut grown) = (0, Instant::now());
-        // Until nothing more is taken, or long enough for all of it: a busy kernel drops packets,
-        // which come again one by one.
+        // Wait until memory stops growing, or for the timeout: a busy kernel drops packets, and
+        // their retransmissions arrive slowly.
         let _ = poll(LONG, || {
             let now = registry.peak_resident_kib();
             if now != peak {
@@ -172,7 +173,7 @@ fn many_uploads_to_a_disk_that_stalls_hold_little() {
     });
 }
 
-/// `LARGE_BUFFER_BYTES` and `FREED_BYTES_KEPT`.
+/// Tests `LARGE_BUFFER_BYTES` and `FREED_BYTES_KEPT`.
 #[test]
 fn memory_of_large_manifests_is_given_back() {
     const CLIENTS: u64 = 8;

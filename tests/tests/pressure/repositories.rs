@@ -1,11 +1,11 @@
-//! More repositories in a moment than may be active at once.
+//! Writes in quick succession to more repositories than may be active concurrently.
 
 use std::thread;
 
 use roadstead_tests::fixture::{CONFIG, describe, digest, image};
 use roadstead_tests::{Registry, Setup};
 
-/// `REPOSITORIES_ACTIVE_MAX` of the node's limits, and a few.
+/// Slightly more than the node's `REPOSITORIES_ACTIVE_MAX`.
 const REPOSITORIES: usize = 10_200;
 const CLIENTS: usize = 8;
 

@@ -1,4 +1,4 @@
-//! A disk that takes nothing for ten seconds.
+//! A disk that blocks all writes for ten seconds.
 
 use std::time::{Duration, Instant};
 
@@ -21,7 +21,7 @@ fn a_disk_that_stalls_delays_pushes_and_nothing_else() {
     let repository = registry.repository("team/app");
     let image = repository.push_image("kept", 1);
 
-    // Last, so that a failure thaws it before it waits for the registry's end.
+    // Declared last, so that a panic thaws the disk before waiting for the registry to exit.
     let frozen = disk.freeze();
     let began = Instant::now();
     let pushes: Vec<_> = (0..8)
@@ -29,7 +29,7 @@ fn a_disk_that_stalls_delays_pushes_and_nothing_else() {
             let repository = repository.clone();
             std::thread::spawn(move || {
                 let content = random(100 + seed, 1 << 20);
-                // A push that was told to wait is made again, as clients do.
+                // Retry after a 503, as real clients do.
                 loop {
                     let begun = repository.request("POST", "blobs/uploads/").send();
                     if begun.status == 202 {
@@ -47,7 +47,7 @@ fn a_disk_that_stalls_delays_pushes_and_nothing_else() {
             })
         })
         .collect();
-    // Pulls read what the kernel holds in memory, and are answered while writers wait.
+    // Pulls read from the page cache, so they succeed while writers are blocked.
     let mut slowest = Duration::ZERO;
     while began.elapsed() < STALL {
         let asked = Instant::now();
@@ -57,7 +57,7 @@ fn a_disk_that_stalls_delays_pushes_and_nothing_else() {
         registry.client().get("/livez").expect(200);
         slowest = slowest.max(asked.elapsed());
     }
-    // Nothing can be acknowledged that a disk which takes nothing would have to hold.
+    // No push can be acknowledged while its data cannot be written.
     let ended = pushes.iter().filter(|push| push.is_finished()).count();
     assert_eq!(ended, 0, "pushes have ended while the disk stood still");
     frozen.thaw();

@@ -1,5 +1,5 @@
-//! HTTP/2 connections whose client takes nothing of an answer, or has too many requests open: they
-//! are ended, and others are served. And bodies that wait there hold little.
+//! HTTP/2 limits. A connection is closed if its client does not read a response or opens too many
+//! streams, and other clients are unaffected. Queued request bodies use bounded memory.
 
 use std::time::{Duration, Instant};
 
@@ -10,13 +10,13 @@ use roadstead_tests::wait::until;
 use roadstead_tests::{Registry, Setup};
 use tokio::runtime::Runtime;
 
-/// More than the client takes of an answer before somebody reads it.
+/// Larger than the client library buffers of an unread response.
 const BYTES: usize = 4 << 20;
 
-/// Requests that one connection may have open.
+/// The maximum number of open requests per connection.
 const STREAMS: usize = 1_024;
 
-/// A registry that speaks HTTP/2, and the address of a blob.
+/// Starts a registry with HTTP/2 enabled, and returns it with the URL of a blob.
 fn start() -> (Registry, String) {
     let registry = Registry::start(Setup::default().with("http", "h2c:\n  enabled: true"));
     let blob = registry.repository("team/app").push_blob(&random(1, BYTES));
@@ -24,7 +24,7 @@ fn start() -> (Registry, String) {
     (registry, address)
 }
 
-/// All requests of one client go over one connection.
+/// Builds a client that sends all requests over one connection.
 fn client() -> Client {
     let client = Client::builder()
         .tls_certs_only([])
@@ -33,7 +33,7 @@ fn client() -> Client {
     client.build().expect("a client can be made")
 }
 
-/// Answers of which nobody reads more than the head.
+/// Sends `number` requests and reads only the response heads.
 async fn unread(client: &Client, address: &str, number: usize) -> Vec<Response> {
     let mut answers = Vec::new();
     for _ in 0..number {
@@ -44,7 +44,7 @@ async fn unread(client: &Client, address: &str, number: usize) -> Vec<Response> 
     answers
 }
 
-/// `STREAMS_PER_CONNECTION_MAX`.
+/// Tests `STREAMS_PER_CONNECTION_MAX`.
 #[test]
 fn connection_with_too_many_requests_is_ended() {
     let (registry, address) = start();
@@ -52,7 +52,7 @@ fn connection_with_too_many_requests_is_ended() {
     let first = runtime.block_on(async {
         let client = client();
         let mut answers = unread(&client, &address, STREAMS).await;
-        // It may be answered before the connection ends.
+        // This request may get a response before the connection is closed.
         let _ = client.get(&address).send().await;
         answers.swap_remove(0).bytes().await
     });
@@ -60,7 +60,7 @@ fn connection_with_too_many_requests_is_ended() {
     registry.serves();
 }
 
-/// `ANSWER_IDLE`.
+/// Tests `ANSWER_IDLE`.
 #[test]
 fn connection_whose_client_takes_nothing_is_ended() {
     let (registry, address) = start();
@@ -82,7 +82,7 @@ fn connection_whose_client_takes_nothing_is_ended() {
     registry.serves();
 }
 
-/// `WINDOWS_OPEN_MAX`, `STREAM_WINDOW_BYTES` and `CONNECTION_WINDOW_BYTES`.
+/// Tests `WINDOWS_OPEN_MAX`, `STREAM_WINDOW_BYTES` and `CONNECTION_WINDOW_BYTES`.
 #[test]
 fn bodies_that_wait_hold_little() {
     const OPEN: usize = 512;
@@ -90,7 +90,7 @@ fn bodies_that_wait_hold_little() {
     const KIB_MAX: u64 = 400 << 10;
     let (registry, _) = start();
     let address = registry.address();
-    // Manifests that never come whole take up all the room there is, so that others wait.
+    // Incomplete manifest bodies use up the memory budget, so that other requests must wait.
     let begun = vec![b' '; 64 << 10];
     let slow = (0..8).map(|number| {
         let mut connection = Raw::connect(&address);

@@ -1,6 +1,6 @@
-//! Each time of the node's limits that passes from outside: who waits longer is told so, or ended.
+//! Tests each timeout that a client can observe: the request fails or the connection is closed.
 //!
-//! The times of bodies pass on a paused clock, beside their code.
+//! Body timeouts also have unit tests that use a paused clock.
 
 use std::thread;
 use std::time::{Duration, Instant};
@@ -11,7 +11,7 @@ use roadstead_tests::wait::until;
 use roadstead_tests::{Client, Mount, Registry, Setup};
 use serde_json::json;
 
-/// Longer than everything here takes.
+/// Longer than any timeout tested here.
 const LIMIT: Duration = Duration::from_secs(100);
 
 #[track_caller]
@@ -21,7 +21,7 @@ fn check_between(began: Instant, least: u64, most: u64) {
     assert!(expected.contains(&taken), "{taken:?}, not {expected:?}");
 }
 
-/// `KEEP_ALIVE_MS`, which is lowered.
+/// A lowered value for the node's `KEEP_ALIVE_MS`.
 const KEEP_ALIVE_MS: &str = "40000";
 
 fn an_idle_connection_is_closed(registry: &Registry) {
@@ -34,7 +34,7 @@ fn an_idle_connection_is_closed(registry: &Registry) {
     check_between(began, 39, 47);
 }
 
-/// `REQUEST_HEAD_TIME`.
+/// Tests `REQUEST_HEAD_TIME`.
 fn a_slow_head_is_refused(registry: &Registry) {
     let mut raw = Raw::connect(&registry.address());
     let began = Instant::now();
@@ -44,8 +44,8 @@ fn a_slow_head_is_refused(registry: &Registry) {
     check_between(began, 14, 22);
 }
 
-/// `DRAINED_TIME` and `DISCONNECT_TIME`: who was refused in the middle of a body can read the
-/// answer, and loses the connection soon after.
+/// Tests `DRAINED_TIME` and `DISCONNECT_TIME`: a client that is rejected in the middle of its body
+/// can read the response, and is disconnected soon after.
 fn a_refused_body_is_not_waited_for(registry: &Registry) {
     let mut raw = Raw::connect(&registry.address());
     let began = Instant::now();
@@ -56,7 +56,7 @@ fn a_refused_body_is_not_waited_for(registry: &Registry) {
     check_between(began, 8, 16);
 }
 
-/// `ADMINISTRATION_SILENCE`.
+/// Tests `ADMINISTRATION_SILENCE`.
 fn a_silent_operator_is_let_go(registry: &Registry) {
     let mut raw = Raw::connect(&registry.administration());
     raw.set_limit(LIMIT);
@@ -65,7 +65,7 @@ fn a_silent_operator_is_let_go(registry: &Registry) {
     check_between(began, 89, 98);
 }
 
-/// `BODY_IDLE`.
+/// Tests `BODY_IDLE`.
 fn a_body_that_stands_still_is_refused(registry: &Registry) {
     let repository = registry.repository("times/body");
     let upload = repository.start_upload();
@@ -80,7 +80,7 @@ fn a_body_that_stands_still_is_refused(registry: &Registry) {
     upload.cancel().expect(204);
 }
 
-/// `UPLOAD_IDLE`: its file is closed, and it goes on.
+/// Tests `UPLOAD_IDLE`: the upload's file is closed, and the upload can still be resumed.
 fn an_idle_upload_is_let_go(registry: &Registry) {
     let repository = registry.repository("times/upload");
     let content = b"first and second";
@@ -93,7 +93,7 @@ fn an_idle_upload_is_let_go(registry: &Registry) {
             path.extension()
                 .is_some_and(|extension| extension == "partial")
         };
-        // Another test of this registry has an upload too, for a shorter time.
+        // Another scenario on this registry also has an upload, but it ends sooner.
         (!files.iter().any(is_partial)).then_some(())
     });
     check_between(began, 59, 90);
@@ -102,8 +102,8 @@ fn an_idle_upload_is_let_go(registry: &Registry) {
     upload.put(digest(content).as_str(), b"").expect(201);
 }
 
-/// `MANIFEST_BYTES_AT_WORK`, `MANIFEST_BYTES_FREE` and `ROOM_TIME`: eight of the largest manifests
-/// are on their way, and only another large one waits for them.
+/// Tests `MANIFEST_BYTES_AT_WORK`, `MANIFEST_BYTES_FREE` and `ROOM_TIME`: while eight maximum-size
+/// manifests are in flight, another large one must wait but a small one does not.
 fn a_large_manifest_that_finds_no_room_waits(registry: &Registry) {
     let host = registry.address();
     let repository = registry.repository("times/manifests");
@@ -122,7 +122,7 @@ fn a_large_manifest_that_finds_no_room_waits(registry: &Registry) {
     let small = fixture::index(&[]);
     let filling = json!({ "filling": "x".repeat(64 << 10) });
     let manifest = fixture::index(&[]).with("annotations", filling);
-    // Until all of them have come so far there is room.
+    // The push succeeds until all eight requests have reserved their memory.
     until("there is no room", LIMIT, || {
         let began = Instant::now();
         let answer = repository.put_manifest("large", &manifest);
@@ -156,7 +156,8 @@ fn who_waits_too_long_is_ended() {
     registry.serves();
 }
 
-/// A registry whose metadata, or blobs, lie on a disk that can stand still.
+/// Returns a setup with these blob and metadata directories, so that either can be on a freezable
+/// disk.
 fn with_disk(blobs: &str, metadata: &str) -> Setup {
     Setup::empty()
         .with(
@@ -167,7 +168,7 @@ fn with_disk(blobs: &str, metadata: &str) -> Setup {
         .with("http", "addr: 127.0.0.1:{port}\ndraintimeout: 1s")
 }
 
-/// `PROPOSAL_TIMEOUT`.
+/// Tests `PROPOSAL_TIMEOUT`.
 #[test]
 fn a_write_that_the_log_does_not_take_is_given_up() {
     let disk = Mount::ext4(256 << 20);
@@ -184,7 +185,7 @@ fn a_write_that_the_log_does_not_take_is_given_up() {
     repository.push_image("after", 2);
 }
 
-/// `RELEASE_TIME`.
+/// Tests `RELEASE_TIME`.
 #[test]
 fn an_upload_that_cannot_be_let_go_does_not_hold_up_the_end() {
     let disk = Mount::ext4(256 << 20);

@@ -1,4 +1,4 @@
-//! Deletes: tags, manifests, blobs, repositories.
+//! Operations that delete tags, manifests, blobs and repositories.
 
 use std::time::Instant;
 
@@ -22,8 +22,8 @@ impl Worker<'_> {
         Ok(())
     }
 
-    /// Deletes a manifest by its digest, and its tags with it. What an index contains stays, so
-    /// that every image that is there is whole.
+    /// Deletes a manifest by digest, along with its tags. Skips the children of an index, so that
+    /// every remaining image is complete.
     pub(super) fn delete_manifest(&mut self, which: usize) -> Result<(), Cut> {
         let Some(manifest) = self.some_manifest(which) else {
             return Ok(());
@@ -51,7 +51,7 @@ impl Worker<'_> {
         Ok(())
     }
 
-    /// Deletes a blob, which is refused while a manifest needs it.
+    /// Deletes a blob, which the registry must reject while a manifest references it.
     pub(super) fn delete_blob(&mut self, which: usize) -> Result<(), Cut> {
         let now = Instant::now();
         self.records[which].lapse(now);
@@ -62,11 +62,11 @@ impl Worker<'_> {
         let blob = (*blob).clone();
         let record = &mut self.records[which];
         let until = record.blob_until(&blob);
-        // For longer than any request takes.
+        // Require the reference to outlast any request.
         let is_referenced = record.is_referenced(&blob, now + LONG);
         if is_referenced != Some(true) {
             if record.is_referenced(&blob, now) == Some(true) {
-                // For a moment more: nobody knows what the answer will be.
+                // The reference expires soon, so the response is unpredictable.
                 return Ok(());
             }
             record.take_back(&blob);
@@ -86,7 +86,7 @@ impl Worker<'_> {
         }
     }
 
-    /// Deletes a whole repository, as an operator does.
+    /// Deletes an entire repository, as an operator would.
     pub(super) fn delete_repository(&mut self, which: usize) -> Result<(), Cut> {
         let name = self.records[which].name.clone();
         self.records[which].may_vanish(Instant::now());

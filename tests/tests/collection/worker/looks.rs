@@ -1,5 +1,5 @@
-//! Looks: pulls with every hash checked, blobs and manifests that were promised, and everything
-//! after a kill.
+//! Read operations: pulls with verified hashes, checks of guaranteed blobs and manifests, and the
+//! full check after a kill.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -13,11 +13,11 @@ use super::super::content::Manifest;
 use super::super::record::{AGE, GRACE};
 use super::{Cut, Worker, count};
 
-/// Manifests that may be there or not, beyond which a client looks at one before anything else.
+/// The number of manifests in an unknown state above which a client checks those first.
 const UNSURE_MAX: usize = 40;
 
 impl Worker<'_> {
-    /// Pulls something that is there, by a tag or by its digest.
+    /// Pulls a random existing manifest, by tag or by digest.
     pub(super) fn pull_any(&mut self, which: usize) -> Result<(), Cut> {
         let present = self.records[which].present(Instant::now());
         let Some(manifest) = self.chance.pick(&present).cloned() else {
@@ -29,8 +29,8 @@ impl Worker<'_> {
         self.look_at_referrers(which, &manifest.digest)
     }
 
-    /// Pulls the manifest with everything that it points at; all of it must be right, and there as
-    /// long as it must be.
+    /// Pulls the manifest and everything that it references. All of it must be intact, and must
+    /// exist until its deadline.
     pub(super) fn pull(
         &self,
         which: usize,
@@ -76,7 +76,7 @@ impl Worker<'_> {
         }
     }
 
-    /// Those that must be there are listed.
+    /// Checks that every referrer that must exist is listed.
     fn look_at_referrers(&self, which: usize, subject: &Digest) -> Result<(), Cut> {
         let record = &self.records[which];
         let all = record.present(Instant::now()).into_iter();
@@ -108,7 +108,7 @@ impl Worker<'_> {
         Ok(())
     }
 
-    /// Pulls a blob that was promised, or asks for it.
+    /// Sends `GET` or `HEAD` for a remembered blob.
     pub(super) fn look_at_promised(&mut self, which: usize) -> Result<(), Cut> {
         let known = self.records[which].promised();
         let known: Vec<_> = known.map(|(blob, _)| blob.clone()).collect();
@@ -121,7 +121,7 @@ impl Worker<'_> {
         self.head(which, blob).map(|_is_there| ())
     }
 
-    /// Looks whether a manifest is there whose age is over, or nearly.
+    /// Checks whether a manifest exists, preferring one in an unknown state.
     pub(super) fn look_at_unsure(&mut self, which: usize) -> Result<(), Cut> {
         let unsure: Vec<_> = self.records[which].unsure.values().cloned().collect();
         let present = self.records[which].present(Instant::now());
@@ -137,7 +137,7 @@ impl Worker<'_> {
         }
     }
 
-    /// `HEAD` of a manifest by its digest, which lets it stay for a grace.
+    /// Sends `HEAD` for a manifest by digest, which keeps it for one grace period.
     fn look_at(&mut self, which: usize, manifest: &Arc<Manifest>) -> Result<(), Cut> {
         let digest = &manifest.digest;
         let until = self.records[which].lives_until(digest);
@@ -164,8 +164,7 @@ impl Worker<'_> {
         }
     }
 
-    /// Settles what an answer that did not come has left open, and pulls everything that has a
-    /// tag.
+    /// Resolves the outcomes of requests that got no response, and pulls every tag.
     pub(super) fn look_at_all(&mut self) -> Result<(), Cut> {
         for which in 0..self.records.len() {
             self.records[which].lapse(Instant::now());
@@ -185,7 +184,8 @@ impl Worker<'_> {
         Ok(())
     }
 
-    /// A repository that is being deleted reads as absent and takes no writes until it is gone.
+    /// Waits for a pending repository deletion, during which the repository reads as absent and
+    /// rejects writes.
     fn wait_for_deletion(&mut self, which: usize) -> Result<(), Cut> {
         let begun = wait::poll(LONG, || {
             let answer = self.request(which, "POST", "blobs/uploads/").try_send();
@@ -232,7 +232,7 @@ impl Worker<'_> {
         self.check_tags(which)
     }
 
-    /// The list of tags is what is known.
+    /// Checks that the tag list matches the model.
     pub(super) fn check_tags(&self, which: usize) -> Result<(), Cut> {
         let request = self.request(which, "GET", "tags/list");
         let answer = request.try_send().map_err(Cut::Gone)?;
@@ -257,9 +257,9 @@ impl Worker<'_> {
     }
 }
 
-/// When nobody pushes any more.
+/// Checks for the end of a run, when all pushes have stopped.
 impl Worker<'_> {
-    /// Whether every manifest is either there for ever or gone, as a look shows.
+    /// Returns whether every manifest is either permanently retained or confirmed gone.
     pub(in super::super) fn settle_manifests(&mut self) -> Result<bool, Cut> {
         let now = Instant::now();
         let mut is_settled = true;
@@ -277,8 +277,8 @@ impl Worker<'_> {
         Ok(is_settled)
     }
 
-    /// A manifest of which nothing is known is gone, or held by one that is there: then it is
-    /// known from now on.
+    /// Returns whether a manifest in an unknown state is gone or permanently retained, and updates
+    /// the model if so.
     fn is_settled(&mut self, which: usize, manifest: &Arc<Manifest>) -> Result<bool, Cut> {
         let digest = &manifest.digest;
         // A `HEAD` or a client's `GET` would keep the manifest, but a read by replication does not.
@@ -316,7 +316,7 @@ impl Worker<'_> {
         }
     }
 
-    /// Pulls everything that is there; answers how many manifests that are.
+    /// Pulls every existing manifest and returns their number.
     pub(in super::super) fn pull_all(&mut self) -> Result<usize, Cut> {
         let mut count = 0;
         for which in 0..self.records.len() {

@@ -1,4 +1,5 @@
-//! Pushes: images, indexes and referrers, blobs that `HEAD` says are there, mounts, tags.
+//! Operations that push images, indexes and referrers, reuse blobs after `HEAD`, mount blobs and
+//! move tags.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -10,9 +11,9 @@ use super::super::content::Manifest;
 use super::super::record::{GRACE, HOLD, MARGIN};
 use super::{Cut, Seen, Worker, count};
 
-/// Tags that a repository has.
+/// The number of tags per repository.
 const TAGS: usize = 3;
-/// Layers of an image at most.
+/// The maximum number of layers per image.
 const LAYERS: usize = 3;
 
 impl Worker<'_> {
@@ -29,7 +30,7 @@ impl Worker<'_> {
         }
     }
 
-    /// Configuration and layers, each once.
+    /// Picks a config and distinct layers.
     fn any_blobs(&mut self) -> Vec<Digest> {
         let contents = &self.common.contents;
         let mut blobs = vec![contents.config(&mut self.chance)];
@@ -54,7 +55,7 @@ impl Worker<'_> {
         self.put_manifest(which, &manifest, tag)
     }
 
-    /// Whether the blob is there. Who is told so may use it for a grace.
+    /// Returns whether the blob exists. A successful `HEAD` guarantees it for one grace period.
     pub(super) fn head(&mut self, which: usize, blob: &Digest) -> Result<bool, Cut> {
         let until = self.records[which].blob_until(blob);
         let request = self.request(which, "HEAD", &format!("blobs/{blob}"));
@@ -79,7 +80,7 @@ impl Worker<'_> {
         }
     }
 
-    /// Pushes the blob, or mounts it from another repository if that has it.
+    /// Pushes the blob, or sometimes tries to mount it from another repository first.
     fn bring(&mut self, which: usize, blob: &Digest) -> Result<(), Cut> {
         if self.chance.percent(20) {
             return self.mount_or_push(which, blob);
@@ -87,7 +88,7 @@ impl Worker<'_> {
         self.push(which, blob)
     }
 
-    /// Pushes the blob, whether it is there or not.
+    /// Pushes the blob, whether or not it exists.
     fn push(&mut self, which: usize, blob: &Digest) -> Result<(), Cut> {
         let content = self.common.contents.bytes(blob);
         let about = || (blob, Vec::new());
@@ -119,13 +120,13 @@ impl Worker<'_> {
         if seen.status() != 201 {
             return Err(self.unexpected(which, &seen, std::slice::from_ref(blob)));
         }
-        // The hold began when the last request was applied.
+        // The hold started when the last request was applied, which was after it was sent.
         self.records[which].promise(blob, seen.sent + HOLD);
         count(&self.common.counts.pushed);
         Ok(())
     }
 
-    /// Begins an upload that it does not go on with; some are cancelled.
+    /// Starts an upload without completing it, and sometimes cancels it.
     pub(super) fn abandon(&mut self, which: usize) -> Result<(), Cut> {
         let blob = self.any_blob();
         let request = self.request(which, "POST", "blobs/uploads/");
@@ -159,9 +160,9 @@ impl Worker<'_> {
         self.mount_or_push(which, &blob)
     }
 
-    /// Mounts the blob from another repository; if that does not have it, it is pushed.
+    /// Mounts the blob from another repository, or pushes it if the source does not have it.
     fn mount_or_push(&mut self, which: usize, blob: &Digest) -> Result<(), Cut> {
-        // One of its own, of which it knows what it has, or anybody's.
+        // The source is one of this client's repositories, whose content is known, or any client's.
         let own = self.chance.below(self.records.len());
         let (from, until) = if own != which && self.chance.percent(50) {
             let record = &self.records[own];
@@ -198,8 +199,8 @@ impl Worker<'_> {
         }
     }
 
-    /// Asks for blobs whose time is nearly over, or just was, and uses those that are there:
-    /// at once, or when the grace after the answer is nearly over.
+    /// Sends `HEAD` for blobs near their deadline, and references those that exist from a manifest:
+    /// immediately, or just before the grace period ends if `late` is set.
     pub(super) fn head_then_manifest(&mut self, which: usize, late: bool) -> Result<(), Cut> {
         const NEAR: Duration = Duration::from_millis(700);
         const OVER: Duration = Duration::from_millis(1500);
@@ -235,8 +236,8 @@ impl Worker<'_> {
         self.put_manifest(which, &manifest, tag)
     }
 
-    /// Uses a blob without asking when its time ends, so that the manifest and the collector meet.
-    /// Either may be first; if that is the manifest, its blob stays.
+    /// References a blob at its deadline without a `HEAD`, so that the manifest push races with the
+    /// collector. Either may win, but if the push does, the blob must stay.
     pub(super) fn use_at_the_end(&mut self, which: usize) -> Result<(), Cut> {
         const NEAR: Duration = Duration::from_millis(300);
         const AROUND: usize = 40_000;
@@ -262,7 +263,7 @@ impl Worker<'_> {
         self.pull(which, &manifest, None)
     }
 
-    /// Pushes something that was there before, with all of its blobs, without asking.
+    /// Re-pushes an earlier manifest with all of its blobs, without checking whether they exist.
     pub(super) fn push_again(&mut self, which: usize) -> Result<(), Cut> {
         let record = &self.records[which];
         let unsure: Vec<_> = record.unsure.values().cloned().collect();
@@ -285,7 +286,7 @@ impl Worker<'_> {
         self.put_manifest(which, &manifest, tag)
     }
 
-    /// Points a tag at a manifest that is there.
+    /// Points a tag at an existing manifest.
     pub(super) fn move_tag(&mut self, which: usize) -> Result<(), Cut> {
         let Some(manifest) = self.some_manifest(which) else {
             return Ok(());
@@ -294,7 +295,7 @@ impl Worker<'_> {
         self.put_manifest(which, &manifest, Some(tag))
     }
 
-    /// An index over images that are there.
+    /// Pushes an index of existing images.
     pub(super) fn push_index(&mut self, which: usize) -> Result<(), Cut> {
         let mut children: Vec<Arc<Manifest>> = Vec::new();
         for _ in 0..=self.chance.below(3) {
@@ -315,7 +316,7 @@ impl Worker<'_> {
         self.put_manifest(which, &index, tag)
     }
 
-    /// An artifact that refers to a manifest, without a tag: the subject holds it.
+    /// Pushes an untagged referrer, which its subject retains.
     pub(super) fn push_referrer(&mut self, which: usize) -> Result<(), Cut> {
         let Some(subject) = self.some_manifest(which) else {
             return Ok(());
@@ -331,7 +332,7 @@ impl Worker<'_> {
         self.put_manifest(which, &referrer, None)
     }
 
-    /// Pushes a manifest whose contents should be there.
+    /// Pushes a manifest whose referenced content should exist.
     pub(super) fn put_manifest(
         &mut self,
         which: usize,
@@ -383,7 +384,7 @@ impl Worker<'_> {
         }
     }
 
-    /// Until when everything is there that the manifest needs.
+    /// Returns the time until which all content that the manifest references must exist.
     fn contents_until(&self, which: usize, manifest: &Manifest) -> Instant {
         let record = &self.records[which];
         let blobs = manifest.blobs.iter().map(|blob| record.blob_until(blob));
@@ -393,7 +394,7 @@ impl Worker<'_> {
         least.map_or_else(Instant::now, |least| least - MARGIN)
     }
 
-    /// The status as an error of this step.
+    /// Fails the step unless the response has this status.
     pub(super) fn expect(
         &self,
         which: usize,
