@@ -114,6 +114,11 @@ impl Metadata {
     }
 }
 
+/// Returns the error for a request made while no leader is known.
+pub(super) fn nobody() -> Error {
+    Error::Unavailable("this node knows of no leader".into())
+}
+
 /// Calls `look` each time the metrics are published, until it returns a value.
 ///
 /// The metrics are locked during the call, so `look` blocks Raft and must not borrow the same

@@ -1,6 +1,9 @@
 //! Operations that run on the leader: appending commands and admitting nodes.
 
+use std::sync::atomic::Ordering;
+
 use futures::StreamExt;
+use openraft::async_runtime::watch::WatchReceiver;
 use openraft::errors::{ClientWriteError, RaftError};
 use prost::Message;
 use roadstead_crash::{Point, point};
@@ -16,6 +19,7 @@ use super::{Metadata, StateRaft, stopped};
 use crate::clock::unix_ms;
 use crate::consensus::{Peer, Proposal, TypeConfig};
 use crate::error::Error;
+use crate::metadata::read;
 use crate::network::calls;
 
 impl Metadata {
@@ -73,6 +77,26 @@ impl Metadata {
         } else {
             Err(Error::Unavailable("the leader has changed".into()))
         }
+    }
+
+    /// Returns whether the first entry of `term`, which this node leads, is applied.
+    pub(super) fn has_own_entry(&self, term: u64) -> bool {
+        if self.shared.own_entry_in_term.load(Ordering::Acquire) == term {
+            return true;
+        }
+        let applied = self.raft.data_metrics().borrow_watched().last_applied;
+        let has_own_entry = applied.is_some_and(|log_id| log_id.leader_id.term == term);
+        if has_own_entry {
+            self.shared.own_entry_in_term.store(term, Ordering::Release);
+        }
+        has_own_entry
+    }
+
+    /// Returns cluster time on this node, the leader of `term`. All entries of earlier terms must
+    /// be applied.
+    pub(super) fn clock_here(&self, term: u64) -> Result<u64, Error> {
+        let applied = || self.state.view(|view| read::now_ms(view));
+        Ok(self.shared.clock.now_ms(term, applied)?)
     }
 
     /// Admits a new node as a learner. A follower forwards the request to the leader.

@@ -1,35 +1,27 @@
-//! Proposals and reads. A follower forwards both to the leader.
+//! Linearizable reads, and the fallback to local state during an outage.
 //!
-//! A command that gets no response is sent again. Its origin or its own preconditions ensure that
-//! it takes effect once. A read waits for a barrier: the leader returns a quorum-confirmed read
-//! index, which this node must have applied. One barrier serves all readers that arrived before it
-//! began.
+//! A read waits for a barrier: the leader returns a quorum-confirmed read index, which this node
+//! must have applied. One barrier serves all readers that arrived before it began.
 
 use std::pin::pin;
-use std::sync::atomic::Ordering;
-use std::sync::{Arc, PoisonError};
+use std::sync::PoisonError;
 use std::time::Duration;
 
-use futures::future::BoxFuture;
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::errors::RaftError;
 use openraft::{ReadPolicy, ServerState};
-use prost::Message;
 use roadstead_crash::mistake;
-use roadstead_proto::rpc::metadata::command::Action;
-use roadstead_proto::rpc::metadata::{ChangeSettings, Command, Origin, Response};
 use roadstead_proto::rpc::state::Settings;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 use tonic::{Code, Status};
 
-use super::archive::is_acknowledged;
-use super::group::{Leader, until};
-use super::{Metadata, Release, stopped};
-use crate::context::{RequestContext, Span};
+use super::group::{Leader, nobody, until};
+use super::{Metadata, stopped};
+use crate::context::Span;
 use crate::error::Error;
-use crate::limits::{ASK_TIME, COMMAND_BYTES_MAX, LEADER_TIME, RETRY_AFTER};
-use crate::metadata::{Fault, View, events, level, read};
+use crate::limits::{ASK_TIME, LEADER_TIME, RETRY_AFTER};
+use crate::metadata::{Fault, View, read};
 
 /// The readers that are waiting for a barrier, and the outage that their attempts have observed.
 #[derive(Debug, Default)]
@@ -204,144 +196,6 @@ impl Metadata {
         Ok(since.map(|since| (since, since.elapsed() >= local_after)))
     }
 
-    /// Proposes a command and waits until it is applied. A refusal is returned as a response.
-    ///
-    /// The command takes effect at most once, despite retries and leader changes.
-    ///
-    /// # Errors
-    /// - [`Error::TimedOut`]: the command may or may not be applied.
-    /// - [`Error::TooLarge`], [`Error::FeatureLevel`] and [`Error::Superseded`]: it was not
-    ///   proposed.
-    /// - [`Error::Stopped`]: this node is stopping.
-    /// - [`Error::Unarchived`]: it was applied, but a restore may not include it.
-    ///
-    /// # Cancel safety
-    /// If the future is dropped, the command may or may not be applied.
-    pub async fn propose(&self, action: Action) -> Result<Response, Error> {
-        if is_acknowledged(&action) {
-            self.check_owner()?;
-        }
-        self.require_feature_level(level::required_by(&action))
-            .await?;
-        let started = Instant::now();
-        let awaits_archive = self.archive().delays(&action);
-        let response = self.propose_with_retries(action).await;
-        if let Some(observer) = self.shared.place.recorder.observer.get() {
-            observer.proposal(started.elapsed());
-        }
-        if awaits_archive && response.is_ok() {
-            self.archived().await?;
-        }
-        response
-    }
-
-    async fn propose_with_retries(&self, action: Action) -> Result<Response, Error> {
-        let serial = needs_origin(&action).then(|| self.shared.serials.next());
-        let origin = serial.as_ref().map(|serial| Origin {
-            node: self.shared.identity.node,
-            boot: self.boot(),
-            serial: serial.number(),
-            lowest_outstanding: serial.lowest_outstanding(),
-        });
-        let (context, level) = (RequestContext::current(), self.feature_level()?);
-        let caller = context.caller.filter(|_| level >= events::LEVEL);
-        let caller = caller.map(|caller| Box::new(events::caller_at(level, &caller)));
-        // A leader on the first release has no batch call.
-        let is_batched = level > level::BASE_LEVEL && context.trace.is_none();
-        let command = Command {
-            now_ms: 0,
-            unix_ms: 0,
-            origin,
-            caller,
-            action: Some(action),
-        };
-        let bytes = command.encoded_len();
-        if bytes > COMMAND_BYTES_MAX {
-            return Err(Error::TooLarge {
-                bytes,
-                bytes_max: COMMAND_BYTES_MAX,
-            });
-        }
-        let limit = self.shared.proposal_timeout;
-        let deadline = Instant::now() + limit;
-        let mut was_sent = false;
-        loop {
-            let attempt = match self.leader() {
-                Leader::Here => {
-                    let span = Span::child("raft commit");
-                    span.end(self.propose_here(command.clone()).await)
-                }
-                Leader::There(leader) => {
-                    was_sent = true;
-                    let left = deadline.saturating_duration_since(Instant::now());
-                    let (calls, command) = (&self.shared.calls, command.clone());
-                    let response = if is_batched {
-                        calls.propose_batched(&leader, command, left).await
-                    } else {
-                        Box::pin(calls.propose(&leader, command, left)).await
-                    };
-                    response.map_err(|status| Error::Unavailable(status.into()))
-                }
-                Leader::Nobody => Err(nobody()),
-            };
-            match attempt {
-                Err(error @ Error::Unavailable(_)) => {
-                    if Instant::now() + RETRY_AFTER >= deadline {
-                        return Err(if was_sent {
-                            Error::TimedOut(limit)
-                        } else {
-                            error
-                        });
-                    }
-                }
-                answer => return answer,
-            }
-            sleep(RETRY_AFTER).await;
-        }
-    }
-
-    /// Requests that the owner of an upload release it, so that its data need not be copied. The
-    /// upload's row shows whether the owner did.
-    pub async fn ask_release(&self, owner: u64, upload: &str) {
-        if owner == self.shared.identity.node {
-            return;
-        }
-        let Some(peer) = self.peer_of(owner) else {
-            return;
-        };
-        let calls = &self.shared.calls;
-        let owner_there = (owner, peer);
-        let asked = calls.release_upload(&owner_there, upload.to_owned(), ASK_TIME);
-        if let Err(status) = asked.await {
-            tracing::debug!(%status, upload, owner, "upload release request failed");
-        }
-    }
-
-    /// Sets the handler that releases an upload when a peer requests it.
-    pub fn on_release(
-        &self,
-        release: impl Fn(String) -> BoxFuture<'static, ()> + Send + Sync + 'static,
-    ) {
-        self.set_release(Some(Arc::new(release)));
-    }
-
-    /// Replaces the release handler. Shutdown clears it, because it may hold a `Metadata` that
-    /// would keep the databases open.
-    pub(super) fn set_release(&self, release: Option<Release>) {
-        let kept = self.shared.release.lock();
-        *kept.unwrap_or_else(PoisonError::into_inner) = release;
-    }
-
-    pub(crate) async fn release_here(&self, upload: String) {
-        let release = {
-            let release = self.shared.release.lock();
-            release.unwrap_or_else(PoisonError::into_inner).clone()
-        };
-        if let Some(release) = release {
-            release(upload).await;
-        }
-    }
-
     /// Returns the leader's current cluster time.
     ///
     /// # Errors
@@ -351,27 +205,6 @@ impl Metadata {
             Some(now_ms) => Ok(now_ms),
             None => self.clock_here(self.term()),
         }
-    }
-
-    /// Persists cluster time if this node is the leader. The next term resumes from the last
-    /// persisted value, so time that is not persisted delays every pending deadline. A failure is
-    /// only logged.
-    pub(super) async fn keep_time(&self) {
-        if !self.status().is_leader {
-            return;
-        }
-        // Every command carries the time, and this one changes nothing else.
-        let nothing = Action::ChangeSettings(ChangeSettings::default());
-        if let Err(error) = self.propose(nothing).await {
-            tracing::warn!(%error, "failed to persist cluster time");
-        }
-    }
-
-    /// Returns cluster time on this node, the leader of `term`. All entries of earlier terms must
-    /// be applied.
-    pub(super) fn clock_here(&self, term: u64) -> Result<u64, Error> {
-        let applied = || self.state.view(|view| read::now_ms(view));
-        Ok(self.shared.clock.now_ms(term, applied)?)
     }
 
     /// Waits until the local state contains every write acknowledged before this call. Returns the
@@ -529,19 +362,6 @@ impl Metadata {
         };
         self.has_own_entry(term)
     }
-
-    /// Returns whether the first entry of `term`, which this node leads, is applied.
-    pub(super) fn has_own_entry(&self, term: u64) -> bool {
-        if self.shared.own_entry_in_term.load(Ordering::Acquire) == term {
-            return true;
-        }
-        let applied = self.raft.data_metrics().borrow_watched().last_applied;
-        let has_own_entry = applied.is_some_and(|log_id| log_id.leader_id.term == term);
-        if has_own_entry {
-            self.shared.own_entry_in_term.store(term, Ordering::Release);
-        }
-        has_own_entry
-    }
 }
 
 /// Returns whether an attempt failed because this node cannot reach a quorum. A rejected request or
@@ -564,66 +384,6 @@ fn is_outage(error: &Error) -> bool {
 fn reason_of(error: &Error) -> String {
     let source = std::error::Error::source(error);
     source.map_or_else(|| error.to_string(), ToString::to_string)
-}
-
-fn nobody() -> Error {
-    Error::Unavailable("this node knows of no leader".into())
-}
-
-/// Returns whether a command needs an origin to be deduplicated. Upload and garbage collection
-/// commands are idempotent. So are the startup commands, which have no boot number yet.
-fn needs_origin(action: &Action) -> bool {
-    match action {
-        Action::FoundCluster(_)
-        | Action::AdmitNode(_)
-        | Action::RemoveNode(_)
-        | Action::RestoreCluster(_)
-        | Action::ConfirmVerified(_)
-        | Action::StartNode(_)
-        | Action::ConfirmMarker(_)
-        | Action::BeginUpload(_)
-        | Action::CheckpointUpload(_)
-        | Action::ReleaseUpload(_)
-        | Action::ClaimUpload(_)
-        | Action::CommitUpload(_)
-        | Action::CancelUpload(_)
-        | Action::RenewHold(_)
-        | Action::MarkDamaged(_)
-        | Action::ContinueDeletion(_)
-        | Action::Condemn(_)
-        | Action::ForceCondemn(_)
-        | Action::ForceExpireManifests(_)
-        | Action::Forget(_)
-        | Action::ExpireUploads(_)
-        | Action::ExpireManifests(_)
-        | Action::OpenCursor(_)
-        | Action::AdvanceCursor(_)
-        | Action::RecordPulls(_)
-        | Action::BackfillUsage(_)
-        | Action::AdvanceImport(_)
-        | Action::ImportEntries(_)
-        | Action::ReleaseImported(_)
-        | Action::EvictEvents(_)
-        | Action::TrimEvents(_) => false,
-        Action::ChangeSettings(_)
-        | Action::RaiseFeatureLevel(_)
-        | Action::MountBlob(_)
-        | Action::DeleteBlob(_)
-        | Action::PutManifest(_)
-        | Action::DeleteManifest(_)
-        | Action::DeleteTag(_)
-        | Action::DeleteRepository(_)
-        | Action::SetPolicy(_)
-        | Action::ApplyRetention(_)
-        | Action::CreateRobot(_)
-        | Action::RotateRobot(_)
-        | Action::RevokeRobot(_)
-        | Action::PublishSigningKey(_)
-        | Action::ChangeAccount(_)
-        | Action::DeleteCursor(_)
-        | Action::RecordAdminCall(_)
-        | Action::SetTag(_) => true,
-    }
 }
 
 #[cfg(test)]

@@ -1,0 +1,185 @@
+//! Proposes commands from any node. A follower forwards them to the leader.
+//!
+//! A command that gets no response is sent again. Its origin or its own preconditions ensure that
+//! it takes effect once.
+
+use prost::Message;
+use roadstead_proto::rpc::metadata::command::Action;
+use roadstead_proto::rpc::metadata::{ChangeSettings, Command, Origin, Response};
+use tokio::time::{Instant, sleep};
+
+use super::Metadata;
+use super::archive::is_acknowledged;
+use super::group::{Leader, nobody};
+use crate::context::{RequestContext, Span};
+use crate::error::Error;
+use crate::limits::{COMMAND_BYTES_MAX, RETRY_AFTER};
+use crate::metadata::{events, level};
+
+impl Metadata {
+    /// Proposes a command and waits until it is applied. A refusal is returned as a response.
+    ///
+    /// The command takes effect at most once, despite retries and leader changes.
+    ///
+    /// # Errors
+    /// - [`Error::TimedOut`]: the command may or may not be applied.
+    /// - [`Error::TooLarge`], [`Error::FeatureLevel`] and [`Error::Superseded`]: it was not
+    ///   proposed.
+    /// - [`Error::Stopped`]: this node is stopping.
+    /// - [`Error::Unarchived`]: it was applied, but a restore may not include it.
+    ///
+    /// # Cancel safety
+    /// If the future is dropped, the command may or may not be applied.
+    pub async fn propose(&self, action: Action) -> Result<Response, Error> {
+        if is_acknowledged(&action) {
+            self.check_owner()?;
+        }
+        self.require_feature_level(level::required_by(&action))
+            .await?;
+        let started = Instant::now();
+        let awaits_archive = self.archive().delays(&action);
+        let response = self.propose_with_retries(action).await;
+        if let Some(observer) = self.shared.place.recorder.observer.get() {
+            observer.proposal(started.elapsed());
+        }
+        if awaits_archive && response.is_ok() {
+            self.archived().await?;
+        }
+        response
+    }
+
+    async fn propose_with_retries(&self, action: Action) -> Result<Response, Error> {
+        let serial = needs_origin(&action).then(|| self.shared.serials.next());
+        let origin = serial.as_ref().map(|serial| Origin {
+            node: self.shared.identity.node,
+            boot: self.boot(),
+            serial: serial.number(),
+            lowest_outstanding: serial.lowest_outstanding(),
+        });
+        let (context, level) = (RequestContext::current(), self.feature_level()?);
+        let caller = context.caller.filter(|_| level >= events::LEVEL);
+        let caller = caller.map(|caller| Box::new(events::caller_at(level, &caller)));
+        // A leader on the first release has no batch call.
+        let is_batched = level > level::BASE_LEVEL && context.trace.is_none();
+        let command = Command {
+            now_ms: 0,
+            unix_ms: 0,
+            origin,
+            caller,
+            action: Some(action),
+        };
+        let bytes = command.encoded_len();
+        if bytes > COMMAND_BYTES_MAX {
+            return Err(Error::TooLarge {
+                bytes,
+                bytes_max: COMMAND_BYTES_MAX,
+            });
+        }
+        let limit = self.shared.proposal_timeout;
+        let deadline = Instant::now() + limit;
+        let mut was_sent = false;
+        loop {
+            let attempt = match self.leader() {
+                Leader::Here => {
+                    let span = Span::child("raft commit");
+                    span.end(self.propose_here(command.clone()).await)
+                }
+                Leader::There(leader) => {
+                    was_sent = true;
+                    let left = deadline.saturating_duration_since(Instant::now());
+                    let (calls, command) = (&self.shared.calls, command.clone());
+                    let response = if is_batched {
+                        calls.propose_batched(&leader, command, left).await
+                    } else {
+                        Box::pin(calls.propose(&leader, command, left)).await
+                    };
+                    response.map_err(|status| Error::Unavailable(status.into()))
+                }
+                Leader::Nobody => Err(nobody()),
+            };
+            match attempt {
+                Err(error @ Error::Unavailable(_)) => {
+                    if Instant::now() + RETRY_AFTER >= deadline {
+                        return Err(if was_sent {
+                            Error::TimedOut(limit)
+                        } else {
+                            error
+                        });
+                    }
+                }
+                answer => return answer,
+            }
+            sleep(RETRY_AFTER).await;
+        }
+    }
+
+    /// Persists cluster time if this node is the leader. The next term resumes from the last
+    /// persisted value, so time that is not persisted delays every pending deadline. A failure is
+    /// only logged.
+    pub(super) async fn keep_time(&self) {
+        if !self.status().is_leader {
+            return;
+        }
+        // Every command carries the time, and this one changes nothing else.
+        let nothing = Action::ChangeSettings(ChangeSettings::default());
+        if let Err(error) = self.propose(nothing).await {
+            tracing::warn!(%error, "failed to persist cluster time");
+        }
+    }
+}
+
+/// Returns whether a command needs an origin to be deduplicated. Upload and garbage collection
+/// commands are idempotent. So are the startup commands, which have no boot number yet.
+fn needs_origin(action: &Action) -> bool {
+    match action {
+        Action::FoundCluster(_)
+        | Action::AdmitNode(_)
+        | Action::RemoveNode(_)
+        | Action::RestoreCluster(_)
+        | Action::ConfirmVerified(_)
+        | Action::StartNode(_)
+        | Action::ConfirmMarker(_)
+        | Action::BeginUpload(_)
+        | Action::CheckpointUpload(_)
+        | Action::ReleaseUpload(_)
+        | Action::ClaimUpload(_)
+        | Action::CommitUpload(_)
+        | Action::CancelUpload(_)
+        | Action::RenewHold(_)
+        | Action::MarkDamaged(_)
+        | Action::ContinueDeletion(_)
+        | Action::Condemn(_)
+        | Action::ForceCondemn(_)
+        | Action::ForceExpireManifests(_)
+        | Action::Forget(_)
+        | Action::ExpireUploads(_)
+        | Action::ExpireManifests(_)
+        | Action::OpenCursor(_)
+        | Action::AdvanceCursor(_)
+        | Action::RecordPulls(_)
+        | Action::BackfillUsage(_)
+        | Action::AdvanceImport(_)
+        | Action::ImportEntries(_)
+        | Action::ReleaseImported(_)
+        | Action::EvictEvents(_)
+        | Action::TrimEvents(_) => false,
+        Action::ChangeSettings(_)
+        | Action::RaiseFeatureLevel(_)
+        | Action::MountBlob(_)
+        | Action::DeleteBlob(_)
+        | Action::PutManifest(_)
+        | Action::DeleteManifest(_)
+        | Action::DeleteTag(_)
+        | Action::DeleteRepository(_)
+        | Action::SetPolicy(_)
+        | Action::ApplyRetention(_)
+        | Action::CreateRobot(_)
+        | Action::RotateRobot(_)
+        | Action::RevokeRobot(_)
+        | Action::PublishSigningKey(_)
+        | Action::ChangeAccount(_)
+        | Action::DeleteCursor(_)
+        | Action::RecordAdminCall(_)
+        | Action::SetTag(_) => true,
+    }
+}
