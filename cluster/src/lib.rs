@@ -24,6 +24,7 @@ mod handle;
 mod identity;
 mod limits;
 mod network;
+mod outcome;
 mod request;
 mod rollback;
 mod statistics;
@@ -37,5 +38,6 @@ pub use handle::{Cluster, MemberStatus, Members, Metadata, Options, Seen, Status
 pub use identity::Identity;
 pub use metadata::{FEATURE_LEVEL, activity, events, garbage, policy, read, usage};
 pub use network::{Connection, Connector, Tls, TlsError, TlsFiles};
+pub use outcome::{CommandError, FromOutcome};
 pub use statistics::{LatencyObserver, Statistics};
 pub use store::folder::create as create_folder;

@@ -8,12 +8,13 @@ use std::io::Read;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use roadstead_cluster::{Error, Metadata, OpenError, Options, read};
+use roadstead_cluster::{CommandError, Error, Metadata, OpenError, Options, read};
 use roadstead_proto::rpc::metadata::command::Action;
+use roadstead_proto::rpc::metadata::refusal::Reason;
 use roadstead_proto::rpc::metadata::response::Outcome;
 use roadstead_proto::rpc::metadata::{
-    BeginUpload, CommitUpload, CreateRobot, DeleteTag, FoundCluster, PutManifest,
-    RaiseFeatureLevel, StartNode,
+    BeginUpload, CommitUpload, CreateRobot, DeleteTag, Done, FoundCluster, PutManifest,
+    RaiseFeatureLevel, StartNode, Started,
 };
 use roadstead_proto::rpc::state::Owner;
 
@@ -462,5 +463,31 @@ async fn a_level_2_command_stays_out_of_the_log_until_the_level_is_raised() {
     let metadata = start_with(&options).await;
     let robot = metadata.read(|view| read::robot(view, "ci")).await;
     assert_eq!(robot.unwrap().unwrap().credential_id, "c1");
+    metadata.close().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn execute_distinguishes_outcomes_refusals_and_failures() {
+    let directory = tempfile::tempdir().unwrap();
+    let metadata = start(directory.path()).await;
+    let delete = Action::DeleteTag(DeleteTag {
+        repository: "r".to_owned(),
+        tag: "a".to_owned(),
+    });
+    metadata.execute::<Done>(put_manifest("a")).await.unwrap();
+    metadata.execute::<()>(delete.clone()).await.unwrap();
+
+    let refused = metadata.execute::<()>(delete).await.unwrap_err();
+    assert_eq!(refused.reason(), Some(Reason::TagUnknown));
+
+    let other = metadata.execute::<Started>(put_manifest("b")).await;
+    assert!(matches!(other, Err(CommandError::Unexpected)), "{other:?}");
+
+    metadata.set_superseded(true);
+    let failed = metadata.execute::<()>(put_manifest("c")).await.unwrap_err();
+    assert!(
+        matches!(failed, CommandError::Failed(Error::Superseded)),
+        "{failed}"
+    );
     metadata.close().await.unwrap();
 }

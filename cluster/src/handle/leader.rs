@@ -8,8 +8,7 @@ use openraft::errors::{ClientWriteError, RaftError};
 use prost::Message;
 use roadstead_crash::{Point, point};
 use roadstead_proto::rpc::metadata::command::Action;
-use roadstead_proto::rpc::metadata::response::Outcome;
-use roadstead_proto::rpc::metadata::{AdmitNode, Command, Response};
+use roadstead_proto::rpc::metadata::{AdmitNode, Admitted, Command, Response};
 use roadstead_proto::rpc::peer::{JoinRequest, JoinResponse};
 use tokio::time::{Instant, timeout_at};
 use tonic::Status;
@@ -21,6 +20,7 @@ use crate::consensus::{Peer, Proposal, TypeConfig};
 use crate::error::Error;
 use crate::metadata::read;
 use crate::network::calls;
+use crate::outcome::CommandError;
 
 impl Metadata {
     /// Returns the Raft instance, for the peer server.
@@ -128,10 +128,10 @@ impl Metadata {
             feature_level_max: request.feature_level_max,
             version: request.version,
         };
-        let admitted = self.propose(Action::AdmitNode(admit)).await;
-        let node = match admitted.map_err(|error| unavailable(&error))?.outcome {
-            Some(Outcome::Admitted(admitted)) => admitted.node,
-            _ => {
+        let node = match self.execute(Action::AdmitNode(admit)).await {
+            Ok(Admitted { node }) => node,
+            Err(CommandError::Failed(error)) => return Err(unavailable(&error)),
+            Err(_) => {
                 return Err(Status::failed_precondition(format!(
                     "cannot admit {}: either a member with a different data directory has that \
                      address, or this version of roadstead does not support the cluster's feature \

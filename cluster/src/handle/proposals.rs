@@ -15,8 +15,19 @@ use crate::context::{RequestContext, Span};
 use crate::error::Error;
 use crate::limits::{COMMAND_BYTES_MAX, RETRY_AFTER};
 use crate::metadata::{events, level};
+use crate::outcome::{self, CommandError, FromOutcome};
 
 impl Metadata {
+    /// Proposes a command like [`Self::propose`], and returns its outcome as `T`. Use `()` if only
+    /// success matters.
+    ///
+    /// # Errors
+    /// [`CommandError`] if the proposal fails, the state machine refuses the command, or the
+    /// outcome is not a `T`.
+    pub async fn execute<T: FromOutcome>(&self, action: Action) -> Result<T, CommandError> {
+        outcome::expect(self.propose(action).await?)
+    }
+
     /// Proposes a command and waits until it is applied. A refusal is returned as a response.
     ///
     /// The command takes effect at most once, despite retries and leader changes.
