@@ -1,6 +1,7 @@
 //! On-demand snapshots and log truncation. Raft also takes snapshots automatically, based on the
 //! number of entries.
 
+use std::io;
 use std::time::Duration;
 
 use tokio::task::spawn_blocking;
@@ -13,6 +14,11 @@ use crate::limits::{LOG_BYTES_MAX, LOG_BYTES_SENDING_MAX};
 use crate::metadata::Fault;
 
 impl Metadata {
+    /// Waits until all entries appended so far are on disk.
+    pub(crate) async fn sync_log(&self) -> io::Result<()> {
+        self.log_files.sync().await
+    }
+
     /// Takes a snapshot that includes everything applied so far, and returns the index of its last
     /// entry.
     ///

@@ -343,7 +343,11 @@ impl Raft for Server {
             tracing::info!(position = ?snapshot.meta.last_log_id, "snapshot received");
             let installed = metadata.raft().install_full_snapshot(vote, snapshot).await;
             drop(received);
-            installed.map_err(|fatal| failed(&fatal))
+            let installed = installed.map_err(|fatal| failed(&fatal))?;
+            // openraft 0.10.0-alpha.37 skips a snapshot whose entries are already committed here,
+            // and responds without waiting for their fsync. The leader counts them as durable.
+            let synced = metadata.sync_log().await;
+            synced.map(|()| installed).map_err(|error| failed(&error))
         });
         let answer = installing.await.map_err(|error| failed(&error))??;
         Ok(Response::new(InstallSnapshotResponse {

@@ -31,27 +31,39 @@ fn log_id(message: Option<raft::LogId>) -> Option<LogId> {
     message.as_ref().map(decode_log_id)
 }
 
+/// Returns a request's commit position, unless it is from a later term than the request.
+///
+/// openraft 0.10.0-alpha.37 checks the leader before it reads that position. If the node is elected
+/// again in between, a stream of its old term carries the new term's position, and a follower would
+/// commit old entries that the new term has replaced. A leader commits only entries of its own
+/// term, so the term identifies such a position. Both sides filter it, for mixed clusters.
+fn committed_in_term(vote: &Vote, committed: Option<LogId>) -> Option<LogId> {
+    committed.filter(|committed| committed.leader_id.term <= vote.leader_id.term)
+}
+
 pub(super) fn append(request: &AppendEntriesRequest<TypeConfig>) -> peer::AppendRequest {
+    let committed = committed_in_term(&request.vote, request.leader_commit);
     peer::AppendRequest {
         vote: Some(vote_message(&request.vote)),
         previous: request.prev_log_id.as_ref().map(encode_log_id),
         entries: request.entries.iter().map(entry_message).collect(),
-        committed: request.leader_commit.as_ref().map(encode_log_id),
+        committed: committed.as_ref().map(encode_log_id),
     }
 }
 
 pub(super) fn append_of(
     message: peer::AppendRequest,
 ) -> io::Result<AppendEntriesRequest<TypeConfig>> {
+    let vote = some_vote(message.vote)?;
     Ok(AppendEntriesRequest {
-        vote: some_vote(message.vote)?,
+        vote,
         prev_log_id: log_id(message.previous),
         entries: message
             .entries
             .into_iter()
             .map(known_entry)
             .collect::<io::Result<_>>()?,
-        leader_commit: log_id(message.committed),
+        leader_commit: committed_in_term(&vote, log_id(message.committed)),
     })
 }
 
@@ -145,6 +157,20 @@ mod tests {
     use roadstead_proto::rpc::metadata::Command;
 
     use super::*;
+
+    #[test]
+    fn does_not_send_the_commit_position_of_a_later_term() {
+        for (term, is_sent) in [(4, true), (5, true), (6, false)] {
+            let committed = raft::LogId { term, index: 9 };
+            let request = AppendEntriesRequest {
+                vote: Vote::new_committed(5, 1),
+                prev_log_id: None,
+                entries: Vec::new(),
+                leader_commit: Some(decode_log_id(&committed)),
+            };
+            assert_eq!(append(&request).committed, is_sent.then_some(committed));
+        }
+    }
 
     #[test]
     fn command_of_a_newer_version_is_not_kept_without_its_action() {

@@ -50,19 +50,28 @@ pub(crate) struct LogStore {
 
 /// Access to the log's files. It keeps the log open only during a call.
 #[derive(Debug, Clone)]
-pub(crate) struct LogFiles(Weak<Database>);
+pub(crate) struct LogFiles {
+    database: Weak<Database>,
+    flusher: Weak<Flusher>,
+}
 
 impl LogFiles {
+    /// Waits until all earlier writes are on disk.
+    pub(crate) async fn sync(&self) -> io::Result<()> {
+        let flusher = self.flusher.upgrade().ok_or_else(|| flusher_is_gone(()))?;
+        flusher.sync().await
+    }
+
     /// Returns the size of the entries' SST files in bytes.
     pub(crate) fn bytes(&self) -> u64 {
-        let database = self.0.upgrade();
+        let database = self.database.upgrade();
         database.map_or(0, |database| database.file_bytes(ENTRIES))
     }
 
     /// Consecutive entries from the start of `range` as stored, until they reach `bytes_max`.
     pub(crate) fn encoded(&self, range: Range<u64>, bytes_max: usize) -> io::Result<Vec<Bytes>> {
         let closed = || io::Error::other("the Raft log is closed");
-        let database = self.0.upgrade().ok_or_else(closed)?;
+        let database = self.database.upgrade().ok_or_else(closed)?;
         let table = database.cf_handle(ENTRIES).ok_or_else(closed)?;
         let from = range.start.to_be_bytes();
         let rows = database.iterator_cf(table, IteratorMode::From(&from, Direction::Forward));
@@ -80,7 +89,7 @@ impl LogFiles {
 
     /// Rewrites the files without the purged entries. Blocks until it is done.
     pub(crate) fn compact(&self) {
-        if let Some(database) = self.0.upgrade()
+        if let Some(database) = self.database.upgrade()
             && let Some(table) = database.cf_handle(ENTRIES)
         {
             database.compact_range_cf(table, None::<&[u8]>, None::<&[u8]>);
@@ -94,6 +103,22 @@ struct Flusher {
     // `None` only while it is being dropped.
     flushes: Option<mpsc::Sender<Flush>>,
     thread: Option<thread::JoinHandle<()>>,
+}
+
+impl Flusher {
+    async fn submit(&self, flush: Flush) -> io::Result<()> {
+        match &self.flushes {
+            Some(flushes) => flushes.send(flush).await.map_err(flusher_is_gone),
+            None => Err(flusher_is_gone(())),
+        }
+    }
+
+    /// Waits until all earlier writes are on disk.
+    async fn sync(&self) -> io::Result<()> {
+        let (waiter, flushed) = oneshot::channel();
+        self.submit(Flush::Write(waiter)).await?;
+        flushed.await.map_err(flusher_is_gone)?
+    }
 }
 
 impl Drop for Flusher {
@@ -200,7 +225,10 @@ impl LogStore {
     }
 
     pub(crate) fn files(&self) -> LogFiles {
-        LogFiles(Arc::downgrade(&self.database))
+        LogFiles {
+            database: Arc::downgrade(&self.database),
+            flusher: Arc::downgrade(&self.flusher),
+        }
     }
 
     /// Exposes the database to tests that measure RocksDB's resource use.
@@ -262,19 +290,10 @@ impl LogStore {
         }
     }
 
-    async fn flush(&self, flush: Flush) -> io::Result<()> {
-        match &self.flusher.flushes {
-            Some(flushes) => flushes.send(flush).await.map_err(flusher_is_gone),
-            None => Err(flusher_is_gone(())),
-        }
-    }
-
     /// Writes a batch and waits until it is on disk.
     async fn write_durably(&self, batch: WriteBatch) -> io::Result<()> {
         self.database.write(batch).map_err(database_error)?;
-        let (waiter, flushed) = oneshot::channel();
-        self.flush(Flush::Write(waiter)).await?;
-        flushed.await.map_err(flusher_is_gone)?
+        self.flusher.sync().await
     }
 
     fn read(&self, start: u64, end: Option<u64>, bytes_max: usize) -> io::Result<Vec<Entry>> {
@@ -442,7 +461,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         // The entries are readable when this returns. The callback reports when they are on disk.
         self.database.write(batch).map_err(database_error)?;
         point(Point::LogAppended);
-        self.flush(Flush::Append(callback)).await
+        self.flusher.submit(Flush::Append(callback)).await
     }
 
     async fn truncate_after(&mut self, last: Option<LogId>) -> io::Result<()> {
