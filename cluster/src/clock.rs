@@ -74,7 +74,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn goes_on_from_what_was_applied_when_the_term_began() {
+    fn resumes_from_the_time_applied_at_the_start_of_the_term() {
         let clock = LeaderClock::default();
         let first = clock.now_ms(1, || Ok::<_, ()>(1_000)).unwrap();
         assert!((1_000..60_000).contains(&first));

@@ -219,7 +219,7 @@ mod tests {
     }
 
     #[test]
-    fn entries_survive_their_encoding() {
+    fn entries_round_trip() {
         let delete = DeleteTag {
             repository: "r".to_owned(),
             tag: "t".to_owned(),
@@ -253,7 +253,7 @@ mod tests {
     }
 
     #[test]
-    fn votes_survive_their_encoding() {
+    fn votes_round_trip() {
         for committed in [true, false] {
             let leader_id = leader_id_std::LeaderId {
                 term: 5,
@@ -268,7 +268,7 @@ mod tests {
     }
 
     #[test]
-    fn refuses_what_it_cannot_read() {
+    fn rejects_malformed_and_unknown_entries() {
         assert!(decode_entry(b"\xff").is_err());
         assert!(decode_entry(b"").is_err());
         // Field 99 stands for a payload type from a future version.

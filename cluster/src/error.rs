@@ -67,7 +67,7 @@ pub enum Error {
 }
 
 impl Error {
-    /// What an operator can do about [`Self::Unavailable`].
+    /// Advice for operators on [`Self::Unavailable`].
     pub const QUORUM_HINT: &str = "check `roadstead cluster status` and start the unreachable \
         nodes. If a majority is permanently lost, stop a surviving node, run `roadstead cluster \
         backup FILE --config CONFIG` on it, then `roadstead cluster restore`";

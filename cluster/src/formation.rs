@@ -13,12 +13,12 @@ use tonic::{Code, Status};
 use crate::error::OpenError;
 use crate::handle::Cluster;
 use crate::identity::FIRST_NODE;
-use crate::limits::{FORMATION_LOOK, FORMATION_SAID, INTRODUCE_TIME};
-use crate::network::{Place, calls};
+use crate::limits::{FORMATION_LOG_INTERVAL, FORMATION_POLL_INTERVAL, INTRODUCE_TIME};
+use crate::network::{LocalNode, calls};
 
 /// The result of bootstrapping or joining.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Found {
+pub(crate) struct Admission {
     pub(crate) node: u64,
     /// Empty on the bootstrapping node, because the cluster has no ID yet.
     pub(crate) cluster_id: String,
@@ -27,7 +27,7 @@ pub(crate) struct Found {
 /// The next action after polling the members.
 #[derive(Debug, PartialEq, Eq)]
 enum Step {
-    Found,
+    Bootstrap,
     /// Join through one of these addresses, which belong to cluster members.
     Join(Vec<String>),
     /// Wait, for this reason.
@@ -35,37 +35,43 @@ enum Step {
 }
 
 /// Waits until this node may bootstrap the cluster or has been admitted to it.
-pub(crate) async fn find(place: &Place, cluster: &Cluster) -> Result<Found, OpenError> {
-    let mut said = None;
+pub(crate) async fn find(local: &LocalNode, cluster: &Cluster) -> Result<Admission, OpenError> {
+    let mut logged_at = None;
     loop {
-        let asked = asked(place, cluster)?;
-        if asked.is_empty() && place.members.is_empty() {
+        let peer_addresses = peer_addresses(local, cluster)?;
+        if peer_addresses.is_empty() && local.members.is_empty() {
             pause(
-                &mut said,
+                &mut logged_at,
                 &format!(
                     "neither `cluster.members` nor `cluster.join` is set; run `roadstead cluster \
                      add {}` on an existing member",
-                    place.address
+                    local.address
                 ),
             )
             .await;
             continue;
         }
-        let answers = asked.iter().map(|address| calls::introduce(address, place));
-        let answers = future::join_all(answers).await;
-        let looked: Vec<_> = asked.iter().map(String::as_str).zip(answers).collect();
-        let waits_for = match step(place, &looked)? {
-            Step::Found => match (&cluster.found_refusal, is_reached(place).await?) {
+        let responses = peer_addresses
+            .iter()
+            .map(|address| calls::introduce(address, local));
+        let responses = future::join_all(responses).await;
+        let polled: Vec<_> = peer_addresses
+            .iter()
+            .map(String::as_str)
+            .zip(responses)
+            .collect();
+        let wait_reason = match step(local, &polled)? {
+            Step::Bootstrap => match (&cluster.found_refusal, is_reachable(local).await?) {
                 (Some(reason), _) => return Err(OpenError::Refused(reason.clone())),
-                (None, false) => format!("this node is not yet reachable at {}", place.address),
+                (None, false) => format!("this node is not yet reachable at {}", local.address),
                 (None, true) => {
-                    return Ok(Found {
+                    return Ok(Admission {
                         node: FIRST_NODE,
                         cluster_id: String::new(),
                     });
                 }
             },
-            Step::Join(addresses) => match join(place, &addresses).await {
+            Step::Join(addresses) => match join(local, &addresses).await {
                 Ok(found) => return Ok(found),
                 Err(status) if status.code() == Code::FailedPrecondition => {
                     return Err(OpenError::Refused(status.message().to_owned()));
@@ -74,112 +80,112 @@ pub(crate) async fn find(place: &Place, cluster: &Cluster) -> Result<Found, Open
             },
             Step::Wait(reason) => reason,
         };
-        pause(&mut said, &waits_for).await;
+        pause(&mut logged_at, &wait_reason).await;
     }
 }
 
 /// Sleeps until the next poll, and periodically logs the reason for waiting.
-pub(crate) async fn pause(said: &mut Option<Instant>, waits_for: &str) {
-    if said.is_none_or(|said| said.elapsed() >= FORMATION_SAID) {
-        *said = Some(Instant::now());
-        tracing::info!("waiting for the cluster: {waits_for}");
+pub(crate) async fn pause(logged_at: &mut Option<Instant>, wait_reason: &str) {
+    if logged_at.is_none_or(|logged_at| logged_at.elapsed() >= FORMATION_LOG_INTERVAL) {
+        *logged_at = Some(Instant::now());
+        tracing::info!("waiting for the cluster: {wait_reason}");
     }
-    sleep(FORMATION_LOOK).await;
+    sleep(FORMATION_POLL_INTERVAL).await;
 }
 
 /// Returns whether this node responds at its advertised address. Two nodes that advertise the same
 /// address would otherwise both bootstrap.
-async fn is_reached(place: &Place) -> Result<bool, OpenError> {
-    match calls::introduce(&place.address, place).await {
-        Ok(answer) if answer.instance == place.instance.to_string() => Ok(true),
-        Ok(answer) => Err(OpenError::Refused(format!(
+async fn is_reachable(local: &LocalNode) -> Result<bool, OpenError> {
+    match calls::introduce(&local.address, local).await {
+        Ok(response) if response.instance == local.instance.to_string() => Ok(true),
+        Ok(response) => Err(OpenError::Refused(format!(
             "`cluster.advertise` is {}, but another node (instance {}) responds at that address; \
              give each node a unique address",
-            place.address, answer.instance
+            local.address, response.instance
         ))),
         Err(_) => Ok(false),
     }
 }
 
 /// Returns the addresses to poll: the node to join, or else all other members.
-fn asked(place: &Place, cluster: &Cluster) -> Result<Vec<String>, OpenError> {
-    if let Some(join) = cluster.join.clone().or_else(|| place.invitation()) {
+fn peer_addresses(local: &LocalNode, cluster: &Cluster) -> Result<Vec<String>, OpenError> {
+    if let Some(join) = cluster.join.clone().or_else(|| local.invitation()) {
         return Ok(vec![join]);
     }
-    if place.members.is_empty() {
+    if local.members.is_empty() {
         return Ok(Vec::new());
     }
-    if !place.members.contains(&place.address) {
+    if !local.members.contains(&local.address) {
         return Err(OpenError::Refused(format!(
             "`cluster.advertise` is {}, which is not listed in `cluster.members` ({})",
-            place.address,
-            place.members.join(", ")
+            local.address,
+            local.members.join(", ")
         )));
     }
-    let others = place.members.iter();
-    let others = others.filter(|member| **member != place.address);
+    let others = local.members.iter();
+    let others = others.filter(|member| **member != local.address);
     Ok(others.cloned().collect())
 }
 
 fn step(
-    place: &Place,
-    looked: &[(&str, Result<IntroduceResponse, Status>)],
+    local: &LocalNode,
+    polled: &[(&str, Result<IntroduceResponse, Status>)],
 ) -> Result<Step, OpenError> {
     let mut silent = Vec::new();
-    let mut of_cluster = Vec::new();
+    let mut in_cluster = Vec::new();
     let mut all_fresh = true;
-    for (address, answer) in looked {
-        let Ok(answer) = answer else {
+    for (address, response) in polled {
+        let Ok(response) = response else {
             silent.push(*address);
             continue;
         };
-        check(place, address, answer)?;
-        if !answer.cluster_id.is_empty() {
-            of_cluster.push((*address).to_owned());
+        check(local, address, response)?;
+        if !response.cluster_id.is_empty() {
+            in_cluster.push((*address).to_owned());
         }
-        all_fresh &= answer.node == 0;
+        all_fresh &= response.node == 0;
     }
-    let is_first = place.members.first() == Some(&place.address);
-    Ok(if !of_cluster.is_empty() {
-        Step::Join(of_cluster)
+    let is_first = local.members.first() == Some(&local.address);
+    Ok(if !in_cluster.is_empty() {
+        Step::Join(in_cluster)
     } else if !silent.is_empty() {
         Step::Wait(format!("{} cannot be reached", silent.join(", ")))
     } else if is_first && all_fresh {
-        Step::Found
-    } else if place.members.is_empty() {
+        Step::Bootstrap
+    } else if local.members.is_empty() {
         Step::Wait("the node to join is not a cluster member yet".to_owned())
     } else {
         Step::Wait(format!(
             "{} has not bootstrapped it yet",
-            place.members.first().map_or("nobody", String::as_str)
+            local.members.first().map_or("nobody", String::as_str)
         ))
     })
 }
 
 /// Checks that a peer's configuration is compatible with this node's.
-fn check(place: &Place, address: &str, answer: &IntroduceResponse) -> Result<(), OpenError> {
-    let reason = if answer.instance == place.instance.to_string() {
+fn check(local: &LocalNode, address: &str, response: &IntroduceResponse) -> Result<(), OpenError> {
+    let reason = if response.instance == local.instance.to_string() {
         format!(
             "{address} resolves to this node, whose `cluster.advertise` is {}; list each node \
              only once",
-            place.address
+            local.address
         )
-    } else if answer.name != place.name {
+    } else if response.name != local.name {
         format!(
             "{address} belongs to cluster {:?}, but this node's `cluster.name` is {:?}",
-            answer.name, place.name
+            response.name, local.name
         )
-    } else if answer.node == 0
-        && !place.members.is_empty()
-        && !answer.members.is_empty()
-        && answer.members != place.members
+    } else if response.node == 0
+        && !local.members.is_empty()
+        && !response.members.is_empty()
+        && response.members != local.members
     {
         // Only nodes that could still bootstrap must agree. A member's list may predate a scale-up.
         format!(
             "`cluster.members` is {} on this node but {} at {address}; give every node the same \
              list, or add this node with `cluster.join`",
-            place.members.join(", "),
-            answer.members.join(", ")
+            local.members.join(", "),
+            response.members.join(", ")
         )
     } else {
         return Ok(());
@@ -187,20 +193,20 @@ fn check(place: &Place, address: &str, answer: &IntroduceResponse) -> Result<(),
     Err(OpenError::Refused(reason))
 }
 
-async fn join(place: &Place, addresses: &[String]) -> Result<Found, Status> {
+async fn join(local: &LocalNode, addresses: &[String]) -> Result<Admission, Status> {
     let mut last = Status::unavailable("no member to contact");
     for address in addresses {
         let request = JoinRequest {
-            name: place.name.clone(),
-            instance: place.instance.to_string(),
-            address: place.address.clone(),
-            feature_level_max: place.feature_level_max,
+            name: local.name.clone(),
+            instance: local.instance.to_string(),
+            address: local.address.clone(),
+            feature_level_max: local.feature_level_max,
             version: env!("CARGO_PKG_VERSION").to_owned(),
             is_forwarded: false,
         };
-        match calls::join(address, place, request, INTRODUCE_TIME).await {
+        match calls::join(address, local, request, INTRODUCE_TIME).await {
             Ok(joined) => {
-                return Ok(Found {
+                return Ok(Admission {
                     node: joined.node,
                     cluster_id: joined.cluster_id,
                 });
@@ -220,12 +226,12 @@ mod tests {
 
     const MEMBERS: [&str; 3] = ["a:1", "b:1", "c:1"];
 
-    fn place(address: &str) -> Place {
+    fn local(address: &str) -> LocalNode {
         let members = MEMBERS.map(str::to_owned).to_vec();
-        Place::new("c".to_owned(), Uuid::nil(), address.to_owned(), members)
+        LocalNode::new("c".to_owned(), Uuid::nil(), address.to_owned(), members)
     }
 
-    fn answer(node: u64, cluster_id: &str) -> IntroduceResponse {
+    fn response(node: u64, cluster_id: &str) -> IntroduceResponse {
         IntroduceResponse {
             name: "c".to_owned(),
             instance: Uuid::from_u128(7).to_string(),
@@ -241,19 +247,19 @@ mod tests {
     }
 
     #[test]
-    fn first_member_founds_when_all_others_are_fresh() {
-        let fresh = || Ok(answer(0, ""));
-        let first = place("a:1");
+    fn first_member_bootstraps_when_all_others_are_new() {
+        let fresh = || Ok(response(0, ""));
+        let first = local("a:1");
         let found = step(&first, &[("b:1", fresh()), ("c:1", fresh())]);
-        assert_eq!(found.unwrap(), Step::Found);
-        for looked in [
+        assert_eq!(found.unwrap(), Step::Bootstrap);
+        for polled in [
             [("b:1", fresh()), ("c:1", silent())],
-            [("b:1", fresh()), ("c:1", Ok(answer(3, "")))],
+            [("b:1", fresh()), ("c:1", Ok(response(3, "")))],
         ] {
-            let waits = step(&first, &looked).unwrap();
+            let waits = step(&first, &polled).unwrap();
             assert!(matches!(waits, Step::Wait(_)), "{waits:?}");
         }
-        let second = place("b:1");
+        let second = local("b:1");
         let waits = step(&second, &[("a:1", fresh()), ("c:1", fresh())]).unwrap();
         assert_eq!(
             waits,
@@ -264,9 +270,9 @@ mod tests {
     #[test]
     fn new_node_joins_members_that_started_with_a_shorter_list() {
         let next = |cluster_id| {
-            let mut member = answer(2, cluster_id);
+            let mut member = response(2, cluster_id);
             member.members.remove(0);
-            step(&place("a:1"), &[("b:1", Ok(member))]).unwrap()
+            step(&local("a:1"), &[("b:1", Ok(member))]).unwrap()
         };
         assert_eq!(next("x"), Step::Join(vec!["b:1".to_owned()]));
         // The member is still starting. The new node sorts first, but must not bootstrap.
@@ -274,23 +280,23 @@ mod tests {
     }
 
     #[test]
-    fn wiped_founder_finds_its_cluster() {
-        let looked = [("b:1", Ok(answer(2, "x"))), ("c:1", silent())];
-        let joins = step(&place("a:1"), &looked).unwrap();
+    fn wiped_first_member_joins_its_existing_cluster() {
+        let polled = [("b:1", Ok(response(2, "x"))), ("c:1", silent())];
+        let joins = step(&local("a:1"), &polled).unwrap();
         assert_eq!(joins, Step::Join(vec!["b:1".to_owned()]));
     }
 
     #[test]
-    fn configurations_that_differ_are_refused_with_the_difference() {
-        let own = place("a:1");
+    fn rejects_a_mismatched_configuration_and_names_the_difference() {
+        let own = local("a:1");
         let mut cases = Vec::new();
-        let mut other = answer(0, "");
+        let mut other = response(0, "");
         other.members.pop();
         cases.push((other, "a:1, b:1 at b:1"));
-        let mut other = answer(0, "");
+        let mut other = response(0, "");
         other.name = "d".to_owned();
         cases.push((other, "\"d\""));
-        let mut other = answer(0, "");
+        let mut other = response(0, "");
         other.instance = Uuid::nil().to_string();
         cases.push((other, "resolves to this node"));
         for (other, expected) in cases {

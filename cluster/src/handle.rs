@@ -54,11 +54,11 @@ use crate::error::{Error, OpenError};
 use crate::formation;
 use crate::identity::{FIRST_NODE, Identity};
 use crate::limits::{
-    CLOSE_LOOK, CLOSE_TIME, ELECTION_MS_MAX, ELECTION_MS_MIN, ENTRIES_PER_PURGE, HEARTBEAT_MS,
-    SNAPSHOT_SENT_TIME,
+    CLOSE_POLL_INTERVAL, CLOSE_TIME, ELECTION_MS_MAX, ELECTION_MS_MIN, ENTRIES_PER_PURGE,
+    HEARTBEAT_MS, SNAPSHOT_TIMEOUT_MS,
 };
 use crate::network::calls::Calls;
-use crate::network::{Network, Place, Served, Server, Tls};
+use crate::network::{LocalNode, Network, Server, ServerHandle, Tls};
 use crate::request::Serials;
 use crate::rollback;
 use crate::store::Watch;
@@ -176,7 +176,7 @@ struct Shared {
     // The last term in which this node, as the leader, applied its first entry. Initially 0.
     own_entry_in_term: AtomicU64,
     runtime: Handle,
-    place: Arc<Place>,
+    local: Arc<LocalNode>,
     calls: Calls,
     appends: Batcher<Command, Result<Response, Error>>,
     rounds: Mutex<Rounds>,
@@ -184,7 +184,7 @@ struct Shared {
     changes: tokio::sync::Mutex<unarchived::Changes>,
     fence: fence::Fence,
     store_check: tokio::sync::watch::Sender<StoreCheck>,
-    served: Option<Served>,
+    peer_server: Option<ServerHandle>,
     release: Mutex<Option<Release>>,
     is_draining: AtomicBool,
     // Held from counting the reachable voters until the membership change completes.
@@ -192,7 +192,7 @@ struct Shared {
     // Notified when a drain is requested.
     drains: Notify,
     // The members that the bootstrapping node waits for. Empty on other nodes and after a restart.
-    founded_with: Vec<String>,
+    initial_members: Vec<String>,
 }
 
 impl std::fmt::Debug for Metadata {
@@ -217,10 +217,10 @@ impl Metadata {
         // Remove the remains of transfers and backups that a crash interrupted.
         for name in [SENDING, RECEIVING, SCRATCH] {
             let path = datadir.join(name);
-            crate::store::folder::remove(&path).map_err(|error| open_error(path, error))?;
+            crate::store::directory::remove(&path).map_err(|error| open_error(path, error))?;
         }
         let stores = Stores::open(&datadir)?;
-        if stores.is_fresh && identity.has_begun() {
+        if stores.is_fresh && identity.has_voted() {
             // The node has forgotten its vote and could vote again for another candidate.
             return Err(OpenError::Corrupt {
                 path: datadir,
@@ -231,55 +231,55 @@ impl Metadata {
                         .to_owned(),
             });
         }
-        let mut place = place_of(&identity, &options.datadir, cluster);
-        place.feature_level_max = options.feature_level_max;
-        place.record = rollback::Record::of(&datadir);
-        if place.record.is_rolled_back() {
+        let mut local = local_node(&identity, &options.datadir, cluster);
+        local.feature_level_max = options.feature_level_max;
+        local.record = rollback::Record::of(&datadir);
+        if local.record.is_rolled_back() {
             return Err(OpenError::Refused(rollback::message(identity.node)));
         }
-        place.recorder = stores.log.recorder();
-        let place = Arc::new(place);
-        let mut served = None;
-        let mut founded_with = Vec::new();
+        local.recorder = stores.log.recorder();
+        let local = Arc::new(local);
+        let mut peer_server = None;
+        let mut initial_members = Vec::new();
         if let Some(cluster) = cluster {
             let receiving = datadir.join(RECEIVING);
             let listener = cluster.listener.try_clone().map_err(OpenError::Listen)?;
-            let serving = Server::start(listener, Arc::clone(&place), receiving);
-            served = Some(serving.map_err(OpenError::Listen)?);
+            let serving = Server::start(listener, Arc::clone(&local), receiving);
+            peer_server = Some(serving.map_err(OpenError::Listen)?);
             if identity.node == 0 {
-                let found = formation::find(&place, cluster).await?;
-                identity.settle(found.node)?;
+                let found = formation::find(&local, cluster).await?;
+                identity.set_node(found.node)?;
                 if found.node == FIRST_NODE {
-                    founded_with.clone_from(&place.members);
+                    initial_members.clone_from(&local.members);
                 } else {
-                    place.set_cluster_id(&found.cluster_id);
+                    local.set_cluster_id(&found.cluster_id);
                 }
             }
         } else if identity.node == 0 {
-            identity.settle(FIRST_NODE)?;
+            identity.set_node(FIRST_NODE)?;
         }
-        place.set_node(identity.node);
+        local.set_node(identity.node);
         let Stores {
             log,
             mut machine,
             is_fresh,
         } = stores;
         // Set the limit before Raft applies any entry.
-        let is_able = machine.set_feature_level_max(options.feature_level_max);
-        is_able.map_err(|error| OpenError::Refused(error.to_string()))?;
-        machine.heed(Arc::clone(&place.transfers));
+        let supported = machine.set_feature_level_max(options.feature_level_max);
+        supported.map_err(|error| OpenError::Refused(error.to_string()))?;
+        machine.set_transfers(Arc::clone(&local.transfers));
         if !is_fresh {
             // The previous process may have exited between saving its first vote and recording that
             // in the identity.
-            identity.begin()?;
+            identity.set_voted()?;
         }
         let identity = Arc::new(identity);
-        let log = log.with_votes_said_in(Arc::clone(&identity));
+        let log = log.with_identity(Arc::clone(&identity));
         let (state, log_watch, log_files) = (machine.state(), log.watch(), log.files());
         let config = Arc::new(raft_config(options)?);
         // Raft starts from the stored data, so a failure means that the log, state and snapshots
         // are inconsistent.
-        let network = Network::new(Arc::clone(&place));
+        let network = Network::new(Arc::clone(&local));
         let raft = Raft::new(identity.node, config, network, log, machine)
             .await
             .map_err(|error| OpenError::Corrupt {
@@ -297,20 +297,20 @@ impl Metadata {
             boot: AtomicU64::new(0),
             own_entry_in_term: AtomicU64::new(0),
             runtime: Handle::current(),
-            calls: Calls::new(Arc::clone(&place), options.proposal_timeout),
+            calls: Calls::new(Arc::clone(&local), options.proposal_timeout),
             appends: Batcher::new(Handle::current()),
-            place,
+            local,
             rounds: Mutex::default(),
             archive: ArchiveProgress::default(),
             changes: tokio::sync::Mutex::default(),
             fence: fence::Fence::default(),
             store_check: tokio::sync::watch::Sender::default(),
-            served,
+            peer_server,
             release: Mutex::default(),
             is_draining: AtomicBool::new(false),
             changing: tokio::sync::Mutex::default(),
             drains: Notify::new(),
-            founded_with,
+            initial_members,
         };
         let metadata = Self {
             raft,
@@ -319,8 +319,8 @@ impl Metadata {
             log_files,
             shared: Arc::new(shared),
         };
-        if let Some(served) = &metadata.shared.served {
-            served.open(metadata.clone());
+        if let Some(peer_server) = &metadata.shared.peer_server {
+            peer_server.open(metadata.clone());
         }
         let started = metadata.start(is_fresh).await;
         if started.is_err() {
@@ -359,20 +359,20 @@ impl Metadata {
 
     /// Returns the address at which peers reach this node. Empty for a standalone node.
     pub fn address(&self) -> &str {
-        &self.shared.place.address
+        &self.shared.local.address
     }
 
     /// Serves the admin API on the peer port.
     pub fn administer(&self, routes: Routes) {
-        if let Some(served) = &self.shared.served {
-            served.administer(routes);
+        if let Some(peer_server) = &self.shared.peer_server {
+            peer_server.administer(routes);
         }
     }
 
     /// Returns the expiry of this node's peer certificate in seconds since the Unix epoch, or
     /// `None` without TLS.
     pub fn certificate_expires(&self) -> Option<i64> {
-        self.shared.place.tls.as_ref().map(|tls| tls.expires())
+        self.shared.local.tls.as_ref().map(|tls| tls.expires())
     }
 
     /// The highest feature level that this node can apply.
@@ -390,7 +390,7 @@ impl Metadata {
         self.shared.boot.store(boot, Ordering::Release);
         // At level 1, an older release may start this node without updating the record.
         if !self.is_sole_voter() && self.feature_level().is_ok_and(|level| level > 1) {
-            self.shared.place.record.set_boot(boot);
+            self.shared.local.record.set_boot(boot);
         }
     }
 
@@ -420,7 +420,7 @@ impl Metadata {
     /// cluster or halted. The process must then exit.
     pub fn failed(&self) -> impl Future<Output = Error> + Send + use<> {
         let (server, metrics) = (self.raft.server_metrics(), self.raft.metrics());
-        let (place, halted) = (Arc::clone(&self.shared.place), self.shared.fence.halted());
+        let (local, halted) = (Arc::clone(&self.shared.local), self.shared.fence.halted());
         async move {
             // Wait on the server metrics, which rarely change and close when Raft stops. The full
             // metrics contain the reason, but they are published on every iteration of Raft's loop
@@ -432,7 +432,7 @@ impl Metadata {
                     let reason = metrics.borrow_watched().running_state.clone().err();
                     reason.map_or(ended, stopped)
                 }
-                _ = place.removed() => place.exclusion(),
+                _ = local.removed() => local.exclusion(),
                 error = halted => error,
             }
         }
@@ -452,7 +452,7 @@ impl Metadata {
             if Instant::now() >= deadline {
                 return Err(Error::TimedOut(CLOSE_TIME));
             }
-            sleep(CLOSE_LOOK).await;
+            sleep(CLOSE_POLL_INTERVAL).await;
         }
         Ok(())
     }
@@ -462,8 +462,8 @@ impl Metadata {
     /// # Errors
     /// [`Error::Stopped`] if Raft did not stop cleanly.
     pub async fn shutdown(&self) -> Result<(), Error> {
-        if let Some(served) = &self.shared.served {
-            served.stop();
+        if let Some(peer_server) = &self.shared.peer_server {
+            peer_server.stop();
         }
         self.set_release(None);
         self.raft
@@ -491,12 +491,12 @@ impl Stores {
             path: datadir.to_owned(),
             reason: reason.to_owned(),
         };
-        let folder = datadir.join("log");
-        let is_log_gone = !folder.exists() && holds_state(datadir);
+        let directory = datadir.join("log");
+        let is_log_gone = !directory.exists() && holds_state(datadir);
         if is_log_gone {
             return Err(corrupt("the state exists, but the Raft log is missing"));
         }
-        let log = LogStore::open(&folder).map_err(|error| open_error(folder, error))?;
+        let log = LogStore::open(&directory).map_err(|error| open_error(directory, error))?;
         let machine = StateMachine::open(datadir);
         let machine = machine.map_err(|error| open_error(datadir.to_owned(), error))?;
         let is_fresh = log
@@ -510,7 +510,7 @@ impl Stores {
             return Err(corrupt("the state exists, but the Raft log is empty"));
         }
         log.last()
-            .and_then(|end| machine.stand_in_for_log(end))
+            .and_then(|end| machine.snapshot_if_log_is_behind(end))
             .map_err(|error| open_error(datadir.to_owned(), error))?;
         Ok(Self {
             log,
@@ -520,7 +520,7 @@ impl Stores {
     }
 }
 
-fn place_of(identity: &Identity, datadir: &Path, cluster: Option<&Cluster>) -> Place {
+fn local_node(identity: &Identity, datadir: &Path, cluster: Option<&Cluster>) -> LocalNode {
     let (name, address, mut members) = match cluster {
         Some(cluster) => (
             cluster.name.clone(),
@@ -532,12 +532,12 @@ fn place_of(identity: &Identity, datadir: &Path, cluster: Option<&Cluster>) -> P
     members.sort();
     members.dedup();
     let tls = cluster.and_then(|cluster| cluster.tls.clone());
-    let place = Place::new(name, identity.instance, address, members);
-    let place = place.with(datadir.join(SENDING), tls);
+    let local = LocalNode::new(name, identity.instance, address, members);
+    let local = local.with(datadir.join(SENDING), tls);
     if identity.node > 0 {
-        place.set_node(identity.node);
+        local.set_node(identity.node);
     }
-    place
+    local
 }
 
 /// Returns whether a state database was ever created in `datadir`.
@@ -568,7 +568,7 @@ fn raft_config(options: &Options) -> Result<Config, OpenError> {
         heartbeat_interval: timing.heartbeat,
         election_timeout_min: timing.election_min,
         election_timeout_max: timing.election_max,
-        install_snapshot_timeout: SNAPSHOT_SENT_TIME,
+        install_snapshot_timeout: SNAPSHOT_TIMEOUT_MS,
         enable_pre_vote: Some(true),
         snapshot_policy: SnapshotPolicy::LogsSinceLast(options.snapshot_after_entries),
         max_in_snapshot_log_to_keep: options.keep_entries,

@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use uuid::Uuid;
 
 use crate::error::OpenError;
-use crate::store::folder;
+use crate::store::directory;
 
 /// The format of the whole data directory. It increases when an older version could not read the
 /// directory. Earlier formats were never released and are not supported.
@@ -34,7 +34,7 @@ pub struct Identity {
     /// The node's ID in its cluster, which is never reused. It is 0 until the node is a member.
     pub node: u64,
     // Whether a vote was ever saved in the directory. If so, a log without a vote has been lost.
-    has_begun: AtomicBool,
+    has_voted: AtomicBool,
     datadir: PathBuf,
     // The lock lasts while this file is open, so it is released however the process exits.
     _lock: File,
@@ -61,10 +61,10 @@ impl Identity {
             move |source| OpenError::Folder { path, hint, source }
         };
         let hint = WRITE_HINT;
-        folder::create(datadir).map_err(failed(datadir, hint))?;
+        directory::create(datadir).map_err(failed(datadir, hint))?;
         let lock = lock(datadir)?;
         let path = datadir.join(FILE);
-        let (instance, node, has_begun) = match fs::read_to_string(&path) {
+        let (instance, node, has_voted) = match fs::read_to_string(&path) {
             Ok(text) => parse(datadir, &text)?,
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
                 refuse_stray_data(datadir)?;
@@ -80,7 +80,7 @@ impl Identity {
         Ok(Self {
             instance,
             node,
-            has_begun: AtomicBool::new(has_begun),
+            has_voted: AtomicBool::new(has_voted),
             datadir: datadir.to_owned(),
             _lock: lock,
         })
@@ -88,43 +88,43 @@ impl Identity {
 
     /// See `Metadata::discard_unused`. In this order, an interruption leaves a valid directory.
     pub(crate) fn discard_unused(self) -> io::Result<()> {
-        if self.node != 0 || self.has_begun() {
+        if self.node != 0 || self.has_voted() {
             return Ok(());
         }
         for name in ["snapshots", "state", "log"] {
-            folder::remove(&self.datadir.join(name))?;
+            directory::remove(&self.datadir.join(name))?;
         }
         fs::remove_file(self.datadir.join(FILE))?;
         fs::remove_file(self.datadir.join(LOCK))
     }
 
     /// Binds the directory to the node ID that the cluster assigned.
-    pub(crate) fn settle(&mut self, node: u64) -> Result<(), OpenError> {
-        write(&self.datadir, self.instance, node, self.has_begun())?;
+    pub(crate) fn set_node(&mut self, node: u64) -> Result<(), OpenError> {
+        write(&self.datadir, self.instance, node, self.has_voted())?;
         self.node = node;
         Ok(())
     }
 
     /// Returns whether this node has ever saved a vote.
-    pub(crate) fn has_begun(&self) -> bool {
-        self.has_begun.load(Ordering::Acquire)
+    pub(crate) fn has_voted(&self) -> bool {
+        self.has_voted.load(Ordering::Acquire)
     }
 
     /// Records that a vote exists, so that its loss is detected. The vote must already be on disk.
-    pub(crate) fn begin(&self) -> Result<(), OpenError> {
-        if !self.has_begun() {
+    pub(crate) fn set_voted(&self) -> Result<(), OpenError> {
+        if !self.has_voted() {
             write(&self.datadir, self.instance, self.node, true)?;
-            self.has_begun.store(true, Ordering::Release);
+            self.has_voted.store(true, Ordering::Release);
         }
         Ok(())
     }
 }
 
-fn write(datadir: &Path, instance: Uuid, node: u64, has_begun: bool) -> Result<(), OpenError> {
+fn write(datadir: &Path, instance: Uuid, node: u64, has_voted: bool) -> Result<(), OpenError> {
     let path = datadir.join(FILE);
-    let begun = if has_begun { "begun yes\n" } else { "" };
+    let begun = if has_voted { "begun yes\n" } else { "" };
     let text = format!("format {FORMAT}\ninstance {instance}\nnode {node}\n{begun}");
-    folder::replace_file(&path, text.as_bytes()).map_err(|source| OpenError::Folder {
+    directory::replace_file(&path, text.as_bytes()).map_err(|source| OpenError::Folder {
         path,
         hint: WRITE_HINT,
         source,
@@ -189,9 +189,9 @@ fn parse(datadir: &Path, text: &str) -> Result<(Uuid, u64, bool), OpenError> {
     }
     let instance = field("instance").and_then(|text| Uuid::try_parse(text).ok());
     let node = field("node").and_then(|text| text.parse().ok());
-    let has_begun = field("begun") == Some("yes");
+    let has_voted = field("begun") == Some("yes");
     let known = instance.zip(node).ok_or_else(damaged);
-    known.map(|(instance, node)| (instance, node, has_begun))
+    known.map(|(instance, node)| (instance, node, has_voted))
 }
 
 #[cfg(test)]
@@ -199,26 +199,26 @@ mod tests {
     use super::*;
 
     #[test]
-    fn stays_the_same_over_restarts() {
-        let folder = tempfile::tempdir().unwrap();
-        let first = Identity::open(folder.path()).unwrap();
+    fn instance_id_survives_a_restart() {
+        let directory = tempfile::tempdir().unwrap();
+        let first = Identity::open(directory.path()).unwrap();
         let instance = first.instance;
         drop(first);
-        assert_eq!(Identity::open(folder.path()).unwrap().instance, instance);
+        assert_eq!(Identity::open(directory.path()).unwrap().instance, instance);
     }
 
     #[test]
-    fn one_process_at_a_time() {
-        let folder = tempfile::tempdir().unwrap();
-        let _first = Identity::open(folder.path()).unwrap();
+    fn locks_the_directory() {
+        let directory = tempfile::tempdir().unwrap();
+        let _first = Identity::open(directory.path()).unwrap();
         assert!(matches!(
-            Identity::open(folder.path()),
+            Identity::open(directory.path()),
             Err(OpenError::Locked(_))
         ));
     }
 
     #[test]
-    fn refuses_what_it_cannot_trust() {
+    fn rejects_a_malformed_or_unsupported_identity_file() {
         for (text, expected) in [
             ("format 4\ninstance x\nnode 1\n", "the version that wrote"),
             ("format 2\ninstance x\nnode 1\n", "the version that wrote"),
@@ -227,19 +227,21 @@ mod tests {
             ("format 3\ninstance nonsense\nnode 1\n", "damaged"),
             ("format 3\nnode 1\n", "damaged"),
         ] {
-            let folder = tempfile::tempdir().unwrap();
-            fs::write(folder.path().join(FILE), text).unwrap();
-            let error = Identity::open(folder.path()).expect_err(text).to_string();
+            let directory = tempfile::tempdir().unwrap();
+            fs::write(directory.path().join(FILE), text).unwrap();
+            let error = Identity::open(directory.path())
+                .expect_err(text)
+                .to_string();
             assert!(error.contains(expected), "{text}: {error}");
         }
     }
 
     #[test]
-    fn does_not_begin_anew_beside_old_data() {
-        let folder = tempfile::tempdir().unwrap();
-        fs::create_dir(folder.path().join("state")).unwrap();
+    fn rejects_a_directory_with_data_but_no_identity() {
+        let directory = tempfile::tempdir().unwrap();
+        fs::create_dir(directory.path().join("state")).unwrap();
         assert!(matches!(
-            Identity::open(folder.path()),
+            Identity::open(directory.path()),
             Err(OpenError::Corrupt { .. })
         ));
     }

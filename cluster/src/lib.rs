@@ -40,4 +40,4 @@ pub use metadata::{FEATURE_LEVEL, activity, events, garbage, policy, read, usage
 pub use network::{Connection, Connector, Tls, TlsError, TlsFiles};
 pub use outcome::{CommandError, FromOutcome};
 pub use statistics::{LatencyObserver, Statistics};
-pub use store::folder::create as create_folder;
+pub use store::directory::create as create_folder;

@@ -37,7 +37,7 @@ pub(crate) const ENTRIES_PER_PURGE: u64 = 256;
 pub(crate) const CLOSE_TIME: Duration = Duration::from_secs(10);
 
 /// The interval between checks whether the databases are closed.
-pub(crate) const CLOSE_LOOK: Duration = Duration::from_millis(2);
+pub(crate) const CLOSE_POLL_INTERVAL: Duration = Duration::from_millis(2);
 
 /// The delay before a request that found no leader is retried.
 pub(crate) const RETRY_AFTER: Duration = Duration::from_millis(20);
@@ -70,11 +70,11 @@ pub(crate) const TAGS_BLOCK_BYTES: usize = 8 << 10;
 /// Bytes in all of the state's memtables, including those being flushed. At seven eighths of this,
 /// RocksDB starts to flush one table. At the limit, a writer waits until all tables are flushed.
 /// That happens when a restart replays a long log faster than the disk can write.
-pub(crate) const STATE_UNWRITTEN_BYTES: usize = 32 << 20;
+pub(crate) const STATE_MEMTABLES_BYTES: usize = 32 << 20;
 
 /// The size of one memtable in bytes. A table may have two: one active and one being flushed. It
 /// fits the largest manifest and most of a burst of pushes.
-pub(crate) const TABLE_UNWRITTEN_BYTES: usize = 8 << 20;
+pub(crate) const MEMTABLE_BYTES: usize = 8 << 20;
 
 /// Bytes in a table's first level of SST files before RocksDB starts a second level. Every flush is
 /// compacted into the whole level, so RocksDB's default of 256 MiB causes high write amplification.
@@ -91,14 +91,14 @@ pub(crate) const FILE_GROWTH: i32 = 4;
 /// The most that one compaction rewrites, and therefore the free disk space that it needs, in
 /// bytes: a level of RocksDB's default size plus the data merged into it. No test reaches it: it
 /// only caps the free space that a node requires.
-pub(crate) const MERGING_BYTES_MAX: u64 = 512 << 20;
+pub(crate) const COMPACTION_BYTES_MAX: u64 = 512 << 20;
 
-/// The sliding window, in rows, in which [`QUEUE_ROWS_REMOVED`] tombstones trigger the immediate
+/// The sliding window, in rows, in which [`QUEUE_TOMBSTONES`] tombstones trigger the immediate
 /// compaction of a queue table's file.
 pub(crate) const QUEUE_ROWS: usize = 256;
 
 /// The number of tombstones in that window that triggers compaction.
-pub(crate) const QUEUE_ROWS_REMOVED: usize = 128;
+pub(crate) const QUEUE_TOMBSTONES: usize = 128;
 
 /// Bytes of log files above which the log is purged regardless of its number of entries.
 pub(crate) const LOG_BYTES_MAX: u64 = 128 << 20;
@@ -113,7 +113,7 @@ pub(crate) const LOG_CACHE_BYTES: usize = 4 << 20;
 
 /// Bytes in all of the log's memtables above which they are flushed: two memtables of entries. The
 /// same amount may be in the process of being flushed.
-pub(crate) const LOG_UNWRITTEN_BYTES: usize = 16 << 20;
+pub(crate) const LOG_MEMTABLES_BYTES: usize = 16 << 20;
 
 /// The allocation unit of a memtable in bytes. Most of the many tables are nearly empty, and with
 /// RocksDB's default each would count as a megabyte.
@@ -147,10 +147,10 @@ pub(crate) const CONNECT_TIME: Duration = Duration::from_secs(2);
 
 /// The interval between HTTP/2 keepalive pings. Together with the next limit, it bounds how long a
 /// call waits for a paused node.
-pub(crate) const ALIVE_ASKED: Duration = Duration::from_secs(1);
+pub(crate) const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The timeout for the response to a keepalive ping.
-pub(crate) const ALIVE_ANSWERED: Duration = Duration::from_secs(2);
+pub(crate) const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The timeout for a TLS handshake.
 pub(crate) const HANDSHAKE_TIME: Duration = Duration::from_secs(5);
@@ -164,21 +164,21 @@ pub(crate) const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 
 /// How long peer calls may take to finish when a node stops. No test reaches it: process exit ends
 /// them too.
-pub(crate) const SERVED_STOP_TIME: Duration = Duration::from_secs(1);
+pub(crate) const SERVER_STOP_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The interval at which a node without a cluster polls the other members.
-pub(crate) const FORMATION_LOOK: Duration = Duration::from_millis(200);
+pub(crate) const FORMATION_POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// The interval at which such a node logs why it is waiting. No test reaches it: it only spaces log
 /// lines.
-pub(crate) const FORMATION_SAID: Duration = Duration::from_secs(10);
+pub(crate) const FORMATION_LOG_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The timeout for one request to a member during formation.
 pub(crate) const INTRODUCE_TIME: Duration = Duration::from_secs(2);
 
 /// The timeout for one request to the leader, including its round trip to a quorum. It is longer
 /// than an election, so that a retry goes to the new leader.
-pub(crate) const ASK_TIME: Duration = Duration::from_secs(3);
+pub(crate) const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// How long a membership change is retried, including any election in between.
 pub(crate) const CHANGE_TIME: Duration = Duration::from_secs(30);
@@ -200,8 +200,8 @@ pub(crate) const PROMOTED_LAG_MAX: u64 = 5_000;
 pub(crate) const TRANSFER_TIME: Duration = Duration::from_secs(5);
 
 /// How long the leader may take to answer or reject a request for a read index. It is less than
-/// `ASK_TIME`, so that the caller can distinguish a lagging leader from a failed one.
-pub(crate) const LEADER_TIME: Duration = Duration::from_millis(2_500);
+/// `REQUEST_TIMEOUT`, so that the caller can distinguish a lagging leader from a failed one.
+pub(crate) const READ_INDEX_TIMEOUT: Duration = Duration::from_millis(2_500);
 
 /// The timeout for resolving a name whose addresses are cached. An election allows half a second to
 /// reach a voter and receive its response.
@@ -209,7 +209,7 @@ pub(crate) const LOOKUP_TIME: Duration = Duration::from_millis(100);
 
 /// The timeout for sending a snapshot, in milliseconds: enough for tens of gigabytes over a slow
 /// network. No test reaches it: it is an hour.
-pub(crate) const SNAPSHOT_SENT_TIME: u64 = 3_600_000;
+pub(crate) const SNAPSHOT_TIMEOUT_MS: u64 = 3_600_000;
 
 /// How long proposals wait for the previous batch before they are sent alongside it.
 pub(crate) const BATCH_WAIT: Duration = Duration::from_millis(2);

@@ -2,7 +2,7 @@
 //!
 //! - `client` sends Raft's messages, and `server` receives them.
 //! - `calls` sends all other requests, mostly to the leader.
-//! - `place` identifies the sender and the recipient of every call.
+//! - `local` identifies the sender and the recipient of every call.
 //! - `tls` establishes connections, and `names` resolves their addresses.
 //! - `transfer` streams snapshots as files.
 //! - `wire` converts between openraft's types and protobuf messages.
@@ -12,15 +12,15 @@
 mod accepted;
 pub(crate) mod calls;
 mod client;
+mod local;
 mod names;
-mod place;
 mod server;
 mod tls;
 mod transfer;
 mod wire;
 
 pub(crate) use client::Network;
-pub(crate) use place::Place;
-pub(crate) use server::{Served, Server};
+pub(crate) use local::LocalNode;
+pub(crate) use server::{Server, ServerHandle};
 pub use tls::{Connection, Connector, Tls, TlsError, TlsFiles};
-pub(crate) use transfer::{Kept, received, sent};
+pub(crate) use transfer::{TempSnapshot, received, sent};

@@ -62,7 +62,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_lowest_outstanding_follows_the_answers() {
+    fn lowest_outstanding_advances_as_requests_complete() {
         let serials = Serials::default();
         let (first, second, third) = (serials.next(), serials.next(), serials.next());
         assert_eq!((first.number(), third.lowest_outstanding()), (1, 1));

@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::{fs, io};
 
-use crate::store::folder;
+use crate::store::directory;
 
 /// The explanation for operators. Peers compare it, so its wording must not change.
 pub(crate) fn message(node: u64) -> String {
@@ -22,7 +22,7 @@ pub(crate) fn message(node: u64) -> String {
     )
 }
 
-/// What followers have acknowledged to this node as their leader.
+/// The entries that followers have acknowledged to this node as their leader.
 #[derive(Debug, Default)]
 pub(crate) struct Followers(Mutex<Acknowledged>);
 
@@ -97,12 +97,12 @@ impl Record {
     /// not look like a rollback.
     pub(crate) fn clear(&self) -> io::Result<()> {
         fs::remove_file(&self.0)?;
-        folder::sync_parent(&self.0)
+        directory::sync_parent(&self.0)
     }
 
     /// A member must be able to start on a full disk, so a failure is only logged.
     fn write(&self, text: &str) {
-        if let Err(error) = folder::replace_file(&self.0, text.as_bytes()) {
+        if let Err(error) = directory::replace_file(&self.0, text.as_bytes()) {
             tracing::warn!(%error, path = %self.0.display(), "cannot update the boot record");
         }
     }

@@ -14,7 +14,7 @@ use std::sync::{Arc, Weak};
 use rocksdb::DB;
 use rocksdb::properties::LIVE_SST_FILES_SIZE;
 
-pub(crate) mod folder;
+pub(crate) mod directory;
 pub(crate) mod log;
 pub(crate) mod machine;
 mod memo;
@@ -27,12 +27,12 @@ pub(crate) mod transfers;
 #[cfg(test)]
 mod tests;
 
-/// An open database. Fields are dropped in declaration order, so `sign` is dropped only after
+/// An open database. Fields are dropped in declaration order, so `open_token` is dropped only after
 /// RocksDB has finished closing.
 #[derive(Debug)]
 pub(crate) struct Database {
     inner: DB,
-    sign: Arc<()>,
+    open_token: Arc<()>,
 }
 
 /// Reports whether a database is still open.
@@ -43,12 +43,12 @@ impl Database {
     pub(crate) fn new(inner: DB) -> Self {
         Self {
             inner,
-            sign: Arc::default(),
+            open_token: Arc::default(),
         }
     }
 
     pub(crate) fn watch(&self) -> Watch {
-        Watch(Arc::downgrade(&self.sign))
+        Watch(Arc::downgrade(&self.open_token))
     }
 
     /// Returns the size of a table's SST files in bytes, or 0 if RocksDB cannot report it.

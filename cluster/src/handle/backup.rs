@@ -23,10 +23,10 @@ use crate::consensus::{Applied, Membership, Peer, SnapshotMeta, Vote, vote_of};
 use crate::error::{Error, OpenError};
 use crate::identity::{FORMAT, Identity};
 use crate::metadata::read;
-use crate::network::{Kept, received, sent};
+use crate::network::{TempSnapshot, received, sent};
 use crate::store::log::LogStore;
 use crate::store::machine::StateMachine;
-use crate::store::state::place_in;
+use crate::store::state::set_position_in;
 
 /// The backup format. It equals the data directory format, because both store the state the same
 /// way.
@@ -51,10 +51,10 @@ impl Metadata {
         &self,
     ) -> Result<impl Stream<Item = BackupPiece> + Send + 'static + use<>, Error> {
         let settings = self.settings().await?;
-        let kept = Kept::below(&self.shared.datadir.join(SENDING));
+        let kept = TempSnapshot::below(&self.shared.datadir.join(SENDING));
         let state = self.state.clone();
         let taken = spawn_blocking(move || {
-            let applied = state.checkpoint(&kept.place()?)?;
+            let applied = state.checkpoint(&kept.prepare()?)?;
             Ok::<_, io::Error>((kept, applied))
         });
         let failed = |error: io::Error| Error::Fault(crate::metadata::Fault::Read(error.into()));
@@ -62,7 +62,7 @@ impl Metadata {
             .await
             .map_err(|error| failed(io::Error::other(error)))?;
         let (kept, applied) = taken.map_err(failed)?;
-        Ok(pieces(&self.shared.place.name, settings, &applied, kept))
+        Ok(pieces(&self.shared.local.name, settings, &applied, kept))
     }
 }
 
@@ -70,7 +70,7 @@ pub(super) fn pieces(
     name: &str,
     settings: Settings,
     applied: &Applied,
-    kept: Kept,
+    kept: TempSnapshot,
 ) -> impl Stream<Item = BackupPiece> + Send + 'static + use<> {
     let reading_delay_ms = read::reading_delay_ms(&settings).unwrap_or_default();
     let head = BackupHead {
@@ -117,13 +117,13 @@ pub async fn salvage(
     let Stores {
         log, mut machine, ..
     } = Stores::open(datadir)?;
-    let is_able = machine.set_feature_level_max(feature_level_max);
-    is_able.map_err(|error| unsalvageable(error.to_string()))?;
+    let supported = machine.set_feature_level_max(feature_level_max);
+    supported.map_err(|error| unsalvageable(error.to_string()))?;
     let scratch = datadir.join(SCRATCH);
-    let kept = Kept::below(&datadir.join(SENDING));
-    crate::store::folder::remove(&scratch).map_err(failed)?;
+    let kept = TempSnapshot::below(&datadir.join(SENDING));
+    crate::store::directory::remove(&scratch).map_err(failed)?;
     let copied = apply_all(log, machine, &scratch, &kept, feature_level_max).await;
-    crate::store::folder::remove(&scratch).map_err(failed)?;
+    crate::store::directory::remove(&scratch).map_err(failed)?;
     let (settings, applied) = copied.map_err(failed)?;
     let pieces = pieces(name, settings, &applied, kept);
     Ok(pieces.inspect(move |_piece| _ = &identity))
@@ -134,17 +134,17 @@ async fn apply_all(
     mut log: LogStore,
     mut machine: StateMachine,
     scratch: &Path,
-    kept: &Kept,
+    kept: &TempSnapshot,
     feature_level_max: u64,
 ) -> io::Result<(Settings, Applied)> {
-    let present = Kept::below(scratch);
-    let applied = machine.state().checkpoint(&present.place()?)?;
+    let present = TempSnapshot::below(scratch);
+    let applied = machine.state().checkpoint(&present.prepare()?)?;
     let mut base = Snapshot {
         meta: SnapshotMeta {
             last_log_id: applied.0,
             last_membership: applied.1,
         },
-        snapshot: present.folder(),
+        snapshot: present.directory(),
     };
     // As at startup: a crash may have lost recent state, and the log continues from the latest
     // snapshot.
@@ -164,7 +164,7 @@ async fn apply_all(
         let entries = entries.into_iter().map(|entry| Ok((entry, None)));
         copy.apply(stream::iter(entries)).await?;
     }
-    let applied = copy.state().checkpoint(&kept.place()?)?;
+    let applied = copy.state().checkpoint(&kept.prepare()?)?;
     let settings = copy.state().view(|view| read::settings(view));
     let settings = settings.map_err(io::Error::other)?.unwrap_or_default();
     Ok((settings, applied))
@@ -194,7 +194,7 @@ pub async fn restore(
     let empty = || OpenError::Backup("it contains no metadata".to_owned());
     let last = applied.0.ok_or_else(empty)?;
     let mut machine = StateMachine::open(datadir).map_err(failed)?;
-    let database = kept.folder().database();
+    let database = kept.directory().database();
     let node = next_node(datadir, &database).await.map_err(failed)?;
     let peer = Peer {
         instance: identity.instance.to_string(),
@@ -205,12 +205,12 @@ pub async fn restore(
     let membership = Membership::new(voters, nodes);
     let membership = membership.map_err(|error| failed(io::Error::other(error)))?;
     let applied = (Some(last), StoredMembership::new(Some(last), membership));
-    place_in(&database, &applied).map_err(failed)?;
+    set_position_in(&database, &applied).map_err(failed)?;
     let meta = SnapshotMeta {
         last_log_id: applied.0,
         last_membership: applied.1,
     };
-    let installed = machine.install_snapshot(&meta, kept.folder()).await;
+    let installed = machine.install_snapshot(&meta, kept.directory()).await;
     installed.map_err(failed)?;
     let mut log = LogStore::open(&datadir.join("log")).map_err(failed)?;
     let vote: Vote = vote_of(&roadstead_proto::rpc::raft::Vote {
@@ -220,19 +220,19 @@ pub async fn restore(
     });
     log.save_vote(&vote).await.map_err(failed)?;
     log.purge(last).await.map_err(failed)?;
-    identity.settle(node)
+    identity.set_node(node)
 }
 
 /// Returns a node ID that no member in the backup has ever had.
 async fn next_node(datadir: &Path, database: &Path) -> io::Result<u64> {
     let (scratch, database) = (datadir.join(SCRATCH), database.to_owned());
     let found = spawn_blocking(move || {
-        crate::store::folder::remove(&scratch)?;
+        crate::store::directory::remove(&scratch)?;
         let state = crate::store::state::StateStore::open(&scratch)?;
         state.install(&database)?;
         let members = state.view(|view| read::members(view));
         drop(state);
-        crate::store::folder::remove(&scratch)?;
+        crate::store::directory::remove(&scratch)?;
         let members = members.map_err(io::Error::other)?;
         Ok(members.last().map_or(0, |(node, _)| *node) + 1)
     });

@@ -15,9 +15,9 @@ use crate::limits::ALIVE_TIME;
 /// The current leader, as far as this node knows.
 #[derive(Debug)]
 pub(super) enum Leader {
-    Here,
-    There((u64, Peer)),
-    Nobody,
+    Local,
+    Remote((u64, Peer)),
+    Unknown,
 }
 
 impl Metadata {
@@ -43,12 +43,12 @@ impl Metadata {
     pub(super) fn leader(&self) -> Leader {
         let leader = self.raft.server_metrics().borrow_watched().current_leader;
         match leader {
-            Some(node) if node == self.shared.identity.node => Leader::Here,
+            Some(node) if node == self.shared.identity.node => Leader::Local,
             Some(node) => match self.peer_of(node) {
-                Some(peer) => Leader::There((node, peer)),
-                None => Leader::Nobody,
+                Some(peer) => Leader::Remote((node, peer)),
+                None => Leader::Unknown,
             },
-            None => Leader::Nobody,
+            None => Leader::Unknown,
         }
     }
 
@@ -102,7 +102,7 @@ impl Metadata {
     }
 
     /// Returns whether a follower has responded recently. Only the leader has this information.
-    pub(super) fn is_heard_from(&self, node: u64) -> bool {
+    pub(super) fn is_responsive(&self, node: u64) -> bool {
         if node == self.shared.identity.node {
             return true;
         }
@@ -115,29 +115,29 @@ impl Metadata {
 }
 
 /// Returns the error for a request made while no leader is known.
-pub(super) fn nobody() -> Error {
+pub(super) fn no_leader() -> Error {
     Error::Unavailable("this node knows of no leader".into())
 }
 
-/// Calls `look` each time the metrics are published, until it returns a value.
+/// Calls `check` each time the metrics are published, until it returns a value.
 ///
-/// The metrics are locked during the call, so `look` blocks Raft and must not borrow the same
+/// The metrics are locked during the call, so `check` blocks Raft and must not borrow the same
 /// metrics again. Of the three kinds, [`Raft::metrics`](openraft::Raft::metrics) is published last,
 /// and on every iteration of Raft's loop. A caller that waits on it may also read the other kinds,
-/// which are at least as recent, and must keep `look` cheap.
+/// which are at least as recent, and must keep `check` cheap.
 ///
 /// # Errors
 /// [`Error::Stopped`] if Raft has stopped.
 pub(super) async fn until<W, M, T>(
     mut metrics: impl WatchReceiver<W, M>,
-    mut look: impl FnMut(&M) -> Option<T>,
+    mut check: impl FnMut(&M) -> Option<T>,
 ) -> Result<T, Error>
 where
     W: Watch,
     M: OptionalSend + OptionalSync,
 {
     loop {
-        let found = look(&metrics.borrow_and_update());
+        let found = check(&metrics.borrow_and_update());
         if let Some(found) = found {
             return Ok(found);
         }

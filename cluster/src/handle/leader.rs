@@ -41,7 +41,7 @@ impl Metadata {
         // Check the cached flag first: every proposal passes here, and only the few that must wait
         // should subscribe to Raft's metrics.
         if !self.has_own_entry(term) {
-            timeout_at(deadline, self.begun(term))
+            timeout_at(deadline, self.wait_for_own_entry(term))
                 .await
                 .map_err(|_elapsed| Error::TimedOut(limit))??;
         }
@@ -64,15 +64,15 @@ impl Metadata {
 
     /// Waits until an entry of `term` is applied. Before that, entries of earlier terms may be
     /// unapplied, so the base of the term's clock is unknown.
-    async fn begun(&self, term: u64) -> Result<(), Error> {
-        let is_begun = until(self.raft.metrics(), |_| {
+    async fn wait_for_own_entry(&self, term: u64) -> Result<(), Error> {
+        let is_applied = until(self.raft.metrics(), |_| {
             if self.has_own_entry(term) {
                 return Some(true);
             }
-            let is_over = !matches!(self.leader(), Leader::Here) || self.term() != term;
+            let is_over = !matches!(self.leader(), Leader::Local) || self.term() != term;
             is_over.then_some(false)
         });
-        if is_begun.await? {
+        if is_applied.await? {
             Ok(())
         } else {
             Err(Error::Unavailable("the leader has changed".into()))
@@ -107,8 +107,8 @@ impl Metadata {
     pub(crate) async fn admit(&self, request: JoinRequest) -> Result<JoinResponse, Status> {
         let unavailable = |error: &Error| Status::unavailable(crate::error::with_source(error));
         let leader = match self.leader() {
-            Leader::Here => None,
-            Leader::There((_, peer)) if !request.is_forwarded => Some(peer),
+            Leader::Local => None,
+            Leader::Remote((_, peer)) if !request.is_forwarded => Some(peer),
             _ => return Err(Status::unavailable("no leader is elected")),
         };
         if let Some(peer) = leader {
@@ -117,11 +117,11 @@ impl Metadata {
                 ..request
             };
             let limit = self.shared.proposal_timeout;
-            return calls::join(&peer.address, &self.shared.place, request, limit).await;
+            return calls::join(&peer.address, &self.shared.local, request, limit).await;
         }
         // No node may join before the bootstrapping node has assigned the cluster ID.
-        let founding = || Status::unavailable("the cluster is still bootstrapping");
-        let cluster_id = self.shared.place.cluster_id().ok_or_else(founding)?;
+        let bootstrapping = || Status::unavailable("the cluster is still bootstrapping");
+        let cluster_id = self.shared.local.cluster_id().ok_or_else(bootstrapping)?;
         let admit = AdmitNode {
             instance: request.instance.clone(),
             address: request.address.clone(),

@@ -35,12 +35,12 @@ impl Metadata {
     /// The level for a new cluster: the highest that all of `cluster.members` support. Waits until
     /// each of them has responded.
     pub async fn initial_feature_level(&self) -> u64 {
-        let place = &self.shared.place;
+        let local = &self.shared.local;
         let mut level = self.feature_level_max();
         let mut logged = None;
-        for address in place.members.iter().filter(|it| **it != place.address) {
+        for address in local.members.iter().filter(|it| **it != local.address) {
             let member = loop {
-                match calls::introduce(address, place).await {
+                match calls::introduce(address, local).await {
                     Ok(member) => break member,
                     Err(_) => {
                         formation::pause(&mut logged, &format!("cannot reach {address}")).await;

@@ -69,13 +69,13 @@ impl Metadata {
         let (passed, members) = future::join(asked, self.describe_all()).await;
         let settings = self.state.view(|view| read::settings(view))?;
         Ok(Members {
-            name: self.shared.place.name.clone(),
+            name: self.shared.local.name.clone(),
             settings: settings.unwrap_or_default(),
             has_quorum: matches!(passed, Ok(Ok(_))),
             leader: match self.leader() {
-                Leader::Here => Some(self.shared.identity.node),
-                Leader::There((node, _)) => Some(node),
-                Leader::Nobody => None,
+                Leader::Local => Some(self.shared.identity.node),
+                Leader::Remote((node, _)) => Some(node),
+                Leader::Unknown => None,
             },
             members: members?,
         })
@@ -98,7 +98,7 @@ impl Metadata {
             let (node, peer) = there;
             let status = if *node == self.shared.identity.node {
                 Ok(self.describe())
-            } else if let Err(reason) = self.shared.place.followers.check(*node) {
+            } else if let Err(reason) = self.shared.local.followers.check(*node) {
                 Err(reason)
             } else {
                 let described = self.shared.calls.describe(there, DESCRIBE_TIME).await;
@@ -116,13 +116,13 @@ impl Metadata {
         let mut members = future::join_all(asked).await;
         // A node whose join or removal was interrupted between its two steps still occupies its
         // address, so list it too.
-        let is_rest = |(node, row): &&(u64, Member)| {
+        let is_interrupted = |(node, row): &&(u64, Member)| {
             !row.removed && !peers.iter().any(|(known, _)| known == node)
         };
         members.extend(
             known
                 .iter()
-                .filter(is_rest)
+                .filter(is_interrupted)
                 .map(|(node, row)| MemberStatus {
                     node: *node,
                     address: row.address.clone(),
@@ -145,13 +145,13 @@ impl Metadata {
     /// `FailedPrecondition` if the node already belongs to a cluster. `Unavailable` if it is
     /// unreachable or has not caught up yet.
     pub async fn add(&self, address: &str) -> Result<u64, Status> {
-        let place = &self.shared.place;
-        if place.address.is_empty() {
+        let local = &self.shared.local;
+        if local.address.is_empty() {
             return Err(Status::failed_precondition(
                 "clustering is not enabled on this node; set `cluster.listen` and restart it",
             ));
         }
-        let found = calls::introduce(address, place).await;
+        let found = calls::introduce(address, local).await;
         let found = found.map_err(|status| {
             Status::unavailable(format!("{address} is unreachable: {}", status.message()))
         })?;
@@ -161,7 +161,7 @@ impl Metadata {
                 found.node
             )));
         }
-        calls::invite(address, place, place.address.clone()).await?;
+        calls::invite(address, local, local.address.clone()).await?;
         let voter = until(self.raft.metrics(), |metrics| {
             let mut nodes = metrics.membership_config.membership().nodes();
             let (node, _) = nodes.find(|(_, peer)| peer.instance == found.instance)?;
@@ -231,9 +231,9 @@ impl Metadata {
         loop {
             let left = deadline.saturating_duration_since(Instant::now());
             let attempt = match self.leader() {
-                Leader::Here => self.change_here(change).await,
-                Leader::There(leader) => self.shared.calls.change(&leader, change, left).await,
-                Leader::Nobody => Err(Status::unavailable("no leader is elected")),
+                Leader::Local => self.change_here(change).await,
+                Leader::Remote(leader) => self.shared.calls.change(&leader, change, left).await,
+                Leader::Unknown => Err(Status::unavailable("no leader is elected")),
             };
             match attempt {
                 Err(status)
@@ -268,13 +268,13 @@ impl Metadata {
     /// Completes a change that an earlier leader left in joint consensus. Until then, every commit
     /// needs a majority of both configurations.
     async fn finish_change(&self) -> Result<(), Status> {
-        let is_half = {
+        let is_joint = {
             let metrics = self.raft.server_metrics();
             let server = metrics.borrow_watched();
             let committed = server.committed_membership_config.membership();
             committed.get_joint_config().len() > 1
         };
-        if !is_half {
+        if !is_joint {
             return Ok(());
         }
         // An empty change moves to the target configuration of the joint one.
@@ -287,7 +287,7 @@ impl Metadata {
     /// Otherwise the promotion would leave the cluster without a quorum.
     async fn check_promotion(&self, node: u64) -> Result<(), Status> {
         let members = self.describe_all().await.map_err(internal)?;
-        let Some(status) = answer_of(&members, node) else {
+        let Some(status) = status_of(&members, node) else {
             return Err(Status::failed_precondition(format!(
                 "node {node} is unreachable; start it or remove it"
             )));
@@ -360,8 +360,8 @@ impl Metadata {
             } else {
                 ChangeMembers::RemoveNodes(ids)
             };
-            let words = format!("node {node} removed from the membership");
-            self.change_voters(change, words).await?;
+            let log_message = format!("node {node} removed from the membership");
+            self.change_voters(change, log_message).await?;
         }
         // Mark the node as removed only after it has left the membership. Until then, its vote may
         // be needed.
@@ -390,12 +390,12 @@ impl Metadata {
     async fn change_voters(
         &self,
         change: ChangeMembers<u64, Peer>,
-        words: String,
+        log_message: String,
     ) -> Result<(), Status> {
         let raft = self.raft.clone();
         let changing = self.shared.runtime.spawn(async move {
             let changed = raft.change_membership(change, false).await;
-            changed.map(|_| tracing::info!("{words}"))
+            changed.map(|_| tracing::info!("{log_message}"))
         });
         let changed = timeout(CHANGE_TIME, changing).await;
         let changed = changed.map_err(|_elapsed| {
@@ -450,7 +450,7 @@ impl Metadata {
                     "node {to} {reason}; {status}"
                 )))
             };
-            return match (others.contains(&to), self.is_heard_from(to)) {
+            return match (others.contains(&to), self.is_responsive(to)) {
                 (false, _) => refused("is not a voter"),
                 (true, false) => refused("is unreachable"),
                 (true, true) => Ok(to),
@@ -461,7 +461,7 @@ impl Metadata {
             let metrics = metrics.borrow_watched();
             metrics.replication.clone().unwrap_or_default()
         };
-        let alive = others.into_iter().filter(|node| self.is_heard_from(*node));
+        let alive = others.into_iter().filter(|node| self.is_responsive(*node));
         let last = |node: &u64| matched.get(node).copied().flatten();
         alive.max_by_key(last).ok_or_else(|| {
             Status::failed_precondition("cannot transfer leadership: no other voter is reachable")
@@ -472,7 +472,7 @@ impl Metadata {
     /// another voter. If that fails, the remaining voters hold an election.
     pub async fn leave(&self) {
         // Without a quorum the write cannot complete, and the node must stop anyway.
-        let _elapsed = timeout(TRANSFER_TIME, self.keep_time()).await;
+        let _elapsed = timeout(TRANSFER_TIME, self.persist_time()).await;
         if !self.status().is_leader || self.is_sole_voter() {
             return;
         }
@@ -532,7 +532,7 @@ impl Metadata {
 }
 
 /// Returns the status that a member reported, or `None` if it did not respond.
-fn answer_of(members: &[MemberStatus], node: u64) -> Option<&NodeStatus> {
+fn status_of(members: &[MemberStatus], node: u64) -> Option<&NodeStatus> {
     let member = members.iter().find(|member| member.node == node)?;
     member.status.as_ref().ok()
 }
@@ -543,19 +543,19 @@ fn check_quorum(
     members: &[MemberStatus],
     when: &str,
 ) -> Result<(), Status> {
-    let silent = voters
+    let unreachable = voters
         .iter()
-        .filter(|voter| answer_of(members, **voter).is_none());
-    let silent: Vec<String> = silent.map(ToString::to_string).collect();
+        .filter(|voter| status_of(members, **voter).is_none());
+    let unreachable: Vec<String> = unreachable.map(ToString::to_string).collect();
     let needed = voters.len() / 2 + 1;
-    if voters.len() - silent.len() >= needed {
+    if voters.len() - unreachable.len() >= needed {
         return Ok(());
     }
     Err(Status::failed_precondition(format!(
         "{when} the cluster would lose its quorum: it would have {} voters and need {needed}, but \
          these nodes are unreachable: {}; start or remove them first",
         voters.len(),
-        silent.join(", ")
+        unreachable.join(", ")
     )))
 }
 

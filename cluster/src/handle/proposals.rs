@@ -10,7 +10,7 @@ use tokio::time::{Instant, sleep};
 
 use super::Metadata;
 use super::archive::is_acknowledged;
-use super::group::{Leader, nobody};
+use super::group::{Leader, no_leader};
 use crate::context::{RequestContext, Span};
 use crate::error::Error;
 use crate::limits::{COMMAND_BYTES_MAX, RETRY_AFTER};
@@ -50,7 +50,7 @@ impl Metadata {
         let started = Instant::now();
         let awaits_archive = self.archive().delays(&action);
         let response = self.propose_with_retries(action).await;
-        if let Some(observer) = self.shared.place.recorder.observer.get() {
+        if let Some(observer) = self.shared.local.recorder.observer.get() {
             observer.proposal(started.elapsed());
         }
         if awaits_archive && response.is_ok() {
@@ -91,11 +91,11 @@ impl Metadata {
         let mut was_sent = false;
         loop {
             let attempt = match self.leader() {
-                Leader::Here => {
+                Leader::Local => {
                     let span = Span::child("raft commit");
                     span.end(self.propose_here(command.clone()).await)
                 }
-                Leader::There(leader) => {
+                Leader::Remote(leader) => {
                     was_sent = true;
                     let left = deadline.saturating_duration_since(Instant::now());
                     let (calls, command) = (&self.shared.calls, command.clone());
@@ -106,7 +106,7 @@ impl Metadata {
                     };
                     response.map_err(|status| Error::Unavailable(status.into()))
                 }
-                Leader::Nobody => Err(nobody()),
+                Leader::Unknown => Err(no_leader()),
             };
             match attempt {
                 Err(error @ Error::Unavailable(_)) => {
@@ -127,7 +127,7 @@ impl Metadata {
     /// Persists cluster time if this node is the leader. The next term resumes from the last
     /// persisted value, so time that is not persisted delays every pending deadline. A failure is
     /// only logged.
-    pub(super) async fn keep_time(&self) {
+    pub(super) async fn persist_time(&self) {
         if !self.status().is_leader {
             return;
         }

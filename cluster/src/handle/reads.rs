@@ -16,40 +16,41 @@ use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 use tonic::{Code, Status};
 
-use super::group::{Leader, nobody, until};
+use super::group::{Leader, no_leader, until};
 use super::{Metadata, stopped};
 use crate::context::Span;
 use crate::error::Error;
-use crate::limits::{ASK_TIME, LEADER_TIME, RETRY_AFTER};
+use crate::limits::{READ_INDEX_TIMEOUT, REQUEST_TIMEOUT, RETRY_AFTER};
 use crate::metadata::{Fault, View, read};
 
 /// The readers that are waiting for a barrier, and the outage that their attempts have observed.
 #[derive(Debug, Default)]
 pub(super) struct Rounds {
-    waiting: Vec<oneshot::Sender<Result<u64, NoBarrier>>>,
+    waiting: Vec<oneshot::Sender<Result<u64, BarrierError>>>,
     is_running: bool,
     // The start of the current outage. `None` if the last request for a read index reached a
     // quorum.
     outage_since: Option<Instant>,
     // When the pending request for a read index was sent.
-    asked_at: Option<Instant>,
+    requested_at: Option<Instant>,
 }
 
-// A request takes at most `ASK_TIME`. Any time beyond that is a pause of this process, during which
-// the other nodes may have had a quorum.
+// A request takes at most `REQUEST_TIMEOUT`. Any time beyond that is a pause of this process,
+// during which the other nodes may have had a quorum.
 impl Rounds {
     fn outage_start(&self, local_after: Duration) -> Option<Instant> {
         // A leader that lost power does not refuse the request; it never responds.
-        let is_unanswered = |at: &Instant| (local_after..=ASK_TIME).contains(&at.elapsed());
-        self.outage_since.or(self.asked_at.filter(is_unanswered))
+        let is_unanswered = |at: &Instant| (local_after..=REQUEST_TIMEOUT).contains(&at.elapsed());
+        self.outage_since
+            .or(self.requested_at.filter(is_unanswered))
     }
 
     fn finish_request(&mut self, is_outage: bool) {
         let waited = self
-            .asked_at
+            .requested_at
             .take()
             .map_or(Duration::ZERO, |at| at.elapsed());
-        let began = Instant::now() - waited.min(ASK_TIME);
+        let began = Instant::now() - waited.min(REQUEST_TIMEOUT);
         self.outage_since = is_outage.then(|| self.outage_since.unwrap_or(began));
     }
 }
@@ -66,61 +67,61 @@ pub struct Seen<T> {
 
 /// The reason why a barrier failed. Every waiting reader receives a clone.
 #[derive(Debug, Clone)]
-pub(super) enum NoBarrier {
+pub(super) enum BarrierError {
     Unavailable(String),
     TimedOut(Duration),
     Stopped(String),
     Removed(u64),
 }
 
-impl From<NoBarrier> for Error {
-    fn from(reason: NoBarrier) -> Self {
+impl From<BarrierError> for Error {
+    fn from(reason: BarrierError) -> Self {
         match reason {
-            NoBarrier::Unavailable(reason) => Self::Unavailable(reason.into()),
-            NoBarrier::TimedOut(limit) => Self::TimedOut(limit),
-            NoBarrier::Stopped(reason) => Self::Stopped(reason.into()),
-            NoBarrier::Removed(node) => Self::Removed(node),
+            BarrierError::Unavailable(reason) => Self::Unavailable(reason.into()),
+            BarrierError::TimedOut(limit) => Self::TimedOut(limit),
+            BarrierError::Stopped(reason) => Self::Stopped(reason.into()),
+            BarrierError::Removed(node) => Self::Removed(node),
         }
     }
 }
 
 impl Metadata {
     /// Performs a linearizable read: waits until every write acknowledged before this call is
-    /// applied on this node, then runs `look` on a snapshot of the state.
+    /// applied on this node, then runs `query` on a snapshot of the state.
     ///
-    /// `look` runs inline, so it must be limited to point reads and short scans.
+    /// `query` runs inline, so it must be limited to point reads and short scans.
     ///
     /// # Errors
-    /// [`Error::Unavailable`] without a quorum, or [`Error::Fault`] if `look` fails.
+    /// [`Error::Unavailable`] without a quorum, or [`Error::Fault`] if `query` fails.
     pub async fn read<T>(
         &self,
-        look: impl FnOnce(&dyn View) -> Result<T, Fault>,
+        query: impl FnOnce(&dyn View) -> Result<T, Fault>,
     ) -> Result<T, Error> {
         self.barrier().await?;
-        Ok(self.state.view(look)?)
+        Ok(self.state.view(query)?)
     }
 
     /// Reads this node's state without contacting the leader. The result may be stale.
     ///
     /// # Errors
-    /// [`Error::Fault`] when `look` fails.
+    /// [`Error::Fault`] when `query` fails.
     pub fn read_local<T>(
         &self,
-        look: impl FnOnce(&dyn View) -> Result<T, Fault>,
+        query: impl FnOnce(&dyn View) -> Result<T, Fault>,
     ) -> Result<T, Error> {
-        Ok(self.state.view(look)?)
+        Ok(self.state.view(query)?)
     }
 
-    /// Like [`Self::read_local`], without the cost of a snapshot. Each row may be from a later state
-    /// than the one before.
+    /// Like [`Self::read_local`], without the cost of a snapshot. Each row may be from a later
+    /// state than the one before.
     ///
     /// # Errors
-    /// [`Error::Fault`] when `look` fails.
+    /// [`Error::Fault`] when `query` fails.
     pub fn read_rows<T>(
         &self,
-        look: impl FnOnce(&dyn View) -> Result<T, Fault>,
+        query: impl FnOnce(&dyn View) -> Result<T, Fault>,
     ) -> Result<T, Error> {
-        Ok(self.state.latest(look)?)
+        Ok(self.state.latest(query)?)
     }
 
     /// Reads the replicated cluster settings. Returns the defaults before the cluster is
@@ -143,10 +144,10 @@ impl Metadata {
     pub async fn read_settled<T>(
         &self,
         local_after: Duration,
-        look: impl FnOnce(&dyn View) -> Result<T, Fault>,
+        query: impl FnOnce(&dyn View) -> Result<T, Fault>,
     ) -> Result<Seen<T>, Error> {
         let is_local = self.barrier_or_outage(local_after).await?;
-        let found = self.state.view(look)?;
+        let found = self.state.view(query)?;
         Ok(Seen { found, is_local })
     }
 
@@ -162,8 +163,9 @@ impl Metadata {
                 None if began.elapsed() < local_after => began,
                 // The first request for a read index may not have timed out yet.
                 None => {
-                    let latest = began + (ASK_TIME + RETRY_AFTER).saturating_sub(local_after);
-                    latest.min(self.rounds().asked_at.unwrap_or_else(Instant::now))
+                    let latest =
+                        began + (REQUEST_TIMEOUT + RETRY_AFTER).saturating_sub(local_after);
+                    latest.min(self.rounds().requested_at.unwrap_or_else(Instant::now))
                 }
             };
             match timeout_at(since + local_after, &mut barrier).await {
@@ -171,7 +173,8 @@ impl Metadata {
                 Ok(Err(error @ (Error::Stopped(_) | Error::Removed(_)))) => return Err(error),
                 Ok(Err(error)) if self.outage_of(local_after)?.is_none() => return Err(error),
                 Err(_elapsed)
-                    if began.elapsed() > ASK_TIME && self.outage_of(local_after)?.is_none() =>
+                    if began.elapsed() > REQUEST_TIMEOUT
+                        && self.outage_of(local_after)?.is_none() =>
                 {
                     return Err(Error::Unavailable(
                         "this node is lagging behind the leader".into(),
@@ -186,8 +189,8 @@ impl Metadata {
     /// Returns the start of the current outage, if any, and whether it has lasted for
     /// `local_after`.
     fn outage_of(&self, local_after: Duration) -> Result<Option<(Instant, bool)>, Error> {
-        if self.shared.place.is_removed() {
-            return Err(self.shared.place.exclusion());
+        if self.shared.local.is_removed() {
+            return Err(self.shared.local.exclusion());
         }
         if let Err(fatal) = self.raft.metrics().borrow_watched().running_state.clone() {
             return Err(stopped(fatal));
@@ -267,32 +270,32 @@ impl Metadata {
         }
     }
 
-    async fn round(&self) -> Result<u64, NoBarrier> {
+    async fn round(&self) -> Result<u64, BarrierError> {
         let limit = self.shared.proposal_timeout;
         let deadline = Instant::now() + limit;
         loop {
             if let Err(fatal) = &self.raft.metrics().borrow_watched().running_state {
-                return Err(NoBarrier::Stopped(fatal.to_string()));
+                return Err(BarrierError::Stopped(fatal.to_string()));
             }
-            if self.shared.place.is_removed() {
-                return Err(match self.shared.place.exclusion() {
-                    Error::Stopped(reason) => NoBarrier::Stopped(reason.to_string()),
-                    _ => NoBarrier::Removed(self.shared.identity.node),
+            if self.shared.local.is_removed() {
+                return Err(match self.shared.local.exclusion() {
+                    Error::Stopped(reason) => BarrierError::Stopped(reason.to_string()),
+                    _ => BarrierError::Removed(self.shared.identity.node),
                 });
             }
-            self.rounds().asked_at = Some(Instant::now());
+            self.rounds().requested_at = Some(Instant::now());
             let attempt = match self.leader() {
-                Leader::Here => self.read_index_here().await,
-                Leader::There(leader) => {
-                    let asked = self.shared.calls.read_index(&leader, ASK_TIME).await;
+                Leader::Local => self.read_index_here().await,
+                Leader::Remote(leader) => {
+                    let asked = self.shared.calls.read_index(&leader, REQUEST_TIMEOUT).await;
                     let answer = asked.map(|answer| (answer.index, answer.now_ms));
                     answer.map_err(|status| match status.code() {
                         // The leader has a quorum, but has not applied all committed entries yet.
-                        Code::Aborted => Error::TimedOut(ASK_TIME),
+                        Code::Aborted => Error::TimedOut(REQUEST_TIMEOUT),
                         _ => Error::Unavailable(status.into()),
                     })
                 }
-                Leader::Nobody => Err(nobody()),
+                Leader::Unknown => Err(no_leader()),
             };
             self.rounds()
                 .finish_request(attempt.as_ref().is_err_and(is_outage));
@@ -300,14 +303,16 @@ impl Metadata {
                 Ok((index, now_ms)) => {
                     return match timeout_at(deadline, self.applied(index)).await {
                         Ok(Ok(())) => Ok(now_ms),
-                        Ok(Err(error)) => Err(NoBarrier::Stopped(reason_of(&error))),
+                        Ok(Err(error)) => Err(BarrierError::Stopped(reason_of(&error))),
                         // This node lags behind the leader.
-                        Err(_elapsed) => Err(NoBarrier::TimedOut(limit)),
+                        Err(_elapsed) => Err(BarrierError::TimedOut(limit)),
                     };
                 }
-                Err(Error::Stopped(source)) => return Err(NoBarrier::Stopped(source.to_string())),
+                Err(Error::Stopped(source)) => {
+                    return Err(BarrierError::Stopped(source.to_string()));
+                }
                 Err(error) if Instant::now() + RETRY_AFTER >= deadline => {
-                    return Err(NoBarrier::Unavailable(reason_of(&error)));
+                    return Err(BarrierError::Unavailable(reason_of(&error)));
                 }
                 Err(_) => sleep(RETRY_AFTER).await,
             }
@@ -327,7 +332,7 @@ impl Metadata {
     /// this node is the leader.
     pub(crate) async fn read_index_here(&self) -> Result<(u64, u64), Error> {
         let term = self.term();
-        let deadline = Instant::now() + LEADER_TIME;
+        let deadline = Instant::now() + READ_INDEX_TIMEOUT;
         let confirmed = self.raft.get_read_log_id(ReadPolicy::ReadIndex);
         let confirmed = match timeout_at(deadline, confirmed).await {
             Ok(confirmed) => confirmed,
@@ -341,7 +346,7 @@ impl Metadata {
         // here.
         match timeout_at(deadline, self.applied(read.index())).await {
             Ok(applied) => applied?,
-            Err(_elapsed) => return Err(Error::TimedOut(LEADER_TIME)),
+            Err(_elapsed) => return Err(Error::TimedOut(READ_INDEX_TIMEOUT)),
         }
         if !self.has_own_entry(term) {
             return Err(Error::Unavailable("the leader has changed".into()));
@@ -396,16 +401,19 @@ mod tests {
     async fn a_pause_of_this_process_is_not_an_outage() {
         let (short, default) = (Duration::from_millis(50), Duration::from_secs(5));
         let mut rounds = Rounds {
-            asked_at: Some(Instant::now()),
+            requested_at: Some(Instant::now()),
             ..Rounds::default()
         };
         advance(short).await;
-        assert_eq!(rounds.outage_start(short), rounds.asked_at);
+        assert_eq!(rounds.outage_start(short), rounds.requested_at);
 
         advance(Duration::from_secs(60)).await;
         assert_eq!(rounds.outage_start(default), None);
         rounds.finish_request(true);
-        assert_eq!(rounds.outage_start(default).unwrap().elapsed(), ASK_TIME);
+        assert_eq!(
+            rounds.outage_start(default).unwrap().elapsed(),
+            REQUEST_TIMEOUT
+        );
         rounds.finish_request(false);
         assert_eq!(rounds.outage_start(short), None);
     }

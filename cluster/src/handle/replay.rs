@@ -12,7 +12,7 @@ use roadstead_proto::rpc::state::Settings;
 use super::{Metadata, SCRATCH, SENDING, backup};
 use crate::consensus::{SnapshotMeta, entry_of};
 use crate::metadata::{Fault, View, read};
-use crate::network::{Kept, received};
+use crate::network::{TempSnapshot, received};
 use crate::store::machine::StateMachine;
 
 /// A state machine that runs without Raft, in a directory that the caller removes.
@@ -50,7 +50,7 @@ impl Replay {
             last_membership: applied.1,
         };
         let mut machine = StateMachine::open(directory)?;
-        machine.install_snapshot(&meta, kept.folder()).await?;
+        machine.install_snapshot(&meta, kept.directory()).await?;
         machine.set_feature_level_max(feature_level_max)?;
         Ok(Self {
             directory: directory.to_owned(),
@@ -106,8 +106,8 @@ impl Replay {
     /// # Errors
     /// If the directory cannot be written.
     pub fn into_backup(self) -> io::Result<impl Stream<Item = BackupPiece> + Send + 'static> {
-        let kept = Kept::below(&self.directory.join(SENDING));
-        let applied = self.machine.state().checkpoint(&kept.place()?)?;
+        let kept = TempSnapshot::below(&self.directory.join(SENDING));
+        let applied = self.machine.state().checkpoint(&kept.prepare()?)?;
         Ok(backup::pieces("", self.settings()?, &applied, kept))
     }
 }

@@ -29,7 +29,7 @@ impl Metadata {
         let (applied, _) = applied.map_err(|error| Error::Fault(Fault::Read(error.into())))?;
         let wanted = applied.map_or(0, |last| last.index);
         let taken = async {
-            self.shared.place.transfers.wait().await;
+            self.shared.local.transfers.wait().await;
             // Raft learns of applied entries with a short delay, and would not take the snapshot
             // before then.
             let heard = until(self.raft.data_metrics(), |metrics| {
@@ -64,9 +64,9 @@ impl Metadata {
     /// # Errors
     /// As [`Self::take_snapshot`].
     pub async fn shorten_log(&self, limit: Duration, is_short: bool) -> Result<(), Error> {
-        let (transfers, bytes) = (&self.shared.place.transfers, self.log_files.bytes());
-        transfers.set_room_short(is_short || bytes >= LOG_BYTES_SENDING_MAX);
-        if transfers.are_awaited() || (bytes < LOG_BYTES_MAX && !is_short) {
+        let (transfers, bytes) = (&self.shared.local.transfers, self.log_files.bytes());
+        transfers.set_space_low(is_short || bytes >= LOG_BYTES_SENDING_MAX);
+        if transfers.defer_snapshots() || (bytes < LOG_BYTES_MAX && !is_short) {
             return Ok(());
         }
         let taken = self.take_snapshot(limit).await?;

@@ -9,7 +9,7 @@ use super::group::{Leader, until};
 use crate::error::{Error, OpenError, with_source};
 use crate::formation;
 use crate::identity::FIRST_NODE;
-use crate::limits::ASK_TIME;
+use crate::limits::REQUEST_TIMEOUT;
 use crate::metadata::read;
 
 impl Metadata {
@@ -21,7 +21,7 @@ impl Metadata {
         let begun = self.raft.with_raft_state(|_| ()).await;
         begun.map_err(|error| OpenError::Raft(error.into()))?;
         if is_fresh && node == FIRST_NODE {
-            let members = std::collections::BTreeMap::from([(node, self.shared.place.peer())]);
+            let members = std::collections::BTreeMap::from([(node, self.shared.local.peer())]);
             let initialized = self.raft.initialize(members).await;
             initialized.map_err(|error| OpenError::Raft(error.into()))?;
         }
@@ -30,26 +30,26 @@ impl Metadata {
             let elected = self.raft.trigger().elect(false).await;
             elected.map_err(|error| OpenError::Raft(error.into()))?;
         }
-        if self.shared.served.is_none() {
-            self.refuse_silence()?;
+        if self.shared.peer_server.is_none() {
+            self.require_listener()?;
         }
-        if self.shared.served.is_none() || node == FIRST_NODE && is_fresh {
+        if self.shared.peer_server.is_none() || node == FIRST_NODE && is_fresh {
             self.barrier().await?;
             self.check_rollback()?;
-            return self.learn_cluster();
+            return self.load_cluster_id();
         }
         // Check this before catching up: the leader would send to the registered address forever.
         self.expect_known_address()?;
         // Starting the timer now keeps a catch-up of normal duration out of the log.
         self.catch_up(&mut Some(Instant::now())).await?;
         self.check_rollback()?;
-        self.settle_address().await?;
-        self.learn_cluster()
+        self.register_address().await?;
+        self.load_cluster_id()
     }
 
     /// Refuses a data directory that is older than the last start that the cluster has counted.
     fn check_rollback(&self) -> Result<(), OpenError> {
-        let (node, record) = (self.shared.identity.node, &self.shared.place.record);
+        let (node, record) = (self.shared.identity.node, &self.shared.local.record);
         let Some(boot) = record.boot() else {
             return Ok(());
         };
@@ -67,12 +67,12 @@ impl Metadata {
     }
 
     /// Waits until every previously acknowledged write is applied on this node.
-    async fn catch_up(&self, said: &mut Option<Instant>) -> Result<(), OpenError> {
+    async fn catch_up(&self, logged_at: &mut Option<Instant>) -> Result<(), OpenError> {
         loop {
             match self.barrier().await {
                 Ok(_) => return Ok(()),
                 Err(error @ (Error::Stopped(_) | Error::Removed(_))) => return Err(error.into()),
-                Err(error) => formation::pause(said, &with_source(&error)).await,
+                Err(error) => formation::pause(logged_at, &with_source(&error)).await,
             }
         }
     }
@@ -83,25 +83,25 @@ impl Metadata {
     /// # Errors
     /// [`OpenError`] if the node was removed or has stopped.
     pub async fn vote(&self) -> Result<(), OpenError> {
-        if self.shared.served.is_none() {
+        if self.shared.peer_server.is_none() {
             return Ok(());
         }
-        let mut said = Some(Instant::now());
+        let mut logged_at = Some(Instant::now());
         loop {
             // Catching up also reveals whether this node was removed or already promoted.
-            self.catch_up(&mut said).await?;
+            self.catch_up(&mut logged_at).await?;
             if self.is_voter(self.shared.identity.node) {
                 return Ok(());
             }
             if let Err(status) = self.promote_self().await {
-                formation::pause(&mut said, status.message()).await;
+                formation::pause(&mut logged_at, status.message()).await;
             }
         }
     }
 
     /// Rejects a member of a larger cluster that has no peer listener. It could still win
     /// elections, although no peer can reach it.
-    fn refuse_silence(&self) -> Result<(), OpenError> {
+    fn require_listener(&self) -> Result<(), OpenError> {
         let others = {
             let applied = self.state.applied();
             let (_, membership) = applied.map_err(|error| OpenError::Raft(error.into()))?;
@@ -123,7 +123,7 @@ impl Metadata {
     /// Rejects an advertised address that differs from the registered one. A node that was removed
     /// while it was down has not learned that yet, so it is checked against its former address.
     fn expect_known_address(&self) -> Result<(), OpenError> {
-        let own = self.shared.place.peer();
+        let own = self.shared.local.peer();
         match self.peer_of(self.shared.identity.node) {
             Some(known) if known != own && !self.is_sole_voter() => {
                 Err(OpenError::Refused(format!(
@@ -140,9 +140,9 @@ impl Metadata {
     }
 
     /// Registers this node's advertised address if it changed, which only a sole voter may do.
-    async fn settle_address(&self) -> Result<(), OpenError> {
+    async fn register_address(&self) -> Result<(), OpenError> {
         self.expect_known_address()?;
-        let (node, own) = (self.shared.identity.node, self.shared.place.peer());
+        let (node, own) = (self.shared.identity.node, self.shared.local.peer());
         if self.peer_of(node).is_none_or(|known| known == own) {
             return Ok(());
         }
@@ -157,18 +157,18 @@ impl Metadata {
     async fn promote_self(&self) -> Result<(), tonic::Status> {
         let node = self.shared.identity.node;
         match self.leader() {
-            Leader::Here => self.change_here(Change::Promote(node)).await,
-            Leader::There(leader) => {
+            Leader::Local => self.change_here(Change::Promote(node)).await,
+            Leader::Remote(leader) => {
                 let calls = &self.shared.calls;
                 let change = Change::Promote(node);
-                calls.change(&leader, change, ASK_TIME).await
+                calls.change(&leader, change, REQUEST_TIMEOUT).await
             }
-            Leader::Nobody => Err(tonic::Status::unavailable("no leader is elected")),
+            Leader::Unknown => Err(tonic::Status::unavailable("no leader is elected")),
         }
     }
 
     /// Loads the cluster ID from the state, if the cluster is bootstrapped.
-    fn learn_cluster(&self) -> Result<(), OpenError> {
+    fn load_cluster_id(&self) -> Result<(), OpenError> {
         let settings = self.state.view(|view| read::settings(view));
         let settings = settings.map_err(Error::Fault)?;
         // A node that joined before the bootstrapping node wrote the marker could mark a different
@@ -181,24 +181,24 @@ impl Metadata {
 
     /// Records that the cluster is bootstrapped with this ID, which allows other nodes to join.
     pub fn founded(&self, cluster_id: &str, incarnation: u64) {
-        let life = format!("{cluster_id}/{incarnation}");
-        self.shared.place.set_cluster_id(&life);
+        let id = format!("{cluster_id}/{incarnation}");
+        self.shared.local.set_cluster_id(&id);
     }
 
     /// Waits until every member that this node bootstrapped the cluster with is a voter or was
     /// removed. Returns immediately on other nodes and after a restart.
     pub async fn formed(&self) {
-        let founders = self.shared.founded_with.len();
+        let founders = self.shared.initial_members.len();
         let (mut voters, mut expected) = (0, founders);
         while voters < expected {
-            let news = until(self.raft.metrics(), |_| {
+            let progress = until(self.raft.metrics(), |_| {
                 // This is 0 during joint consensus.
                 let vote = self.settled_voters().len();
                 let found = (vote, founders.saturating_sub(self.count_removed()));
                 (vote > 0 && found != (voters, expected)).then_some(found)
             });
             // If Raft has stopped, there is nothing to wait for.
-            let Ok(found) = news.await else { return };
+            let Ok(found) = progress.await else { return };
             (voters, expected) = found;
             if voters < expected {
                 tracing::info!("waiting for the other members: {voters} of {expected} are voters");

@@ -13,13 +13,13 @@ use crate::statistics::{LatencyObserver, Statistics};
 impl Metadata {
     /// Reports latencies to `observer`. Only the first call has an effect.
     pub fn observe_latency(&self, observer: Arc<dyn LatencyObserver>) {
-        self.shared.place.recorder.observer.get_or_init(|| observer);
+        self.shared.local.recorder.observer.get_or_init(|| observer);
     }
 
     /// This node's view of the cluster's health.
     pub fn statistics(&self) -> Statistics {
         let raft = self.raft.metrics().borrow_watched().clone();
-        let recorder = &self.shared.place.recorder;
+        let recorder = &self.shared.local.recorder;
         let membership = raft.membership_config.membership();
         let election_timeout = Duration::from_millis(self.raft.config().election_timeout_max);
         let is_recent = |age: Duration| age < ALIVE_TIME.max(election_timeout);

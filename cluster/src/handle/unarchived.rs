@@ -18,7 +18,7 @@ use crate::error::Error;
 use crate::limits::{UNARCHIVED_NAMES_MAX, UNARCHIVED_SCAN_BYTES};
 use crate::metadata::Fault;
 
-/// What a read depends on.
+/// The part of the registry that a read depends on.
 #[derive(Clone, Copy, Debug)]
 enum Scope<'a> {
     /// The presence of a tag or digest in a repository.

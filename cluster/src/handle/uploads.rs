@@ -5,7 +5,7 @@ use std::sync::{Arc, PoisonError};
 use futures::future::BoxFuture;
 
 use super::{Metadata, Release};
-use crate::limits::ASK_TIME;
+use crate::limits::REQUEST_TIMEOUT;
 
 impl Metadata {
     /// Requests that the owner of an upload release it, so that its data need not be copied. The
@@ -19,7 +19,7 @@ impl Metadata {
         };
         let calls = &self.shared.calls;
         let owner_there = (owner, peer);
-        let asked = calls.release_upload(&owner_there, upload.to_owned(), ASK_TIME);
+        let asked = calls.release_upload(&owner_there, upload.to_owned(), REQUEST_TIMEOUT);
         if let Err(status) = asked.await {
             tracing::debug!(%status, upload, owner, "upload release request failed");
         }

@@ -18,7 +18,7 @@ use tonic::Status;
 use tonic::transport::Channel;
 
 use super::client::connection;
-use super::place::{Place, Side};
+use super::local::{LocalNode, Side};
 use crate::batcher::Batcher;
 use crate::consensus::Peer;
 use crate::context::Span;
@@ -27,7 +27,7 @@ use crate::limits::{INTRODUCE_TIME, MESSAGE_BYTES_MAX};
 /// The client for requests to other members.
 #[derive(Debug)]
 pub(crate) struct Calls {
-    place: Arc<Place>,
+    local: Arc<LocalNode>,
     connections: Mutex<BTreeMap<u64, Arc<Link>>>,
     runtime: Handle,
     proposal_timeout: Duration,
@@ -38,7 +38,7 @@ pub(crate) struct Calls {
 struct Link {
     node: u64,
     peer: Peer,
-    place: Arc<Place>,
+    local: Arc<LocalNode>,
     client: PeerClient<Channel>,
     proposals: Batcher<Command, Result<Response, Status>>,
 }
@@ -51,26 +51,26 @@ impl Link {
     ) -> Vec<Result<Response, Status>> {
         let (count, side) = (commands.len(), Side::of(self.node, &self.peer));
         let request = ProposeBatchRequest { commands };
-        let request = self.place.addressed(request, &side);
-        match in_time(limit, self.client.clone().propose_batch(request)).await {
+        let request = self.local.addressed(request, &side);
+        match with_timeout(limit, self.client.clone().propose_batch(request)).await {
             Ok(batch) => batch.responses.into_iter().map(Ok).collect(),
             Err(status) => {
-                self.place.heed(&status);
+                self.local.check_exclusion(&status);
                 vec![Err(status); count]
             }
         }
     }
 }
 
-fn client(address: &str, place: &Place) -> Result<PeerClient<Channel>, Status> {
-    let channel = connection(address, place.tls.clone());
+fn client(address: &str, local: &LocalNode) -> Result<PeerClient<Channel>, Status> {
+    let channel = connection(address, local.tls.clone());
     let channel = channel.map_err(|error| Status::invalid_argument(error.to_string()))?;
     Ok(PeerClient::new(channel)
         .max_decoding_message_size(MESSAGE_BYTES_MAX)
         .max_encoding_message_size(MESSAGE_BYTES_MAX))
 }
 
-async fn in_time<T>(
+async fn with_timeout<T>(
     limit: Duration,
     answer: impl Future<Output = Result<tonic::Response<T>, Status>>,
 ) -> Result<T, Status> {
@@ -83,34 +83,37 @@ async fn in_time<T>(
 }
 
 /// Requests the identity of the node at `address`.
-pub(crate) async fn introduce(address: &str, place: &Place) -> Result<IntroduceResponse, Status> {
-    let mut client = client(address, place)?;
-    in_time(INTRODUCE_TIME, client.introduce(IntroduceRequest {})).await
+pub(crate) async fn introduce(
+    address: &str,
+    local: &LocalNode,
+) -> Result<IntroduceResponse, Status> {
+    let mut client = client(address, local)?;
+    with_timeout(INTRODUCE_TIME, client.introduce(IntroduceRequest {})).await
 }
 
 /// Invites the new node at `address` to join through the member at `join`.
-pub(crate) async fn invite(address: &str, place: &Place, join: String) -> Result<(), Status> {
-    let mut client = client(address, place)?;
-    let invited = in_time(INTRODUCE_TIME, client.invite(InviteRequest { join })).await;
+pub(crate) async fn invite(address: &str, local: &LocalNode, join: String) -> Result<(), Status> {
+    let mut client = client(address, local)?;
+    let invited = with_timeout(INTRODUCE_TIME, client.invite(InviteRequest { join })).await;
     invited.map(drop)
 }
 
 /// Requests admission to the cluster of the node at `address`.
 pub(crate) async fn join(
     address: &str,
-    place: &Place,
+    local: &LocalNode,
     request: JoinRequest,
     limit: Duration,
 ) -> Result<JoinResponse, Status> {
-    let mut client = client(address, place)?;
-    in_time(limit, client.join(request)).await
+    let mut client = client(address, local)?;
+    with_timeout(limit, client.join(request)).await
 }
 
 impl Calls {
     /// Connections and batches run on the current runtime.
-    pub(crate) fn new(place: Arc<Place>, proposal_timeout: Duration) -> Self {
+    pub(crate) fn new(local: Arc<LocalNode>, proposal_timeout: Duration) -> Self {
         Self {
-            place,
+            local,
             connections: Mutex::default(),
             runtime: Handle::current(),
             proposal_timeout,
@@ -130,8 +133,8 @@ impl Calls {
         let link = Arc::new(Link {
             node,
             peer: peer.clone(),
-            place: Arc::clone(&self.place),
-            client: client(&peer.address, &self.place)?,
+            local: Arc::clone(&self.local),
+            client: client(&peer.address, &self.local)?,
             proposals: Batcher::new(self.runtime.clone()),
         });
         connections.insert(node, Arc::clone(&link));
@@ -142,13 +145,13 @@ impl Calls {
         Ok((Side::of(node, peer), self.link(node, peer)?.client.clone()))
     }
 
-    async fn answered<T>(
+    async fn await_response<T>(
         &self,
         limit: Duration,
         answer: impl Future<Output = Result<tonic::Response<T>, Status>>,
     ) -> Result<T, Status> {
-        let answer = in_time(limit, answer).await;
-        answer.inspect_err(|status| self.place.heed(status))
+        let answer = with_timeout(limit, answer).await;
+        answer.inspect_err(|status| self.local.check_exclusion(status))
     }
 
     pub(crate) async fn propose(
@@ -159,9 +162,9 @@ impl Calls {
     ) -> Result<Response, Status> {
         let (side, mut client) = self.to(*node, peer)?;
         let command = Some(command);
-        let mut request = self.place.addressed(ProposeRequest { command }, &side);
+        let mut request = self.local.addressed(ProposeRequest { command }, &side);
         let span = Span::client("raft forward", request.metadata_mut());
-        let answer = span.end(self.answered(limit, client.propose(request)).await)?;
+        let answer = span.end(self.await_response(limit, client.propose(request)).await)?;
         let absent = || Status::internal("the leader sent an empty response");
         answer.response.ok_or_else(absent)
     }
@@ -190,8 +193,8 @@ impl Calls {
         limit: Duration,
     ) -> Result<ReadIndexResponse, Status> {
         let (side, mut client) = self.to(*node, peer)?;
-        let request = self.place.addressed(ReadIndexRequest {}, &side);
-        self.answered(limit, client.read_index(request)).await
+        let request = self.local.addressed(ReadIndexRequest {}, &side);
+        self.await_response(limit, client.read_index(request)).await
     }
 
     pub(crate) async fn release_upload(
@@ -202,8 +205,8 @@ impl Calls {
     ) -> Result<(), Status> {
         let (side, mut client) = self.to(*node, peer)?;
         let request = ReleaseUploadRequest { upload };
-        let request = self.place.addressed(request, &side);
-        self.answered(limit, client.release_upload(request))
+        let request = self.local.addressed(request, &side);
+        self.await_response(limit, client.release_upload(request))
             .await
             .map(drop)
     }
@@ -216,8 +219,10 @@ impl Calls {
     ) -> Result<(), Status> {
         let (side, mut client) = self.to(*node, peer)?;
         let change = Some(change);
-        let request = self.place.addressed(ChangeRequest { change }, &side);
-        self.answered(limit, client.change(request)).await.map(drop)
+        let request = self.local.addressed(ChangeRequest { change }, &side);
+        self.await_response(limit, client.change(request))
+            .await
+            .map(drop)
     }
 
     pub(crate) async fn describe(
@@ -226,8 +231,8 @@ impl Calls {
         limit: Duration,
     ) -> Result<NodeStatus, Status> {
         let (side, mut client) = self.to(*node, peer)?;
-        let request = self.place.addressed(DescribeRequest {}, &side);
-        self.answered(limit, client.describe(request)).await
+        let request = self.local.addressed(DescribeRequest {}, &side);
+        self.await_response(limit, client.describe(request)).await
     }
 
     pub(crate) async fn drain(
@@ -236,7 +241,9 @@ impl Calls {
         limit: Duration,
     ) -> Result<(), Status> {
         let (side, mut client) = self.to(*node, peer)?;
-        let request = self.place.addressed(DrainRequest {}, &side);
-        self.answered(limit, client.drain(request)).await.map(drop)
+        let request = self.local.addressed(DrainRequest {}, &side);
+        self.await_response(limit, client.drain(request))
+            .await
+            .map(drop)
     }
 }

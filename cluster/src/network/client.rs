@@ -22,22 +22,22 @@ use tokio::time::timeout;
 use tonic::Status;
 use tonic::transport::{Channel, Endpoint};
 
-use super::place::{Place, Side};
+use super::local::{LocalNode, Side};
 use super::tls::{Connector, Tls};
 use super::{transfer, wire};
 use crate::consensus::{Peer, TypeConfig, Vote, encode_log_id, vote_message};
-use crate::limits::{ALIVE_ANSWERED, ALIVE_ASKED, CONNECT_TIME, MESSAGE_BYTES_MAX};
-use crate::store::snapshot::{SnapshotFolder, SnapshotOf};
+use crate::limits::{CONNECT_TIME, KEEPALIVE_INTERVAL, KEEPALIVE_TIMEOUT, MESSAGE_BYTES_MAX};
+use crate::store::snapshot::{SnapshotDirectory, SnapshotOf};
 
 /// The factory for Raft's clients.
 #[derive(Debug, Clone)]
 pub(crate) struct Network {
-    place: Arc<Place>,
+    local: Arc<LocalNode>,
 }
 
 impl Network {
-    pub(crate) fn new(place: Arc<Place>) -> Self {
-        Self { place }
+    pub(crate) fn new(local: Arc<LocalNode>) -> Self {
+        Self { local }
     }
 }
 
@@ -50,8 +50,8 @@ pub(super) fn connection(
     let endpoint = Endpoint::from_shared(format!("http://{address}"))?;
     let endpoint = endpoint
         .connect_timeout(CONNECT_TIME)
-        .http2_keep_alive_interval(ALIVE_ASKED)
-        .keep_alive_timeout(ALIVE_ANSWERED)
+        .http2_keep_alive_interval(KEEPALIVE_INTERVAL)
+        .keep_alive_timeout(KEEPALIVE_TIMEOUT)
         .keep_alive_while_idle(true);
     Ok(endpoint.connect_with_connector_lazy(Connector::new(tls)))
 }
@@ -64,11 +64,11 @@ impl RaftNetworkFactory<TypeConfig> for Network {
             "" => Err(Unreachable::new(&AnyError::error(
                 "clustering is not enabled on this node",
             ))),
-            address => connection(address, self.place.tls.clone())
+            address => connection(address, self.local.tls.clone())
                 .map_err(|error| Unreachable::new(&error)),
         };
         Client {
-            place: Arc::clone(&self.place),
+            local: Arc::clone(&self.local),
             to: Side::of(target, peer),
             raft: connection.map(|channel| {
                 RaftClient::new(channel)
@@ -82,7 +82,7 @@ impl RaftNetworkFactory<TypeConfig> for Network {
 /// Sends Raft's messages to one node.
 #[derive(Debug)]
 pub(crate) struct Client {
-    place: Arc<Place>,
+    local: Arc<LocalNode>,
     to: Side,
     raft: Result<RaftClient<Channel>, Unreachable<TypeConfig>>,
 }
@@ -101,29 +101,31 @@ impl Client {
 
     /// A follower that was rolled back counts as unreachable, so it is never part of a quorum.
     fn check_excluded(&self) -> Result<(), Unreachable<TypeConfig>> {
-        let checked = self.place.followers.check(self.to.node);
+        let checked = self.local.followers.check(self.to.node);
         checked.map_err(|reason| unreachable(&AnyError::error(reason)))
     }
 
     /// Sends one request and waits for its response, within Raft's timeout.
-    async fn ask<T, A>(
+    async fn call<T, A>(
         &self,
         option: &RPCOption,
         message: T,
-        ask: impl AsyncFnOnce(
+        call: impl AsyncFnOnce(
             RaftClient<Channel>,
             tonic::Request<T>,
         ) -> Result<tonic::Response<A>, Status>,
     ) -> Result<A, Unreachable<TypeConfig>> {
-        let request = self.place.addressed(message, &self.to);
-        let asked = timeout(option.soft_ttl(), ask(self.raft()?, request)).await;
-        let answer = asked.map_err(|elapsed| unreachable(&elapsed))?;
-        let answer = answer.inspect_err(|status| self.place.heed(status));
-        Ok(answer.map_err(|status| unreachable(&status))?.into_inner())
+        let request = self.local.addressed(message, &self.to);
+        let called = timeout(option.soft_ttl(), call(self.raft()?, request)).await;
+        let response = called.map_err(|elapsed| unreachable(&elapsed))?;
+        let response = response.inspect_err(|status| self.local.check_exclusion(status));
+        Ok(response
+            .map_err(|status| unreachable(&status))?
+            .into_inner())
     }
 }
 
-fn understood<T>(decoded: io::Result<T>) -> Result<T, Unreachable<TypeConfig>> {
+fn or_unreachable<T>(decoded: io::Result<T>) -> Result<T, Unreachable<TypeConfig>> {
     decoded.map_err(|error| unreachable(&error))
 }
 
@@ -157,25 +159,25 @@ impl NetStreamAppend<TypeConfig> for Client {
             };
             let (node, term) = (self.to.node, first.vote.leader_id.term);
             // Read before anything is sent: responses on other connections can overtake these.
-            let acknowledged = self.place.followers.acknowledged(node, term);
+            let acknowledged = self.local.followers.acknowledged(node, term);
             let requests = stream::iter([first]).chain(input);
             let requests = requests.map(|request| wire::append(&request));
-            let ask = async |mut raft: RaftClient<Channel>, request| raft.append(request).await;
-            let answers = self.ask(&option, requests, ask).await?;
-            let answers = answers.map(move |answer| {
-                let answer = answer.map_err(|status| unreachable(&status))?;
-                let result = understood(wire::appended_of(answer))?;
+            let call = async |mut raft: RaftClient<Channel>, request| raft.append(request).await;
+            let responses = self.call(&option, requests, call).await?;
+            let responses = responses.map(move |response| {
+                let response = response.map_err(|status| unreachable(&status))?;
+                let result = or_unreachable(wire::appended_of(response))?;
                 match &result {
-                    Ok(Some(last)) => self.place.followers.record(node, term, last.index),
+                    Ok(Some(last)) => self.local.followers.record(node, term, last.index),
                     Err(StreamAppendError::Conflict(at)) if Some(at.index) <= acknowledged => {
-                        self.place.followers.exclude(node);
+                        self.local.followers.exclude(node);
                         self.check_excluded()?;
                     }
                     _ => {}
                 }
                 Ok(result)
             });
-            Ok(Box::pin(answers) as BoxStream<'s, _>)
+            Ok(Box::pin(responses) as BoxStream<'s, _>)
         })
     }
 }
@@ -186,7 +188,8 @@ impl NetVote<TypeConfig> for Client {
         request: VoteRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
-        self.ask_vote(wire::vote(&request, false), &option).await
+        self.request_vote(wire::vote(&request, false), &option)
+            .await
     }
 
     async fn pre_vote(
@@ -194,24 +197,24 @@ impl NetVote<TypeConfig> for Client {
         request: VoteRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
-        self.ask_vote(wire::vote(&request, true), &option).await
+        self.request_vote(wire::vote(&request, true), &option).await
     }
 }
 
 impl Client {
-    async fn ask_vote(
+    async fn request_vote(
         &self,
         request: peer::VoteRequest,
         option: &RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
-        let ask = async |mut raft: RaftClient<Channel>, request| raft.vote(request).await;
-        let answer = self.ask(option, request, ask).await?;
-        Ok(understood(wire::voted_of(answer))?)
+        let call = async |mut raft: RaftClient<Channel>, request| raft.vote(request).await;
+        let response = self.call(option, request, call).await?;
+        Ok(or_unreachable(wire::voted_of(response))?)
     }
 }
 
 impl NetSnapshot<TypeConfig> for Client {
-    type SnapshotData = SnapshotFolder;
+    type SnapshotData = SnapshotDirectory;
 
     async fn full_snapshot(
         &mut self,
@@ -220,22 +223,22 @@ impl NetSnapshot<TypeConfig> for Client {
         cancel: impl Future<Output = ReplicationClosed> + OptionalSend + 'static,
         option: RPCOption,
     ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
-        let _sending = self.place.transfers.begin().await;
+        let _sending = self.local.transfers.begin().await;
         let head = wire::head(&vote, &snapshot.meta);
-        let sending = self.place.sending.clone();
-        let folder = snapshot.snapshot;
-        let kept = spawn_blocking(move || transfer::Kept::of(&sending, &folder)).await;
+        let sending = self.local.sending.clone();
+        let directory = snapshot.snapshot;
+        let kept = spawn_blocking(move || transfer::TempSnapshot::of(&sending, &directory)).await;
         let kept = kept.map_err(|error| unreachable(&error))?;
-        let pieces = transfer::pieces(head, understood(kept)?);
-        let ask =
+        let pieces = transfer::pieces(head, or_unreachable(kept)?);
+        let call =
             async |mut raft: RaftClient<Channel>, request| raft.install_snapshot(request).await;
-        let answer = tokio::select! {
-            answer = self.ask(&option, pieces, ask) => answer?,
+        let response = tokio::select! {
+            response = self.call(&option, pieces, call) => response?,
             closed = cancel => return Err(closed.into()),
         };
-        let theirs = understood(wire::installed_of(answer))?;
+        let theirs = or_unreachable(wire::installed_of(response))?;
         if let Some(last) = snapshot.meta.last_log_id.filter(|_| theirs == vote) {
-            self.place
+            self.local
                 .followers
                 .record(self.to.node, vote.leader_id.term, last.index);
         }
@@ -254,13 +257,13 @@ impl NetTransferLeader<TypeConfig> for Client {
             to: *request.to_node_id(),
             last_log_id: request.last_log_id().map(encode_log_id),
         };
-        let ask =
+        let call =
             async |mut raft: RaftClient<Channel>, request| raft.transfer_leader(request).await;
-        let answer = self.ask(&option, message, ask).await?;
-        if answer.refusal.is_empty() {
+        let response = self.call(&option, message, call).await?;
+        if response.refusal.is_empty() {
             Ok(Ok(()))
         } else {
-            Err(unreachable(&AnyError::error(answer.refusal)).into())
+            Err(unreachable(&AnyError::error(response.refusal)).into())
         }
     }
 }

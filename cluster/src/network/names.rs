@@ -18,12 +18,12 @@ use tokio::time::timeout;
 use crate::limits::LOOKUP_TIME;
 
 type Addresses = Vec<SocketAddr>;
-type Looking = Shared<BoxFuture<'static, Result<Addresses, Arc<io::Error>>>>;
+type Lookup = Shared<BoxFuture<'static, Result<Addresses, Arc<io::Error>>>>;
 
 #[derive(Default)]
 struct Name {
-    known: Option<Addresses>,
-    looking: Option<Looking>,
+    cached: Option<Addresses>,
+    lookup: Option<Lookup>,
 }
 
 /// The cache. It has one entry per address that a node or an operator's command has used, so it is
@@ -38,50 +38,52 @@ fn names() -> MutexGuard<'static, HashMap<String, Name>> {
 ///
 /// # Errors
 /// If the lookup fails and the name has no cached addresses.
-pub(super) async fn look_up(host: &str, port: u16) -> io::Result<Addresses> {
+pub(super) async fn resolve(host: &str, port: u16) -> io::Result<Addresses> {
     let name = host.to_owned();
-    let looking = async move { Ok(lookup_host((name, port)).await?.collect()) };
-    known_or(format!("{host}:{port}"), looking).await
+    let lookup = async move { Ok(lookup_host((name, port)).await?.collect()) };
+    resolve_cached(format!("{host}:{port}"), lookup).await
 }
 
-async fn known_or(
+async fn resolve_cached(
     name: String,
-    looking: impl Future<Output = io::Result<Addresses>> + Send + 'static,
+    lookup: impl Future<Output = io::Result<Addresses>> + Send + 'static,
 ) -> io::Result<Addresses> {
-    let (known, looking) = {
+    let (cached, lookup) = {
         let mut names = names();
         let entry = names.entry(name.clone()).or_default();
-        let known = entry.known.clone();
-        let looking = entry.looking.get_or_insert_with(|| look(name, looking));
-        (known, looking.clone())
+        let cached = entry.cached.clone();
+        let lookup = entry
+            .lookup
+            .get_or_insert_with(|| start_lookup(name, lookup));
+        (cached, lookup.clone())
     };
-    let found = match known {
-        None => looking.await,
-        Some(known) => match timeout(LOOKUP_TIME, looking).await {
+    let found = match cached {
+        None => lookup.await,
+        Some(cached) => match timeout(LOOKUP_TIME, lookup).await {
             Ok(Ok(found)) => Ok(found),
-            _ => Ok(known),
+            _ => Ok(cached),
         },
     };
     found.map_err(|error| io::Error::new(error.kind(), error.to_string()))
 }
 
 /// Starts a lookup that updates the cache even if no caller waits for it.
-fn look(
+fn start_lookup(
     name: String,
-    looking: impl Future<Output = io::Result<Addresses>> + Send + 'static,
-) -> Looking {
-    let looked = tokio::spawn(async move {
-        let found = looking.await;
+    lookup: impl Future<Output = io::Result<Addresses>> + Send + 'static,
+) -> Lookup {
+    let task = tokio::spawn(async move {
+        let found = lookup.await;
         let mut names = names();
         let entry = names.entry(name).or_default();
-        entry.looking = None;
+        entry.lookup = None;
         if let Ok(found) = &found {
-            entry.known = Some(found.clone());
+            entry.cached = Some(found.clone());
         }
         found
     });
-    let looked = looked.map(|found| found.map_err(io::Error::other)?);
-    looked.map(|found| found.map_err(Arc::new)).boxed().shared()
+    let task = task.map(|found| found.map_err(io::Error::other)?);
+    task.map(|found| found.map_err(Arc::new)).boxed().shared()
 }
 
 #[cfg(test)]
@@ -94,11 +96,11 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn name_leads_where_it_led_while_nobody_answers() {
+    async fn falls_back_to_cached_addresses_while_dns_is_down() {
         let address = |port: u16| vec![SocketAddr::from(([127, 0, 0, 1], port))];
         let answer = |port| future::ready(Ok(address(port)));
         let refusal = || future::ready(Err(io::ErrorKind::NotFound.into()));
-        let ask = async |looking| known_or("a:1".to_owned(), looking).await.unwrap();
+        let ask = async |lookup| resolve_cached("a:1".to_owned(), lookup).await.unwrap();
         assert_eq!(ask(answer(1)).await, address(1));
         assert_eq!(ask(answer(2)).await, address(2));
         let deadline = Instant::now() + Duration::from_secs(5);
@@ -106,11 +108,14 @@ mod tests {
             sleep_until(deadline).await;
             Ok(vec![SocketAddr::from(([127, 0, 0, 1], 3))])
         };
-        assert_eq!(known_or("a:1".to_owned(), late).await.unwrap(), address(2));
+        assert_eq!(
+            resolve_cached("a:1".to_owned(), late).await.unwrap(),
+            address(2)
+        );
         // No second lookup starts while the first is in flight.
         assert_eq!(ask(answer(4)).await, address(2));
         sleep_until(deadline + Duration::from_secs(1)).await;
         assert_eq!(ask(refusal()).await, address(3), "the late answer counts");
-        assert!(known_or("b:1".to_owned(), refusal()).await.is_err());
+        assert!(resolve_cached("b:1".to_owned(), refusal()).await.is_err());
     }
 }

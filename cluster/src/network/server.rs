@@ -35,34 +35,35 @@ use tonic::service::{AxumBody, Routes};
 use tonic::{Request, Response, Status, Streaming};
 
 use super::accepted::Accepted;
-use super::place::{Place, refused, removed};
+use super::local::{LocalNode, refused, removed};
 use super::{tls, transfer, wire};
 use crate::consensus::{Applied, SnapshotMeta, Vote, decode_log_id, vote_message, vote_of};
 use crate::context::Span;
 use crate::error::Error;
 use crate::handle::Metadata;
 use crate::limits::{
-    ALIVE_ANSWERED, ALIVE_ASKED, COMMAND_BYTES_MAX, MESSAGE_BYTES_MAX, SERVED_STOP_TIME,
+    COMMAND_BYTES_MAX, KEEPALIVE_INTERVAL, KEEPALIVE_TIMEOUT, MESSAGE_BYTES_MAX,
+    SERVER_STOP_TIMEOUT,
 };
 use crate::store::state::position_in;
 
 /// The implementation of the Raft and peer services.
 #[derive(Debug, Clone)]
 pub(crate) struct Server {
-    place: Arc<Place>,
+    local: Arc<LocalNode>,
     metadata: Arc<RwLock<Option<Metadata>>>,
     receiving: PathBuf,
 }
 
 /// The handle to a running peer server.
 #[derive(Debug)]
-pub(crate) struct Served {
+pub(crate) struct ServerHandle {
     metadata: Arc<RwLock<Option<Metadata>>>,
     administration: Administration,
     stopping: watch::Sender<bool>,
 }
 
-impl Served {
+impl ServerHandle {
     /// Starts to serve the calls that need Raft and the metadata.
     pub(crate) fn open(&self, metadata: Metadata) {
         *self
@@ -125,16 +126,16 @@ impl Server {
     /// Starts the server on the current runtime. Incoming snapshots are written to `receiving`.
     pub(crate) fn start(
         listener: TcpListener,
-        place: Arc<Place>,
+        local: Arc<LocalNode>,
         receiving: PathBuf,
-    ) -> io::Result<Served> {
+    ) -> io::Result<ServerHandle> {
         listener.set_nonblocking(true)?;
         let listener = tokio::net::TcpListener::from_std(listener)?;
-        let incoming = tls::incoming(listener, place.tls.clone()).map_ok(Accepted);
+        let incoming = tls::incoming(listener, local.tls.clone()).map_ok(Accepted);
         let administration = Administration::default();
         let metadata: Arc<RwLock<Option<Metadata>>> = Arc::default();
         let server = Self {
-            place,
+            local,
             metadata: Arc::clone(&metadata),
             receiving,
         };
@@ -148,25 +149,25 @@ impl Server {
         let router = Routes::new(raft).add_service(peer).into_axum_router();
         let router = router.fallback_service(administration.clone());
         let serving = tonic::transport::Server::builder()
-            .http2_keepalive_interval(Some(ALIVE_ASKED))
-            .http2_keepalive_timeout(Some(ALIVE_ANSWERED))
+            .http2_keepalive_interval(Some(KEEPALIVE_INTERVAL))
+            .http2_keepalive_timeout(Some(KEEPALIVE_TIMEOUT))
             .add_routes(router.into())
-            .serve_with_incoming_shutdown(incoming, is_told(stopped.clone()));
+            .serve_with_incoming_shutdown(incoming, stop_requested(stopped.clone()));
         tokio::spawn(async move {
             // A graceful shutdown tells connected peers to reconnect. Limit the wait, because
             // replication streams never end.
             let ended = async {
-                is_told(stopped).await;
-                sleep(SERVED_STOP_TIME).await;
+                stop_requested(stopped).await;
+                sleep(SERVER_STOP_TIMEOUT).await;
             };
             tokio::select! {
-                served = serving => if let Err(error) = served {
+                result = serving => if let Err(error) = result {
                     tracing::error!(%error, "peer server failed");
                 },
                 () = ended => {}
             }
         });
-        Ok(Served {
+        Ok(ServerHandle {
             metadata,
             administration,
             stopping,
@@ -181,9 +182,9 @@ impl Server {
 
     /// Validates the headers of a Raft call and returns the metadata. An unknown caller is
     /// accepted: it may have joined before this node learned of it, and its vote may be needed.
-    fn answering(&self, headers: &MetadataMap) -> Result<Metadata, Status> {
-        let from = self.place.check(headers)?;
-        self.place
+    fn validate_call(&self, headers: &MetadataMap) -> Result<Metadata, Status> {
+        let from = self.local.check(headers)?;
+        self.local
             .followers
             .check(from.node)
             .map_err(Status::permission_denied)?;
@@ -204,9 +205,9 @@ impl Server {
 
     /// Validates a call that only a known member may make. Returns the metadata and the caller's
     /// ID.
-    fn answering_member(&self, headers: &MetadataMap) -> Result<(Metadata, u64), Status> {
-        let metadata = self.answering(headers)?;
-        let from = self.place.check(headers)?;
+    fn validate_member_call(&self, headers: &MetadataMap) -> Result<(Metadata, u64), Status> {
+        let metadata = self.validate_call(headers)?;
+        let from = self.local.check(headers)?;
         if metadata.instance_of(from.node).is_none() {
             return Err(Status::unavailable(format!(
                 "node {} is not a known member",
@@ -218,12 +219,12 @@ impl Server {
 }
 
 /// Completes when the server is told to stop.
-async fn is_told(mut stopped: watch::Receiver<bool>) {
+async fn stop_requested(mut stopped: watch::Receiver<bool>) {
     // A dropped sender also means that the server must stop.
     let _ = stopped.wait_for(|is_stopping| *is_stopping).await;
 }
 
-fn broken(error: &io::Error) -> Status {
+fn malformed(error: &io::Error) -> Status {
     tracing::warn!(%error, "malformed peer message");
     Status::invalid_argument(error.to_string())
 }
@@ -251,24 +252,27 @@ fn check_forwarded(command: &Command, from: u64) -> Result<(), Status> {
 
 /// Checks that a snapshot matches its header. A mismatched snapshot must not reach Raft, which
 /// would replace the state with it.
-async fn checked(
-    received: transfer::Kept,
+async fn check_snapshot(
+    received: transfer::TempSnapshot,
     vote: &Vote,
     applied: Applied,
-) -> Result<(transfer::Kept, Applied), Status> {
+) -> Result<(transfer::TempSnapshot, Applied), Status> {
     let term = applied.0.map_or(0, |log_id| log_id.leader_id.term);
     if term > vote.leader_id.term {
         return Err(Status::invalid_argument(
             "the snapshot's term is later than its sender's",
         ));
     }
-    let folder = received.folder().database();
-    let position = tokio::task::spawn_blocking(move || position_in(&folder)).await;
+    let directory = received.directory().database();
+    let position = tokio::task::spawn_blocking(move || position_in(&directory)).await;
     let position = position.map_err(|error| failed(&error))?;
-    let position = position.map_err(|error| broken(&error))?;
+    let position = position.map_err(|error| malformed(&error))?;
     if position != applied {
         let reason = "the snapshot's log position does not match its header";
-        return Err(broken(&io::Error::new(io::ErrorKind::InvalidData, reason)));
+        return Err(malformed(&io::Error::new(
+            io::ErrorKind::InvalidData,
+            reason,
+        )));
     }
     Ok((received, applied))
 }
@@ -281,7 +285,7 @@ impl Raft for Server {
         &self,
         request: Request<Streaming<AppendRequest>>,
     ) -> Result<Response<Self::AppendStream>, Status> {
-        let metadata = self.answering(request.metadata())?;
+        let metadata = self.validate_call(request.metadata())?;
         // End the stream at the first lost or malformed message. The sender then opens a new one.
         let requests = request.into_inner().scan((), |(), message| {
             let message = message.inspect_err(|status| {
@@ -289,56 +293,56 @@ impl Raft for Server {
             });
             let request = message.ok().and_then(|message| {
                 let decoded = wire::append_of(message);
-                decoded.inspect_err(|error| drop(broken(error))).ok()
+                decoded.inspect_err(|error| drop(malformed(error))).ok()
             });
             future::ready(request)
         });
-        let answers = metadata.raft().stream_append(requests);
-        let recorder = Arc::clone(&self.place.recorder);
-        let answers = answers.inspect(move |answer| {
-            if matches!(answer, Ok(Ok(_))) {
+        let replies = metadata.raft().stream_append(requests);
+        let recorder = Arc::clone(&self.local.recorder);
+        let replies = replies.inspect(move |reply| {
+            if matches!(reply, Ok(Ok(_))) {
                 recorder.leader_contact();
             }
         });
-        let answers = answers.map(|answer| match answer {
+        let replies = replies.map(|reply| match reply {
             Ok(result) => Ok(wire::appended(result)),
             Err(fatal) => Err(failed(&fatal)),
         });
-        Ok(Response::new(Box::pin(answers)))
+        Ok(Response::new(Box::pin(replies)))
     }
 
     async fn vote(&self, request: Request<VoteRequest>) -> Result<Response<VoteResponse>, Status> {
-        let metadata = self.answering(request.metadata())?;
+        let metadata = self.validate_call(request.metadata())?;
         let message = request.into_inner();
         let is_trial = message.is_trial;
-        let request = wire::vote_request_of(message).map_err(|error| broken(&error))?;
-        let answer = if is_trial {
+        let request = wire::vote_request_of(message).map_err(|error| malformed(&error))?;
+        let reply = if is_trial {
             metadata.raft().pre_vote(request).await
         } else {
             metadata.raft().vote(request).await
         };
-        let answer = answer.map_err(|error| failed(&error))?;
-        Ok(Response::new(wire::voted(&answer)))
+        let reply = reply.map_err(|error| failed(&error))?;
+        Ok(Response::new(wire::voted(&reply)))
     }
 
     async fn install_snapshot(
         &self,
         request: Request<Streaming<SnapshotPiece>>,
     ) -> Result<Response<InstallSnapshotResponse>, Status> {
-        let metadata = self.answering(request.metadata())?;
+        let metadata = self.validate_call(request.metadata())?;
         let received = transfer::receive(&self.receiving, request.into_inner()).await;
-        let (head, received) = received.map_err(|error| broken(&error))?;
-        let (vote, applied) = wire::head_of(head).map_err(|error| broken(&error))?;
+        let (head, received) = received.map_err(|error| malformed(&error))?;
+        let (vote, applied) = wire::head_of(head).map_err(|error| malformed(&error))?;
         // Install in a separate task: the caller may disconnect, and the received files must exist
         // until the installation completes.
         let installing = tokio::spawn(async move {
-            let (received, applied) = checked(received, &vote, applied).await?;
+            let (received, applied) = check_snapshot(received, &vote, applied).await?;
             let snapshot = Snapshot {
                 meta: SnapshotMeta {
                     last_log_id: applied.0,
                     last_membership: applied.1,
                 },
-                snapshot: received.folder(),
+                snapshot: received.directory(),
             };
             tracing::info!(position = ?snapshot.meta.last_log_id, "snapshot received");
             let installed = metadata.raft().install_full_snapshot(vote, snapshot).await;
@@ -349,9 +353,9 @@ impl Raft for Server {
             let synced = metadata.sync_log().await;
             synced.map(|()| installed).map_err(|error| failed(&error))
         });
-        let answer = installing.await.map_err(|error| failed(&error))??;
+        let reply = installing.await.map_err(|error| failed(&error))??;
         Ok(Response::new(InstallSnapshotResponse {
-            vote: Some(vote_message(&answer.vote)),
+            vote: Some(vote_message(&reply.vote)),
         }))
     }
 
@@ -359,7 +363,7 @@ impl Raft for Server {
         &self,
         request: Request<TransferLeaderRequest>,
     ) -> Result<Response<TransferLeaderResponse>, Status> {
-        let metadata = self.answering(request.metadata())?;
+        let metadata = self.validate_call(request.metadata())?;
         let TransferLeaderRequest {
             from,
             to,
@@ -370,8 +374,8 @@ impl Raft for Server {
         })?;
         let last_log_id = last_log_id.as_ref().map(decode_log_id);
         let transfer = Transfer::new(vote_of(&from), to, last_log_id);
-        let answer = metadata.raft().handle_transfer_leader(transfer).await;
-        let refusal = match answer.map_err(|fatal| failed(&fatal))? {
+        let reply = metadata.raft().handle_transfer_leader(transfer).await;
+        let refusal = match reply.map_err(|fatal| failed(&fatal))? {
             Ok(()) => String::new(),
             Err(refusal) => refusal.to_string(),
         };
@@ -385,15 +389,15 @@ impl Peer for Server {
         &self,
         _request: Request<IntroduceRequest>,
     ) -> Result<Response<IntroduceResponse>, Status> {
-        let place = &self.place;
+        let local = &self.local;
         Ok(Response::new(IntroduceResponse {
-            name: place.name.clone(),
-            instance: place.instance.to_string(),
-            node: place.node().unwrap_or_default(),
-            cluster_id: place.cluster_id().unwrap_or_default().to_owned(),
-            members: place.members.clone(),
-            feature_level_max: place.feature_level_max,
-            address: place.address.clone(),
+            name: local.name.clone(),
+            instance: local.instance.to_string(),
+            node: local.node().unwrap_or_default(),
+            cluster_id: local.cluster_id().unwrap_or_default().to_owned(),
+            members: local.members.clone(),
+            feature_level_max: local.feature_level_max,
+            address: local.address.clone(),
             version: env!("CARGO_PKG_VERSION").to_owned(),
         }))
     }
@@ -404,16 +408,16 @@ impl Peer for Server {
     ) -> Result<Response<InviteResponse>, Status> {
         let join = request.into_inner().join;
         tracing::info!(join, "received an invitation to join a cluster");
-        self.place.invite(join)?;
+        self.local.invite(join)?;
         Ok(Response::new(InviteResponse {}))
     }
 
     async fn join(&self, request: Request<JoinRequest>) -> Result<Response<JoinResponse>, Status> {
         let message = request.into_inner();
-        if message.name != self.place.name {
+        if message.name != self.local.name {
             return Err(refused(format!(
                 "`cluster.name` is {:?} on this node but {:?} at {}",
-                self.place.name, message.name, message.address
+                self.local.name, message.name, message.address
             )));
         }
         let joined = self.metadata()?.admit(message).await?;
@@ -424,7 +428,7 @@ impl Peer for Server {
         &self,
         request: Request<ChangeRequest>,
     ) -> Result<Response<ChangeResponse>, Status> {
-        let (metadata, _) = self.answering_member(request.metadata())?;
+        let (metadata, _) = self.validate_member_call(request.metadata())?;
         let change = request.into_inner().change;
         let change = change.ok_or_else(|| {
             Status::invalid_argument(
@@ -439,7 +443,7 @@ impl Peer for Server {
         &self,
         request: Request<DescribeRequest>,
     ) -> Result<Response<NodeStatus>, Status> {
-        let (metadata, _) = self.answering_member(request.metadata())?;
+        let (metadata, _) = self.validate_member_call(request.metadata())?;
         Ok(Response::new(metadata.describe()))
     }
 
@@ -447,7 +451,7 @@ impl Peer for Server {
         &self,
         request: Request<DrainRequest>,
     ) -> Result<Response<DrainResponse>, Status> {
-        let (metadata, from) = self.answering_member(request.metadata())?;
+        let (metadata, from) = self.validate_member_call(request.metadata())?;
         tracing::info!(from, "drain requested through a peer");
         metadata.drain_here();
         Ok(Response::new(DrainResponse {}))
@@ -457,7 +461,7 @@ impl Peer for Server {
         &self,
         request: Request<ProposeRequest>,
     ) -> Result<Response<ProposeResponse>, Status> {
-        let (metadata, from) = self.answering_member(request.metadata())?;
+        let (metadata, from) = self.validate_member_call(request.metadata())?;
         let span = Span::server("raft commit", request.metadata());
         let command = request.into_inner().command;
         let command =
@@ -472,7 +476,7 @@ impl Peer for Server {
         &self,
         request: Request<ProposeBatchRequest>,
     ) -> Result<Response<ProposeBatchResponse>, Status> {
-        let (metadata, from) = self.answering_member(request.metadata())?;
+        let (metadata, from) = self.validate_member_call(request.metadata())?;
         let commands = request.into_inner().commands;
         for command in &commands {
             check_forwarded(command, from)?;
@@ -487,7 +491,7 @@ impl Peer for Server {
         &self,
         request: Request<ReleaseUploadRequest>,
     ) -> Result<Response<ReleaseUploadResponse>, Status> {
-        let (metadata, _) = self.answering_member(request.metadata())?;
+        let (metadata, _) = self.validate_member_call(request.metadata())?;
         metadata.release_here(request.into_inner().upload).await;
         Ok(Response::new(ReleaseUploadResponse {}))
     }
@@ -496,7 +500,7 @@ impl Peer for Server {
         &self,
         request: Request<ReadIndexRequest>,
     ) -> Result<Response<ReadIndexResponse>, Status> {
-        let (metadata, _) = self.answering_member(request.metadata())?;
+        let (metadata, _) = self.validate_member_call(request.metadata())?;
         let index = metadata.read_index_here().await;
         let (index, now_ms) = index.map_err(|error| match error {
             Error::TimedOut(_) => {

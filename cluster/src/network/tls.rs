@@ -1,7 +1,7 @@
 //! Connections from peers and operators, with mutual TLS or in plaintext.
 //!
 //! Any certificate issued by the CA is trusted. The headers of each call identify the node and its
-//! cluster (see `place`). The files are checked for changes on every new connection, so
+//! cluster (see `local`). The files are checked for changes on every new connection, so
 //! certificates can be renewed without a restart. Existing connections keep their original
 //! certificates.
 
@@ -154,7 +154,7 @@ impl Tls {
 
     async fn accept(&self, stream: TcpStream) -> io::Result<Connection> {
         let accepted = TlsAcceptor::from(self.current().server).accept(stream);
-        let stream = in_time(accepted).await?;
+        let stream = with_timeout(accepted).await?;
         Ok(Connection::Tls(Box::new(TlsStream::from(stream))))
     }
 
@@ -162,14 +162,14 @@ impl Tls {
         let host = host.trim_start_matches('[').trim_end_matches(']');
         let name = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
         let connected = TlsConnector::from(self.current().client).connect(name, stream);
-        let stream = in_time(connected).await?;
+        let stream = with_timeout(connected).await?;
         Ok(Connection::Tls(Box::new(TlsStream::from(stream))))
     }
 }
 
-async fn in_time<T>(handshake: impl Future<Output = io::Result<T>>) -> io::Result<T> {
+async fn with_timeout<T>(handshake: impl Future<Output = io::Result<T>>) -> io::Result<T> {
     match timeout(HANDSHAKE_TIME, handshake).await {
-        Ok(shaken) => shaken,
+        Ok(handshaken) => handshaken,
         Err(elapsed) => Err(io::Error::new(io::ErrorKind::TimedOut, elapsed)),
     }
 }
@@ -203,20 +203,20 @@ fn load(files: &TlsFiles) -> Result<Loaded, TlsError> {
     let expires = expiry(&chain)
         .ok_or_else(|| error(&files.certificate, "the certificate cannot be parsed"))?;
     let provider: Arc<CryptoProvider> = Arc::new(aws_lc_rs::default_provider());
-    let unfit = |reason: rustls::Error| error(&files.certificate, reason);
+    let unusable = |reason: rustls::Error| error(&files.certificate, reason);
     let servers = ServerVerifier::only(&trusted).map_err(|reason| error(&files.ca, reason))?;
     let clients = ClientVerifier::new(trusted).map_err(|reason| error(&files.ca, reason))?;
     let mut server = ServerConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()
-        .map_err(unfit)?
+        .map_err(unusable)?
         .with_client_cert_verifier(Arc::new(clients))
         .with_single_cert(chain.clone(), key.clone_key())
-        .map_err(unfit)?;
+        .map_err(unusable)?;
     let mut client = servers
         .builder()
-        .map_err(unfit)?
+        .map_err(unusable)?
         .with_client_auth_cert(chain, key)
-        .map_err(unfit)?;
+        .map_err(unusable)?;
     // Disable resumption: a resumed session presents no certificate, and the original one may have
     // expired.
     server.session_storage = Arc::new(NoServerSessionStorage {});
@@ -256,7 +256,7 @@ pub(super) fn incoming(
             }
         }
     });
-    let shaken = accepted.map(move |(stream, peer)| {
+    let handshaken = accepted.map(move |(stream, peer)| {
         let tls = tls.clone();
         async move {
             stream.set_nodelay(true).ok()?;
@@ -272,7 +272,7 @@ pub(super) fn incoming(
             }
         }
     });
-    shaken
+    handshaken
         .buffer_unordered(HANDSHAKES_MAX)
         .filter_map(std::future::ready)
 }
@@ -308,7 +308,7 @@ impl Service<Uri> for Connector {
                 )));
             };
             let name = host.trim_start_matches('[').trim_end_matches(']');
-            let addresses = names::look_up(name, port).await?;
+            let addresses = names::resolve(name, port).await?;
             let stream = TcpStream::connect(addresses.as_slice()).await?;
             stream.set_nodelay(true)?;
             let connection = match tls {

@@ -21,20 +21,20 @@ use uuid::Uuid;
 use crate::consensus::{Applied, applied_message, applied_of};
 use crate::identity::FORMAT;
 use crate::limits::{SNAPSHOT_PIECE_BYTES, SNAPSHOT_PIECES_AHEAD};
-use crate::store::folder;
-use crate::store::snapshot::SnapshotFolder;
+use crate::store::directory;
+use crate::store::snapshot::SnapshotDirectory;
 use crate::store::state::position_in;
 
 /// Streams the chunks of a snapshot, and keeps its directory until they are sent. The stream ends
 /// early if a file cannot be read.
 pub(super) fn pieces(
     head: SnapshotHead,
-    snapshot: Kept,
+    snapshot: TempSnapshot,
 ) -> impl Stream<Item = SnapshotPiece> + Send + 'static {
     let (sender, receiver) = mpsc::channel(SNAPSHOT_PIECES_AHEAD);
     tokio::spawn(async move {
         // The receiver rejects a stream without the final chunk.
-        if let Err(error) = send(head, &snapshot.folder().database(), &sender).await {
+        if let Err(error) = send(head, &snapshot.directory().database(), &sender).await {
             tracing::warn!(%error, "failed to send snapshot");
         }
         drop(snapshot);
@@ -46,18 +46,18 @@ pub(super) fn pieces(
 }
 
 async fn send(head: SnapshotHead, database: &Path, sender: &mpsc::Sender<Piece>) -> io::Result<()> {
-    let give = async |piece| {
-        let given = sender.send(piece).await;
-        given.map_err(|_| io::Error::other("the receiver disconnected"))
+    let emit = async |piece| {
+        let emitted = sender.send(piece).await;
+        emitted.map_err(|_| io::Error::other("the receiver disconnected"))
     };
-    give(Piece::Head(head)).await?;
+    emit(Piece::Head(head)).await?;
     let mut count = 0;
     let mut entries = fs::read_dir(database).await?;
     while let Some(entry) = entries.next_entry().await? {
         let Ok(name) = entry.file_name().into_string() else {
             return Err(io::Error::other("a snapshot file name is not valid UTF-8"));
         };
-        give(Piece::File(name)).await?;
+        emit(Piece::File(name)).await?;
         let mut file = File::open(entry.path()).await?;
         let mut hasher = Hasher::new(Algorithm::Sha256);
         loop {
@@ -67,21 +67,21 @@ async fn send(head: SnapshotHead, database: &Path, sender: &mpsc::Sender<Piece>)
                 break;
             }
             hasher.update(&data);
-            give(Piece::Data(data.into())).await?;
+            emit(Piece::Data(data.into())).await?;
         }
-        give(Piece::FileEnd(hasher.finish().to_string())).await?;
+        emit(Piece::FileEnd(hasher.finish().to_string())).await?;
         count += 1;
     }
-    give(Piece::End(count)).await
+    emit(Piece::End(count)).await
 }
 
 /// A private directory with a snapshot. It is removed when this value is dropped.
 #[derive(Debug)]
-pub(crate) struct Kept {
+pub(crate) struct TempSnapshot {
     path: PathBuf,
 }
 
-impl Kept {
+impl TempSnapshot {
     /// Picks a new directory name in `root`.
     pub(crate) fn below(root: &Path) -> Self {
         let path = root.join(Uuid::new_v4().simple().to_string());
@@ -89,32 +89,32 @@ impl Kept {
     }
 
     /// Copies a snapshot, so that it can be sent even if a newer snapshot replaces the original.
-    pub(super) fn of(root: &Path, snapshot: &SnapshotFolder) -> io::Result<Self> {
+    pub(super) fn of(root: &Path, snapshot: &SnapshotDirectory) -> io::Result<Self> {
         let kept = Self::below(root);
-        folder::copy_database(&snapshot.database(), &kept.folder().database())?;
+        directory::copy_database(&snapshot.database(), &kept.directory().database())?;
         Ok(kept)
     }
 
-    pub(crate) fn folder(&self) -> SnapshotFolder {
-        SnapshotFolder::at(&self.path)
+    pub(crate) fn directory(&self) -> SnapshotDirectory {
+        SnapshotDirectory::at(&self.path)
     }
 
     /// Creates the directory and returns the path for its database, which does not exist yet.
-    pub(crate) fn place(&self) -> io::Result<PathBuf> {
-        folder::create(&self.path)?;
-        Ok(self.folder().database())
+    pub(crate) fn prepare(&self) -> io::Result<PathBuf> {
+        directory::create(&self.path)?;
+        Ok(self.directory().database())
     }
 }
 
-impl Drop for Kept {
+impl Drop for TempSnapshot {
     fn drop(&mut self) {
-        if let Err(error) = folder::remove(&self.path) {
+        if let Err(error) = directory::remove(&self.path) {
             tracing::warn!(%error, path = %self.path.display(), "failed to remove snapshot copy");
         }
     }
 }
 
-fn wrong(reason: impl Into<String>) -> io::Error {
+fn invalid(reason: impl Into<String>) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, reason.into())
 }
 
@@ -122,39 +122,39 @@ fn wrong(reason: impl Into<String>) -> io::Error {
 pub(crate) async fn receive<E: std::fmt::Display>(
     root: &Path,
     mut pieces: impl Stream<Item = Result<SnapshotPiece, E>> + Unpin,
-) -> io::Result<(SnapshotHead, Kept)> {
+) -> io::Result<(SnapshotHead, TempSnapshot)> {
     let mut next = async || match pieces.next().await {
         Some(Ok(SnapshotPiece { piece: Some(piece) })) => Ok(piece),
-        Some(Ok(_)) => Err(wrong(
+        Some(Ok(_)) => Err(invalid(
             "the snapshot contains a chunk type that this version does not support",
         )),
         Some(Err(error)) => Err(io::Error::other(format!(
             "the transfer was interrupted: {error}"
         ))),
-        None => Err(wrong("the snapshot is truncated")),
+        None => Err(invalid("the snapshot is truncated")),
     };
     let Piece::Head(head) = next().await? else {
-        return Err(wrong("the snapshot has no header"));
+        return Err(invalid("the snapshot has no header"));
     };
     if head.format != FORMAT {
         let found = head.format;
         let reason = format!(
             "the snapshot has format {found}, but this version supports only format {FORMAT}"
         );
-        return Err(wrong(reason));
+        return Err(invalid(reason));
     }
-    let received = Kept::below(root);
-    let database = received.folder().database();
+    let received = TempSnapshot::below(root);
+    let database = received.directory().database();
     fs::create_dir_all(&database).await?;
     let mut count = 0;
     loop {
         let name = match next().await? {
             Piece::File(name) => name,
             Piece::End(sent) if sent == count => return Ok((head, received)),
-            Piece::End(_) => return Err(wrong("the snapshot is missing files")),
-            _ => return Err(wrong("the snapshot contains a file without a name")),
+            Piece::End(_) => return Err(invalid("the snapshot is missing files")),
+            _ => return Err(invalid("the snapshot contains a file without a name")),
         };
-        let mut file = File::create_new(database.join(plain(&name)?)).await?;
+        let mut file = File::create_new(database.join(check_file_name(&name)?)).await?;
         let mut hasher = Hasher::new(Algorithm::Sha256);
         loop {
             match next().await? {
@@ -164,11 +164,11 @@ pub(crate) async fn receive<E: std::fmt::Display>(
                 }
                 Piece::FileEnd(digest) => {
                     if digest != hasher.finish().as_str() {
-                        return Err(wrong(format!("checksum mismatch in {name}")));
+                        return Err(invalid(format!("checksum mismatch in {name}")));
                     }
                     break;
                 }
-                _ => return Err(wrong(format!("{name} is truncated"))),
+                _ => return Err(invalid(format!("{name} is truncated"))),
             }
         }
         // No fsync is needed here, because the installation copies and syncs the files.
@@ -180,7 +180,7 @@ pub(crate) async fn receive<E: std::fmt::Display>(
 /// Streams the chunks of a copy of the state, for a backup.
 pub(crate) fn sent(
     applied: &Applied,
-    kept: Kept,
+    kept: TempSnapshot,
 ) -> impl Stream<Item = SnapshotPiece> + Send + 'static + use<> {
     // A backup has no vote, so no node accepts it as a snapshot from a leader.
     let head = SnapshotHead {
@@ -195,25 +195,25 @@ pub(crate) fn sent(
 pub(crate) async fn received(
     root: &Path,
     pieces: impl Stream<Item = io::Result<BackupPiece>> + Unpin,
-) -> io::Result<(Applied, Kept)> {
+) -> io::Result<(Applied, TempSnapshot)> {
     let mut pieces = pieces.map(|piece| match piece?.piece {
         Some(backup_piece::Piece::Snapshot(piece)) => Ok(piece),
-        _ => Err(wrong(
+        _ => Err(invalid(
             "the snapshot contains a chunk type that this version does not support",
         )),
     });
     let (head, kept) = receive(root, &mut pieces).await?;
     if pieces.next().await.is_some() {
-        return Err(wrong("unexpected data after the end of the snapshot"));
+        return Err(invalid("unexpected data after the end of the snapshot"));
     }
     let applied = head
         .applied
-        .ok_or_else(|| wrong("the snapshot header has no log position"))?;
+        .ok_or_else(|| invalid("the snapshot header has no log position"))?;
     let applied = applied_of(applied)?;
-    let database = kept.folder().database();
+    let database = kept.directory().database();
     let found = spawn_blocking(move || position_in(&database)).await;
     if found.map_err(io::Error::other)?? != applied {
-        return Err(wrong(
+        return Err(invalid(
             "the snapshot's log position does not match its header",
         ));
     }
@@ -221,12 +221,12 @@ pub(crate) async fn received(
 }
 
 /// Checks that a file name cannot escape its directory.
-fn plain(name: &str) -> io::Result<&str> {
+fn check_file_name(name: &str) -> io::Result<&str> {
     let is_plain = !name.is_empty() && !name.starts_with('.') && !name.contains(['/', '\\', '\0']);
     if is_plain {
         Ok(name)
     } else {
-        Err(wrong(format!("{name:?} is not a valid file name")))
+        Err(invalid(format!("{name:?} is not a valid file name")))
     }
 }
 
@@ -234,18 +234,18 @@ fn plain(name: &str) -> io::Result<&str> {
 mod tests {
     use super::*;
 
-    fn filled(root: &Path) -> SnapshotFolder {
-        let folder = SnapshotFolder::at(&root.join("sent"));
-        std::fs::create_dir_all(folder.database()).unwrap();
-        std::fs::write(folder.database().join("CURRENT"), b"MANIFEST-1\n").unwrap();
+    fn filled(root: &Path) -> SnapshotDirectory {
+        let directory = SnapshotDirectory::at(&root.join("sent"));
+        std::fs::create_dir_all(directory.database()).unwrap();
+        std::fs::write(directory.database().join("CURRENT"), b"MANIFEST-1\n").unwrap();
         let large = vec![7_u8; 3 * SNAPSHOT_PIECE_BYTES + 5];
-        std::fs::write(folder.database().join("000001.sst"), large).unwrap();
-        std::fs::write(folder.database().join("empty"), b"").unwrap();
-        folder
+        std::fs::write(directory.database().join("000001.sst"), large).unwrap();
+        std::fs::write(directory.database().join("empty"), b"").unwrap();
+        directory
     }
 
     async fn sent(root: &Path) -> Vec<Piece> {
-        let kept = Kept::of(&root.join("sending"), &filled(root)).unwrap();
+        let kept = TempSnapshot::of(&root.join("sending"), &filled(root)).unwrap();
         let head = SnapshotHead {
             format: FORMAT,
             ..SnapshotHead::default()
@@ -255,7 +255,7 @@ mod tests {
         pieces.collect().await
     }
 
-    async fn take(root: &Path, pieces: Vec<Piece>) -> io::Result<(SnapshotHead, Kept)> {
+    async fn take(root: &Path, pieces: Vec<Piece>) -> io::Result<(SnapshotHead, TempSnapshot)> {
         let pieces = pieces
             .into_iter()
             .map(|piece| Ok::<_, String>(SnapshotPiece { piece: Some(piece) }));
@@ -267,13 +267,13 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_arrives_is_what_was_sent() {
+    async fn received_files_equal_the_sent_files() {
         let (source, target) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
         let pieces = sent(source.path()).await;
         let (_, received) = take(target.path(), pieces).await.unwrap();
         for name in ["CURRENT", "000001.sst", "empty"] {
             let original = std::fs::read(source.path().join("sent/database").join(name)).unwrap();
-            let copy = std::fs::read(received.folder().database().join(name)).unwrap();
+            let copy = std::fs::read(received.directory().database().join(name)).unwrap();
             assert!(original == copy, "{name}");
         }
         drop(received);
@@ -281,7 +281,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_is_cut_off_or_changed_leaves_nothing() {
+    async fn truncated_or_corrupt_transfer_leaves_no_files() {
         let (source, target) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
         let pieces = sent(source.path()).await;
         for length in 0..pieces.len() {

@@ -173,7 +173,7 @@ mod tests {
     }
 
     #[test]
-    fn command_of_a_newer_version_is_not_kept_without_its_action() {
+    fn rejects_a_command_of_a_newer_version() {
         let entry = raft::Entry {
             log_id: Some(raft::LogId { term: 1, index: 2 }),
             payload: Some(raft::entry::Payload::Command(Command::default())),

@@ -21,7 +21,7 @@ use roadstead_proto::rpc::raft;
 use rocksdb::{ColumnFamily, ColumnFamilyDescriptor, DB, Direction, IteratorMode, WriteBatch};
 use tokio::sync::{mpsc, oneshot};
 
-use super::{Database, Watch, database_error, folder, options, torn};
+use super::{Database, Watch, database_error, directory, options, torn};
 use crate::consensus::{
     Entry, LogId, TypeConfig, Vote, decode_entry, decode_log_id, decode_vote, encode_entry,
     encode_log_id, encode_vote,
@@ -151,15 +151,15 @@ impl Flush {
 }
 
 impl LogStore {
-    /// Opens the log in `folder`, creating it if necessary.
-    pub(crate) fn open(folder: &Path) -> io::Result<Self> {
-        torn::mend(folder)?;
+    /// Opens the log in `directory`, creating it if necessary.
+    pub(crate) fn open(directory: &Path) -> io::Result<Self> {
+        torn::repair(directory)?;
         let cache = options::log_cache();
         let tables = [ENTRIES, META, options::UNUSED]
             .map(|name| ColumnFamilyDescriptor::new(name, options::log_table(&cache)));
-        let database = DB::open_cf_descriptors(&options::log_database(), folder, tables)
+        let database = DB::open_cf_descriptors(&options::log_database(), directory, tables)
             .map_err(database_error)?;
-        folder::sync_parent(folder)?;
+        directory::sync_parent(directory)?;
         let database = Arc::new(Database::new(database));
         let (flushes, waiting) = mpsc::channel(FLUSHES_WAITING_MAX);
         let flushed = Arc::clone(&database);
@@ -178,14 +178,14 @@ impl LogStore {
             identity: None,
             recorder,
         };
-        log.cut_behind_hole()?;
+        log.truncate_at_gap()?;
         Ok(log)
     }
 
     /// Truncates the log at the first gap. RocksDB may start a new write-ahead log before the end
     /// of the previous one is synced, and a power failure can lose any part of either. No entry
     /// after a gap was acknowledged, because an fsync covers all earlier writes.
-    fn cut_behind_hole(&self) -> io::Result<()> {
+    fn truncate_at_gap(&self) -> io::Result<()> {
         let table = self.table(ENTRIES)?;
         let first = self.purged()?.map_or(0, |purged| purged.index + 1);
         let from = first.to_be_bytes();
@@ -210,7 +210,7 @@ impl LogStore {
 
     /// Records the first durable vote in `identity`. Before that vote, this node has not
     /// participated in Raft: it acknowledges neither a vote nor an entry without saving one.
-    pub(crate) fn with_votes_said_in(mut self, identity: Arc<Identity>) -> Self {
+    pub(crate) fn with_identity(mut self, identity: Arc<Identity>) -> Self {
         self.identity = Some(identity);
         self
     }
@@ -313,7 +313,7 @@ impl LogStore {
             }
             let last = entries.last().map(|last| last.log_id.index);
             let expected = last.map_or(start, |last| last + 1);
-            if index != expected && (last.is_some() || self.is_behind_others(index)?) {
+            if index != expected && (last.is_some() || self.has_unpurged_before(index)?) {
                 let reason = format!("found Raft log entry {index}, expected {expected}");
                 return Err(io::Error::new(io::ErrorKind::InvalidData, reason));
             }
@@ -324,7 +324,7 @@ impl LogStore {
 
     /// Returns whether unpurged entries should precede `index`. A concurrent purge may have removed
     /// the start of the range being read.
-    fn is_behind_others(&self, index: u64) -> io::Result<bool> {
+    fn has_unpurged_before(&self, index: u64) -> io::Result<bool> {
         if let Some(purged) = self.purged()? {
             return Ok(index > purged.index + 1);
         }
@@ -422,7 +422,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         match &self.identity {
             Some(identity) => {
                 self.recorder.vote(identity.node, vote);
-                identity.begin().map_err(io::Error::other)
+                identity.set_voted().map_err(io::Error::other)
             }
             None => Ok(()),
         }

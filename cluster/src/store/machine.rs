@@ -17,7 +17,7 @@ use roadstead_proto::rpc::state::Settings;
 use tokio::task::spawn_blocking;
 
 use super::memo::Memo;
-use super::snapshot::{SnapshotFolder, SnapshotOf, Snapshots};
+use super::snapshot::{SnapshotDirectory, SnapshotOf, Snapshots};
 use super::state::StateStore;
 use super::transfers::Transfers;
 use crate::clock::unix_ms;
@@ -56,10 +56,10 @@ impl Builder {
 pub(super) type Waiting = (Entry, Option<ApplyResponder<TypeConfig>>);
 
 impl StateMachine {
-    /// Opens the state and the snapshots in `folder`.
-    pub(crate) fn open(folder: &Path) -> io::Result<Self> {
-        let state = StateStore::open(&folder.join("state"))?;
-        let snapshots = Snapshots::open(&folder.join("snapshots"))?;
+    /// Opens the state and the snapshots in `directory`.
+    pub(crate) fn open(directory: &Path) -> io::Result<Self> {
+        let state = StateStore::open(&directory.join("state"))?;
+        let snapshots = Snapshots::open(&directory.join("snapshots"))?;
         let applied = state.applied()?;
         Ok(Self {
             state,
@@ -81,7 +81,7 @@ impl StateMachine {
     }
 
     /// Defers snapshots while one of these transfers is in progress.
-    pub(crate) fn heed(&mut self, transfers: Arc<Transfers>) {
+    pub(crate) fn set_transfers(&mut self, transfers: Arc<Transfers>) {
         self.transfers = transfers;
     }
 
@@ -119,7 +119,7 @@ impl StateMachine {
     /// A follower may apply entries that a quorum has synced before it has synced them itself. A
     /// power failure can then keep the state and lose the end of the log. openraft restarts after
     /// the state with an empty log, which would leave a gap after the previous snapshot.
-    pub(crate) fn stand_in_for_log(&self, end: Option<LogId>) -> io::Result<()> {
+    pub(crate) fn snapshot_if_log_is_behind(&self, end: Option<LogId>) -> io::Result<()> {
         if end < self.applied.0 {
             self.builder().build()?;
         }
@@ -130,17 +130,17 @@ impl StateMachine {
     fn apply_batch(&mut self, batch: Vec<Waiting>) -> io::Result<()> {
         point(Point::Apply);
         let mut applied = self.applied.clone();
-        let (changes, answers) = self
+        let (changes, responses) = self
             .state
             .latest(|view| {
                 let view: &dyn View = &Memo::new(view);
                 let mut transaction = Transaction::new(view);
-                let mut answers = Vec::with_capacity(batch.len());
+                let mut responses = Vec::with_capacity(batch.len());
                 for (entry, responder) in batch {
                     let response = apply_entry(&mut transaction, &mut applied, entry)?;
-                    answers.push((responder, response));
+                    responses.push((responder, response));
                 }
-                Ok::<(Changes, Vec<_>), Fault>((transaction.into_changes(), answers))
+                Ok::<(Changes, Vec<_>), Fault>((transaction.into_changes(), responses))
             })
             .map_err(io::Error::other)?;
         let settings = keys::settings();
@@ -152,7 +152,7 @@ impl StateMachine {
         self.state.write(changes, &applied)?;
         point(Point::Applied);
         self.applied = applied;
-        for (responder, response) in answers {
+        for (responder, response) in responses {
             if let Some(responder) = responder {
                 responder.send(response);
             }
@@ -205,7 +205,7 @@ fn apply_entry(
 }
 
 impl RaftStateMachine<TypeConfig> for StateMachine {
-    type SnapshotData = SnapshotFolder;
+    type SnapshotData = SnapshotDirectory;
     type SnapshotBuilder = Builder;
 
     async fn applied_state(&mut self) -> io::Result<(Option<LogId>, StoredMembershipOf)> {
@@ -224,7 +224,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     }
 
     async fn try_create_snapshot_builder(&mut self, force: bool) -> Option<Builder> {
-        (force || !self.transfers.are_awaited()).then(|| self.builder())
+        (force || !self.transfers.defer_snapshots()).then(|| self.builder())
     }
 
     async fn get_snapshot_builder(&mut self) -> Builder {
@@ -234,7 +234,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     async fn install_snapshot(
         &mut self,
         meta: &SnapshotMeta,
-        snapshot: SnapshotFolder,
+        snapshot: SnapshotDirectory,
     ) -> io::Result<()> {
         let (state, snapshots) = (self.state.clone(), self.snapshots.clone());
         let applied = (meta.last_log_id, meta.last_membership.clone());
@@ -263,7 +263,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
 }
 
 impl RaftSnapshotBuilder<TypeConfig> for Builder {
-    type SnapshotData = SnapshotFolder;
+    type SnapshotData = SnapshotDirectory;
 
     async fn build_snapshot(&mut self) -> io::Result<SnapshotOf> {
         let builder = self.clone();

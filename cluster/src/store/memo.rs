@@ -25,12 +25,12 @@ impl View for Memo<'_> {
         if !matches!(table, Table::Settings | Table::Members | Table::Policy) {
             return self.view.get(table, key);
         }
-        let (mut rows, place) = (self.rows.borrow_mut(), (table, key.to_vec()));
-        if let Some(row) = rows.get(&place) {
+        let (mut rows, row_key) = (self.rows.borrow_mut(), (table, key.to_vec()));
+        if let Some(row) = rows.get(&row_key) {
             return Ok(row.clone());
         }
         let row = self.view.get(table, key)?;
-        rows.insert(place, row.clone());
+        rows.insert(row_key, row.clone());
         Ok(row)
     }
 

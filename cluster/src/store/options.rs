@@ -7,9 +7,9 @@ use rocksdb::{
 
 use crate::limits::{
     ARENA_BYTES, FILE_GROWTH, FIRST_LEVEL_BYTES, INDEX_PART_BYTES, INFO_LOG_BYTES_MAX,
-    INFO_LOGS_KEPT, LOG_CACHE_BYTES, LOG_UNWRITTEN_BYTES, OPEN_FILES_MAX, QUEUE_ROWS,
-    QUEUE_ROWS_REMOVED, STATE_CACHE_BYTES, STATE_UNWRITTEN_BYTES, TABLE_FILE_BYTES,
-    TABLE_UNWRITTEN_BYTES, TAGS_BLOCK_BYTES, WRITE_AHEAD_BYTES,
+    INFO_LOGS_KEPT, LOG_CACHE_BYTES, LOG_MEMTABLES_BYTES, MEMTABLE_BYTES, OPEN_FILES_MAX,
+    QUEUE_ROWS, QUEUE_TOMBSTONES, STATE_CACHE_BYTES, STATE_MEMTABLES_BYTES, TABLE_FILE_BYTES,
+    TAGS_BLOCK_BYTES, WRITE_AHEAD_BYTES,
 };
 use crate::metadata::Table;
 use crate::metadata::keys::{Front, first_parts};
@@ -23,10 +23,10 @@ pub(crate) const UNUSED: &str = rocksdb::DEFAULT_COLUMN_FAMILY_NAME;
 /// that prevent a rollback, or snapshots that an older member cannot read.
 const TABLE_FORMAT_VERSION: i32 = 7;
 
-/// Returns the options of the state database, whose memtables are accounted in `unwritten`.
-pub(crate) fn state_database(unwritten: &WriteBufferManager) -> Options {
+/// Returns the options of the state database, whose memtables are accounted in `memtables`.
+pub(crate) fn state_database(memtables: &WriteBufferManager) -> Options {
     let mut options = database();
-    options.set_write_buffer_manager(unwritten);
+    options.set_write_buffer_manager(memtables);
     options
 }
 
@@ -38,8 +38,8 @@ pub(crate) fn reading() -> Options {
 /// Creates the manager that accounts for the state's memtables and flushes them above a limit.
 /// Writers wait in `state.rs` instead of here: a writer stalled by RocksDB (`allow_stall`) is not
 /// woken when a flush fails, so a full disk would block it forever.
-pub(crate) fn state_unwritten() -> WriteBufferManager {
-    WriteBufferManager::new_write_buffer_manager(STATE_UNWRITTEN_BYTES, false)
+pub(crate) fn state_memtables() -> WriteBufferManager {
+    WriteBufferManager::new_write_buffer_manager(STATE_MEMTABLES_BYTES, false)
 }
 
 /// Returns the options of a state table. All tables share `cache`. If a table is searched by key
@@ -66,7 +66,7 @@ pub(crate) fn state_table(cache: &Cache, of: Option<Table>) -> Options {
     if of.is_some_and(Table::is_queue) {
         // Otherwise every scan of a queue would skip over all tombstones until there are enough
         // files to trigger a compaction.
-        options.add_compact_on_deletion_collector_factory(QUEUE_ROWS, QUEUE_ROWS_REMOVED, 0.0);
+        options.add_compact_on_deletion_collector_factory(QUEUE_ROWS, QUEUE_TOMBSTONES, 0.0);
     }
     if let Some(front) = sought_by {
         // Never change the function behind a name, because the filters on disk were built with it.
@@ -97,7 +97,7 @@ pub(crate) fn state_cache() -> Cache {
 /// Returns the options of the log database.
 pub(crate) fn log_database() -> Options {
     let mut options = database();
-    options.set_db_write_buffer_size(LOG_UNWRITTEN_BYTES);
+    options.set_db_write_buffer_size(LOG_MEMTABLES_BYTES);
     // Damage to an fsynced entry in the middle of the log must stop the node. Only a torn tail,
     // which was never acknowledged, may be truncated.
     options.set_wal_recovery_mode(DBRecoveryMode::TolerateCorruptedTailRecords);
@@ -147,7 +147,7 @@ fn blocks(cache: &Cache) -> BlockBasedOptions {
 fn table(blocks: &BlockBasedOptions) -> Options {
     let mut options = Options::default();
     options.set_block_based_table_factory(blocks);
-    options.set_write_buffer_size(TABLE_UNWRITTEN_BYTES);
+    options.set_write_buffer_size(MEMTABLE_BYTES);
     options.set_arena_block_size(ARENA_BYTES);
     options.set_compression_type(DBCompressionType::Lz4);
     options

@@ -13,7 +13,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use openraft::Snapshot;
 use roadstead_crash::{Point, point};
 
-use super::folder;
+use super::directory;
 use crate::consensus::{
     Applied, CommittedLeaderId, Peer, SnapshotMeta, decode_applied, encode_applied,
 };
@@ -27,15 +27,15 @@ const PARTIAL: &str = "new.partial";
 const OBSOLETE: &str = "obsolete";
 
 /// A snapshot with its position.
-pub(crate) type SnapshotOf = Snapshot<CommittedLeaderId, u64, Peer, SnapshotFolder>;
+pub(crate) type SnapshotOf = Snapshot<CommittedLeaderId, u64, Peer, SnapshotDirectory>;
 
 /// A local directory that contains a snapshot.
 #[derive(Debug, Clone)]
-pub(crate) struct SnapshotFolder {
+pub(crate) struct SnapshotDirectory {
     path: PathBuf,
 }
 
-impl SnapshotFolder {
+impl SnapshotDirectory {
     /// Refers to the snapshot at `path`, which may have been received from another node.
     pub(crate) fn at(path: &Path) -> Self {
         Self {
@@ -54,7 +54,7 @@ impl SnapshotFolder {
 pub(crate) struct Snapshots {
     root: PathBuf,
     /// Held while a snapshot is created, because that removes everything else in `root`.
-    making: Arc<Mutex<()>>,
+    creating: Arc<Mutex<()>>,
     newest: Arc<Mutex<Option<SnapshotOf>>>,
 }
 
@@ -62,12 +62,12 @@ impl Snapshots {
     /// Opens the snapshots in `root`, and removes any that a crash left partly created or partly
     /// removed.
     pub(crate) fn open(root: &Path) -> io::Result<Self> {
-        folder::create(root)?;
+        directory::create(root)?;
         let mut newest = None::<SnapshotOf>;
         for entry in fs::read_dir(root)? {
             let path = entry?.path();
             if path.extension().is_some() {
-                folder::remove(&path)?;
+                directory::remove(&path)?;
                 continue;
             }
             let meta = meta_of(&decode_applied(&fs::read(path.join(POSITION))?)?);
@@ -75,16 +75,16 @@ impl Snapshots {
                 .as_ref()
                 .is_none_or(|newest| meta.last_log_id > newest.meta.last_log_id)
             {
-                let snapshot = SnapshotFolder { path };
+                let snapshot = SnapshotDirectory { path };
                 newest = Some(Snapshot { meta, snapshot });
             }
         }
         // The process that created the newest snapshot may have crashed before this sync, and log
         // purges rely on that snapshot.
-        folder::sync(root)?;
+        directory::sync(root)?;
         Ok(Self {
             root: root.to_owned(),
-            making: Arc::default(),
+            creating: Arc::default(),
             newest: Arc::new(Mutex::new(newest)),
         })
     }
@@ -95,11 +95,11 @@ impl Snapshots {
         &self,
         fill: impl FnOnce(&Path) -> io::Result<Applied>,
     ) -> io::Result<SnapshotOf> {
-        let _making = self.making.lock().unwrap_or_else(PoisonError::into_inner);
+        let _creating = self.creating.lock().unwrap_or_else(PoisonError::into_inner);
         point(Point::SnapshotTake);
         let partial = self.root.join(PARTIAL);
-        folder::remove(&partial)?;
-        folder::create(&partial)?;
+        directory::remove(&partial)?;
+        directory::create(&partial)?;
         let applied = fill(&partial.join(DATABASE))?;
         let meta = meta_of(&applied);
         if let Some(newest) = self.newest()
@@ -107,18 +107,18 @@ impl Snapshots {
         {
             // The same position implies the same state, and a later snapshot may have been
             // installed concurrently.
-            folder::remove(&partial)?;
+            directory::remove(&partial)?;
             return Ok(newest);
         }
         point(Point::SnapshotFilled);
-        folder::replace_file(&partial.join(POSITION), &encode_applied(&applied))?;
+        directory::replace_file(&partial.join(POSITION), &encode_applied(&applied))?;
         point(Point::SnapshotRename);
         let path = self.root.join(name_of(&meta));
         fs::rename(&partial, &path)?;
         point(Point::SnapshotRenamed);
-        folder::sync(&self.root)?;
+        directory::sync(&self.root)?;
         point(Point::SnapshotKept);
-        let snapshot = SnapshotFolder { path };
+        let snapshot = SnapshotDirectory { path };
         let made = Snapshot { meta, snapshot };
         *self.lock_newest() = Some(made.clone());
         self.remove_others(&made.snapshot)?;
@@ -130,19 +130,19 @@ impl Snapshots {
     pub(crate) fn keep(
         &self,
         applied: &Applied,
-        received: &SnapshotFolder,
-    ) -> io::Result<SnapshotFolder> {
+        received: &SnapshotDirectory,
+    ) -> io::Result<SnapshotDirectory> {
         if received.path.parent() == Some(self.root.as_path()) {
             return Ok(received.clone());
         }
         let made = self.create(|target| {
-            folder::copy_database(&received.database(), target)?;
+            directory::copy_database(&received.database(), target)?;
             Ok(applied.clone())
         });
         Ok(made?.snapshot)
     }
 
-    fn remove_others(&self, kept: &SnapshotFolder) -> io::Result<()> {
+    fn remove_others(&self, kept: &SnapshotDirectory) -> io::Result<()> {
         for entry in fs::read_dir(&self.root)? {
             let path = entry?.path();
             if path != kept.path {
@@ -156,17 +156,17 @@ impl Snapshots {
     /// has a final name.
     fn remove(&self, path: &Path) -> io::Result<()> {
         if path.extension().is_some() {
-            return folder::remove(path);
+            return directory::remove(path);
         }
         let obsolete = path.with_extension(OBSOLETE);
-        folder::remove(&obsolete)?;
+        directory::remove(&obsolete)?;
         match fs::rename(path, &obsolete) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
             renamed => renamed?,
         }
-        folder::sync(&self.root)?;
+        directory::sync(&self.root)?;
         point(Point::SnapshotRetired);
-        folder::remove(&obsolete)
+        directory::remove(&obsolete)
     }
 
     /// Returns the newest snapshot.
@@ -219,7 +219,7 @@ mod tests {
     }
 
     #[test]
-    fn newest_snapshot_is_kept_alone() {
+    fn keeps_only_the_newest_snapshot() {
         let root = tempfile::tempdir().unwrap();
         let snapshots = Snapshots::open(root.path()).unwrap();
         assert_eq!(newest(&snapshots), None);
@@ -238,7 +238,7 @@ mod tests {
     }
 
     #[test]
-    fn half_of_a_snapshot_is_none() {
+    fn removes_partial_snapshots_when_opened() {
         let root = tempfile::tempdir().unwrap();
         let snapshots = Snapshots::open(root.path()).unwrap();
         create(&snapshots, 5);

@@ -19,9 +19,9 @@ use rocksdb::{
     Snapshot, WriteBatch, WriteBufferManager,
 };
 
-use super::{Database, Watch, database_error, folder, options, torn};
+use super::{Database, Watch, database_error, directory, options, torn};
 use crate::consensus::{Applied, Membership, decode_applied, encode_applied};
-use crate::limits::{MERGING_BYTES_MAX, STATE_UNWRITTEN_BYTES};
+use crate::limits::{COMPACTION_BYTES_MAX, STATE_MEMTABLES_BYTES};
 use crate::metadata::transaction::Changes;
 use crate::metadata::view::Row;
 use crate::metadata::{Fault, Table, View};
@@ -45,7 +45,7 @@ pub(crate) struct StateStore {
 struct Generation {
     number: u64,
     database: Database,
-    unwritten: WriteBufferManager,
+    memtables: WriteBufferManager,
     files: Files,
 }
 
@@ -73,7 +73,7 @@ struct Files {
 impl Drop for Files {
     fn drop(&mut self) {
         if self.is_obsolete.load(Ordering::Acquire)
-            && let Err(error) = folder::remove(&self.path)
+            && let Err(error) = directory::remove(&self.path)
         {
             // It is removed at the next start instead.
             tracing::warn!(path = %self.path.display(), %error, "failed to remove old metadata");
@@ -84,7 +84,7 @@ impl Drop for Files {
 impl StateStore {
     /// Opens the current generation in `root`, or creates the first one.
     pub(crate) fn open(root: &Path) -> io::Result<Self> {
-        folder::create(root)?;
+        directory::create(root)?;
         let mut number = match fs::read_to_string(root.join(CURRENT)) {
             Ok(text) => text.trim().parse().map_err(|_| {
                 io::Error::new(
@@ -93,7 +93,7 @@ impl StateStore {
                 )
             })?,
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
-                folder::replace_file(&root.join(CURRENT), b"1\n")?;
+                directory::replace_file(&root.join(CURRENT), b"1\n")?;
                 1
             }
             Err(error) => return Err(error),
@@ -106,7 +106,7 @@ impl StateStore {
             // Use an unused number, because an interrupted installation may have left a partial
             // generation.
             number = highest(root)? + 1;
-            folder::replace_file(&root.join(CURRENT), format!("{number}\n").as_bytes())?;
+            directory::replace_file(&root.join(CURRENT), format!("{number}\n").as_bytes())?;
         }
         let store = Self {
             root: root.to_owned(),
@@ -122,7 +122,7 @@ impl StateStore {
             let entry = entry?;
             let is_generation = entry.file_type()?.is_dir();
             if is_generation && entry.file_name().to_str() != Some(&number.to_string()) {
-                folder::remove(&entry.path())?;
+                directory::remove(&entry.path())?;
             }
         }
         Ok(())
@@ -143,35 +143,35 @@ impl StateStore {
         move || {
             let generation = generation.upgrade();
             let bytes = generation.map_or(0, |generation| current(&generation).file_bytes());
-            bytes.min(MERGING_BYTES_MAX)
+            bytes.min(COMPACTION_BYTES_MAX)
         }
     }
 
     /// Returns the size of the memtables in bytes, as RocksDB accounts for it.
     #[cfg(test)]
-    pub(crate) fn unwritten_bytes(&self) -> usize {
-        self.current().unwritten.get_usage()
+    pub(crate) fn memtable_bytes(&self) -> usize {
+        self.current().memtables.get_usage()
     }
 
     /// Exposes the database to tests that measure RocksDB's resource use.
     #[cfg(test)]
-    pub(crate) fn with_database<T>(&self, look: impl FnOnce(&DB) -> T) -> T {
-        look(&self.current().database)
+    pub(crate) fn with_database<T>(&self, query: impl FnOnce(&DB) -> T) -> T {
+        query(&self.current().database)
     }
 
     /// Flushes all memtables.
     #[cfg(test)]
-    pub(crate) fn write_out(&self) -> io::Result<()> {
-        self.current().write_out()
+    pub(crate) fn flush_memtables(&self) -> io::Result<()> {
+        self.current().flush_memtables()
     }
 
     /// Runs a query on a consistent snapshot of the state.
-    pub(crate) fn view<T>(&self, look: impl FnOnce(&dyn View) -> T) -> T {
+    pub(crate) fn view<T>(&self, query: impl FnOnce(&dyn View) -> T) -> T {
         let generation = self.current();
         let snapshot = generation.database.snapshot();
         let mut at = ReadOptions::default();
         at.set_snapshot(&snapshot);
-        look(&SnapshotView {
+        query(&SnapshotView {
             generation: &generation,
             snapshot: &snapshot,
             at,
@@ -212,8 +212,8 @@ impl StateStore {
 
     /// Runs a query on the latest state without a snapshot. The result is consistent only for the
     /// writer.
-    pub(crate) fn latest<T>(&self, look: impl FnOnce(&dyn View) -> T) -> T {
-        look(&LatestView {
+    pub(crate) fn latest<T>(&self, query: impl FnOnce(&dyn View) -> T) -> T {
+        query(&LatestView {
             generation: &self.current(),
             at: ReadOptions::default(),
         })
@@ -228,8 +228,8 @@ impl StateStore {
     /// full.
     pub(crate) fn write(&self, changes: Changes, applied: &Applied) -> io::Result<()> {
         let generation = self.current();
-        if generation.unwritten.get_usage() >= STATE_UNWRITTEN_BYTES {
-            generation.write_out()?;
+        if generation.memtables.get_usage() >= STATE_MEMTABLES_BYTES {
+            generation.flush_memtables()?;
         }
         let mut batch = WriteBatch::default();
         for ((table, key), row) in changes {
@@ -252,7 +252,7 @@ impl StateStore {
         checkpoint
             .create_checkpoint(target)
             .map_err(database_error)?;
-        folder::sync_files(target)?;
+        directory::sync_files(target)?;
         position_in(target)
     }
 
@@ -260,10 +260,10 @@ impl StateStore {
     pub(crate) fn install(&self, source: &Path) -> io::Result<()> {
         let number = self.current().number + 1;
         let target = self.root.join(number.to_string());
-        folder::remove(&target)?;
-        folder::copy_database(source, &target)?;
+        directory::remove(&target)?;
+        directory::copy_database(source, &target)?;
         let fresh = Arc::new(Generation::open(&self.root, number)?);
-        folder::replace_file(&self.root.join(CURRENT), format!("{number}\n").as_bytes())?;
+        directory::replace_file(&self.root.join(CURRENT), format!("{number}\n").as_bytes())?;
         let mut generation = self
             .generation
             .write()
@@ -274,12 +274,12 @@ impl StateStore {
     }
 }
 
-/// Returns the log position of the state database in `folder`, without modifying it.
+/// Returns the log position of the state database in `directory`, without modifying it.
 ///
 /// # Errors
 /// If the database cannot be opened or its position cannot be read.
-pub(crate) fn position_in(folder: &Path) -> io::Result<Applied> {
-    let database = DB::open_cf_for_read_only(&options::reading(), folder, [RAFT], false);
+pub(crate) fn position_in(directory: &Path) -> io::Result<Applied> {
+    let database = DB::open_cf_for_read_only(&options::reading(), directory, [RAFT], false);
     applied_in(&database.map_err(database_error)?)
 }
 
@@ -296,15 +296,15 @@ fn table_in<'d>(database: &'d DB, name: &str) -> io::Result<&'d ColumnFamily> {
     database.cf_handle(name).ok_or_else(absent)
 }
 
-/// Overwrites the log position of the state database in `folder`.
+/// Overwrites the log position of the state database in `directory`.
 ///
 /// # Errors
 /// If the database cannot be opened or written.
-pub(crate) fn place_in(folder: &Path, applied: &Applied) -> io::Result<()> {
+pub(crate) fn set_position_in(directory: &Path, applied: &Applied) -> io::Result<()> {
     let cache = options::state_cache();
-    let tables = descriptors(&cache, folder);
-    let settings = options::state_database(&options::state_unwritten());
-    let database = DB::open_cf_descriptors(&settings, folder, tables).map_err(database_error)?;
+    let tables = descriptors(&cache, directory);
+    let settings = options::state_database(&options::state_memtables());
+    let database = DB::open_cf_descriptors(&settings, directory, tables).map_err(database_error)?;
     let table = table_in(&database, RAFT)?;
     let mut batch = WriteBatch::default();
     batch.put_cf(table, APPLIED, encode_applied(applied));
@@ -364,13 +364,13 @@ impl Generation {
     }
 
     fn open(root: &Path, number: u64) -> io::Result<Self> {
-        let (cache, unwritten) = (options::state_cache(), options::state_unwritten());
+        let (cache, memtables) = (options::state_cache(), options::state_memtables());
         let path = root.join(number.to_string());
-        torn::mend(&path)?;
+        torn::repair(&path)?;
         let tables = descriptors(&cache, &path);
-        let settings = options::state_database(&unwritten);
+        let settings = options::state_database(&memtables);
         let database = DB::open_cf_descriptors(&settings, &path, tables).map_err(database_error)?;
-        folder::sync_parent(&path)?;
+        directory::sync_parent(&path)?;
         let database = Database::new(database);
         let files = Files {
             path,
@@ -379,13 +379,13 @@ impl Generation {
         Ok(Self {
             number,
             database,
-            unwritten,
+            memtables,
             files,
         })
     }
 
     /// Flushes all memtables, and waits until that completes or fails.
-    fn write_out(&self) -> io::Result<()> {
+    fn flush_memtables(&self) -> io::Result<()> {
         let tables = tables().map(|(name, _)| self.table(name));
         let tables = tables.collect::<io::Result<Vec<_>>>()?;
         self.database

@@ -32,23 +32,23 @@ mod torn;
 
 /// Opens an empty state and returns it with its log position.
 fn opened() -> (TempDir, StateStore, Applied) {
-    let folder = tempfile::tempdir().expect("a temporary folder");
-    let state = StateStore::open(folder.path()).expect("the state opens");
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let state = StateStore::open(directory.path()).expect("the state opens");
     let applied = state.applied().expect("it has a position");
-    (folder, state, applied)
+    (directory, state, applied)
 }
 
 #[tokio::test]
-async fn a_vote_that_is_kept_is_said_in_the_identity() {
-    let folder = tempfile::tempdir().unwrap();
-    let identity = Arc::new(Identity::open(folder.path()).unwrap());
-    let log = LogStore::open(&folder.path().join("log")).unwrap();
-    let mut log = log.with_votes_said_in(Arc::clone(&identity));
-    assert!(!identity.has_begun());
+async fn saving_a_vote_is_recorded_in_the_identity() {
+    let directory = tempfile::tempdir().unwrap();
+    let identity = Arc::new(Identity::open(directory.path()).unwrap());
+    let log = LogStore::open(&directory.path().join("log")).unwrap();
+    let mut log = log.with_identity(Arc::clone(&identity));
+    assert!(!identity.has_voted());
     log.save_vote(&Vote::new(1, 1)).await.unwrap();
-    assert!(identity.has_begun());
+    assert!(identity.has_voted());
     drop((log, identity));
-    assert!(Identity::open(folder.path()).unwrap().has_begun());
+    assert!(Identity::open(directory.path()).unwrap().has_voted());
 }
 
 /// Returns a RocksDB performance counter for `work`, which must run on this thread.
@@ -85,8 +85,8 @@ fn entry_of(index: u64, action: Action) -> Entry {
 /// This version would apply them with the meaning of the lower level.
 #[tokio::test]
 async fn entries_of_a_higher_feature_level_are_not_applied() {
-    let folder = tempfile::tempdir().unwrap();
-    let mut machine = StateMachine::open(folder.path()).unwrap();
+    let directory = tempfile::tempdir().unwrap();
+    let mut machine = StateMachine::open(directory.path()).unwrap();
     machine.set_feature_level_max(1).unwrap();
     let found = FoundCluster {
         feature_level: 1,
@@ -106,17 +106,17 @@ async fn entries_of_a_higher_feature_level_are_not_applied() {
 
 /// The receiver may stall for a long time, while the log keeps growing.
 #[tokio::test]
-async fn no_snapshot_is_made_while_one_is_sent_unless_room_is_short() {
-    let folder = tempfile::tempdir().unwrap();
-    let mut machine = StateMachine::open(folder.path()).unwrap();
+async fn transfers_defer_snapshots_unless_disk_space_is_low() {
+    let directory = tempfile::tempdir().unwrap();
+    let mut machine = StateMachine::open(directory.path()).unwrap();
     let transfers = Arc::new(Transfers::default());
-    machine.heed(Arc::clone(&transfers));
+    machine.set_transfers(Arc::clone(&transfers));
     let transfer = transfers.begin().await;
     assert!(machine.try_create_snapshot_builder(false).await.is_none());
-    transfers.set_room_short(true);
+    transfers.set_space_low(true);
     assert!(machine.try_create_snapshot_builder(false).await.is_some());
     transfers.wait().await;
-    transfers.set_room_short(false);
+    transfers.set_space_low(false);
     drop(transfer);
     assert!(machine.try_create_snapshot_builder(false).await.is_some());
 }
@@ -124,8 +124,8 @@ async fn no_snapshot_is_made_while_one_is_sent_unless_room_is_short() {
 /// A node that applied the entries after a gap would diverge permanently.
 #[tokio::test]
 async fn a_log_with_a_hole_is_not_read() {
-    let folder = tempfile::tempdir().unwrap();
-    let mut log = LogStore::open(folder.path()).unwrap();
+    let directory = tempfile::tempdir().unwrap();
+    let mut log = LogStore::open(directory.path()).unwrap();
     let entries = [0, 1, 3].map(|index| entry(index, Vec::new()));
     log.append(entries, IOFlushed::noop()).await.unwrap();
     assert_eq!(log.try_get_log_entries(0..2).await.unwrap().len(), 2);
@@ -139,25 +139,25 @@ async fn a_log_with_a_hole_is_not_read() {
 
 /// A scan of a queue must not skip over the tombstones of all former rows.
 #[test]
-fn what_has_left_a_queue_is_not_passed_over_again() {
+fn tombstones_in_a_queue_table_are_compacted() {
     const ROWS: u64 = 2_000;
-    let (_folder, state, applied) = opened();
+    let (_directory, state, applied) = opened();
     let write = |row: Option<Vec<u8>>| {
         let at = |number: u64| (Table::Candidates, number.to_be_bytes().to_vec());
         let rows = (0..ROWS).map(|number| (at(number), row.clone()));
         state.write(rows.collect(), &applied).unwrap();
-        state.write_out().unwrap();
+        state.flush_memtables().unwrap();
     };
     write(Some(Vec::new()));
     write(None);
-    let passed_over = || {
+    let skipped = || {
         counted(PerfMetric::InternalDeleteSkippedCount, || {
-            let look = |view: &dyn View| view.scan(Table::Candidates, &[], &[], 1).unwrap();
-            assert_eq!(state.view(look), []);
+            let query = |view: &dyn View| view.scan(Table::Candidates, &[], &[], 1).unwrap();
+            assert_eq!(state.view(query), []);
         })
     };
     let deadline = Instant::now() + Duration::from_secs(20);
-    while passed_over() > 0 {
+    while skipped() > 0 {
         assert!(Instant::now() < deadline, "their marks stay");
         thread::yield_now();
     }
@@ -165,8 +165,8 @@ fn what_has_left_a_queue_is_not_passed_over_again() {
 
 /// Tags and manifest bodies share a column family.
 #[test]
-fn neighbours_in_a_column_family_are_told_apart() {
-    let (_folder, state, applied) = opened();
+fn tables_that_share_a_column_family_are_isolated() {
+    let (_directory, state, applied) = opened();
     let repositories = ["a", "a-b", "a/b", "a0"];
     let rows = repositories.iter().flat_map(|name| {
         let tags = ["latest", "sha256", "v1"].map(|tag| keys::tag(name, tag));
@@ -192,8 +192,8 @@ fn neighbours_in_a_column_family_are_told_apart() {
 
 /// Snapshots are taken while entries are being applied.
 #[test]
-fn copy_of_a_changing_state_is_of_one_position() {
-    let (_folder, state, (_, membership)) = opened();
+fn checkpoint_is_consistent_during_concurrent_writes() {
+    let (_directory, state, (_, membership)) = opened();
     let tables = [Table::Repositories, Table::Unheld];
     let write = |index: u64| {
         let log_id = decode_log_id(&raft::LogId { term: 1, index });
@@ -209,7 +209,7 @@ fn copy_of_a_changing_state_is_of_one_position() {
             let copy = copies.path().join(number.to_string());
             let (position, _) = state.checkpoint(&copy).unwrap();
             let index = position.map_or(0, |log_id| log_id.index);
-            let (_folder, installed, _) = opened();
+            let (_directory, installed, _) = opened();
             installed.install(&copy).unwrap();
             for table in tables {
                 let row = installed.view(|view| view.get(table, &[0])).unwrap();
@@ -232,10 +232,10 @@ struct Builder;
 
 impl StoreBuilder<TypeConfig, LogStore, StateMachine, TempDir> for Builder {
     async fn build(&self) -> Result<(TempDir, LogStore, StateMachine), StorageError<TypeConfig>> {
-        let folder = tempfile::tempdir().expect("a temporary folder");
-        let log = LogStore::open(&folder.path().join("log")).expect("the log opens");
-        let machine = StateMachine::open(folder.path()).expect("the state opens");
-        Ok((folder, log, machine))
+        let directory = tempfile::tempdir().expect("a temporary directory");
+        let log = LogStore::open(&directory.path().join("log")).expect("the log opens");
+        let machine = StateMachine::open(directory.path()).expect("the state opens");
+        Ok((directory, log, machine))
     }
 }
 

@@ -37,22 +37,22 @@ const SECTOR: usize = 512;
 /// The file that keeps the most recently truncated data.
 const TORN: &str = "torn";
 
-/// Repairs the closed database in `folder`, if there is one. It checks the `MANIFEST`, the newest
-/// write-ahead log that contains a write, and any empty logs after it. Older logs are synced before
-/// a write in a newer one is acknowledged, so a hole in them may be damage and is left for RocksDB
-/// to reject.
-pub(crate) fn mend(folder: &Path) -> io::Result<()> {
-    let current = match fs::read_to_string(folder.join("CURRENT")) {
+/// Repairs the closed database in `directory`, if there is one. It checks the `MANIFEST`, the
+/// newest write-ahead log that contains a write, and any empty logs after it. Older logs are synced
+/// before a write in a newer one is acknowledged, so a hole in them may be damage and is left for
+/// RocksDB to reject.
+pub(crate) fn repair(directory: &Path) -> io::Result<()> {
+    let current = match fs::read_to_string(directory.join("CURRENT")) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
         current => current?,
     };
-    let tables = folder.join(current.trim());
+    let tables = directory.join(current.trim());
     // RocksDB reports a missing `MANIFEST` itself.
     if tables.exists() {
-        mend_log(&tables)?;
+        repair_log(&tables)?;
     }
-    for log in write_ahead_logs(folder)?.iter().rev() {
-        if mend_log(log)?.is_some() {
+    for log in write_ahead_logs(directory)?.iter().rev() {
+        if repair_log(log)?.is_some() {
             break;
         }
     }
@@ -64,8 +64,8 @@ pub(crate) fn mend(folder: &Path) -> io::Result<()> {
 /// RocksDB syncs a finished log shortly after it starts the next. A power failure in between may
 /// keep the new log and lose all or the end of the previous one, which a sequential replay does not
 /// detect. RocksDB never starts a new log while the current one is empty.
-pub(crate) fn is_gapless(folder: &Path) -> io::Result<bool> {
-    let logs = write_ahead_logs(folder)?;
+pub(crate) fn is_gapless(directory: &Path) -> io::Result<bool> {
+    let logs = write_ahead_logs(directory)?;
     let logs = logs.iter().map(|log| Ok(Contents::read(log)?.rows));
     let logs = logs.collect::<io::Result<Vec<_>>>()?;
     Ok(logs.windows(2).all(|pair| match pair {
@@ -127,9 +127,9 @@ impl Contents {
 }
 
 /// Returns the paths of the write-ahead logs, oldest first.
-fn write_ahead_logs(folder: &Path) -> io::Result<Vec<PathBuf>> {
+fn write_ahead_logs(directory: &Path) -> io::Result<Vec<PathBuf>> {
     let mut logs = Vec::new();
-    for file in fs::read_dir(folder)? {
+    for file in fs::read_dir(directory)? {
         let path = file?.path();
         let number = path
             .file_stem()
@@ -143,7 +143,7 @@ fn write_ahead_logs(folder: &Path) -> io::Result<Vec<PathBuf>> {
 }
 
 /// Truncates a log where it is torn, and returns the sequence numbers of its rows.
-fn mend_log(path: &Path) -> io::Result<Option<Range<u64>>> {
+fn repair_log(path: &Path) -> io::Result<Option<Range<u64>>> {
     let contents = Contents::read(path)?;
     if let Some(length) = contents.torn_at {
         cut(path, length)?;

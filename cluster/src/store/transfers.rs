@@ -13,30 +13,30 @@ use tokio::sync::{RwLock, RwLockReadGuard};
 #[derive(Debug, Default)]
 pub(crate) struct Transfers {
     // Each transfer holds a read lock.
-    under_way: RwLock<()>,
-    is_room_short: AtomicBool,
+    in_progress: RwLock<()>,
+    is_space_low: AtomicBool,
 }
 
 impl Transfers {
     /// Registers a transfer, which lasts until the guard is dropped.
     pub(crate) async fn begin(&self) -> RwLockReadGuard<'_, ()> {
-        self.under_way.read().await
+        self.in_progress.read().await
     }
 
     /// Sets whether disk space is so low that the log must be purged despite transfers.
-    pub(crate) fn set_room_short(&self, is_room_short: bool) {
-        self.is_room_short.store(is_room_short, Relaxed);
+    pub(crate) fn set_space_low(&self, is_space_low: bool) {
+        self.is_space_low.store(is_space_low, Relaxed);
     }
 
     /// Returns whether a new snapshot must wait for a transfer.
-    pub(crate) fn are_awaited(&self) -> bool {
-        !self.is_room_short.load(Relaxed) && self.under_way.try_write().is_err()
+    pub(crate) fn defer_snapshots(&self) -> bool {
+        !self.is_space_low.load(Relaxed) && self.in_progress.try_write().is_err()
     }
 
     /// Waits until a snapshot may be taken.
     pub(crate) async fn wait(&self) {
-        if self.are_awaited() {
-            drop(self.under_way.write().await);
+        if self.defer_snapshots() {
+            drop(self.in_progress.write().await);
         }
     }
 }

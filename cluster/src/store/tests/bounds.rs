@@ -23,8 +23,8 @@ use crate::consensus::Entry;
 use crate::limits::{
     ARENA_BYTES, BATCH_BYTES_MAX, BATCH_ENTRIES_MAX, ENTRIES_READ_BYTES_MAX, FILE_GROWTH,
     FIRST_LEVEL_BYTES, FLUSHES_WAITING_MAX, INDEX_PART_BYTES, INFO_LOG_BYTES_MAX, INFO_LOGS_KEPT,
-    LOG_CACHE_BYTES, LOG_UNWRITTEN_BYTES, OPEN_FILES_MAX, STATE_CACHE_BYTES, STATE_UNWRITTEN_BYTES,
-    TABLE_FILE_BYTES, TABLE_UNWRITTEN_BYTES, TAGS_BLOCK_BYTES, WRITE_AHEAD_BYTES,
+    LOG_CACHE_BYTES, LOG_MEMTABLES_BYTES, MEMTABLE_BYTES, OPEN_FILES_MAX, STATE_CACHE_BYTES,
+    STATE_MEMTABLES_BYTES, TABLE_FILE_BYTES, TAGS_BLOCK_BYTES, WRITE_AHEAD_BYTES,
 };
 use crate::metadata::Table;
 use crate::metadata::transaction::Changes;
@@ -76,7 +76,7 @@ fn check_cache(database: &DB, tables: &[&str], bytes_max: usize) {
 }
 
 /// Returns the table and key of a row. Rows are spread evenly over the tables.
-fn place(number: u64) -> (Table, Vec<u8>) {
+fn row_key(number: u64) -> (Table, Vec<u8>) {
     let table = Table::ALL[number as usize % Table::ALL.len()];
     (table, number.to_be_bytes().to_vec())
 }
@@ -85,26 +85,26 @@ fn place(number: u64) -> (Table, Vec<u8>) {
 fn writes() -> impl Iterator<Item = Changes> {
     (0..ROWS).step_by(ROWS_PER_WRITE as usize).map(|first| {
         let numbers = first..first + ROWS_PER_WRITE;
-        let rows = numbers.map(|number| (place(number), Some(row(number))));
+        let rows = numbers.map(|number| (row_key(number), Some(row(number))));
         rows.collect()
     })
 }
 
 #[test]
 fn memory_of_the_state_is_bounded() {
-    let (_folder, state, applied) = opened();
+    let (_directory, state, applied) = opened();
     let tables: Vec<&str> = Table::homes().map(Table::name).collect();
     let mut most = 0;
     for changes in writes() {
         state.write(changes, &applied).unwrap();
-        most = most.max(state.unwritten_bytes());
+        most = most.max(state.memtable_bytes());
     }
     // One write and the newly allocated memtables may exceed the limit.
-    let expected = STATE_UNWRITTEN_BYTES / 2..=STATE_UNWRITTEN_BYTES + (4 << 20);
+    let expected = STATE_MEMTABLES_BYTES / 2..=STATE_MEMTABLES_BYTES + (4 << 20);
     assert!(expected.contains(&most), "{most} bytes were not written");
     state.view(|view| {
         for number in 0..ROWS {
-            let (table, key) = place(number * 7_919 % ROWS);
+            let (table, key) = row_key(number * 7_919 % ROWS);
             assert!(view.get(table, &key).unwrap().is_some());
         }
     });
@@ -112,21 +112,21 @@ fn memory_of_the_state_is_bounded() {
 }
 
 #[test]
-fn tables_with_few_rows_take_little() {
-    let (_folder, state, applied) = opened();
+fn small_tables_use_little_memory() {
+    let (_directory, state, applied) = opened();
     let tables = Table::homes().count();
     // Write more than fits in a memtable's inline block, so that each one allocates.
     let numbers = 0..4 * Table::ALL.len() as u64;
-    let rows = numbers.map(|number| (place(number), Some(row(number))));
+    let rows = numbers.map(|number| (row_key(number), Some(row(number))));
     state.write(rows.collect(), &applied).unwrap();
     let expected = tables * ARENA_BYTES..=2 * (tables + 2) * ARENA_BYTES;
-    let taken = state.unwritten_bytes();
+    let taken = state.memtable_bytes();
     assert!(expected.contains(&taken), "{taken} bytes are taken");
 }
 
 /// Creates FIFOs in place of the next SST files, and returns their read ends. A flush blocks when
 /// its FIFO is full, and fails when the reader closes it.
-fn hold_up_tables(folder: &Path) -> Vec<(PathBuf, File)> {
+fn block_flushes(directory: &Path) -> Vec<(PathBuf, File)> {
     let number = |file: io::Result<DirEntry>| {
         let name = file.unwrap().file_name();
         let digits = name
@@ -134,13 +134,13 @@ fn hold_up_tables(folder: &Path) -> Vec<(PathBuf, File)> {
             .replace(|c: char| !c.is_ascii_digit(), "");
         digits.parse().unwrap_or(0)
     };
-    let last: u64 = std::fs::read_dir(folder)
+    let last: u64 = std::fs::read_dir(directory)
         .unwrap()
         .map(number)
         .max()
         .unwrap();
     let pipe = |number| {
-        let path = folder.join(format!("{number:06}.sst"));
+        let path = directory.join(format!("{number:06}.sst"));
         fs::mknodat(fs::CWD, &path, FileType::Fifo, Mode::RWXU, 0).unwrap();
         let flags = OFlags::RDONLY | OFlags::NONBLOCK;
         let end = fs::open(&path, flags, Mode::empty()).unwrap();
@@ -150,10 +150,10 @@ fn hold_up_tables(folder: &Path) -> Vec<(PathBuf, File)> {
 }
 
 #[test]
-fn who_waits_for_the_state_to_be_written_out_hears_that_it_failed() {
-    let folder = tempfile::tempdir().unwrap();
-    let state = StateStore::open(folder.path()).unwrap();
-    let mut pipes = hold_up_tables(&folder.path().join("1"));
+fn blocked_writer_gets_the_error_of_a_failed_flush() {
+    let directory = tempfile::tempdir().unwrap();
+    let state = StateStore::open(directory.path()).unwrap();
+    let mut pipes = block_flushes(&directory.path().join("1"));
     let (result, ended) = mpsc::channel();
     let writer = state.clone();
     thread::spawn(move || {
@@ -163,7 +163,7 @@ fn who_waits_for_the_state_to_be_written_out_hears_that_it_failed() {
     });
     // Wait until a flush is in progress and the memtables are full.
     let (began, mut is_writing) = (Instant::now(), false);
-    while !is_writing || state.unwritten_bytes() < STATE_UNWRITTEN_BYTES {
+    while !is_writing || state.memtable_bytes() < STATE_MEMTABLES_BYTES {
         assert!(ended.recv_timeout(Duration::from_millis(10)).is_err());
         assert!(began.elapsed() < Duration::from_secs(60), "{is_writing}");
         let mut byte = [0];
@@ -180,9 +180,9 @@ fn who_waits_for_the_state_to_be_written_out_hears_that_it_failed() {
     assert!(failed.to_string().contains("roken pipe"), "{failed}");
 }
 
-/// Returns the total size of the files in `folder` whose names end with `end`.
-fn bytes_of(folder: &Path, end: &str) -> u64 {
-    let files = std::fs::read_dir(folder).unwrap().map(Result::unwrap);
+/// Returns the total size of the files in `directory` whose names end with `end`.
+fn bytes_of(directory: &Path, end: &str) -> u64 {
+    let files = std::fs::read_dir(directory).unwrap().map(Result::unwrap);
     let files = files.filter(|file| file.file_name().to_string_lossy().ends_with(end));
     // A file that is being removed counts as empty.
     files
@@ -192,8 +192,8 @@ fn bytes_of(folder: &Path, end: &str) -> u64 {
 
 #[test]
 fn write_ahead_log_is_bounded() {
-    let folder = tempfile::tempdir().unwrap();
-    let log = LogStore::open(folder.path()).unwrap();
+    let directory = tempfile::tempdir().unwrap();
+    let log = LogStore::open(directory.path()).unwrap();
     let database = log.database();
     let [entries, meta] = ["entries", "meta"].map(|name| database.cf_handle(name).unwrap());
     let (began, mut most) = (Instant::now(), 0);
@@ -207,22 +207,22 @@ fn write_ahead_log_is_bounded() {
                 thread::yield_now();
             }
             database.put_cf(meta, key, b"kept").unwrap();
-            most = most.max(bytes_of(folder.path(), ".log"));
+            most = most.max(bytes_of(directory.path(), ".log"));
         }
         database.put_cf(entries, key, row(number)).unwrap();
     }
-    let slack = 2 * LOG_UNWRITTEN_BYTES as u64;
+    let slack = 2 * LOG_MEMTABLES_BYTES as u64;
     let expected = WRITE_AHEAD_BYTES / 4..=WRITE_AHEAD_BYTES + slack;
     assert!(expected.contains(&most), "{most} bytes of write-ahead log");
 }
 
 #[test]
-fn notes_of_rocksdb_are_bounded() {
-    let folder = tempfile::tempdir().unwrap();
+fn rocksdb_info_logs_are_bounded() {
+    let directory = tempfile::tempdir().unwrap();
     for _ in 0..3 * INFO_LOGS_KEPT {
-        drop(LogStore::open(folder.path()).unwrap());
+        drop(LogStore::open(directory.path()).unwrap());
     }
-    let log = LogStore::open(folder.path()).unwrap();
+    let log = LogStore::open(directory.path()).unwrap();
     let meta = log.database().cf_handle("meta").unwrap();
     // Each flush adds one or two kilobytes to the info log.
     for number in 0..1_000_u64 {
@@ -231,11 +231,13 @@ fn notes_of_rocksdb_are_bounded() {
             .unwrap();
         log.database().flush_cf(meta).unwrap();
     }
-    let files = std::fs::read_dir(folder.path())
+    let files = std::fs::read_dir(directory.path())
         .unwrap()
         .map(Result::unwrap);
-    let notes = files.filter(|file| file.file_name().to_string_lossy().starts_with("LOG"));
-    let bytes: Vec<_> = notes.map(|file| file.metadata().unwrap().len()).collect();
+    let info_logs = files.filter(|file| file.file_name().to_string_lossy().starts_with("LOG"));
+    let bytes: Vec<_> = info_logs
+        .map(|file| file.metadata().unwrap().len())
+        .collect();
     assert_eq!(bytes.len(), INFO_LOGS_KEPT);
     let largest = bytes.iter().max().copied().unwrap_or_default();
     let expected = INFO_LOG_BYTES_MAX as u64..=INFO_LOG_BYTES_MAX as u64 + (64 << 10);
@@ -244,9 +246,9 @@ fn notes_of_rocksdb_are_bounded() {
 
 /// These options affect no query result, so the test reads them from RocksDB's `OPTIONS` file.
 #[test]
-fn rocksdb_goes_by_what_it_was_told() {
-    let (folder, _state, _applied) = opened();
-    let files = std::fs::read_dir(folder.path().join("1")).unwrap();
+fn rocksdb_uses_the_configured_options() {
+    let (directory, _state, _applied) = opened();
+    let files = std::fs::read_dir(directory.path().join("1")).unwrap();
     let paths = files.map(|file| file.unwrap().path());
     let is_kept = |path: &PathBuf| path.to_string_lossy().contains("/OPTIONS-");
     let kept = std::fs::read_to_string(paths.filter(is_kept).max().unwrap()).unwrap();
@@ -273,8 +275,8 @@ fn rocksdb_goes_by_what_it_was_told() {
 
 #[test]
 fn memory_of_the_log_is_bounded() {
-    let folder = tempfile::tempdir().unwrap();
-    let log = LogStore::open(folder.path()).unwrap();
+    let directory = tempfile::tempdir().unwrap();
+    let log = LogStore::open(directory.path()).unwrap();
     let database = log.database();
     let tables = ["entries", "meta", options::UNUSED];
     let entries = database.cf_handle("entries").unwrap();
@@ -289,9 +291,9 @@ fn memory_of_the_log_is_bounded() {
             filling = filling.max(active[0]);
         }
     }
-    let expected = TABLE_UNWRITTEN_BYTES / 2..=TABLE_UNWRITTEN_BYTES + (1 << 20);
+    let expected = MEMTABLE_BYTES / 2..=MEMTABLE_BYTES + (1 << 20);
     assert!(expected.contains(&filling), "{filling} bytes of a table");
-    let expected = LOG_UNWRITTEN_BYTES / 4..=2 * LOG_UNWRITTEN_BYTES;
+    let expected = LOG_MEMTABLES_BYTES / 4..=2 * LOG_MEMTABLES_BYTES;
     assert!(expected.contains(&most), "{most} bytes were not written");
     for number in 0..ROWS {
         let key = (number * 7_919 % ROWS).to_be_bytes();
@@ -328,8 +330,8 @@ async fn a_batch_of_entries_is_bounded() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_read_for_replication_is_bounded() {
-    let folder = tempfile::tempdir().unwrap();
-    let mut log = LogStore::open(folder.path()).unwrap();
+    let directory = tempfile::tempdir().unwrap();
+    let mut log = LogStore::open(directory.path()).unwrap();
     // Two fit, and a third does not.
     let entries = (0..5).map(|index| entry(index, vec![0; ENTRIES_READ_BYTES_MAX / 5 * 2]));
     log.append(entries.collect::<Vec<_>>(), IOFlushed::noop())
@@ -341,15 +343,15 @@ async fn a_read_for_replication_is_bounded() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn writes_that_wait_for_the_flusher_are_bounded() {
-    let folder = tempfile::tempdir().unwrap();
-    let log = LogStore::open(folder.path()).unwrap();
+    let directory = tempfile::tempdir().unwrap();
+    let log = LogStore::open(directory.path()).unwrap();
     assert_eq!(log.flushes_waiting_max(), FLUSHES_WAITING_MAX);
 }
 
 /// A scan stops at the end of its prefix or at its upper bound, however many tombstones follow.
 #[test]
-fn scan_does_not_go_over_what_was_deleted_behind_it() {
-    let (_folder, state, applied) = opened();
+fn scan_skips_no_tombstones_beyond_its_range() {
+    let (_directory, state, applied) = opened();
     let key = |number: u64| [b"b".as_slice(), &number.to_be_bytes()].concat();
     for row in [Some(b"x".to_vec()), None] {
         for number in 0..5_000 {

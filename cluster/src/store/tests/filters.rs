@@ -28,7 +28,7 @@ type Change = (usize, u8, Option<u8>);
 #[derive(Debug, Clone)]
 enum Step {
     Write(Vec<Change>),
-    WriteOut,
+    Flush,
     Merge,
 }
 
@@ -37,7 +37,7 @@ fn step() -> impl Strategy<Value = Step> {
     let change = (0..FRONTS / 2, 0..5_u8, value);
     prop_oneof![
         4 => vec(change, 1..100).prop_map(Step::Write),
-        2 => Just(Step::WriteOut),
+        2 => Just(Step::Flush),
         1 => Just(Step::Merge),
     ]
 }
@@ -57,14 +57,14 @@ fn front_of(front: Front, number: usize) -> Vec<u8> {
     text.into_bytes()
 }
 
-fn key(front: Front, number: usize, behind: u8) -> Vec<u8> {
-    [front_of(front, number).as_slice(), &[b'k', behind]].concat()
+fn key(front: Front, number: usize, suffix: u8) -> Vec<u8> {
+    [front_of(front, number).as_slice(), &[b'k', suffix]].concat()
 }
 
 fn changes(of: &[Change]) -> Changes {
-    let rows = of.iter().flat_map(|(number, behind, value)| {
+    let rows = of.iter().flat_map(|(number, suffix, value)| {
         let row = value.map(|value| vec![value]);
-        sought().map(move |(table, front)| ((table, key(front, *number, *behind)), row.clone()))
+        sought().map(move |(table, front)| ((table, key(front, *number, *suffix)), row.clone()))
     });
     rows.collect()
 }
@@ -125,8 +125,8 @@ proptest! {
     #![proptest_config(configuration())]
 
     #[test]
-    fn every_scan_finds_what_a_table_without_filters_has(steps in vec(step(), 1..20)) {
-        let (folder, state, applied) = opened();
+    fn filters_never_hide_a_row(steps in vec(step(), 1..20)) {
+        let (directory, state, applied) = opened();
         let mut memory = Memory::default();
         for step in steps {
             match step {
@@ -134,7 +134,7 @@ proptest! {
                     state.write(changes(&rows), &applied).unwrap();
                     memory.write(changes(&rows));
                 }
-                Step::WriteOut => state.write_out().unwrap(),
+                Step::Flush => state.flush_memtables().unwrap(),
                 Step::Merge => merge(&state),
             }
         }
@@ -142,22 +142,22 @@ proptest! {
         state.latest(|view| check(view, &memory))?;
         let before = state.hash().unwrap();
         drop(state);
-        let reopened = StateStore::open(folder.path()).unwrap();
+        let reopened = StateStore::open(directory.path()).unwrap();
         prop_assert_eq!(reopened.hash().unwrap(), before);
         reopened.view(|view| check(view, &memory))?;
     }
 }
 
 #[test]
-fn seeking_what_is_not_there_reads_no_rows() {
+fn seeking_an_absent_prefix_reads_no_rows() {
     const FRONTS: usize = 20_000;
     const SOUGHT: usize = 1_000;
-    const BEHIND: u8 = 3;
-    let (_folder, state, applied) = opened();
+    const SUFFIXES: u8 = 3;
+    let (_directory, state, applied) = opened();
     // Create filters with many partitions, and prefixes whose rows span a partition boundary.
-    for behind in 0..BEHIND {
+    for suffix in 0..SUFFIXES {
         let rows = (0..FRONTS).map(|number| {
-            let key = key(Front::One, number, behind);
+            let key = key(Front::One, number, suffix);
             ((Table::LinkedIn, key), Some(Vec::new()))
         });
         state.write(rows.collect(), &applied).unwrap();
@@ -174,7 +174,7 @@ fn seeking_what_is_not_there_reads_no_rows() {
             });
         })
     };
-    assert_eq!(rejected(0, BEHIND), 0, "they are there");
+    assert_eq!(rejected(0, SUFFIXES), 0, "they are there");
     // The false positive rate is about 1%.
     assert!(rejected(FRONTS, 0) > SOUGHT as u64 * 9 / 10);
 }

@@ -27,8 +27,8 @@ struct Copied {
 }
 
 impl Copied {
-    fn of(folder: &Path) -> Self {
-        let paths = fs::read_dir(folder)
+    fn of(directory: &Path) -> Self {
+        let paths = fs::read_dir(directory)
             .unwrap()
             .map(|file| file.unwrap().path());
         let files = paths.map(|path| (path.file_name().unwrap().into(), fs::read(path).unwrap()));
@@ -50,15 +50,15 @@ impl Copied {
 
     /// Writes the files to a new directory, with `change` applied to the write-ahead log.
     fn with(&self, change: impl FnOnce(&mut Vec<u8>)) -> (TempDir, PathBuf) {
-        let folder = tempfile::tempdir().unwrap();
+        let directory = tempfile::tempdir().unwrap();
         for (name, bytes) in &self.files {
-            fs::write(folder.path().join(name), bytes).unwrap();
+            fs::write(directory.path().join(name), bytes).unwrap();
         }
-        let wal = folder.path().join(&self.files[self.wal].0);
+        let wal = directory.path().join(&self.files[self.wal].0);
         let mut bytes = self.files[self.wal].1.clone();
         change(&mut bytes);
         fs::write(&wal, bytes).unwrap();
-        (folder, wal)
+        (directory, wal)
     }
 }
 
@@ -66,27 +66,27 @@ impl Copied {
 /// as synced, and one with all entries. The manifests consist of `byte`, and range from less than a
 /// sector to more than a block.
 async fn written(byte: u8) -> (Copied, Copied) {
-    let folder = tempfile::tempdir().unwrap();
-    let mut log = LogStore::open(folder.path()).unwrap();
+    let directory = tempfile::tempdir().unwrap();
+    let mut log = LogStore::open(directory.path()).unwrap();
     let mut append = async |numbers: std::ops::Range<u64>| {
         for number in numbers {
             let entry = entry(number, vec![byte; (number as usize % 7).pow(6)]);
             log.append([entry], IOFlushed::noop()).await.unwrap();
         }
-        Copied::of(folder.path())
+        Copied::of(directory.path())
     };
     (append(0..SYNCED).await, append(SYNCED..ENTRIES).await)
 }
 
-/// Returns the indexes of the entries in the log in `folder`.
-async fn entries(folder: &Path) -> io::Result<Vec<u64>> {
-    let mut log = LogStore::open(folder)?;
+/// Returns the indexes of the entries in the log in `directory`.
+async fn entries(directory: &Path) -> io::Result<Vec<u64>> {
+    let mut log = LogStore::open(directory)?;
     let found = log.try_get_log_entries(..).await?;
     Ok(found.iter().map(|entry| entry.log_id.index).collect())
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_log_with_holes_in_what_was_not_synced_ends_before_the_first() {
+async fn log_is_truncated_at_the_first_hole_in_unsynced_data() {
     let (synced, written) = written(1).await;
     let (from, to) = (synced.length(), written.length());
     let pages = from / PAGE..=to / PAGE;
@@ -95,14 +95,14 @@ async fn a_log_with_holes_in_what_was_not_synced_ends_before_the_first() {
     for page in pages {
         for lost in [1, 9] {
             let hole = (page * PAGE).max(from)..((page + lost) * PAGE).min(to);
-            let (folder, wal) = written.with(|wal| wal[hole].fill(0));
+            let (directory, wal) = written.with(|wal| wal[hole].fill(0));
             // RocksDB had started the next write-ahead log, but none or too little of it reached
             // the disk.
             let begun = [&[0; PAGE][..], &written.files[written.wal].1[..20]];
             if let Some(begun) = begun.get(page % 3) {
                 fs::write(wal.with_file_name("999999.log"), begun).unwrap();
             }
-            let found = entries(folder.path()).await.expect("the log opens");
+            let found = entries(directory.path()).await.expect("the log opens");
             let expected: Vec<u64> = (0..found.len() as u64).collect();
             assert_eq!(found, expected, "there is no hole, with page {page} lost");
             assert!(found.len() as u64 >= SYNCED, "what was synced is there");
@@ -122,7 +122,7 @@ async fn append(log: &mut LogStore, numbers: std::ops::Range<u64>) {
 
 /// Makes RocksDB switch to a new write-ahead log while it still needs the previous one for the
 /// entries.
-async fn begin_another(log: &mut LogStore) {
+async fn switch_write_ahead_log(log: &mut LogStore) {
     log.save_vote(&Vote::new(1, 1)).await.unwrap();
     let meta = log.database().cf_handle("meta").unwrap();
     log.database().flush_cf(meta).unwrap();
@@ -130,20 +130,20 @@ async fn begin_another(log: &mut LogStore) {
 
 /// RocksDB replays its write-ahead logs in order and does not detect a gap between them.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_log_that_lost_what_came_before_the_rest_ends_there() {
+async fn log_is_truncated_at_a_gap_between_write_ahead_logs() {
     for purged in [false, true] {
-        let folder = tempfile::tempdir().unwrap();
-        let mut log = LogStore::open(folder.path()).unwrap();
+        let directory = tempfile::tempdir().unwrap();
+        let mut log = LogStore::open(directory.path()).unwrap();
         append(&mut log, 0..3).await;
         if purged {
             // The gap then begins directly after the purge marker.
             log.purge(entry(2, Vec::new()).log_id).await.unwrap();
         }
-        let earlier = Copied::of(folder.path());
+        let earlier = Copied::of(directory.path());
         append(&mut log, 3..6).await;
-        begin_another(&mut log).await;
+        switch_write_ahead_log(&mut log).await;
         append(&mut log, 6..9).await;
-        let written = Copied::of(folder.path());
+        let written = Copied::of(directory.path());
         let first = if purged { 3 } else { 0 };
         let (whole, _) = written.with(|_wal| {});
         let expected: Vec<u64> = (first..9).collect();
@@ -157,61 +157,61 @@ async fn a_log_that_lost_what_came_before_the_rest_ends_there() {
 /// Purges are not synced, so one may be lost while the next survives. The entries that reappear
 /// must not count as a gap.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_lost_purge_takes_nothing_with_it() {
-    let folder = tempfile::tempdir().unwrap();
-    let mut log = LogStore::open(folder.path()).unwrap();
+async fn lost_purge_loses_no_entries() {
+    let directory = tempfile::tempdir().unwrap();
+    let mut log = LogStore::open(directory.path()).unwrap();
     append(&mut log, 0..9).await;
-    let earlier = Copied::of(folder.path());
+    let earlier = Copied::of(directory.path());
     log.purge(entry(3, Vec::new()).log_id).await.unwrap();
-    begin_another(&mut log).await;
+    switch_write_ahead_log(&mut log).await;
     log.purge(entry(5, Vec::new()).log_id).await.unwrap();
-    let written = Copied::of(folder.path());
+    let written = Copied::of(directory.path());
     let (holed, _) = written.with(|wal| wal.truncate(earlier.length()));
     assert_eq!(entries(holed.path()).await.unwrap(), [6, 7, 8]);
 }
 
 /// The disk may have lost synced data, so the truncated part is kept for inspection.
 #[tokio::test(flavor = "multi_thread")]
-async fn what_is_cut_off_is_kept() {
+async fn truncated_data_is_saved() {
     let (_, written) = written(1).await;
-    let (folder, wal) = written.with(|wal| wal[2 * PAGE..3 * PAGE].fill(0));
+    let (directory, wal) = written.with(|wal| wal[2 * PAGE..3 * PAGE].fill(0));
     let before = fs::read(&wal).unwrap();
-    torn::mend(folder.path()).unwrap();
-    let (log, rest) = (fs::read(&wal), fs::read(folder.path().join("torn")));
+    torn::repair(directory.path()).unwrap();
+    let (log, rest) = (fs::read(&wal), fs::read(directory.path().join("torn")));
     assert!(log.as_ref().is_ok_and(|log| log.len() < 2 * PAGE));
     assert_eq!([log.unwrap(), rest.unwrap()].concat(), before);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_list_of_tables_with_a_hole_in_its_end_is_mended() {
+async fn manifest_file_with_a_torn_tail_is_repaired() {
     let (_, written) = written(1).await;
-    let (folder, wal) = written.with(|_wal| {});
-    let current = fs::read_to_string(folder.path().join("CURRENT")).unwrap();
+    let (directory, wal) = written.with(|_wal| {});
+    let current = fs::read_to_string(directory.path().join("CURRENT")).unwrap();
     let list = wal.with_file_name(current.trim());
     // A partly written record: its header reached the disk, but the next page did not.
     let mut bytes = fs::read(&list).unwrap();
     bytes.extend([1, 2, 3, 4, 200, 1, 1]);
     bytes.resize(bytes.len() + 2 * PAGE, 0);
     fs::write(&list, bytes).unwrap();
-    let found = entries(folder.path()).await.expect("the log opens");
+    let found = entries(directory.path()).await.expect("the log opens");
     assert_eq!(found.len() as u64, ENTRIES);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn zeros_that_were_written_are_no_holes() {
+async fn written_zeros_are_not_holes() {
     let (_, written) = written(0).await;
-    let (folder, _) = written.with(|_wal| {});
-    let found = entries(folder.path()).await.expect("the log opens");
+    let (directory, _) = written.with(|_wal| {});
+    let found = entries(directory.path()).await.expect("the log opens");
     assert_eq!(found.len() as u64, ENTRIES);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_damaged_log_is_refused_and_left_as_it_is() {
+async fn damaged_log_is_rejected_and_left_unchanged() {
     let (synced, written) = written(1).await;
     let middle = synced.length() / 2;
-    let (folder, wal) = written.with(|wal| wal[middle] ^= 1);
+    let (directory, wal) = written.with(|wal| wal[middle] ^= 1);
     let before = fs::read(&wal).unwrap();
-    let error = entries(folder.path())
+    let error = entries(directory.path())
         .await
         .expect_err("an entry is damaged");
     assert_eq!(error.kind(), io::ErrorKind::InvalidData);
@@ -220,8 +220,8 @@ async fn a_damaged_log_is_refused_and_left_as_it_is() {
 
 /// The state is not synced, so it may lose the end of one write-ahead log and keep the next.
 #[test]
-fn a_state_that_lost_what_came_before_the_rest_is_made_anew() {
-    let (folder, state, _) = opened();
+fn state_with_a_gap_between_write_ahead_logs_is_rebuilt() {
+    let (directory, state, _) = opened();
     let write = |index: u64| {
         let row = ((Table::ALL[0], vec![index as u8]), Some(vec![1]));
         let other = ((Table::ALL[1], vec![index as u8]), Some(vec![1; 2 * PAGE]));
@@ -230,7 +230,7 @@ fn a_state_that_lost_what_came_before_the_rest_is_made_anew() {
         let changes = [row, other].into_iter().collect();
         state.write(changes, &(Some(log_id), membership)).unwrap();
     };
-    let copied = || Copied::of(&folder.path().join("1"));
+    let copied = || Copied::of(&directory.path().join("1"));
     write(1);
     let earlier = copied();
     write(2);

@@ -11,11 +11,11 @@ use roadstead_crash::{Point, point};
 ///
 /// # Errors
 /// As [`fs::create_dir`], or if the parent of a new directory cannot be synced.
-pub fn create(folder: &Path) -> io::Result<()> {
-    if folder.is_dir() {
+pub fn create(directory: &Path) -> io::Result<()> {
+    if directory.is_dir() {
         // The process that created it may have crashed before the sync. If the parent cannot be
         // read or synced, the directory was created earlier by another user or program.
-        return match sync_parent(folder) {
+        return match sync_parent(directory) {
             Err(error)
                 if matches!(
                     error.kind(),
@@ -29,15 +29,15 @@ pub fn create(folder: &Path) -> io::Result<()> {
             synced => synced,
         };
     }
-    if let Some(parent) = folder
+    if let Some(parent) = directory
         .parent()
         .filter(|parent| !parent.as_os_str().is_empty())
     {
         create(parent)?;
     }
-    match fs::create_dir(folder) {
+    match fs::create_dir(directory) {
         Err(error) if error.kind() != io::ErrorKind::AlreadyExists => Err(error),
-        _ => sync_parent(folder),
+        _ => sync_parent(directory),
     }
 }
 
@@ -54,8 +54,8 @@ pub(crate) fn replace_file(path: &Path, content: &[u8]) -> io::Result<()> {
 }
 
 /// Syncs a directory, which makes its entries durable.
-pub(crate) fn sync(folder: &Path) -> io::Result<()> {
-    File::open(folder)?.sync_all()
+pub(crate) fn sync(directory: &Path) -> io::Result<()> {
+    File::open(directory)?.sync_all()
 }
 
 /// Syncs the directory that contains `path`, which makes its entry durable.
@@ -67,11 +67,11 @@ pub(crate) fn sync_parent(path: &Path) -> io::Result<()> {
 }
 
 /// Syncs every file in a directory, and the directory itself.
-pub(crate) fn sync_files(folder: &Path) -> io::Result<()> {
-    for entry in fs::read_dir(folder)? {
+pub(crate) fn sync_files(directory: &Path) -> io::Result<()> {
+    for entry in fs::read_dir(directory)? {
         File::open(entry?.path())?.sync_all()?;
     }
-    sync(folder)
+    sync(directory)
 }
 
 /// Copies a closed RocksDB database. SST files are immutable, so they are hard-linked if the file
@@ -93,8 +93,8 @@ pub(crate) fn copy_database(source: &Path, target: &Path) -> io::Result<()> {
 }
 
 /// Removes a directory recursively, if it exists.
-pub(crate) fn remove(folder: &Path) -> io::Result<()> {
-    match fs::remove_dir_all(folder) {
+pub(crate) fn remove(directory: &Path) -> io::Result<()> {
+    match fs::remove_dir_all(directory) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
         _ => Ok(()),
     }

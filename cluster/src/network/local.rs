@@ -27,7 +27,7 @@ const TO: &str = "roadstead-to";
 
 /// This node's identity and the state that its peer clients and server share.
 #[derive(Debug)]
-pub(crate) struct Place {
+pub(crate) struct LocalNode {
     /// `cluster.name`. Empty for a standalone node.
     pub(crate) name: String,
     /// The instance ID of the data directory.
@@ -89,7 +89,7 @@ impl Side {
     }
 }
 
-impl Place {
+impl LocalNode {
     pub(crate) fn new(name: String, instance: Uuid, address: String, members: Vec<String>) -> Self {
         Self {
             name,
@@ -161,7 +161,7 @@ impl Place {
     /// Checks whether a peer rejected a call because this node was removed or rolled back. It
     /// compares the message and not the status code, which a proxy between the nodes could also
     /// produce.
-    pub(crate) fn heed(&self, refusal: &Status) {
+    pub(crate) fn check_exclusion(&self, refusal: &Status) {
         let is_removed = |node| refusal.message() == removed(node).message();
         if self.node().is_some_and(is_removed) {
             self.is_removed.send_replace(true);
@@ -281,37 +281,37 @@ pub(super) fn refused(reason: String) -> Status {
 mod tests {
     use super::*;
 
-    fn place(node: u64, instance: u128, cluster_id: &str) -> Place {
+    fn local(node: u64, instance: u128, cluster_id: &str) -> LocalNode {
         let instance = Uuid::from_u128(instance);
-        let place = Place::new("c".to_owned(), instance, "a:1".to_owned(), Vec::new());
-        place.set_node(node);
+        let local = LocalNode::new("c".to_owned(), instance, "a:1".to_owned(), Vec::new());
+        local.set_node(node);
         if !cluster_id.is_empty() {
-            place.set_cluster_id(cluster_id);
+            local.set_cluster_id(cluster_id);
         }
-        place
+        local
     }
 
     #[test]
-    fn calls_reach_only_who_is_meant() {
-        let (one, two) = (place(1, 1, "x"), place(2, 2, "x"));
+    fn accepts_only_calls_addressed_to_this_node() {
+        let (one, two) = (local(1, 1, "x"), local(2, 2, "x"));
         let to_two = Side::of(2, &two.peer());
         let call = one.addressed((), &to_two);
         let from = two.check(call.metadata()).expect("it is meant");
         assert_eq!(from, Side::of(1, &one.peer()));
-        for other in [place(2, 3, "x"), place(3, 2, "x"), place(2, 2, "y")] {
+        for other in [local(2, 3, "x"), local(3, 2, "x"), local(2, 2, "y")] {
             let refused = other.check(call.metadata()).expect_err("another is meant");
             assert_eq!(refused.code(), tonic::Code::FailedPrecondition, "{refused}");
         }
         // A node that does not know its cluster ID yet must accept calls, because it learns the ID
         // through replication.
-        assert!(place(2, 2, "").check(call.metadata()).is_ok());
+        assert!(local(2, 2, "").check(call.metadata()).is_ok());
     }
 
     #[test]
-    fn fresh_node_is_never_meant() {
-        let fresh = Place::new("c".to_owned(), Uuid::nil(), String::new(), Vec::new());
+    fn node_without_an_id_accepts_no_call() {
+        let fresh = LocalNode::new("c".to_owned(), Uuid::nil(), String::new(), Vec::new());
         let to = Side::of(0, &fresh.peer());
-        let call = place(1, 1, "x").addressed((), &to);
+        let call = local(1, 1, "x").addressed((), &to);
         assert!(fresh.check(call.metadata()).is_err());
         let bare = MetadataMap::new();
         assert_eq!(
