@@ -32,12 +32,13 @@ pub use actor::{Collector, Options as CollectorOptions, Running, Status};
 pub use metrics::CollectionState;
 pub(crate) use pending::pending;
 pub(crate) use policy::Policy;
-pub use progress::{Counts, Phase, Progress, Swept, Waits};
+pub use progress::{BacklogSnapshot, Counts, Phase, Progress, SweepReport};
 pub use scanner::{Pass, Run, Tools};
-pub use settings::settle_ages;
+pub use settings::sync_settings;
 pub(crate) use sweeper::Orphans;
 pub use throttle::Throttle;
 
+pub use crate::compat::gc::{Swept, Waits, settle_ages};
 pub use crate::compat::moved::{Factor, Pace};
 pub use crate::error::CollectionError;
 pub use crate::integrity::divergence::change_settings;

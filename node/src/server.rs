@@ -443,7 +443,7 @@ fn waits_for_quorum(reason: &roadstead_cluster::Error) -> bool {
 /// Applies the configured ages to the cluster settings, waiting for a quorum if necessary.
 async fn settle_ages(metadata: &Metadata, config: &Config) -> Result<(), gc::CollectionError> {
     loop {
-        let ages = gc::settle_ages(metadata, &config.collection, &config.storage.upload_purging);
+        let ages = gc::sync_settings(metadata, &config.collection, &config.storage.upload_purging);
         match ages.await {
             Err(gc::CollectionError::Metadata(reason)) if waits_for_quorum(&reason) => {}
             settled => return settled,

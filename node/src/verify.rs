@@ -29,7 +29,7 @@ use self::limits::{
 };
 use crate::archive;
 use crate::error::{outcome, with_causes};
-use crate::gc::limits::VERIFIED_AT_ONCE;
+use crate::gc::limits::VERIFY_CONCURRENCY;
 use crate::gc::{self, CollectionError, Tools};
 use crate::integrity::divergence;
 use crate::integrity::marker::{GuardError, StoreGuard, marker_of};
@@ -315,7 +315,7 @@ impl Verifier {
     ) -> Result<(), VerifyError> {
         let pace = BytePace::new(wanted.bytes_per_second);
         let at_once = if self.is_owned {
-            VERIFIED_AT_ONCE
+            VERIFY_CONCURRENCY
         } else {
             RESTORED_AT_ONCE
         };

@@ -17,7 +17,7 @@ use super::{Tools, status};
 use crate::error::RegistryError;
 use crate::gc::Running;
 use crate::gc::limits::BACKLOG_COUNTED;
-use crate::gc::{Counts, Policy, Run, Swept};
+use crate::gc::{Counts, Policy, Run, SweepReport};
 
 pub(super) async fn status(tools: &Tools) -> Result<CollectionStatus, Status> {
     let status = tools.collector.status().await;
@@ -68,7 +68,7 @@ fn collected(counts: &Counts) -> Collected {
     }
 }
 
-fn sweep(swept: &Swept) -> Sweep {
+fn sweep(swept: &SweepReport) -> Sweep {
     Sweep {
         started_at_unix_ms: swept.started_at_unix_ms,
         duration_ms: milliseconds(swept.duration),

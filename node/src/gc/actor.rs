@@ -20,11 +20,11 @@ use tokio::task::JoinError;
 use tokio::time::Instant;
 
 use super::limits::{
-    BACKLOG_COUNTED, COLLECTION_LOOK, COLLECTION_REPEAT, COLLECTOR_MAILBOX, first_sweep,
+    BACKLOG_COUNTED, COLLECTOR_MAILBOX, REPEAT_INTERVAL, SCAN_INTERVAL, first_sweep,
 };
 use super::{
-    CollectionError, Counts, Pass, Phase, Progress, RATE_FACTOR, Run, Swept, Throttle, Tools,
-    Waits, change_settings,
+    BacklogSnapshot, CollectionError, Counts, Pass, Phase, Progress, RATE_FACTOR, Run, SweepReport,
+    Throttle, Tools, change_settings,
 };
 use crate::config;
 use crate::error::{RegistryError, with_causes};
@@ -62,7 +62,7 @@ struct Shared {
     options: Options,
     // Never runs. Each dry run gets its own worker derived from this one, so it waits for no other
     // work.
-    model: Pass,
+    prototype: Pass,
     pass: Mutex<Pass>,
     deleter: Mutex<Pass>,
     sweeper: Mutex<Pass>,
@@ -87,11 +87,11 @@ pub struct Status {
     /// The fraction of `gc.rate` in effect.
     pub factor: f64,
     /// The backlog of garbage.
-    pub waits: Waits,
+    pub waits: BacklogSnapshot,
     /// The totals since this node started.
     pub counts: Counts,
     /// The report of this node's latest sweep.
-    pub swept: Option<Swept>,
+    pub swept: Option<SweepReport>,
     /// The cluster settings, which include the ages and policies that collection uses.
     pub settings: Settings,
 }
@@ -116,13 +116,13 @@ struct Collect {
 /// Starts the background work that is due.
 #[derive(Debug, Message)]
 #[rtype(result = "()")]
-struct Look;
+struct Tick;
 
 /// Schedules the scanner, the deleter and the sweeper.
 #[derive(Debug)]
 pub(super) struct GarbageCollector {
     shared: Arc<Shared>,
-    is_looking: bool,
+    is_scanning: bool,
     is_deleting: bool,
     is_sweeping: bool,
     uploads_due: Instant,
@@ -130,7 +130,7 @@ pub(super) struct GarbageCollector {
     sweep_due: Instant,
     sweeps_failed: u32,
     // The last error that was logged, and when.
-    complaint: Option<(String, Instant)>,
+    last_warning: Option<(String, Instant)>,
 }
 
 impl Collector {
@@ -148,9 +148,9 @@ impl Collector {
             metadata,
             guard,
             is_stopping: pass.stopping(),
-            model: pass.beside(),
-            deleter: Mutex::new(pass.beside()),
-            sweeper: Mutex::new(pass.beside()),
+            prototype: pass.sibling(),
+            deleter: Mutex::new(pass.sibling()),
+            sweeper: Mutex::new(pass.sibling()),
             pass: Mutex::new(pass),
             progress: Arc::default(),
             options,
@@ -162,10 +162,10 @@ impl Collector {
             manifests_due: now,
             sweep_due: now + shared.options.sweep.min(first_sweep()),
             sweeps_failed: 0,
-            is_looking: false,
+            is_scanning: false,
             is_deleting: false,
             is_sweeping: false,
-            complaint: None,
+            last_warning: None,
             shared: Arc::clone(&shared),
         };
         let address = GarbageCollector::start_in_arbiter(arbiters.pick(), move |_context| actor);
@@ -184,10 +184,10 @@ impl Collector {
             run,
             progress: Arc::clone(&progress),
         };
-        let asked = async move { answered(mailbox.ask(collect).await) };
+        let request = async move { to_registry_result(mailbox.ask(collect).await) };
         Running {
             progress,
-            ended: self.shared.runtime.spawn(asked),
+            ended: self.shared.runtime.spawn(request),
         }
     }
 
@@ -199,7 +199,7 @@ impl Collector {
             let mut deleter = turn(&shared.deleter, &counted, Phase::AwaitDeletes).await;
             let ended = deleter.force(request, &counted).await;
             counted.enter(Phase::Idle);
-            answered(Ok(ended))
+            to_registry_result(Ok(ended))
         };
         Running {
             progress,
@@ -213,7 +213,7 @@ impl Collector {
     /// # Errors
     /// [`RegistryError`] if the setting cannot be changed.
     pub async fn set_paused(&self, is_paused: bool) -> Result<(), RegistryError> {
-        answered(Ok(self.shared.set_paused(is_paused).await))
+        to_registry_result(Ok(self.shared.set_paused(is_paused).await))
     }
 
     /// Prevents the workers from starting another step. Called when the node shuts down.
@@ -261,11 +261,11 @@ impl Collector {
 }
 
 /// Converts the actor's response to the result that an operator sees.
-fn answered<T>(
-    answer: Result<Result<T, CollectionError>, Undelivered>,
+fn to_registry_result<T>(
+    output: Result<Result<T, CollectionError>, Undelivered>,
 ) -> Result<T, RegistryError> {
-    match answer {
-        Ok(Ok(answer)) => Ok(answer),
+    match output {
+        Ok(Ok(output)) => Ok(output),
         Ok(Err(CollectionError::Metadata(error))) => Err(RegistryError::metadata(error)),
         Ok(Err(CollectionError::Store(error))) => Err(RegistryError::store(error)),
         Ok(Err(error)) => Err(RegistryError::CollectionStopped(error.to_string())),
@@ -287,18 +287,18 @@ impl Shared {
 
     /// Runs a scheduled scan. Returns `None` if this node may not collect or the scan was
     /// interrupted.
-    async fn look(&self, run: Run) -> Result<Option<Counts>, CollectionError> {
+    async fn scan(&self, run: Run) -> Result<Option<Counts>, CollectionError> {
         if self.may_not_collect() {
             return Ok(None);
         }
         let progress = Progress::of_run(Arc::clone(&self.progress));
         let mut pass = self.pass.lock().await;
-        let mut ended = pass.look(run, &progress).await;
+        let mut ended = pass.scan(run, &progress).await;
         // Listing only after a successful scan logs the uploads once per purge interval.
         if ended.is_ok() && run.uploads && self.options.purging.is_dry_run {
             ended = pass.list_abandoned(self.options.purging.age).await;
         }
-        Ok(unless_cut_short(ended)?.map(|()| progress.counts()))
+        Ok(unless_interrupted(ended)?.map(|()| progress.counts()))
     }
 
     /// Runs a scheduled delete turn. Returns `None` if it was skipped or interrupted.
@@ -309,7 +309,7 @@ impl Shared {
         let progress = Progress::of_run(Arc::clone(&self.progress));
         let mut deleter = self.deleter.lock().await;
         let ended = deleter.delete(Run::default(), &progress).await;
-        Ok(unless_cut_short(ended)?.map(|()| progress.counts()))
+        Ok(unless_interrupted(ended)?.map(|()| progress.counts()))
     }
 
     /// Runs a scheduled sweep. Returns `None` if it was skipped or interrupted.
@@ -317,7 +317,7 @@ impl Shared {
         if self.may_not_collect() {
             return Ok(None);
         }
-        match unless_cut_short(self.was_restored_recently().await)? {
+        match unless_interrupted(self.was_restored_recently().await)? {
             Some(true) => {
                 tracing::info!("postponing the orphan sweep after a restore");
                 // Report success, so that the next sweep is due after a full `gc.sweep`.
@@ -328,7 +328,7 @@ impl Shared {
         }
         let mut sweeper = self.sweeper.lock().await;
         let swept = sweeper.sweep(run, &self.progress).await;
-        unless_cut_short(swept.and_then(|swept| swept.check()))
+        unless_interrupted(swept.and_then(|swept| swept.check()))
     }
 
     /// Returns whether the last restore or rollback is less than one `gc.sweep` old. The operator
@@ -359,7 +359,7 @@ impl Shared {
         }
         let Collect { run, progress } = &collect;
         if run.is_dry {
-            let mut worker = self.model.beside();
+            let mut worker = self.prototype.sibling();
             worker.run(*run, progress).await?;
             worker.run_deletes(*run, progress).await?;
             if run.sweep {
@@ -395,10 +395,10 @@ impl Shared {
     }
 
     /// Reads the current backlog and the cluster settings.
-    async fn waits(&self) -> Result<(Waits, Settings), roadstead_cluster::Error> {
-        let look = |view: &dyn View| {
+    async fn waits(&self) -> Result<(BacklogSnapshot, Settings), roadstead_cluster::Error> {
+        let query = |view: &dyn View| {
             let settings = read::settings(view)?.unwrap_or_default();
-            let waits = Waits {
+            let waits = BacklogSnapshot {
                 backlog: garbage::backlog(view, BACKLOG_COUNTED)?,
                 deletions: read::deletions(view, BACKLOG_COUNTED)?.len() as u64,
                 now_ms: read::now_ms(view)?,
@@ -407,7 +407,7 @@ impl Shared {
             };
             Ok((waits, settings))
         };
-        let (mut waits, settings) = self.metadata.read(look).await?;
+        let (mut waits, settings) = self.metadata.read(query).await?;
         // The stored time is that of the last command, which may be old. Only the leader has the
         // current cluster time.
         if let Ok(now_ms) = self.metadata.cluster_time().await {
@@ -423,30 +423,30 @@ async fn turn<'a>(
     progress: &Progress,
     waiting: Phase,
 ) -> MutexGuard<'a, Pass> {
-    progress.wait(waiting);
+    progress.set_own_phase(waiting);
     let worker = worker.lock().await;
-    progress.wait(Phase::Idle);
+    progress.set_own_phase(Phase::Idle);
     worker
 }
 
 /// Maps an expected interruption, such as a pause or a lost leadership, to `None`.
-fn unless_cut_short<T>(ended: Result<T, CollectionError>) -> Result<Option<T>, CollectionError> {
+fn unless_interrupted<T>(ended: Result<T, CollectionError>) -> Result<Option<T>, CollectionError> {
     match ended {
-        Ok(answer) => Ok(Some(answer)),
+        Ok(output) => Ok(Some(output)),
         Err(error) if error.is_pause() => Ok(None),
         Err(error) => Err(error),
     }
 }
 
 impl GarbageCollector {
-    fn count_waiting(&self) {
+    fn measure_backlog(&self) {
         let shared = Arc::clone(&self.shared);
-        let counting = async move {
+        let measure = async move {
             if let Ok((waits, _settings)) = shared.waits().await {
-                shared.progress.note_waits(waits);
+                shared.progress.record_backlog(waits);
             }
         };
-        self.shared.runtime.spawn(counting);
+        self.shared.runtime.spawn(measure);
     }
 
     /// Returns the optional parts of a scan that are due by this node's clock.
@@ -460,7 +460,7 @@ impl GarbageCollector {
     }
 
     /// Starts a sweep, which runs concurrently with scans.
-    fn begin_sweep(&mut self, context: &mut Context<Self>) {
+    fn start_sweep(&mut self, context: &mut Context<Self>) {
         self.is_sweeping = true;
         let run = Run {
             sweep: true,
@@ -468,66 +468,66 @@ impl GarbageCollector {
         };
         let shared = Arc::clone(&self.shared);
         let work = async move { shared.sweep(run).await };
-        self.begin(context, run, work, |actor, _swept, _context| {
+        self.start(context, run, work, |actor, _swept, _context| {
             actor.is_sweeping = false;
         });
     }
 
     /// Starts a scan. If it removes anything, another follows immediately, because more may be due
     /// by then.
-    fn begin_look(&mut self, context: &mut Context<Self>) {
-        self.is_looking = true;
+    fn start_scan(&mut self, context: &mut Context<Self>) {
+        self.is_scanning = true;
         let (run, shared) = (self.due(), Arc::clone(&self.shared));
-        let work = async move { shared.look(run).await };
-        self.begin(context, run, work, |actor, counts, context| {
-            actor.is_looking = false;
-            look_again(counts, context);
+        let work = async move { shared.scan(run).await };
+        self.start(context, run, work, |actor, counts, context| {
+            actor.is_scanning = false;
+            tick_if_productive(counts, context);
         });
     }
 
     /// Starts a delete turn. Scans continue meanwhile, however slow the store is.
-    fn begin_deletes(&mut self, context: &mut Context<Self>) {
+    fn start_deletes(&mut self, context: &mut Context<Self>) {
         self.is_deleting = true;
         let shared = Arc::clone(&self.shared);
         let work = async move { shared.delete().await };
-        self.begin(context, Run::default(), work, |actor, counts, context| {
+        self.start(context, Run::default(), work, |actor, counts, context| {
             actor.is_deleting = false;
-            look_again(counts, context);
+            tick_if_productive(counts, context);
         });
     }
 
     /// Runs `work` in a task, records its result and then calls `then`.
-    fn begin<T: Send + 'static>(
+    fn start<T: Send + 'static>(
         &self,
         context: &mut Context<Self>,
         run: Run,
         work: impl Future<Output = Result<Option<T>, CollectionError>> + Send + 'static,
         then: impl FnOnce(&mut Self, Option<T>, &mut Context<Self>) + 'static,
     ) {
-        let working = self.shared.runtime.spawn(work);
-        let ended = working.into_actor(self).map(move |ended, actor, context| {
-            let answer = actor.note_end(run, ended);
-            then(actor, answer, context);
+        let task = self.shared.runtime.spawn(work);
+        let ended = task.into_actor(self).map(move |ended, actor, context| {
+            let output = actor.record_result(run, ended);
+            then(actor, output, context);
         });
         context.spawn(ended);
     }
 
     /// Records the result of scheduled work. Returns its output if it completed.
-    fn note_end<T>(
+    fn record_result<T>(
         &mut self,
         run: Run,
         ended: Result<Result<Option<T>, CollectionError>, JoinError>,
     ) -> Option<T> {
         match ended {
-            Ok(Ok(answer)) => {
-                if answer.is_some() {
-                    self.set_due(run, None);
+            Ok(Ok(output)) => {
+                if output.is_some() {
+                    self.reschedule(run, None);
                 }
-                return answer;
+                return output;
             }
             Ok(Err(error)) => {
-                self.set_due(run, Some(&error));
-                self.complain(&error);
+                self.reschedule(run, Some(&error));
+                self.warn(&error);
             }
             // The runtime cancels its tasks when the node shuts down.
             Err(error) if error.is_cancelled() => {}
@@ -538,20 +538,20 @@ impl GarbageCollector {
 
     /// Reschedules the parts of `run`: after their interval on success, and sooner on failure. A
     /// sweep lists the whole store, so its retry delay doubles each time that the store fails it.
-    fn set_due(&mut self, run: Run, error: Option<&CollectionError>) {
+    fn reschedule(&mut self, run: Run, error: Option<&CollectionError>) {
         let (now, options) = (Instant::now(), &self.shared.options);
-        let again = |interval: Duration, soon: Duration| {
-            now + error.map_or(interval, |_| soon.min(interval))
+        let next = |interval: Duration, retry: Duration| {
+            now + error.map_or(interval, |_| retry.min(interval))
         };
         if run.uploads {
-            self.uploads_due = again(options.purging.interval, COLLECTION_REPEAT);
+            self.uploads_due = next(options.purging.interval, REPEAT_INTERVAL);
         }
         if run.manifests {
-            self.manifests_due = again(options.untagged_look, COLLECTION_REPEAT);
+            self.manifests_due = next(options.untagged_look, REPEAT_INTERVAL);
         }
         if run.sweep {
-            let soon = COLLECTION_REPEAT.saturating_mul(1 << self.sweeps_failed.min(16));
-            self.sweep_due = again(options.sweep, soon);
+            let retry = REPEAT_INTERVAL.saturating_mul(1 << self.sweeps_failed.min(16));
+            self.sweep_due = next(options.sweep, retry);
             match error {
                 None => self.sweeps_failed = 0,
                 Some(CollectionError::Store(_) | CollectionError::Undeleted(_)) => {
@@ -563,22 +563,23 @@ impl GarbageCollector {
     }
 
     /// Logs an error, unless the same error was logged recently.
-    fn complain(&mut self, error: &CollectionError) {
+    fn warn(&mut self, error: &CollectionError) {
         let (text, now) = (with_causes(error), Instant::now());
-        let is_known = self.complaint.as_ref().is_some_and(|(known, at)| {
-            *known == text && now.duration_since(*at) < COLLECTION_REPEAT
-        });
-        if !is_known {
+        let is_repeat = self
+            .last_warning
+            .as_ref()
+            .is_some_and(|(known, at)| *known == text && now.duration_since(*at) < REPEAT_INTERVAL);
+        if !is_repeat {
             tracing::warn!(error = text, "garbage collection cycle failed");
-            self.complaint = Some((text, now));
+            self.last_warning = Some((text, now));
         }
     }
 }
 
 /// Triggers the next cycle immediately if this one removed anything.
-fn look_again(counts: Option<Counts>, context: &mut Context<GarbageCollector>) {
+fn tick_if_productive(counts: Option<Counts>, context: &mut Context<GarbageCollector>) {
     if counts.is_some_and(|counts| counts.is_any()) {
-        context.notify(Look);
+        context.notify(Tick);
     }
 }
 
@@ -586,24 +587,24 @@ impl Actor for GarbageCollector {
     type Context = Context<Self>;
 
     fn started(&mut self, context: &mut Context<Self>) {
-        context.run_interval(COLLECTION_LOOK, |_actor, context| context.notify(Look));
-        self.count_waiting();
-        context.run_interval(COLLECTION_REPEAT, |actor, _context| actor.count_waiting());
+        context.run_interval(SCAN_INTERVAL, |_actor, context| context.notify(Tick));
+        self.measure_backlog();
+        context.run_interval(REPEAT_INTERVAL, |actor, _context| actor.measure_backlog());
     }
 }
 
-impl Handler<Look> for GarbageCollector {
+impl Handler<Tick> for GarbageCollector {
     type Result = ();
 
-    fn handle(&mut self, _look: Look, context: &mut Context<Self>) {
+    fn handle(&mut self, _tick: Tick, context: &mut Context<Self>) {
         if !self.is_sweeping && Instant::now() >= self.sweep_due {
-            self.begin_sweep(context);
+            self.start_sweep(context);
         }
         if !self.is_deleting {
-            self.begin_deletes(context);
+            self.start_deletes(context);
         }
-        if !self.is_looking {
-            self.begin_look(context);
+        if !self.is_scanning {
+            self.start_scan(context);
         }
     }
 }
@@ -614,7 +615,7 @@ impl Handler<Collect> for GarbageCollector {
     fn handle(&mut self, collect: Collect, _context: &mut Context<Self>) -> Self::Result {
         let shared = Arc::clone(&self.shared);
         let work = async move { shared.collect(collect).await };
-        let working = self.shared.runtime.spawn(work);
-        Box::pin(async move { working.await.unwrap_or(Err(CollectionError::Stopping)) })
+        let task = self.shared.runtime.spawn(work);
+        Box::pin(async move { task.await.unwrap_or(Err(CollectionError::Stopping)) })
     }
 }

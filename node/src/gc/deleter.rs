@@ -17,16 +17,16 @@ use roadstead_storage::{Error as StoreError, ObjectKey};
 use tokio::time::Instant;
 
 use super::CollectionError;
-use super::limits::{COLLECTION_REPEAT, DELETE_BACKOFF_MAX, DELETE_BACKOFF_MIN, DELETED_PER_STEP};
+use super::limits::{DELETE_BACKOFF_MAX, DELETE_BACKOFF_MIN, DELETED_PER_STEP, REPEAT_INTERVAL};
 use super::progress::{Phase, Progress};
-use super::scanner::{Pass, Place, Run, Turn};
+use super::scanner::{Cursor, Pass, Run, Turn};
 use super::throttle::Step;
 use crate::error::with_causes;
 use crate::integrity::divergence;
 
 /// The deleter's position in the queue of reclaimed objects, and the timing of its rounds.
 #[derive(Debug)]
-pub(super) struct Deletes {
+pub(super) struct Position {
     // Objects reclaimed at or after this time have not been tried yet. `None` before the first
     // turn.
     new_from_ms: Option<u64>,
@@ -34,23 +34,23 @@ pub(super) struct Deletes {
     // began.
     complete_ms: u64,
     // Where the pass over new objects resumes, if the last turn did not finish it.
-    new: Option<Place>,
+    new: Option<Cursor>,
     // Where the current round resumes, and when the next one starts.
-    round: Option<Place>,
+    round: Option<Cursor>,
     round_at: Instant,
     // The delay between rounds. Zero while the store refuses nothing.
     backoff: Duration,
     // Whether a delete has failed since the last round ended.
-    is_refused: bool,
-    has_gone_round: bool,
+    has_failures: bool,
+    has_finished_round: bool,
     batches: BatchDeleter,
     // Rounds are suspended until this time, because the store did not respond to a step of one.
-    rests_until: Instant,
+    suspended_until: Instant,
     // When failed deletes were last logged.
-    said: Option<Instant>,
+    last_warning: Option<Instant>,
 }
 
-impl Default for Deletes {
+impl Default for Position {
     fn default() -> Self {
         let now = Instant::now();
         Self {
@@ -60,36 +60,36 @@ impl Default for Deletes {
             round: None,
             round_at: now,
             backoff: Duration::ZERO,
-            is_refused: false,
-            has_gone_round: false,
+            has_failures: false,
+            has_finished_round: false,
             batches: BatchDeleter::default(),
-            rests_until: now,
-            said: None,
+            suspended_until: now,
+            last_warning: None,
         }
     }
 }
 
-impl Deletes {
+impl Position {
     /// Returns whether every object that was due has been tried.
-    pub(super) fn is_through(&self) -> bool {
-        self.has_gone_round && self.new.is_none()
+    pub(super) fn is_caught_up(&self) -> bool {
+        self.has_finished_round && self.new.is_none()
     }
 
     /// Returns whether rounds are suspended because the store did not respond. New objects are
     /// still deleted.
-    fn is_round_resting(&self) -> bool {
-        Instant::now() < self.rests_until
+    fn is_round_suspended(&self) -> bool {
+        Instant::now() < self.suspended_until
     }
 
     /// Returns the cursor for the next step over new objects. The first turn treats nothing as new
     /// and leaves the whole queue to a round.
-    fn next_new(&mut self, due_ms: u64) -> Place {
+    fn next_new(&mut self, due_ms: u64) -> Cursor {
         let new_from_ms = *self.new_from_ms.get_or_insert(due_ms + 1);
-        let first = Place {
+        let first = Cursor {
             from: new_from_ms.to_be_bytes().to_vec(),
             until_ms: due_ms,
         };
-        Place::next(self.new.clone().or(Some(first)), due_ms)
+        Cursor::next(self.new.clone().or(Some(first)), due_ms)
     }
 
     /// Records that all new objects up to `until_ms` were tried. A command is timestamped before it
@@ -99,7 +99,7 @@ impl Deletes {
     }
 
     /// Schedules an early round after the store refused to delete a new object.
-    fn note_refusal(&mut self) {
+    fn record_refusal(&mut self) {
         if self.backoff.is_zero() {
             self.backoff = DELETE_BACKOFF_MIN;
             self.round_at = self.round_at.min(Instant::now() + DELETE_BACKOFF_MIN);
@@ -111,40 +111,40 @@ impl Deletes {
     }
 
     /// Records the result of one step of a round.
-    fn go_on(&mut self, tried: Tried) {
-        self.is_refused |= tried.failures > 0;
-        if let Some(took) = tried.silence {
+    fn record_step(&mut self, outcome: StepResult) {
+        self.has_failures |= outcome.failures > 0;
+        if let Some(elapsed) = outcome.timed_out_after {
             // If the store is slow, the next attempt has a longer timeout. If only these objects
             // are stuck, the pause leaves time for new objects.
-            self.rests_until = Instant::now() + took.max(DELETE_BACKOFF_MIN);
+            self.suspended_until = Instant::now() + elapsed.max(DELETE_BACKOFF_MIN);
         }
-        if tried.next.is_none() {
+        if outcome.next.is_none() {
             self.end_round();
         }
-        self.round = tried.next;
+        self.round = outcome.next;
     }
 
     /// Schedules the next round. Rounds recur even without failures, so that no deletion depends on
     /// this worker's memory.
     fn end_round(&mut self) {
-        self.has_gone_round = true;
-        let rest;
-        (self.backoff, rest) = if std::mem::take(&mut self.is_refused) {
+        self.has_finished_round = true;
+        let delay;
+        (self.backoff, delay) = if std::mem::take(&mut self.has_failures) {
             let backoff = (self.backoff * 2).clamp(DELETE_BACKOFF_MIN, DELETE_BACKOFF_MAX);
             (backoff, backoff)
         } else {
             (Duration::ZERO, DELETE_BACKOFF_MAX)
         };
-        self.round_at = Instant::now() + rest;
+        self.round_at = Instant::now() + delay;
     }
 
     /// Returns whether failed deletes should be logged now, which is at most once per interval.
-    fn is_to_be_said(&mut self) -> bool {
+    fn should_warn(&mut self) -> bool {
         let now = Instant::now();
-        let is_due = |said: Instant| now.duration_since(said) >= COLLECTION_REPEAT;
-        let is_due = self.said.is_none_or(is_due);
+        let is_due = |last_warning: Instant| now.duration_since(last_warning) >= REPEAT_INTERVAL;
+        let is_due = self.last_warning.is_none_or(is_due);
         if is_due {
-            self.said = Some(now);
+            self.last_warning = Some(now);
         }
         is_due
     }
@@ -152,19 +152,19 @@ impl Deletes {
 
 /// The result of one delete step.
 #[derive(Debug)]
-struct Tried {
+struct StepResult {
     // Every object reclaimed before this time was visible to the step.
     complete_ms: u64,
-    next: Option<Place>,
+    next: Option<Cursor>,
     failures: usize,
     // How long the request took, if the store responded for none of the objects.
-    silence: Option<Duration>,
+    timed_out_after: Option<Duration>,
 }
 
 /// The result of removing one key from the store.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Fate {
-    Gone,
+pub(super) enum RemovalResult {
+    Removed,
     Refused,
     /// The store did not respond, so the key may or may not exist.
     Unknown,
@@ -191,17 +191,17 @@ impl Pass {
         progress: &Progress,
     ) -> Result<(), CollectionError> {
         // An operator who requests a run has fixed the failure or wants to see it, so retry now.
-        self.deletes.rests_until = Instant::now();
-        if self.deletes.round.is_some() {
-            self.go_round(run, progress).await?;
+        self.position.suspended_until = Instant::now();
+        if self.position.round.is_some() {
+            self.finish_round(run, progress).await?;
         }
-        if !self.deletes.is_round_resting() {
-            self.deletes.batches.reset_timeout();
-            self.deletes = Deletes {
-                batches: std::mem::take(&mut self.deletes.batches),
-                ..Deletes::default()
+        if !self.position.is_round_suspended() {
+            self.position.batches.reset_timeout();
+            self.position = Position {
+                batches: std::mem::take(&mut self.position.batches),
+                ..Position::default()
             };
-            self.go_round(run, progress).await?;
+            self.finish_round(run, progress).await?;
         }
         Ok(())
     }
@@ -214,23 +214,23 @@ impl Pass {
         period: RangeInclusive<u64>,
         progress: &Progress,
     ) -> Result<(), CollectionError> {
-        let mut next = (!period.is_empty()).then(|| Place {
+        let mut next = (!period.is_empty()).then(|| Cursor {
             from: period.start().to_be_bytes().to_vec(),
             until_ms: *period.end(),
         });
-        while let Some(place) = next {
-            let tried = self
-                .delete_step(run, place, Attempt::Retry, progress)
+        while let Some(cursor) = next {
+            let outcome = self
+                .delete_step(run, cursor, Attempt::Retry, progress)
                 .await?;
-            next = tried.next.filter(|_| tried.silence.is_none());
+            next = outcome.next.filter(|_| outcome.timed_out_after.is_none());
         }
         Ok(())
     }
 
     /// Runs turns until a round ends or is suspended.
-    async fn go_round(&mut self, run: Run, progress: &Progress) -> Result<(), CollectionError> {
-        self.deletes.has_gone_round = false;
-        while !(self.deletes.is_through() || self.deletes.is_round_resting()) {
+    async fn finish_round(&mut self, run: Run, progress: &Progress) -> Result<(), CollectionError> {
+        self.position.has_finished_round = false;
+        while !(self.position.is_caught_up() || self.position.is_round_suspended()) {
             self.delete(run, progress).await?;
         }
         Ok(())
@@ -243,48 +243,48 @@ impl Pass {
     /// # Errors
     /// [`CollectionError`]. The next turn resumes the unfinished work.
     pub async fn delete(&mut self, run: Run, progress: &Progress) -> Result<(), CollectionError> {
-        progress.set_beside(Phase::Delete, true);
-        let ended = self.turns(run, progress).await;
-        progress.set_beside(Phase::Delete, false);
-        ended
+        progress.set_concurrent(Phase::Delete, true);
+        let result = self.run_turn(run, progress).await;
+        progress.set_concurrent(Phase::Delete, false);
+        result
     }
 
-    async fn turns(&mut self, run: Run, progress: &Progress) -> Result<(), CollectionError> {
+    async fn run_turn(&mut self, run: Run, progress: &Progress) -> Result<(), CollectionError> {
         let turn = Turn::begin(run);
         loop {
             let Some(due_ms) = self.due_ms(run).await? else {
                 // No object is old enough yet.
-                self.deletes.has_gone_round = true;
-                self.deletes.new = None;
+                self.position.has_finished_round = true;
+                self.position.new = None;
                 return Ok(());
             };
-            let is_first = self.deletes.new.is_none();
-            let place = self.deletes.next_new(due_ms);
-            let until_ms = place.until_ms;
-            let step = self.delete_step(run, place, Attempt::First, progress);
-            let tried = step.await?;
+            let is_first = self.position.new.is_none();
+            let cursor = self.position.next_new(due_ms);
+            let until_ms = cursor.until_ms;
+            let step = self.delete_step(run, cursor, Attempt::First, progress);
+            let outcome = step.await?;
             if is_first {
-                self.deletes.complete_ms = tried.complete_ms;
+                self.position.complete_ms = outcome.complete_ms;
             }
-            if tried.next.is_none() {
-                self.deletes.end_new(until_ms);
+            if outcome.next.is_none() {
+                self.position.end_new(until_ms);
             }
-            if tried.failures > 0 {
-                self.deletes.note_refusal();
+            if outcome.failures > 0 {
+                self.position.record_refusal();
             }
-            self.deletes.new = tried.next;
-            if self.deletes.new.is_none() || turn.is_over() {
+            self.position.new = outcome.next;
+            if self.position.new.is_none() || turn.is_over() {
                 break;
             }
         }
-        while self.deletes.is_round_due() && !self.deletes.is_round_resting() {
+        while self.position.is_round_due() && !self.position.is_round_suspended() {
             let Some(due_ms) = self.due_ms(run).await? else {
                 return Ok(());
             };
-            let place = Place::next(self.deletes.round.clone(), due_ms);
-            let step = self.delete_step(run, place, Attempt::Retry, progress);
-            let tried = step.await?;
-            self.deletes.go_on(tried);
+            let cursor = Cursor::next(self.position.round.clone(), due_ms);
+            let step = self.delete_step(run, cursor, Attempt::Retry, progress);
+            let outcome = step.await?;
+            self.position.record_step(outcome);
             if turn.is_over() {
                 break;
             }
@@ -310,50 +310,55 @@ impl Pass {
     async fn delete_step(
         &mut self,
         run: Run,
-        place: Place,
+        cursor: Cursor,
         attempt: Attempt,
         progress: &Progress,
-    ) -> Result<Tried, CollectionError> {
-        let Place { from, until_ms } = place;
+    ) -> Result<StepResult, CollectionError> {
+        let Cursor { from, until_ms } = cursor;
         let limit = self.deletes_per_step();
-        let look = |view: &dyn View| {
+        let query = |view: &dyn View| {
             let found = garbage::reclaimed(view, &from, until_ms, limit)?;
             Ok((found, read::now_ms(view)?))
         };
-        let (found, complete_ms) = self.tools.metadata.read(look).await?;
+        let (found, complete_ms) = self.tools.metadata.read(query).await?;
         let objects = found.items;
-        let mut tried = Tried {
+        let mut outcome = StepResult {
             complete_ms,
-            next: found.next.map(|from| Place { from, until_ms }),
+            next: found.next.map(|from| Cursor { from, until_ms }),
             failures: 0,
-            silence: None,
+            timed_out_after: None,
         };
         if objects.is_empty() {
-            return Ok(tried);
+            return Ok(outcome);
         }
         if run.is_dry {
             progress.count(|counts| {
                 counts.objects += objects.len() as u64;
                 counts.bytes += objects.iter().map(|object| object.size).sum::<u64>();
             });
-            return Ok(tried);
+            return Ok(outcome);
         }
-        let tried_count = objects.len();
-        let step = self.step(run, tried_count).await?;
+        let attempted = objects.len();
+        let step = self.step(run, attempted).await?;
         let keys = objects.iter().map(|object| object.object_key.as_str());
-        let began = Instant::now();
-        let fates = self
+        let started = Instant::now();
+        let results = self
             .remove(&step, keys, Removal::Everything, attempt)
             .await?;
-        if fates.iter().all(|fate| *fate == Fate::Unknown) {
-            tried.silence = Some(began.elapsed());
+        if results
+            .iter()
+            .all(|result| *result == RemovalResult::Unknown)
+        {
+            outcome.timed_out_after = Some(started.elapsed());
         }
-        let gone = objects.into_iter().zip(fates);
-        let gone = gone.filter_map(|(object, fate)| (fate == Fate::Gone).then_some(object));
-        let (sizes, object_keys): (Vec<_>, Vec<_>) =
-            gone.map(|object| (object.size, object.object_key)).unzip();
+        let removed = objects.into_iter().zip(results);
+        let removed = removed
+            .filter_map(|(object, result)| (result == RemovalResult::Removed).then_some(object));
+        let (sizes, object_keys): (Vec<_>, Vec<_>) = removed
+            .map(|object| (object.size, object.object_key))
+            .unzip();
         let count = object_keys.len();
-        tried.failures = tried_count - count;
+        outcome.failures = attempted - count;
         if count > 0 {
             // If this command is lost, the objects are deleted again, which is harmless.
             self.propose(Action::Forget(Forget { object_keys })).await?;
@@ -361,9 +366,9 @@ impl Pass {
         progress.count(|counts| {
             counts.objects += count as u64;
             counts.bytes += sizes.iter().sum::<u64>();
-            counts.failures += tried.failures as u64;
+            counts.failures += outcome.failures as u64;
         });
-        Ok(tried)
+        Ok(outcome)
     }
 
     /// Removes unreferenced keys from the store, after checking that this cluster is still the
@@ -374,7 +379,7 @@ impl Pass {
         keys: impl Iterator<Item = &str>,
         removal: Removal,
         attempt: Attempt,
-    ) -> Result<Vec<Fate>, CollectionError> {
+    ) -> Result<Vec<RemovalResult>, CollectionError> {
         let keys: Vec<Option<ObjectKey>> = keys.map(|key| key.parse().ok()).collect();
         let valid: Vec<ObjectKey> = keys.iter().flatten().cloned().collect();
         // The archived state must not refer to deleted objects. On a full store, however, deleting
@@ -384,38 +389,41 @@ impl Pass {
             Err(error) => return Err(error.into()),
         }
         divergence::allow_delete(&self.tools.guard).await?;
-        let results = match removal {
+        let responses = match removal {
             Removal::Everything => {
                 let store = self.tools.store.as_ref();
-                self.deletes.batches.delete(store, &valid, attempt).await
+                self.position.batches.delete(store, &valid, attempt).await
             }
             Removal::Unfinished => self.tools.store.discard_unfinished(&valid).await,
         };
-        let mut results = results.into_iter();
-        let (mut fates, mut refused) = (Vec::with_capacity(keys.len()), None);
+        let mut responses = responses.into_iter();
+        let (mut results, mut refused) = (Vec::with_capacity(keys.len()), None);
         for key in keys {
             // An invalid key was not sent to the store. Its record stays for an operator to
             // investigate.
-            let result = key.and_then(|_key| results.next());
-            fates.push(match &result {
-                Some(Ok(())) => Fate::Gone,
-                Some(result) if is_silence(result) => Fate::Unknown,
-                _ => Fate::Refused,
+            let result = key.and_then(|_key| responses.next());
+            results.push(match &result {
+                Some(Ok(())) => RemovalResult::Removed,
+                Some(result) if is_transient(result) => RemovalResult::Unknown,
+                _ => RemovalResult::Refused,
             });
             refused = refused.or(result.and_then(Result::err));
         }
         if let Some(error) = refused
-            && self.deletes.is_to_be_said()
+            && self.position.should_warn()
         {
-            let count = fates.iter().filter(|fate| **fate != Fate::Gone).count();
+            let count = results
+                .iter()
+                .filter(|result| **result != RemovalResult::Removed)
+                .count();
             let error = with_causes(&error);
             tracing::warn!(error, count, "failed to delete objects; will retry");
         }
-        Ok(fates)
+        Ok(results)
     }
 }
 
-fn is_silence(result: &Result<(), StoreError>) -> bool {
+fn is_transient(result: &Result<(), StoreError>) -> bool {
     result.as_ref().is_err_and(StoreError::is_transient)
 }
 
@@ -426,35 +434,35 @@ mod tests {
     use super::*;
 
     /// Completes a round of one step in which the store refused `failures` objects.
-    fn go_round(deletes: &mut Deletes, failures: usize) {
-        let tried = Tried {
+    fn finish_round(position: &mut Position, failures: usize) {
+        let outcome = StepResult {
             complete_ms: 0,
             next: None,
             failures,
-            silence: None,
+            timed_out_after: None,
         };
-        deletes.go_on(tried);
+        position.record_step(outcome);
     }
 
     #[tokio::test(start_paused = true)]
-    async fn rounds_come_less_often_while_the_store_refuses() {
-        let mut deletes = Deletes::default();
-        go_round(&mut deletes, 0);
-        deletes.note_refusal();
+    async fn rounds_back_off_while_the_store_refuses_deletes() {
+        let mut position = Position::default();
+        finish_round(&mut position, 0);
+        position.record_refusal();
         let mut expected = DELETE_BACKOFF_MIN;
         for _ in 0..20 {
-            assert_eq!(deletes.round_at - Instant::now(), expected);
+            assert_eq!(position.round_at - Instant::now(), expected);
             advance(expected).await;
-            assert!(deletes.is_round_due());
-            go_round(&mut deletes, 1);
+            assert!(position.is_round_due());
+            finish_round(&mut position, 1);
             expected = (expected * 2).min(DELETE_BACKOFF_MAX);
         }
-        go_round(&mut deletes, 0);
-        deletes.note_refusal();
-        let soon = deletes.round_at - Instant::now();
+        finish_round(&mut position, 0);
+        position.record_refusal();
+        let soon = position.round_at - Instant::now();
         assert_eq!(
             soon, DELETE_BACKOFF_MIN,
-            "what is refused for the first time"
+            "the backoff restarts after a clean round"
         );
     }
 }

@@ -108,8 +108,8 @@ impl Pass {
                 let count = forced::count_without_subject(view, &selection.expired)?;
                 Ok((count, selection, page.next))
             };
-            let (mut count, selection, rest) = self.tools.metadata.read(read).await?;
-            next = rest;
+            let (mut count, selection, resume_at) = self.tools.metadata.read(read).await?;
+            next = resume_at;
             if count > 0 && !run.is_dry {
                 let step = self.step(run, selection.expired.len()).await?;
                 let expire = ForceExpireManifests {
@@ -153,8 +153,8 @@ impl Pass {
                 }
                 Ok((links, estimated, page.next))
             };
-            let (links, estimated, rest) = self.tools.metadata.read(read).await?;
-            next = rest;
+            let (links, estimated, resume_at) = self.tools.metadata.read(read).await?;
+            next = resume_at;
             let mut count = links.len() as u64;
             if count > 0 && !run.is_dry {
                 let _step = self.step(run, links.len()).await?;

@@ -28,11 +28,11 @@ pub const EXPIRED_PER_STEP: usize = 32;
 pub const COLLECTION_TURN: Duration = Duration::from_secs(1);
 
 /// Interval at which the collector checks for work.
-pub const COLLECTION_LOOK: Duration = Duration::from_secs(1);
+pub const SCAN_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Interval between scans for untagged manifests. Each scan also reads past the manifests that no
 /// pattern matches.
-pub const UNTAGGED_LOOK: Duration = Duration::from_secs(60);
+pub const UNTAGGED_SCAN_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Delay between the start of a node and its first sweep, unless `gc.sweep` is shorter.
 pub const FIRST_SWEEP: Duration = Duration::from_secs(600);
@@ -44,7 +44,7 @@ pub(crate) fn first_sweep() -> Duration {
 
 /// Interval for measuring the backlog, retrying infrequent work that failed, and repeating a
 /// warning.
-pub const COLLECTION_REPEAT: Duration = Duration::from_secs(30);
+pub const REPEAT_INTERVAL: Duration = Duration::from_secs(30);
 
 /// Requested runs that may be queued or in progress. Only operators request runs.
 pub const COLLECTOR_MAILBOX: usize = 16;
@@ -64,7 +64,7 @@ pub(crate) const STEP_DELAY_MAX: Duration = Duration::from_secs(5);
 pub const BACKLOG_COUNTED: usize = 10_000;
 
 /// Concurrent store requests when `verify` checks blobs, and when it or a sweep checks orphans.
-pub const VERIFIED_AT_ONCE: usize = 4;
+pub const VERIFY_CONCURRENCY: usize = 4;
 
 /// Levels of nested indexes and referrers that one forced run deletes.
 pub(crate) const UNTAGGED_DEPTH_MAX: usize = 8;

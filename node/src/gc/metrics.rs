@@ -9,7 +9,7 @@ use prometheus_client::metrics::counter::{ConstCounter, Counter};
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::{ConstGauge, Gauge};
 
-use super::{Counts, Swept, Waits};
+use super::{BacklogSnapshot, Counts, SweepReport};
 use crate::telemetry::metrics::{KindLabels, Metrics, Scrape};
 
 /// The values that a node's garbage collection metrics report.
@@ -18,9 +18,9 @@ pub struct CollectionState {
     /// The totals since the node started.
     pub counts: Counts,
     /// The most recently measured backlog, or `None` before the first measurement.
-    pub waits: Option<Waits>,
+    pub waits: Option<BacklogSnapshot>,
     /// The report of this node's latest sweep.
-    pub swept: Option<Swept>,
+    pub swept: Option<SweepReport>,
     /// The fraction of `gc.rate` in effect.
     pub factor: f64,
     /// Whether the store was found not to belong to this cluster.
@@ -77,17 +77,17 @@ impl Scrape<'_> {
         self.metric("roadstead_gc_delete_failures", help, &failures)
     }
 
-    fn waits(&mut self, waits: &Waits) -> fmt::Result {
+    fn waits(&mut self, waits: &BacklogSnapshot) -> fmt::Result {
         let (waiting, oldest) = (Family::<KindLabels, Gauge>::default(), Seconds::default());
         let backlog = &waits.backlog;
-        for (kind, of) in [
+        for (kind, queue) in [
             ("links", backlog.links),
             ("objects", backlog.objects),
             ("manifests", backlog.manifests),
         ] {
-            let count = i64::try_from(of.count).unwrap_or(i64::MAX);
+            let count = i64::try_from(queue.count).unwrap_or(i64::MAX);
             waiting.get_or_create(&KindLabels { kind }).set(count);
-            let since_ms = of.oldest_ms.unwrap_or(waits.now_ms);
+            let since_ms = queue.oldest_ms.unwrap_or(waits.now_ms);
             let age = Duration::from_millis(waits.now_ms.saturating_sub(since_ms));
             oldest
                 .get_or_create(&KindLabels { kind })
@@ -109,7 +109,7 @@ impl Scrape<'_> {
         self.metric("roadstead_gc_verify_due", help, &due)
     }
 
-    fn swept(&mut self, swept: &Swept) -> fmt::Result {
+    fn swept(&mut self, swept: &SweepReport) -> fmt::Result {
         let started = Duration::from_millis(swept.started_at_unix_ms);
         let gauges = [
             (
@@ -155,7 +155,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn everything_about_collection_is_shown() {
+    fn reports_every_collection_metric() {
         let waiting = |count, oldest_ms| Waiting { count, oldest_ms };
         let state = CollectionState {
             counts: Counts {
@@ -168,7 +168,7 @@ mod tests {
                 leftovers: 7,
                 failures: 8,
             },
-            waits: Some(Waits {
+            waits: Some(BacklogSnapshot {
                 backlog: Backlog {
                     // The hold has not expired yet.
                     links: waiting(9, Some(12_000)),
@@ -180,7 +180,7 @@ mod tests {
                 is_paused: true,
                 is_verify_due: true,
             }),
-            swept: Some(Swept {
+            swept: Some(SweepReport {
                 started_at_unix_ms: 1_500,
                 duration: Duration::from_millis(2_500),
                 objects: 11,

@@ -37,11 +37,11 @@ impl Policy {
     /// `unheld_since_ms`, or `None` if the policy does not apply to its repository.
     pub(crate) fn due_ms(&self, repository: &str, unheld_since_ms: u64) -> Option<u64> {
         let due_ms = unheld_since_ms.saturating_add(self.age_ms);
-        self.is_for(repository).then_some(due_ms)
+        self.applies_to(repository).then_some(due_ms)
     }
 
     /// Returns whether the policy applies to a repository. Without patterns, it applies to all.
-    pub(crate) fn is_for(&self, repository: &str) -> bool {
+    pub(crate) fn applies_to(&self, repository: &str) -> bool {
         self.patterns.is_empty() || self.patterns.is_match(repository)
     }
 }
@@ -66,7 +66,7 @@ mod tests {
     }
 
     #[test]
-    fn each_repository_has_its_time() {
+    fn expiry_time_depends_on_the_repository_pattern() {
         let some = policy(100, &["ci/.*", "try|^best$"]).expect("a policy");
         for (repository, expected) in [
             ("ci/app", Some(107)),

@@ -40,7 +40,7 @@ impl Counts {
 
 /// The current activity of garbage collection.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
-#[allow(missing_docs, reason = "each name says it")]
+#[allow(missing_docs, reason = "the names are self-explanatory")]
 pub enum Phase {
     #[default]
     Idle,
@@ -73,7 +73,7 @@ impl Phase {
 
 /// The report of a sweep.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Swept {
+pub struct SweepReport {
     /// The wall-clock start time, for display only.
     pub started_at_unix_ms: u64,
     /// The duration of the sweep, or the time elapsed if it is still running.
@@ -92,7 +92,7 @@ pub struct Swept {
     pub error: Option<String>,
 }
 
-impl Swept {
+impl SweepReport {
     /// Checks that the store deleted every orphan and leftover.
     ///
     /// # Errors
@@ -107,7 +107,7 @@ impl Swept {
 
 /// A snapshot of the backlog, and of the settings that suspend its collection.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct Waits {
+pub struct BacklogSnapshot {
     /// The queued links, objects and manifests.
     pub backlog: Backlog,
     /// Repository and manifest deletions in progress.
@@ -132,10 +132,10 @@ pub struct Progress {
 struct State {
     phase: Phase,
     // The phases that run concurrently with `phase`.
-    beside: BTreeSet<Phase>,
+    concurrent: BTreeSet<Phase>,
     counts: Counts,
-    swept: Option<Swept>,
-    waits: Option<Waits>,
+    swept: Option<SweepReport>,
+    waits: Option<BacklogSnapshot>,
 }
 
 impl Progress {
@@ -156,7 +156,7 @@ impl Progress {
     pub fn phase(&self) -> Phase {
         let state = self.state();
         match state.phase {
-            Phase::Idle => state.beside.first().copied().unwrap_or_default(),
+            Phase::Idle => state.concurrent.first().copied().unwrap_or_default(),
             phase => phase,
         }
     }
@@ -167,22 +167,22 @@ impl Progress {
     }
 
     /// Returns the report of the latest sweep, which may still be running.
-    pub fn swept(&self) -> Option<Swept> {
+    pub fn swept(&self) -> Option<SweepReport> {
         self.state().swept.clone()
     }
 
     /// Returns the most recently measured backlog.
-    pub fn waits(&self) -> Option<Waits> {
+    pub fn waits(&self) -> Option<BacklogSnapshot> {
         self.state().waits
     }
 
-    pub(crate) fn note_waits(&self, waits: Waits) {
+    pub(crate) fn record_backlog(&self, waits: BacklogSnapshot) {
         self.state().waits = Some(waits);
     }
 
     /// Sets the phase of this run only. While a run waits for a worker, the node reports the phase
     /// of the work in progress.
-    pub(crate) fn wait(&self, phase: Phase) {
+    pub(crate) fn set_own_phase(&self, phase: Phase) {
         self.state().phase = phase;
     }
 
@@ -193,14 +193,14 @@ impl Progress {
         }
     }
 
-    pub(super) fn set_beside(&self, phase: Phase, is_under_way: bool) {
-        if is_under_way {
-            self.state().beside.insert(phase);
+    pub(super) fn set_concurrent(&self, phase: Phase, is_running: bool) {
+        if is_running {
+            self.state().concurrent.insert(phase);
         } else {
-            self.state().beside.remove(&phase);
+            self.state().concurrent.remove(&phase);
         }
         if let Some(node) = &self.node {
-            node.set_beside(phase, is_under_way);
+            node.set_concurrent(phase, is_running);
         }
     }
 
@@ -211,10 +211,10 @@ impl Progress {
         }
     }
 
-    pub(super) fn note_sweep(&self, swept: &Swept) {
+    pub(super) fn record_sweep(&self, swept: &SweepReport) {
         self.state().swept = Some(swept.clone());
         if let Some(node) = &self.node {
-            node.note_sweep(swept);
+            node.record_sweep(swept);
         }
     }
 }

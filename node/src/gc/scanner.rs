@@ -20,10 +20,10 @@ use roadstead_proto::rpc::state::Settings;
 use roadstead_storage::BlobStore;
 use tokio::time::Instant;
 
-use super::deleter::Deletes;
+use super::deleter::Position;
 use super::limits::{COLLECTED_PER_STEP, COLLECTION_TURN, CONDEMNED_PER_STEP, EXPIRED_PER_STEP};
 use super::policy::Policy;
-use super::progress::{Phase, Progress, Swept};
+use super::progress::{Phase, Progress, SweepReport};
 use super::throttle::{Step, Throttle};
 use super::untagged::Selection;
 use super::{CollectionError, sweeper};
@@ -64,38 +64,38 @@ pub struct Run {
 pub struct Pass {
     pub(super) tools: Tools,
     pub(super) throttle: Throttle,
-    pub(super) deletes: Deletes,
+    pub(super) position: Position,
     pub(super) orphans: sweeper::Orphans,
-    places: Places,
+    cursors: Cursors,
     is_stopping: Arc<AtomicBool>,
 }
 
 /// Where each queue resumes, if its last turn did not reach the end. A failed turn is repeated from
 /// its starting point.
 #[derive(Debug, Default)]
-struct Places {
-    uploads: Option<Place>,
-    links: Option<Place>,
-    manifests: Option<Place>,
+struct Cursors {
+    uploads: Option<Cursor>,
+    links: Option<Cursor>,
+    manifests: Option<Cursor>,
 }
 
 /// A position in a time-ordered queue. The upper bound is fixed by the first turn. Otherwise a
 /// queue that grows faster than it is processed would never end, and its start would never be
 /// revisited.
 #[derive(Debug, Clone)]
-pub(super) struct Place {
+pub(super) struct Cursor {
     pub(super) from: Vec<u8>,
     pub(super) until_ms: u64,
 }
 
-impl Place {
+impl Cursor {
     /// Returns the cursor for the next step: the saved one, or the start of the queue. The upper
     /// bound is lowered to `until_ms`, which spares items that an increased delay now protects.
-    pub(super) fn next(place: Option<Self>, until_ms: u64) -> Self {
+    pub(super) fn next(cursor: Option<Self>, until_ms: u64) -> Self {
         let from = Vec::new();
-        place.map_or(Self { from, until_ms }, |place| Self {
-            until_ms: place.until_ms.min(until_ms),
-            ..place
+        cursor.map_or(Self { from, until_ms }, |cursor| Self {
+            until_ms: cursor.until_ms.min(until_ms),
+            ..cursor
         })
     }
 }
@@ -103,17 +103,18 @@ impl Place {
 /// The time slice that a worker spends on one queue. A dry run has no time limit.
 #[derive(Debug)]
 pub(super) struct Turn {
-    ends: Option<Instant>,
+    deadline: Option<Instant>,
 }
 
 impl Turn {
     pub(super) fn begin(run: Run) -> Self {
-        let ends = (!run.is_dry).then(|| Instant::now() + COLLECTION_TURN);
-        Self { ends }
+        let deadline = (!run.is_dry).then(|| Instant::now() + COLLECTION_TURN);
+        Self { deadline }
     }
 
     pub(super) fn is_over(&self) -> bool {
-        self.ends.is_some_and(|ends| Instant::now() >= ends)
+        self.deadline
+            .is_some_and(|deadline| Instant::now() >= deadline)
     }
 }
 
@@ -123,15 +124,15 @@ impl Pass {
         Self {
             tools,
             throttle,
-            deletes: Deletes::default(),
+            position: Position::default(),
             orphans: sweeper::Orphans::default(),
-            places: Places::default(),
+            cursors: Cursors::default(),
             is_stopping: Arc::default(),
         }
     }
 
     /// Returns a new worker that shares this one's rate limit and stop flag.
-    pub fn beside(&self) -> Self {
+    pub fn sibling(&self) -> Self {
         Self {
             is_stopping: Arc::clone(&self.is_stopping),
             ..Self::new(self.tools.clone(), self.throttle.clone())
@@ -150,12 +151,12 @@ impl Pass {
     /// # Errors
     /// [`CollectionError`]. The next scan resumes the unfinished work.
     pub async fn run(&mut self, run: Run, progress: &Progress) -> Result<(), CollectionError> {
-        self.places = Places::default();
+        self.cursors = Cursors::default();
         let (mut links_ended, mut expired) = (false, false);
         loop {
-            self.look(run, progress).await?;
-            links_ended |= self.places.links.is_none();
-            expired |= self.places.uploads.is_none() && self.places.manifests.is_none();
+            self.scan(run, progress).await?;
+            links_ended |= self.cursors.links.is_none();
+            expired |= self.cursors.uploads.is_none() && self.cursors.manifests.is_none();
             if links_ended && expired {
                 return Ok(());
             }
@@ -168,10 +169,10 @@ impl Pass {
     ///
     /// # Errors
     /// [`CollectionError`]. The next scan resumes the unfinished work.
-    pub async fn look(&mut self, run: Run, progress: &Progress) -> Result<(), CollectionError> {
-        let ended = self.steps(run, progress).await;
+    pub async fn scan(&mut self, run: Run, progress: &Progress) -> Result<(), CollectionError> {
+        let result = self.scan_queues(run, progress).await;
         progress.enter(Phase::Idle);
-        ended
+        result
     }
 
     /// Lists the whole store and deletes the orphans. This takes as long as the listing, so no
@@ -179,28 +180,32 @@ impl Pass {
     ///
     /// # Errors
     /// [`CollectionError`]. The next sweep starts from the beginning.
-    pub async fn sweep(&mut self, run: Run, progress: &Progress) -> Result<Swept, CollectionError> {
+    pub async fn sweep(
+        &mut self,
+        run: Run,
+        progress: &Progress,
+    ) -> Result<SweepReport, CollectionError> {
         // Do not list the store if nothing may be deleted.
         self.check(run).await?;
-        progress.set_beside(Phase::Sweep, true);
-        let ended = sweeper::sweep(self, run, progress).await;
-        progress.set_beside(Phase::Sweep, false);
-        ended
+        progress.set_concurrent(Phase::Sweep, true);
+        let result = sweeper::sweep(self, run, progress).await;
+        progress.set_concurrent(Phase::Sweep, false);
+        result
     }
 
-    async fn steps(&mut self, run: Run, progress: &Progress) -> Result<(), CollectionError> {
-        if run.uploads || self.places.uploads.is_some() {
+    async fn scan_queues(&mut self, run: Run, progress: &Progress) -> Result<(), CollectionError> {
+        if run.uploads || self.cursors.uploads.is_some() {
             progress.enter(Phase::ExpireUploads);
-            let place = self.places.uploads.clone();
-            self.places.uploads = self.expire_uploads(run, place, progress).await?;
+            let cursor = self.cursors.uploads.clone();
+            self.cursors.uploads = self.expire_uploads(run, cursor, progress).await?;
         }
         progress.enter(Phase::Condemn);
-        let place = self.places.links.clone();
-        self.places.links = self.condemn(run, place, progress).await?;
-        if run.manifests || self.places.manifests.is_some() {
+        let cursor = self.cursors.links.clone();
+        self.cursors.links = self.condemn(run, cursor, progress).await?;
+        if run.manifests || self.cursors.manifests.is_some() {
             progress.enter(Phase::ExpireManifests);
-            let place = self.places.manifests.clone();
-            self.places.manifests = self.expire_manifests(run, place, progress).await?;
+            let cursor = self.cursors.manifests.clone();
+            self.cursors.manifests = self.expire_manifests(run, cursor, progress).await?;
         }
         Ok(())
     }
@@ -255,9 +260,9 @@ impl Pass {
     async fn expire_uploads(
         &mut self,
         run: Run,
-        mut place: Option<Place>,
+        mut cursor: Option<Cursor>,
         progress: &Progress,
-    ) -> Result<Option<Place>, CollectionError> {
+    ) -> Result<Option<Cursor>, CollectionError> {
         let turn = Turn::begin(run);
         loop {
             let age_ms = self.check(run).await?.upload_age_ms.unwrap_or_default();
@@ -265,10 +270,10 @@ impl Pass {
             let Some(until_ms) = until_ms.filter(|_| age_ms > 0) else {
                 return Ok(None);
             };
-            let Place { from, until_ms } = Place::next(place, until_ms);
+            let Cursor { from, until_ms } = Cursor::next(cursor, until_ms);
             let limit = self.throttle.batch(EXPIRED_PER_STEP);
-            let look = |view: &dyn View| garbage::idle_uploads(view, &from, until_ms, limit);
-            let found = self.tools.metadata.read(look).await?;
+            let query = |view: &dyn View| garbage::idle_uploads(view, &from, until_ms, limit);
+            let found = self.tools.metadata.read(query).await?;
             let mut count = found.items.len() as u64;
             if count > 0 && !run.is_dry {
                 let _step = self.step(run, found.items.len()).await?;
@@ -277,9 +282,9 @@ impl Pass {
                 count = expired(self.propose(Action::ExpireUploads(expire)).await?);
             }
             progress.count(|counts| counts.uploads += count);
-            place = found.next.map(|from| Place { from, until_ms });
-            if place.is_none() || turn.is_over() {
-                return Ok(place);
+            cursor = found.next.map(|from| Cursor { from, until_ms });
+            if cursor.is_none() || turn.is_over() {
+                return Ok(cursor);
             }
         }
     }
@@ -294,9 +299,9 @@ impl Pass {
         };
         let mut from = Vec::new();
         loop {
-            let look =
+            let query =
                 |view: &dyn View| garbage::idle_uploads(view, &from, until_ms, COLLECTED_PER_STEP);
-            let found = self.tools.metadata.read(look).await?;
+            let found = self.tools.metadata.read(query).await?;
             for name in found.items {
                 tracing::info!(upload = %name.upload, "dry run: would purge abandoned upload");
             }
@@ -312,9 +317,9 @@ impl Pass {
     async fn expire_manifests(
         &mut self,
         run: Run,
-        mut place: Option<Place>,
+        mut cursor: Option<Cursor>,
         progress: &Progress,
-    ) -> Result<Option<Place>, CollectionError> {
+    ) -> Result<Option<Cursor>, CollectionError> {
         let turn = Turn::begin(run);
         loop {
             // Read the policy for each step, because it may have changed to spare more manifests.
@@ -325,11 +330,11 @@ impl Pass {
             let Some(until_ms) = self.now_ms().await?.checked_sub(policy.age_ms) else {
                 return Ok(None);
             };
-            let Place { from, until_ms } = Place::next(place, until_ms);
+            let Cursor { from, until_ms } = Cursor::next(cursor, until_ms);
             let limit = self.throttle.batch(EXPIRED_PER_STEP);
-            let is_for = |repository: &str| policy.is_for(repository);
+            let applies_to = |repository: &str| policy.applies_to(repository);
             let select = |view: &dyn View| {
-                let page = garbage::unheld(view, &from, until_ms, limit, is_for)?;
+                let page = garbage::unheld(view, &from, until_ms, limit, applies_to)?;
                 Ok((Selection::cautious(view, page.items, until_ms)?, page.next))
             };
             let (selection, next) = self.tools.metadata.read(select).await?;
@@ -347,9 +352,9 @@ impl Pass {
                 self.finish_expiry(run, selection).await?;
             }
             progress.count(|counts| counts.manifests += count);
-            place = next.map(|from| Place { from, until_ms });
-            if place.is_none() || turn.is_over() {
-                return Ok(place);
+            cursor = next.map(|from| Cursor { from, until_ms });
+            if cursor.is_none() || turn.is_over() {
+                return Ok(cursor);
             }
         }
     }
@@ -364,17 +369,17 @@ impl Pass {
         for ManifestName { repository, digest } in manifests {
             let key = keys::deletion(&repository, &digest);
             loop {
-                let look = |view: &dyn View| view.has(&key);
-                let is_begun = self.tools.metadata.read(look).await?;
-                if !is_begun {
+                let query = |view: &dyn View| view.has(&key);
+                let is_unfinished = self.tools.metadata.read(query).await?;
+                if !is_unfinished {
                     break;
                 }
-                let further = ContinueDeletion {
+                let next_step = ContinueDeletion {
                     repository: repository.clone(),
                     digest: digest.clone(),
                 };
                 let _step = self.step(run, 1).await?;
-                self.propose(Action::ContinueDeletion(further)).await?;
+                self.propose(Action::ContinueDeletion(next_step)).await?;
             }
         }
         Ok(())
@@ -385,17 +390,17 @@ impl Pass {
     async fn condemn(
         &mut self,
         run: Run,
-        mut place: Option<Place>,
+        mut cursor: Option<Cursor>,
         progress: &Progress,
-    ) -> Result<Option<Place>, CollectionError> {
+    ) -> Result<Option<Cursor>, CollectionError> {
         let turn = Turn::begin(run);
         let now_ms = self.now_ms().await?;
         loop {
-            let Place { from, until_ms } = Place::next(place, now_ms);
+            let Cursor { from, until_ms } = Cursor::next(cursor, now_ms);
             self.check(run).await?;
             let limit = self.throttle.batch(CONDEMNED_PER_STEP);
-            let look = |view: &dyn View| garbage::due_links(view, &from, until_ms, limit);
-            let found = self.tools.metadata.read(look).await?;
+            let query = |view: &dyn View| garbage::due_links(view, &from, until_ms, limit);
+            let found = self.tools.metadata.read(query).await?;
             let mut links = found.items.len() as u64;
             if links > 0 && !run.is_dry {
                 let _step = self.step(run, found.items.len()).await?;
@@ -408,9 +413,9 @@ impl Pass {
                 };
             }
             progress.count(|counts| counts.links += links);
-            place = found.next.map(|from| Place { from, until_ms });
-            if place.is_none() || turn.is_over() {
-                return Ok(place);
+            cursor = found.next.map(|from| Cursor { from, until_ms });
+            if cursor.is_none() || turn.is_over() {
+                return Ok(cursor);
             }
         }
     }

@@ -19,12 +19,12 @@ use crate::registry::limits::READING_DELAY;
 ///
 /// # Errors
 /// [`CollectionError`] if the settings cannot be read or changed.
-pub async fn settle_ages(
+pub async fn sync_settings(
     metadata: &Metadata,
     collection: &Collection,
     purging: &UploadPurging,
 ) -> Result<(), CollectionError> {
-    let change = wanted(&metadata.settings().await?, collection, purging);
+    let change = settings_change(&metadata.settings().await?, collection, purging);
     if change == ChangeSettings::default() {
         return Ok(());
     }
@@ -33,14 +33,18 @@ pub async fn settle_ages(
 }
 
 /// Returns the change for the settings that differ from a configured value or are not set yet.
-fn wanted(settings: &Settings, collection: &Collection, purging: &UploadPurging) -> ChangeSettings {
-    let differs = |found: Option<u64>, written: Option<Duration>, default: Duration| {
-        let wanted = match (found, written) {
+fn settings_change(
+    settings: &Settings,
+    collection: &Collection,
+    purging: &UploadPurging,
+) -> ChangeSettings {
+    let differs = |current: Option<u64>, configured: Option<Duration>, default: Duration| {
+        let wanted = match (current, configured) {
             (Some(_), None) => return None,
-            (_, Some(written)) => milliseconds(written),
+            (_, Some(configured)) => milliseconds(configured),
             (None, None) => milliseconds(default),
         };
-        (found != Some(wanted)).then_some(wanted)
+        (current != Some(wanted)).then_some(wanted)
     };
     // A dry run must remove nothing, so it disables expiry with an age of zero.
     let purges = purging.is_enabled && !purging.is_dry_run;
@@ -81,7 +85,7 @@ mod tests {
 
     const DAY: Duration = Duration::from_secs(86_400);
 
-    fn silent() -> (Collection, UploadPurging) {
+    fn default_config() -> (Collection, UploadPurging) {
         let collection = Collection {
             grace: None,
             reading_delay: None,
@@ -102,9 +106,9 @@ mod tests {
     }
 
     #[test]
-    fn a_new_cluster_gets_defaults_and_keeps_them_from_nodes_that_say_nothing() {
-        let (collection, purging) = silent();
-        let change = wanted(&Settings::default(), &collection, &purging);
+    fn defaults_apply_only_to_settings_that_were_never_set() {
+        let (collection, purging) = default_config();
+        let change = settings_change(&Settings::default(), &collection, &purging);
         assert_eq!(change.reading_delay_ms, Some(milliseconds(READING_DELAY)));
         assert_eq!(change.upload_age_ms, Some(milliseconds(7 * DAY)));
         assert_eq!((change.grace_ms, change.untagged), (None, None));
@@ -113,13 +117,13 @@ mod tests {
             upload_age_ms: Some(6),
             ..Settings::default()
         };
-        let change = wanted(&settings, &collection, &purging);
+        let change = settings_change(&settings, &collection, &purging);
         assert_eq!(change, ChangeSettings::default());
     }
 
     #[test]
-    fn what_is_written_is_set_once() {
-        let (mut collection, mut purging) = silent();
+    fn configured_values_are_proposed_only_while_they_differ() {
+        let (mut collection, mut purging) = default_config();
         collection.grace = Some(Duration::from_secs(1));
         collection.reading_delay = Some(Duration::ZERO);
         collection.backup_retention = Some(DAY);
@@ -133,7 +137,7 @@ mod tests {
             upload_age_ms: Some(6),
             ..Settings::default()
         };
-        let change = wanted(&settings, &collection, &purging);
+        let change = settings_change(&settings, &collection, &purging);
         assert_eq!(change.grace_ms, Some(1_000));
         assert_eq!(change.reading_delay_ms, Some(0));
         assert_eq!(change.backup_retention_ms, Some(86_400_000));
@@ -145,13 +149,13 @@ mod tests {
         settings.backup_retention_ms = 86_400_000;
         settings.upload_age_ms = change.upload_age_ms;
         settings.untagged = change.untagged;
-        let change = wanted(&settings, &collection, &purging);
+        let change = settings_change(&settings, &collection, &purging);
         assert_eq!(change, ChangeSettings::default());
     }
 
     #[test]
-    fn the_longer_delay_counts_whichever_node_wrote_it() {
-        let (mut collection, purging) = silent();
+    fn the_longer_of_reading_delay_and_backup_retention_applies() {
+        let (mut collection, purging) = default_config();
         let mut settings = Settings {
             reading_delay_ms: Some(5),
             backup_retention_ms: 7,
@@ -159,7 +163,7 @@ mod tests {
         };
         assert_eq!(read::reading_delay_ms(&settings), Some(7));
         collection.reading_delay = Some(Duration::from_millis(6));
-        let change = wanted(&settings, &collection, &purging);
+        let change = settings_change(&settings, &collection, &purging);
         assert_eq!(
             (change.reading_delay_ms, change.backup_retention_ms),
             (Some(6), None)
@@ -171,10 +175,10 @@ mod tests {
     }
 
     #[test]
-    fn a_dry_run_removes_nothing() {
-        let (collection, mut purging) = silent();
+    fn a_purge_dry_run_disables_upload_expiry() {
+        let (collection, mut purging) = default_config();
         (purging.is_given, purging.is_dry_run) = (true, true);
-        let change = wanted(&Settings::default(), &collection, &purging);
+        let change = settings_change(&Settings::default(), &collection, &purging);
         assert_eq!(change.upload_age_ms, Some(0));
     }
 }

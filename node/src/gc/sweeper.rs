@@ -22,9 +22,9 @@ use roadstead_storage::{Error as StoreError, ObjectInfo, path};
 use tokio::time::Instant;
 
 use super::CollectionError;
-use super::deleter::{Fate, Removal};
-use super::limits::{COLLECTED_PER_STEP, VERIFIED_AT_ONCE};
-use super::progress::{Counts, Progress, Swept};
+use super::deleter::{Removal, RemovalResult};
+use super::limits::{COLLECTED_PER_STEP, VERIFY_CONCURRENCY};
+use super::progress::{Counts, Progress, SweepReport};
 use super::scanner::{Pass, Run, Tools};
 use crate::archive::{self, Retained};
 use crate::error::with_causes;
@@ -34,30 +34,30 @@ pub(super) async fn sweep(
     pass: &mut Pass,
     run: Run,
     progress: &Progress,
-) -> Result<Swept, CollectionError> {
-    let mut swept = Swept {
+) -> Result<SweepReport, CollectionError> {
+    let mut report = SweepReport {
         started_at_unix_ms: unix_ms(),
-        ..Swept::default()
+        ..SweepReport::default()
     };
     let started = Instant::now();
-    progress.note_sweep(&swept);
-    let ended = look_at_all(pass, run, progress, &mut swept, started).await;
+    progress.record_sweep(&report);
+    let result = sweep_store(pass, run, progress, &mut report, started).await;
     pass.orphans = Orphans::default();
-    swept.duration = started.elapsed();
-    let deleted = swept.check();
+    report.duration = started.elapsed();
+    let deleted = report.check();
     // An interruption, such as a lost leadership, is not a failure that an operator must fix.
-    let ended_early = ended.as_ref().err().filter(|error| !error.is_pause());
-    let error = ended_early.or(deleted.as_ref().err());
-    swept.error = error.map(|error| with_causes(error));
-    progress.note_sweep(&swept);
-    ended.map(|()| swept)
+    let failure = result.as_ref().err().filter(|error| !error.is_pause());
+    let error = failure.or(deleted.as_ref().err());
+    report.error = error.map(|error| with_causes(error));
+    progress.record_sweep(&report);
+    result.map(|()| report)
 }
 
-async fn look_at_all(
+async fn sweep_store(
     pass: &mut Pass,
     run: Run,
     progress: &Progress,
-    swept: &mut Swept,
+    report: &mut SweepReport,
     started: Instant,
 ) -> Result<(), CollectionError> {
     pass.tools.guard.look().await?;
@@ -74,34 +74,34 @@ async fn look_at_all(
             match entry {
                 Ok(info) if info.key.is_of_upload() => step.push(info),
                 // The registry did not write this entry.
-                Ok(_) | Err(StoreError::InvalidKey { .. }) => swept.foreign += 1,
+                Ok(_) | Err(StoreError::InvalidKey { .. }) => report.foreign += 1,
                 // An unreadable directory must not keep the others from being swept.
                 Err(error) => failed = Some(error),
             }
         }
         pass.check(run).await?;
-        swept.objects += step.len() as u64;
-        look_up(pass, run, progress, &step, swept).await?;
-        swept.duration = started.elapsed();
-        progress.note_sweep(swept);
+        report.objects += step.len() as u64;
+        sweep_batch(pass, run, progress, &step, report).await?;
+        report.duration = started.elapsed();
+        progress.record_sweep(report);
     }
     failed.map_or(Ok(()), |error| Err(error.into()))
 }
 
 /// Looks up a batch of listed entries, and removes the orphans and leftovers among them.
-pub(super) async fn look_up(
+pub(super) async fn sweep_batch(
     pass: &mut Pass,
     run: Run,
     progress: &Progress,
     listed: &[ObjectInfo],
-    swept: &mut Swept,
+    report: &mut SweepReport,
 ) -> Result<(), CollectionError> {
-    let Unnamed { orphans, leftovers } = unnamed(&pass.tools, listed).await?;
+    let Unreferenced { orphans, leftovers } = unreferenced(&pass.tools, listed).await?;
     let orphans = pass.orphans.unretained(&pass.tools, orphans).await?;
-    swept.orphans += orphans.len() as u64;
-    swept.leftovers += leftovers.len() as u64;
-    swept.refused += remove(pass, run, progress, &orphans, Removal::Everything).await?;
-    swept.refused += remove(pass, run, progress, &leftovers, Removal::Unfinished).await?;
+    report.orphans += orphans.len() as u64;
+    report.leftovers += leftovers.len() as u64;
+    report.refused += remove(pass, run, progress, &orphans, Removal::Everything).await?;
+    report.refused += remove(pass, run, progress, &leftovers, Removal::Unfinished).await?;
     Ok(())
 }
 
@@ -118,14 +118,14 @@ async fn remove(
         return Ok(0);
     };
     if run.is_dry {
-        progress.count(|counts| *of(counts, removal) += found.len() as u64);
+        progress.count(|counts| *counter(counts, removal) += found.len() as u64);
         return Ok(0);
     }
-    let what = match removal {
+    let message = match removal {
         Removal::Everything => "deleting orphaned objects",
         Removal::Unfinished => "discarding leftover partial writes",
     };
-    tracing::info!(found = found.len(), first = %first.key, "{what}");
+    tracing::info!(found = found.len(), first = %first.key, "{message}");
     let mut refused = 0;
     // Use the deleter's batch size, because other workers share the rate limit and may wait for
     // this step.
@@ -133,19 +133,22 @@ async fn remove(
         let step = pass.step(run, objects.len()).await?;
         let keys = objects.iter().map(|info| info.key.as_str());
         let removed = pass.remove(&step, keys, removal, Attempt::First).await?;
-        let gone = removed.iter().filter(|fate| **fate == Fate::Gone).count() as u64;
-        let stayed = removed.len() as u64 - gone;
-        refused += stayed;
+        let deleted = removed
+            .iter()
+            .filter(|result| **result == RemovalResult::Removed)
+            .count() as u64;
+        let failures = removed.len() as u64 - deleted;
+        refused += failures;
         progress.count(|counts| {
-            *of(counts, removal) += gone;
-            counts.failures += stayed;
+            *counter(counts, removal) += deleted;
+            counts.failures += failures;
         });
     }
     Ok(refused)
 }
 
 /// Returns the counter for a kind of removal.
-fn of(counts: &mut Counts, removal: Removal) -> &mut u64 {
+fn counter(counts: &mut Counts, removal: Removal) -> &mut u64 {
     match removal {
         Removal::Everything => &mut counts.orphans,
         Removal::Unfinished => &mut counts.leftovers,
@@ -154,7 +157,7 @@ fn of(counts: &mut Counts, removal: Removal) -> &mut u64 {
 
 /// The entries of a listing that the metadata does not refer to.
 #[derive(Debug, Default)]
-struct Unnamed<'a> {
+struct Unreferenced<'a> {
     /// Objects and unfinished writes whose key has no row.
     orphans: Vec<&'a ObjectInfo>,
     /// Unfinished writes under the key of a live object.
@@ -163,41 +166,41 @@ struct Unnamed<'a> {
 
 /// Looks up the listed keys after a read barrier, so that every command acknowledged before this
 /// call is visible.
-async fn unnamed<'a>(
+async fn unreferenced<'a>(
     tools: &Tools,
     listed: &'a [ObjectInfo],
-) -> Result<Unnamed<'a>, roadstead_cluster::Error> {
-    let look = |view: &dyn View| {
-        let mut unnamed = Unnamed::default();
+) -> Result<Unreferenced<'a>, roadstead_cluster::Error> {
+    let query = |view: &dyn View| {
+        let mut unreferenced = Unreferenced::default();
         for info in listed {
             match garbage::object(view, info.key.as_str())?.map(|row| row.state) {
-                None => unnamed.orphans.push(info),
-                Some(Some(State::Live(_))) if info.unfinished => unnamed.leftovers.push(info),
+                None => unreferenced.orphans.push(info),
+                Some(Some(State::Live(_))) if info.unfinished => unreferenced.leftovers.push(info),
                 // An upload in progress, a reclaimed object, or a state that this version does not
                 // know.
                 Some(_) => {}
             }
         }
-        Ok(unnamed)
+        Ok(unreferenced)
     };
-    let mut unnamed = tools.metadata.read(look).await?;
+    let mut unreferenced = tools.metadata.read(query).await?;
     // The deleter may have removed some objects and their rows since the listing. Those are not
     // orphans.
-    let sizes = unnamed
+    let sizes = unreferenced
         .orphans
         .iter()
         .map(|info| tools.store.size(&info.key));
     // Collect first: the compiler cannot prove the future `Send` if the closure is held across an
     // await.
     let sizes: Vec<_> = sizes.collect();
-    let sizes = stream::iter(sizes).buffered(VERIFIED_AT_ONCE);
+    let sizes = stream::iter(sizes).buffered(VERIFY_CONCURRENCY);
     let sizes: Vec<_> = sizes.collect().await;
-    let is_there = |(info, size): &(&ObjectInfo, _)| {
+    let exists = |(info, size): &(&ObjectInfo, _)| {
         info.unfinished || !matches!(size, Err(StoreError::NotFound { .. }))
     };
-    let looked = unnamed.orphans.into_iter().zip(sizes).filter(is_there);
-    unnamed.orphans = looked.map(|(info, _)| info).collect();
-    Ok(unnamed)
+    let existing = unreferenced.orphans.into_iter().zip(sizes).filter(exists);
+    unreferenced.orphans = existing.map(|(info, _)| info).collect();
+    Ok(unreferenced)
 }
 
 /// Finds orphans during one listing of the store. The archive is read when the first candidate
@@ -215,8 +218,8 @@ impl Orphans {
         tools: &Tools,
         listed: &'a [ObjectInfo],
     ) -> Result<Vec<&'a ObjectInfo>, CollectionError> {
-        let unnamed = unnamed(tools, listed).await?;
-        self.unretained(tools, unnamed.orphans).await
+        let unreferenced = unreferenced(tools, listed).await?;
+        self.unretained(tools, unreferenced.orphans).await
     }
 
     async fn unretained<'a>(

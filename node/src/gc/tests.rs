@@ -46,13 +46,13 @@ struct Node {
     store: Arc<Shim>,
     pass: Pass,
     progress: Arc<Progress>,
-    _folder: tempfile::TempDir,
+    _directory: tempfile::TempDir,
 }
 
 async fn node() -> Node {
-    let folder = tempfile::tempdir().expect("a temporary folder");
+    let directory = tempfile::tempdir().expect("a temporary directory");
     let options = Options {
-        datadir: folder.path().to_owned(),
+        datadir: directory.path().to_owned(),
         proposal_timeout: Duration::from_secs(10),
         snapshot_after_entries: 10_000,
         keep_entries: 1_000,
@@ -63,7 +63,7 @@ async fn node() -> Node {
     let store = Arc::new(Shim::default());
     bootstrap::take_part(&metadata, store.as_ref())
         .await
-        .expect("the node founds its cluster");
+        .expect("the cluster bootstraps");
     let tools = Tools {
         metadata: metadata.clone(),
         store: Arc::clone(&store) as Arc<dyn BlobStore>,
@@ -74,7 +74,7 @@ async fn node() -> Node {
         store,
         pass: Pass::new(tools, Throttle::with_limits(100_000, 100)),
         progress: Arc::default(),
-        _folder: folder,
+        _directory: directory,
     };
     node.change(ChangeSettings {
         grace_ms: Some(GRACE_MS),
@@ -88,8 +88,8 @@ async fn node() -> Node {
 /// Returns a node that collects five items per second, so that one turn cannot remove nine.
 async fn slow_node() -> Node {
     let mut node = node().await;
-    let pace = Throttle::with_limits(5, 100);
-    node.pass = Pass::new(node.pass.tools.clone(), pace);
+    let throttle = Throttle::with_limits(5, 100);
+    node.pass = Pass::new(node.pass.tools.clone(), throttle);
     node
 }
 
@@ -122,8 +122,8 @@ impl Node {
             .await
             .expect("it begins");
         let (sender, body) = mpsc::channel(4);
-        for piece in [Piece::Data(Bytes::from_static(data)), Piece::End] {
-            sender.send(piece).await.expect("there is room");
+        for part in [Piece::Data(Bytes::from_static(data)), Piece::End] {
+            sender.send(part).await.expect("the channel is open");
         }
         let chunk = Chunk {
             start: None,
@@ -168,7 +168,7 @@ impl Node {
             digest: digest.to_string(),
         };
         let deleted = self.metadata.propose(Action::DeleteBlob(delete)).await;
-        deleted.expect("the link goes");
+        deleted.expect("the link is deleted");
     }
 
     /// Pushes a blob and deletes its link. Returns the key of the reclaimed object.
@@ -180,7 +180,7 @@ impl Node {
     }
 
     /// Waits until the holds of all pushed blobs have expired.
-    async fn outlive_holds(&self) {
+    async fn wait_for_holds_to_expire(&self) {
         let pushed_ms = self.metadata.cluster_time().await.expect("a leader");
         until("all holds are over", async || {
             let now_ms = self.metadata.cluster_time().await.expect("a leader");
@@ -189,9 +189,9 @@ impl Node {
         .await;
     }
 
-    async fn look(&mut self) -> Result<Counts, CollectionError> {
+    async fn collect_once(&mut self) -> Result<Counts, CollectionError> {
         let progress = Progress::of_run(Arc::clone(&self.progress));
-        self.pass.look(Run::default(), &progress).await?;
+        self.pass.scan(Run::default(), &progress).await?;
         self.pass.delete(Run::default(), &progress).await?;
         Ok(progress.counts())
     }
@@ -207,11 +207,11 @@ impl Node {
     }
 
     /// Runs collection cycles until `is_done` returns true.
-    async fn look_until(&mut self, what: &str, is_done: impl Fn(&Counts, &Shim) -> bool) {
+    async fn collect_until(&mut self, what: &str, is_done: impl Fn(&Counts, &Shim) -> bool) {
         until(what, async || {
             let is_done = is_done(&self.progress.counts(), &self.store);
             if !is_done {
-                self.look().await.expect("a look");
+                self.collect_once().await.expect("a cycle");
             }
             is_done
         })
@@ -224,39 +224,39 @@ impl Node {
         keys.collect().await
     }
 
-    async fn rows_of_reclaimed(&self) -> usize {
-        let look = |view: &dyn roadstead_cluster::metadata::View| {
+    async fn reclaimed_rows(&self) -> usize {
+        let query = |view: &dyn roadstead_cluster::metadata::View| {
             garbage::reclaimed(view, &[], u64::MAX, 10_000)
         };
-        let found = self.metadata.read(look).await.expect("rows");
+        let found = self.metadata.read(query).await.expect("rows");
         found.items.len()
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_nobody_names_goes_after_its_hold_and_nothing_else() {
+async fn collects_an_unreferenced_blob_after_its_hold() {
     let mut node = node().await;
     let before = Instant::now();
     let blob = node.push(b"unused").await;
-    node.look_until("the blob goes", |counts, _| counts.objects == 1)
+    node.collect_until("the blob is deleted", |counts, _| counts.objects == 1)
         .await;
     assert!(before.elapsed() >= Duration::from_millis(2 * GRACE_MS));
     assert_eq!(node.key(&blob).await, None);
     assert!(node.stored().await.is_empty());
-    assert_eq!(node.rows_of_reclaimed().await, 0);
+    assert_eq!(node.reclaimed_rows().await, 0);
     let counts = node.progress.counts();
     assert_eq!((counts.links, counts.bytes), (1, 6));
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_delete_that_arrives_after_the_digest_was_pushed_again_leaves_the_new_blob() {
+async fn a_late_delete_spares_a_blob_that_was_pushed_again() {
     let node = node().await;
     let blob = node.push(b"again").await;
     let former = node.key(&blob).await.expect("a key");
     node.drop_blob(&blob).await;
     let gate = node.store.hold_deletes();
-    let pace = Throttle::with_limits(100, 100);
-    let mut pass = Pass::new(node.pass.tools.clone(), pace);
+    let throttle = Throttle::with_limits(100, 100);
+    let mut pass = Pass::new(node.pass.tools.clone(), throttle);
     let late = tokio::spawn(async move {
         let progress = Progress::default();
         let ended = pass.run_deletes(Run::default(), &progress).await;
@@ -276,7 +276,7 @@ async fn a_delete_that_arrives_after_the_digest_was_pushed_again_leaves_the_new_
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_changed_marker_stops_collection_and_pushes_until_it_is_back() {
+async fn a_changed_marker_stops_collection_and_pushes_until_restored() {
     let mut node = node().await;
     let guard = node.pass.tools.guard.clone();
     let own = node.store.read_marker().await.unwrap().expect("a marker");
@@ -288,8 +288,8 @@ async fn a_changed_marker_stops_collection_and_pushes_until_it_is_back() {
     };
     for changed in [Some(other), None] {
         node.store.put_marker(changed.as_ref());
-        let failure = node.look().await.expect_err("the store is another's");
-        assert!(matches!(failure, CollectionError::Alarm(_)), "{failure}");
+        let error = node.collect_once().await.expect_err("the store is foreign");
+        assert!(matches!(error, CollectionError::Alarm(_)), "{error}");
         assert_eq!(node.stored().await.len(), 1, "nothing was deleted");
         assert!(guard.check().is_err(), "pushes are refused");
     }
@@ -299,20 +299,20 @@ async fn a_changed_marker_stops_collection_and_pushes_until_it_is_back() {
     };
     node.run(sweep).await.expect_err("nor is anything swept");
     node.store.put_marker(Some(&own));
-    assert_eq!(node.look().await.expect("a look").objects, 1);
-    guard.check().expect("pushes are taken again");
+    assert_eq!(node.collect_once().await.expect("a cycle").objects, 1);
+    guard.check().expect("pushes are accepted again");
 }
 
 /// A caller that is told that the store belongs to the cluster deletes from whatever is mounted
 /// now, so a stale result must not be returned.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_slow_look_at_the_marker_allows_nothing_that_a_later_one_forbids() {
+async fn a_stale_marker_read_does_not_override_a_later_failure() {
     let node = node().await;
     let guard = node.pass.tools.guard.clone();
-    let release = node.store.hold_answer();
+    let release = node.store.hold_marker_read();
     let slow = tokio::spawn(async move { guard.look().await });
     until("it has read the marker", async || {
-        node.store.is_answer_held()
+        node.store.is_marker_read_held()
     })
     .await;
     node.store.put_marker(None);
@@ -324,7 +324,7 @@ async fn a_slow_look_at_the_marker_allows_nothing_that_a_later_one_forbids() {
 
 /// Another cluster may have been restored into the store from a backup that includes the upload.
 #[tokio::test(flavor = "multi_thread")]
-async fn bytes_of_a_cancelled_upload_stay_in_a_store_that_is_another_clusters() {
+async fn cancelling_an_upload_deletes_nothing_from_a_foreign_store() {
     let node = node().await;
     let own = node.store.read_marker().await.unwrap().expect("a marker");
     for (marker, stored) in [(None, 1), (Some(&own), 1)] {
@@ -336,7 +336,7 @@ async fn bytes_of_a_cancelled_upload_stay_in_a_store_that_is_another_clusters() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_sweep_takes_what_nothing_names_and_leaves_the_rest() {
+async fn a_sweep_deletes_only_orphans() {
     let mut node = node().await;
     node.change(ChangeSettings {
         grace_ms: Some(600_000),
@@ -357,7 +357,7 @@ async fn a_sweep_takes_what_nothing_names_and_leaves_the_rest() {
         writer
             .write(Bytes::from_static(b"lost"))
             .await
-            .expect("room");
+            .expect("a write");
         if is_finished {
             writer.finish().await.expect("an object");
         } else {
@@ -381,19 +381,19 @@ async fn a_sweep_takes_what_nothing_names_and_leaves_the_rest() {
     };
     assert_eq!(node.run(sweep).await.expect("a sweep").orphans, 2);
     let mut stored = node.stored().await;
-    assert!(stored.remove(&note), "what is not ours stays");
+    assert!(stored.remove(&note), "the foreign file is kept");
     assert_eq!(stored, expected);
     let swept = node.progress.swept().expect("a report");
     assert_eq!((swept.objects, swept.orphans, swept.error), (5, 2, None));
     assert_eq!(swept.foreign, 1);
     assert_eq!(node.read(&live).await, "live");
     let digest = Algorithm::Sha256.digest(b"uploading");
-    uploading.commit(&digest).await.expect("it goes on");
+    uploading.commit(&digest).await.expect("it continues");
     assert_eq!(node.read(&digest).await, "uploading");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_renewed_hold_lasts_another_grace() {
+async fn a_renewed_hold_lasts_another_grace_period() {
     let mut node = node().await;
     node.change(ChangeSettings {
         grace_ms: Some(1_000),
@@ -409,37 +409,37 @@ async fn a_renewed_hold_lasts_another_grace() {
             digests: vec![blob.to_string()],
         };
         let renewed = propose(&node, Action::RenewHold(renew)).await;
-        assert!(renewed, "whoever asks in time finds it");
-        assert_eq!(node.look().await.expect("a look").links, 0);
+        assert!(renewed, "a timely renewal succeeds");
+        assert_eq!(node.collect_once().await.expect("a cycle").links, 0);
     }
     let renewed = Instant::now();
-    node.look_until("it goes", |counts, _| counts.objects == 1)
+    node.collect_until("it is deleted", |counts, _| counts.objects == 1)
         .await;
     assert!(renewed.elapsed() >= Duration::from_millis(1_000));
 }
 
 async fn propose(node: &Node, action: Action) -> bool {
-    let response = node.metadata.propose(action).await.expect("an answer");
+    let response = node.metadata.propose(action).await.expect("a response");
     crate::error::outcome(response).is_ok()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_look_condemns_all_that_is_due_in_as_many_steps_as_it_takes() {
+async fn a_scan_condemns_all_due_links_in_several_steps() {
     let mut node = node().await;
     let count = 2 * CONDEMNED_PER_STEP as u64 + 6;
     for number in 0..count {
         node.push(number.to_string().leak().as_bytes()).await;
     }
-    node.outlive_holds().await;
-    assert_eq!(node.look().await.expect("a look").links, count);
+    node.wait_for_holds_to_expire().await;
+    assert_eq!(node.collect_once().await.expect("a cycle").links, count);
 }
 
 /// The reading delay is shorter than a command takes, so an object can appear behind the cursor. If
 /// the next turn missed it, it would have to wait for a round.
 #[tokio::test(flavor = "multi_thread")]
-async fn what_is_reclaimed_while_a_turn_looks_goes_in_the_next() {
+async fn objects_reclaimed_during_a_turn_are_deleted_in_the_next() {
     let node = node().await;
-    let (mut deleter, progress) = (node.pass.beside(), Progress::default());
+    let (mut deleter, progress) = (node.pass.sibling(), Progress::default());
     let count = 300;
     let is_pushed = Cell::new(false);
     let pushing = async {
@@ -465,12 +465,12 @@ async fn what_is_reclaimed_while_a_turn_looks_goes_in_the_next() {
 
 /// A backlog can take hours to delete, so a turn must end before the backlog does.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_backlog_of_deletes_leaves_their_turn_to_others() {
+async fn a_backlog_of_deletes_is_spread_over_several_turns() {
     let mut node = slow_node().await;
     for data in [b"1", b"2", b"3", b"4", b"5", b"6", b"7", b"8", b"9"] {
         node.push_garbage(data).await;
     }
-    let first = node.look().await.expect("a look").objects;
+    let first = node.collect_once().await.expect("a cycle").objects;
     assert!((1..=7).contains(&first), "{first} in the first turn");
     // A longer delay also protects objects that were due when the first turn began.
     let delay = |delay_ms| ChangeSettings {
@@ -478,21 +478,21 @@ async fn a_backlog_of_deletes_leaves_their_turn_to_others() {
         ..ChangeSettings::default()
     };
     node.change(delay(3_600_000)).await;
-    assert_eq!(node.look().await.expect("a look").objects, 0);
+    assert_eq!(node.collect_once().await.expect("a cycle").objects, 0);
     node.change(delay(0)).await;
     // A requested run resumes at the cursor and deletes all the rest.
-    let rest = node.run(Run::default()).await.expect("looks").objects;
+    let rest = node.run(Run::default()).await.expect("a run").objects;
     assert_eq!(first + rest, 9);
 }
 
 /// A run can last for hours, and no scheduled scan expires uploads during that time.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_run_ends_uploads_that_become_due_meanwhile() {
+async fn a_run_expires_uploads_that_become_due_during_it() {
     let mut node = slow_node().await;
     for data in [b"1", b"2", b"3", b"4", b"5", b"6", b"7", b"8", b"9"] {
         node.push(data).await;
     }
-    node.outlive_holds().await;
+    node.wait_for_holds_to_expire().await;
     node.change(ChangeSettings {
         upload_age_ms: Some(500),
         ..ChangeSettings::default()
@@ -507,7 +507,7 @@ async fn a_run_ends_uploads_that_become_due_meanwhile() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn abandoned_uploads_end_with_their_bytes() {
+async fn abandoned_uploads_expire_and_their_data_is_deleted() {
     let mut node = node().await;
     let mut abandoned = node.begin(b"abandoned").await;
     abandoned.acknowledge().await.expect("it is durable");
@@ -517,7 +517,7 @@ async fn abandoned_uploads_end_with_their_bytes() {
         ..Run::default()
     };
     assert_eq!(
-        node.run(uploads).await.expect("a look").uploads,
+        node.run(uploads).await.expect("a cycle").uploads,
         0,
         "no age"
     );
@@ -526,8 +526,8 @@ async fn abandoned_uploads_end_with_their_bytes() {
         ..ChangeSettings::default()
     })
     .await;
-    until("the upload goes", async || {
-        node.run(uploads).await.expect("a look");
+    until("the upload is deleted", async || {
+        node.run(uploads).await.expect("a cycle");
         node.progress.counts().objects > 0
     })
     .await;
@@ -536,7 +536,7 @@ async fn abandoned_uploads_end_with_their_bytes() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_backlog_of_abandoned_uploads_leaves_their_turn_to_others() {
+async fn a_backlog_of_abandoned_uploads_is_spread_over_several_turns() {
     let mut node = slow_node().await;
     for _ in 0..9 {
         drop(node.begin(b"abandoned").await);
@@ -550,10 +550,10 @@ async fn a_backlog_of_abandoned_uploads_leaves_their_turn_to_others() {
         uploads: true,
         ..Run::default()
     };
-    let looked = node.pass.look(uploads, &node.progress).await;
-    looked.expect("a look");
+    let result = node.pass.scan(uploads, &node.progress).await;
+    result.expect("a cycle");
     let first = node.progress.counts().uploads;
     assert!((1..=7).contains(&first), "{first} in the first turn");
-    let rest = node.run(uploads).await.expect("looks").uploads;
+    let rest = node.run(uploads).await.expect("a run").uploads;
     assert_eq!(first + rest, 9);
 }

@@ -18,7 +18,7 @@ use crate::archive::{self, Archiver};
 use crate::config::{Config, Untagged};
 use crate::gc;
 use crate::gc::CollectionState;
-use crate::gc::limits::UNTAGGED_LOOK;
+use crate::gc::limits::UNTAGGED_SCAN_INTERVAL;
 use crate::gc::{Collector, CollectorOptions};
 use crate::health::Health;
 use crate::http::{Guard, Server, Shared, Web};
@@ -324,8 +324,8 @@ fn collector_options(config: &Config) -> CollectorOptions {
 /// Returns the interval between scans for untagged manifests. A short expiry age shortens it.
 fn untagged_look(untagged: Option<&Untagged>) -> Duration {
     match untagged {
-        Some(Untagged::Expire { age, .. }) => (*age / 4).min(UNTAGGED_LOOK),
-        Some(Untagged::Keep) | None => UNTAGGED_LOOK,
+        Some(Untagged::Expire { age, .. }) => (*age / 4).min(UNTAGGED_SCAN_INTERVAL),
+        Some(Untagged::Keep) | None => UNTAGGED_SCAN_INTERVAL,
     }
 }
 

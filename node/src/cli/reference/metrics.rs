@@ -9,7 +9,7 @@ use std::time::Duration;
 use regex::Regex;
 use roadstead_storage::{Action, Observer, Outcome};
 
-use crate::gc::{Swept, Waits};
+use crate::gc::{BacklogSnapshot, SweepReport};
 use crate::telemetry::Dropped;
 use crate::telemetry::metrics::{CollectionState, Completed, Handler, Method, Metrics, RaftState};
 use crate::verify::Report;
@@ -58,8 +58,8 @@ fn sample_core(metrics: &Arc<Metrics>) {
         })
     });
     metrics.show_collection(|| CollectionState {
-        waits: Some(Waits::default()),
-        swept: Some(Swept::default()),
+        waits: Some(BacklogSnapshot::default()),
+        swept: Some(SweepReport::default()),
         ..CollectionState::default()
     });
     metrics.verified(Report::default());

@@ -3,7 +3,7 @@
 use roadstead_storage::ObjectInfo;
 
 use super::*;
-use crate::gc::sweeper::look_up;
+use crate::gc::sweeper::sweep_batch;
 
 const SWEEP: Run = Run {
     is_dry: false,
@@ -15,7 +15,7 @@ const SWEEP: Run = Run {
 
 impl Node {
     /// Returns a node whose delays are so long that only a sweep removes anything.
-    async fn unhurried() -> Self {
+    async fn with_long_delays() -> Self {
         let node = node().await;
         node.change(ChangeSettings {
             grace_ms: Some(600_000),
@@ -39,19 +39,19 @@ impl Node {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_unfinished_write_beside_a_blob_is_discarded_and_every_other_stays() {
-    let mut node = Node::unhurried().await;
+async fn discards_leftovers_of_live_objects_and_keeps_those_in_use() {
+    let mut node = Node::with_long_delays().await;
     let (live, live_key) = node.pushed(b"live").await;
     let (reclaimed, reclaimed_key) = node.pushed(b"reclaimed").await;
     node.drop_blob(&reclaimed).await;
     let mut uploading = node.begin(b"uploading").await;
     uploading.acknowledge().await.expect("it is durable");
     let listed = node.listed().await;
-    let under_way = listed.into_iter().find(|info| info.unfinished);
-    let uploading_key = under_way.expect("an unfinished write").key;
+    let in_progress = listed.into_iter().find(|info| info.unfinished);
+    let uploading_key = in_progress.expect("an unfinished write").key;
     let orphan = fresh_key();
     for key in [&live_key, &reclaimed_key, &uploading_key, &orphan] {
-        node.store.leave_beside(key);
+        node.store.add_leftover(key);
     }
     let before = node.stored().await;
 
@@ -76,23 +76,23 @@ async fn an_unfinished_write_beside_a_blob_is_discarded_and_every_other_stays() 
     assert_eq!(node.store.deletes_of(live_key.as_str()), 0);
     assert_eq!(node.read(&live).await, "live");
     let digest = Algorithm::Sha256.digest(b"uploading");
-    uploading.commit(&digest).await.expect("it goes on");
+    uploading.commit(&digest).await.expect("it continues");
     assert_eq!(node.read(&digest).await, "uploading");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn leftovers_stay_while_the_store_is_anothers_or_refuses() {
-    let mut node = Node::unhurried().await;
+async fn keeps_leftovers_while_the_store_is_foreign_or_refuses() {
+    let mut node = Node::with_long_delays().await;
     let (live, key) = node.pushed(b"live").await;
-    node.store.leave_beside(&key);
+    node.store.add_leftover(&key);
     let listed = node.listed().await;
     let own = node.store.read_marker().await.unwrap().expect("a marker");
-    let mut swept = Swept::default();
+    let mut swept = SweepReport::default();
     node.store.put_marker(None);
     // The marker changes between the listing and the lookup.
-    let looked = look_up(&mut node.pass, SWEEP, &node.progress, &listed, &mut swept).await;
-    let failure = looked.expect_err("the store is another's");
-    assert!(matches!(failure, CollectionError::Alarm(_)), "{failure}");
+    let result = sweep_batch(&mut node.pass, SWEEP, &node.progress, &listed, &mut swept).await;
+    let error = result.expect_err("the store is foreign");
+    assert!(matches!(error, CollectionError::Alarm(_)), "{error}");
     assert_eq!(node.store.leftovers().len(), 1);
 
     node.store.put_marker(Some(&own));
@@ -107,21 +107,21 @@ async fn leftovers_stay_while_the_store_is_anothers_or_refuses() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_write_that_is_finished_after_it_was_listed_is_left_alone() {
-    let mut node = Node::unhurried().await;
+async fn keeps_a_write_that_finishes_after_it_was_listed() {
+    let mut node = Node::with_long_delays().await;
     let uploading = node.begin(b"in time").await;
     let listed = node.listed().await;
     assert!(listed.iter().all(|info| info.unfinished), "{listed:?}");
-    let mut swept = Swept::default();
-    look_up(&mut node.pass, SWEEP, &node.progress, &listed, &mut swept)
+    let mut swept = SweepReport::default();
+    sweep_batch(&mut node.pass, SWEEP, &node.progress, &listed, &mut swept)
         .await
-        .expect("a look");
+        .expect("a cycle");
     assert_eq!(swept.leftovers, 0, "an upload keeps everything");
     let digest = Algorithm::Sha256.digest(b"in time");
     uploading.commit(&digest).await.expect("it commits");
-    look_up(&mut node.pass, SWEEP, &node.progress, &listed, &mut swept)
+    sweep_batch(&mut node.pass, SWEEP, &node.progress, &listed, &mut swept)
         .await
-        .expect("a look");
+        .expect("a cycle");
     assert_eq!(swept.leftovers, 1);
     assert_eq!(node.read(&digest).await, "in time");
 }

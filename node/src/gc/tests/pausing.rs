@@ -16,8 +16,8 @@ async fn a_paused_collector_stops_and_a_dry_run_changes_nothing() {
     let blob = node.push(b"waiting").await;
     node.drop_blob(&blob).await;
     node.change(paused(true)).await;
-    let failure = node.look().await.expect_err("it is paused");
-    assert!(matches!(failure, CollectionError::Paused), "{failure}");
+    let error = node.collect_once().await.expect_err("it is paused");
+    assert!(matches!(error, CollectionError::Paused), "{error}");
     let dry = Run {
         is_dry: true,
         ..Run::default()
@@ -31,13 +31,13 @@ async fn a_paused_collector_stops_and_a_dry_run_changes_nothing() {
 
 /// A step can wait for the throttle while an operator's pause is acknowledged.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_step_that_waits_for_its_time_is_not_taken_after_a_pause() {
+async fn a_pause_cancels_a_step_that_waits_for_the_throttle() {
     let mut node = node().await;
     let blob = node.push(b"waiting").await;
     node.drop_blob(&blob).await;
     // At one item per second, the first step waits for a second.
-    let pace = Throttle::with_limits(1, 100);
-    node.pass = Pass::new(node.pass.tools.clone(), pace);
+    let throttle = Throttle::with_limits(1, 100);
+    node.pass = Pass::new(node.pass.tools.clone(), throttle);
     let (metadata, progress) = (&node.metadata, &node.progress);
     let pausing = async {
         until("it deletes", async || progress.phase() == Phase::Delete).await;
@@ -46,7 +46,7 @@ async fn a_step_that_waits_for_its_time_is_not_taken_after_a_pause() {
     };
     let (ended, is_paused) = tokio::join!(node.pass.delete(Run::default(), progress), pausing);
     is_paused.expect("it is paused");
-    let failure = ended.expect_err("it is paused");
-    assert!(matches!(failure, CollectionError::Paused), "{failure}");
+    let error = ended.expect_err("it is paused");
+    assert!(matches!(error, CollectionError::Paused), "{error}");
     assert_eq!(node.progress.counts().objects, 0);
 }

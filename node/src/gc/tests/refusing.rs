@@ -9,32 +9,32 @@ use crate::gc::limits::{COLLECTION_TURN, DELETE_BACKOFF_MIN, DELETED_PER_STEP};
 /// still count as new.
 async fn push_old_garbage(node: &Node, data: &'static [u8]) -> ObjectKey {
     let key = node.push_garbage(data).await;
-    node.outlive_holds().await;
+    node.wait_for_holds_to_expire().await;
     node.change(ChangeSettings::default()).await;
     key
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn keys_that_cannot_be_deleted_hold_up_no_others_and_are_tried_again() {
+async fn refused_keys_block_no_others_and_are_retried() {
     let mut node = node().await;
     let key = node.push_garbage(b"stubborn").await;
     node.store.refuse([key.as_str().to_owned()]);
     node.push_garbage(b"other").await;
-    node.look_until("the other goes", |counts, _| counts.objects == 1)
+    node.collect_until("the other is deleted", |counts, _| counts.objects == 1)
         .await;
     assert_eq!(node.stored().await, [key.as_str().to_owned()].into());
-    assert_eq!(node.rows_of_reclaimed().await, 1, "its row stays");
+    assert_eq!(node.reclaimed_rows().await, 1, "its row stays");
     // Retries back off, so that a failing store is not flooded with requests.
-    let asked = node.store.deletes_of(key.as_str());
+    let requested = node.store.deletes_of(key.as_str());
     for _ in 0..50 {
-        node.look().await.expect("a look");
+        node.collect_once().await.expect("a cycle");
     }
-    assert!(node.store.deletes_of(key.as_str()) <= asked + 5);
+    assert!(node.store.deletes_of(key.as_str()) <= requested + 5);
     assert!(node.progress.counts().failures >= 1);
     node.store.refuse([]);
-    node.look_until("it goes after all", |counts, _| counts.objects == 2)
+    node.collect_until("the retry succeeds", |counts, _| counts.objects == 2)
         .await;
-    assert_eq!(node.rows_of_reclaimed().await, 0);
+    assert_eq!(node.reclaimed_rows().await, 0);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -45,10 +45,10 @@ async fn a_store_that_refuses_every_delete_loses_no_row() {
     }
     let all = node.stored().await;
     node.store.refuse(all.clone());
-    node.look_until("all were tried", |counts, _| counts.failures >= 3)
+    node.collect_until("all were tried", |counts, _| counts.failures >= 3)
         .await;
     assert_eq!(node.stored().await, all);
-    assert_eq!(node.rows_of_reclaimed().await, 3);
+    assert_eq!(node.reclaimed_rows().await, 3);
     // Pushes and pulls still work.
     let blob = node.push(b"new").await;
     assert_eq!(node.read(&blob).await, "new");
@@ -56,7 +56,7 @@ async fn a_store_that_refuses_every_delete_loses_no_row() {
 
 /// A repeated run must not report success while the keys are still waiting for a retry.
 #[tokio::test(flavor = "multi_thread")]
-async fn each_run_tries_what_the_store_refused() {
+async fn each_run_retries_refused_deletes() {
     let mut node = node().await;
     let key = node.push_garbage(b"stuck").await;
     node.store.refuse([key.as_str().to_owned()]);
@@ -71,7 +71,7 @@ async fn each_run_tries_what_the_store_refused() {
 
 /// The deleter skips any number of refused objects and continues with the next ones immediately.
 #[tokio::test(flavor = "multi_thread")]
-async fn refused_deletes_leave_the_turn_to_those_behind_them() {
+async fn a_turn_continues_past_refused_deletes() {
     let mut node = node().await;
     let mut refused = Vec::new();
     for number in 0..2 * DELETED_PER_STEP {
@@ -88,37 +88,37 @@ async fn refused_deletes_leave_the_turn_to_those_behind_them() {
     })
     .await;
     node.push_garbage(b"last").await;
-    let counts = node.look().await.expect("a look");
+    let counts = node.collect_once().await.expect("a cycle");
     assert_eq!((counts.objects, counts.failures), (1, refusals));
     let _ = tokio::time::timeout(DELETE_BACKOFF_MIN, std::future::pending::<()>()).await;
-    let counts = node.look().await.expect("a look");
+    let counts = node.collect_once().await.expect("a cycle");
     assert_eq!(counts.failures, refusals, "each is tried again");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_the_store_did_not_answer_waits_as_long_as_that_took_and_new_garbage_does_not() {
+async fn a_timeout_delays_retries_but_not_new_garbage() {
     let mut node = node().await;
     let key = push_old_garbage(&node, b"stuck").await;
-    node.store.spoil_deletes(&key);
+    node.store.fail_batches_with(&key);
     let (store, gate) = (Arc::clone(&node.store), node.store.hold_deletes());
-    let answering = async {
+    let responding = async {
         store.wait_for_deletes(1).await;
         let _ = tokio::time::timeout(2 * COLLECTION_TURN, std::future::pending::<()>()).await;
         gate.release();
     };
-    let (looked, ()) = tokio::join!(node.look(), answering);
-    assert_eq!(looked.expect("a look").failures, 1);
+    let (result, ()) = tokio::join!(node.collect_once(), responding);
+    assert_eq!(result.expect("a cycle").failures, 1);
     node.push_garbage(b"other").await;
     let _ = tokio::time::timeout(COLLECTION_TURN, std::future::pending::<()>()).await;
-    let counts = node.look().await.expect("a look");
+    let counts = node.collect_once().await.expect("a cycle");
     assert_eq!((counts.objects, counts.failures), (1, 0), "only the other");
-    node.look_until("it is asked again", |counts, _| counts.failures >= 2)
+    node.collect_until("it is retried", |counts, _| counts.failures >= 2)
         .await;
 }
 
 /// Some stores fail or hang a whole batch because of one key that they cannot delete.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_key_that_spoils_each_call_keeps_no_other_from_going() {
+async fn a_key_that_fails_its_batch_blocks_no_others() {
     let mut node = node().await;
     for data in [b"1", b"2", b"3"] {
         node.push_garbage(data).await;
@@ -127,7 +127,7 @@ async fn a_key_that_spoils_each_call_keeps_no_other_from_going() {
     for data in [b"4", b"5"] {
         node.push_garbage(data).await;
     }
-    node.store.spoil_deletes(&stuck);
+    node.store.fail_batches_with(&stuck);
     let counts = node.run(Run::default()).await.expect("a run");
     assert_eq!((counts.objects, counts.failures), (5, 1));
     node.store.hang_delete(&stuck);
@@ -139,11 +139,11 @@ async fn a_key_that_spoils_each_call_keeps_no_other_from_going() {
 
 /// If each run restarted at the stuck object, repeated runs would starve the objects after it.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_run_goes_on_behind_what_the_store_did_not_answer() {
+async fn a_run_resumes_after_the_objects_that_timed_out() {
     // At this rate, each step deletes one object.
     let mut node = slow_node().await;
     let stuck = push_old_garbage(&node, b"stuck").await;
-    node.store.spoil_deletes(&stuck);
+    node.store.fail_batches_with(&stuck);
     push_old_garbage(&node, b"behind").await;
     for expected in [(0, 1), (1, 1)] {
         let counts = node.run(Run::default()).await.expect("a run");
@@ -154,22 +154,22 @@ async fn a_run_goes_on_behind_what_the_store_did_not_answer() {
 /// With the longer timeout, hundreds of hanging keys would delay the objects after them for many
 /// minutes.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_new_key_that_hangs_does_not_get_the_patience_of_a_round() {
+async fn a_new_key_that_hangs_gets_the_short_timeout() {
     let mut node = node().await;
     let stuck = push_old_garbage(&node, b"stuck").await;
-    node.store.spoil_deletes(&stuck);
-    assert_eq!(node.look().await.expect("a look").failures, 1);
+    node.store.fail_batches_with(&stuck);
+    assert_eq!(node.collect_once().await.expect("a cycle").failures, 1);
     node.store.hang_delete(&node.push_garbage(b"hanging").await);
     let store = Arc::clone(&node.store);
     // The following round retries the first key.
-    let asked_again = until("a round begins", async || {
+    let retried = until("a round begins", async || {
         store.deletes_of(stuck.as_str()) > 1
     });
-    let began = Instant::now();
+    let started = Instant::now();
     tokio::select! {
-        _ = node.look() => {}
-        () = asked_again => {}
+        _ = node.collect_once() => {}
+        () = retried => {}
     }
-    let took = began.elapsed();
-    assert!((TIMEOUT..2 * TIMEOUT).contains(&took), "{took:?}");
+    let elapsed = started.elapsed();
+    assert!((TIMEOUT..2 * TIMEOUT).contains(&elapsed), "{elapsed:?}");
 }

@@ -25,22 +25,22 @@ pub(super) struct Shim {
     inner: Memory,
     marker: Mutex<Option<Option<Marker>>>,
     // The signal that the next marker read waits for before it returns.
-    answer: Mutex<Option<oneshot::Receiver<()>>>,
+    marker_gate: Mutex<Option<oneshot::Receiver<()>>>,
     // Whether the next size request finds the store unmounted.
-    is_about_to_go: AtomicBool,
+    unmounts_on_size: AtomicBool,
     refused: Mutex<BTreeSet<String>>,
     // A batch with this key fails and deletes nothing. A delete of this key alone can also hang.
-    spoiler: Mutex<Option<ObjectKey>>,
-    is_spoiler_hanging: AtomicBool,
+    failing_key: Mutex<Option<ObjectKey>>,
+    is_failing_key_hanging: AtomicBool,
     // Content that reads return instead of the stored object.
-    spoiled: Mutex<BTreeMap<String, Bytes>>,
+    corrupted: Mutex<BTreeMap<String, Bytes>>,
     deletes: Mutex<BTreeMap<String, u64>>,
     // Keys that have an unfinished write in addition to any stored object.
     leftovers: Mutex<BTreeSet<ObjectKey>>,
-    asked: Notify,
+    requested: Notify,
     gate: Arc<Semaphore>,
     // Whether listings never end.
-    is_listing_for_ever: AtomicBool,
+    is_listing_hanging: AtomicBool,
     listings: AtomicU64,
 }
 
@@ -58,17 +58,17 @@ impl Default for Shim {
         Self {
             inner: Memory::new(),
             marker: Mutex::default(),
-            answer: Mutex::default(),
-            is_about_to_go: AtomicBool::new(false),
+            marker_gate: Mutex::default(),
+            unmounts_on_size: AtomicBool::new(false),
             refused: Mutex::default(),
-            spoiler: Mutex::default(),
-            is_spoiler_hanging: AtomicBool::new(false),
-            spoiled: Mutex::default(),
+            failing_key: Mutex::default(),
+            is_failing_key_hanging: AtomicBool::new(false),
+            corrupted: Mutex::default(),
             deletes: Mutex::default(),
             leftovers: Mutex::default(),
-            asked: Notify::new(),
+            requested: Notify::new(),
             gate: Arc::new(Semaphore::new(Semaphore::MAX_PERMITS / 2)),
-            is_listing_for_ever: AtomicBool::new(false),
+            is_listing_hanging: AtomicBool::new(false),
             listings: AtomicU64::new(0),
         }
     }
@@ -91,8 +91,8 @@ impl Shim {
     }
 
     /// Makes all further listings hang after their last entry.
-    pub(super) fn list_for_ever(&self) {
-        self.is_listing_for_ever.store(true, Ordering::Relaxed);
+    pub(super) fn hang_listings(&self) {
+        self.is_listing_hanging.store(true, Ordering::Relaxed);
     }
 
     /// Replaces the set of keys that cannot be deleted.
@@ -101,28 +101,28 @@ impl Shim {
     }
 
     /// Makes every delete batch that contains this key fail with a transient error.
-    pub(super) fn spoil_deletes(&self, key: &ObjectKey) {
-        *lock(&self.spoiler) = Some(key.clone());
+    pub(super) fn fail_batches_with(&self, key: &ObjectKey) {
+        *lock(&self.failing_key) = Some(key.clone());
     }
 
     /// Also makes a delete of this key alone hang forever.
     pub(super) fn hang_delete(&self, key: &ObjectKey) {
-        self.spoil_deletes(key);
-        self.is_spoiler_hanging.store(true, Ordering::Relaxed);
+        self.fail_batches_with(key);
+        self.is_failing_key_hanging.store(true, Ordering::Relaxed);
     }
 
     /// Makes reads of the key return `bytes`.
-    pub(super) fn spoil(&self, key: &ObjectKey, bytes: &'static [u8]) {
-        lock(&self.spoiled).insert(key.as_str().to_owned(), Bytes::from_static(bytes));
+    pub(super) fn corrupt(&self, key: &ObjectKey, bytes: &'static [u8]) {
+        lock(&self.corrupted).insert(key.as_str().to_owned(), Bytes::from_static(bytes));
     }
 
     /// Makes reads of the key return the stored object again.
     pub(super) fn restore(&self, key: &ObjectKey) {
-        lock(&self.spoiled).remove(key.as_str());
+        lock(&self.corrupted).remove(key.as_str());
     }
 
-    fn spoiled(&self, key: &ObjectKey) -> Option<Bytes> {
-        lock(&self.spoiled).get(key.as_str()).cloned()
+    fn corrupted(&self, key: &ObjectKey) -> Option<Bytes> {
+        lock(&self.corrupted).get(key.as_str()).cloned()
     }
 
     /// Replaces or removes the marker.
@@ -131,24 +131,24 @@ impl Shim {
     }
 
     /// Delays the response to the next marker read until the returned sender fires.
-    pub(super) fn hold_answer(&self) -> oneshot::Sender<()> {
+    pub(super) fn hold_marker_read(&self) -> oneshot::Sender<()> {
         let (release, released) = oneshot::channel();
-        *lock(&self.answer) = Some(released);
+        *lock(&self.marker_gate) = Some(released);
         release
     }
 
     /// Returns whether the delayed marker read has started.
-    pub(super) fn is_answer_held(&self) -> bool {
-        lock(&self.answer).is_none()
+    pub(super) fn is_marker_read_held(&self) -> bool {
+        lock(&self.marker_gate).is_none()
     }
 
     /// Makes the next size request find the store unmounted.
-    pub(super) fn unmount_when_asked(&self) {
-        self.is_about_to_go.store(true, Ordering::Relaxed);
+    pub(super) fn unmount_on_next_size(&self) {
+        self.unmounts_on_size.store(true, Ordering::Relaxed);
     }
 
     /// Adds an unfinished write under the key, in addition to any stored object.
-    pub(super) fn leave_beside(&self, key: &ObjectKey) {
+    pub(super) fn add_leftover(&self, key: &ObjectKey) {
         lock(&self.leftovers).insert(key.clone());
     }
 
@@ -166,15 +166,15 @@ impl Shim {
     pub(super) async fn wait_for_deletes(&self, count: u64) {
         let all = async {
             loop {
-                let asked = self.asked.notified();
+                let requested = self.requested.notified();
                 if lock(&self.deletes).values().sum::<u64>() >= count {
                     return;
                 }
-                asked.await;
+                requested.await;
             }
         };
         let waited = tokio::time::timeout(Duration::from_secs(20), all).await;
-        waited.expect("deletes are asked for");
+        waited.expect("deletes are requested");
     }
 }
 
@@ -206,7 +206,7 @@ impl BlobStore for Shim {
     }
 
     async fn read(&self, key: &ObjectKey, range: Option<Range<u64>>) -> Result<BlobReader> {
-        let Some(bytes) = self.spoiled(key) else {
+        let Some(bytes) = self.corrupted(key) else {
             return self.inner.read(key, range).await;
         };
         let size = bytes.len() as u64;
@@ -215,11 +215,11 @@ impl BlobStore for Shim {
     }
 
     async fn size(&self, key: &ObjectKey) -> Result<u64> {
-        if self.is_about_to_go.load(Ordering::Relaxed) {
+        if self.unmounts_on_size.load(Ordering::Relaxed) {
             self.put_marker(None);
             return self.inner.size(&super::fresh_key()).await;
         }
-        match self.spoiled(key) {
+        match self.corrupted(key) {
             Some(bytes) => Ok(bytes.len() as u64),
             None => self.inner.size(key).await,
         }
@@ -231,22 +231,22 @@ impl BlobStore for Shim {
                 .entry(key.as_str().to_owned())
                 .or_default() += 1;
         }
-        self.asked.notify_waiters();
+        self.requested.notify_waiters();
         let _permit = self.gate.acquire().await.expect("it is never closed");
         if keys
             .iter()
-            .any(|key| lock(&self.spoiler).as_ref() == Some(key))
+            .any(|key| lock(&self.failing_key).as_ref() == Some(key))
         {
-            if keys.len() == 1 && self.is_spoiler_hanging.load(Ordering::Relaxed) {
+            if keys.len() == 1 && self.is_failing_key_hanging.load(Ordering::Relaxed) {
                 std::future::pending::<()>().await;
             }
-            let silence = |key: &ObjectKey| {
+            let unavailable = |key: &ObjectKey| {
                 Err(Error::Unavailable {
                     subject: format!("delete {key}"),
                     source: "no answer".into(),
                 })
             };
-            return keys.iter().map(silence).collect();
+            return keys.iter().map(unavailable).collect();
         }
         let refused = lock(&self.refused).clone();
         let mut results = Vec::new();
@@ -284,17 +284,17 @@ impl BlobStore for Shim {
             return self.inner.list(prefix);
         }
         self.listings.fetch_add(1, Ordering::Relaxed);
-        let beside = self.leftovers().into_iter().map(|key| {
+        let leftovers = self.leftovers().into_iter().map(|key| {
             Ok(ObjectInfo {
                 key,
                 size: 0,
                 unfinished: true,
             })
         });
-        let beside: Vec<_> = beside.collect();
+        let leftovers: Vec<_> = leftovers.collect();
         let listed = self.inner.list(prefix);
-        let listed = listed.chain(futures::stream::iter(beside));
-        if self.is_listing_for_ever.load(Ordering::Relaxed) {
+        let listed = listed.chain(futures::stream::iter(leftovers));
+        if self.is_listing_hanging.load(Ordering::Relaxed) {
             return listed.chain(futures::stream::pending()).boxed();
         }
         listed.boxed()
@@ -310,7 +310,7 @@ impl BlobStore for Shim {
             Some(marker) => Ok(marker),
             None => self.inner.read_marker().await,
         };
-        let held = lock(&self.answer).take();
+        let held = lock(&self.marker_gate).take();
         if let Some(released) = held {
             released.await.expect("it is released");
         }

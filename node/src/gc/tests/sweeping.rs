@@ -15,13 +15,13 @@ const NEVER: Duration = Duration::from_secs(1_000_000);
 
 /// Runs `test` while a collector runs as it does in a node. `prepare` is called before the
 /// collector starts.
-fn beside_collector(
+fn with_collector(
     sweep: Duration,
     prepare: impl FnOnce(&Node),
     test: impl AsyncFnOnce(Node, Collector),
 ) {
     let runtime = Builder::new_multi_thread().enable_all().build();
-    let runtime = runtime.expect("the system gives threads");
+    let runtime = runtime.expect("a runtime");
     let handle = runtime.handle().clone();
     System::new().block_on(async {
         let node = handle.spawn(node()).await.expect("a node");
@@ -53,9 +53,9 @@ fn beside_collector(
 }
 
 #[test]
-fn a_sweep_that_comes_to_no_end_holds_nothing_up() {
-    let prepare = |node: &Node| node.store.list_for_ever();
-    beside_collector(
+fn a_hanging_sweep_blocks_only_other_sweeps() {
+    let prepare = |node: &Node| node.store.hang_listings();
+    with_collector(
         Duration::from_millis(1),
         prepare,
         async |node, collector| {
@@ -66,13 +66,13 @@ fn a_sweep_that_comes_to_no_end_holds_nothing_up() {
             let listings = node.store.listings();
             node.push_garbage(b"let go of").await;
             until("it is collected", async || {
-                let looked = collector.collect(Run::default()).ended.await;
-                looked.expect("it does not panic").expect("a look");
+                let result = collector.collect(Run::default()).ended.await;
+                result.expect("it does not panic").expect("a cycle");
                 collector.progress().counts().objects > 0
             })
             .await;
-            assert_eq!(node.rows_of_reclaimed().await, 0);
-            assert_eq!(node.store.listings(), listings, "it goes on");
+            assert_eq!(node.reclaimed_rows().await, 0);
+            assert_eq!(node.store.listings(), listings, "it continues");
 
             // A requested sweep waits for the running one, and reports that it is waiting.
             let another = collector.collect(Run {
@@ -89,8 +89,8 @@ fn a_sweep_that_comes_to_no_end_holds_nothing_up() {
 }
 
 #[test]
-fn a_store_that_answers_no_delete_holds_up_nothing_else() {
-    beside_collector(
+fn a_hanging_delete_does_not_block_scans() {
+    with_collector(
         NEVER,
         |_| {},
         async |node, collector| {
@@ -104,7 +104,7 @@ fn a_store_that_answers_no_delete_holds_up_nothing_else() {
             .await;
             assert_eq!(collector.progress().counts().objects, 0, "it hangs");
             gate.release();
-            until("both objects go", async || {
+            until("both objects are deleted", async || {
                 collector.progress().counts().objects == 2
             })
             .await;
@@ -124,11 +124,11 @@ async fn a_store_is_not_listed_while_collection_is_paused() {
     let ended = node.pass.sweep(run, &node.progress).await;
     assert!(matches!(ended, Err(CollectionError::Paused)), "{ended:?}");
     assert_eq!(node.store.listings(), before);
-    assert_eq!(node.progress.swept(), None, "nothing is told of it");
+    assert_eq!(node.progress.swept(), None, "no sweep is reported");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_sweep_takes_more_orphans_than_one_step_looks_up() {
+async fn a_sweep_deletes_more_orphans_than_fit_in_one_batch() {
     let mut node = node().await;
     let count = COLLECTED_PER_STEP + 8;
     for _ in 0..count {
@@ -146,7 +146,7 @@ async fn a_sweep_takes_more_orphans_than_one_step_looks_up() {
 
 /// The error makes the actor retry soon instead of after `gc.sweep`.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_sweep_says_what_the_store_refused_to_delete() {
+async fn a_sweep_reports_refused_deletes() {
     let mut node = node().await;
     let orphan = fresh_key();
     let writer = node.store.create(&orphan).await.expect("a writer");
@@ -159,15 +159,15 @@ async fn a_sweep_says_what_the_store_refused_to_delete() {
         node.store.refuse(refused);
         let swept = node.pass.sweep(sweep, &node.progress).await;
         assert_eq!(swept.expect("a sweep").check().is_ok(), is_done);
-        let told = node.progress.swept().expect("it is told");
-        assert_eq!(told.error.is_none(), is_done, "{told:?}");
+        let reported = node.progress.swept().expect("a report");
+        assert_eq!(reported.error.is_none(), is_done, "{reported:?}");
     }
     assert!(node.stored().await.is_empty());
 }
 
 /// This happens when the metadata was copied or rolled back.
 #[tokio::test(flavor = "multi_thread")]
-async fn what_later_metadata_may_name_is_not_swept() {
+async fn does_not_sweep_objects_that_newer_metadata_may_reference() {
     let mut node = node().await;
     let sweep = Run {
         sweep: true,

@@ -44,20 +44,20 @@ impl Node {
     }
 
     async fn manifests_of(&self, repository: &str) -> usize {
-        let look = |view: &dyn View| Ok(view.keys(&keys::manifests(repository), &[], 10)?.len());
-        self.metadata.read(look).await.expect("rows")
+        let query = |view: &dyn View| Ok(view.keys(&keys::manifests(repository), &[], 10)?.len());
+        self.metadata.read(query).await.expect("rows")
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn only_repositories_that_a_pattern_names_lose_untagged_manifests() {
+async fn untagged_manifests_expire_only_in_matching_repositories() {
     let mut node = node().await;
     for repository in ["ci-not/app", "prod/ci/app", "ci/app"] {
         node.put_manifest(repository).await;
     }
     node.expire(1, &["ci/.*"]).await;
-    until("the manifest of the pattern goes", async || {
-        node.run(MANIFESTS).await.expect("a look");
+    until("the matching manifest expires", async || {
+        node.run(MANIFESTS).await.expect("a cycle");
         node.manifests_of("ci/app").await == 0
     })
     .await;
@@ -67,53 +67,53 @@ async fn only_repositories_that_a_pattern_names_lose_untagged_manifests() {
     assert_eq!(node.progress.counts().manifests, 1);
 
     node.expire(1, &["("]).await;
-    let failure = node.run(MANIFESTS).await.expect_err("no pattern");
-    assert!(matches!(failure, CollectionError::Pattern(_)), "{failure}");
+    let error = node.run(MANIFESTS).await.expect_err("no pattern");
+    assert!(matches!(error, CollectionError::Pattern(_)), "{error}");
     assert_eq!(node.manifests_of("prod/ci/app").await, 1);
 }
 
 /// A newly enabled policy may find years of untagged manifests.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_backlog_of_untagged_manifests_leaves_their_turn_to_others() {
+async fn a_backlog_of_untagged_manifests_is_spread_over_several_turns() {
     let mut node = slow_node().await;
     for number in 0..9 {
         node.put_manifest(&format!("ci/{number}")).await;
     }
     node.expire(1, &[]).await;
     until("all are due", async || {
-        let (model, counted) = (
+        let (dry, counted) = (
             Run {
                 is_dry: true,
                 ..MANIFESTS
             },
             Progress::default(),
         );
-        let counting = node.pass.beside().look(model, &counted).await;
-        counting.expect("a look");
+        let counting = node.pass.sibling().scan(dry, &counted).await;
+        counting.expect("a cycle");
         counted.counts().manifests == 9
     })
     .await;
-    let looked = node.pass.look(MANIFESTS, &node.progress).await;
-    looked.expect("a look");
+    let result = node.pass.scan(MANIFESTS, &node.progress).await;
+    result.expect("a cycle");
     let first = node.progress.counts().manifests;
     assert!((1..=7).contains(&first), "{first} in the first turn");
     // The next scan resumes the queue, although it does not select manifests.
-    let second = node.look().await.expect("a look").manifests;
+    let second = node.collect_once().await.expect("a cycle").manifests;
     assert!(second > 0);
-    let rest = node.run(MANIFESTS).await.expect("looks").manifests;
+    let rest = node.run(MANIFESTS).await.expect("a run").manifests;
     assert_eq!(first + second + rest, 9);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn more_untagged_manifests_than_one_step_takes_all_expire() {
+async fn expires_more_untagged_manifests_than_fit_in_one_step() {
     let mut node = node().await;
     let count = EXPIRED_PER_STEP as u64 + 8;
     for number in 0..count {
         node.put_manifest(&format!("ci/{number}")).await;
     }
     node.expire(1, &[]).await;
-    until("all of them go", async || {
-        node.run(MANIFESTS).await.expect("a look");
+    until("all of them expire", async || {
+        node.run(MANIFESTS).await.expect("a cycle");
         node.progress.counts().manifests == count
     })
     .await;

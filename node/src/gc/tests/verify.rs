@@ -37,10 +37,10 @@ impl Node {
 
     async fn is_damaged(&self, digest: &Digest) -> bool {
         let text = digest.to_string();
-        let look = |view: &dyn roadstead_cluster::metadata::View| garbage::blob(view, &text);
+        let query = |view: &dyn roadstead_cluster::metadata::View| garbage::blob(view, &text);
         let blob = self
             .metadata
-            .read(look)
+            .read(query)
             .await
             .expect("the state can be read");
         blob.expect("a record").damaged
@@ -56,21 +56,21 @@ impl Node {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_store_that_holds_what_it_should_is_clean() {
+async fn an_intact_store_has_no_findings() {
     let node = node().await;
     let count = VERIFIED_PER_STEP as u64 + 2;
     for number in 0..count {
         node.push(format!("{number:03}").leak().as_bytes()).await;
     }
     let (ended, findings, report) = node.verify(HASHED).await;
-    ended.expect("it comes to its end");
+    ended.expect("it completes");
     assert_eq!(findings, []);
     let found = (report.blobs, report.bytes, report.objects);
     assert_eq!(found, (count, 3 * count, count));
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn damage_is_named_marked_and_healed_by_the_next_push() {
+async fn damage_is_reported_marked_and_repaired_by_the_next_push() {
     let node = node().await;
     let contents: [&[u8]; 4] = [b"missing", b"shorter", b"altered", b"right"];
     let mut blobs = Vec::new();
@@ -79,23 +79,24 @@ async fn damage_is_named_marked_and_healed_by_the_next_push() {
     }
     node.lose(&blobs[0]).await;
     let keys = [node.key(&blobs[1]).await, node.key(&blobs[2]).await];
-    node.store.spoil(keys[0].as_ref().expect("a key"), b"short");
     node.store
-        .spoil(keys[1].as_ref().expect("a key"), b"Altered");
+        .corrupt(keys[0].as_ref().expect("a key"), b"short");
+    node.store
+        .corrupt(keys[1].as_ref().expect("a key"), b"Altered");
     let orphan = fresh_key();
     let writer = node.store.create(&orphan).await.expect("a writer");
     writer.finish().await.expect("an object");
 
     // Without hashing, a corrupt object of the right size goes unnoticed.
     let (ended, findings, report) = node.verify(Wanted::default()).await;
-    ended.expect("it comes to its end");
+    ended.expect("it completes");
     assert_eq!(findings.len(), 3, "{findings:?}");
     assert_eq!(
         (report.missing, report.wrong_size, report.marked_now),
         (1, 1, 2)
     );
     let (ended, findings, report) = node.verify(HASHED).await;
-    ended.expect("it comes to its end");
+    ended.expect("it completes");
     let kinds = |kind| findings.iter().filter(move |found| found.kind == kind);
     for (kind, digest) in [
         (Kind::Missing, &blobs[0]),
@@ -120,11 +121,11 @@ async fn damage_is_named_marked_and_healed_by_the_next_push() {
     // An object that becomes intact again stays marked until `verify` has hashed it.
     node.store.restore(keys[1].as_ref().expect("a key"));
     let (ended, _, report) = node.verify(Wanted::default()).await;
-    ended.expect("it comes to its end");
+    ended.expect("it completes");
     assert_eq!((report.marked_before, report.marked_now), (1, 0));
     assert!(node.is_damaged(&blobs[2]).await);
     let (ended, findings, report) = node.verify(HASHED).await;
-    ended.expect("it comes to its end");
+    ended.expect("it completes");
     assert!(!node.is_damaged(&blobs[2]).await);
     let marked: Vec<_> = findings
         .iter()
@@ -132,15 +133,15 @@ async fn damage_is_named_marked_and_healed_by_the_next_push() {
         .map(|found| &found.digest)
         .collect();
     assert_eq!(marked, [blobs[2].as_str()]);
-    assert_eq!(report.marked_before, 0, "the mark was taken back");
+    assert_eq!(report.marked_before, 0, "the mark was cleared");
 
     for data in contents {
         node.push(data).await;
     }
     let (ended, findings, _) = node.verify(HASHED).await;
-    ended.expect("it comes to its end");
+    ended.expect("it completes");
     let left: Vec<_> = findings.iter().map(|found| found.kind).collect();
-    assert_eq!(left, [Kind::Orphan], "the rest was healed");
+    assert_eq!(left, [Kind::Orphan], "the rest was repaired");
     assert_eq!(node.read(&blobs[0]).await, "missing");
 }
 
@@ -149,7 +150,7 @@ async fn an_unmounted_store_marks_nothing() {
     let node = node().await;
     let blob = node.push(b"kept").await;
     // The store is unmounted only after the first marker check has passed.
-    node.store.unmount_when_asked();
+    node.store.unmount_on_next_size();
     let (ended, findings, _) = node.verify(HASHED).await;
     assert!(matches!(ended, Err(VerifyError::Alarm(_))), "{ended:?}");
     assert_eq!(findings, []);
