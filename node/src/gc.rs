@@ -7,36 +7,49 @@
 //! store and then removes their records. The sweeper deletes objects that the metadata does not
 //! refer to. `docs/gc-design.md` describes the protocol.
 //!
+//! The three workers do not import each other. The actor owns and schedules them, and [`Collector`]
+//! is its handle. [`Pass`] drives them without the actor.
+//!
 //! Architecture invariant: this module only proposes removals, and `apply` checks each one again. A
 //! worker may have been suspended or its node deposed, so what it read may be stale when its
 //! command is applied. A deleted key was either reclaimed or never recorded, and keys are never
 //! reused, so a late delete is harmless.
 
 mod actor;
+mod collector;
+mod cursor;
 mod deleter;
 mod forced;
 pub(crate) mod limits;
 mod metrics;
+mod options;
+mod pass;
 mod pending;
 mod policy;
 mod progress;
+mod remover;
 mod scanner;
 mod settings;
+mod status;
 mod sweeper;
 #[cfg(test)]
 mod tests;
 mod throttle;
 mod untagged;
+mod worker;
 
-pub use actor::{Collector, Options as CollectorOptions, Running, Status};
+pub use collector::{Collector, Running};
 pub use metrics::CollectionState;
+pub use options::Options as CollectorOptions;
+pub use pass::Pass;
 pub(crate) use pending::pending;
 pub(crate) use policy::Policy;
 pub use progress::{BacklogSnapshot, Counts, Phase, Progress, SweepReport};
-pub use scanner::{Pass, Run, Tools};
 pub use settings::sync_settings;
+pub use status::Status;
 pub(crate) use sweeper::Orphans;
 pub use throttle::Throttle;
+pub use worker::{Run, Tools};
 
 pub use crate::compat::gc::{Swept, Waits, settle_ages};
 pub use crate::compat::moved::{Factor, Pace};

@@ -6,27 +6,246 @@
 //! Failed deletes therefore block nothing and need not be remembered, however many there are.
 
 use std::ops::RangeInclusive;
+use std::sync::Arc;
 use std::time::Duration;
 
 use roadstead_cluster::metadata::View;
 use roadstead_cluster::{garbage, read};
 use roadstead_proto::rpc::metadata::Forget;
 use roadstead_proto::rpc::metadata::command::Action;
-use roadstead_storage::batch_delete::{Attempt, BatchDeleter};
-use roadstead_storage::{Error as StoreError, ObjectKey};
+use roadstead_storage::batch_delete::Attempt;
 use tokio::time::Instant;
 
 use super::CollectionError;
-use super::limits::{DELETE_BACKOFF_MAX, DELETE_BACKOFF_MIN, DELETED_PER_STEP, REPEAT_INTERVAL};
+use super::cursor::{Cursor, Turn};
+use super::limits::{DELETE_BACKOFF_MAX, DELETE_BACKOFF_MIN};
 use super::progress::{Phase, Progress};
-use super::scanner::{Cursor, Pass, Run, Turn};
-use super::throttle::Step;
-use crate::error::with_causes;
-use crate::integrity::divergence;
+use super::remover::{Removal, RemovalResult, Remover};
+use super::worker::{Run, Worker};
+
+/// Works through the queue of reclaimed objects.
+#[derive(Debug)]
+pub(super) struct Deleter {
+    pub(super) worker: Arc<Worker>,
+    position: Position,
+    remover: Remover,
+}
+
+impl Deleter {
+    pub(super) fn new(worker: Arc<Worker>) -> Self {
+        Self {
+            worker,
+            position: Position::default(),
+            remover: Remover::default(),
+        }
+    }
+
+    /// Deletes every object that is due, in as many turns as needed. Ends early if the store does
+    /// not respond; the next call resumes after the objects that timed out.
+    pub(super) async fn run_deletes(
+        &mut self,
+        run: Run,
+        progress: &Progress,
+    ) -> Result<(), CollectionError> {
+        // An operator who requests a run has fixed the failure or wants to see it, so retry now.
+        self.position.suspended_until = Instant::now();
+        if self.position.round.is_some() {
+            self.finish_round(run, progress).await?;
+        }
+        if !self.position.is_round_suspended() {
+            self.remover.reset();
+            self.position = Position::default();
+            self.finish_round(run, progress).await?;
+        }
+        Ok(())
+    }
+
+    /// Deletes the objects reclaimed during a period of cluster time, ignoring the deletion delay.
+    /// Stops at a batch that times out.
+    pub(super) async fn delete_reclaimed(
+        &mut self,
+        run: Run,
+        period: RangeInclusive<u64>,
+        progress: &Progress,
+    ) -> Result<(), CollectionError> {
+        let mut next = (!period.is_empty()).then(|| Cursor {
+            from: period.start().to_be_bytes().to_vec(),
+            until_ms: *period.end(),
+        });
+        while let Some(cursor) = next {
+            let outcome = self
+                .delete_step(run, cursor, Attempt::Retry, progress)
+                .await?;
+            next = outcome.next.filter(|_| outcome.timed_out_after.is_none());
+        }
+        Ok(())
+    }
+
+    /// Runs turns until a round ends or is suspended.
+    async fn finish_round(&mut self, run: Run, progress: &Progress) -> Result<(), CollectionError> {
+        self.position.has_finished_round = false;
+        while !(self.position.is_caught_up() || self.position.is_round_suspended()) {
+            self.delete(run, progress).await?;
+        }
+        Ok(())
+    }
+
+    /// Runs one turn: deletes objects whose reading delay has passed and removes their records,
+    /// first for new objects and then for a round if one is due. `progress` counts the completed
+    /// work even if the turn fails.
+    pub(super) async fn delete(
+        &mut self,
+        run: Run,
+        progress: &Progress,
+    ) -> Result<(), CollectionError> {
+        progress.set_concurrent(Phase::Delete, true);
+        let result = self.run_turn(run, progress).await;
+        progress.set_concurrent(Phase::Delete, false);
+        result
+    }
+
+    async fn run_turn(&mut self, run: Run, progress: &Progress) -> Result<(), CollectionError> {
+        let turn = Turn::begin(run);
+        loop {
+            let Some(due_ms) = self.due_ms(run).await? else {
+                // No object is old enough yet.
+                self.position.has_finished_round = true;
+                self.position.new = None;
+                return Ok(());
+            };
+            let is_first = self.position.new.is_none();
+            let cursor = self.position.next_new(due_ms);
+            let until_ms = cursor.until_ms;
+            let step = self.delete_step(run, cursor, Attempt::First, progress);
+            let outcome = step.await?;
+            if is_first {
+                self.position.complete_ms = outcome.complete_ms;
+            }
+            if outcome.next.is_none() {
+                self.position.end_new(until_ms);
+            }
+            if outcome.failures > 0 {
+                self.position.record_refusal();
+            }
+            self.position.new = outcome.next;
+            if self.position.new.is_none() || turn.is_over() {
+                break;
+            }
+        }
+        while self.position.is_round_due() && !self.position.is_round_suspended() {
+            let Some(due_ms) = self.due_ms(run).await? else {
+                return Ok(());
+            };
+            let cursor = Cursor::next(self.position.round.clone(), due_ms);
+            let step = self.delete_step(run, cursor, Attempt::Retry, progress);
+            let outcome = step.await?;
+            self.position.record_step(outcome);
+            if turn.is_over() {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the latest reclaim time of objects that may be deleted now. The delay is read for
+    /// each step, so an increase takes effect immediately. Nothing is deleted until a node has set
+    /// the delay.
+    async fn due_ms(&self, run: Run) -> Result<Option<u64>, CollectionError> {
+        let Some(delay_ms) = read::reading_delay_ms(&self.worker.check(run).await?) else {
+            return Ok(None);
+        };
+        Ok(self.worker.now_ms().await?.checked_sub(delay_ms))
+    }
+
+    /// Deletes the next batch of reclaimed objects and removes their records.
+    async fn delete_step(
+        &mut self,
+        run: Run,
+        cursor: Cursor,
+        attempt: Attempt,
+        progress: &Progress,
+    ) -> Result<StepResult, CollectionError> {
+        let Cursor { from, until_ms } = cursor;
+        let limit = self.worker.deletes_per_step();
+        let query = |view: &dyn View| {
+            let found = garbage::reclaimed(view, &from, until_ms, limit)?;
+            Ok((found, read::now_ms(view)?))
+        };
+        let (found, complete_ms) = self.worker.tools.metadata.read(query).await?;
+        let objects = found.items;
+        let mut outcome = StepResult {
+            complete_ms,
+            next: found.next.map(|from| Cursor { from, until_ms }),
+            failures: 0,
+            timed_out_after: None,
+        };
+        if objects.is_empty() {
+            return Ok(outcome);
+        }
+        if run.is_dry {
+            progress.count(|counts| {
+                counts.objects += objects.len() as u64;
+                counts.bytes += objects.iter().map(|object| object.size).sum::<u64>();
+            });
+            return Ok(outcome);
+        }
+        let attempted = objects.len();
+        let step = self.worker.step(run, attempted).await?;
+        let keys = objects.iter().map(|object| object.object_key.as_str());
+        let started = Instant::now();
+        let results = self
+            .remover
+            .remove(
+                &self.worker.tools,
+                &step,
+                keys,
+                Removal::Everything,
+                attempt,
+            )
+            .await?;
+        if results
+            .iter()
+            .all(|result| *result == RemovalResult::Unknown)
+        {
+            outcome.timed_out_after = Some(started.elapsed());
+        }
+        let removed = objects.into_iter().zip(results);
+        let removed = removed
+            .filter_map(|(object, result)| (result == RemovalResult::Removed).then_some(object));
+        let (sizes, object_keys): (Vec<_>, Vec<_>) = removed
+            .map(|object| (object.size, object.object_key))
+            .unzip();
+        let count = object_keys.len();
+        outcome.failures = attempted - count;
+        if count > 0 {
+            // If this command is lost, the objects are deleted again, which is harmless.
+            self.worker
+                .propose(Action::Forget(Forget { object_keys }))
+                .await?;
+        }
+        progress.count(|counts| {
+            counts.objects += count as u64;
+            counts.bytes += sizes.iter().sum::<u64>();
+            counts.failures += outcome.failures as u64;
+        });
+        Ok(outcome)
+    }
+}
+
+/// The result of one delete step.
+#[derive(Debug)]
+struct StepResult {
+    // Every object reclaimed before this time was visible to the step.
+    complete_ms: u64,
+    next: Option<Cursor>,
+    failures: usize,
+    // How long the request took, if the store responded for none of the objects.
+    timed_out_after: Option<Duration>,
+}
 
 /// The deleter's position in the queue of reclaimed objects, and the timing of its rounds.
 #[derive(Debug)]
-pub(super) struct Position {
+struct Position {
     // Objects reclaimed at or after this time have not been tried yet. `None` before the first
     // turn.
     new_from_ms: Option<u64>,
@@ -43,11 +262,8 @@ pub(super) struct Position {
     // Whether a delete has failed since the last round ended.
     has_failures: bool,
     has_finished_round: bool,
-    batches: BatchDeleter,
     // Rounds are suspended until this time, because the store did not respond to a step of one.
     suspended_until: Instant,
-    // When failed deletes were last logged.
-    last_warning: Option<Instant>,
 }
 
 impl Default for Position {
@@ -62,16 +278,14 @@ impl Default for Position {
             backoff: Duration::ZERO,
             has_failures: false,
             has_finished_round: false,
-            batches: BatchDeleter::default(),
             suspended_until: now,
-            last_warning: None,
         }
     }
 }
 
 impl Position {
     /// Returns whether every object that was due has been tried.
-    pub(super) fn is_caught_up(&self) -> bool {
+    fn is_caught_up(&self) -> bool {
         self.has_finished_round && self.new.is_none()
     }
 
@@ -137,294 +351,6 @@ impl Position {
         };
         self.round_at = Instant::now() + delay;
     }
-
-    /// Returns whether failed deletes should be logged now, which is at most once per interval.
-    fn should_warn(&mut self) -> bool {
-        let now = Instant::now();
-        let is_due = |last_warning: Instant| now.duration_since(last_warning) >= REPEAT_INTERVAL;
-        let is_due = self.last_warning.is_none_or(is_due);
-        if is_due {
-            self.last_warning = Some(now);
-        }
-        is_due
-    }
-}
-
-/// The result of one delete step.
-#[derive(Debug)]
-struct StepResult {
-    // Every object reclaimed before this time was visible to the step.
-    complete_ms: u64,
-    next: Option<Cursor>,
-    failures: usize,
-    // How long the request took, if the store responded for none of the objects.
-    timed_out_after: Option<Duration>,
-}
-
-/// The result of removing one key from the store.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum RemovalResult {
-    Removed,
-    Refused,
-    /// The store did not respond, so the key may or may not exist.
-    Unknown,
-}
-
-/// The data to remove under a key.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Removal {
-    /// The object and any unfinished write.
-    Everything,
-    /// Only an unfinished write. An object under the same key is kept.
-    Unfinished,
-}
-
-impl Pass {
-    /// Deletes every object that is due, in as many turns as needed. Ends early if the store does
-    /// not respond; the next call resumes after the objects that timed out.
-    ///
-    /// # Errors
-    /// [`CollectionError`] if collection is interrupted or fails.
-    pub async fn run_deletes(
-        &mut self,
-        run: Run,
-        progress: &Progress,
-    ) -> Result<(), CollectionError> {
-        // An operator who requests a run has fixed the failure or wants to see it, so retry now.
-        self.position.suspended_until = Instant::now();
-        if self.position.round.is_some() {
-            self.finish_round(run, progress).await?;
-        }
-        if !self.position.is_round_suspended() {
-            self.position.batches.reset_timeout();
-            self.position = Position {
-                batches: std::mem::take(&mut self.position.batches),
-                ..Position::default()
-            };
-            self.finish_round(run, progress).await?;
-        }
-        Ok(())
-    }
-
-    /// Deletes the objects reclaimed during a period of cluster time, ignoring the deletion delay.
-    /// Stops at a batch that times out.
-    pub(super) async fn delete_reclaimed(
-        &mut self,
-        run: Run,
-        period: RangeInclusive<u64>,
-        progress: &Progress,
-    ) -> Result<(), CollectionError> {
-        let mut next = (!period.is_empty()).then(|| Cursor {
-            from: period.start().to_be_bytes().to_vec(),
-            until_ms: *period.end(),
-        });
-        while let Some(cursor) = next {
-            let outcome = self
-                .delete_step(run, cursor, Attempt::Retry, progress)
-                .await?;
-            next = outcome.next.filter(|_| outcome.timed_out_after.is_none());
-        }
-        Ok(())
-    }
-
-    /// Runs turns until a round ends or is suspended.
-    async fn finish_round(&mut self, run: Run, progress: &Progress) -> Result<(), CollectionError> {
-        self.position.has_finished_round = false;
-        while !(self.position.is_caught_up() || self.position.is_round_suspended()) {
-            self.delete(run, progress).await?;
-        }
-        Ok(())
-    }
-
-    /// Runs one turn: deletes objects whose reading delay has passed and removes their records,
-    /// first for new objects and then for a round if one is due. `progress` counts the completed
-    /// work even if the turn fails.
-    ///
-    /// # Errors
-    /// [`CollectionError`]. The next turn resumes the unfinished work.
-    pub async fn delete(&mut self, run: Run, progress: &Progress) -> Result<(), CollectionError> {
-        progress.set_concurrent(Phase::Delete, true);
-        let result = self.run_turn(run, progress).await;
-        progress.set_concurrent(Phase::Delete, false);
-        result
-    }
-
-    async fn run_turn(&mut self, run: Run, progress: &Progress) -> Result<(), CollectionError> {
-        let turn = Turn::begin(run);
-        loop {
-            let Some(due_ms) = self.due_ms(run).await? else {
-                // No object is old enough yet.
-                self.position.has_finished_round = true;
-                self.position.new = None;
-                return Ok(());
-            };
-            let is_first = self.position.new.is_none();
-            let cursor = self.position.next_new(due_ms);
-            let until_ms = cursor.until_ms;
-            let step = self.delete_step(run, cursor, Attempt::First, progress);
-            let outcome = step.await?;
-            if is_first {
-                self.position.complete_ms = outcome.complete_ms;
-            }
-            if outcome.next.is_none() {
-                self.position.end_new(until_ms);
-            }
-            if outcome.failures > 0 {
-                self.position.record_refusal();
-            }
-            self.position.new = outcome.next;
-            if self.position.new.is_none() || turn.is_over() {
-                break;
-            }
-        }
-        while self.position.is_round_due() && !self.position.is_round_suspended() {
-            let Some(due_ms) = self.due_ms(run).await? else {
-                return Ok(());
-            };
-            let cursor = Cursor::next(self.position.round.clone(), due_ms);
-            let step = self.delete_step(run, cursor, Attempt::Retry, progress);
-            let outcome = step.await?;
-            self.position.record_step(outcome);
-            if turn.is_over() {
-                break;
-            }
-        }
-        Ok(())
-    }
-
-    /// Returns the latest reclaim time of objects that may be deleted now. The delay is read for
-    /// each step, so an increase takes effect immediately. Nothing is deleted until a node has set
-    /// the delay.
-    async fn due_ms(&self, run: Run) -> Result<Option<u64>, CollectionError> {
-        let Some(delay_ms) = read::reading_delay_ms(&self.check(run).await?) else {
-            return Ok(None);
-        };
-        Ok(self.now_ms().await?.checked_sub(delay_ms))
-    }
-
-    pub(super) fn deletes_per_step(&self) -> usize {
-        self.throttle.batch(DELETED_PER_STEP)
-    }
-
-    /// Deletes the next batch of reclaimed objects and removes their records.
-    async fn delete_step(
-        &mut self,
-        run: Run,
-        cursor: Cursor,
-        attempt: Attempt,
-        progress: &Progress,
-    ) -> Result<StepResult, CollectionError> {
-        let Cursor { from, until_ms } = cursor;
-        let limit = self.deletes_per_step();
-        let query = |view: &dyn View| {
-            let found = garbage::reclaimed(view, &from, until_ms, limit)?;
-            Ok((found, read::now_ms(view)?))
-        };
-        let (found, complete_ms) = self.tools.metadata.read(query).await?;
-        let objects = found.items;
-        let mut outcome = StepResult {
-            complete_ms,
-            next: found.next.map(|from| Cursor { from, until_ms }),
-            failures: 0,
-            timed_out_after: None,
-        };
-        if objects.is_empty() {
-            return Ok(outcome);
-        }
-        if run.is_dry {
-            progress.count(|counts| {
-                counts.objects += objects.len() as u64;
-                counts.bytes += objects.iter().map(|object| object.size).sum::<u64>();
-            });
-            return Ok(outcome);
-        }
-        let attempted = objects.len();
-        let step = self.step(run, attempted).await?;
-        let keys = objects.iter().map(|object| object.object_key.as_str());
-        let started = Instant::now();
-        let results = self
-            .remove(&step, keys, Removal::Everything, attempt)
-            .await?;
-        if results
-            .iter()
-            .all(|result| *result == RemovalResult::Unknown)
-        {
-            outcome.timed_out_after = Some(started.elapsed());
-        }
-        let removed = objects.into_iter().zip(results);
-        let removed = removed
-            .filter_map(|(object, result)| (result == RemovalResult::Removed).then_some(object));
-        let (sizes, object_keys): (Vec<_>, Vec<_>) = removed
-            .map(|object| (object.size, object.object_key))
-            .unzip();
-        let count = object_keys.len();
-        outcome.failures = attempted - count;
-        if count > 0 {
-            // If this command is lost, the objects are deleted again, which is harmless.
-            self.propose(Action::Forget(Forget { object_keys })).await?;
-        }
-        progress.count(|counts| {
-            counts.objects += count as u64;
-            counts.bytes += sizes.iter().sum::<u64>();
-            counts.failures += outcome.failures as u64;
-        });
-        Ok(outcome)
-    }
-
-    /// Removes unreferenced keys from the store, after checking that this cluster is still the
-    /// store's only owner. `_step` proves that the throttle allowed the work.
-    pub(super) async fn remove(
-        &mut self,
-        _step: &Step,
-        keys: impl Iterator<Item = &str>,
-        removal: Removal,
-        attempt: Attempt,
-    ) -> Result<Vec<RemovalResult>, CollectionError> {
-        let keys: Vec<Option<ObjectKey>> = keys.map(|key| key.parse().ok()).collect();
-        let valid: Vec<ObjectKey> = keys.iter().flatten().cloned().collect();
-        // The archived state must not refer to deleted objects. On a full store, however, deleting
-        // is the only way to make space for the archive.
-        match self.tools.metadata.archived().await {
-            Ok(()) | Err(roadstead_cluster::Error::Unarchived { is_full: true, .. }) => {}
-            Err(error) => return Err(error.into()),
-        }
-        divergence::allow_delete(&self.tools.guard).await?;
-        let responses = match removal {
-            Removal::Everything => {
-                let store = self.tools.store.as_ref();
-                self.position.batches.delete(store, &valid, attempt).await
-            }
-            Removal::Unfinished => self.tools.store.discard_unfinished(&valid).await,
-        };
-        let mut responses = responses.into_iter();
-        let (mut results, mut refused) = (Vec::with_capacity(keys.len()), None);
-        for key in keys {
-            // An invalid key was not sent to the store. Its record stays for an operator to
-            // investigate.
-            let result = key.and_then(|_key| responses.next());
-            results.push(match &result {
-                Some(Ok(())) => RemovalResult::Removed,
-                Some(result) if is_transient(result) => RemovalResult::Unknown,
-                _ => RemovalResult::Refused,
-            });
-            refused = refused.or(result.and_then(Result::err));
-        }
-        if let Some(error) = refused
-            && self.position.should_warn()
-        {
-            let count = results
-                .iter()
-                .filter(|result| **result != RemovalResult::Removed)
-                .count();
-            let error = with_causes(&error);
-            tracing::warn!(error, count, "failed to delete objects; will retry");
-        }
-        Ok(results)
-    }
-}
-
-fn is_transient(result: &Result<(), StoreError>) -> bool {
-    result.as_ref().is_err_and(StoreError::is_transient)
 }
 
 #[cfg(test)]

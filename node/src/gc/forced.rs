@@ -8,12 +8,13 @@ use roadstead_proto::rpc::metadata::response::Outcome;
 use roadstead_proto::rpc::metadata::{ForceCondemn, ForceExpireManifests};
 use roadstead_proto::rpc::state::event::Kind;
 
+use super::deleter::Deleter;
 use super::limits::{CONDEMNED_PER_STEP, EVENTS_PER_STEP, EXPIRED_PER_STEP, UNTAGGED_DEPTH_MAX};
-use super::scanner::expired;
 use super::untagged::Selection;
-use super::{CollectionError, Pass, Phase, Progress, Run};
+use super::worker::expired;
+use super::{CollectionError, Phase, Progress, Run};
 
-impl Pass {
+impl Deleter {
     /// Removes and deletes everything that has been unreferenced for the requested time.
     pub(super) async fn force(
         &mut self,
@@ -25,13 +26,18 @@ impl Pass {
             is_awaited: true,
             ..Run::default()
         };
-        self.check(run).await?;
+        self.worker.check(run).await?;
         if request.delete_untagged {
             progress.enter(Phase::ExpireManifests);
             // Deleting an index or a subject releases its children and referrers.
             for _ in 0..UNTAGGED_DEPTH_MAX {
                 let before = progress.counts().manifests;
-                if let Some(before_ms) = self.now_ms().await?.checked_sub(request.older_than_ms) {
+                if let Some(before_ms) = self
+                    .worker
+                    .now_ms()
+                    .await?
+                    .checked_sub(request.older_than_ms)
+                {
                     self.force_manifests(run, before_ms, progress).await?;
                 }
                 if run.is_dry || progress.counts().manifests == before {
@@ -39,7 +45,7 @@ impl Pass {
                 }
             }
         }
-        let started_ms = self.now_ms().await?;
+        let started_ms = self.worker.now_ms().await?;
         let Some(before_ms) = started_ms.checked_sub(request.older_than_ms) else {
             return Ok(());
         };
@@ -49,7 +55,7 @@ impl Pass {
             .await?;
         progress.enter(Phase::Delete);
         // Delete the objects reclaimed before the cutoff, then those that this run reclaimed.
-        let this_run = started_ms.max(before_ms + 1)..=self.now_ms().await?;
+        let this_run = started_ms.max(before_ms + 1)..=self.worker.now_ms().await?;
         self.delete_reclaimed(run, 0..=before_ms, progress).await?;
         if self.backups_may_need_blobs(request).await? {
             tracing::info!("content was deleted recently; keeping reclaimed objects for backups");
@@ -65,13 +71,13 @@ impl Pass {
         &self,
         request: FreeSpaceRequest,
     ) -> Result<bool, CollectionError> {
-        let metadata = &self.tools.metadata;
+        let metadata = &self.worker.tools.metadata;
         let retention_ms = metadata.settings().await?.backup_retention_ms;
         let window_ms = retention_ms.min(request.older_than_ms);
         if window_ms == 0 {
             return Ok(false);
         }
-        let since_ms = self.now_ms().await?.saturating_sub(window_ms);
+        let since_ms = self.worker.now_ms().await?.saturating_sub(window_ms);
         let bounds = metadata.read(|view| events::bounds(view)).await?;
         let mut end = bounds.last;
         while end > bounds.trimmed {
@@ -99,7 +105,7 @@ impl Pass {
         before_ms: u64,
         progress: &Progress,
     ) -> Result<(), CollectionError> {
-        let limit = self.throttle.batch(EXPIRED_PER_STEP);
+        let limit = self.worker.throttle.batch(EXPIRED_PER_STEP);
         let mut next = Some(Vec::new());
         while let Some(from) = next {
             let read = |view: &dyn View| {
@@ -108,17 +114,21 @@ impl Pass {
                 let count = forced::count_without_subject(view, &selection.expired)?;
                 Ok((count, selection, page.next))
             };
-            let (mut count, selection, resume_at) = self.tools.metadata.read(read).await?;
+            let (mut count, selection, resume_at) = self.worker.tools.metadata.read(read).await?;
             next = resume_at;
             if count > 0 && !run.is_dry {
-                let step = self.step(run, selection.expired.len()).await?;
+                let step = self.worker.step(run, selection.expired.len()).await?;
                 let expire = ForceExpireManifests {
                     manifests: selection.expired.clone(),
                     before_ms,
                 };
-                count = expired(self.propose(Action::ForceExpireManifests(expire)).await?);
+                count = expired(
+                    self.worker
+                        .propose(Action::ForceExpireManifests(expire))
+                        .await?,
+                );
                 drop(step);
-                self.finish_expiry(run, selection).await?;
+                self.worker.finish_expiry(run, selection).await?;
             }
             progress.count(|counts| counts.manifests += count);
             tokio::task::yield_now().await;
@@ -133,7 +143,7 @@ impl Pass {
         is_estimated: bool,
         progress: &Progress,
     ) -> Result<(), CollectionError> {
-        let limit = self.throttle.batch(CONDEMNED_PER_STEP);
+        let limit = self.worker.throttle.batch(CONDEMNED_PER_STEP);
         let mut next = Some(Vec::new());
         while let Some(from) = next {
             // Links are ordered by the end of their hold, which does not reveal its start, so read
@@ -153,13 +163,13 @@ impl Pass {
                 }
                 Ok((links, estimated, page.next))
             };
-            let (links, estimated, resume_at) = self.tools.metadata.read(read).await?;
+            let (links, estimated, resume_at) = self.worker.tools.metadata.read(read).await?;
             next = resume_at;
             let mut count = links.len() as u64;
             if count > 0 && !run.is_dry {
-                let _step = self.step(run, links.len()).await?;
+                let _step = self.worker.step(run, links.len()).await?;
                 let condemn = Action::ForceCondemn(ForceCondemn { links, before_ms });
-                if let Outcome::Condemned(condemned) = self.propose(condemn).await? {
+                if let Outcome::Condemned(condemned) = self.worker.propose(condemn).await? {
                     count = condemned.links;
                 }
             }

@@ -49,6 +49,9 @@ pub const REPEAT_INTERVAL: Duration = Duration::from_secs(30);
 /// Requested runs that may be queued or in progress. Only operators request runs.
 pub const COLLECTOR_MAILBOX: usize = 16;
 
+/// Status requests in progress. This is as many calls as the admin API accepts on all connections.
+pub(crate) const STATUS_MAILBOX: usize = 2_048;
+
 /// Delay between a refused delete and the first retry round.
 pub const DELETE_BACKOFF_MIN: Duration = Duration::from_secs(1);
 

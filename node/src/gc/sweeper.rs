@@ -13,6 +13,8 @@
 //!
 //! An object without a row is also kept while a retained restore point needs it.
 
+use std::sync::Arc;
+
 use futures::{StreamExt, stream};
 use roadstead_cluster::metadata::View;
 use roadstead_cluster::{garbage, unix_ms};
@@ -22,129 +24,169 @@ use roadstead_storage::{Error as StoreError, ObjectInfo, path};
 use tokio::time::Instant;
 
 use super::CollectionError;
-use super::deleter::{Removal, RemovalResult};
 use super::limits::{COLLECTED_PER_STEP, VERIFY_CONCURRENCY};
-use super::progress::{Counts, Progress, SweepReport};
-use super::scanner::{Pass, Run, Tools};
+use super::progress::{Counts, Phase, Progress, SweepReport};
+use super::remover::{Removal, RemovalResult, Remover};
+use super::worker::{Run, Tools, Worker};
 use crate::archive::{self, Retained};
 use crate::error::with_causes;
 
-/// Examines every object that uploads have written, deletes the orphans and returns a report.
-pub(super) async fn sweep(
-    pass: &mut Pass,
-    run: Run,
-    progress: &Progress,
-) -> Result<SweepReport, CollectionError> {
-    let mut report = SweepReport {
-        started_at_unix_ms: unix_ms(),
-        ..SweepReport::default()
-    };
-    let started = Instant::now();
-    progress.record_sweep(&report);
-    let result = sweep_store(pass, run, progress, &mut report, started).await;
-    pass.orphans = Orphans::default();
-    report.duration = started.elapsed();
-    let deleted = report.check();
-    // An interruption, such as a lost leadership, is not a failure that an operator must fix.
-    let failure = result.as_ref().err().filter(|error| !error.is_pause());
-    let error = failure.or(deleted.as_ref().err());
-    report.error = error.map(|error| with_causes(error));
-    progress.record_sweep(&report);
-    result.map(|()| report)
+/// Compares a listing of the store with the metadata.
+#[derive(Debug)]
+pub(super) struct Sweeper {
+    worker: Arc<Worker>,
+    orphans: Orphans,
+    remover: Remover,
 }
 
-async fn sweep_store(
-    pass: &mut Pass,
-    run: Run,
-    progress: &Progress,
-    report: &mut SweepReport,
-    started: Instant,
-) -> Result<(), CollectionError> {
-    pass.tools.guard.look().await?;
-    pass.orphans = Orphans::default();
-    let store = std::sync::Arc::clone(&pass.tools.store);
-    // Process the available entries without waiting for a full batch. The deleter may remove them
-    // in the meantime.
-    let listed = store.list(path::OBJECTS_PREFIX);
-    let mut steps = listed.ready_chunks(COLLECTED_PER_STEP);
-    let mut failed = None;
-    while let Some(entries) = steps.next().await {
-        let mut step = Vec::with_capacity(entries.len());
-        for entry in entries {
-            match entry {
-                Ok(info) if info.key.is_of_upload() => step.push(info),
-                // The registry did not write this entry.
-                Ok(_) | Err(StoreError::InvalidKey { .. }) => report.foreign += 1,
-                // An unreadable directory must not keep the others from being swept.
-                Err(error) => failed = Some(error),
-            }
+impl Sweeper {
+    pub(super) fn new(worker: Arc<Worker>) -> Self {
+        Self {
+            worker,
+            orphans: Orphans::default(),
+            remover: Remover::default(),
         }
-        pass.check(run).await?;
-        report.objects += step.len() as u64;
-        sweep_batch(pass, run, progress, &step, report).await?;
+    }
+
+    /// Lists the whole store and deletes the orphans. This takes as long as the listing, so no
+    /// other work waits for it.
+    pub(super) async fn sweep(
+        &mut self,
+        run: Run,
+        progress: &Progress,
+    ) -> Result<SweepReport, CollectionError> {
+        // Do not list the store if nothing may be deleted.
+        self.worker.check(run).await?;
+        progress.set_concurrent(Phase::Sweep, true);
+        let result = self.sweep_and_report(run, progress).await;
+        progress.set_concurrent(Phase::Sweep, false);
+        result
+    }
+
+    /// Examines every object that uploads have written, deletes the orphans and returns a report.
+    async fn sweep_and_report(
+        &mut self,
+        run: Run,
+        progress: &Progress,
+    ) -> Result<SweepReport, CollectionError> {
+        let mut report = SweepReport {
+            started_at_unix_ms: unix_ms(),
+            ..SweepReport::default()
+        };
+        let started = Instant::now();
+        progress.record_sweep(&report);
+        let result = self.sweep_store(run, progress, &mut report, started).await;
+        self.orphans = Orphans::default();
         report.duration = started.elapsed();
-        progress.record_sweep(report);
+        let deleted = report.check();
+        // An interruption, such as a lost leadership, is not a failure that an operator must fix.
+        let failure = result.as_ref().err().filter(|error| !error.is_pause());
+        let error = failure.or(deleted.as_ref().err());
+        report.error = error.map(|error| with_causes(error));
+        progress.record_sweep(&report);
+        result.map(|()| report)
     }
-    failed.map_or(Ok(()), |error| Err(error.into()))
-}
 
-/// Looks up a batch of listed entries, and removes the orphans and leftovers among them.
-pub(super) async fn sweep_batch(
-    pass: &mut Pass,
-    run: Run,
-    progress: &Progress,
-    listed: &[ObjectInfo],
-    report: &mut SweepReport,
-) -> Result<(), CollectionError> {
-    let Unreferenced { orphans, leftovers } = unreferenced(&pass.tools, listed).await?;
-    let orphans = pass.orphans.unretained(&pass.tools, orphans).await?;
-    report.orphans += orphans.len() as u64;
-    report.leftovers += leftovers.len() as u64;
-    report.refused += remove(pass, run, progress, &orphans, Removal::Everything).await?;
-    report.refused += remove(pass, run, progress, &leftovers, Removal::Unfinished).await?;
-    Ok(())
-}
+    async fn sweep_store(
+        &mut self,
+        run: Run,
+        progress: &Progress,
+        report: &mut SweepReport,
+        started: Instant,
+    ) -> Result<(), CollectionError> {
+        self.worker.tools.guard.look().await?;
+        self.orphans = Orphans::default();
+        let store = Arc::clone(&self.worker.tools.store);
+        // Process the available entries without waiting for a full batch. The deleter may remove
+        // them in the meantime.
+        let listed = store.list(path::OBJECTS_PREFIX);
+        let mut steps = listed.ready_chunks(COLLECTED_PER_STEP);
+        let mut failed = None;
+        while let Some(entries) = steps.next().await {
+            let mut step = Vec::with_capacity(entries.len());
+            for entry in entries {
+                match entry {
+                    Ok(info) if info.key.is_of_upload() => step.push(info),
+                    // The registry did not write this entry.
+                    Ok(_) | Err(StoreError::InvalidKey { .. }) => report.foreign += 1,
+                    // An unreadable directory must not keep the others from being swept.
+                    Err(error) => failed = Some(error),
+                }
+            }
+            self.worker.check(run).await?;
+            report.objects += step.len() as u64;
+            self.sweep_batch(run, progress, &step, report).await?;
+            report.duration = started.elapsed();
+            progress.record_sweep(report);
+        }
+        failed.map_or(Ok(()), |error| Err(error.into()))
+    }
 
-/// Removes the entries, or counts them in a dry run. Progress is updated after each step, so that
-/// an interruption loses no counts. Returns the number of entries that the store did not delete.
-async fn remove(
-    pass: &mut Pass,
-    run: Run,
-    progress: &Progress,
-    found: &[&ObjectInfo],
-    removal: Removal,
-) -> Result<u64, CollectionError> {
-    let Some(first) = found.first() else {
-        return Ok(0);
-    };
-    if run.is_dry {
-        progress.count(|counts| *counter(counts, removal) += found.len() as u64);
-        return Ok(0);
+    /// Looks up a batch of listed entries, and removes the orphans and leftovers among them.
+    pub(super) async fn sweep_batch(
+        &mut self,
+        run: Run,
+        progress: &Progress,
+        listed: &[ObjectInfo],
+        report: &mut SweepReport,
+    ) -> Result<(), CollectionError> {
+        let Unreferenced { orphans, leftovers } = unreferenced(&self.worker.tools, listed).await?;
+        let orphans = self.orphans.unretained(&self.worker.tools, orphans).await?;
+        report.orphans += orphans.len() as u64;
+        report.leftovers += leftovers.len() as u64;
+        report.refused += self
+            .remove(run, progress, &orphans, Removal::Everything)
+            .await?;
+        report.refused += self
+            .remove(run, progress, &leftovers, Removal::Unfinished)
+            .await?;
+        Ok(())
     }
-    let message = match removal {
-        Removal::Everything => "deleting orphaned objects",
-        Removal::Unfinished => "discarding leftover partial writes",
-    };
-    tracing::info!(found = found.len(), first = %first.key, "{message}");
-    let mut refused = 0;
-    // Use the deleter's batch size, because other workers share the rate limit and may wait for
-    // this step.
-    for objects in found.chunks(pass.deletes_per_step()) {
-        let step = pass.step(run, objects.len()).await?;
-        let keys = objects.iter().map(|info| info.key.as_str());
-        let removed = pass.remove(&step, keys, removal, Attempt::First).await?;
-        let deleted = removed
-            .iter()
-            .filter(|result| **result == RemovalResult::Removed)
-            .count() as u64;
-        let failures = removed.len() as u64 - deleted;
-        refused += failures;
-        progress.count(|counts| {
-            *counter(counts, removal) += deleted;
-            counts.failures += failures;
-        });
+
+    /// Removes the entries, or counts them in a dry run. Progress is updated after each step, so
+    /// that an interruption loses no counts. Returns the number that the store did not delete.
+    async fn remove(
+        &mut self,
+        run: Run,
+        progress: &Progress,
+        found: &[&ObjectInfo],
+        removal: Removal,
+    ) -> Result<u64, CollectionError> {
+        let Some(first) = found.first() else {
+            return Ok(0);
+        };
+        if run.is_dry {
+            progress.count(|counts| *counter(counts, removal) += found.len() as u64);
+            return Ok(0);
+        }
+        let message = match removal {
+            Removal::Everything => "deleting orphaned objects",
+            Removal::Unfinished => "discarding leftover partial writes",
+        };
+        tracing::info!(found = found.len(), first = %first.key, "{message}");
+        let mut refused = 0;
+        // Use the deleter's batch size, because other workers share the rate limit and may wait
+        // for this step.
+        for objects in found.chunks(self.worker.deletes_per_step()) {
+            let step = self.worker.step(run, objects.len()).await?;
+            let keys = objects.iter().map(|info| info.key.as_str());
+            let removed = self
+                .remover
+                .remove(&self.worker.tools, &step, keys, removal, Attempt::First)
+                .await?;
+            let deleted = removed
+                .iter()
+                .filter(|result| **result == RemovalResult::Removed)
+                .count() as u64;
+            let failures = removed.len() as u64 - deleted;
+            refused += failures;
+            progress.count(|counts| {
+                *counter(counts, removal) += deleted;
+                counts.failures += failures;
+            });
+        }
+        Ok(refused)
     }
-    Ok(refused)
 }
 
 /// Returns the counter for a kind of removal.

@@ -29,6 +29,7 @@ use crate::server::bootstrap;
 use crate::telemetry::Metrics;
 use crate::testing::until;
 
+mod actor;
 mod leftovers;
 mod pausing;
 mod refusing;
@@ -89,7 +90,7 @@ async fn node() -> Node {
 async fn slow_node() -> Node {
     let mut node = node().await;
     let throttle = Throttle::with_limits(5, 100);
-    node.pass = Pass::new(node.pass.tools.clone(), throttle);
+    node.pass = Pass::new(node.pass.worker.tools.clone(), throttle);
     node
 }
 
@@ -111,7 +112,7 @@ impl Node {
         upload::Tools {
             metadata: self.metadata.clone(),
             store: Arc::clone(&self.store) as Arc<dyn BlobStore>,
-            guard: self.pass.tools.guard.clone(),
+            guard: self.pass.worker.tools.guard.clone(),
             metrics: Arc::new(Metrics::new()),
             space: Space::default(),
         }
@@ -256,11 +257,11 @@ async fn a_late_delete_spares_a_blob_that_was_pushed_again() {
     node.drop_blob(&blob).await;
     let gate = node.store.hold_deletes();
     let throttle = Throttle::with_limits(100, 100);
-    let mut pass = Pass::new(node.pass.tools.clone(), throttle);
+    let mut pass = Pass::new(node.pass.worker.tools.clone(), throttle);
     let late = tokio::spawn(async move {
         let progress = Progress::default();
-        let ended = pass.run_deletes(Run::default(), &progress).await;
-        (ended, progress.counts())
+        let result = pass.run_deletes(Run::default(), &progress).await;
+        (result, progress.counts())
     });
     node.store.wait_for_deletes(1).await;
     // Push the same content again while the delete is in flight.
@@ -268,8 +269,8 @@ async fn a_late_delete_spares_a_blob_that_was_pushed_again() {
     let fresh = node.key(&blob).await.expect("a key");
     assert_ne!(former, fresh);
     gate.release();
-    let (ended, counts) = late.await.expect("it ends");
-    ended.expect("it was harmless");
+    let (result, counts) = late.await.expect("it ends");
+    result.expect("it was harmless");
     assert_eq!(counts.objects, 1);
     assert_eq!(node.read(&blob).await, "again");
     assert_eq!(node.stored().await, [fresh.as_str().to_owned()].into());
@@ -278,7 +279,7 @@ async fn a_late_delete_spares_a_blob_that_was_pushed_again() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_changed_marker_stops_collection_and_pushes_until_restored() {
     let mut node = node().await;
-    let guard = node.pass.tools.guard.clone();
+    let guard = node.pass.worker.tools.guard.clone();
     let own = node.store.read_marker().await.unwrap().expect("a marker");
     let blob = node.push(b"kept").await;
     node.drop_blob(&blob).await;
@@ -308,7 +309,7 @@ async fn a_changed_marker_stops_collection_and_pushes_until_restored() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_stale_marker_read_does_not_override_a_later_failure() {
     let node = node().await;
-    let guard = node.pass.tools.guard.clone();
+    let guard = node.pass.worker.tools.guard.clone();
     let release = node.store.hold_marker_read();
     let slow = tokio::spawn(async move { guard.look().await });
     until("it has read the marker", async || {
@@ -316,7 +317,7 @@ async fn a_stale_marker_read_does_not_override_a_later_failure() {
     })
     .await;
     node.store.put_marker(None);
-    let guard = &node.pass.tools.guard;
+    let guard = &node.pass.worker.tools.guard;
     guard.look().await.expect_err("the marker is gone");
     release.send(()).expect("it waits");
     slow.await.expect("it ends").expect_err("it is outdated");
@@ -451,15 +452,15 @@ async fn objects_reclaimed_during_a_turn_are_deleted_in_the_next() {
     };
     let deleting = async {
         while !is_pushed.get() {
-            let ended = deleter.delete(Run::default(), &progress).await;
-            ended.expect("a turn");
+            let result = deleter.delete(Run::default(), &progress).await;
+            result.expect("a turn");
             // A turn that finds nothing never yields, which would starve the pushes.
             yield_now().await;
         }
     };
     tokio::join!(pushing, deleting);
-    let ended = deleter.delete(Run::default(), &progress).await;
-    ended.expect("a turn");
+    let result = deleter.delete(Run::default(), &progress).await;
+    result.expect("a turn");
     assert_eq!(progress.counts().objects, count);
 }
 

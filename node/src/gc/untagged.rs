@@ -2,12 +2,16 @@
 
 use std::collections::BTreeMap;
 
-use roadstead_cluster::metadata::{Fault, View};
+use roadstead_cluster::metadata::view::ViewExt;
+use roadstead_cluster::metadata::{Fault, View, keys};
 use roadstead_cluster::{activity, image, policy, read};
 use roadstead_proto::rpc::metadata::command::Action;
-use roadstead_proto::rpc::metadata::{ApplyRetention, ManifestName, Removal, RenewHold};
+use roadstead_proto::rpc::metadata::{
+    ApplyRetention, ContinueDeletion, ManifestName, Removal, RenewHold,
+};
 
-use super::{CollectionError, Pass, Run};
+use super::CollectionError;
+use super::worker::{Run, Worker};
 
 /// A page of untagged manifests, divided by whether they are still in use.
 #[derive(Default)]
@@ -61,7 +65,7 @@ impl Selection {
     }
 }
 
-impl Pass {
+impl Worker {
     /// Resets the age of the kept manifests, so that later scans do not find them again.
     pub(super) async fn renew_kept(
         &self,
@@ -98,6 +102,32 @@ impl Pass {
                     removals,
                 }))
                 .await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Completes the deletion of manifests with many referrers, which takes several commands. Any
+    /// other manifest costs one read.
+    async fn finish_deletions(
+        &self,
+        run: Run,
+        manifests: Vec<ManifestName>,
+    ) -> Result<(), CollectionError> {
+        for ManifestName { repository, digest } in manifests {
+            let key = keys::deletion(&repository, &digest);
+            loop {
+                let query = |view: &dyn View| view.has(&key);
+                let is_unfinished = self.tools.metadata.read(query).await?;
+                if !is_unfinished {
+                    break;
+                }
+                let next_step = ContinueDeletion {
+                    repository: repository.clone(),
+                    digest: digest.clone(),
+                };
+                let _step = self.step(run, 1).await?;
+                self.propose(Action::ContinueDeletion(next_step)).await?;
             }
         }
         Ok(())

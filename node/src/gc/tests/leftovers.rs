@@ -3,7 +3,6 @@
 use roadstead_storage::ObjectInfo;
 
 use super::*;
-use crate::gc::sweeper::sweep_batch;
 
 const SWEEP: Run = Run {
     is_dry: false,
@@ -90,7 +89,11 @@ async fn keeps_leftovers_while_the_store_is_foreign_or_refuses() {
     let mut swept = SweepReport::default();
     node.store.put_marker(None);
     // The marker changes between the listing and the lookup.
-    let result = sweep_batch(&mut node.pass, SWEEP, &node.progress, &listed, &mut swept).await;
+    let result = node
+        .pass
+        .sweeper
+        .sweep_batch(SWEEP, &node.progress, &listed, &mut swept)
+        .await;
     let error = result.expect_err("the store is foreign");
     assert!(matches!(error, CollectionError::Alarm(_)), "{error}");
     assert_eq!(node.store.leftovers().len(), 1);
@@ -113,13 +116,17 @@ async fn keeps_a_write_that_finishes_after_it_was_listed() {
     let listed = node.listed().await;
     assert!(listed.iter().all(|info| info.unfinished), "{listed:?}");
     let mut swept = SweepReport::default();
-    sweep_batch(&mut node.pass, SWEEP, &node.progress, &listed, &mut swept)
+    node.pass
+        .sweeper
+        .sweep_batch(SWEEP, &node.progress, &listed, &mut swept)
         .await
         .expect("a cycle");
     assert_eq!(swept.leftovers, 0, "an upload keeps everything");
     let digest = Algorithm::Sha256.digest(b"in time");
     uploading.commit(&digest).await.expect("it commits");
-    sweep_batch(&mut node.pass, SWEEP, &node.progress, &listed, &mut swept)
+    node.pass
+        .sweeper
+        .sweep_batch(SWEEP, &node.progress, &listed, &mut swept)
         .await
         .expect("a cycle");
     assert_eq!(swept.leftovers, 1);

@@ -37,16 +37,16 @@ async fn a_pause_cancels_a_step_that_waits_for_the_throttle() {
     node.drop_blob(&blob).await;
     // At one item per second, the first step waits for a second.
     let throttle = Throttle::with_limits(1, 100);
-    node.pass = Pass::new(node.pass.tools.clone(), throttle);
+    node.pass = Pass::new(node.pass.worker.tools.clone(), throttle);
     let (metadata, progress) = (&node.metadata, &node.progress);
     let pausing = async {
         until("it deletes", async || progress.phase() == Phase::Delete).await;
         let pause = Action::ChangeSettings(paused(true));
         metadata.propose(pause).await
     };
-    let (ended, is_paused) = tokio::join!(node.pass.delete(Run::default(), progress), pausing);
+    let (result, is_paused) = tokio::join!(node.pass.delete(Run::default(), progress), pausing);
     is_paused.expect("it is paused");
-    let error = ended.expect_err("it is paused");
+    let error = result.expect_err("it is paused");
     assert!(matches!(error, CollectionError::Paused), "{error}");
     assert_eq!(node.progress.counts().objects, 0);
 }

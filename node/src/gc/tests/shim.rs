@@ -32,6 +32,7 @@ pub(super) struct Shim {
     // A batch with this key fails and deletes nothing. A delete of this key alone can also hang.
     failing_key: Mutex<Option<ObjectKey>>,
     is_failing_key_hanging: AtomicBool,
+    panics_on_delete: AtomicBool,
     // Content that reads return instead of the stored object.
     corrupted: Mutex<BTreeMap<String, Bytes>>,
     deletes: Mutex<BTreeMap<String, u64>>,
@@ -63,6 +64,7 @@ impl Default for Shim {
             refused: Mutex::default(),
             failing_key: Mutex::default(),
             is_failing_key_hanging: AtomicBool::new(false),
+            panics_on_delete: AtomicBool::new(false),
             corrupted: Mutex::default(),
             deletes: Mutex::default(),
             leftovers: Mutex::default(),
@@ -109,6 +111,10 @@ impl Shim {
     pub(super) fn hang_delete(&self, key: &ObjectKey) {
         self.fail_batches_with(key);
         self.is_failing_key_hanging.store(true, Ordering::Relaxed);
+    }
+
+    pub(super) fn panic_on_next_delete(&self) {
+        self.panics_on_delete.store(true, Ordering::Relaxed);
     }
 
     /// Makes reads of the key return `bytes`.
@@ -232,6 +238,10 @@ impl BlobStore for Shim {
                 .or_default() += 1;
         }
         self.requested.notify_waiters();
+        assert!(
+            !self.panics_on_delete.swap(false, Ordering::Relaxed),
+            "injected panic"
+        );
         let _permit = self.gate.acquire().await.expect("it is never closed");
         if keys
             .iter()

@@ -13,12 +13,12 @@ const HASHED: Wanted = Wanted {
 
 impl Node {
     async fn verify(&self, wanted: Wanted) -> (Result<(), VerifyError>, Vec<Finding>, Report) {
-        let verifier = Verifier::new(self.pass.tools.clone());
+        let verifier = Verifier::new(self.pass.worker.tools.clone());
         let (sender, mut events) = mpsc::channel(64);
         let running = async {
-            let ended = verifier.run(wanted, &sender).await;
+            let result = verifier.run(wanted, &sender).await;
             drop(sender);
-            ended
+            result
         };
         let listening = async {
             let (mut findings, mut last) = (Vec::new(), Report::default());
@@ -31,8 +31,8 @@ impl Node {
             }
             (findings, last)
         };
-        let (ended, (findings, report)) = tokio::join!(running, listening);
-        (ended, findings, report)
+        let (result, (findings, report)) = tokio::join!(running, listening);
+        (result, findings, report)
     }
 
     async fn is_damaged(&self, digest: &Digest) -> bool {
@@ -62,8 +62,8 @@ async fn an_intact_store_has_no_findings() {
     for number in 0..count {
         node.push(format!("{number:03}").leak().as_bytes()).await;
     }
-    let (ended, findings, report) = node.verify(HASHED).await;
-    ended.expect("it completes");
+    let (result, findings, report) = node.verify(HASHED).await;
+    result.expect("it completes");
     assert_eq!(findings, []);
     let found = (report.blobs, report.bytes, report.objects);
     assert_eq!(found, (count, 3 * count, count));
@@ -88,15 +88,15 @@ async fn damage_is_reported_marked_and_repaired_by_the_next_push() {
     writer.finish().await.expect("an object");
 
     // Without hashing, a corrupt object of the right size goes unnoticed.
-    let (ended, findings, report) = node.verify(Wanted::default()).await;
-    ended.expect("it completes");
+    let (result, findings, report) = node.verify(Wanted::default()).await;
+    result.expect("it completes");
     assert_eq!(findings.len(), 3, "{findings:?}");
     assert_eq!(
         (report.missing, report.wrong_size, report.marked_now),
         (1, 1, 2)
     );
-    let (ended, findings, report) = node.verify(HASHED).await;
-    ended.expect("it completes");
+    let (result, findings, report) = node.verify(HASHED).await;
+    result.expect("it completes");
     let kinds = |kind| findings.iter().filter(move |found| found.kind == kind);
     for (kind, digest) in [
         (Kind::Missing, &blobs[0]),
@@ -120,12 +120,12 @@ async fn damage_is_reported_marked_and_repaired_by_the_next_push() {
 
     // An object that becomes intact again stays marked until `verify` has hashed it.
     node.store.restore(keys[1].as_ref().expect("a key"));
-    let (ended, _, report) = node.verify(Wanted::default()).await;
-    ended.expect("it completes");
+    let (result, _, report) = node.verify(Wanted::default()).await;
+    result.expect("it completes");
     assert_eq!((report.marked_before, report.marked_now), (1, 0));
     assert!(node.is_damaged(&blobs[2]).await);
-    let (ended, findings, report) = node.verify(HASHED).await;
-    ended.expect("it completes");
+    let (result, findings, report) = node.verify(HASHED).await;
+    result.expect("it completes");
     assert!(!node.is_damaged(&blobs[2]).await);
     let marked: Vec<_> = findings
         .iter()
@@ -138,8 +138,8 @@ async fn damage_is_reported_marked_and_repaired_by_the_next_push() {
     for data in contents {
         node.push(data).await;
     }
-    let (ended, findings, _) = node.verify(HASHED).await;
-    ended.expect("it completes");
+    let (result, findings, _) = node.verify(HASHED).await;
+    result.expect("it completes");
     let left: Vec<_> = findings.iter().map(|found| found.kind).collect();
     assert_eq!(left, [Kind::Orphan], "the rest was repaired");
     assert_eq!(node.read(&blobs[0]).await, "missing");
@@ -151,8 +151,8 @@ async fn an_unmounted_store_marks_nothing() {
     let blob = node.push(b"kept").await;
     // The store is unmounted only after the first marker check has passed.
     node.store.unmount_on_next_size();
-    let (ended, findings, _) = node.verify(HASHED).await;
-    assert!(matches!(ended, Err(VerifyError::Alarm(_))), "{ended:?}");
+    let (result, findings, _) = node.verify(HASHED).await;
+    assert!(matches!(result, Err(VerifyError::Alarm(_))), "{result:?}");
     assert_eq!(findings, []);
     assert!(!node.is_damaged(&blob).await);
 }

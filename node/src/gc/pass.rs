@@ -1,0 +1,103 @@
+//! [`Pass`]: garbage collection without the actor.
+
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+use std::time::Duration;
+
+use super::deleter::Deleter;
+use super::scanner::Scanner;
+use super::sweeper::Sweeper;
+use super::worker::Worker;
+use super::{CollectionError, Progress, Run, SweepReport, Throttle, Tools};
+
+/// A scanner, a deleter and a sweeper that the caller drives one at a time. They share a throttle.
+#[derive(Debug)]
+pub struct Pass {
+    pub(super) worker: Arc<Worker>,
+    scanner: Scanner,
+    deleter: Deleter,
+    pub(super) sweeper: Sweeper,
+}
+
+impl Pass {
+    /// Creates a pass that starts at the beginning of every queue.
+    pub fn new(tools: Tools, throttle: Throttle) -> Self {
+        Self::with_worker(Worker::new(tools, throttle))
+    }
+
+    pub(super) fn with_worker(worker: Arc<Worker>) -> Self {
+        Self {
+            scanner: Scanner::new(Arc::clone(&worker)),
+            deleter: Deleter::new(Arc::clone(&worker)),
+            sweeper: Sweeper::new(Arc::clone(&worker)),
+            worker,
+        }
+    }
+
+    /// Returns a new pass that shares this one's rate limit and stop flag.
+    pub fn sibling(&self) -> Self {
+        Self::with_worker(self.worker.sibling())
+    }
+
+    /// Returns the stop flag. Once it is set, no further step starts.
+    pub fn stopping(&self) -> Arc<AtomicBool> {
+        Arc::clone(&self.worker.is_stopping)
+    }
+
+    /// Scans until it has reached the end of every queue. A dry run needs a pass of its own.
+    ///
+    /// # Errors
+    /// [`CollectionError`]. The next scan resumes the unfinished work.
+    pub async fn run(&mut self, run: Run, progress: &Progress) -> Result<(), CollectionError> {
+        self.scanner.run(run, progress).await
+    }
+
+    /// Scans each queue for one turn.
+    ///
+    /// # Errors
+    /// [`CollectionError`]. The next scan resumes the unfinished work.
+    pub async fn scan(&mut self, run: Run, progress: &Progress) -> Result<(), CollectionError> {
+        self.scanner.scan(run, progress).await
+    }
+
+    /// Logs the uploads that would be expired, for `uploadpurging.dryrun`.
+    ///
+    /// # Errors
+    /// [`CollectionError`] if this node is not the leader or cannot read the metadata.
+    pub async fn list_abandoned(&self, age: Duration) -> Result<(), CollectionError> {
+        self.scanner.list_abandoned(age).await
+    }
+
+    /// Deletes every object that is due, in as many turns as needed. Ends early if the store does
+    /// not respond; the next call resumes after the objects that timed out.
+    ///
+    /// # Errors
+    /// [`CollectionError`] if collection is interrupted or fails.
+    pub async fn run_deletes(
+        &mut self,
+        run: Run,
+        progress: &Progress,
+    ) -> Result<(), CollectionError> {
+        self.deleter.run_deletes(run, progress).await
+    }
+
+    /// Deletes objects whose reading delay has passed, for one turn.
+    ///
+    /// # Errors
+    /// [`CollectionError`]. The next turn resumes the unfinished work.
+    pub async fn delete(&mut self, run: Run, progress: &Progress) -> Result<(), CollectionError> {
+        self.deleter.delete(run, progress).await
+    }
+
+    /// Lists the whole store and deletes the orphans.
+    ///
+    /// # Errors
+    /// [`CollectionError`]. The next sweep starts from the beginning.
+    pub async fn sweep(
+        &mut self,
+        run: Run,
+        progress: &Progress,
+    ) -> Result<SweepReport, CollectionError> {
+        self.sweeper.sweep(run, progress).await
+    }
+}
