@@ -132,6 +132,20 @@ fn node_modules_are_layered_and_acyclic() {
     none(violations(&files()));
 }
 
+#[test]
+fn gc_workers_do_not_import_each_other() {
+    let (files, workers) = (files(), ["scanner", "deleter", "sweeper"]);
+    for worker in workers {
+        let path = format!("node/src/gc/{worker}.rs");
+        let file = files.iter().find(|file| file.path == path);
+        let code = file.expect("the worker's module exists").production();
+        let mut imported = tokens(&code);
+        // `Pass` contains all three workers.
+        imported.retain(|name| *name == "Pass" || *name != worker && workers.contains(name));
+        assert!(imported.is_empty(), "{path} imports {imported:?}");
+    }
+}
+
 fn check(sources: &[(&str, &str)]) -> Vec<String> {
     let lib = "// Entry\npub mod cli;\n\n// Base\nmod a;\nmod b;\nmod c;\n\n\
                mod compat;\n#[cfg(test)]\nmod testing;\n";
