@@ -3,14 +3,14 @@
 use std::fmt;
 use std::str::FromStr;
 
-use globset::{GlobBuilder, GlobMatcher};
+use crate::wildcard;
 
 const PATTERN_BYTES_MAX: usize = 255;
 
 /// A pattern for whole repository names. `*` and `?` match within one path component, and `**`
 /// matches any number of components. `team/**` does not match `team` itself.
-#[derive(Clone)]
-pub struct RepositoryGlob(GlobMatcher);
+#[derive(Clone, PartialEq, Eq)]
+pub struct RepositoryGlob(String);
 
 /// An error from parsing a [`RepositoryGlob`].
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -23,12 +23,12 @@ pub struct GlobError {
 impl RepositoryGlob {
     /// Returns whether the pattern matches the whole name.
     pub fn matches(&self, repository: &str) -> bool {
-        self.0.is_match(repository)
+        wildcard::matches_repository(&self.0, repository)
     }
 
     /// Returns the pattern as written.
     pub fn as_str(&self) -> &str {
-        self.0.glob().glob()
+        &self.0
     }
 }
 
@@ -62,21 +62,9 @@ impl FromStr for RepositoryGlob {
                 ));
             }
         }
-        let glob = GlobBuilder::new(text).literal_separator(true).build();
-        Ok(Self(
-            glob.map_err(|_| invalid("it is not a glob"))?
-                .compile_matcher(),
-        ))
+        Ok(Self(text.to_owned()))
     }
 }
-
-impl PartialEq for RepositoryGlob {
-    fn eq(&self, other: &Self) -> bool {
-        self.as_str() == other.as_str()
-    }
-}
-
-impl Eq for RepositoryGlob {}
 
 impl fmt::Debug for RepositoryGlob {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {

@@ -1,4 +1,4 @@
-//! Pattern matching for policies.
+//! Pattern matching for policies, access rules and replication rules.
 //!
 //! The state machine matches patterns on every push, so it cannot compile them, and the results
 //! must not change with a library's version.
@@ -48,7 +48,6 @@ fn matches_items<T: Copy + PartialEq>(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::RepositoryGlob;
 
     /// Returns every path of one to three of these components.
     fn paths(components: &[&str]) -> Vec<String> {
@@ -63,14 +62,39 @@ mod tests {
         paths
     }
 
+    /// The definition of a pattern, without regard for speed.
+    fn naive(pattern: &[&str], name: &[&str]) -> bool {
+        match (pattern, name) {
+            (["**"], _) => !name.is_empty(),
+            (["**", rest @ ..], _) => (0..=name.len()).any(|skip| naive(rest, &name[skip..])),
+            ([first, rest @ ..], [component, others @ ..]) => {
+                naive_component(first, component) && naive(rest, others)
+            }
+            _ => pattern.is_empty() && name.is_empty(),
+        }
+    }
+
+    fn naive_component(pattern: &str, text: &str) -> bool {
+        match (pattern.split_at_checked(1), text.split_at_checked(1)) {
+            (Some(("*", rest)), _) => {
+                (0..=text.len()).any(|skip| naive_component(rest, &text[skip..]))
+            }
+            (Some((wanted, rest)), Some((found, others))) => {
+                (wanted == "?" || wanted == found) && naive_component(rest, others)
+            }
+            _ => pattern.is_empty() && text.is_empty(),
+        }
+    }
+
     #[test]
-    fn repository_patterns_mean_the_same_as_in_access_rules() {
+    fn repository_patterns_match_their_definition() {
         let names = paths(&["a", "ab", "aab", "b.a"]);
         for pattern in paths(&["a", "*", "**", "a?", "*ab", "a*b*"]) {
-            let glob: RepositoryGlob = pattern.parse().unwrap();
+            let components = Vec::from_iter(pattern.split('/'));
             for name in &names {
+                let expected = naive(&components, &Vec::from_iter(name.split('/')));
                 let found = matches_repository(&pattern, name);
-                assert_eq!(found, glob.matches(name), "{pattern} {name}");
+                assert_eq!(found, expected, "{pattern} {name}");
             }
         }
     }

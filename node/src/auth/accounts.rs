@@ -5,8 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use aws_lc_rs::constant_time::verify_slices_are_equal;
+use base64::Engine;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use bytes::Bytes;
-use data_encoding::BASE64URL_NOPAD;
 use governor::{DefaultDirectRateLimiter, Quota, RateLimiter};
 use roadstead_cluster::metadata::accounts::{self, PROVENANCE_LEVEL};
 use roadstead_cluster::metadata::limits::{ACCOUNT_TOKENS_MAX, ACCOUNTS_MAX};
@@ -50,7 +51,7 @@ impl Kind {
         description: &str,
         lifetime: Duration,
     ) -> Result<(String, Credential), RegistryError> {
-        let owner = BASE64URL_NOPAD.encode(user.as_bytes());
+        let owner = URL_SAFE_NO_PAD.encode(user);
         let secret = format!("{}{}{owner}", self.prefix(), random::<SECRET_BYTES>()?);
         let now = unix_ms();
         let credential = Credential {
@@ -68,7 +69,7 @@ impl Kind {
         let encoded = secret
             .strip_prefix(self.prefix().as_bytes())?
             .get(2 * SECRET_BYTES..)?;
-        String::from_utf8(BASE64URL_NOPAD.decode(encoded).ok()?).ok()
+        String::from_utf8(URL_SAFE_NO_PAD.decode(encoded).ok()?).ok()
     }
 }
 

@@ -4,7 +4,8 @@
 
 use std::cmp::Ordering;
 
-use data_encoding::BASE64URL_NOPAD;
+use base64::Engine;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use roadstead_cluster::metadata::Fault;
 use serde::Serialize;
 use utoipa::ToSchema;
@@ -131,7 +132,7 @@ impl Parameters<'_> {
 type Key = (u64, String);
 
 fn parse_cursor(text: &str, sort: Sort) -> Option<(bool, Option<Key>)> {
-    let json = BASE64URL_NOPAD.decode(text.as_bytes()).ok()?;
+    let json = URL_SAFE_NO_PAD.decode(text).ok()?;
     let (sorted_by, is_backward, key): (&str, bool, Key) = serde_json::from_slice(&json).ok()?;
     (sorted_by == sort.as_str()).then_some((is_backward, Some(key)))
 }
@@ -166,7 +167,7 @@ impl Listing {
 
     fn cursor_at(&self, key: &Key, is_backward: bool) -> String {
         let json = serde_json::json!([self.sort.as_str(), is_backward, key]);
-        BASE64URL_NOPAD.encode(json.to_string().as_bytes())
+        URL_SAFE_NO_PAD.encode(json.to_string())
     }
 }
 

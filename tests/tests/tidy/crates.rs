@@ -37,7 +37,6 @@ const ARROWS: [(&str, &[&str]); 10] = [
     (
         "roadstead-tests",
         &[
-            "roadstead",
             "roadstead-crash",
             "roadstead-proto",
             "roadstead-storage",

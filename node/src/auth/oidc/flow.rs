@@ -6,7 +6,8 @@
 use std::sync::Arc;
 
 use aws_lc_rs::constant_time::verify_slices_are_equal;
-use data_encoding::BASE64URL_NOPAD;
+use base64::Engine;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use serde_json::Value;
 use sha2::{Digest, Sha256};
 use tokio::sync::Semaphore;
@@ -53,7 +54,7 @@ impl Oidc {
         let discovered = self.discovery.current().await?;
         let mut url =
             endpoint(discovered.document.authorization_endpoint.as_ref()).map_err(unavailable)?;
-        let challenge = BASE64URL_NOPAD.encode(&Sha256::digest(derive(seed, "verifier")));
+        let challenge = URL_SAFE_NO_PAD.encode(Sha256::digest(derive(seed, "verifier")));
         url.query_pairs_mut()
             .append_pair("response_type", "code")
             .append_pair("client_id", &self.discovery.provider.audience)

@@ -6,7 +6,8 @@ use actix_web::http::StatusCode;
 use actix_web::http::header::LOCATION;
 use actix_web::{HttpMessage, HttpResponse};
 use askama::Template;
-use data_encoding::BASE64URL_NOPAD;
+use base64::Engine;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 
 use super::visit::context_of;
 use super::{Failure, Layout, Visit, format, render, with_status};
@@ -106,7 +107,7 @@ impl Attempt<'_> {
     async fn start(self, oidc: &Oidc) -> Result<HttpResponse, Failure> {
         let seed = random::<32>()?;
         let url = oidc.start(&seed, &self.redirect_uri()).await?;
-        let flow = format!("{seed}.{}", BASE64URL_NOPAD.encode(self.next.as_bytes()));
+        let flow = format!("{seed}.{}", URL_SAFE_NO_PAD.encode(&self.next));
         set_cookie(self.visit, FLOW_COOKIE, &flow, OIDC_FLOW_LIFETIME);
         Ok(HttpResponse::SeeOther()
             .insert_header((LOCATION, url.as_str()))
@@ -124,7 +125,7 @@ impl Attempt<'_> {
             return self.show(StatusCode::BAD_REQUEST, message);
         };
         set_cookie(visit, FLOW_COOKIE, "", Duration::ZERO);
-        let next = BASE64URL_NOPAD.decode(next.as_bytes()).unwrap_or_default();
+        let next = URL_SAFE_NO_PAD.decode(next).unwrap_or_default();
         self.next = String::from_utf8(next).unwrap_or_default();
         let Some(code) = visit.query.get("code") else {
             let message = format!(
