@@ -39,6 +39,7 @@
 
 pub mod action;
 pub mod azure;
+mod backoff;
 pub mod batch_delete;
 pub mod checkpoint;
 #[cfg(any(test, feature = "contract"))]
@@ -66,6 +67,7 @@ pub mod swift;
 mod transport;
 
 pub use action::Action;
+pub use backoff::Backoff;
 pub use checkpoint::Checkpoint;
 pub use deferred::Deferred;
 pub use error::{Error, Result};

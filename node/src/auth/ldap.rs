@@ -8,9 +8,9 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use self::server::Server;
-use super::backoff::Backoff;
 use super::cache::{Cache, Fingerprint, fingerprint};
 use super::limits::{FAILURES_PER_ADDRESS, FAILURES_PER_USER};
+use super::lockout::Lockout;
 use super::{AuthError, ClientAddress, User};
 use crate::config::sign_in::Ldap;
 use crate::error::RegistryError;
@@ -24,9 +24,9 @@ pub(super) struct Directory {
     accepted: Cache<Fingerprint, Instant>,
     /// Keeps a client that retries an outdated password from locking the directory account.
     rejected: Cache<Fingerprint, Instant>,
-    by_user: Backoff<(IpAddr, String)>,
-    by_unknown_user: Backoff<(IpAddr, String)>,
-    by_address: Backoff<IpAddr>,
+    by_user: Lockout<(IpAddr, String)>,
+    by_unknown_user: Lockout<(IpAddr, String)>,
+    by_address: Lockout<IpAddr>,
 }
 
 impl Directory {
@@ -37,9 +37,9 @@ impl Directory {
             users: Cache::default(),
             accepted: Cache::default(),
             rejected: Cache::default(),
-            by_user: Backoff::new(FAILURES_PER_USER),
-            by_unknown_user: Backoff::new(FAILURES_PER_USER),
-            by_address: Backoff::new(FAILURES_PER_ADDRESS),
+            by_user: Lockout::new(FAILURES_PER_USER),
+            by_unknown_user: Lockout::new(FAILURES_PER_USER),
+            by_address: Lockout::new(FAILURES_PER_ADDRESS),
         })
     }
 
@@ -81,18 +81,18 @@ impl Directory {
         let name = name.to_lowercase();
         let guess = fingerprint(&name, password.as_bytes());
         let key = (client.network(), name.clone());
-        let backoff = match self.last_seen(&name) {
+        let lockout = match self.last_seen(&name) {
             Some(_) => &self.by_user,
             None => &self.by_unknown_user,
         };
-        backoff.check(&key, guess, Instant::now())?;
+        lockout.check(&key, guess, Instant::now())?;
         if let Some(user) = self.cached_login(&name, &guess) {
             return user.ok_or(AuthError::InvalidCredentials);
         }
         // Before the bind, so that concurrent and abandoned guesses count.
-        backoff.record(key.clone(), guess, Instant::now());
+        lockout.record(key.clone(), guess, Instant::now());
         let user = self.bind(&name, password, guess, key.0).await?;
-        backoff.clear(&key);
+        lockout.clear(&key);
         Ok(user)
     }
 

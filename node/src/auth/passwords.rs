@@ -9,10 +9,10 @@ use std::time::Instant;
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
-use super::backoff::Backoff;
 use super::cache::{Cache, Fingerprint, fingerprint};
 use super::htpasswd::Htpasswd;
 use super::limits::{FAILURES_PER_ADDRESS, FAILURES_PER_USER, HASH_QUEUE_TIMEOUT};
+use super::lockout::Lockout;
 use super::secret::version;
 use super::{AuthError, ClientAddress, User};
 use crate::error::RegistryError;
@@ -21,10 +21,10 @@ use crate::net::reload::Reloading;
 pub(crate) struct Passwords {
     source: Reloading<Source>,
     hashing: Arc<Semaphore>,
-    by_user: Backoff<(IpAddr, String)>,
+    by_user: Lockout<(IpAddr, String)>,
     // Separate, so that made-up names cannot evict the failures of real users.
-    by_unknown_user: Backoff<(IpAddr, String)>,
-    by_address: Arc<Backoff<IpAddr>>,
+    by_unknown_user: Lockout<(IpAddr, String)>,
+    by_address: Arc<Lockout<IpAddr>>,
 }
 
 /// One version of the file. A reload discards the cached results with it.
@@ -72,9 +72,9 @@ impl Passwords {
         Ok(Self {
             source: source.map_err(|error| format!("auth.htpasswd: {error}"))?,
             hashing: Arc::new(Semaphore::new(cores.div_ceil(2))),
-            by_user: Backoff::new(FAILURES_PER_USER),
-            by_unknown_user: Backoff::new(FAILURES_PER_USER),
-            by_address: Arc::new(Backoff::new(FAILURES_PER_ADDRESS)),
+            by_user: Lockout::new(FAILURES_PER_USER),
+            by_unknown_user: Lockout::new(FAILURES_PER_USER),
+            by_address: Arc::new(Lockout::new(FAILURES_PER_ADDRESS)),
         })
     }
 
@@ -110,19 +110,19 @@ impl Passwords {
         let guess = fingerprint(name, password);
         let key = (client.network(), name.to_owned());
         let now = Instant::now();
-        let backoff = match self.user(name) {
+        let lockout = match self.user(name) {
             Some(_) => &self.by_user,
             None => &self.by_unknown_user,
         };
         // Before the cache, which would otherwise confirm guesses at full speed.
-        backoff.check(&key, guess, now)?;
+        lockout.check(&key, guess, now)?;
         if let Some(result) = self.source.get().cached(&guess) {
             return result;
         }
         // Before hashing, so that concurrent and abandoned guesses count.
-        backoff.record(key.clone(), guess, now);
+        lockout.record(key.clone(), guess, now);
         let user = Box::pin(self.hash(name, password, guess, key.0)).await?;
-        backoff.clear(&key);
+        lockout.clear(&key);
         Ok(user)
     }
 

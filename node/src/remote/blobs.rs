@@ -9,7 +9,7 @@ use reqwest::{Method, Response, StatusCode};
 use roadstead_proto::{Digest, RepositoryName};
 use tokio::time::{sleep, timeout};
 
-use super::limits::{RESPONSE_TIMEOUT, RESUMES_MAX, RETRIES, RETRY_DELAY};
+use super::limits::{RESPONSE_TIMEOUT, RESUMES_MAX, RETRIES, retry_delay};
 use super::response::header;
 use super::transport::Call;
 use super::{Client, Error};
@@ -171,7 +171,7 @@ impl Transfer {
         if self.failures > RETRIES || self.resumes == RESUMES_MAX {
             return Err(error);
         }
-        sleep(RETRY_DELAY * self.failures).await;
+        sleep(retry_delay(self.failures)).await;
         (self.failures, self.resumes) = (self.failures + 1, self.resumes + 1);
         self.call.headers = range_header(&self.left);
         self.response = match self.client.send(&self.call).await {

@@ -3,6 +3,8 @@
 use std::num::NonZeroUsize;
 use std::time::Duration;
 
+use roadstead_storage::Backoff;
+
 /// Time allowed for response headers, a whole document, or the next chunk of a blob.
 pub(super) const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -15,8 +17,14 @@ pub(super) const HELPER_TIMEOUT: Duration = Duration::from_secs(20);
 /// Retries of one request.
 pub(super) const RETRIES: u32 = 2;
 
-/// Delay before the second retry. The first is immediate.
-pub(super) const RETRY_DELAY: Duration = Duration::from_millis(100);
+/// Delay before a request is repeated. The first repeat is immediate, because its usual cause is a
+/// connection that the server has closed.
+pub(super) fn retry_delay(retries: u32) -> Duration {
+    const BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(1));
+    retries
+        .checked_sub(1)
+        .map_or(Duration::ZERO, |retries| BACKOFF.delay(retries))
+}
 
 /// The longest `Retry-After` that a request waits for instead of failing.
 pub(super) const PAUSE_AWAITED: Duration = Duration::from_secs(2);

@@ -11,7 +11,7 @@ use url::Url;
 
 use super::auth::Scheme;
 use super::limits::{
-    PAUSE_AWAITED, REDIRECTS_MAX, RENEWALS_MAX, RESPONSE_TIMEOUT, RETRIES, RETRY_DELAY,
+    PAUSE_AWAITED, REDIRECTS_MAX, RENEWALS_MAX, RESPONSE_TIMEOUT, RETRIES, retry_delay,
 };
 use super::response::{is_denial, location, successful};
 use super::tokens::challenge;
@@ -86,7 +86,7 @@ impl Client {
             if is_final || retries == RETRIES {
                 return Err(error);
             }
-            sleep(RETRY_DELAY * retries).await;
+            sleep(retry_delay(retries)).await;
             retries += 1;
         }
     }

@@ -12,6 +12,7 @@ use roadstead_proto::rpc::metadata::command::Action;
 use roadstead_proto::rpc::metadata::{AdvanceCursor, OpenCursor};
 use roadstead_proto::rpc::replication::Change;
 use roadstead_proto::rpc::state::{Cursor, Reconciliation};
+use roadstead_storage::Backoff;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep};
 
@@ -225,6 +226,8 @@ impl LeaderWorker for Follower {
 pub(super) struct Reconciler {
     rule: Arc<Rule>,
     finished: Option<Instant>,
+    /// The number of consecutive repeats after a failure, and the delay before the next one.
+    retries: u32,
     retry: Duration,
     /// The events that had left the log unprocessed at the previous step.
     dropped: u64,
@@ -235,6 +238,7 @@ impl Reconciler {
         Self {
             rule,
             finished: None,
+            retries: 0,
             retry: RETRY_MIN,
             dropped: 0,
         }
@@ -273,11 +277,12 @@ impl LeaderWorker for Reconciler {
         };
         if self.finished.is_none_or(|at| at.elapsed() >= delay) {
             let is_retry = needs_repair.swap(false, Ordering::Relaxed);
-            self.retry = if is_retry && retry_after.is_none() {
-                delay.saturating_mul(2)
+            self.retries = if is_retry && retry_after.is_none() {
+                self.retries.saturating_add(1)
             } else {
-                RETRY_MIN
+                0
             };
+            self.retry = Backoff::new(RETRY_MIN, interval).delay(self.retries);
             self.finished = None;
             self.rule.reconcile(false, None).await?;
             self.finished = Some(Instant::now());

@@ -6,6 +6,7 @@
 use std::time::Duration;
 
 use roadstead_cluster::Metadata;
+use roadstead_storage::Backoff;
 use tokio::time::sleep;
 
 use crate::error::{Source, with_causes};
@@ -46,21 +47,22 @@ where
     F: Future<Output = Option<u64>>,
 {
     let mut last_term = None;
-    let mut backoff = None::<Duration>;
+    let backoff = Backoff::new(RETRY_MIN, W::RETRY_MAX);
+    let mut failures = 0_u32;
     while let Some(term) = leading().await {
         if last_term.replace(term) != Some(term) {
             worker.elected();
         }
         let delay = match worker.step().await {
             Ok(delay) => {
-                if backoff.take().is_some() {
+                if std::mem::take(&mut failures) > 0 {
                     tracing::info!(worker = W::NAME, "background worker recovered");
                 }
                 delay
             }
             Err(error) => {
                 // Log only once per outage.
-                if backoff.is_none() {
+                if failures == 0 {
                     let error = with_causes(&*error);
                     tracing::warn!(
                         worker = W::NAME,
@@ -68,8 +70,9 @@ where
                         "background worker failed; retrying"
                     );
                 }
-                let delay = backoff.map_or(RETRY_MIN, |delay| delay * 2);
-                *backoff.insert(delay.min(W::RETRY_MAX))
+                let delay = backoff.delay(failures);
+                failures = failures.saturating_add(1);
+                delay
             }
         };
         sleep(delay).await;
@@ -119,7 +122,13 @@ mod tests {
         };
         let mut terms = [1, 1, 1, 1, 3, 3].into_iter();
         drive(|| ready(terms.next()), worker).await;
-        let calls = calls.lock().unwrap().join(" ");
-        assert_eq!(calls, "elected 0 250 750 1350 elected 2350 2600");
+        let calls = calls.lock().unwrap();
+        assert_eq!([&calls[0], &calls[5]], ["elected"; 2]);
+        let times = Vec::from_iter(calls.iter().filter_map(|call| call.parse::<u64>().ok()));
+        let delays = Vec::from_iter(times.windows(2).map(|pair| pair[1] - pair[0]));
+        let expected = [187..=314, 375..=601, 450..=601, 1000..=1001, 187..=314];
+        assert_eq!(delays.len(), expected.len());
+        let is_expected = expected.iter().zip(&delays).all(|(it, ms)| it.contains(ms));
+        assert!(is_expected, "{delays:?}");
     }
 }

@@ -6,7 +6,6 @@
 use std::collections::VecDeque;
 use std::ops::Range;
 use std::sync::Arc;
-use std::time::Duration;
 
 use bytes::Bytes;
 use futures::StreamExt;
@@ -15,8 +14,11 @@ use tokio::runtime::Handle;
 use tokio::time::timeout;
 
 use super::{AbortOnDrop, Backend, Download};
+use crate::backoff::Backoff;
 use crate::error::{Cause, Error, Result};
-use crate::limits::{READ_CHUNK_BYTES, STORE_BACKOFF_FIRST, STORE_READ_TIME, STORE_REREADS_MAX};
+use crate::limits::{
+    READ_CHUNK_BYTES, STORE_BACKOFF_FIRST, STORE_BACKOFF_MAX, STORE_READ_TIME, STORE_REREADS_MAX,
+};
 use crate::path::ObjectKey;
 use crate::store::{BlobReader, range_within};
 
@@ -135,7 +137,7 @@ impl Reading {
             }
             tracing::debug!(%key, at, broken, "resuming interrupted download");
             let (backend, key, range) = (Arc::clone(&self.backend), key.clone(), self.rest.clone());
-            let wait = backoff(self.rereads);
+            let wait = Backoff::new(STORE_BACKOFF_FIRST, STORE_BACKOFF_MAX).delay(self.rereads - 1);
             let asking = self.runtime.spawn(async move {
                 tokio::time::sleep(wait).await;
                 backend.download(key.as_str(), Some(&range)).await
@@ -162,9 +164,4 @@ impl Reading {
     fn damaged(&self, reason: &str) -> Error {
         Error::corrupt(self.backend.subject("read", self.key.as_str()), reason)
     }
-}
-
-/// Returns a delay that doubles with each attempt. The requests' own retries add jitter.
-fn backoff(attempt: u32) -> Duration {
-    STORE_BACKOFF_FIRST * 2_u32.saturating_pow(attempt.saturating_sub(1))
 }

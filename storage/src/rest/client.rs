@@ -7,9 +7,9 @@ use async_trait::async_trait;
 use bytes::{Bytes, BytesMut};
 use http::HeaderMap;
 use tokio::time::{Instant, sleep, timeout_at};
-use uuid::Uuid;
 
 use super::request::{Request, Response};
+use crate::backoff::Backoff;
 use crate::error::{Error, Result};
 use crate::limits::{
     STORE_ATTEMPT_TIME, STORE_ATTEMPTS_MAX, STORE_BACKOFF_FIRST, STORE_BACKOFF_MAX,
@@ -92,10 +92,8 @@ impl Client {
 
     pub(super) async fn exchange(&self, request: Request, body: Body) -> Result<Response> {
         let deadline = Instant::now() + STORE_OPERATION_TIME + 2 * request.extra_time;
-        let Retry {
-            mut retries,
-            mut delay,
-        } = self.retry;
+        let backoff = Backoff::new(self.retry.delay, STORE_BACKOFF_MAX);
+        let mut retries = 0;
         loop {
             let limit = deadline.min(Instant::now() + STORE_ATTEMPT_TIME + request.extra_time);
             let outcome = timeout_at(limit, self.attempt(&request, body)).await;
@@ -106,14 +104,14 @@ impl Client {
                 Ok(response) => matches!(response.status, 408 | 429 | 498 | 500 | 502..=504),
                 Err(error) => error.is_transient(),
             };
-            let jitter = f64::from(Uuid::new_v4().as_bytes()[0]) / 256.0;
-            let pause = delay.min(STORE_BACKOFF_MAX).mul_f64(0.5 + jitter);
-            if !is_transient || retries == 0 || Instant::now() + pause >= deadline {
+            let pause = backoff.delay(retries);
+            if !is_transient || retries == self.retry.retries || Instant::now() + pause >= deadline
+            {
                 return outcome;
             }
             tracing::debug!(request = request.subject(), "retrying storage request");
             sleep(pause).await;
-            (retries, delay) = (retries - 1, delay.saturating_mul(2));
+            retries += 1;
         }
     }
 

@@ -21,6 +21,7 @@ use instant_acme::{
 };
 use rcgen::{CertificateParams, CustomExtension, KeyPair};
 use roadstead_crash::bound;
+use roadstead_storage::Backoff;
 use rustls::ServerConfig;
 use rustls::crypto::aws_lc_rs::{default_provider, sign::any_supported_type};
 use rustls::server::ClientHello;
@@ -124,18 +125,21 @@ impl Issuer {
 
     async fn maintain_host(&self, host: &Host) {
         let interval = Duration::from_millis(bound("ROADSTEAD_ACME_CHECK_MS", CHECK_MS));
-        let mut delay = interval;
+        let backoff = Backoff::new(interval * 2, RETRY_DELAY_MAX);
+        let mut failures = 0_u32;
         loop {
+            let mut delay = interval;
             if host.certificate.load().as_deref().is_none_or(is_due) {
                 let ordered = timeout(ORDER_TIME, Box::pin(self.order(host))).await;
                 host.challenge.store(None);
                 match ordered.unwrap_or_else(|elapsed| Err(elapsed.into())) {
                     Ok(()) => {
-                        delay = interval;
+                        failures = 0;
                         tracing::info!(host = host.name, "ACME certificate obtained");
                     }
                     Err(error) => {
-                        delay = (delay * 2).min(RETRY_DELAY_MAX);
+                        delay = backoff.delay(failures);
+                        failures = failures.saturating_add(1);
                         let error = with_causes(&*error);
                         tracing::error!(host = host.name, error, retry = ?delay, "ACME order failed");
                     }

@@ -3,11 +3,13 @@
 use std::hash::Hash;
 use std::time::{Duration, Instant};
 
+use roadstead_storage::Backoff;
+
 use super::AuthError;
 use super::cache::{Cache, Fingerprint};
 use super::limits::{BACKOFF_MAX, FAILURE_WINDOW};
 
-pub(super) struct Backoff<K> {
+pub(super) struct Lockout<K> {
     /// The number of guesses after which the delay starts.
     threshold: u32,
     guesses: Cache<K, Guesses>,
@@ -21,7 +23,7 @@ struct Guesses {
     latest: Option<Fingerprint>,
 }
 
-impl<K: Hash + Eq> Backoff<K> {
+impl<K: Hash + Eq> Lockout<K> {
     pub(super) fn new(threshold: u32) -> Self {
         Self {
             threshold,
@@ -55,8 +57,8 @@ impl<K: Hash + Eq> Backoff<K> {
         }
         guesses.count += 1;
         if let Some(excess) = guesses.count.checked_sub(self.threshold) {
-            guesses.blocked_until =
-                now + Duration::from_secs(2_u64.saturating_pow(excess)).min(BACKOFF_MAX);
+            let backoff = Backoff::new(Duration::from_secs(1), BACKOFF_MAX);
+            guesses.blocked_until = now + backoff.nominal(excess);
         }
     }
 
@@ -71,18 +73,18 @@ mod tests {
 
     #[test]
     fn delay_doubles_for_distinct_guesses_and_expires() {
-        let (backoff, now) = (Backoff::new(3), Instant::now());
+        let (lockout, now) = (Lockout::new(3), Instant::now());
         let delay_after = |guess, now| {
-            backoff.record("a", [guess; 32], now);
-            match backoff.check(&"a", [0; 32], now) {
+            lockout.record("a", [guess; 32], now);
+            match lockout.check(&"a", [0; 32], now) {
                 Err(AuthError::Backoff(delay)) => delay.as_secs(),
                 _ => 0,
             }
         };
         let delays = [1, 1, 1, 2, 3, 4, 5, 6, 7, 8, 9].map(|guess| delay_after(guess, now));
         assert_eq!(delays, [0, 0, 0, 0, 1, 2, 4, 8, 16, 32, 60]);
-        assert!(backoff.check(&"b", [0; 32], now).is_ok());
-        assert!(backoff.check(&"a", [0; 32], now + BACKOFF_MAX).is_ok());
+        assert!(lockout.check(&"b", [0; 32], now).is_ok());
+        assert!(lockout.check(&"a", [0; 32], now + BACKOFF_MAX).is_ok());
         assert_eq!(delay_after(10, now + 2 * FAILURE_WINDOW), 0);
     }
 }
