@@ -38,6 +38,6 @@ pub use handle::{Cluster, MemberStatus, Members, Metadata, Options, Seen, Status
 pub use identity::Identity;
 pub use metadata::{FEATURE_LEVEL, activity, events, garbage, policy, read, usage};
 pub use network::{Connection, Connector, Tls, TlsError, TlsFiles};
-pub use outcome::{CommandError, FromOutcome};
+pub use outcome::{CommandError, FromOutcome, expect as expect_outcome};
 pub use statistics::{LatencyObserver, Statistics};
 pub use store::directory::create as create_folder;

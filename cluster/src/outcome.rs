@@ -46,6 +46,12 @@ impl FromOutcome for () {
     }
 }
 
+impl FromOutcome for Outcome {
+    fn from_outcome(outcome: Outcome) -> Option<Self> {
+        Some(outcome)
+    }
+}
+
 macro_rules! from_outcome {
     ($($variant:ident($message:ty)),* $(,)?) => {$(
         impl FromOutcome for $message {
@@ -70,7 +76,11 @@ from_outcome!(
     Started(Started),
 );
 
-pub(crate) fn expect<T: FromOutcome>(response: Response) -> Result<T, CommandError> {
+/// Returns the outcome in a response as `T`, like [`Metadata::execute`](crate::Metadata::execute).
+///
+/// # Errors
+/// [`CommandError`] if the response is a refusal or has another outcome.
+pub fn expect<T: FromOutcome>(response: Response) -> Result<T, CommandError> {
     match response.outcome {
         Some(Outcome::Refusal(refusal)) => Err(CommandError::Refused(refusal)),
         outcome => outcome

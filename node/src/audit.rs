@@ -16,7 +16,7 @@ use roadstead_proto::rpc::state::event::Kind;
 use roadstead_proto::{RepositoryGlob, RepositoryName, Tag};
 
 pub(crate) use self::trimmer::Trimmer;
-use crate::error::{RegistryError, outcome};
+use crate::error::RegistryError;
 
 /// Events that one page of a search examines.
 const SEARCH_WINDOW: u64 = 2_000;
@@ -220,12 +220,11 @@ pub(crate) async fn restore_tag(
         tag: tag.to_string(),
         digest: digest.to_owned(),
     };
-    let response = metadata.propose(Action::SetTag(set)).await;
-    match outcome(response.map_err(RegistryError::metadata)?) {
-        Ok(_) => Ok(()),
-        Err(refused) if refused.reason == Reason::ManifestUnknown => {
+    match metadata.execute(Action::SetTag(set)).await {
+        Ok(()) => Ok(()),
+        Err(error) if error.reason() == Some(Reason::ManifestUnknown) => {
             Err(RegistryError::ManifestUnknown(digest.to_owned()))
         }
-        Err(refused) => Err(refused.other()),
+        Err(error) => Err(error.into()),
     }
 }

@@ -12,6 +12,7 @@ mod policy;
 
 use std::error::Error;
 
+use roadstead_cluster::CommandError;
 use roadstead_proto::digest::DigestError;
 use roadstead_proto::limits::DESCRIPTORS_MAX;
 use roadstead_proto::manifest::ManifestError;
@@ -260,7 +261,7 @@ impl From<Refusal> for Refused {
     fn from(refusal: Refusal) -> Self {
         Self {
             reason: refusal.reason(),
-            digests: refusal.digests,
+            digests: refusal.quota.map_or(refusal.digests, policy::format_quota),
         }
     }
 }
@@ -269,14 +270,45 @@ impl Refused {
     /// Converts the refusals that any command can receive. The caller must first handle those that
     /// are specific to its command.
     pub fn other(self) -> RegistryError {
-        match self.reason {
-            Reason::Deleting => RegistryError::Deleting,
-            Reason::Immutable => policy::immutable(&self.digests),
-            Reason::QuotaExceeded => policy::quota_exceeded(&self.digests),
-            Reason::EpochStale | Reason::OffsetBehind => RegistryError::UploadMoving,
-            Reason::BootStale | Reason::SerialForgotten => RegistryError::Unavailable {
+        RegistryError::from(Refusal {
+            reason: self.reason.into(),
+            digests: self.digests,
+            quota: None,
+        })
+    }
+}
+
+/// The caller must first handle the refusals that are specific to its command.
+impl From<CommandError> for RegistryError {
+    fn from(error: CommandError) -> Self {
+        match error {
+            CommandError::Failed(error) => Self::metadata(error),
+            CommandError::Refused(refusal) => refusal.into(),
+            error => Self::Internal(error.into()),
+        }
+    }
+}
+
+/// Converts the refusals that any command can receive.
+impl From<Refusal> for RegistryError {
+    fn from(refusal: Refusal) -> Self {
+        let reason = refusal.reason();
+        match reason {
+            Reason::Deleting => Self::Deleting,
+            Reason::Immutable => policy::immutable(&refusal.digests),
+            Reason::QuotaExceeded => {
+                match refusal
+                    .quota
+                    .or_else(|| policy::parse_quota(&refusal.digests))
+                {
+                    Some(excess) => policy::quota_exceeded(&excess),
+                    None => Self::internal("a quota refusal has no details"),
+                }
+            }
+            Reason::EpochStale | Reason::OffsetBehind => Self::UploadMoving,
+            Reason::BootStale | Reason::SerialForgotten => Self::Unavailable {
                 what: "the metadata",
-                source: format!("refused: {:?}", self.reason).into(),
+                source: format!("refused: {reason:?}").into(),
             },
             Reason::Unspecified
             | Reason::RepositoryUnknown
@@ -293,9 +325,7 @@ impl Refused {
             | Reason::RobotUnknown
             | Reason::CredentialUnknown
             | Reason::LimitExceeded
-            | Reason::Invalid => {
-                RegistryError::internal(format!("unexpected refusal: {:?}", self.reason))
-            }
+            | Reason::Invalid => Self::internal(format!("unexpected refusal: {reason:?}")),
         }
     }
 }

@@ -40,6 +40,7 @@ pub(crate) use self::worker::{Resumer, schedule};
 use crate::error::outcome;
 use crate::integrity::marker::{GuardError, StoreGuard};
 use crate::registry::Policy;
+use crate::runtime::quorum::QuorumError;
 
 /// What an operator must know after an import.
 pub(crate) const LIVE_DATA_WARNING: &str = "docker/registry/v2 now holds live data: do not delete it \
@@ -62,6 +63,12 @@ pub(crate) enum Error {
     Metadata(#[from] roadstead_cluster::Error),
     #[error(transparent)]
     Store(#[from] StoreError),
+}
+
+impl QuorumError for Error {
+    fn lacks_quorum(&self) -> bool {
+        matches!(self, Self::Metadata(error) if error.lacks_quorum())
+    }
 }
 
 /// Runs imports. Concurrent runs on different nodes are safe, because `apply` rechecks each entry.

@@ -26,6 +26,7 @@ use crate::config;
 use crate::integrity::ownership;
 use crate::net::outbound;
 use crate::runtime::leader;
+use crate::runtime::quorum::QuorumError;
 
 /// Distinguishes the cursors of webhooks from those of other consumers.
 const CURSOR_PREFIX: &str = "webhook/";
@@ -55,6 +56,12 @@ pub(crate) enum Error {
     Delivery(String),
     #[error(transparent)]
     Metadata(#[from] roadstead_cluster::Error),
+}
+
+impl QuorumError for Error {
+    fn lacks_quorum(&self) -> bool {
+        matches!(self, Self::Metadata(error) if error.lacks_quorum())
+    }
 }
 
 /// The endpoints in this node's configuration.

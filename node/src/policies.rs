@@ -19,7 +19,7 @@ use roadstead_proto::rpc::metadata::command::Action;
 use roadstead_proto::rpc::policy::{Policy, StoredPolicy};
 use roadstead_proto::rpc::state::Caller;
 
-use crate::error::{Refused, RegistryError, outcome};
+use crate::error::RegistryError;
 use crate::registry::Registry;
 use crate::replication::Replicator;
 
@@ -67,8 +67,9 @@ impl Policies {
             let level = self.metadata.require_feature_level(PUSH_TIME_LEVEL).await;
             level.map_err(RegistryError::metadata)?;
         }
-        let response = self.metadata.propose(Action::SetPolicy(document)).await;
-        outcome(response.map_err(RegistryError::metadata)?).map_err(Refused::other)?;
+        self.metadata
+            .execute::<()>(Action::SetPolicy(document))
+            .await?;
         let revision = self.current().await?.revision;
         tracing::info!(revision, "policy applied");
         Ok(revision)

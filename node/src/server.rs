@@ -50,6 +50,7 @@ use crate::net::{Bound, ListenSocket, Listener};
 use crate::notifications::Endpoints;
 use crate::registry::Policy;
 use crate::runtime::limits::{Capacity, FILE_DESCRIPTORS_MIN};
+use crate::runtime::quorum::with_quorum;
 use crate::telemetry::Metrics;
 use crate::telemetry::logs::{self, Logs};
 use crate::telemetry::traces;
@@ -352,18 +353,18 @@ async fn open(
         cluster,
     };
     let metadata = Metadata::open(&options).await?;
-    loop {
-        let started = match &outage {
+    let start = || async {
+        match &outage {
             Some(outage) => outage.take_part(&metadata).await,
             None => bootstrap::take_part(&metadata, store.as_ref()).await,
-        };
-        let Err(error) = started else { break };
-        match error {
-            bootstrap::FoundingError::Store(error) if is_member && error.is_outage() => {
+        }
+    };
+    loop {
+        match with_quorum(start).await {
+            Err(bootstrap::FoundingError::Store(error)) if is_member && error.is_outage() => {
                 store_outage::wait(with_causes(&error)).await;
             }
-            bootstrap::FoundingError::Metadata(reason) if waits_for_quorum(&reason) => {}
-            error => return Err(error),
+            started => break started.map(drop)?,
         }
     }
     // Become a voter only after the store check. A node with the wrong store exits above, and the
@@ -429,26 +430,10 @@ async fn cluster_of(
     })
 }
 
-/// Returns whether to retry because the cluster had no quorum within the request timeout, and logs
-/// the wait.
-fn waits_for_quorum(reason: &roadstead_cluster::Error) -> bool {
-    use roadstead_cluster::Error as E;
-    let waits = matches!(reason, E::Unavailable(_) | E::TimedOut(_));
-    if waits {
-        tracing::info!("waiting for the cluster: {}", with_causes(reason));
-    }
-    waits
-}
-
 /// Applies the configured ages to the cluster settings, waiting for a quorum if necessary.
 async fn settle_ages(metadata: &Metadata, config: &Config) -> Result<(), gc::CollectionError> {
-    loop {
-        let ages = gc::sync_settings(metadata, &config.collection, &config.storage.upload_purging);
-        match ages.await {
-            Err(gc::CollectionError::Metadata(reason)) if waits_for_quorum(&reason) => {}
-            settled => return settled,
-        }
-    }
+    let purging = &config.storage.upload_purging;
+    with_quorum(|| gc::sync_settings(metadata, &config.collection, purging)).await
 }
 
 /// Applies `import.mode`, waiting for a quorum if necessary.
@@ -457,18 +442,13 @@ async fn schedule_import(
     metadata: &Metadata,
     store: &dyn BlobStore,
 ) -> Result<(), Stopped> {
-    loop {
-        match import::schedule(config.import, metadata, store).await {
-            Ok(()) => return Ok(()),
-            Err(import::Error::Metadata(reason)) if waits_for_quorum(&reason) => {}
-            Err(error) => {
-                return Err(Stopped::Start(format!(
-                    "set import.mode to `manual` until this is resolved: {}",
-                    with_causes(&error)
-                )));
-            }
-        }
-    }
+    let scheduled = with_quorum(|| import::schedule(config.import, metadata, store)).await;
+    scheduled.map_err(|error| {
+        Stopped::Start(format!(
+            "set import.mode to `manual` until this is resolved: {}",
+            with_causes(&error)
+        ))
+    })
 }
 
 /// Raises the soft limit on open files to the hard limit. Fails if the resulting limit is too low.

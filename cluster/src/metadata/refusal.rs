@@ -2,7 +2,10 @@
 
 use roadstead_proto::rpc::metadata::refusal::Reason;
 use roadstead_proto::rpc::metadata::response::Outcome;
-use roadstead_proto::rpc::metadata::{Deletion, Done, Refusal, Response};
+use roadstead_proto::rpc::metadata::{Deletion, Done, QuotaExcess, Refusal, Response};
+
+/// The feature level from which a quota refusal has typed details.
+const TYPED_QUOTA_LEVEL: u64 = 3;
 
 /// Builds the response to a command that succeeded.
 pub(super) fn done() -> Response {
@@ -24,6 +27,23 @@ pub(super) fn refuse_naming(reason: Reason, digests: Vec<String>) -> Response {
     answer(Outcome::Refusal(Refusal {
         reason: reason.into(),
         digests,
+        quota: None,
+    }))
+}
+
+/// Returns the refusal of a command that would exceed a quota. Responses are stored for retries,
+/// so below `TYPED_QUOTA_LEVEL` they keep the form that older releases produce.
+pub(super) fn refuse_quota(excess: QuotaExcess, level: u64) -> Response {
+    if level < TYPED_QUOTA_LEVEL {
+        let numbers = [excess.used_bytes, excess.limit_bytes, excess.added_bytes];
+        let mut details = vec![excess.prefix];
+        details.extend(numbers.map(|bytes| bytes.to_string()));
+        return refuse_naming(Reason::QuotaExceeded, details);
+    }
+    answer(Outcome::Refusal(Refusal {
+        reason: Reason::QuotaExceeded.into(),
+        digests: Vec::new(),
+        quota: Some(excess),
     }))
 }
 

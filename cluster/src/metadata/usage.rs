@@ -7,13 +7,12 @@
 pub(super) mod backfill;
 pub(super) mod invariant;
 
-use roadstead_proto::rpc::metadata::refusal::Reason;
-use roadstead_proto::rpc::metadata::{PutManifest, Response};
+use roadstead_proto::rpc::metadata::{PutManifest, QuotaExcess, Response};
 use roadstead_proto::rpc::state::{Counter, PrefixUsage};
 
 use super::limits::PREFIX_DEPTH_MAX;
-use super::read::linked_blob;
-use super::refusal::refuse_naming;
+use super::read::{feature_level, linked_blob};
+use super::refusal::refuse_quota;
 use super::transaction::Transaction;
 use super::view::{Fault, View, ViewExt};
 use super::{keys, policy};
@@ -71,9 +70,13 @@ pub(super) fn check_quotas<V: View + ?Sized>(
             }
         }
         if added > limit.saturating_sub(size) {
-            let mut details = vec![name.to_owned()];
-            details.extend([size, limit, added].map(|bytes| bytes.to_string()));
-            return Ok(Some(refuse_naming(Reason::QuotaExceeded, details)));
+            let excess = QuotaExcess {
+                prefix: name.to_owned(),
+                used_bytes: size,
+                limit_bytes: limit,
+                added_bytes: added,
+            };
+            return Ok(Some(refuse_quota(excess, feature_level(view)?)));
         }
     }
     Ok(None)

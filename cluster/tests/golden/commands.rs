@@ -715,6 +715,7 @@ fn answers_are_encoded_as_ever() {
         Outcome::Refusal(rpc::Refusal {
             reason: Reason::BlobUnknown.into(),
             digests: vec![text("sha256:d"), text("sha256:e")],
+            quota: None,
         }),
         Outcome::Done(rpc::Done {}),
         Outcome::Started(rpc::Started { boot: 5 }),

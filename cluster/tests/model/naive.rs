@@ -97,6 +97,7 @@ pub(crate) fn no_because_of(reason: Reason, digests: Vec<String>) -> Response {
     outcome(Outcome::Refusal(Refusal {
         reason: reason.into(),
         digests,
+        quota: None,
     }))
 }
 

@@ -24,7 +24,6 @@ use crate::auth::has_level;
 use crate::auth::limits::ROBOT_LIFETIME;
 use crate::auth::robots::{Secret, is_expired, parse_grant};
 use crate::config::ROBOT_PREFIX;
-use crate::error::outcome;
 
 const NAME_BYTES_MAX: usize = 64;
 
@@ -159,19 +158,17 @@ impl Service {
     }
 
     async fn propose(&self, name: &str, action: Action) -> Result<(), Status> {
-        let response = self.0.propose(action).await.map_err(status::of_metadata)?;
-        outcome(response)
-            .map(drop)
-            .map_err(|refused| match refused.reason {
-                Reason::RobotUnknown => not_found(name),
-                Reason::RobotExists => Status::already_exists(format!(
-                    "robot account {name} already exists; rotate or revoke it"
-                )),
-                Reason::LimitExceeded => Status::failed_precondition(format!(
-                    "the limit of {ROBOTS_MAX} robot accounts is reached; revoke unused ones"
-                )),
-                _ => status::of(&refused.other()),
-            })
+        let executed = self.0.execute(action).await;
+        executed.map_err(|error| match error.reason() {
+            Some(Reason::RobotUnknown) => not_found(name),
+            Some(Reason::RobotExists) => Status::already_exists(format!(
+                "robot account {name} already exists; rotate or revoke it"
+            )),
+            Some(Reason::LimitExceeded) => Status::failed_precondition(format!(
+                "the limit of {ROBOTS_MAX} robot accounts is reached; revoke unused ones"
+            )),
+            _ => status::of_command(error),
+        })
     }
 }
 

@@ -2,6 +2,7 @@
 //!
 //! Unlike registry clients, operators see the causes of an error.
 
+use roadstead_cluster::CommandError;
 use roadstead_cluster::Error;
 use tonic::{Code, Status};
 
@@ -73,6 +74,14 @@ fn code(error: &RegistryError) -> Code {
         | E::Unavailable { .. } => Code::Unavailable,
         E::BlobDamaged { .. } => Code::DataLoss,
         E::Internal(_) => Code::Internal,
+    }
+}
+
+/// Converts the failure of a command, or a refusal that any command can receive.
+pub(super) fn of_command(error: CommandError) -> Status {
+    match error {
+        CommandError::Failed(error) => of_metadata(error),
+        error => of(&error.into()),
     }
 }
 

@@ -17,7 +17,6 @@ use tonic::{Request, Response, Status};
 use super::{Answer, audit, page_length, status};
 use crate::auth::accounts::is_expired;
 use crate::config::sign_in::Namespace;
-use crate::error::outcome;
 
 /// A page of the largest accounts still fits in a 4 MiB gRPC message.
 const PAGE_MAX: usize = 40;
@@ -85,13 +84,11 @@ impl Service {
             user,
             change: Some(change),
         });
-        let response = self.0.propose(action).await.map_err(status::of_metadata)?;
-        outcome(response)
-            .map(drop)
-            .map_err(|refused| match refused.reason {
-                Reason::CredentialUnknown | Reason::Invalid => Status::not_found(unknown),
-                _ => status::of(&refused.other()),
-            })
+        let executed = self.0.execute(action).await;
+        executed.map_err(|error| match error.reason() {
+            Some(Reason::CredentialUnknown | Reason::Invalid) => Status::not_found(unknown),
+            _ => status::of_command(error),
+        })
     }
 }
 

@@ -10,7 +10,7 @@ use aws_lc_rs::signature::{Ed25519KeyPair, KeyPair};
 use bytes::Bytes;
 use data_encoding::HEXLOWER;
 use jsonwebtoken::{Algorithm, DecodingKey, EncodingKey, Header, get_current_timestamp};
-use roadstead_cluster::{Error, Metadata, read};
+use roadstead_cluster::{Metadata, read};
 use roadstead_proto::rpc::metadata::PublishSigningKey;
 use roadstead_proto::rpc::metadata::command::Action;
 use serde_json::json;
@@ -19,15 +19,14 @@ use super::principal::{Identity, Proof};
 use super::replicated::{self, Intent};
 use super::token::{Claims, UNTRUSTED, Verifier};
 use super::{AuthError, Principal, Scope};
-use crate::error::{RegistryError, outcome, with_causes};
+use crate::error::{RegistryError, with_causes};
+use crate::runtime::quorum::with_quorum;
 
 /// The issuer and audience of built-in tokens.
 pub(crate) const SERVICE: &str = "roadstead";
 
 /// The private key in the data directory, as PKCS#8 DER.
 const KEY_FILE: &str = "token.key";
-
-const PUBLISH_RETRY: Duration = Duration::from_millis(200);
 
 pub(crate) struct Issuer {
     lifetime: Duration,
@@ -80,26 +79,14 @@ impl Issuer {
     }
 
     async fn publish(&self) -> Result<(), String> {
-        let command = Action::PublishSigningKey(PublishSigningKey {
+        let action = Action::PublishSigningKey(PublishSigningKey {
             node: self.metadata.identity().node,
             key_id: self.key_id.clone(),
             algorithm: "EdDSA".to_owned(),
             public_key: self.public_key.clone(),
         });
-        loop {
-            match self.metadata.propose(command.clone()).await {
-                Ok(response) => {
-                    return outcome(response)
-                        .map(drop)
-                        .map_err(|refused| with_causes(&refused.other()));
-                }
-                Err(error @ (Error::Unavailable(_) | Error::TimedOut(_))) => {
-                    tracing::info!(%error, "waiting for a quorum to publish the token signing key");
-                    tokio::time::sleep(PUBLISH_RETRY).await;
-                }
-                Err(error) => return Err(with_causes(&error)),
-            }
-        }
+        let published = with_quorum(|| self.metadata.execute(action.clone())).await;
+        published.map_err(|error| with_causes(&error))
     }
 
     /// Signs a token, and returns it with its lifetime in seconds. Its scopes are an upper bound:

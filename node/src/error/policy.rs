@@ -1,6 +1,7 @@
 //! Messages for requests that a repository policy refuses.
 
 use indicatif::HumanBytes;
+use roadstead_proto::rpc::metadata::QuotaExcess;
 
 use super::RegistryError;
 
@@ -17,17 +18,35 @@ pub(super) fn immutable(details: &[String]) -> RegistryError {
     })
 }
 
-/// Builds the error for `Reason::QuotaExceeded` from the refusal's `details`.
-pub(super) fn quota_exceeded(details: &[String]) -> RegistryError {
-    let [prefix, used, limit, added] = details else {
-        return RegistryError::internal(format!("malformed quota refusal: {details:?}"));
-    };
-    let size = |bytes: &str| HumanBytes(bytes.parse().unwrap_or_default());
+/// Builds the error for `Reason::QuotaExceeded`.
+pub(super) fn quota_exceeded(excess: &QuotaExcess) -> RegistryError {
+    let (prefix, used, limit) = (&excess.prefix, excess.used_bytes, excess.limit_bytes);
     RegistryError::Denied(format!(
         "quota exceeded for `{prefix}`: {} of {} used ({used} of {limit} bytes), and this push \
          needs {} more; delete images by digest or ask for a larger quota",
-        size(used),
-        size(limit),
-        size(added),
+        HumanBytes(used),
+        HumanBytes(limit),
+        HumanBytes(excess.added_bytes),
     ))
+}
+
+/// Parses the text form of a quota's details, which is used below feature level 3.
+pub(super) fn parse_quota(details: &[String]) -> Option<QuotaExcess> {
+    let [prefix, used, limit, added] = details else {
+        return None;
+    };
+    Some(QuotaExcess {
+        prefix: prefix.clone(),
+        used_bytes: used.parse().ok()?,
+        limit_bytes: limit.parse().ok()?,
+        added_bytes: added.parse().ok()?,
+    })
+}
+
+/// Returns the text form of a quota's details.
+pub(super) fn format_quota(excess: QuotaExcess) -> Vec<String> {
+    let numbers = [excess.used_bytes, excess.limit_bytes, excess.added_bytes];
+    let mut details = vec![excess.prefix];
+    details.extend(numbers.map(|bytes| bytes.to_string()));
+    details
 }

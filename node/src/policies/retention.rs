@@ -10,14 +10,13 @@ use roadstead_cluster::{policy, read, unix_ms};
 use roadstead_proto::RepositoryGlob;
 use roadstead_proto::rpc::metadata::ApplyRetention;
 use roadstead_proto::rpc::metadata::command::Action;
-use roadstead_proto::rpc::metadata::response::Outcome;
 use roadstead_proto::rpc::policy::{Policy, RetentionRule, RetentionTotals};
 use roadstead_proto::rpc::state::import::Phase;
 use tokio::time::{Instant, sleep};
 
 use super::limits::{COMMAND_PAUSE, POLL_INTERVAL, REMOVALS_PER_COMMAND, REPOSITORIES_PER_PAGE};
 use super::{Policies, acting_as, creation};
-use crate::error::{Refused, RegistryError, Source, outcome};
+use crate::error::{RegistryError, Source};
 use crate::integrity::ownership;
 use crate::registry::limits::PULLS_FLUSH_INTERVAL;
 use crate::replication::Windows;
@@ -200,14 +199,8 @@ impl Policies {
 
     async fn remove(&self, batch: ApplyRetention) -> Result<RetentionTotals, RegistryError> {
         self.check_may_remove(batch.revision).await?;
-        let proposed = self.metadata.propose(Action::ApplyRetention(batch));
-        let response = acting_as(retention::USER)
-            .scope(proposed)
-            .await
-            .map_err(RegistryError::metadata)?;
-        let Outcome::Removed(removed) = outcome(response).map_err(Refused::other)? else {
-            return Err(RegistryError::internal("unexpected response to retention"));
-        };
+        let executed = self.metadata.execute(Action::ApplyRetention(batch));
+        let removed: RetentionTotals = acting_as(retention::USER).scope(executed).await?;
         self.counts.removed_tags.inc_by(removed.tags);
         Ok(removed)
     }

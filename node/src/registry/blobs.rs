@@ -23,7 +23,7 @@ use url::Url;
 use super::limits::{MOUNT_SOURCES_MAX, READING_DELAY, REDIRECT_VALID_MIN, STORED_LOOK_TIME};
 use super::{Registry, found_or, outage};
 use crate::config::limits::REDIRECT_VALID;
-use crate::error::{RegistryError, outcome};
+use crate::error::RegistryError;
 
 /// The result of opening a blob for a client.
 #[derive(Debug)]
@@ -116,11 +116,10 @@ impl Registry {
             repository: repository.to_string(),
             digests,
         };
-        let response = self.metadata.propose(Action::RenewHold(renew)).await;
-        match outcome(response.map_err(RegistryError::metadata)?) {
-            Ok(_) => Ok(true),
-            Err(refused) if refused.reason == Reason::BlobUnknown => Ok(false),
-            Err(refused) => Err(refused.other()),
+        match self.metadata.execute(Action::RenewHold(renew)).await {
+            Ok(()) => Ok(true),
+            Err(error) if error.reason() == Some(Reason::BlobUnknown) => Ok(false),
+            Err(error) => Err(error.into()),
         }
     }
 
@@ -488,11 +487,10 @@ impl Registry {
                 from,
                 digest: digest.to_string(),
             };
-            let response = self.metadata.propose(Action::MountBlob(mount)).await;
-            match outcome(response.map_err(RegistryError::metadata)?) {
-                Ok(_) => return Ok(true),
-                Err(refused) if refused.reason == Reason::BlobUnknown => {}
-                Err(refused) => return Err(refused.other()),
+            match self.metadata.execute(Action::MountBlob(mount)).await {
+                Ok(()) => return Ok(true),
+                Err(error) if error.reason() == Some(Reason::BlobUnknown) => {}
+                Err(error) => return Err(error.into()),
             }
         }
         Ok(false)
@@ -508,17 +506,18 @@ impl Registry {
             repository: repository.to_string(),
             digest: digest.to_string(),
         };
-        let response = self.metadata.propose(Action::DeleteBlob(delete)).await;
-        match outcome(response.map_err(RegistryError::metadata)?) {
-            Ok(_) => Ok(()),
-            Err(refused) => Err(match refused.reason {
-                Reason::BlobUnknown => RegistryError::BlobUnknown(digest.clone()),
-                Reason::StillReferenced => RegistryError::StillReferenced {
+        match self.metadata.execute(Action::DeleteBlob(delete)).await {
+            Ok(()) => Ok(()),
+            Err(error) if error.reason() == Some(Reason::BlobUnknown) => {
+                Err(RegistryError::BlobUnknown(digest.clone()))
+            }
+            Err(CommandError::Refused(refusal)) if refusal.reason() == Reason::StillReferenced => {
+                Err(RegistryError::StillReferenced {
                     digest: digest.clone(),
-                    manifests: refused.digests,
-                },
-                _ => refused.other(),
-            }),
+                    manifests: refusal.digests,
+                })
+            }
+            Err(error) => Err(error.into()),
         }
     }
 }

@@ -3,13 +3,13 @@
 use bytes::Bytes;
 use roadstead_cluster::metadata::{View, removed};
 use roadstead_cluster::retention::PUSH_TIME_LEVEL;
-use roadstead_cluster::{Seen, events, read};
+use roadstead_cluster::{CommandError, Seen, events, expect_outcome, read};
 use roadstead_proto::rpc::metadata::refusal::Reason;
 use roadstead_proto::rpc::metadata::{Content, DeleteManifest, DeleteTag, PutManifest};
 use roadstead_proto::{Algorithm, Digest, Manifest, MediaType, Reference, RepositoryName, Tag};
 
 use super::{Policy, Registry, found_or, outage};
-use crate::error::{RegistryError, outcome};
+use crate::error::RegistryError;
 use crate::remote::sites::TagTimes;
 
 /// A manifest as it was pushed.
@@ -212,12 +212,12 @@ impl Registry {
                 .map_err(RegistryError::metadata)?;
         }
         let response = self.repositories.put_manifest(repository, put).await?;
-        match outcome(response) {
-            Ok(_) => Ok(Pushed { digest, subject }),
-            Err(refused) if refused.reason == Reason::BlobUnknown => {
-                Err(RegistryError::ManifestBlobsUnknown(refused.digests))
+        match expect_outcome(response) {
+            Ok(()) => Ok(Pushed { digest, subject }),
+            Err(CommandError::Refused(refusal)) if refusal.reason() == Reason::BlobUnknown => {
+                Err(RegistryError::ManifestBlobsUnknown(refusal.digests))
             }
-            Err(refused) => Err(refused.other()),
+            Err(error) => Err(error.into()),
         }
     }
 
@@ -267,12 +267,12 @@ impl Registry {
                     .await?
             }
         };
-        match outcome(response) {
-            Ok(_) => Ok(()),
-            Err(refused) => Err(match refused.reason {
-                Reason::TagUnknown => RegistryError::TagUnknown(reference.to_string()),
-                Reason::ManifestUnknown => reference_unknown(reference),
-                _ => refused.other(),
+        match expect_outcome(response) {
+            Ok(()) => Ok(()),
+            Err(error) => Err(match error.reason() {
+                Some(Reason::TagUnknown) => RegistryError::TagUnknown(reference.to_string()),
+                Some(Reason::ManifestUnknown) => reference_unknown(reference),
+                _ => error.into(),
             }),
         }
     }

@@ -6,13 +6,12 @@ use roadstead_cluster::{Metadata, garbage, read};
 use roadstead_proto::RepositoryName;
 use roadstead_proto::rpc::metadata::command::Action;
 use roadstead_proto::rpc::metadata::refusal::Reason;
-use roadstead_proto::rpc::metadata::response::Outcome;
-use roadstead_proto::rpc::metadata::{ContinueDeletion, DeleteRepository};
+use roadstead_proto::rpc::metadata::{self as command, ContinueDeletion, DeleteRepository};
 use roadstead_proto::rpc::state::Repository;
 
 use super::finish_deletion;
 use super::limits::{DELETIONS_LOOK, DELETIONS_RESUMED};
-use crate::error::{Refused, RegistryError, Source, outcome};
+use crate::error::{RegistryError, Source};
 use crate::runtime::leader::LeaderWorker;
 
 /// Lists up to `limit` repositories after `last`, including those being deleted.
@@ -67,12 +66,11 @@ impl Deletion {
             tracing::info!(repository = %name, "deleting repository");
             let repository = name.to_string();
             let action = Action::DeleteRepository(DeleteRepository { repository });
-            let response = metadata.propose(action).await;
             // An unknown repository means that a concurrent deletion finished first.
-            if let Err(refused) = outcome(response.map_err(RegistryError::metadata)?)
-                && refused.reason != Reason::RepositoryUnknown
+            if let Err(error) = metadata.execute::<()>(action).await
+                && error.reason() != Some(Reason::RepositoryUnknown)
             {
-                return Err(refused.other());
+                return Err(error.into());
             }
         }
         Ok(Self {
@@ -90,14 +88,15 @@ impl Deletion {
                 repository: self.name.to_string(),
                 digest: String::new(),
             };
-            let response = self.metadata.propose(Action::ContinueDeletion(step)).await;
-            match outcome(response.map_err(RegistryError::metadata)?).map_err(Refused::other)? {
-                Outcome::Deletion(deletion) if !deletion.is_finished => {
-                    let row = find(&self.metadata, &self.name).await?;
-                    remaining(&row.unwrap_or_default());
-                }
-                _ => return Ok(()),
+            let progress: command::Deletion = self
+                .metadata
+                .execute(Action::ContinueDeletion(step))
+                .await?;
+            if progress.is_finished {
+                return Ok(());
             }
+            let row = find(&self.metadata, &self.name).await?;
+            remaining(&row.unwrap_or_default());
         }
     }
 }

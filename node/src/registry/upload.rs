@@ -10,6 +10,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures::StreamExt;
+use roadstead_cluster::CommandError;
 use roadstead_cluster::metadata::View;
 use roadstead_cluster::{Metadata, read};
 use roadstead_proto::digest::Hasher;
@@ -26,7 +27,7 @@ use uuid::Uuid;
 
 pub use self::sessions::Uploads;
 use super::limits::UPLOAD_KNOWN_LOOK;
-use crate::error::{Refused, RegistryError, outcome};
+use crate::error::RegistryError;
 use crate::integrity::disk_space::Space;
 use crate::integrity::marker::StoreGuard;
 use crate::telemetry::Metrics;
@@ -134,10 +135,10 @@ impl Failure {
     }
 }
 
-fn refused(id: UploadId, refused: Refused) -> RegistryError {
-    match refused.reason {
-        Reason::UploadUnknown => RegistryError::UploadUnknown(id.to_string()),
-        _ => refused.other(),
+fn command_error(id: UploadId, error: CommandError) -> RegistryError {
+    match error.reason() {
+        Some(Reason::UploadUnknown) => RegistryError::UploadUnknown(id.to_string()),
+        _ => error.into(),
     }
 }
 
@@ -150,12 +151,8 @@ impl Tools {
     }
 
     async fn propose(&self, id: UploadId, action: Action) -> Result<Outcome, RegistryError> {
-        let response = self
-            .metadata
-            .propose(action)
-            .await
-            .map_err(RegistryError::metadata)?;
-        outcome(response).map_err(|refusal| refused(id, refusal))
+        let executed = self.metadata.execute(action).await;
+        executed.map_err(|error| command_error(id, error))
     }
 
     /// Reads the metadata row of an upload.
@@ -206,13 +203,12 @@ impl Tools {
             size: 0,
             repository: repository.to_string(),
         };
-        let response = self.metadata.propose(Action::CommitUpload(commit)).await;
-        match outcome(response.map_err(RegistryError::metadata)?) {
-            Ok(_) => Ok(()),
-            Err(refusal) if refusal.reason == Reason::BlobUnknown => {
+        match self.metadata.execute(Action::CommitUpload(commit)).await {
+            Ok(()) => Ok(()),
+            Err(error) if error.reason() == Some(Reason::BlobUnknown) => {
                 Err(RegistryError::BlobUnknown(digest.clone()))
             }
-            Err(refusal) => Err(refused(id, refusal)),
+            Err(error) => Err(command_error(id, error)),
         }
     }
 }

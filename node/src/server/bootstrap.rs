@@ -19,6 +19,7 @@ use super::limits::{GRACE, STORE_OPEN_TIMEOUT};
 use crate::archive;
 use crate::error::{Refused, outcome, with_causes};
 use crate::integrity::marker::marker_of;
+use crate::runtime::quorum::QuorumError;
 
 /// Returns the highest feature level that this node advertises: the level that its version
 /// supports, capped by `cluster.featurelevel`.
@@ -90,6 +91,12 @@ pub enum FoundingError {
     /// The cluster rejected this node.
     #[error("the cluster rejected this node: {0}")]
     Refused(&'static str),
+}
+
+impl QuorumError for FoundingError {
+    fn lacks_quorum(&self) -> bool {
+        matches!(self, Self::Metadata(error) if error.lacks_quorum())
+    }
 }
 
 /// Checks that the store is unused, before creating metadata that would otherwise have to be

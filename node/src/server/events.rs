@@ -2,26 +2,24 @@
 
 use roadstead_cluster::Metadata;
 
-use super::{Environment, Stopped, waits_for_quorum};
+use super::{Environment, Stopped};
 use crate::audit::Trimmer;
 use crate::error::with_causes;
 use crate::http::EventSource;
 use crate::net::ListenSocket;
-use crate::notifications::{Endpoints, Error, Notifier};
+use crate::notifications::{Endpoints, Notifier};
 use crate::runtime::leader;
+use crate::runtime::quorum::with_quorum;
 
 /// Registers the webhook endpoints, waiting for a quorum if necessary.
 pub(super) async fn register(endpoints: &Endpoints, metadata: &Metadata) -> Result<(), Stopped> {
-    loop {
-        let error = match endpoints.register(metadata).await {
-            Ok(()) => return Ok(()),
-            Err(Error::Metadata(reason)) if waits_for_quorum(&reason) => continue,
-            Err(error) => with_causes(&error),
-        };
-        return Err(Stopped::Start(format!(
+    let registered = with_quorum(|| endpoints.register(metadata)).await;
+    registered.map_err(|error| {
+        let error = with_causes(&error);
+        Stopped::Start(format!(
             "remove notifications.endpoints until this is resolved: {error}"
-        )));
-    }
+        ))
+    })
 }
 
 /// Starts webhook delivery and log trimming. `socket` is the registry's listener.

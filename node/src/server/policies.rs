@@ -2,7 +2,7 @@
 
 use roadstead_cluster::{Metadata, policy};
 
-use super::{Environment, Stopped, start_error, waits_for_quorum};
+use super::{Environment, Stopped, start_error};
 use crate::config::{Config, policy_document};
 use crate::error::RegistryError;
 use crate::policies::Policies;
@@ -12,6 +12,7 @@ use crate::policies::usage::Backfill;
 use crate::registry::Registry;
 use crate::replication::Replicator;
 use crate::runtime::leader;
+use crate::runtime::quorum::with_quorum;
 
 /// Applies `policy.file` if the cluster has no policy yet, so that no request is served without it.
 /// Otherwise the stored policy stays in effect, and an invalid file does not prevent a start.
@@ -19,28 +20,31 @@ pub(super) async fn apply_first(config: &Config, metadata: &Metadata) -> Result<
     let Some(path) = &config.policies.file else {
         return Ok(());
     };
-    while let Err(error) = metadata.require_feature_level(policy::LEVEL).await {
-        if !waits_for_quorum(&error) {
-            return Err(Stopped::Start(format!(
-                "remove policy.file until this is resolved: {error}"
-            )));
-        }
-    }
+    let level = with_quorum(|| metadata.require_feature_level(policy::LEVEL)).await;
+    level.map_err(|error| {
+        Stopped::Start(format!(
+            "remove policy.file until this is resolved: {error}"
+        ))
+    })?;
     let policies = Policies::new(metadata.clone(), None);
-    loop {
-        match metadata.read(|view| policy::revision(view)).await {
-            Ok(0) => {}
-            Ok(_) => return Ok(()),
-            Err(error) if waits_for_quorum(&error) => continue,
-            Err(error) => return Err(start_error(&error)),
-        }
-        let document =
-            policy_document::load(path).map_err(|error| Stopped::Config(error.to_string()))?;
-        match policies.apply_file(path, document).await {
-            Err(RegistryError::Unavailable { .. }) => {}
-            applied => return applied.map_err(|error| start_error(&error)),
-        }
+    let has_policy = || async {
+        let revision = metadata.read(|view| policy::revision(view)).await;
+        Ok(revision.map_err(RegistryError::metadata)? > 0)
+    };
+    let failed = |error: RegistryError| start_error(&error);
+    if with_quorum(has_policy).await.map_err(failed)? {
+        return Ok(());
     }
+    let document =
+        policy_document::load(path).map_err(|error| Stopped::Config(error.to_string()))?;
+    // Another node may apply its own file during an outage, so each attempt checks again.
+    let apply = || async {
+        if has_policy().await? {
+            return Ok(());
+        }
+        policies.apply_file(path, document.clone()).await
+    };
+    with_quorum(apply).await.map_err(failed)
 }
 
 pub(super) fn start(

@@ -4,13 +4,14 @@ use std::sync::Arc;
 
 use roadstead_cluster::{Metadata, events};
 
-use super::{Environment, Stopped, waits_for_quorum};
+use super::{Environment, Stopped};
 use crate::config::Config;
 use crate::error::with_causes;
 use crate::proxy::{self, Cache};
 use crate::registry::Transfers;
 use crate::remote::Client;
 use crate::replication::{self, Replicator};
+use crate::runtime::quorum::with_quorum;
 
 /// The clients for the registries in a configuration.
 pub(crate) struct Remotes {
@@ -39,23 +40,17 @@ pub(super) async fn register(config: &Config, metadata: &Metadata) -> Result<(),
         (true, false) => "replication",
         (false, _) => "proxy",
     };
-    loop {
-        let registered = async {
-            metadata.require_feature_level(events::LEVEL).await?;
-            replication::resume::hold_new(config, metadata).await?;
-            replication::register(&config.replication, metadata).await
-        };
-        match registered.await {
-            Ok(()) => return Ok(()),
-            Err(reason) if waits_for_quorum(&reason) => {}
-            Err(error) => {
-                let error = with_causes(&error);
-                return Err(Stopped::Start(format!(
-                    "remove the {section} section until this is resolved: {error}"
-                )));
-            }
-        }
-    }
+    let register = || async {
+        metadata.require_feature_level(events::LEVEL).await?;
+        replication::resume::hold_new(config, metadata).await?;
+        replication::register(&config.replication, metadata).await
+    };
+    with_quorum(register).await.map_err(|error| {
+        let error = with_causes(&error);
+        Stopped::Start(format!(
+            "remove the {section} section until this is resolved: {error}"
+        ))
+    })
 }
 
 pub(super) fn start(
