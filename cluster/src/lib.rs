@@ -12,6 +12,7 @@
 pub mod conditions;
 pub mod image;
 pub mod metadata;
+pub mod reload;
 pub mod retention;
 
 mod batcher;

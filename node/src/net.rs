@@ -2,7 +2,6 @@
 
 mod listener;
 pub(crate) mod outbound;
-pub(crate) mod reload;
 pub(crate) mod tls;
 
 pub use listener::Bound;

@@ -1,15 +1,14 @@
 //! Connections from peers and operators, with mutual TLS or in plaintext.
 //!
 //! Any certificate issued by the CA is trusted. The headers of each call identify the node and its
-//! cluster (see `local`). The files are checked for changes on every new connection, so
-//! certificates can be renewed without a restart. Existing connections keep their original
-//! certificates.
+//! cluster (see `local`). The files are reloaded when they change, so certificates can be renewed
+//! without a restart. Existing connections keep their original certificates.
 
 use std::fmt;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -34,8 +33,8 @@ use x509_parser::certificate::X509Certificate;
 use x509_parser::prelude::FromDer;
 
 use super::names;
-use crate::conditions::Reload;
 use crate::limits::{ACCEPT_PAUSE, HANDSHAKE_TIME, HANDSHAKES_MAX};
+use crate::reload::{self, Reloading};
 
 /// The PEM files with which a node or an operator authenticates.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -59,14 +58,10 @@ pub struct TlsError {
 /// The mutual TLS configuration for servers and clients. It is reloaded when the files change.
 pub struct Tls {
     files: TlsFiles,
-    loaded: Mutex<Loaded>,
-    reload: Reload,
+    loaded: Reloading<Loaded>,
 }
 
-#[derive(Clone)]
 struct Loaded {
-    // The modification time of each file, if known.
-    changed: [Option<SystemTime>; 3],
     server: Arc<ServerConfig>,
     client: Arc<ClientConfig>,
     // The certificate's expiry, in seconds since the Unix epoch.
@@ -87,12 +82,19 @@ impl Tls {
     /// # Errors
     /// [`TlsError`], which names the file and the problem.
     pub fn open(files: TlsFiles) -> Result<Self, TlsError> {
-        let loaded = Mutex::new(load(&files)?);
-        Ok(Self {
-            files,
-            loaded,
-            reload: Reload::new("cluster.tls"),
-        })
+        // The files are parsed by path, so that a command can take them from pipes.
+        let paths = vec![
+            files.ca.clone(),
+            files.certificate.clone(),
+            files.key.clone(),
+        ];
+        let contents = reload::read_all(&paths);
+        let (first, watched) = (load(&files)?, files.clone());
+        let loaded = Reloading::follow("cluster.tls", paths, contents, first, move |_| {
+            load(&watched).map_err(|error| error.to_string())
+        });
+        let loaded = loaded.map_err(|reason| error(&files.certificate, reason))?;
+        Ok(Self { files, loaded })
     }
 
     /// Checks that peers will accept the certificate when they connect to `host`.
@@ -125,35 +127,11 @@ impl Tls {
 
     /// Returns the certificate's expiry in seconds since the Unix epoch.
     pub fn expires(&self) -> i64 {
-        self.current().expires
-    }
-
-    /// Returns the configuration, after reloading it if the files changed. While the files are
-    /// unusable, for example half written, it keeps the previous configuration.
-    fn current(&self) -> Loaded {
-        let mut loaded = self.loaded.lock().unwrap_or_else(PoisonError::into_inner);
-        let changed = changed(&self.files);
-        if changed != loaded.changed {
-            match load(&self.files) {
-                Ok(fresh) => {
-                    tracing::info!("peer certificates reloaded");
-                    self.reload.succeeded();
-                    *loaded = fresh;
-                }
-                Err(error) => {
-                    if self.reload.failed(&error.to_string()) {
-                        tracing::error!(%error, "reload failed; keeping the previous certificates");
-                    }
-                    // Retried at the next use: a fix, such as new permissions, may keep the times.
-                    loaded.changed = [Some(UNIX_EPOCH); 3];
-                }
-            }
-        }
-        loaded.clone()
+        self.loaded.get().expires
     }
 
     async fn accept(&self, stream: TcpStream) -> io::Result<Connection> {
-        let accepted = TlsAcceptor::from(self.current().server).accept(stream);
+        let accepted = TlsAcceptor::from(Arc::clone(&self.loaded.get().server)).accept(stream);
         let stream = with_timeout(accepted).await?;
         Ok(Connection::Tls(Box::new(TlsStream::from(stream))))
     }
@@ -161,7 +139,8 @@ impl Tls {
     async fn connect(&self, host: &str, stream: TcpStream) -> io::Result<Connection> {
         let host = host.trim_start_matches('[').trim_end_matches(']');
         let name = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
-        let connected = TlsConnector::from(self.current().client).connect(name, stream);
+        let connected =
+            TlsConnector::from(Arc::clone(&self.loaded.get().client)).connect(name, stream);
         let stream = with_timeout(connected).await?;
         Ok(Connection::Tls(Box::new(TlsStream::from(stream))))
     }
@@ -172,14 +151,6 @@ async fn with_timeout<T>(handshake: impl Future<Output = io::Result<T>>) -> io::
         Ok(handshaken) => handshaken,
         Err(elapsed) => Err(io::Error::new(io::ErrorKind::TimedOut, elapsed)),
     }
-}
-
-fn changed(files: &TlsFiles) -> [Option<SystemTime>; 3] {
-    [&files.ca, &files.certificate, &files.key].map(|path| {
-        std::fs::metadata(path)
-            .and_then(|found| found.modified())
-            .ok()
-    })
 }
 
 fn error(path: &Path, reason: impl ToString) -> TlsError {
@@ -194,8 +165,6 @@ fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, TlsError> {
 }
 
 fn load(files: &TlsFiles) -> Result<Loaded, TlsError> {
-    // Get the times before reading, so that a concurrent change causes another reload.
-    let changed = changed(files);
     let trusted = certificates(&files.ca)?;
     let chain = certificates(&files.certificate)?;
     let key = PrivateKeyDer::from_pem_file(&files.key);
@@ -225,7 +194,6 @@ fn load(files: &TlsFiles) -> Result<Loaded, TlsError> {
     server.alpn_protocols = vec![b"h2".to_vec()];
     client.alpn_protocols = vec![b"h2".to_vec()];
     Ok(Loaded {
-        changed,
         server: Arc::new(server),
         client: Arc::new(client),
         expires,

@@ -2,10 +2,11 @@
 
 use std::sync::Arc;
 
+use roadstead_cluster::reload::Reloading;
+
 use super::external::External;
 use super::users::Users;
 use crate::config::{Access, Auth, Loaded, Rules, Source};
-use crate::net::reload::Reloading;
 
 /// How clients authenticate.
 pub(crate) enum Backend {

@@ -2,12 +2,13 @@
 
 use std::sync::Arc;
 
+use roadstead_cluster::reload::Reloading;
+
 use super::AuthError;
 use super::token::{Claims, Verifier};
 use super::trust::TrustedKeys;
 use crate::config::TokenServer;
 use crate::config::text::decode;
-use crate::net::reload::Reloading;
 
 pub(crate) struct External {
     pub(super) config: TokenServer,

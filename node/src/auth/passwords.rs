@@ -6,6 +6,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Instant;
 
+use roadstead_cluster::reload::Reloading;
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
@@ -16,7 +17,6 @@ use super::lockout::Lockout;
 use super::secret::version;
 use super::{AuthError, ClientAddress, User};
 use crate::error::RegistryError;
-use crate::net::reload::Reloading;
 
 pub(crate) struct Passwords {
     source: Reloading<Source>,

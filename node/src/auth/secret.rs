@@ -1,12 +1,12 @@
 //! Random secrets, and the configured secrets with which the node authenticates itself.
 
 use data_encoding::HEXLOWER;
+use roadstead_cluster::reload::Reloading;
 use sha2::{Digest, Sha256};
 
 use crate::config::sign_in::SecretSource;
 use crate::config::text::decode;
 use crate::error::RegistryError;
-use crate::net::reload::Reloading;
 
 /// `BYTES` random bytes in hexadecimal.
 pub(crate) fn random<const BYTES: usize>() -> Result<String, RegistryError> {

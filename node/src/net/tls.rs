@@ -7,6 +7,7 @@ mod clients;
 use std::io;
 use std::sync::Arc;
 
+use roadstead_cluster::reload::Reloading;
 use rustls::ServerConfig;
 use rustls::crypto::aws_lc_rs::default_provider;
 use rustls::server::{ClientHello, NoServerSessionStorage, ResolvesServerCert};
@@ -18,7 +19,6 @@ use tokio_rustls::server::TlsStream;
 use self::acme::Issuer;
 use self::certificate::Certificate;
 pub(crate) use self::clients::PeerIdentity;
-use super::reload::Reloading;
 use crate::config::{CertificateSource, HttpTls};
 
 /// Connection data that is present on every TLS connection.

@@ -3,13 +3,13 @@
 use std::path::{Path, PathBuf};
 
 use roadstead_cluster::conditions::Reload;
+use roadstead_cluster::reload::{Changes, poll_interval};
 use roadstead_proto::rpc::metadata::command::Action;
 use roadstead_proto::rpc::policy::Policy;
 use roadstead_proto::rpc::state::AdminCall;
 use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 
-use super::limits::POLL_INTERVAL;
 use super::{Policies, acting_as, changes};
 use crate::audit;
 use crate::config::policy_document;
@@ -46,26 +46,26 @@ impl Policies {
 /// reports an invalid file, because any of them can become the leader.
 pub(crate) async fn watch(policies: Policies, path: PathBuf) {
     let status = Reload::new("policy.file");
-    let mut previous = None;
+    let mut changes = Changes::new(None);
     loop {
         let file = path.clone();
         let Ok(loaded) = spawn_blocking(move || policy_document::load(&file)).await else {
             return;
         };
+        changes.observe(Some(loaded));
         let is_leader = policies.metadata.status().is_leader;
-        let is_invalid = is_leader && loaded.is_err();
+        let is_invalid = is_leader && matches!(changes.current(), Some(Err(_)));
         policies.counts.file_invalid.set(is_invalid.into());
-        // Two polls must agree, because a partly written file can be valid.
-        let is_stable = previous.replace(loaded.clone()).as_ref() == Some(&loaded);
-        match loaded {
-            Err(error) => {
+        // While the file changes, its previous contents must not replace the stored policy.
+        match changes.current().clone().filter(|_| !changes.is_pending()) {
+            None => {}
+            Some(Err(error)) => {
                 if status.failed(&error.to_string()) {
                     tracing::error!(%error, "policy.file is invalid; keeping the current policy");
                 }
             }
-            Ok(_) if !is_leader => status.succeeded(),
-            Ok(_) if !is_stable => {}
-            Ok(document) => match policies.apply_file(&path, document).await {
+            Some(Ok(_)) if !is_leader => status.succeeded(),
+            Some(Ok(document)) => match policies.apply_file(&path, document).await {
                 Ok(()) => status.succeeded(),
                 // An outage is not a fault of the file, and has its own alerts.
                 Err(RegistryError::Unavailable { .. }) => {}
@@ -77,6 +77,6 @@ pub(crate) async fn watch(policies: Policies, path: PathBuf) {
                 }
             },
         }
-        sleep(POLL_INTERVAL).await;
+        sleep(poll_interval()).await;
     }
 }

@@ -173,7 +173,7 @@ fn renewed_certificate_is_used_without_a_restart() {
     // A partially written file is ignored, and the previous certificate stays in use.
     fs::write(folder.join("127.0.0.1.pem"), "half").expect("it can be written");
     ask(&group, operator, &["cluster", "status"]).ended(0);
-    group.nodes[0].says(&["keeping the previous certificates"]);
+    group.nodes[0].says(&["reload failed", "cluster.tls"]);
 }
 
 #[test]

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use ldap3::{
     Ldap, LdapConnAsync, LdapConnSettings, LdapError, LdapResult, Scope, SearchEntry, SearchOptions,
 };
+use roadstead_cluster::reload::Reloading;
 use roadstead_tls::{ServerVerifier, read_certificates};
 use rustls::ClientConfig;
 use tokio::sync::{Semaphore, SemaphorePermit};
@@ -16,7 +17,6 @@ use crate::auth::limits::{LDAP_CONNECTIONS_MAX, LDAP_ENTRIES_MAX, SOURCE_TIMEOUT
 use crate::auth::{User, password_changes, secret};
 use crate::config::sign_in::{self, Namespace};
 use crate::error::{RegistryError, Source};
-use crate::net::reload::Reloading;
 
 /// Result codes for a wrong password, or a locked or disabled account: constraintViolation,
 /// inappropriateAuthentication, invalidCredentials, insufficientAccessRights, unwillingToPerform.

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use aws_lc_rs::constant_time::verify_slices_are_equal;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use roadstead_cluster::reload::Reloading;
 use serde_json::Value;
 use sha2::{Digest, Sha256};
 use tokio::sync::Semaphore;
@@ -21,7 +22,6 @@ use crate::auth::secret::{self, derive};
 use crate::auth::{AuthError, User};
 use crate::config::sign_in;
 use crate::error::{RegistryError, Source};
-use crate::net::reload::Reloading;
 
 pub(crate) struct Oidc {
     pub(crate) display_name: String,

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use jsonwebtoken::dangerous::insecure_decode_claims;
+use roadstead_cluster::reload::Reloading;
 use serde_json::Value;
 
 use super::claims;
@@ -13,7 +14,6 @@ use crate::auth::token::UNTRUSTED;
 use crate::auth::{AuthError, User};
 use crate::config::sign_in::Provider;
 use crate::config::text::decode;
-use crate::net::reload::Reloading;
 
 pub(crate) struct Workloads(Vec<(Provider, KeySource)>);
 

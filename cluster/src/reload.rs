@@ -12,8 +12,9 @@ use std::thread;
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
-use roadstead_cluster::conditions::Reload;
 use roadstead_crash::bound;
+
+use crate::conditions::Reload;
 
 /// Interval between polls in milliseconds. A change takes effect after two polls.
 const POLL_MS: u64 = 1_000;
@@ -22,10 +23,10 @@ const POLL_MS: u64 = 1_000;
 const FILE_MIB_MAX: u64 = 16;
 
 /// The contents of all watched files, or why one is unreadable.
-type Contents = Result<Vec<Vec<u8>>, String>;
+pub(crate) type Contents = Result<Vec<Vec<u8>>, String>;
 
 /// The most recent valid value. Polling ends when the last clone is dropped.
-pub(crate) struct Reloading<T>(Arc<ArcSwap<T>>);
+pub struct Reloading<T>(Arc<ArcSwap<T>>);
 
 impl<T: Send + Sync + 'static> Reloading<T> {
     /// Parses the files now and whenever they change. `setting` identifies them in the log, the
@@ -36,31 +37,44 @@ impl<T: Send + Sync + 'static> Reloading<T> {
     ///
     /// # Errors
     /// Fails if the first load fails. After a later failure, the previous value stays in use.
-    pub(crate) fn watch(
+    pub fn watch(
         setting: &'static str,
         paths: Vec<PathBuf>,
         parse: impl Fn(&[Vec<u8>]) -> Result<T, String> + Send + 'static,
     ) -> Result<Self, String> {
         let contents = read_all(&paths)?;
-        let value = Arc::new(ArcSwap::from_pointee(parse(&contents)?));
+        let value = parse(&contents)?;
+        Self::follow(setting, paths, Ok(contents), value, parse)
+    }
+
+    /// Like [`Self::watch`], for a `value` that was loaded after `contents` were read.
+    pub(crate) fn follow(
+        setting: &'static str,
+        paths: Vec<PathBuf>,
+        contents: Contents,
+        value: T,
+        parse: impl Fn(&[Vec<u8>]) -> Result<T, String> + Send + 'static,
+    ) -> Result<Self, String> {
+        let value = Arc::new(ArcSwap::from_pointee(value));
         if paths.is_empty() {
             return Ok(Self(value));
         }
-        let mut changes = Changes {
-            applied: Ok(contents),
-            pending: None,
-        };
+        let mut changes = Changes::new(contents);
         let status = Reload::new(setting);
         let weak = Arc::downgrade(&value);
-        let interval = Duration::from_millis(bound("ROADSTEAD_RELOAD_MS", POLL_MS));
+        let interval = poll_interval();
         let poll = move || {
             loop {
                 thread::sleep(interval);
                 let Some(value) = weak.upgrade() else { return };
-                let Some(contents) = changes.observe(read_all(&paths)) else {
+                if !changes.observe(read_all(&paths)) {
                     continue;
-                };
-                match contents.and_then(|contents| parse(&contents)) {
+                }
+                match changes
+                    .current()
+                    .clone()
+                    .and_then(|contents| parse(&contents))
+                {
                     Ok(parsed) => {
                         value.store(Arc::new(parsed));
                         status.succeeded();
@@ -79,7 +93,7 @@ impl<T: Send + Sync + 'static> Reloading<T> {
     }
 
     /// Returns the current value.
-    pub(crate) fn get(&self) -> Arc<T> {
+    pub fn get(&self) -> Arc<T> {
         self.0.load_full()
     }
 }
@@ -96,28 +110,54 @@ impl<T> fmt::Debug for Reloading<T> {
     }
 }
 
-/// Reports each change once, after two polls agree: a partly written file can be valid too.
-struct Changes {
-    applied: Contents,
-    pending: Option<Contents>,
+/// Returns the interval at which files are polled.
+pub fn poll_interval() -> Duration {
+    Duration::from_millis(bound("ROADSTEAD_RELOAD_MS", POLL_MS))
 }
 
-impl Changes {
-    fn observe(&mut self, contents: Contents) -> Option<Contents> {
+/// Accepts a polled value after two polls agree, because a partly written file can be valid too.
+#[derive(Debug)]
+pub struct Changes<T> {
+    current: T,
+    pending: Option<T>,
+}
+
+impl<T: PartialEq> Changes<T> {
+    /// Starts with `current` as the accepted value.
+    pub fn new(current: T) -> Self {
+        Self {
+            current,
+            pending: None,
+        }
+    }
+
+    /// Records the result of a poll. Returns whether the accepted value has changed.
+    pub fn observe(&mut self, polled: T) -> bool {
         let pending = self.pending.take();
-        if contents == self.applied {
-            return None;
+        if polled == self.current {
+            return false;
         }
-        if pending.as_ref() == Some(&contents) {
-            self.applied = contents;
-            return pending;
+        if pending.as_ref() == Some(&polled) {
+            self.current = polled;
+            return true;
         }
-        self.pending = Some(contents);
-        None
+        self.pending = Some(polled);
+        false
+    }
+
+    /// Returns the accepted value.
+    pub fn current(&self) -> &T {
+        &self.current
+    }
+
+    /// Returns whether the last poll found a value that is not accepted yet.
+    pub fn is_pending(&self) -> bool {
+        self.pending.is_some()
     }
 }
 
-fn read_all(paths: &[PathBuf]) -> Contents {
+/// Reads the current contents of the files.
+pub(crate) fn read_all(paths: &[PathBuf]) -> Contents {
     let read = |path: &PathBuf| {
         read_file(path).map_err(|error| format!("cannot read {}: {error}", path.display()))
     };
@@ -144,16 +184,14 @@ mod tests {
 
     #[test]
     fn change_is_reported_once_after_it_is_stable() {
-        let file = |text: &str| Ok(vec![text.as_bytes().to_vec()]);
-        let mut changes = Changes {
-            applied: file("old"),
-            pending: None,
-        };
+        let mut changes = Changes::new("old");
         for unstable in ["old", "", "old", "", "ne", "new"] {
-            assert_eq!(changes.observe(file(unstable)), None, "{unstable}");
+            assert!(!changes.observe(unstable), "{unstable}");
+            assert_eq!(*changes.current(), "old");
         }
-        assert_eq!(changes.observe(file("new")), Some(file("new")));
-        assert_eq!(changes.observe(file("new")), None);
+        assert!(changes.observe("new"));
+        assert!(!changes.observe("new"));
+        assert_eq!(*changes.current(), "new");
     }
 
     #[test]
