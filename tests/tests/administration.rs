@@ -1,4 +1,4 @@
-//! Administration: the service by gRPC, and the commands that are its clients.
+//! The gRPC admin API and the CLI commands that use it.
 
 mod administration {
     mod asked;

@@ -1,8 +1,8 @@
-//! Bad input: each gets the right status and an error that names the thing, leaves nothing half
-//! stored, and the node goes on serving. One test for each item.
+//! Invalid input from clients, and invalid startup conditions from operators, with one test per
+//! case.
 //!
-//! The items are those of the first core issue: what a client can send, and what an operator can
-//! start the node with.
+//! Each case must produce the right status and an error that names the problem. It must leave no
+//! partial data, and a running node must keep serving.
 
 mod bad_input {
     mod chunks;

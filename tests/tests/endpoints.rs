@@ -1,7 +1,8 @@
-//! The HTTP API from outside: one module for each group of the specification's endpoints.
+//! Black-box tests of the HTTP API, with one module for each group of endpoints in the
+//! specification.
 //!
-//! Most tests share one registry and use repositories of their own; those with a setup of their
-//! own start one.
+//! Most tests share one registry and use separate repositories. Tests that need a special setup
+//! start their own.
 
 mod endpoints {
     mod base;

@@ -1,10 +1,10 @@
-//! Asking a node by gRPC; by the built program, `roadstead_tests::asked` does.
+//! gRPC client helpers for the admin API. The CLI helpers are in `roadstead_tests::asked`.
 
 use roadstead_proto::rpc::admin::administration_client::AdministrationClient;
 use roadstead_tests::Registry;
 use tonic::transport::{Channel, Endpoint};
 
-/// Waits for what is asked by gRPC.
+/// Runs a future to completion on a new runtime.
 pub(super) fn wait<T>(asking: impl Future<Output = T>) -> T {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
@@ -12,14 +12,14 @@ pub(super) fn wait<T>(asking: impl Future<Output = T>) -> T {
     runtime.expect("a runtime").block_on(asking)
 }
 
-/// A connection to the administration of a node.
+/// Connects to a node's admin API.
 pub(super) async fn channel(registry: &Registry) -> Channel {
     let uri = format!("http://{}", registry.administration());
     let endpoint = Endpoint::from_shared(uri).expect("an address");
     endpoint.connect().await.expect("it answers")
 }
 
-/// A client of the administration of a node.
+/// Returns a client for a node's admin API.
 pub(super) async fn client(registry: &Registry) -> AdministrationClient<Channel> {
     AdministrationClient::new(channel(registry).await)
 }

@@ -1,11 +1,12 @@
-//! `roadstead gc`, on a registry whose garbage is due at once.
+//! `roadstead gc`, including on a registry whose garbage becomes due almost immediately.
 
 use roadstead_tests::wait::{LONG, until};
 use roadstead_tests::{Registry, Setup, fixture};
 
 use roadstead_tests::asked::{ask, ask_events, ask_json};
 
-/// What is not referenced is garbage after two seconds, and gone at once then.
+/// Returns a setup in which unreferenced content expires after two seconds and is deleted without
+/// delay.
 fn hasty() -> Setup {
     Setup::default().with("gc", "grace: 1s\nreadingdelay: 0s")
 }
@@ -128,7 +129,7 @@ fn each_digest_is_explained() {
     ask(&registry, &["gc", "explain", "latest"]).failed(2, &["digest"]);
 }
 
-/// `EXPLAINED`.
+/// Tests the limit `EXPLAINED`.
 #[test]
 fn twenty_tags_are_named_of_more() {
     let registry = Registry::start(Setup::default());

@@ -1,4 +1,4 @@
-//! The commands as such: help, pipes, and what a read-only registry refuses.
+//! General CLI behavior: help, closed pipes, and commands that a read-only registry rejects.
 
 use std::process::Stdio;
 

@@ -1,4 +1,4 @@
-//! `roadstead repository`: lists, and a deletion while others push.
+//! `roadstead repository`: listing, and deletion during concurrent pushes.
 
 use std::os::unix::process::ExitStatusExt;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -13,15 +13,15 @@ use serde_json::json;
 use super::asked::{client, wait as on_runtime};
 use roadstead_tests::asked::{ask, ask_events, ask_json};
 
-/// Several times as long as the rest of an interrupted deletion takes.
+/// Several times as long as it would take to finish an interrupted deletion.
 const READ_ONLY: Duration = Duration::from_secs(3);
 
-/// An image with many tags, and many manifests more.
+/// Pushes an image with many tags, and many additional manifests.
 fn fill(repository: &Repository, tags: usize) {
     let image = repository.push_image("tag-0", 1);
     for number in 1..tags {
         let manifest = image.manifest.clone();
-        // Every fourth tag is that of a manifest of its own.
+        // Every fourth tag points to a distinct manifest.
         let manifest = if number % 4 == 0 {
             manifest.with("annotations", json!({ "number": number.to_string() }))
         } else {
@@ -70,7 +70,8 @@ fn a_deletion_that_a_crash_interrupts_is_finished_by_the_next_life() {
     let mut registry = Registry::start(Setup::default());
     fill(&registry.repository("going/away"), 1_600);
     registry.stop();
-    // A start proposes a few times, and the deletion more often than that.
+    // Crash during the deletion: startup makes fewer than six proposals, and the deletion exceeds
+    // that.
     registry.variable("ROADSTEAD_CRASH", "proposed:6");
     registry.run();
     let asked = ask(&registry, &["repository", "delete", "going/away", "--yes"]);
@@ -91,7 +92,7 @@ fn a_deletion_that_a_crash_interrupts_is_finished_by_the_next_life() {
     let repository = registry.repository("going/away");
     repository.get_manifest("tag-1599").expect(404);
     registry.says(&["resuming interrupted deletion", "going/away"]);
-    // Pushes to it are refused until its end.
+    // Pushes to the repository are rejected until the deletion finishes.
     wait::until("the name is free", LONG, || {
         let begun = repository.request("POST", "blobs/uploads/").send();
         (begun.status == 202).then_some(())
@@ -144,7 +145,7 @@ fn a_repository_of_many_tags_is_deleted_while_others_push() {
         1,
         "{listed}"
     );
-    // The name is free again.
+    // The name can be reused.
     let image = repository.push_image("new", 5);
     let answer = repository.get_manifest("new").expect(200);
     assert_eq!(answer.body, image.manifest.bytes());
@@ -168,7 +169,7 @@ fn what_is_being_deleted_is_gone_for_pulls_and_closed_for_pushes() {
         let mut events = deleting.expect("it begins").into_inner();
         let first = events.message().await.expect("an event").expect("one");
         assert_eq!(first.tags, 400);
-        // HTTP is asked by threads of its own, which the runtime must not wait in.
+        // The blocking HTTP client must not run inside the async runtime, so use separate threads.
         let (pulled, pushed) = thread::scope(|scope| {
             let pull = scope.spawn(|| repository.get_manifest("tag-0").status);
             let push = scope.spawn(|| repository.request("POST", "blobs/uploads/").send().status);
@@ -178,7 +179,7 @@ fn what_is_being_deleted_is_gone_for_pulls_and_closed_for_pushes() {
             )
         });
         assert_eq!(pulled, 404);
-        // It may be over already.
+        // The deletion may have finished already.
         assert!([202, 503].contains(&pushed), "{pushed}");
         let mut is_finished = false;
         while let Some(event) = events.message().await.expect("an event") {

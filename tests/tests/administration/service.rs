@@ -1,4 +1,5 @@
-//! What any client of gRPC can ask: health, reflection, errors; and that the service ends in time.
+//! Standard gRPC behavior of the admin API: health, reflection, error codes, limits and timely
+//! shutdown.
 
 use std::io::{ErrorKind, Read, Write};
 use std::net::TcpStream;
@@ -39,7 +40,7 @@ fn health_of_the_service_can_be_asked() {
     });
 }
 
-/// As many as the service takes at once.
+/// The admin API's limit on concurrent connections.
 const CONNECTIONS: usize = 64;
 
 #[test]
@@ -48,7 +49,7 @@ fn silent_connections_take_no_more_than_their_places() {
     let address = registry.administration();
     let connect = || TcpStream::connect(&address).expect("a connection");
     let silent: Vec<TcpStream> = (0..CONNECTIONS).map(|_| connect()).collect();
-    // Those beyond are closed at once, and cost the registry nothing.
+    // Excess connections are closed immediately and use no resources.
     for _ in 0..200 {
         let mut beyond = connect();
         let deadline = Duration::from_secs(20);
@@ -59,7 +60,7 @@ fn silent_connections_take_no_more_than_their_places() {
     let repository = registry.client().repository("served/meanwhile");
     repository.push_image("v1", 7);
     drop(silent);
-    // Their places are free again.
+    // Their slots become available again.
     let deadline = Instant::now() + Duration::from_secs(20);
     loop {
         let status = ask(&registry, &["gc", "status"]);
@@ -123,7 +124,8 @@ fn the_service_describes_itself() {
     });
 }
 
-/// `ADMINISTRATION_CALLS`, as HTTP/2 says it: RFC 9113, 6.5.
+/// Tests `ADMINISTRATION_CALLS`, as advertised in the HTTP/2 `SETTINGS` frame (RFC 9113, section
+/// 6.5).
 #[test]
 fn clients_are_told_how_many_calls_one_connection_takes() {
     const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";

@@ -1,4 +1,4 @@
-//! Where a node is administered, and what it does where it cannot be.
+//! The admin API's listen address, and what happens when it is unusable or unreachable.
 
 use std::net::{TcpListener, TcpStream};
 use std::time::{Duration, Instant};
@@ -11,7 +11,7 @@ const DEFAULT: (&str, u16) = ("127.0.0.1", 5055);
 
 #[test]
 fn node_serves_where_the_default_port_is_taken() {
-    // Where somebody else has it, it is taken too.
+    // If the bind fails, another process has the port, which works just as well.
     let _taken = TcpListener::bind(DEFAULT);
     let mut registry = Registry::start(Setup::default().default_administration());
     registry.says(&["127.0.0.1:5055", "another `cluster.admin.addr`", "gc"]);
@@ -53,7 +53,7 @@ fn address_is_taken_from_the_environment_and_from_the_command_line_first() {
     ask_json(&registry, &["gc", "status"]);
 }
 
-/// Asks whoever is at an address.
+/// Runs `gc status` against an address.
 fn run(address: &str) -> Asked {
     let mut command = process::command();
     command.args(["gc", "status", "--address", address]);
@@ -81,14 +81,14 @@ fn is_given_up(nobody: &TcpListener, least: u64, most: u64) {
     assert!(expected.contains(&taken), "{taken:?}");
 }
 
-/// `SIGN_OF_LIFE`: the system takes connections, and a process that stands still takes nothing.
+/// Tests `SIGN_OF_LIFE`: the kernel accepts the connection, but a hung process never responds.
 #[test]
 fn node_that_stands_still_is_given_up() {
     let silent = TcpListener::bind(("127.0.0.1", 0)).unwrap();
     is_given_up(&silent, 19, 30);
 }
 
-/// `CONNECT_TIME`.
+/// Tests `CONNECT_TIME`.
 #[test]
 fn node_that_takes_no_connection_is_given_up() {
     let full = TcpListener::bind(("127.0.0.1", 0)).unwrap();

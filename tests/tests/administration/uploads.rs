@@ -1,4 +1,4 @@
-//! `roadstead upload`: which uploads there are, and the end of one, whatever it is at.
+//! `roadstead upload`: listing uploads, and canceling one in any state.
 
 use std::time::{Duration, Instant};
 
@@ -82,13 +82,14 @@ fn an_upload_whose_client_stands_still_is_cancelled_too() {
     );
     let listed = ask_json(&registry, &["upload", "list"]);
     assert_eq!(listed, json!({ "uploads": [], "has_more": false }));
-    // The rest comes too late.
+    // The rest of the body arrives after the cancellation.
     connection.send(vec![b'x'; 990]);
     let answer = connection.answer();
     assert_eq!(answer.status, 404);
 }
 
-/// `uploadpurging.dryrun`: the log says each time what would go, and nothing goes.
+/// With `uploadpurging.dryrun`, each purge logs the uploads that it would delete, and deletes
+/// nothing.
 #[test]
 fn uploads_that_would_expire_are_listed_once_and_not_during_a_pause() {
     const PURGING: &str = "{enabled: true, dryrun: true, age: 1s, interval: 1h}";

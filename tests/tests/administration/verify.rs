@@ -1,5 +1,5 @@
-//! `roadstead verify` as people and programs meet it: a store that has lost one object and changed
-//! another.
+//! The text and JSON output of `roadstead verify` for a store with one missing and one corrupt
+//! object.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
@@ -8,7 +8,7 @@ use roadstead_tests::asked::{ask, ask_events};
 use roadstead_tests::{Registry, Setup, fixture};
 use serde_json::Value;
 
-/// Where content lies in the store.
+/// Returns the path of the object with this content.
 #[track_caller]
 fn place(registry: &Registry, content: &[u8]) -> String {
     let digest = fixture::digest(content);
@@ -17,7 +17,7 @@ fn place(registry: &Registry, content: &[u8]) -> String {
     found.expect("it lies in the store").0
 }
 
-/// Who pushes bytes that are lost gives them back, also before anybody has missed them.
+/// Pushing a lost blob repairs it, even if the loss has not been detected yet.
 #[test]
 fn a_push_over_what_is_lost_keeps_its_bytes() {
     let registry = Registry::start(Setup::default());
@@ -36,7 +36,7 @@ fn a_push_over_what_is_lost_keeps_its_bytes() {
     assert!(repository.get_blob(&digest).expect(200).body == content);
 }
 
-/// As after somebody else has restored the files.
+/// This happens when another user has restored the files.
 #[test]
 fn a_push_over_what_may_not_be_read_keeps_its_bytes() {
     let registry = Registry::start_unprivileged(Setup::default());
@@ -73,7 +73,7 @@ fn damage_is_named_and_the_next_push_heals_it() {
     let found = ask(&registry, &["verify"]).ended(8);
     let words = format!("missing: {} in dear/image", fixture::digest(lost));
     assert!(found.out.contains(&words), "{found:?}");
-    // `VERIFY_REPOSITORIES_NAMED` of the six.
+    // Only `VERIFY_REPOSITORIES_NAMED` of the six repositories are listed.
     assert_eq!(found.out.matches("other/holder").count(), 4, "{found:?}");
     let found = ask(&registry, &["verify", "--hash", "--output", "json"]).ended(8);
     let events: Vec<Value> = found

@@ -1,4 +1,4 @@
-//! Chunks out of order, overlapping, of another size than they say, or broken off.
+//! Chunks that are out of order, overlapping, of the wrong size, or interrupted.
 
 use roadstead_tests::raw::Raw;
 use roadstead_tests::wait::{self, LONG};
@@ -8,7 +8,7 @@ use super::refusal::{check_nothing_stored, check_stored};
 
 const LENGTH: usize = 100_000;
 
-/// Goes on at the offset that the registry gives, and checks that the blob is right.
+/// Resumes at the offset that the registry reports, completes the upload and verifies the blob.
 #[track_caller]
 fn finish(repository: &Repository, upload: &mut Upload, content: &[u8]) {
     let offset = upload.offset();
@@ -20,7 +20,7 @@ fn finish(repository: &Repository, upload: &mut Upload, content: &[u8]) {
     assert!(repository.get_blob(&digest).expect(200).body == content);
 }
 
-/// An upload that has taken the first half of the content.
+/// Starts an upload and sends the first half of the content.
 #[track_caller]
 fn half(repository: &Repository, content: &[u8]) -> Upload {
     let mut upload = repository.start_upload();
@@ -28,7 +28,7 @@ fn half(repository: &Repository, content: &[u8]) -> Upload {
     upload
 }
 
-/// Chunks at these places are refused, and nothing is lost.
+/// Checks that chunks at these offsets are rejected without losing data.
 #[track_caller]
 fn check_misplaced(registry: &Registry, starts: &[usize]) {
     let repository = registry.repository("chunks/misplaced");
@@ -102,7 +102,7 @@ fn range_of_a_chunk_that_is_none() {
     check_nothing_stored(&registry);
 }
 
-/// Sends a chunk whose range says another length than `Content-Length` or the body has.
+/// Sends a chunk whose `Content-Range` disagrees with `Content-Length` or with the streamed body.
 #[track_caller]
 fn check_length(range: &str, is_streamed: bool) {
     let registry = Registry::start(Setup::default());
@@ -149,13 +149,13 @@ fn stream_larger_than_its_range() {
     check_length("50000-50049", true);
 }
 
-/// The head of a request to an upload that announces more bytes than will come.
+/// Builds a request head with the given `Content-Length`, which need not match the body.
 fn head(registry: &Registry, method: &str, target: &str, length: usize) -> String {
     let host = registry.address();
     format!("{method} {target} HTTP/1.1\r\nHost: {host}\r\nContent-Length: {length}\r\n\r\n")
 }
 
-/// More bytes than `Content-Length` says are not part of the chunk.
+/// Bytes beyond `Content-Length` are not part of the chunk.
 #[test]
 fn body_larger_than_its_length() {
     let registry = Registry::start(Setup::default());
@@ -164,7 +164,7 @@ fn body_larger_than_its_length() {
     let mut raw = Raw::connect(&registry.address());
     raw.send(head(&registry, "PATCH", &upload.path(), 5) + "bytes and more than that\r\n\r\n");
     assert_eq!(raw.answer().status, 202);
-    // What follows is no request, and the connection is worth nothing any more.
+    // The excess is not a valid request, so the connection is closed.
     let (rest, _) = raw.rest();
     let rest = String::from_utf8_lossy(&rest);
     assert!(
@@ -176,7 +176,7 @@ fn body_larger_than_its_length() {
     check_stored(&registry, 1);
 }
 
-/// The bytes that came are kept, and the upload goes on at the offset that `GET` gives.
+/// Checks that the received bytes are kept, and that the upload resumes at the offset from `GET`.
 #[track_caller]
 fn check_broken_off(method: &str) {
     let registry = Registry::start(Setup::default());
@@ -210,7 +210,7 @@ fn closing_put_broken_off() {
     check_broken_off("PUT");
 }
 
-/// A client that ends its side in the middle, and could still hear an answer, is told.
+/// A client that half-closes the connection mid-body, and can still read, gets an error response.
 #[test]
 fn body_that_ends_too_early() {
     let registry = Registry::start(Setup::default());
@@ -231,7 +231,7 @@ fn body_that_ends_too_early() {
     check_stored(&registry, 1);
 }
 
-/// Pieces that contradict the encoding are a body that broke off.
+/// Malformed chunked encoding is treated like an interrupted body.
 #[test]
 fn stream_with_a_broken_encoding() {
     let registry = Registry::start(Setup::default());
@@ -258,7 +258,8 @@ fn stream_with_a_broken_encoding() {
     check_stored(&registry, 1);
 }
 
-/// Nobody can go on with an upload whose id nobody was told: nothing of it may be left.
+/// Checks that an interrupted single-request upload leaves no data. The client never learned its
+/// ID, so it cannot be resumed.
 #[track_caller]
 fn check_single_post(length: &str, before: &str, end: impl FnOnce(Raw)) {
     let registry = Registry::start(Setup::default());

@@ -1,4 +1,4 @@
-//! Content that is not what its digest says.
+//! Content that does not match its digest.
 
 use roadstead_tests::{Registry, Setup, fixture};
 
@@ -36,7 +36,7 @@ fn digest_of_a_single_post_does_not_match() {
     check_nothing_stored(&registry);
 }
 
-/// What was pushed before under the right digest is not hurt by a push under a wrong one.
+/// Pushing other content under an existing blob's digest does not damage that blob.
 #[test]
 fn digest_of_other_content_that_is_there() {
     let registry = Registry::start(Setup::default());

@@ -1,4 +1,5 @@
-//! Manifests that are none, contradict themselves, or are too large, too deep or too many.
+//! Manifests that are malformed, inconsistent, too large or too deeply nested, or that have too
+//! many descriptors or tags.
 
 use std::time::Duration;
 
@@ -12,7 +13,8 @@ use super::refusal::check_stored;
 
 const BYTES_MAX: usize = 4 << 20;
 
-/// A registry in which one image's blobs lie, and the image.
+/// Starts a registry that has one image's blobs, and returns the image's manifest without pushing
+/// it.
 fn with_content(name: &str) -> (Registry, Repository, fixture::Document) {
     let registry = Registry::start(Setup::default());
     let repository = registry.repository(name);
@@ -26,7 +28,7 @@ fn push(repository: &Repository, media_type: &str, body: impl Into<Vec<u8>>) -> 
     request.header("content-type", media_type).body(body).send()
 }
 
-/// Nothing was stored but the two blobs that were pushed before.
+/// Checks that nothing is stored except the two blobs pushed earlier.
 #[track_caller]
 fn check_refused(registry: &Registry, repository: &Repository) {
     repository.get_manifest("latest").expect(404);
@@ -76,7 +78,8 @@ fn manifest_whose_media_type_contradicts_its_content_type() {
         let refusal = refusal.refused(400, "MANIFEST_INVALID");
         refusal.names(outside).names(&document.media_type);
     }
-    // Neither may the fields: clients could read it in two ways.
+    // The fields must not contradict the type either, or clients could interpret the manifest in
+    // two ways.
     let both = image.with("manifests", json!([]));
     push(&repository, OCI_IMAGE_MANIFEST, both.bytes()).refused(400, "MANIFEST_INVALID");
     let layered = index.with("layers", json!([]));
@@ -109,7 +112,7 @@ fn manifest_over_4_mebibytes() {
         answer.refused_somehow(413).names("4194304");
         let request = repository.request("PUT", "manifests/latest");
         let request = request.header("content-type", OCI_IMAGE_MANIFEST);
-        // The connection may be closed while the client still sends.
+        // The connection may be closed while the client is still sending.
         if let Ok(answer) = request.stream(body).try_send() {
             answer.refused_somehow(413).names("4194304");
         }
@@ -117,7 +120,7 @@ fn manifest_over_4_mebibytes() {
     check_refused(&registry, &repository);
 }
 
-/// The length alone says that it is too large: nobody waits for the bytes.
+/// The request is rejected based on `Content-Length` alone, without waiting for the body.
 #[test]
 fn manifest_that_announces_a_terabyte() {
     let (registry, repository, _) = with_content("manifests/terabyte");
@@ -154,7 +157,8 @@ fn manifest_nested_ten_thousand_deep() {
 fn manifest_with_a_hundred_thousand_descriptors() {
     let (registry, repository, image) = with_content("manifests/many");
     let layer = &image.value["layers"][0];
-    // As many as fit into the largest manifest are too many, and all of them are too large.
+    // 20,000 descriptors fit in the size limit but exceed the count limit. 100,000 exceed the size
+    // limit.
     let with_layers = |layers: Vec<Value>| image.clone().with("layers", json!(layers)).bytes();
     let many = with_layers(vec![layer.clone(); 20_000]);
     assert!(many.len() < BYTES_MAX);
@@ -201,7 +205,7 @@ fn manifest_with_sizes_that_are_none() {
     check_refused(&registry, &repository);
 }
 
-/// Digests inside are held to the same grammar as those outside.
+/// Digests in a manifest must follow the same grammar as those in URLs.
 #[test]
 fn manifest_with_digests_that_are_none() {
     let (registry, repository, image) = with_content("manifests/digests");
@@ -226,7 +230,7 @@ fn manifest_with_digests_that_are_none() {
 fn more_tags_than_one_push_may_set() {
     const TAGS_MAX: usize = 64;
     let (registry, repository, image) = with_content("manifests/tags");
-    // As long as tags can be: this is also the longest answer.
+    // Use tags of the maximum length, which also produces the largest response.
     let push = |count: usize| {
         let tags: Vec<_> = (0..count).map(|n| format!("tag={n:0>128}")).collect();
         let path = format!("manifests/{}?{}", image.digest(), tags.join("&"));
@@ -240,7 +244,7 @@ fn more_tags_than_one_push_may_set() {
     }
     repository.get_manifest(image.digest()).expect(404);
     check_refused(&registry, &repository);
-    // Our client is made with hyper, as many are: it reads all headers of the answer.
+    // Like many clients, this one uses hyper, which must be able to read all the response headers.
     let pushed = push(TAGS_MAX).expect(201);
     assert_eq!(pushed.headers.get_all("oci-tag").iter().count(), TAGS_MAX);
     let tags = repository.tags("").expect(200).json();

@@ -1,11 +1,12 @@
-//! Names, tags and digests outside the grammar or too long; digest algorithms that are unknown.
+//! Invalid or overlong repository names, tags and digests, and unknown digest algorithms.
 
 use roadstead_tests::fixture::{self, EMPTY};
 use roadstead_tests::{Registry, Setup};
 
 use super::refusal::{ask, check_nothing_stored, check_refused};
 
-/// Names of repositories as they stand in a request, and what the error must name.
+/// Returns invalid repository names as they appear in a URL, with the text that each error must
+/// contain.
 fn bad_names() -> Vec<(String, String)> {
     let mut names: Vec<(String, String)> = [
         "A",
@@ -103,7 +104,7 @@ fn tags_outside_the_grammar_or_too_long() {
     check_nothing_stored(&registry);
 }
 
-/// Digests that are none, and what the error must name.
+/// Returns invalid digests, with the text that each error must contain.
 fn bad_digests() -> Vec<(String, String)> {
     let hex = &EMPTY["sha256:".len()..];
     [
@@ -141,7 +142,7 @@ fn check_digests(registry: &Registry, digests: &[(String, String)]) {
             .expect(400);
         let answer = repository.put_manifest(digest, &index);
         answer.refused(400, "DIGEST_INVALID").names(named);
-        // A client that spells the digest wrongly has not lost its upload.
+        // A malformed digest does not discard the upload.
         let mut upload = repository.start_upload();
         upload.patch(b"bytes").expect(202);
         upload

@@ -1,25 +1,25 @@
-//! What must hold after every refusal.
+//! Checks that apply after every rejected request.
 
 use roadstead_tests::Registry;
 use roadstead_tests::raw::{Raw, RawAnswer};
 
-/// Panics unless the store holds nothing, and a blob can be pushed and pulled.
+/// Asserts that the store is empty, and that a blob can be pushed and pulled.
 ///
-/// The push is deleted again, and its object may stay until collection.
+/// That blob is deleted again, but its object may remain until it is collected.
 #[track_caller]
 pub(super) fn check_nothing_stored(registry: &Registry) {
     check_stored(registry, 0);
 }
 
-/// Panics unless the store holds that many whole objects and no unfinished write, and a blob can
-/// be pushed and pulled.
+/// Asserts that the store has `objects` complete objects and no unfinished writes, and that a blob
+/// can be pushed and pulled.
 #[track_caller]
 pub(super) fn check_stored(registry: &Registry, objects: usize) {
     registry.holds_objects(objects);
     registry.serves();
 }
 
-/// Asks with a path that a client library would have tidied up.
+/// Sends a raw request, for paths that a client library would normalize.
 #[track_caller]
 pub(super) fn ask(registry: &Registry, method: &str, target: &str) -> RawAnswer {
     let host = registry.address();
@@ -30,7 +30,7 @@ pub(super) fn ask(registry: &Registry, method: &str, target: &str) -> RawAnswer 
     Raw::ask(&host, request)
 }
 
-/// Panics unless it is this status and code, and the error contains the word.
+/// Asserts that the response has this status and error code, and that the error contains `named`.
 #[track_caller]
 pub(super) fn check_refused(answer: &RawAnswer, status: u16, code: &str, named: &str) {
     let (found, text) = answer.refused(status);

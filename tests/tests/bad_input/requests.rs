@@ -1,11 +1,11 @@
-//! Ranges that cannot be, methods that nobody knows, headers that are too long, and noise.
+//! Invalid ranges, unknown methods, oversized headers, and data that is not HTTP.
 
 use roadstead_tests::raw::Raw;
 use roadstead_tests::{Registry, Repository, Setup, fixture};
 
 use super::refusal::{ask, check_nothing_stored, check_refused, check_stored};
 
-/// A registry with one blob of a thousand bytes.
+/// Starts a registry with one blob of 1,000 bytes.
 fn with_blob() -> (Registry, Repository, roadstead_proto::Digest, Vec<u8>) {
     let registry = Registry::start(Setup::default());
     let repository = registry.repository("requests/blob");
@@ -119,7 +119,7 @@ fn headers_too_long() {
         raw.send(format!(
             "GET /v2/ HTTP/1.1\r\nHost: {host}\r\n{headers}\r\n"
         ));
-        // actix answers this before any handler of ours could give it a body.
+        // actix sends this response before any handler runs, so it has no OCI error body.
         assert_eq!(raw.answer().status, 431);
     }
     check_nothing_stored(&registry);
@@ -153,7 +153,8 @@ fn path_with_broken_encoding() {
     check_nothing_stored(&registry);
 }
 
-/// What is not HTTP is answered or closed, and hurts nobody.
+/// Data that is not valid HTTP gets an error response or a closed connection, and has no other
+/// effect.
 #[test]
 fn noise() {
     let registry = Registry::start(Setup::default());

@@ -1,4 +1,4 @@
-//! Upload ids that are unknown, of another repository, or committed before.
+//! Upload IDs that are unknown, belong to another repository, or were already committed.
 
 use roadstead_tests::raw::Raw;
 use roadstead_tests::{Registry, Repository, Setup, fixture};
@@ -7,7 +7,7 @@ use super::refusal::{check_nothing_stored, check_stored};
 
 const CODE: &str = "BLOB_UPLOAD_UNKNOWN";
 
-/// Every request to the upload is refused, and the error names its id.
+/// Checks that every request for the upload is rejected with an error that names its ID.
 #[track_caller]
 fn check_unknown(repository: &Repository, id: &str, named: &str) {
     let digest = fixture::digest(b"bytes");
@@ -57,7 +57,7 @@ fn upload_id_of_another_repository() {
     let path = upload.path();
     let id = path.rsplit('/').next().expect("a path has parts");
     check_unknown(&yours, id, id);
-    // Whose it is has not noticed.
+    // The original upload is unaffected.
     assert_eq!(upload.offset(), 4);
     let digest = fixture::digest(b"mine");
     upload.put(digest.as_str(), b"").expect(201);
@@ -83,8 +83,8 @@ fn upload_id_committed_before() {
     check_stored(&registry, 1);
 }
 
-/// Two requests to one upload at once: one after the other, or one of them is refused; the
-/// content is that of one order.
+/// Concurrent requests for one upload are serialized or rejected, so the content matches one
+/// sequential order.
 #[test]
 fn upload_id_used_twice_at_once() {
     let registry = Registry::start(Setup::default());
@@ -106,7 +106,8 @@ fn upload_id_used_twice_at_once() {
     check_stored(&registry, 1);
 }
 
-/// A client that sends a whole layer to an upload that is gone hears so, and not a reset.
+/// A client that sends a large body to an unknown upload gets the error response, not a connection
+/// reset.
 #[test]
 fn refusal_is_heard_over_a_large_body() {
     let registry = Registry::start(Setup::default());
@@ -135,7 +136,8 @@ fn refusal_is_heard_over_a_large_body() {
     check_nothing_stored(&registry);
 }
 
-/// A connection goes on serving after a refusal, or is closed: its next answer is its own.
+/// After a rejected request, the connection is either closed or still in sync: the unread body is
+/// never parsed as a request.
 #[test]
 fn connection_is_in_step_after_a_refusal() {
     let registry = Registry::start(Setup::default());

@@ -1,4 +1,4 @@
-//! Clients that send a byte a minute: they end, and meanwhile everybody else is served.
+//! Very slow clients time out, and do not affect other clients in the meantime.
 
 use std::time::{Duration, Instant};
 
@@ -7,10 +7,10 @@ use roadstead_tests::{Registry, Setup, fixture};
 
 use super::refusal::check_stored;
 
-/// A body may stand still for half a minute; somewhat later its request must have ended.
+/// A body may stall for 30 seconds. The request must have ended shortly after that.
 const ENDED_WITHIN: Duration = Duration::from_secs(45);
 
-/// How many slow clients there are of each kind.
+/// The number of slow clients of each kind.
 const CLIENTS: usize = 50;
 
 #[test]
@@ -26,7 +26,7 @@ fn client_that_sends_a_byte_a_minute() {
         raw
     };
 
-    // Some stop in the head of the request, others in the body.
+    // Some clients stall in the request head, others in the body.
     let heads: Vec<Raw> = (0..CLIENTS)
         .map(|_| connect(format!("GET /v2/ HTTP/1.1\r\nHost: {host}\r\nX-Slow: y")))
         .collect();
@@ -43,7 +43,7 @@ fn client_that_sends_a_byte_a_minute() {
         uploads.push((upload, connect(head + "xy")));
     }
 
-    // Everybody else is served, and at once.
+    // Other clients are served without delay.
     for seed in 0..20 {
         let content = fixture::random(seed, 50_000);
         let digest = repository.push_blob(&content);
@@ -64,19 +64,19 @@ fn client_that_sends_a_byte_a_minute() {
         if let Some(answer) = raw.try_answer().expect("the request ends in time") {
             answer.refused(408);
         }
-        // What came is kept, and the upload goes on.
+        // The received bytes are kept, and the upload can be resumed.
         assert_eq!(upload.offset(), 2);
         upload.cancel().expect(204);
     }
     assert!(began.elapsed() < ENDED_WITHIN, "{:?}", began.elapsed());
-    // A manifest is bounded as a whole, so that its body may take longer.
+    // A manifest body is bounded as a whole and may take longer to time out, so do not wait for it.
     drop(manifests);
     repository.get_manifest("latest").expect(404);
     check_stored(&registry, 20);
 }
 
-/// One that was answered before has no more time for what it owes: the head of its next request, or
-/// the rest of a body that was refused.
+/// An earlier response does not exempt a client from timeouts, whether it stalls in the head of its
+/// next request or in the rest of a rejected body.
 #[test]
 fn client_that_was_answered_and_stands_still() {
     let registry = Registry::start(Setup::default().variable("ROADSTEAD_IDLE_MS", "1000"));
@@ -97,7 +97,7 @@ fn client_that_was_answered_and_stands_still() {
     }
 }
 
-/// A client that does not read what it asked for holds up nobody but itself.
+/// A client that does not read its response blocks only itself.
 #[test]
 fn client_that_does_not_read() {
     let registry = Registry::start(Setup::default());
@@ -119,7 +119,7 @@ fn client_that_does_not_read() {
         })
         .collect();
     assert!(repository.get_blob(&digest).expect(200).body == content);
-    // Whoever reads on later gets the right bytes.
+    // A client that resumes reading later gets the correct bytes.
     for mut raw in readers.into_iter().take(3) {
         let body = raw.read(content.len()).expect("the rest comes");
         assert!(body == content);

@@ -1,8 +1,9 @@
-//! Start with a configuration that is wrong: an error that says what, where and what to do.
+//! Starting with an invalid configuration gives an error that states the problem, its location and
+//! the fix.
 
 use roadstead_tests::{Registry, Setup};
 
-/// The configuration is refused by `serve`, with these words, and nothing is made on disk.
+/// Checks that `serve` rejects the configuration with these words, and creates nothing on disk.
 #[track_caller]
 fn check_refused(setup: Setup, words: &[&str]) {
     let mut registry = Registry::prepare(setup);
@@ -90,7 +91,7 @@ fn configuration_that_cannot_be_read() {
     assert!(!registry.data().exists());
 }
 
-/// What would change behaviour or protection and is not built yet must not be passed over.
+/// An unsupported setting that would affect behavior or security must not be ignored.
 #[test]
 fn configuration_with_a_protection_that_is_not_there() {
     let setup = Setup::plain().with("middleware", "registry: [{name: x}]");

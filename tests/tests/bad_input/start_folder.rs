@@ -1,4 +1,4 @@
-//! Start with a data folder that cannot be used: an error, and not a byte of it is changed.
+//! Starting with an unusable data directory fails without modifying it.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
@@ -7,7 +7,7 @@ use std::path::Path;
 use roadstead_tests::folder::{files, snapshot};
 use roadstead_tests::{Registry, Setup};
 
-/// A registry that has run, holds an image, and is stopped.
+/// Returns a stopped registry that contains one image.
 fn stopped(setup: Setup) -> Registry {
     let mut registry = Registry::start(setup);
     registry.repository("start/image").push_image("latest", 1);
@@ -15,14 +15,14 @@ fn stopped(setup: Setup) -> Registry {
     registry
 }
 
-/// It does not start, says these words, and changes nothing below the data folder.
+/// Checks that startup fails with these words and leaves the data directory unchanged.
 #[track_caller]
 fn check_refused(registry: &mut Registry, words: &[&str]) {
     let data = registry.data();
     check_refused_at(registry, words, &[&data]);
 }
 
-/// It does not start, says these words, and changes nothing below these folders.
+/// Checks that startup fails with these words and leaves these directories unchanged.
 #[track_caller]
 fn check_refused_at(registry: &mut Registry, words: &[&str], folders: &[&Path]) {
     let look = || {
@@ -46,7 +46,7 @@ fn check_refused_at(registry: &mut Registry, words: &[&str], folders: &[&Path]) 
     }
 }
 
-/// It starts again, and nothing is lost.
+/// Checks that the registry starts again with no data lost.
 #[track_caller]
 fn check_recovered(registry: &mut Registry) {
     registry.run();
@@ -55,7 +55,7 @@ fn check_recovered(registry: &mut Registry) {
     registry.serves();
 }
 
-/// Gives or takes the right to write everything below a folder.
+/// Grants or revokes write permission on a directory tree.
 fn set_writable(folder: &Path, is_writable: bool) {
     let bits = |is_folder: bool| match (is_folder, is_writable) {
         (true, true) => 0o755,
@@ -80,7 +80,7 @@ fn set_writable(folder: &Path, is_writable: bool) {
 
 #[test]
 fn data_folder_read_only() {
-    // Run by somebody who owns nothing there, because root may write everywhere.
+    // Run as a user who does not own the directory, because root bypasses permission checks.
     let mut registry = Registry::prepare(Setup::default().unprivileged());
     fs::create_dir(registry.data()).expect("it can be made");
     set_writable(&registry.data(), false);
@@ -93,7 +93,7 @@ fn data_folder_with_content_read_only() {
     let mut registry = Registry::start_unprivileged(Setup::default());
     registry.repository("start/image").push_image("latest", 1);
     registry.stop();
-    // As a file system is after an error: everything can be read and nothing written.
+    // Simulate a file system that was remounted read-only after an error.
     let is_root = rustix::process::geteuid().is_root();
     if is_root {
         for path in files(&registry.data()) {
@@ -127,7 +127,7 @@ fn data_folder_locked_by_another_process() {
     let registry = Registry::start(Setup::default());
     let text = fs::read_to_string(registry.config()).expect("it is there");
     let mut second = Registry::prepare(Setup::default());
-    // The first one's folder, and the second one's own port.
+    // Use the first registry's directory with the second one's port.
     let own = second.address();
     second.write_config(&text.replace(&registry.address(), &own));
     let ended = second.run_to_end();
@@ -151,7 +151,7 @@ fn data_folder_of_a_newer_format() {
     check_recovered(&mut registry);
 }
 
-/// Overwrites the files of a database whose names match, and gives back what was there.
+/// Overwrites the database files whose names match, and returns their original content.
 fn damage(folder: &Path, is_meant: impl Fn(&str) -> bool) -> Vec<(std::path::PathBuf, Vec<u8>)> {
     let mut saved = Vec::new();
     for path in files(folder) {
@@ -180,8 +180,8 @@ fn restore(saved: Vec<(std::path::PathBuf, Vec<u8>)>) {
     }
 }
 
-/// What is damaged is left as it was, and so are the blobs. The other database may have finished
-/// what it had begun before: that both are whole once the damage is undone shows that it is right.
+/// The damaged database and the blobs are left unchanged. The other database may complete pending
+/// work, which is harmless if both open correctly once the damage is undone.
 #[test]
 fn data_folder_with_a_corrupt_database() {
     let mut registry = stopped(Setup::default());

@@ -1,11 +1,11 @@
-//! Start with a store that is another's: the marker says whose it is.
+//! Starting with a store whose marker is missing, invalid or names another owner.
 
 use std::fs;
 
 use roadstead_tests::folder::{MARKER, snapshot};
 use roadstead_tests::{Registry, Setup};
 
-/// A setup with the metadata beside the store, and not below it.
+/// Returns a setup with the metadata outside the store's directory.
 fn apart() -> Setup {
     Setup::default().with("cluster", "datadir: {folder}/metadata")
 }
@@ -81,7 +81,7 @@ fn store_with_a_marker_and_no_metadata() {
         &mut registry,
         &["belongs to", "has no metadata", "restore", "join"],
     );
-    // And a second try finds what the first one found.
+    // The failed start changed nothing, so a second attempt fails the same way.
     check_refused(&mut registry, &["belongs to", "has no metadata"]);
 }
 

@@ -1,4 +1,4 @@
-//! Start where the system does not give what is needed: a port, file descriptors.
+//! Starting without a required system resource: a port or enough file descriptors.
 
 use std::net::TcpListener;
 

@@ -68,7 +68,8 @@ impl Files {
         assert!(text.expect("a certificate").contains("Version: 1"));
     }
 
-    /// A self-signed CA certificate for the loopback address, with settings that OpenSSL lacks.
+    /// Creates a self-signed CA certificate for the loopback address, with settings that OpenSSL
+    /// lacks.
     fn adjusted(&self, name: &str, adjust: impl FnOnce(&mut CertificateParams)) -> String {
         let mut params = CertificateParams::new(["127.0.0.1".to_owned()]).expect("a name");
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
@@ -87,7 +88,7 @@ impl Files {
         (certificate.expect("a certificate"), key.expect("a key"))
     }
 
-    /// An HTTPS server and its URL.
+    /// Starts an HTTPS server and returns it with its URL.
     fn serve(&self, name: &str, protocol: &str) -> (Receiver, String) {
         let (certificate, key) = self.load(name);
         let mut config = ServerConfig::builder()
@@ -254,8 +255,8 @@ fn a_trusted_certificate_must_match_and_be_valid() {
     }
 }
 
-/// Version 1 certificates: `alice` from the CA, `mallory` from a CA with the same name, and `eve`
-/// from `alice`.
+/// Creates version 1 certificates: `alice` from the CA, `mallory` from a CA with the same name, and
+/// `eve` from `alice`.
 fn version_1_certificates() -> Files {
     let files = Files::new();
     for (ca, name) in [("ca", "alice"), ("impostor", "mallory")] {

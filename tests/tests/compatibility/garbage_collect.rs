@@ -165,7 +165,7 @@ fn job_neither_changes_settings_nor_sends_webhooks() {
 
 #[test]
 fn old_link_elsewhere_does_not_cut_backup_retention_short() {
-    // The job has only the file, which does not set it.
+    // The job reads only the configuration file, which does not set the retention.
     let registry = Registry::start(Setup::default().variable("REGISTRY_GC_BACKUPRETENTION", "6s"));
     let admin = registry.administration();
     let image = registry.repository("app").push_image("v1", 1);

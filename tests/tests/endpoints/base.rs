@@ -1,4 +1,4 @@
-//! end-1 and what lies around the API: `GET /v2/`, `GET /`, health, and paths that mean nothing.
+//! The API base (end-1) and related paths: `GET /v2/`, `GET /`, health probes and unknown paths.
 
 use roadstead_tests::shared;
 
@@ -59,7 +59,7 @@ fn every_answer_has_a_request_id_of_its_own() {
     assert_ne!(first, second);
 }
 
-/// Routes are matched from the end, so that a name may contain what elsewhere is a route.
+/// Routes are matched from the end of the path, so a repository name may contain route segments.
 #[test]
 fn repositories_may_be_named_like_routes() {
     let registry = shared::registry();

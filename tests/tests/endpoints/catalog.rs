@@ -1,4 +1,4 @@
-//! `_catalog`: the repositories, in pages always.
+//! `_catalog`: the repository list, which is always paginated.
 
 use roadstead_tests::{Client, Registry, Setup};
 use serde_json::{Value, json};

@@ -1,4 +1,4 @@
-//! end-5, end-13 and end-14: uploads in chunks, their status, and giving them up.
+//! Chunked uploads, their status and their cancellation (end-5, end-13 and end-14).
 
 use roadstead_tests::{Upload, fixture, shared};
 
@@ -83,7 +83,7 @@ fn chunks_of_one_byte_are_counted() {
     upload.put(digest.as_str(), b"").expect(201);
 }
 
-/// Chunks that end inside a hash block, or on its edge, must not disturb the digest.
+/// The digest must be correct whether a chunk ends inside a hash block or on its boundary.
 #[test]
 fn any_split_gives_the_same_blob() {
     let (repository, _registry) = shared::repository("chunked/splits");
@@ -116,7 +116,7 @@ fn upload_that_is_given_up_is_unknown() {
     }
 }
 
-/// An upload knows its place: `Location` of an earlier answer serves as well.
+/// The offset is stored on the server, so the `Location` of an earlier response still works.
 #[test]
 fn earlier_location_goes_on_serving() {
     let (repository, _registry) = shared::repository("chunked/earlier");
