@@ -1,4 +1,5 @@
-//! The life of a node: first start, restart, crash, shutdown, and what operators see of it.
+//! A node's lifecycle: first start, restart, crash and shutdown, and its logs, metrics and health
+//! checks.
 
 mod lifecycle {
     mod command_line;

@@ -1,4 +1,5 @@
-//! end-9 and end-10: what is deleted is gone at once, and nothing else is.
+//! Deleting manifests, tags and blobs (end-9 and end-10) takes effect immediately and affects
+//! nothing else.
 
 use roadstead_tests::{fixture, shared};
 
@@ -39,7 +40,7 @@ fn deleted_manifest_takes_its_tags_along() {
     refusal
         .refused(404, "MANIFEST_UNKNOWN")
         .names(digest.as_str());
-    // Its blobs stay, and it may come back.
+    // The manifest's blobs remain, and it can be pushed again.
     repository
         .get_blob(&fixture::digest(&image.layers[0]))
         .expect(200);
@@ -47,7 +48,7 @@ fn deleted_manifest_takes_its_tags_along() {
     repository.get_manifest(&digest).expect(200);
 }
 
-/// More tags than are removed in one step: the manifest is gone at once all the same.
+/// The manifest disappears immediately even if it has more tags than one step removes.
 #[test]
 fn manifest_with_many_tags_is_gone_at_once() {
     let (repository, _registry) = shared::repository("delete/many-tags");
@@ -93,7 +94,7 @@ fn deleted_blob_is_gone_at_once() {
     let refusal = repository.delete_blob(&digest);
     refusal.refused(404, "BLOB_UNKNOWN").names(digest.as_str());
     assert_eq!(other.get_blob(&digest).expect(200).body, content);
-    // And it may come back, also when nobody else has it any more.
+    // The blob can be pushed again, even after every repository has deleted it.
     other.delete_blob(&digest).expect(202);
     other.head_blob(&digest).expect(404);
     repository.push_blob(&content);
@@ -111,7 +112,7 @@ fn blob_that_a_manifest_needs_stays() {
         refusal.names(manifest.as_str());
         repository.get_blob(&digest).expect(200);
     }
-    // Without its tag the manifest still needs it; without the manifest nobody does.
+    // An untagged manifest still references the blob. Once the manifest is deleted, nothing does.
     let layer = fixture::digest(&image.layers[0]);
     repository.delete_manifest("latest").expect(202);
     repository.delete_blob(&layer).refused(405, "UNSUPPORTED");

@@ -1,10 +1,10 @@
-//! What every answer carries, and what an operator adds to it; HTTP/2 without TLS.
+//! Standard and operator-configured response headers, and HTTP/2 without TLS.
 
 use reqwest::Version;
 use roadstead_tests::{Registry, Setup, fixture, shared};
 
-/// The client checks the API version and the request id of every answer that it reads (see
-/// `Answer::check_promises`); here every kind of answer is asked for once.
+/// The test client checks the API version and request ID of every response (see
+/// `Answer::check_promises`). This test provokes each kind of response once.
 #[test]
 fn every_kind_of_answer_carries_version_and_request_id() {
     let (repository, registry) = shared::repository("headers/every");
@@ -63,7 +63,7 @@ fn headers_of_the_operator_are_on_every_answer() {
     }
 }
 
-/// A page of another host may delete only if the answer to this says so.
+/// A cross-origin page may send `DELETE` only if the preflight response allows it.
 #[test]
 fn browsers_may_ask_what_they_may_send() {
     let headers = "headers:\n  Access-Control-Allow-Methods: ['HEAD, GET, DELETE']";
@@ -101,14 +101,14 @@ fn http2_without_tls_is_spoken_where_it_is_enabled() {
     upload.chunk(5, b"x").expect(416);
     assert_eq!(upload.offset(), 100_000);
     upload.cancel().expect(204);
-    // The same port still speaks HTTP/1.1.
+    // The same port still serves HTTP/1.1.
     let answer = registry.client().get("/v2/").expect(200);
     assert_eq!(answer.version, Version::HTTP_11);
 }
 
 #[test]
 fn http2_without_tls_is_not_spoken_elsewhere() {
-    // Its own: a load balancer before several nodes may speak it.
+    // Not the shared registry, whose load balancer may support HTTP/2 without TLS.
     let registry = Registry::start(Setup::default());
     let request = registry.client().by_http2().request("GET", "/v2/");
     assert!(request.try_send().is_err(), "HTTP/2 was answered");

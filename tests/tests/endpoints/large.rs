@@ -1,5 +1,4 @@
-//! end-2 over HTTP/1.1: bodies that go from a file to the client past the server's memory, and
-//! what follows them on the same connection.
+//! Zero-copy blob downloads over HTTP/1.1 (end-2), and subsequent requests on the same connection.
 
 use std::fs::File;
 use std::path::PathBuf;
@@ -10,10 +9,10 @@ use roadstead_tests::wait::{self, LONG};
 use roadstead_tests::{Registry, Setup, fixture, folder, shared};
 use rustix::fs::Advice;
 
-/// More than the kernel's buffers between two sockets take.
+/// Larger than the kernel's socket buffers.
 const LARGE: usize = 40 << 20;
 
-/// Several times what is sent at once, and no multiple of anything.
+/// Several times the size of one send, and not aligned to any block size.
 const ODD: usize = (9 << 20) + 12_345;
 
 fn request(method: &str, repository: &str, digest: &Digest, lines: &[&str]) -> String {
@@ -31,7 +30,7 @@ fn check(answer: &RawAnswer, status: u16, expected: &[u8]) {
     assert!(answer.body == expected, "other bytes came");
 }
 
-/// The file of the only object that is as large as that.
+/// Returns the file of the only object with this length.
 #[track_caller]
 fn object(registry: &Registry, length: usize) -> PathBuf {
     let is_meant = |path: &PathBuf| {
@@ -45,7 +44,7 @@ fn object(registry: &Registry, length: usize) -> PathBuf {
     object
 }
 
-/// How often the bodies of objects were read into the server's memory.
+/// Returns the metric line that counts object bodies read into the server's memory.
 fn bodies_read(registry: &Registry) -> String {
     let text = registry.settled_metrics();
     let mut lines = text.lines().filter(|line| {
@@ -130,7 +129,7 @@ fn connection_that_is_to_close_does_so_after_the_whole() {
         check(&raw.answer(), 200, &content);
         assert_eq!(raw.rest(), (Vec::new(), true));
     }
-    // Who has said all is still answered.
+    // A client that half-closes the connection still gets its response.
     let mut raw = Raw::connect(&registry.address());
     raw.send(request("GET", "large/close", &digest, &[]));
     raw.end();
@@ -206,7 +205,7 @@ fn log_says_how_much_a_client_took() {
     let bytes: usize = bytes.expect("the bytes are a number");
     assert!((taken..LARGE).contains(&bytes), "{line}");
 
-    // Nobody else notices, and who takes all is logged with all.
+    // Other clients are unaffected, and a complete download is logged with its full size.
     let mut raw = Raw::connect(&registry.address());
     let lines = ["User-Agent: stays", "Range: bytes=10-"];
     raw.send(request("GET", "large/broken", &digest, &lines));
@@ -236,7 +235,7 @@ fn file_that_ends_too_early_breaks_the_connection() {
         .open(object(&registry, LARGE))
         .expect("the object can be opened");
     object.set_len(kept as u64).expect("it can be cut");
-    // The client sees an end before the promised one, and no second answer.
+    // The client sees the body end early, and gets no second response.
     raw.send("GET /v2/ HTTP/1.1\r\nHost: here\r\n\r\n");
     let (body, _) = raw.rest();
     assert!(body.len() <= kept && body[..] == content[..body.len()]);

@@ -1,8 +1,8 @@
-//! Where answers lead to: prefix, host, relative addresses, and what proxies say of themselves.
+//! `Location` headers: the prefix, the configured host, relative URLs and forwarding headers.
 
 use roadstead_tests::{Client, Registry, Setup, fixture, shared};
 
-/// The `Location` of a new upload of repository `a` for a request with these headers.
+/// Starts an upload in repository `a` with these request headers, and returns its `Location`.
 #[track_caller]
 fn location(client: &Client, headers: &[(&str, &str)]) -> String {
     let request = client.request("POST", "/v2/a/blobs/uploads/");
@@ -56,7 +56,7 @@ fn location_is_where_a_proxy_says_that_the_client_came_to() {
             ],
             "https://public.example.org:8443".to_owned(),
         ),
-        // Of several proxies the first is the one that the client knows.
+        // With several proxies, the first value is the one that the client used.
         (
             vec![
                 ("x-forwarded-proto", "https, http"),
@@ -91,7 +91,7 @@ fn location_is_where_a_proxy_says_that_the_client_came_to() {
     }
 }
 
-/// What comes from a client must not become a header of the answer unseen.
+/// Client input must not be copied into a response header without validation.
 #[test]
 fn forwarded_nonsense_is_ignored() {
     let registry = shared::registry();
@@ -138,7 +138,7 @@ fn host_of_the_operator_goes_before_all() {
     assert_eq!(answer.header("location"), expected);
 }
 
-/// The paths that clients know need not be those of the requests that a proxy makes of theirs.
+/// A proxy may rewrite paths, so the public path can differ from the prefix that the registry sees.
 #[test]
 fn host_of_the_operator_is_all_that_comes_before() {
     for host in ["https://registry.example.org", "https://example.org/images"] {
@@ -157,7 +157,7 @@ fn locations_are_relative_where_the_operator_wants_it() {
     for headers in [&[][..], &forwarded] {
         check_begins(&location(&client, headers), "", &format!("{headers:?}"));
     }
-    // And they can be followed all the way.
+    // Relative locations work for a complete push.
     let repository = client.repository("locations/relative");
     let content = fixture::random(1, 2000);
     let digest = fixture::digest(&content);

@@ -1,11 +1,11 @@
-//! end-7: manifests are pushed by tag and by digest, and stay what they were.
+//! Pushing manifests by tag and by digest (end-7). They are stored unchanged.
 
 use roadstead_proto::media_type::OCI_IMAGE_MANIFEST;
 use roadstead_tests::fixture::{self, CONFIG, FOREIGN_LAYER, LAYER};
 use roadstead_tests::shared;
 use serde_json::json;
 
-/// The largest manifest that is accepted.
+/// The maximum manifest size.
 const BYTES_MAX: usize = 4 << 20;
 
 #[test]
@@ -119,7 +119,7 @@ fn overwritten_manifest_stays_under_its_digest() {
     assert_eq!(answer.body, first.bytes());
 }
 
-/// The bytes are stored, not what they mean: white space and order stay.
+/// The exact bytes are stored, so whitespace and field order are preserved.
 #[test]
 fn manifest_comes_back_byte_for_byte() {
     let (repository, _registry) = shared::repository("manifests/bytes");
@@ -302,7 +302,7 @@ fn manifest_may_have_thousands_of_layers() {
     assert!(repository.get_manifest("latest").expect(200).body == image.bytes());
 }
 
-/// Whichever comes last wins, and none is lost or torn.
+/// The last push wins, and no manifest is lost or corrupted.
 #[test]
 fn pushes_of_one_tag_at_once_end_with_one_of_them() {
     let (repository, _registry) = shared::repository("manifests/at-once");

@@ -1,4 +1,4 @@
-//! What an operator can turn off: deletes, and every change at all.
+//! Operating modes: deletes disabled, read-only, and in-memory storage.
 
 use roadstead_tests::{Registry, Setup, fixture};
 
@@ -19,7 +19,7 @@ fn without_deletes_content_stays() {
     repository.get_manifest("latest").expect(200);
     repository.get_manifest(&manifest).expect(200);
     repository.get_blob(&blob).expect(200);
-    // An upload is not content yet.
+    // Canceling an upload does not count as a delete.
     let upload = repository.start_upload();
     upload.cancel().expect(204);
 }

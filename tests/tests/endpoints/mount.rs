@@ -1,4 +1,4 @@
-//! end-11: a blob of one repository is linked into another without sending its bytes.
+//! Mounting a blob from one repository into another without uploading it (end-11).
 
 use roadstead_proto::Digest;
 use roadstead_tests::{Answer, Repository, fixture, shared};

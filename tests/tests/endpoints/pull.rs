@@ -1,4 +1,4 @@
-//! end-2 and end-3: blobs and manifests are served as they were pushed, with all that caches need.
+//! Blobs and manifests are served as pushed, with caching headers (end-2 and end-3).
 
 use roadstead_proto::media_type::{DOCKER_MANIFEST, OCI_IMAGE_INDEX, OCI_IMAGE_MANIFEST};
 use roadstead_tests::{Answer, fixture, shared};
@@ -107,7 +107,7 @@ fn manifest_is_served_by_tag_and_by_digest() {
     }
 }
 
-/// Never converted, no platform picked, no 406.
+/// The registry does not convert the manifest, select a platform or return 406.
 #[test]
 fn manifest_is_served_as_stored_whatever_accept_says() {
     let (repository, _registry) = shared::repository("pull/accept");
@@ -156,7 +156,7 @@ fn manifest_of_a_repository_that_does_not_exist_is_404() {
     repository.head_manifest("latest").expect(404);
 }
 
-/// A registry that is no proxy may ignore `ns`.
+/// A registry that is not a proxy may ignore `ns`.
 #[test]
 fn name_of_an_upstream_does_not_disturb() {
     let (repository, _registry) = shared::repository("pull/ns");

@@ -1,4 +1,4 @@
-//! end-4 and end-6: blobs are pushed whole, the ways that clients do it.
+//! Monolithic blob pushes in the ways that real clients make them (end-4 and end-6).
 
 use roadstead_tests::raw::Raw;
 use roadstead_tests::{Answer, Repository, fixture, shared};
@@ -28,7 +28,7 @@ fn upload_begins_with_a_place_to_go_on_at() {
     repository.upload(&answer).cancel().expect(204);
 }
 
-/// As containerd and BuildKit push.
+/// This is how containerd and BuildKit push.
 #[test]
 fn blob_is_pushed_by_post_and_put() {
     let (repository, _registry) = shared::repository("push/put");
@@ -38,7 +38,8 @@ fn blob_is_pushed_by_post_and_put() {
     check_created(&repository, answer, digest.as_str(), &content);
 }
 
-/// As Docker pushes: the whole layer in one `PATCH` of unknown length, then an empty `PUT`.
+/// This is how Docker pushes: the whole layer in one `PATCH` of unknown length, then an empty
+/// `PUT`.
 #[test]
 fn blob_is_pushed_by_a_stream_and_an_empty_put() {
     let (repository, _registry) = shared::repository("push/stream");
@@ -172,7 +173,7 @@ fn blob_may_be_pushed_again() {
     }
 }
 
-/// The answer may have been lost: whoever asks again is told the same.
+/// The response may have been lost, so a retry gets the same result.
 #[test]
 fn closing_put_may_be_repeated() {
     let (repository, _registry) = shared::repository("push/repeated");
@@ -224,7 +225,7 @@ fn same_blob_may_be_pushed_at_once() {
     });
 }
 
-/// Clients in Go encode the colon of a digest in a query, and may do so in a path.
+/// Go clients percent-encode the colon of a digest in a query, and may do so in a path.
 #[test]
 fn colon_of_a_digest_may_be_encoded() {
     let (repository, _registry) = shared::repository("push/encoded");
@@ -244,7 +245,7 @@ fn colon_of_a_digest_may_be_encoded() {
     repository.request("POST", &mount).send().expect(201);
 }
 
-/// Some clients ask before they send much.
+/// Some clients send `Expect: 100-continue` before a large body.
 #[test]
 fn body_is_asked_for() {
     let registry = shared::registry();

@@ -1,4 +1,4 @@
-//! end-2 with `Range`: parts of a blob, and what a part of something that changed must not be.
+//! Blob pulls with `Range`, including conditional ranges (end-2).
 
 use roadstead_tests::{Answer, Repository, fixture, shared};
 
@@ -25,7 +25,7 @@ fn part_of_a_blob_is_served() {
         ("bytes=0-", 0, 999),
         ("bytes=-1", 999, 999),
         ("bytes=-100", 900, 999),
-        // What lies past the end is cut off, as RFC 9110 says.
+        // A range that extends past the end is clamped, as RFC 9110 requires.
         ("bytes=900-5000", 900, 999),
         ("bytes=-5000", 0, 999),
         ("bytes=999-18446744073709551615", 999, 999),
@@ -60,7 +60,7 @@ fn part_is_served_only_of_what_the_client_has() {
     for (known, status) in [
         (format!("\"{digest}\""), 206),
         ("\"sha256:other\"".to_owned(), 200),
-        // A weak tag does not say that the bytes are the same.
+        // A weak ETag does not guarantee identical bytes.
         (format!("W/\"{digest}\""), 200),
         ("Wed, 21 Oct 2015 07:28:00 GMT".to_owned(), 200),
     ] {

@@ -1,4 +1,4 @@
-//! end-12: what refers to a manifest: signatures, SBOMs and the like.
+//! The referrers of a manifest, such as signatures and SBOMs (end-12).
 
 use roadstead_proto::Digest;
 use roadstead_proto::media_type::{OCI_IMAGE_INDEX, OCI_IMAGE_MANIFEST};
@@ -58,7 +58,8 @@ fn nothing_refers_to_what_is_unknown() {
     for digest in [fixture::unknown(1), fixture::sha512(b"nobody has this")] {
         assert!(referrers(&repository, &digest, "").is_empty());
         assert!(referrers(&repository, &digest, "?artifactType=a/b").is_empty());
-        // "MUST NOT return a 404": clients would take it for a registry without the API.
+        // "MUST NOT return a 404": clients would conclude that the registry lacks the referrers
+        // API.
         let absent = registry.repository("referrers/never-pushed-to");
         assert!(referrers(&absent, &digest, "").is_empty());
     }
@@ -217,7 +218,7 @@ fn digest_that_is_none_is_refused() {
     }
 }
 
-/// More than fit on any page: whatever the pages are, all of them together are all there are.
+/// However the list is paginated, the pages together contain every referrer.
 #[test]
 fn long_list_is_whole() {
     let (repository, registry) = shared::repository("referrers/many");

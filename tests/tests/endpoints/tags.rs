@@ -1,4 +1,4 @@
-//! end-8: the tags of a repository, whole and in pages.
+//! Listing the tags of a repository, in full and in pages (end-8).
 
 use roadstead_tests::{Client, Registry, Repository, Setup, fixture, shared};
 use serde_json::{Value, json};
@@ -34,7 +34,7 @@ fn strings(list: &Value) -> Vec<String> {
     list.iter().map(text).collect()
 }
 
-/// Follows the links from a page to the last.
+/// Follows `Link` headers to the last page.
 #[track_caller]
 fn pages(client: &Client, repository: &Repository, query: &str, n: &str) -> Vec<Vec<String>> {
     let mut answer = repository.tags(query).expect(200);
@@ -162,7 +162,7 @@ fn size_of_a_page_is_bounded_and_the_whole_list_is_not() {
     }
 }
 
-/// More tags than any page, so that the list cannot come from one.
+/// The list is longer than the maximum page size, so it cannot come from a single page.
 #[test]
 fn long_list_is_whole() {
     let (repository, _registry) = shared::repository("tags/many");

@@ -1,4 +1,4 @@
-//! What a manifest must be like to be accepted, and what the section `validation` changes.
+//! Manifest validation, and the effect of the `validation` configuration section.
 
 use roadstead_proto::media_type::OCI_IMAGE_MANIFEST;
 use roadstead_tests::fixture::{self, CONFIG, FOREIGN_LAYER, LAYER};
@@ -59,7 +59,7 @@ fn absent_children_of_an_index_are_named() {
     repository.get_manifest("index").expect(404);
 }
 
-/// A repository has only what was pushed or mounted there.
+/// A repository contains only the content that was pushed to it or mounted into it.
 #[test]
 fn content_of_another_repository_does_not_count() {
     let registry = shared::registry();
@@ -99,9 +99,9 @@ fn without_validation_content_need_not_be_here() {
         repository.get_manifest("index").expect(200).body,
         index.bytes()
     );
-    // What was not pushed is still not there.
+    // Content that was not pushed still does not exist.
     repository.get_blob(&fixture::unknown(41)).expect(404);
-    // And what is no manifest is still none.
+    // An invalid manifest is still rejected.
     let schema1 = json!({ "schemaVersion": 1, "fsLayers": [] });
     let request = repository.request("PUT", "manifests/schema1");
     request
@@ -175,7 +175,7 @@ fn addresses_of_layers_are_allowed_or_denied_by_expressions() {
     repository.get_manifest("bad").expect(404);
 }
 
-/// Distribution's `platforms`: an index may be sparse where only some platforms are wanted.
+/// Distribution's `platforms` setting allows a sparse index if only some platforms are required.
 #[test]
 fn index_may_lack_platforms_that_are_not_wanted() {
     let wanted = "manifests:\n  indexes:\n    platforms: list\n    platformlist:\n      \

@@ -12,7 +12,7 @@ use tempfile::NamedTempFile;
 
 use super::scenario::{last_error, push, setup};
 
-/// A receiver, its URL and its self-signed certificate.
+/// Starts an HTTPS receiver, and returns it with its URL and self-signed certificate.
 fn https() -> (Receiver, String, NamedTempFile) {
     let issued =
         rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).expect("a certificate");

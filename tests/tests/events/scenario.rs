@@ -14,7 +14,7 @@ pub(super) fn setup(endpoints: Value) -> Setup {
         .with("notifications", &format!("endpoints: {endpoints}"))
 }
 
-/// A manifest without blobs, so that a push is exactly one event.
+/// Returns a manifest without blobs, so that a push is exactly one event.
 pub(super) fn manifest(note: &str) -> Document {
     fixture::index(&[]).with("annotations", json!({ "note": note }))
 }
@@ -28,7 +28,7 @@ pub(super) fn push(registry: &Registry, repository: &str, tags: &[&str]) {
     }
 }
 
-/// The string at a JSON pointer in each item, or an empty one.
+/// Returns the string at a JSON pointer in each item, or an empty string if there is none.
 pub(super) fn column(items: &[Value], pointer: &str) -> Vec<String> {
     let values = items
         .iter()

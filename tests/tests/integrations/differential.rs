@@ -1,4 +1,5 @@
-//! The same requests get the same responses from Distribution, except as the migration guide says.
+//! The same requests get the same responses from Distribution, except as documented in the
+//! migration guide.
 
 use roadstead_tests::{Registry, Setup};
 

@@ -26,7 +26,7 @@ struct Directory {
     ldaps: String,
 }
 
-/// A system program that runs in the authority's temporary directory.
+/// Builds a command for a system program that runs in the authority's temporary directory.
 fn command(ca: &Authority, line: &str) -> Command {
     let mut words = line.split(' ');
     let mut command = Command::new(words.next().expect("a program"));

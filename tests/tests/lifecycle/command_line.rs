@@ -1,4 +1,4 @@
-//! The command line: what each command says, and its exit status.
+//! The output and exit status of CLI commands.
 
 use std::io::Write;
 use std::path::Path;
@@ -6,7 +6,7 @@ use std::process::{Command, Output, Stdio};
 
 use roadstead_tests::process;
 
-/// Runs a command in a folder of its own.
+/// Runs a command in the given working directory.
 fn run(folder: &Path, arguments: &[&str]) -> Output {
     let mut command = process::command();
     let output = command.args(arguments).current_dir(folder).output();

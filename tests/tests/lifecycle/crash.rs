@@ -1,4 +1,4 @@
-//! A crash loses nothing that was acknowledged.
+//! A crash loses no acknowledged write.
 
 use std::fs;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -10,7 +10,7 @@ use roadstead_tests::raw::Raw;
 use roadstead_tests::wait::{self, LONG};
 use roadstead_tests::{Registry, Repository, Setup, fixture};
 
-/// Pushes an image without insisting: the node may be gone at any moment.
+/// Pushes an image, and returns an error instead of panicking if the node is killed.
 fn try_push(repository: &Repository, tag: &str, seed: u64) -> Result<Image, String> {
     let config = format!(r#"{{"seed":{seed}}}"#).into_bytes();
     let layer = fixture::random(seed, 30_000);
@@ -138,7 +138,7 @@ fn upload_goes_on_after_a_crash_in_the_middle_of_a_chunk() {
     raw.send(&content[100_000..300_000]);
     registry.kill();
     registry.run();
-    // What was not acknowledged may be lost; what was may not.
+    // Unacknowledged data may be lost, but acknowledged data must survive.
     let offset = upload.offset();
     assert!((100_000..=300_000).contains(&offset), "{offset}");
     upload.chunk(offset, &content[offset..]).expect(202);
@@ -163,7 +163,8 @@ fn deletes_survive_a_crash() {
     repository.push_image("latest", 3);
 }
 
-/// As after only the objects were copied to a new disk: a new cluster would take them for garbage.
+/// This happens if only the objects were copied to a new disk. A new cluster would collect them as
+/// orphans.
 #[test]
 fn objects_without_a_marker_are_not_taken_over() {
     let mut registry = Registry::start(Setup::default());
@@ -179,7 +180,7 @@ fn objects_without_a_marker_are_not_taken_over() {
     }
 }
 
-/// Whenever the first start is cut short, the next one founds the cluster or goes on with it.
+/// Wherever the first start is interrupted, the next start bootstraps the cluster or resumes it.
 #[test]
 fn crash_in_the_middle_of_the_first_start_is_harmless() {
     type Look = fn(&Registry) -> bool;

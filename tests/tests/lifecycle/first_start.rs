@@ -1,4 +1,4 @@
-//! The first start: what is said, and what holds without a file.
+//! The first start: its log messages, and the defaults without a configuration file.
 
 use reqwest::Version;
 use roadstead_tests::{Registry, Setup, process};
@@ -50,7 +50,7 @@ fn without_a_file_http2_needs_no_tls() {
     registry.client().get("/v2/").expect(200);
 }
 
-/// The environment of Distribution's own compose example.
+/// Uses the environment of Distribution's own Compose example.
 #[test]
 fn environment_of_the_compose_example_works_as_it_is() {
     let setup = Setup::without_file()
@@ -103,7 +103,8 @@ fn file_may_be_named_by_the_environment() {
     registry.repository("first/named").push_blob(b"served");
 }
 
-/// Kubernetes puts such names into the environment of every pod beside a service `registry`.
+/// Kubernetes injects such variables into every pod in a namespace that has a service named
+/// `registry`.
 #[test]
 fn variables_that_mean_nothing_are_warnings() {
     let setup = Setup::without_file()
@@ -134,7 +135,8 @@ fn settings_that_are_not_needed_are_warnings() {
     assert!(!said.contains("sesame"), "the log holds the secret: {said}");
 }
 
-/// Blobs in memory and no folder given: nothing may stay behind in the working folder.
+/// With in-memory storage and no data directory configured, nothing may be left in the working
+/// directory.
 #[test]
 fn registry_in_memory_needs_no_folder() {
     let setup = Setup::without_file().variable("REGISTRY_STORAGE_INMEMORY", "{}");
