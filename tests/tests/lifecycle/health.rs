@@ -1,4 +1,4 @@
-//! Health: what says that a node lives, that it is ready, and why it is not.
+//! Liveness, readiness and configured health checks.
 
 use std::fs;
 use std::net::TcpListener;
@@ -12,7 +12,7 @@ fn report(registry: &Registry) -> Answer {
     Client::new(&registry.debug_address()).get("/debug/health")
 }
 
-/// Waits until the node calls itself unhealthy because of this, and checks what that means.
+/// Waits until the node reports a failed check that mentions `because`, then checks the effects.
 #[track_caller]
 fn check_unhealthy(registry: &Registry, because: &str) {
     wait::until("the check fails", LONG, || {
@@ -27,7 +27,7 @@ fn check_unhealthy(registry: &Registry, because: &str) {
     let client = registry.client();
     client.get("/livez").expect(200);
     client.get("/readyz").expect(503);
-    // As Distribution: every request is refused.
+    // As in Distribution, every API request is rejected.
     client.get("/v2/").refused(503, "UNAVAILABLE");
     let push = client
         .repository("health/push")
@@ -53,7 +53,7 @@ fn healthy_node_has_nothing_to_report() {
     debug.get("/livez").expect(200);
     debug.get("/readyz").expect(200);
     debug.get("/nothing").expect(404);
-    // Operators' pages are not for everybody.
+    // The debug endpoints are not served on the public listener.
     for path in ["/debug/health", "/metrics", "/debug/pprof/", "/debug/vars"] {
         registry.client().get(path).expect(404);
     }

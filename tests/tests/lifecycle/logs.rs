@@ -1,4 +1,4 @@
-//! Logs: an access log as Apache writes it, and events with the id of their request.
+//! The access log in Apache's combined format, and log events with request IDs.
 
 use roadstead_tests::{Registry, Setup};
 use serde_json::Value;
@@ -20,7 +20,7 @@ fn requests_are_logged_as_apache_does() {
     let (_time, rest) = rest.split_once("] ").expect("the time follows");
     let expected = "\"GET /v2/_catalog?n=5 HTTP/1.1\" 200 19 \"http://example.org/\" ";
     assert!(rest.starts_with(expected), "{line}");
-    // A quote of the client's must not end the field.
+    // A quote in a client's header must not terminate the field.
     assert!(!rest.contains("\"black-box \"test\"\""), "{line}");
 }
 
@@ -46,7 +46,7 @@ fn events_carry_the_id_of_their_request() {
     let line = registry.says(&[id]);
     let event: Value = serde_json::from_str(&line).expect("a line is JSON");
     assert!(event.to_string().contains("under-test"), "{event}");
-    // The id that a proxy gave goes through.
+    // A request ID from a proxy is preserved.
     let request = registry.client().request("GET", "/v2/logs/tags/list");
     let answer = request
         .header("x-request-id", "given-by-a-proxy-7")

@@ -1,4 +1,4 @@
-//! Metrics: the names that Distribution's dashboards know, and values that follow what happens.
+//! Metrics use the names that Distribution's dashboards expect, and reflect actual activity.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -7,7 +7,7 @@ use roadstead_tests::asked::ask;
 use roadstead_tests::raw::Raw;
 use roadstead_tests::{Client, Registry, Setup, fixture};
 
-/// Every sample by its name and labels.
+/// Returns every sample by its name and labels.
 #[track_caller]
 fn scrape(registry: &Registry) -> BTreeMap<String, f64> {
     let text = registry.settled_metrics();
@@ -26,7 +26,7 @@ fn scrape(registry: &Registry) -> BTreeMap<String, f64> {
     samples
 }
 
-/// The sum of the samples of this name with all of these labels.
+/// Sums the samples that have this name and all of these labels.
 fn sum(samples: &BTreeMap<String, f64>, name: &str, labels: &[&str]) -> f64 {
     let is_meant = |key: &&String| {
         let own = key.split('{').next() == Some(name);
@@ -116,7 +116,7 @@ fn damage_is_counted_when_somebody_meets_it_and_when_it_is_looked_for() {
     fs::remove_file(lost).expect("an object can be removed");
     assert_eq!(scrape(&registry)["roadstead_damaged_reads_total"], 0.0);
 
-    // By hand, because nowhere else may an answer be 500.
+    // Use a raw request, because the normal test client treats any 500 as a failure.
     let pull = format!("GET /v2/damaged/blobs/{digest} HTTP/1.1\r\nHost: registry\r\n\r\n");
     Raw::ask(&registry.address(), pull).refused(500);
     ask(&registry, &["verify"]).ended(8);

@@ -1,4 +1,4 @@
-//! A restart in order keeps everything.
+//! A graceful restart preserves all state.
 
 use roadstead_tests::{Registry, Setup, fixture};
 
@@ -78,7 +78,7 @@ fn upload_without_a_byte_goes_on() {
     answer.refused(404, "BLOB_UPLOAD_UNKNOWN");
 }
 
-/// The answer to the closing `PUT` may have been lost with the node.
+/// The response to the final `PUT` may have been lost when the node stopped.
 #[test]
 fn closing_put_may_be_repeated_after_a_restart() {
     let mut registry = Registry::start(Setup::default());

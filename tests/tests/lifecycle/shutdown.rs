@@ -1,4 +1,4 @@
-//! A shutdown finishes what is in flight, and does not wait for what never ends.
+//! A shutdown completes in-flight requests, but does not wait indefinitely.
 
 use std::time::{Duration, Instant};
 
@@ -7,13 +7,13 @@ use roadstead_tests::wait::{self, LONG};
 use roadstead_tests::{Client, Registry, Setup, fixture};
 use rustix::process::Signal;
 
-/// More than the kernel's buffers between two sockets take.
+/// Larger than the kernel's socket buffers.
 const LARGE: usize = 40 << 20;
 
-/// How long a shutdown with nothing to wait for may take.
+/// The maximum duration of a shutdown that has nothing to wait for.
 const SOON: Duration = Duration::from_secs(20);
 
-/// Sends the signal and waits until nobody new is let in.
+/// Sends the signal and waits until the node refuses new connections.
 #[track_caller]
 fn begin_shutdown(registry: &Registry, signal: Signal) {
     registry.signal(signal);
@@ -126,7 +126,7 @@ fn closing_put_in_flight_is_finished() {
     assert!(repository.get_blob(&digest).expect(200).body == content);
 }
 
-/// Clients keep connections open for a next request: nobody waits for those.
+/// A shutdown does not wait for idle keep-alive connections.
 #[test]
 fn idle_connections_do_not_hold_it_up() {
     let mut registry = Registry::start(Setup::default());
@@ -144,7 +144,7 @@ fn idle_connections_do_not_hold_it_up() {
     drop((used, unused));
 }
 
-/// Whoever speaks HTTP/2 keeps one connection for as long as it lives.
+/// An HTTP/2 client keeps one connection open for its whole lifetime.
 #[test]
 fn idle_connections_over_http2_do_not_hold_it_up() {
     let mut registry = Registry::start(Setup::default().with("http", "h2c:\n  enabled: true"));
@@ -163,7 +163,7 @@ fn idle_connections_over_http2_do_not_hold_it_up() {
     drop(client);
 }
 
-/// A client that holds a chunk half sent.
+/// Returns a connection that has stalled in the middle of a chunk.
 fn stuck(registry: &Registry) -> Raw {
     let upload = registry.repository("shutdown/stuck").start_upload();
     let host = registry.address();

@@ -1,4 +1,4 @@
-//! Uploads in chunks of every size that matters to parts, by a node that is restarted or killed
+//! Chunked uploads with chunk sizes around the part size, where the node is restarted or killed
 //! between any two requests.
 
 use roadstead_tests::fixture::{self, digest, random};
@@ -9,11 +9,12 @@ use super::stage::{PART_BYTES, Stage, collect_quickly};
 /// What happens to the node between two requests.
 #[derive(Debug, Clone, Copy)]
 enum Between {
-    /// It goes on.
+    /// The node keeps running.
     Nothing,
-    /// It stops in order, and lets go of its uploads.
+    /// The node shuts down gracefully and releases its uploads.
     Restart,
-    /// It is gone at once, and may as well be alive: its uploads are taken over.
+    /// The node is killed without releasing its uploads, so they must be taken over as if it were
+    /// still alive.
     Kill,
 }
 
@@ -28,7 +29,7 @@ fn pass(registry: &mut Registry, between: Between) {
     }
 }
 
-/// Pushes a blob in so many chunks, reads it back, and sees that nothing else is left.
+/// Pushes a blob in `count` chunks, reads it back, and checks that the store has no leftovers.
 #[track_caller]
 fn chunks_make_a_blob(size: usize, count: usize, between: Between) {
     let place = Place::fresh();
@@ -42,15 +43,15 @@ fn chunks_make_a_blob(size: usize, count: usize, between: Between) {
         pass(&mut registry, between);
         let start = number * size;
         if start > 1 {
-            // An offset that was acknowledged survives whatever happened.
+            // An acknowledged offset survives any interruption.
             assert_eq!(upload.offset(), start);
         }
         let answer = upload.chunk(start, chunk).expect(202);
         let range = format!("0-{}", start + chunk.len() - 1);
         assert_eq!(answer.header("range"), range);
     }
-    // Named by a manifest, or it would be collected: two seconds after it is there, which its hash
-    // alone may take.
+    // The blob is collected two seconds after its commit unless a manifest references it. Hashing
+    // can take that long, so build the manifest first.
     let config = b"{}";
     let described = fixture::descriptor(fixture::CONFIG, config);
     let layer = fixture::descriptor(fixture::LAYER, &content);
@@ -98,7 +99,7 @@ fn chunks_of_100_mib() {
     chunks_make_a_blob_whatever_is_between(100 << 20, 3);
 }
 
-/// The bytes of a body that broke off are kept as far as they were acknowledged, and no further.
+/// The bytes of an interrupted body are kept exactly up to the acknowledged offset.
 #[test]
 fn chunk_that_breaks_off_is_gone_on_with() {
     let place = Place::fresh();

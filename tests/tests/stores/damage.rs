@@ -1,4 +1,4 @@
-//! Objects that somebody removed or cut short behind the registry's back.
+//! Objects that were deleted, truncated or extended outside the registry.
 
 use roadstead_proto::Digest;
 use roadstead_tests::fixture::random;
@@ -9,7 +9,7 @@ use super::stage::{PART_BYTES, Stage};
 
 const NAME: &str = "damage/app";
 
-/// The key under which the blob of this size lies.
+/// Returns the key of the only object with this size.
 #[track_caller]
 pub(super) fn key(place: &Place, size: usize) -> String {
     let objects = place.objects();
@@ -23,9 +23,10 @@ pub(super) fn key(place: &Place, size: usize) -> String {
     object.key.clone()
 }
 
-/// A pull fails before the first byte, and says what is wrong; so does a part of it.
+/// Asserts that full and ranged pulls fail before the first byte, with an error that explains why.
 ///
-/// By hand, because nowhere else may an answer be 500: here the store is to blame, for good.
+/// Uses raw requests, because the normal test client treats any 500 as a failure. Here it is
+/// correct: the store has permanently lost the data.
 #[track_caller]
 fn is_refused(registry: &Registry, digest: &Digest) {
     for range in ["", "Range: bytes=0-99\r\n"] {
@@ -35,7 +36,7 @@ fn is_refused(registry: &Registry, digest: &Digest) {
         assert!(text.contains(digest.as_str()), "{text}");
         assert!(text.contains("missing or damaged"), "{text}");
     }
-    // Whoever operates it can find out.
+    // The damage is logged for the operator.
     registry.says(&["damaged", digest.as_str()]);
     registry.serves();
 }

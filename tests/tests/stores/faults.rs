@@ -1,5 +1,5 @@
-//! Pushes and pulls of every size through a store that fails at random: what was acknowledged is
-//! there, what was refused was refused clearly, nothing hangs, and nothing stays behind.
+//! Pushes and pulls of all sizes against a store that fails at random. Acknowledged blobs must
+//! exist, failures must be explicit, no request may hang, and no data may leak.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -14,31 +14,31 @@ use roadstead_tests::{Answer, Chance, Place, Proxy, Registry, Repository};
 use super::seed;
 use super::stage::{PART_BYTES, Stage, collect_quickly, purge_quickly};
 
-/// Pushes and pulls together.
+/// The total number of pushes and pulls.
 const OPERATIONS: usize = 200;
 const CLIENTS: usize = 4;
-/// Of a hundred requests to the store.
+/// The percentage of store requests that get a fault.
 const SPOILED: usize = 8;
 const STALL: Duration = Duration::from_millis(400);
 
 const CONFIG: &[u8] = b"{}";
 
 const KIB: usize = 1 << 10;
-/// 1 KiB doubled so often is more than 100 MiB.
+/// 1 KiB doubled this many times exceeds 100 MiB.
 const DOUBLINGS: usize = 17;
 const SIZE_MAX: usize = 100 << 20;
 
-/// The longest that one request may take, time-outs and repetitions included.
+/// The maximum duration of one request, including the registry's timeouts and retries.
 const ANSWERED_WITHIN: Duration = Duration::from_secs(60);
 
-/// A blob that was acknowledged.
+/// A blob whose push was acknowledged.
 #[derive(Debug, Clone)]
 struct Blob {
     digest: Digest,
     size: usize,
 }
 
-/// What all clients came to.
+/// The outcomes of the clients' operations.
 #[derive(Debug, Default)]
 struct Counts {
     pushed: usize,
@@ -74,7 +74,7 @@ impl Worker<'_> {
         (self.blobs, self.counts)
     }
 
-    /// As likely small as large.
+    /// Picks a size on a logarithmic scale, so that small and large blobs are equally likely.
     fn size(&mut self) -> usize {
         let base = KIB << self.chance.below(DOUBLINGS);
         (base + self.chance.below(base)).min(SIZE_MAX)
@@ -100,7 +100,8 @@ impl Worker<'_> {
         self.blobs.push(Blob { digest, size });
     }
 
-    /// Pushes with these chunks by `PATCH` and the rest by `PUT`; `None` when that was refused.
+    /// Sends these chunks with `PATCH` and the rest with `PUT`. Returns `None` if the push was
+    /// rejected.
     fn send(&mut self, content: &[u8], digest: &Digest, chunks: &[usize]) -> Option<()> {
         let repository = self.repository.clone();
         let begin = || repository.request("POST", "blobs/uploads/").send();
@@ -109,7 +110,7 @@ impl Worker<'_> {
         let mut start = 0;
         for size in chunks {
             let chunk = &content[start..start + size];
-            // A chunk of nothing has no range.
+            // An empty chunk has no valid range.
             if !chunk.is_empty() {
                 self.timed(|| upload.chunk(start, chunk)).taken(202)?;
             }
@@ -128,7 +129,7 @@ impl Worker<'_> {
         let answer = request.try_send();
         self.took(began.elapsed());
         match answer {
-            // It came in part and was broken off: the client has seen that.
+            // The response was aborted partway, which the client can detect.
             Err(_) => self.counts.pulls_broken += 1,
             Ok(answer) if answer.status == 200 => {
                 assert_eq!(digest(&answer.body), blob.digest, "other bytes came back");
@@ -155,7 +156,7 @@ impl Worker<'_> {
 }
 
 trait Taken {
-    /// The answer, if it is this status; `None` if it is a clear refusal for the time being.
+    /// Returns the response if it has this status, or `None` if it is a 503 `UNAVAILABLE`.
     fn taken(self, status: u16) -> Option<Answer>;
 }
 
@@ -198,7 +199,7 @@ fn repository(registry: &Registry, client: usize) -> Repository {
     registry.repository(&format!("faults/{client}"))
 }
 
-/// Has the clients work. Returns what each was promised, and what they came to together.
+/// Runs the clients. Returns each client's acknowledged blobs, and the combined counts.
 fn work(registry: &Registry, chance: &mut Chance) -> (Vec<Vec<Blob>>, Counts) {
     let left = AtomicUsize::new(OPERATIONS);
     let mut counts = Counts::default();
@@ -224,7 +225,7 @@ fn work(registry: &Registry, chance: &mut Chance) -> (Vec<Vec<Blob>>, Counts) {
     (promised, counts)
 }
 
-/// Reads everything back, and names it in a manifest, so that it stays.
+/// Verifies every blob, and references them all from a manifest so that they are not collected.
 fn keep(repository: &Repository, blobs: &[Blob]) {
     let mut layers = Vec::new();
     for blob in blobs {
@@ -253,7 +254,7 @@ fn acknowledged_blobs_survive_a_store_that_fails_at_random() {
     for (client, blobs) in promised.iter().enumerate() {
         keep(&repository(&registry, client), blobs);
     }
-    // A store that fails now and then is no reason to fail as often.
+    // Retries must hide most of the store's failures.
     assert!(counts.pushed > 2 * counts.refused, "{counts:?}");
     assert!(
         counts.pulled > 2 * (counts.pulls_refused + counts.pulls_broken),
@@ -264,7 +265,7 @@ fn acknowledged_blobs_survive_a_store_that_fails_at_random() {
         assert!(times > 0, "{fault:?} was never tried");
     }
 
-    // The collector flat out from here on: uploads that failed, and what their ends left.
+    // Run GC at full speed to clean up the failed uploads and their leftovers.
     collect_quickly(&mut registry);
     purge_quickly(&mut registry);
     registry.restart();
@@ -276,8 +277,8 @@ fn acknowledged_blobs_survive_a_store_that_fails_at_random() {
 mod s3 {
     use super::*;
 
-    /// Nodes that start together each write and delete a test object. The directory
-    /// goes with its last object, and versitygw refuses who writes into it at that moment.
+    /// Nodes that start together each write and delete a probe object. versitygw removes the
+    /// directory with its last object, and rejects writes into it at that moment.
     #[test]
     fn write_that_conflicts_with_a_delete_is_repeated() {
         let place = Place::fresh();

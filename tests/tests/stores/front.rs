@@ -1,4 +1,5 @@
-//! A loopback server in front of a store, which can answer a request itself or edit the response.
+//! A loopback server in front of a store, which can respond to a request itself or edit the
+//! response.
 
 use std::io::{self, BufRead, BufReader, Read, Write};
 use std::net::{TcpListener, TcpStream};
@@ -32,7 +33,7 @@ impl Request {
         found.map(|(_, value)| value)
     }
 
-    /// A decoded query parameter.
+    /// Returns a decoded query parameter.
     pub(super) fn query(&self, name: &str) -> Option<String> {
         let target = self.head.split(' ').nth(1)?;
         let url = reqwest::Url::parse(&format!("http://localhost{target}")).ok()?;
@@ -40,7 +41,7 @@ impl Request {
         found.map(|(_, value)| value.into_owned())
     }
 
-    /// The store's whole response.
+    /// Forwards the request and returns the store's complete response.
     pub(super) fn forward(&self) -> Vec<u8> {
         let mut store = TcpStream::connect(&self.store).expect("a running store");
         let head = format!("{}\r\nConnection: close\r\n\r\n", self.head);
@@ -58,7 +59,7 @@ pub(super) fn response(status: &str, body: &str) -> Vec<u8> {
         .into()
 }
 
-/// The same place, reached through a server that runs until the process exits.
+/// Returns the same bucket root, reached through a server that runs until the process exits.
 pub(super) fn behind(
     place: &Place,
     respond: impl Fn(Request) -> Vec<u8> + Send + Sync + 'static,

@@ -11,7 +11,7 @@ use roadstead_tests::{Place, Registry, fixture};
 
 use super::stage::Stage;
 
-/// Writes a configuration of Distribution for a place, and returns its path.
+/// Writes a Distribution configuration for a bucket root, and returns its path.
 fn write_config(place: &Place, directory: &Path) -> String {
     let (path, storage) = (
         directory.join("distribution.yml"),

@@ -12,7 +12,8 @@ use roadstead_tests::{Place, Proxy, Registry, wait};
 use super::contract::{DIFFERENCES, open};
 use super::stage::{PART_BYTES, Stage};
 
-/// A proxy that rejects a completion unless `accepts` it, given the sizes of the uploaded parts.
+/// Starts a proxy that rejects a completion unless `accepts` allows it, given the sizes of the
+/// uploaded parts.
 fn enforcing(place: &Place, accepts: fn(&Seen, Vec<u64>) -> bool) -> Proxy {
     let proxy = Proxy::before(place.bucket.address());
     let mut uploads = BTreeMap::<String, BTreeMap<u32, u64>>::new();

@@ -36,7 +36,7 @@ impl Mock {
         }
     }
 
-    /// An OAuth server whose tokens, `token-0`, `token-1` and so on, expire immediately.
+    /// Starts an OAuth server whose tokens, `token-0`, `token-1` and so on, expire immediately.
     pub(super) fn oauth() -> Self {
         Self::start(|number, _| {
             let token = format!("token-{number}");
@@ -46,7 +46,8 @@ impl Mock {
         })
     }
 
-    /// A storage service that asks for a retry until the token is renewed, and then denies access.
+    /// Starts a storage service that returns 503 until the token is renewed, and then denies
+    /// access.
     pub(super) fn awaiting_renewal() -> Self {
         Self::start(|_, request| {
             let status = if request.contains("Bearer token-1") {

@@ -19,7 +19,7 @@ mod minio {
         </ObjectLockConfiguration>";
     const RETENTION_MD5: &str = "bAtV4GhRHjlhyrqo+OfhYg==";
 
-    /// A place in a new bucket that supports Object Lock.
+    /// Returns a root in a new bucket that supports Object Lock.
     fn lockable(name: &str) -> Place {
         let mut place = Place::fresh();
         place.bucket.name = format!("{name}-{}", std::process::id());

@@ -21,7 +21,7 @@ fn tagged(tag: &str, value: impl std::fmt::Display) -> String {
     format!("<{tag}>{value}</{tag}>")
 }
 
-/// One page of objects or directories in the format of a driver's service.
+/// Formats one page of objects or directories as the driver's service would.
 fn page(driver: &str, names: &[String], is_delimited: bool, next: Option<&str>) -> String {
     let each = |entry: fn(&String) -> String| names.iter().map(entry).collect::<String>();
     match driver {
@@ -73,7 +73,7 @@ fn s3_page(root: &str, entries: &str, marker: &str, next: Option<&str>) -> Strin
     tagged(root, format!("{is_truncated}{next}{entries}"))
 }
 
-/// The page that a request selects with one of these parameters, and the token of the next.
+/// Returns the page that a request selects with one of these parameters, and the token of the next.
 fn position(request: &Request, parameters: &[&str], is_stuck: bool) -> (usize, Option<String>) {
     let token = parameters.iter().find_map(|name| request.query(name));
     let number = token.map_or(0, |token| token.parse().expect("one of our tokens"));
@@ -81,7 +81,8 @@ fn position(request: &Request, parameters: &[&str], is_stuck: bool) -> (usize, O
     (number, (next < PAGES.len()).then(|| next.to_string()))
 }
 
-/// A store that lists `PAGES` under `paged/`. If `is_stuck`, it never gets past the second page.
+/// Returns a store that lists `PAGES` under `paged/`. If `is_stuck`, it never gets past the second
+/// page.
 fn paged(is_stuck: bool) -> Place {
     let place = Place::fresh();
     let driver = place.bucket.driver().to_owned();
@@ -177,7 +178,7 @@ fn finalizing_refuses_while_a_listing_omits_a_repository() {
             if !is_affected {
                 return request.forward();
             }
-            // A name of the same length that is no repository.
+            // Substitute a name of the same length that is not a repository.
             let listing = String::from_utf8(request.forward()).expect("text");
             listing.replace("/app-d/", "/_none/").into()
         });

@@ -2,7 +2,7 @@
 
 use roadstead_tests::seed::Seed;
 
-/// The one that the environment gives, or a new one.
+/// Returns the seed from the environment, or a new one.
 pub(super) fn take() -> Seed {
     Seed::take("ROADSTEAD_STORES_SEED", "stores")
 }

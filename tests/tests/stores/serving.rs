@@ -1,4 +1,4 @@
-//! What the registry does on every driver.
+//! Registry behavior that must hold on every driver.
 
 use roadstead_tests::fixture::{digest, random};
 use roadstead_tests::proxy::Fault;

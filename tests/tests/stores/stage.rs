@@ -1,4 +1,4 @@
-//! A root of a test's own in the bucket, a registry on it, and a look at what lies there.
+//! Helpers that configure a registry on a test's bucket root and check what is stored there.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -6,13 +6,13 @@ use std::time::Duration;
 use roadstead_proto::Digest;
 use roadstead_tests::{Bucket, Place, Proxy, Registry, Setup, wait};
 
-/// Longer than deletes in the background take, and than the sweep needs for what a crash left.
+/// Longer than background deletes take, and than the sweep needs to remove crash leftovers.
 const QUIET: Duration = Duration::from_secs(90);
 
-/// The smallest parts that stores take, so that blobs of some megabytes have several.
+/// The minimum part size that stores accept, so that a blob of a few megabytes has several parts.
 pub(super) const PART_BYTES: usize = 5 << 20;
 
-/// The collector flat out.
+/// Settings that run GC at full speed.
 const COLLECTION: [(&str, &str); 4] = [
     ("REGISTRY_GC_GRACE", "1s"),
     ("REGISTRY_GC_READINGDELAY", "0s"),
@@ -20,23 +20,23 @@ const COLLECTION: [(&str, &str); 4] = [
     ("REGISTRY_GC_SWEEP", "2s"),
 ];
 
-/// What this suite does with a place in the bucket.
+/// This suite's extension methods for a bucket root.
 pub(super) trait Stage {
-    /// A registry's configuration, which streams blobs itself.
+    /// Returns a setup in which the registry streams blobs itself.
     fn setup(&self) -> Setup;
 
-    /// One that sends clients to the store, as is the default.
+    /// Returns a setup in which the registry redirects clients to the store, which is the default.
     fn redirecting(&self) -> Setup;
 
-    /// The same as `setup` with the store behind the proxy.
+    /// Like `setup`, with the store behind the proxy.
     fn setup_behind(&self, proxy: &Proxy) -> Setup;
 
-    /// The same with a bucket that may be told wrongly, and more lines for the driver.
+    /// Like `setup`, with other, possibly invalid, bucket settings and extra lines for the driver.
     fn setup_by(&self, bucket: &Bucket, lines: &[&str]) -> Setup;
 
-    /// Waits until exactly these blobs lie there, each once, and nothing of any upload.
+    /// Waits until the store has exactly these blobs, each once, and no upload data.
     ///
-    /// Nor anything else: beside the blobs there are the marker, one heartbeat and the archive.
+    /// The only other objects allowed are the marker, one heartbeat and the archive.
     fn holds_exactly(&self, digests: &[Digest]);
 }
 
@@ -97,14 +97,14 @@ impl Stage for Place {
     }
 }
 
-/// Has the collector run flat out from the next start on.
+/// Makes GC run at full speed from the next start on.
 pub(super) fn collect_quickly(registry: &mut Registry) {
     for (name, value) in COLLECTION {
         registry.variable(name, value);
     }
 }
 
-/// Has uploads that nobody goes on with go soon, from the next start on.
+/// Makes abandoned uploads expire quickly from the next start on.
 pub(super) fn purge_quickly(registry: &mut Registry) {
     const PURGING: &str = "REGISTRY_STORAGE_MAINTENANCE_UPLOADPURGING";
     for (name, value) in [("ENABLED", "true"), ("AGE", "2s"), ("INTERVAL", "2s")] {

@@ -6,9 +6,9 @@ use serde_json::{Value, json};
 
 use super::source::{none, root};
 
-/// Each package with those of the project that it may know.
+/// Each package, with the workspace packages that it may depend on.
 const ARROWS: [(&str, &[&str]); 10] = [
-    // It is openraft's, see decision 0012.
+    // This replaces a dependency of openraft; see decision 0012.
     ("base2histogram", &[]),
     ("roadstead-crash", &[]),
     ("roadstead-malloc", &[]),
@@ -45,14 +45,14 @@ const ARROWS: [(&str, &[&str]); 10] = [
     ),
 ];
 
-/// Libraries that only these packages may know.
+/// External libraries, with the only packages that may depend on them.
 const OWNERS: [(&str, &[&str]); 3] = [
     ("openraft", &["roadstead-cluster"]),
     ("rocksdb", &["roadstead-cluster"]),
     ("actix-web", &["roadstead"]),
 ];
 
-/// What is wrong with the dependencies.
+/// Returns the violations of the dependency rules.
 fn arrows(metadata: &Value) -> Vec<String> {
     let mut complaints = Vec::new();
     let none = Vec::new();

@@ -2,13 +2,13 @@
 
 use super::source::{File, files, lines_with, none};
 
-/// Whether a path is `base.rs` or lies in the folder `base/`.
+/// Returns whether a path is `base.rs` or is under the directory `base/`.
 fn is_of(path: &str, base: &str) -> bool {
     let rest = path.strip_prefix(base);
     rest.is_some_and(|rest| rest == ".rs" || rest.starts_with('/'))
 }
 
-/// Files below a path, with words that their code must not have, and why.
+/// Words that the code under a path must not use, and the reason.
 struct Ban {
     base: &'static str,
     words: &'static [&'static str],
@@ -85,7 +85,7 @@ fn bans(files: &[File]) -> Vec<String> {
     complaints
 }
 
-/// Queues without a bound, whatever they are for.
+/// Finds unbounded queues anywhere in production code.
 fn queues(files: &[File]) -> Vec<String> {
     const WORDS: [&str; 4] = [
         "unbounded_channel",

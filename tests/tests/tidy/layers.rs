@@ -43,7 +43,7 @@ fn tokens(code: &str) -> Vec<&str> {
         .collect()
 }
 
-/// The names that code `depth` modules below the crate root imports from that root.
+/// Returns the names that code `depth` modules below the crate root imports from that root.
 fn root_names(code: &str, depth: usize) -> Vec<&str> {
     let tokens = tokens(code);
     let roots = [vec!["crate", ":", ":"], ["super", ":", ":"].repeat(depth)];

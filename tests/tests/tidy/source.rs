@@ -1,29 +1,29 @@
-//! The files of the project, and Rust code without its comments and strings.
+//! Lists the project's files, and strips comments and strings from Rust code.
 //!
-//! Not a parser: it knows just enough of Rust's tokens to tell code from text, and test code from
-//! the rest.
+//! This is not a parser. It recognizes just enough of Rust's tokens to distinguish code from text,
+//! and test code from production code.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-/// A file of the project.
+/// A file in the repository.
 #[derive(Debug, Clone)]
 pub(super) struct File {
-    /// Its path from the root, with `/` between the parts.
+    /// The path relative to the repository root, with `/` separators.
     pub(super) path: String,
-    /// Its text.
+    /// The file's content.
     pub(super) text: String,
 }
 
-/// The root of the project.
+/// Returns the repository root.
 pub(super) fn root() -> PathBuf {
     let package = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
     let found = git(&package, &["rev-parse", "--show-toplevel"]);
     PathBuf::from(found.trim_end())
 }
 
-/// Every text file that is tracked, or would be if it were added.
+/// Returns every text file that is tracked, or is untracked but not ignored.
 pub(super) fn files() -> Vec<File> {
     let root = root();
     let arguments = [
@@ -38,7 +38,7 @@ pub(super) fn files() -> Vec<File> {
     paths.sort_unstable();
     paths.dedup();
     let read = |path: &str| {
-        // A tracked file may be removed and not committed; one that is not text has no lines.
+        // Skip binary files, and tracked files whose deletion is not committed yet.
         let text = String::from_utf8(fs::read(root.join(path)).ok()?).ok()?;
         let path = path.to_owned();
         Some(File { path, text })
@@ -59,14 +59,14 @@ fn git(folder: &Path, arguments: &[&str]) -> String {
     String::from_utf8(output.stdout).expect("paths are text")
 }
 
-/// Panics with every complaint, if there is one.
+/// Panics with all violations, if there are any.
 #[track_caller]
 pub(super) fn none(complaints: Vec<String>) {
     assert!(complaints.is_empty(), "\n{}", complaints.join("\n"));
 }
 
 impl File {
-    /// A file for a test of a rule.
+    /// Creates an in-memory file for testing a rule.
     #[cfg(test)]
     pub(super) fn seeded(path: &str, text: &str) -> Self {
         let (path, text) = (path.to_owned(), text.to_owned());
@@ -77,7 +77,7 @@ impl File {
         self.path.ends_with(".rs")
     }
 
-    /// Whether all of it is tests: by where it lies.
+    /// Returns whether the file contains only test code, judging by its path.
     pub(super) fn is_test(&self) -> bool {
         let path = &self.path;
         path.starts_with("tests/")
@@ -87,12 +87,12 @@ impl File {
             || path.ends_with("/contract.rs")
     }
 
-    /// The text with comments and the content of strings blanked: every token stays where it was.
+    /// Returns the text with comments and literals blanked out. Every token keeps its position.
     pub(super) fn code(&self) -> String {
         Scan::of(&self.text).code
     }
 
-    /// The code without the items that only tests have.
+    /// Returns the code without test-only items.
     pub(super) fn production(&self) -> String {
         if self.is_test() {
             return String::new();
@@ -101,7 +101,7 @@ impl File {
     }
 }
 
-/// Where a word stands in code, as line numbers: whole words only.
+/// Returns the numbers of the lines in which `word` occurs as a whole word.
 pub(super) fn lines_with(code: &str, word: &str) -> Vec<usize> {
     let is_part = |c: char| c.is_alphanumeric() || c == '_';
     let has_word = |line: &str| {
@@ -148,7 +148,7 @@ impl Scan {
         scan
     }
 
-    /// What begins here.
+    /// Classifies the token at the start of `rest`.
     fn token(&self, rest: &[char]) -> Token {
         let is_word = |c: char| c.is_alphanumeric() || c == '_';
         match rest {
@@ -191,7 +191,7 @@ fn block_comment(rest: &[char]) -> usize {
     at
 }
 
-/// A string with escapes whose content begins at `open`.
+/// Scans a string with escapes whose content starts at `open`.
 fn string(rest: &[char], open: usize) -> Token {
     let mut at = open;
     while at < rest.len() {
@@ -205,7 +205,8 @@ fn string(rest: &[char], open: usize) -> Token {
     Token::Blank(length)
 }
 
-/// `b"`, `c"`, `r"`, `br#"` and so on, or a word that only begins like one.
+/// Scans a prefixed string such as `b"`, `c"`, `r"` or `br#"`, or an identifier that only starts
+/// like one.
 fn prefixed(rest: &[char]) -> Token {
     let letters = rest
         .iter()
@@ -231,7 +232,7 @@ fn prefixed(rest: &[char]) -> Token {
     Token::Blank(length)
 }
 
-/// Blanks every item behind `#[cfg(test)]`, up to its semicolon or closing brace.
+/// Blanks every item marked `#[cfg(test)]`, up to its semicolon or closing brace.
 fn without_tests(code: &str) -> String {
     const MARK: &str = "#[cfg(test)]";
     let mut rest = code;

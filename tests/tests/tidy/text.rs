@@ -1,8 +1,8 @@
-//! What no file of the project may hold, whatever its kind.
+//! Text that no file in the repository may contain.
 
 use super::source::{File, files, none};
 
-/// Package registries: their ordinary clients know where they are.
+/// Package registry hosts. Their standard clients need no explicit URL.
 const REGISTRIES: [&str; 9] = [
     concat!("crates", ".io"),
     concat!("py", "pi.org"),
@@ -15,7 +15,7 @@ const REGISTRIES: [&str; 9] = [
     concat!("maven", ".org"),
 ];
 
-/// Folders of one machine.
+/// Machine-specific directories.
 const MACHINE: [&str; 3] = [
     concat!("/wo", "rk"),
     concat!("/ro", "ot"),
@@ -45,7 +45,8 @@ fn registries(files: &[File]) -> Vec<String> {
     })
 }
 
-/// A path that begins at the root of one machine, and is not part of a longer one.
+/// Finds absolute paths that start with a machine-specific directory. Matches inside a longer path
+/// are allowed.
 fn machine_paths(files: &[File]) -> Vec<String> {
     let begins = |before: Option<char>| {
         before.is_none_or(|c| !(c.is_alphanumeric() || "._-}>)*$/]".contains(c)))

@@ -1,4 +1,5 @@
-//! A store that is down, or that hangs: 503 with `Retry-After`, never 404, and the node says so.
+//! While the store is down or hangs, the node returns 503 with `Retry-After`, never 404, and
+//! reports the outage.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -14,10 +15,10 @@ use roadstead_tests::{Place, Proxy, Registry, Repository};
 
 use crate::stores::stage::{PART_BYTES, Stage};
 
-/// The longest that anybody waits for an answer while the store gives none.
+/// The maximum response time while the store does not respond.
 const ANSWERED_WITHIN: Duration = Duration::from_secs(55);
 
-/// A registry whose store can be spoiled.
+/// Starts a registry whose store is behind a fault proxy.
 fn behind_a_proxy() -> (Proxy, Registry) {
     let place = Place::fresh();
     let proxy = Proxy::before(place.bucket.address());
@@ -28,7 +29,7 @@ fn behind_a_proxy() -> (Proxy, Registry) {
 fn check_refused(repository: &Repository, stored: &roadstead_proto::Digest, seed: u64) {
     let began = Instant::now();
     let content = random(seed, PART_BYTES / 2);
-    // Metadata alone, or refused already: both are right.
+    // Starting an upload needs only metadata, so it may either succeed or be rejected early.
     let begun = repository.request("POST", "blobs/uploads/").send();
     if begun.status == 202 {
         let upload = repository.upload(&begun);
@@ -180,7 +181,8 @@ fn is_of_blob(seen: &Seen) -> bool {
     seen.kind == Kind::Get && seen.path.contains("/objects/")
 }
 
-/// A pull whose bytes stop coming is broken off, not ended: the client sees that some are missing.
+/// If the store's response stops partway, the pull is resumed or aborted, never completed with
+/// missing bytes.
 #[test]
 fn pull_that_stops_in_the_middle_is_broken_off() {
     let (proxy, registry) = behind_a_proxy();
@@ -192,20 +194,20 @@ fn pull_that_stops_in_the_middle_is_broken_off() {
         Fault::AnswerShort,
         Fault::AnswerHangs,
     ] {
-        // Once: the driver goes on at the offset.
+        // After a single fault, the driver resumes at the offset.
         let mut left = 1;
         proxy.spoil(move |seen| {
             (is_of_blob(seen) && std::mem::replace(&mut left, 0) == 1).then_some(fault)
         });
         let answer = repository.get_blob(&stored);
         if fault == Fault::AnswerShort && answer.status == 503 {
-            // That the length is wrong can be known before the first byte.
+            // A wrong length can be detected before the first byte is sent.
             answer.refused(503, "UNAVAILABLE");
         } else {
             let answer = answer.expect(200);
             assert!(answer.body == content, "other bytes came back");
         }
-        // Again and again, from the second request on: what was begun cannot be ended.
+        // If every retry fails too, the pull must not appear to succeed.
         let mut number = 0;
         proxy.spoil(move |seen| {
             number += usize::from(is_of_blob(seen));
@@ -219,7 +221,8 @@ fn pull_that_stops_in_the_middle_is_broken_off() {
     }
 }
 
-/// A store may write a large blob anew when its parts are put together, and is given time for that.
+/// A store may rewrite a large blob when it completes a multipart upload, so that request has a
+/// longer timeout.
 #[test]
 fn store_that_takes_long_to_put_parts_together_is_waited_for() {
     let (proxy, registry) = behind_a_proxy();
@@ -227,7 +230,7 @@ fn store_that_takes_long_to_put_parts_together_is_waited_for() {
     let content = random(6, 2 * PART_BYTES);
     let asked = Arc::new(AtomicUsize::new(0));
     let counted = Arc::clone(&asked);
-    // Longer than any other request may take.
+    // Longer than the timeout for any other request.
     proxy.spoil(move |seen| {
         let is_end = seen.kind == Kind::Complete;
         counted.fetch_add(usize::from(is_end), Ordering::AcqRel);
@@ -238,7 +241,8 @@ fn store_that_takes_long_to_put_parts_together_is_waited_for() {
     assert!(repository.get_blob(&stored).expect(200).body == content);
 }
 
-/// What a store says to a repeated request may be about the first one, which has failed meanwhile.
+/// A success response to a retried completion may refer to the first attempt, which has since
+/// failed, so the driver verifies the object.
 #[test]
 fn parts_that_are_said_to_be_put_together_are_looked_for() {
     let (proxy, registry) = behind_a_proxy();
@@ -253,7 +257,7 @@ fn parts_that_are_said_to_be_put_together_are_looked_for() {
     assert!(repository.get_blob(&stored).expect(200).body == content);
 }
 
-/// Nor is anybody kept from what needs no delete.
+/// Failing deletes also do not block operations that need no delete.
 #[test]
 fn store_that_deletes_nothing_keeps_nobody_waiting() {
     let (proxy, mut registry) = behind_a_proxy();

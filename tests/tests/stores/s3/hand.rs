@@ -1,5 +1,5 @@
-//! The requests that are signed by hand, straight and through the proxy: what the other tests see
-//! by them is there.
+//! Tests the harness's own S3 client, directly and through the proxy, so that other tests can rely
+//! on what it reports.
 
 use roadstead_tests::bucket::Object;
 use roadstead_tests::fixture::random;
@@ -41,7 +41,7 @@ fn objects_are_written_listed_and_deleted() {
 #[test]
 fn long_lists_are_read_to_their_end() {
     let place = Place::fresh();
-    // More than a page of a thousand.
+    // More than one page of 1,000 objects.
     for number in 0..1005 {
         place.bucket.put(&format!("{}/{number}", place.root), b"x");
     }
@@ -67,7 +67,7 @@ fn unfinished_uploads_are_listed() {
     assert_eq!(place.bucket.uploads(&place.root), [""; 0]);
 }
 
-/// What the proxy does after the store has done its work is seen in the store.
+/// A fault injected after the store executed a request leaves that request's effect in the store.
 #[test]
 fn lost_answers_are_of_work_that_was_done() {
     let place = Place::fresh();

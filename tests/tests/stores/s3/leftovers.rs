@@ -1,4 +1,4 @@
-//! Unfinished uploads that the store lists under the key of a blob.
+//! Unfinished multipart uploads that the store lists under a blob's key.
 
 use roadstead_tests::asked::ask;
 use roadstead_tests::fixture::random;
@@ -7,7 +7,7 @@ use roadstead_tests::{Place, Registry};
 use crate::stores::damage::key;
 use crate::stores::stage::{PART_BYTES, Stage};
 
-/// Some stores go on listing an upload that they have completed. To end it takes the blob's bytes.
+/// Some stores keep listing a completed upload, and aborting it would destroy the blob's data.
 #[test]
 fn upload_that_a_blob_may_be_made_of_goes_with_the_blob_alone() {
     let place = Place::fresh();

@@ -1,4 +1,5 @@
-//! What a push and a pull cost in requests to the store, counted between the two.
+//! Counts the store requests that a push and a pull need, using a proxy between the registry and
+//! the store.
 
 use std::collections::BTreeMap;
 
@@ -8,9 +9,9 @@ use roadstead_tests::{Place, Proxy, Registry, Repository};
 
 use crate::stores::stage::{PART_BYTES, Stage};
 
-/// A registry behind a proxy that counts.
+/// A registry with a counting proxy in front of its store.
 struct Counted {
-    // Dropped in this order: the registry says goodbye to its store.
+    // The registry is dropped first, so that its store is reachable until it exits.
     registry: Registry,
     proxy: Proxy,
 }
@@ -20,7 +21,7 @@ impl Counted {
         let place = Place::fresh();
         let proxy = Proxy::before(place.bucket.address());
         let registry = Registry::start(place.setup_behind(&proxy));
-        // What is asked once for all has been asked then.
+        // Warm up, so that one-time requests are not counted.
         let repository = registry.repository("requests/app");
         repository.push_blob(b"the first");
         Self { registry, proxy }
@@ -30,8 +31,8 @@ impl Counted {
         self.registry.repository("requests/app")
     }
 
-    /// The requests about blobs while something was done, deletes left out: they are not waited
-    /// for. Looks at the marker and at the store's health are of the node, not of a push.
+    /// Returns the blob requests made during `done`. Excludes deletes, which the client does not
+    /// wait for, and the node's background checks of the marker and the store's health.
     fn requests(&self, done: impl FnOnce(&Repository)) -> Vec<Seen> {
         self.proxy.forget();
         done(&self.repository());
@@ -56,12 +57,12 @@ fn kinds(seen: &[Seen]) -> BTreeMap<Kind, usize> {
     kinds
 }
 
-/// A `POST` and a `PUT` with everything.
+/// Pushes with a `POST` and a `PUT` that has the entire content.
 fn push_in_one(repository: &Repository, content: &[u8]) {
     repository.push_blob(content);
 }
 
-/// A `POST`, a `PATCH` with everything, and a `PUT`.
+/// Pushes with a `POST`, a `PATCH` that has the entire content, and a `PUT`.
 fn push_in_two(repository: &Repository, content: &[u8]) {
     let mut upload = repository.start_upload();
     upload.patch(content).expect(202);
@@ -99,13 +100,13 @@ fn push_of_more_is_its_parts_and_three_requests() {
                 seen.len() <= parts + 3,
                 "{size} bytes in {parts} parts:{shown}"
             );
-            // Nothing is copied in the store.
+            // There are no server-side copies.
             let copies = [Kind::Copy, Kind::CopyPart].map(|kind| kinds(&seen).get(&kind).copied());
             assert_eq!(copies, [None, None], "{shown}");
             let sent: u64 = seen.iter().filter_map(|one| one.length).sum();
             let extra = sent.saturating_sub(size as u64);
-            // What a checkpoint finds after the last whole part goes twice, and there is the list
-            // of parts.
+            // The overhead is the data after the last full part, which a checkpoint sends twice,
+            // plus the part list.
             let extra_max = PART_BYTES as u64 + (64 << 10);
             assert!(extra < extra_max, "{sent} bytes for {size}:{shown}");
         }

@@ -1,4 +1,4 @@
-//! A start with a store that is told wrongly: it fails, and the error names what is wrong.
+//! Starting with wrong store settings fails with an error that names the problem.
 
 use std::env;
 use std::net::TcpListener;
@@ -10,10 +10,10 @@ use roadstead_tests::{Bucket, Place, Registry, Setup};
 
 use crate::stores::stage::Stage;
 
-/// Long enough for retries and time-outs of a first check.
+/// Long enough for the retries and timeouts of the startup check.
 const ENDED_WITHIN: Duration = Duration::from_secs(60);
 
-/// Starts with this and expects an end that says these words.
+/// Asserts that startup fails in time with these words, and without revealing the secret.
 #[track_caller]
 fn is_refused(setup: Setup, words: &[&str]) -> Ended {
     let mut registry = Registry::prepare(setup);
@@ -47,7 +47,7 @@ fn tls(name: &str) -> String {
 fn right_settings_start() {
     let place = Place::fresh();
     Registry::start(place.setup()).serves();
-    // The probe of the first start is gone, and the blob that was deleted goes later.
+    // The startup probe object has been deleted. The deleted blob is collected later.
     let left = place.bucket.objects(&place.root);
     let probes = left.iter().filter(|one| one.key.contains("probe"));
     assert_eq!(probes.count(), 0, "{left:?}");
@@ -91,7 +91,7 @@ fn endpoint_that_nobody_listens_on() {
 
 #[test]
 fn endpoint_that_never_answers() {
-    // It listens, and nobody accepts.
+    // The socket listens but never accepts.
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let endpoint = format!("http://{}", listener.local_addr().unwrap());
     let setup = told(|bucket| endpoint.clone_into(&mut bucket.endpoint));
@@ -100,7 +100,7 @@ fn endpoint_that_never_answers() {
 
 #[test]
 fn endpoint_that_is_not_s3() {
-    // A registry is a server that speaks HTTP, and no S3.
+    // A registry serves HTTP but not the S3 API.
     let other = Registry::start(Setup::default());
     let endpoint = format!("http://{}", other.address());
     let setup = told(|bucket| endpoint.clone_into(&mut bucket.endpoint));
@@ -123,7 +123,7 @@ fn tls_that_is_not_verified() {
         place.setup_by(&bucket, lines)
     };
     Registry::start(set(&["skipverify: true"])).serves();
-    // Or with the authority among those of the system.
+    // Verification succeeds if the CA is among the trusted roots.
     let authority = tls("AUTHORITY");
     for variable in ["SSL_CERT_FILE", "AWS_CA_BUNDLE"] {
         Registry::start(set(&[]).variable(variable, &authority)).serves();
@@ -134,15 +134,15 @@ fn tls_that_is_not_verified() {
     );
 }
 
-/// As seen from the node it is the store's clock that is off; as seen from a third the node's.
+/// The node's clock is wrong, although to the node it looks as if the store's clock is.
 ///
-/// The SDK learns the store's time from its answers, and then everything works, what clients are
-/// sent to as well; or the start fails, and says why.
+/// Either the SDK learns the store's time from its responses and everything works, including
+/// redirect URLs, or startup fails with an error that mentions the clock.
 #[test]
 fn clock_that_is_off() {
     let folder = tempfile::tempdir().unwrap();
     let clock = folder.path().join("clock");
-    // Garage minds no less than a day.
+    // Garage tolerates a skew of up to one day.
     std::fs::write(&clock, "-2d\n").unwrap();
     let place = Place::fresh();
     let setup = place.redirecting().with_clock(&clock);
