@@ -1,6 +1,6 @@
 //! Buckets with Object Lock and a default retention period.
 //!
-//! MinIO verifies `Content-MD5` but does not require it, so the rule of Amazon S3 is added in front.
+//! MinIO verifies `Content-MD5` but does not require it, so a front server adds Amazon S3's rule.
 
 mod minio {
     use std::sync::Arc;
