@@ -241,7 +241,7 @@ fn restore_says_what_the_store_lacks() {
     there.head_blob(&lost).expect(200);
 }
 
-/// Tests the limit `MISSING_SHOWN`.
+/// The report counts all missing blobs, but lists only the first twenty.
 #[test]
 fn restore_names_twenty_of_what_the_store_lacks() {
     let mut group = Group::start(1);
