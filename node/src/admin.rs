@@ -77,6 +77,7 @@ use crate::import::Importer;
 use crate::net::Bound;
 use crate::notifications::Notifier;
 use crate::policies::Policies;
+use crate::registry::WriteAccess;
 use crate::registry::upload::Uploads;
 use crate::replication::Replicator;
 use crate::telemetry::{Metrics, logs};
@@ -106,12 +107,8 @@ pub struct Tools {
 }
 
 impl Tools {
-    fn check_write(&self) -> Result<(), Status> {
-        if self.is_read_only {
-            Err(status::of(&RegistryError::ReadOnly))
-        } else {
-            Ok(())
-        }
+    fn write_access(&self) -> Result<WriteAccess, Status> {
+        WriteAccess::check(self.is_read_only).map_err(|error| status::of(&error))
     }
 
     /// Returns the current cluster time, against which ages are measured.

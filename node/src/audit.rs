@@ -17,6 +17,7 @@ use roadstead_proto::{RepositoryGlob, RepositoryName, Tag};
 
 pub(crate) use self::trimmer::Trimmer;
 use crate::error::RegistryError;
+use crate::registry::WriteAccess;
 
 /// Events that one page of a search examines.
 const SEARCH_WINDOW: u64 = 2_000;
@@ -210,6 +211,7 @@ pub(crate) async fn missing_child(
 
 /// Points a tag at a manifest that still exists.
 pub(crate) async fn restore_tag(
+    _: WriteAccess,
     metadata: &Metadata,
     repository: &RepositoryName,
     tag: &Tag,

@@ -39,7 +39,7 @@ pub(crate) use self::tree::Tree;
 pub(crate) use self::worker::{Resumer, schedule};
 use crate::error::outcome;
 use crate::integrity::marker::{GuardError, StoreGuard};
-use crate::registry::Policy;
+use crate::registry::{Policy, WriteAccess};
 use crate::runtime::quorum::QuorumError;
 
 /// What an operator must know after an import.
@@ -146,6 +146,7 @@ impl Importer {
     /// Hands the tree's blobs over to garbage collection, unless that would lose content.
     pub(crate) async fn finalize(
         &self,
+        _: WriteAccess,
         discard_skipped: bool,
         reporter: &Reporter,
     ) -> Result<(), Error> {
@@ -171,8 +172,17 @@ impl Importer {
             Phase::Finalizing => {}
             Phase::Finalized => return Ok(()),
         }
-        self.release_unused(&import, reporter).await?;
-        self.advance(&import, Phase::Finalized).await?;
+        self.complete_finalization(&import, reporter).await
+    }
+
+    /// Completes a finalization whose checks have passed.
+    async fn complete_finalization(
+        &self,
+        import: &Import,
+        reporter: &Reporter,
+    ) -> Result<(), Error> {
+        self.release_unused(import, reporter).await?;
+        self.advance(import, Phase::Finalized).await?;
         tracing::info!("import finalized");
         Ok(())
     }

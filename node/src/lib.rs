@@ -22,6 +22,7 @@ mod import;
 mod notifications;
 mod policies;
 mod proxy;
+mod pull;
 mod replication;
 mod signatures;
 pub mod verify;

@@ -3,11 +3,16 @@
 //! Request handlers call `Registry`. Each kind of resource has its own file.
 
 mod blobs;
+mod compat;
+mod damage;
+mod download;
 pub(crate) mod limits;
 mod lists;
 mod manifests;
+pub(crate) mod object;
 mod policy;
 mod pulls;
+mod push;
 pub(crate) mod replicas;
 pub(crate) mod repositories;
 mod repository_actor;
@@ -19,17 +24,19 @@ mod write_order;
 use std::sync::Arc;
 
 use roadstead_cluster::metadata::{Fault, View};
-use roadstead_cluster::{Metadata, Seen};
+use roadstead_cluster::{Metadata, Seen, read};
 use roadstead_proto::RepositoryName;
 use roadstead_storage::BlobStore;
 
 use crate::config::limits::LOCAL_AFTER;
 use crate::error::RegistryError;
-pub use blobs::OpenBlob;
+pub use download::OpenBlob;
 pub(crate) use manifests::{Provenance, manifest_command};
 pub use manifests::{Pushed, StoredManifest};
 pub use policy::Policy;
+pub(crate) use policy::WriteAccess;
 pub(crate) use pulls::Pulls;
+pub(crate) use push::Push;
 pub use repository_actor::{Repositories, finish_deletion};
 pub(crate) use transfer::Transfers;
 
@@ -124,18 +131,21 @@ impl Registry {
     }
 
     /// Like [`Self::read_settled`], but waits out an election if the local result is not usable.
-    /// A short `local_after` then speeds up pulls without failing other requests.
+    /// A short `local_after` then speeds up pulls without failing other requests. Also returns
+    /// cluster time, if the read barrier supplied it.
     async fn read_usable<T>(
         &self,
-        look: impl Fn(&dyn View) -> Result<T, Fault>,
+        query: impl Fn(&dyn View) -> Result<T, Fault>,
         is_usable: impl FnOnce(&T) -> bool,
-    ) -> Result<Seen<T>, RegistryError> {
-        let seen = self.read_settled(&look).await?;
+    ) -> Result<(Seen<T>, Option<u64>), RegistryError> {
+        let read = |local_after| self.metadata.read_settled_with_time(local_after, &query);
+        let first = read(self.policy.reads().local_after).await;
+        let (seen, now_ms) = first.map_err(RegistryError::metadata)?;
         if !seen.is_local || is_usable(&seen.found) {
-            return Ok(seen);
+            return Ok((seen, now_ms));
         }
-        let seen = Box::pin(self.metadata.read_settled(LOCAL_AFTER, look)).await;
-        seen.map_err(RegistryError::metadata)
+        let second = Box::pin(read(LOCAL_AFTER)).await;
+        second.map_err(RegistryError::metadata)
     }
 
     /// Reads this node's state, for a request that has already passed a read barrier.
@@ -156,27 +166,24 @@ impl Registry {
         found.map_err(RegistryError::metadata)
     }
 
-    /// Returns the current cluster time and the grace period, both in milliseconds, for evaluating
-    /// holds and ages.
-    async fn now_and_grace(&self) -> Result<(u64, u64), RegistryError> {
-        let now_ms = self
-            .metadata
-            .cluster_time()
-            .await
-            .map_err(RegistryError::metadata)?;
-        let settings = self.metadata.settings().await;
-        let settings = settings.map_err(RegistryError::metadata)?;
-        Ok((now_ms, settings.grace_ms))
+    /// Returns cluster time and the grace period in milliseconds, for a request that has passed a
+    /// read barrier. `read_at_ms` is the time that the barrier supplied. A sole voter has none, and
+    /// reads its own clock.
+    async fn now_and_grace(&self, read_at_ms: Option<u64>) -> Result<(u64, u64), RegistryError> {
+        let now_ms = match read_at_ms {
+            Some(now_ms) => now_ms,
+            None => {
+                let now_ms = self.metadata.cluster_time().await;
+                now_ms.map_err(RegistryError::metadata)?
+            }
+        };
+        let settings = self.read_rows(|view| read::settings(view))?;
+        Ok((now_ms, settings.unwrap_or_default().grace_ms))
     }
 
     /// Returns the recorder of last-pull times.
     pub(crate) fn pulls(&self) -> &Arc<Pulls> {
         &self.pulls
-    }
-
-    /// Returns the handle for uploads in progress.
-    pub fn uploads(&self) -> &Uploads {
-        &self.uploads
     }
 
     /// Checks that clients may push.

@@ -65,6 +65,12 @@ pub struct Seen<T> {
     pub is_local: bool,
 }
 
+/// How the wait for a barrier ended.
+enum Wait {
+    Passed { now_ms: Option<u64> },
+    Outage,
+}
+
 /// The reason why a barrier failed. Every waiting reader receives a clone.
 #[derive(Debug, Clone)]
 pub(super) enum BarrierError {
@@ -146,19 +152,36 @@ impl Metadata {
         local_after: Duration,
         query: impl FnOnce(&dyn View) -> Result<T, Fault>,
     ) -> Result<Seen<T>, Error> {
-        let is_local = self.barrier_or_outage(local_after).await?;
-        let found = self.state.view(query)?;
-        Ok(Seen { found, is_local })
+        let (seen, _) = self.read_settled_with_time(local_after, query).await?;
+        Ok(seen)
     }
 
-    /// Waits for a barrier. Returns `true` instead if there has been no quorum for `local_after`.
-    async fn barrier_or_outage(&self, local_after: Duration) -> Result<bool, Error> {
+    /// Like [`Self::read_settled`]. Also returns cluster time if the leader supplied it with the
+    /// barrier, which saves the second barrier of [`Self::cluster_time`].
+    ///
+    /// # Errors
+    /// As [`Self::read_settled`].
+    pub async fn read_settled_with_time<T>(
+        &self,
+        local_after: Duration,
+        query: impl FnOnce(&dyn View) -> Result<T, Fault>,
+    ) -> Result<(Seen<T>, Option<u64>), Error> {
+        let (is_local, now_ms) = match self.barrier_or_outage(local_after).await? {
+            Wait::Passed { now_ms } => (false, now_ms),
+            Wait::Outage => (true, None),
+        };
+        let found = self.state.view(query)?;
+        Ok((Seen { found, is_local }, now_ms))
+    }
+
+    /// Waits for a barrier, or until there has been no quorum for `local_after`.
+    async fn barrier_or_outage(&self, local_after: Duration) -> Result<Wait, Error> {
         let began = Instant::now();
         let mut barrier = pin!(self.barrier());
         loop {
             let since = match self.outage_of(local_after)? {
                 // The barrier task keeps retrying, and clears the outage when it reaches a quorum.
-                Some((_, true)) => return Ok(true),
+                Some((_, true)) => return Ok(Wait::Outage),
                 Some((since, false)) => since,
                 None if began.elapsed() < local_after => began,
                 // The first request for a read index may not have timed out yet.
@@ -169,7 +192,7 @@ impl Metadata {
                 }
             };
             match timeout_at(since + local_after, &mut barrier).await {
-                Ok(Ok(_)) => return Ok(false),
+                Ok(Ok(now_ms)) => return Ok(Wait::Passed { now_ms }),
                 Ok(Err(error @ (Error::Stopped(_) | Error::Removed(_)))) => return Err(error),
                 Ok(Err(error)) if self.outage_of(local_after)?.is_none() => return Err(error),
                 Err(_elapsed)

@@ -87,7 +87,7 @@ impl Events for Service {
         let request = request.into_inner();
         let (repository, tag) = (parse(&request.repository)?, parse(&request.tag)?);
         arguments(format!("tag={repository}:{tag}"));
-        self.tools.check_write()?;
+        let access = self.tools.write_access()?;
         let metadata = &self.tools.metadata;
         let digest = match parse_optional::<Digest>(&request.digest)? {
             Some(digest) => digest.to_string(),
@@ -108,7 +108,7 @@ impl Events for Service {
                 )));
             }
         }
-        let restored = audit::restore_tag(metadata, &repository, &tag, &digest).await;
+        let restored = audit::restore_tag(access, metadata, &repository, &tag, &digest).await;
         restored.map_err(|error| status::of(&error))?;
         Ok(Response::new(RestoreTagResponse { digest }))
     }

@@ -20,6 +20,7 @@ use super::{Answer, Tools, audit, status};
 use crate::error::with_causes;
 use crate::export;
 use crate::import::{Error, Importer, Reporter, mark_exported};
+use crate::registry::{WriteAccess, object};
 
 #[derive(Debug)]
 pub(super) struct Service {
@@ -30,8 +31,13 @@ pub(super) struct Service {
 
 #[derive(Clone, Copy)]
 enum Job {
-    Import { dry_run: bool },
-    Finalize { discard_skipped: bool },
+    Import {
+        dry_run: bool,
+    },
+    Finalize {
+        access: WriteAccess,
+        discard_skipped: bool,
+    },
 }
 
 #[tonic::async_trait]
@@ -72,8 +78,11 @@ impl Migration for Service {
     ) -> Answer<Self::FinalizeImportStream> {
         let FinalizeImportRequest { discard_skipped } = request.into_inner();
         audit::arguments(format!("discard_skipped={discard_skipped}"));
-        self.tools.check_write()?;
-        Ok(self.start(Job::Finalize { discard_skipped }))
+        let access = self.tools.write_access()?;
+        Ok(self.start(Job::Finalize {
+            access,
+            discard_skipped,
+        }))
     }
 
     async fn export(&self, request: Request<ExportRequest>) -> Answer<Self::ExportStream> {
@@ -97,16 +106,8 @@ impl Migration for Service {
         let blob = blob
             .map_err(status::of_metadata)?
             .ok_or_else(|| Status::not_found("blob not found"))?;
-        let key = blob.object_key.parse().map_err(read_status)?;
-        let reader = self
-            .importer
-            .store()
-            .read(&key, None)
-            .await
-            .map_err(read_status)?;
-        if reader.size() != blob.size {
-            return Err(Status::data_loss("the stored object has the wrong size"));
-        }
+        let opened = object::open(self.importer.store(), &blob, None).await;
+        let reader = opened.map_err(read_status)?;
         let chunks = reader.into_chunks().map_ok(|data| BlobChunk { data });
         Ok(Response::new(Box::pin(chunks.map_err(read_status))))
     }
@@ -137,9 +138,10 @@ async fn run(importer: Importer, job: Job, client: Teller<ImportEvent>) {
     let mut work = Box::pin(async {
         match job {
             Job::Import { dry_run } => importer.run(dry_run, &reporter).await,
-            Job::Finalize { discard_skipped } => {
-                importer.finalize(discard_skipped, &reporter).await
-            }
+            Job::Finalize {
+                access,
+                discard_skipped,
+            } => importer.finalize(access, discard_skipped, &reporter).await,
         }
     });
     let send = |event| client.send(Ok(ImportEvent { event: Some(event) }));

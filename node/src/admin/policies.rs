@@ -125,14 +125,14 @@ impl policies_server::Policies for Service {
         &self,
         _: Request<RunRetentionRequest>,
     ) -> Answer<Events<RetentionTotals>> {
-        self.tools.check_write()?;
+        let access = self.tools.write_access()?;
         self.require_level().await?;
         let policies = self.policies.clone();
         Ok(Response::new(events(
             &self.stopped,
             |client: Teller<RetentionTotals>| async move {
                 let totals = tokio::select! {
-                    totals = policies.run_retention(|totals| drop(client.try_send(Ok(totals)))) => totals,
+                    totals = policies.run_retention(access, |totals| drop(client.try_send(Ok(totals)))) => totals,
                     () = client.closed() => return,
                 };
                 let _ = client

@@ -42,11 +42,11 @@ pub(super) async fn delete(
     stopped: &watch::Receiver<bool>,
     name: &str,
 ) -> Result<Events<DeletionProgress>, Status> {
-    tools.check_write()?;
+    let access = tools.write_access()?;
     let name: RepositoryName = name
         .parse()
         .map_err(|error| status::of(&RegistryError::NameInvalid(error)))?;
-    let deletion = Deletion::begin(tools.metadata.clone(), name).await;
+    let deletion = Deletion::begin(access, tools.metadata.clone(), name).await;
     let deletion = deletion.map_err(|error| match error {
         RegistryError::NameUnknown(name) => Status::not_found(format!(
             "repository `{name}` not found; see `roadstead repository list`"

@@ -45,7 +45,7 @@ impl Space for Service {
             "older_than_ms={older_than_ms} dry_run={dry_run} delete_untagged={delete_untagged}"
         ));
         if !dry_run && !ignore_read_only {
-            self.tools.check_write()?;
+            self.tools.write_access()?;
         }
         let enabled = self.tools.metadata.require_feature_level(forced::LEVEL);
         enabled.await.map_err(status::of_metadata)?;

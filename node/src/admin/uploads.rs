@@ -35,7 +35,7 @@ pub(super) async fn list(
 }
 
 pub(super) async fn cancel(tools: &Tools, id: &str) -> Result<(), Status> {
-    tools.check_write()?;
+    let access = tools.write_access()?;
     let unknown = || {
         Status::not_found(format!(
             "upload `{id}` not found; see `roadstead upload list`"
@@ -43,7 +43,7 @@ pub(super) async fn cancel(tools: &Tools, id: &str) -> Result<(), Status> {
     };
     // A malformed ID is reported as not found.
     let parsed: UploadId = id.parse().map_err(|_| unknown())?;
-    match tools.uploads.cancel_any(parsed).await {
+    match tools.uploads.cancel_as_operator(access, parsed).await {
         Ok(()) => {
             tracing::info!(upload = id, "upload cancelled by operator");
             Ok(())

@@ -18,6 +18,7 @@ use crate::config::Http;
 use crate::health::Health;
 use crate::import::Importer;
 use crate::proxy::Cache;
+use crate::pull::Puller;
 use crate::registry::Registry;
 use crate::replication::Replicator;
 use crate::runtime::limits::Capacity;
@@ -31,6 +32,7 @@ pub struct Shared {
     pub(super) health: Health,
     pub(super) guard: Guard,
     pub(super) signatures: Gate,
+    pub(super) puller: Puller,
     pub(super) metrics: Arc<Metrics>,
     pub(super) locations: Locations,
     pub(super) manifest_room: ManifestRoom,
@@ -72,9 +74,11 @@ impl Shared {
                 Some((name, HeaderValue::from_str(value).ok()?))
             })
         });
+        let signatures = Gate::new(registry.clone(), &metrics);
         Self {
             pump: Pump::new(registry.space().clone()),
-            signatures: Gate::new(registry.clone(), &metrics),
+            puller: Puller::new(registry.clone(), signatures.clone()),
+            signatures,
             registry,
             health,
             guard: Guard::default(),

@@ -82,12 +82,13 @@ impl Resumer {
         if !self.is_new_term && !is_scheduled {
             return Ok(());
         }
-        match self.importer.state().await?.phase() {
+        let import = self.importer.state().await?;
+        match import.phase() {
             Phase::Images | Phase::Links => {
                 tracing::info!("importing Distribution data in place");
                 self.importer.run(false, reporter).await
             }
-            Phase::Finalizing => self.importer.finalize(false, reporter).await,
+            Phase::Finalizing => self.importer.complete_finalization(&import, reporter).await,
             Phase::None | Phase::Imported | Phase::Finalized => Ok(()),
         }
     }

@@ -18,6 +18,7 @@ use super::limits::{COMMAND_PAUSE, POLL_INTERVAL, REMOVALS_PER_COMMAND, REPOSITO
 use super::{Policies, acting_as, creation};
 use crate::error::{RegistryError, Source};
 use crate::integrity::ownership;
+use crate::registry::WriteAccess;
 use crate::registry::limits::PULLS_FLUSH_INTERVAL;
 use crate::replication::Windows;
 use crate::runtime::leader::LeaderWorker;
@@ -149,6 +150,7 @@ impl Policies {
     /// Removes all expired tags, and reports the totals after each command.
     pub(crate) async fn run_retention(
         &self,
+        _: WriteAccess,
         progress: impl Fn(RetentionTotals),
     ) -> Result<RetentionTotals, RegistryError> {
         let mut totals = RetentionTotals::default();
@@ -232,6 +234,7 @@ impl Policies {
 /// Runs retention at an interval. A policy change restarts the interval, so that the operator can
 /// preview its effect.
 pub(crate) struct Scheduler {
+    access: WriteAccess,
     policies: Policies,
     interval: Duration,
     revision: u64,
@@ -239,8 +242,9 @@ pub(crate) struct Scheduler {
 }
 
 impl Scheduler {
-    pub(crate) fn new(policies: Policies, interval: Duration) -> Self {
+    pub(crate) fn new(access: WriteAccess, policies: Policies, interval: Duration) -> Self {
         Self {
+            access,
             policies,
             interval,
             revision: 0,
@@ -265,7 +269,7 @@ impl LeaderWorker for Scheduler {
         if revision != self.revision {
             (self.revision, self.since) = (revision, Instant::now());
         } else if revision > 0 && self.since.elapsed() >= self.interval {
-            match self.policies.run_retention(|_| ()).await {
+            match self.policies.run_retention(self.access, |_| ()).await {
                 Ok(_) => {}
                 Err(RegistryError::CollectionStopped(reason)) => {
                     tracing::info!(reason, "retention run skipped");

@@ -210,6 +210,7 @@ impl CachedRepository {
         Ok(client.blob_size(&name, digest).await.is_ok()
             && transfers
                 .registry
+                .push_copy()?
                 .mount_blob(&self.name, digest, Some(&from))
                 .await?)
     }

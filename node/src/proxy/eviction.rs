@@ -238,7 +238,7 @@ impl LeaderWorker for Evictor {
                 candidate.repository.parse()?,
                 Reference::Digest(candidate.digest.parse()?),
             );
-            match transfers.registry.delete_manifest(&name, &reference).await {
+            match transfers.registry.delete_copy(&name, &reference).await {
                 Ok(()) | Err(RegistryError::ManifestUnknown(_)) => {
                     total -= candidate.bytes;
                     counters.evicted.inc();

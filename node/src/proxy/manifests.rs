@@ -117,9 +117,7 @@ impl CachedRepository {
             .map_err(RegistryError::metadata)?
             .is_some_and(|row| row.is_cached);
         if is_cached && client.confirms_absence(&name, reference).await? {
-            self.registry()
-                .delete_manifest(&self.name, reference)
-                .await?;
+            self.registry().delete_copy(&self.name, reference).await?;
         }
         Ok(())
     }
@@ -134,7 +132,7 @@ impl CachedRepository {
         if stored.is_some() && tags.is_empty() {
             return Ok(Lookup::Hit);
         }
-        self.registry().check_push()?;
+        let push = self.registry().push_copy()?;
         let (body, media_type, lookup) = match stored {
             Some(stored) => (
                 stored.body,
@@ -153,16 +151,15 @@ impl CachedRepository {
                 )
             }
         };
-        self.registry()
-            .put_manifest_from(
-                Provenance::Cache,
-                &self.name,
-                Some(digest),
-                tags,
-                media_type.as_ref(),
-                body,
-            )
-            .await?;
+        push.put_manifest(
+            Provenance::Cache,
+            &self.name,
+            Some(digest),
+            tags,
+            media_type.as_ref(),
+            body,
+        )
+        .await?;
         Ok(lookup)
     }
 }

@@ -8,7 +8,7 @@ use roadstead_proto::rpc::metadata::refusal::Reason;
 use roadstead_proto::rpc::metadata::{Content, DeleteManifest, DeleteTag, PutManifest};
 use roadstead_proto::{Algorithm, Digest, Manifest, MediaType, Reference, RepositoryName, Tag};
 
-use super::{Policy, Registry, found_or, outage};
+use super::{Policy, Push, Registry, found_or, outage};
 use crate::error::RegistryError;
 use crate::remote::sites::TagTimes;
 
@@ -25,6 +25,8 @@ pub struct StoredManifest {
     pub body: Bytes,
     // When the manifest became unreferenced, if it is.
     unheld_since_ms: Option<u64>,
+    // Cluster time at the read, if its barrier supplied it.
+    read_at_ms: Option<u64>,
     /// Whether it was read from local state without quorum, in which case a tag may be stale.
     pub is_local: bool,
 }
@@ -89,13 +91,14 @@ impl Registry {
                 size,
                 body,
                 unheld_since_ms,
+                read_at_ms: None,
                 is_local: false,
             }))
         };
         // The content of a digest is immutable, but a tag can move.
         let is_settled =
             matches!(reference, Reference::Digest(_)) || self.policy.reads().are_stale_tags_served;
-        let seen = if is_settled {
+        let (seen, read_at_ms) = if is_settled {
             // `HEAD` may have to renew an unreferenced manifest, which requires a leader.
             let is_usable =
                 |found: &StoredManifest| body_max > 0 || found.unheld_since_ms.is_none();
@@ -105,7 +108,7 @@ impl Registry {
             let found = self.metadata.read(look).await;
             let found = found.map_err(RegistryError::metadata)?;
             let is_local = false;
-            Seen { found, is_local }
+            (Seen { found, is_local }, None)
         };
         let looked_up = match reference {
             Reference::Digest(digest) => digest.as_str(),
@@ -114,7 +117,11 @@ impl Registry {
         self.confirm_lookup(repository, looked_up, seen.found.is_some())
             .await?;
         let Seen { found, is_local } = found_or(seen, || reference_unknown(reference))?;
-        Ok(StoredManifest { is_local, ..found })
+        Ok(StoredManifest {
+            read_at_ms,
+            is_local,
+            ..found
+        })
     }
 
     /// Returns a manifest without its body (end-3, `HEAD`). A client may rely on a successful
@@ -129,96 +136,13 @@ impl Registry {
             if found.is_local {
                 return Err(outage());
             }
-            let (now_ms, grace_ms) = self.now_and_grace().await?;
+            let (now_ms, grace_ms) = self.now_and_grace(found.read_at_ms).await?;
             let is_due = now_ms.saturating_sub(since_ms) >= grace_ms;
             if is_due && !self.renew_hold(repository, digest).await? {
                 return Err(reference_unknown(reference));
             }
         }
         Ok(found)
-    }
-
-    /// Stores a manifest and sets `tags` (end-7). If `expected` is set, the body must have that
-    /// digest.
-    pub async fn put_manifest(
-        &self,
-        repository: &RepositoryName,
-        expected: Option<&Digest>,
-        tags: &[Tag],
-        declared: Option<&MediaType>,
-        body: Bytes,
-    ) -> Result<Pushed, RegistryError> {
-        self.put_manifest_from(
-            Provenance::Client,
-            repository,
-            expected,
-            tags,
-            declared,
-            body,
-        )
-        .await
-    }
-
-    /// Like [`Self::put_manifest`], but for any provenance.
-    pub(crate) async fn put_manifest_from(
-        &self,
-        provenance: Provenance,
-        repository: &RepositoryName,
-        expected: Option<&Digest>,
-        tags: &[Tag],
-        declared: Option<&MediaType>,
-        body: Bytes,
-    ) -> Result<Pushed, RegistryError> {
-        let algorithm = expected.map_or(Algorithm::Sha256, Digest::algorithm);
-        let digest = algorithm.digest(&body);
-        if let Some(expected) = expected.filter(|expected| **expected != digest) {
-            let (expected, actual) = (expected.clone(), digest);
-            return Err(RegistryError::DigestMismatch { expected, actual });
-        }
-        let manifest = Manifest::parse(&body, declared)?;
-        self.policy.check_urls(&manifest)?;
-        let subject = manifest
-            .subject
-            .as_ref()
-            .map(|subject| subject.digest.clone());
-        let mut put = PutManifest {
-            tags: tags.iter().map(Tag::to_string).collect(),
-            ..manifest_command(&self.policy, repository.as_str(), &digest, &manifest, body)
-        };
-        match provenance {
-            Provenance::Client => {}
-            // The cache does not start below feature level 2.
-            Provenance::Cache => {
-                put.is_cached = true;
-                for content in &mut put.contents {
-                    content.is_required = false;
-                }
-            }
-            Provenance::Replica(times) => {
-                let level = self
-                    .metadata
-                    .feature_level()
-                    .map_err(RegistryError::metadata)?;
-                put.replica_unix_ms = (level >= events::LEVEL).then_some(times.tag);
-                if level >= PUSH_TIME_LEVEL {
-                    put.origin_unix_ms = times.push.unwrap_or(0);
-                }
-            }
-        }
-        if !put.is_cached && put.contents.iter().any(|content| !content.is_required) {
-            self.metadata
-                .read(|view| removed::require_pushed(view, &mut put))
-                .await
-                .map_err(RegistryError::metadata)?;
-        }
-        let response = self.repositories.put_manifest(repository, put).await?;
-        match expect_outcome(response) {
-            Ok(()) => Ok(Pushed { digest, subject }),
-            Err(CommandError::Refused(refusal)) if refusal.reason() == Reason::BlobUnknown => {
-                Err(RegistryError::ManifestBlobsUnknown(refusal.digests))
-            }
-            Err(error) => Err(error.into()),
-        }
     }
 
     /// Returns when a tag that was just read was pushed, or 0 if it no longer points to `digest`.
@@ -248,6 +172,18 @@ impl Registry {
         repository: &RepositoryName,
         reference: &Reference,
     ) -> Result<(), RegistryError> {
+        self.policy.check_delete()?;
+        self.delete_copy(repository, reference).await
+    }
+
+    /// Like [`Self::delete_manifest`], for the cache and for replication rules.
+    /// `storage.delete.enabled` restricts only clients.
+    pub(crate) async fn delete_copy(
+        &self,
+        repository: &RepositoryName,
+        reference: &Reference,
+    ) -> Result<(), RegistryError> {
+        self.policy.check_write()?;
         let name = repository.to_string();
         let response = match reference {
             Reference::Tag(tag) => {
@@ -274,6 +210,83 @@ impl Registry {
                 Some(Reason::ManifestUnknown) => reference_unknown(reference),
                 _ => error.into(),
             }),
+        }
+    }
+}
+
+impl Push<'_> {
+    /// Stores a manifest and sets `tags` (end-7). If `expected` is set, the body must have that
+    /// digest.
+    pub(crate) async fn put_manifest(
+        &self,
+        provenance: Provenance,
+        repository: &RepositoryName,
+        expected: Option<&Digest>,
+        tags: &[Tag],
+        declared: Option<&MediaType>,
+        body: Bytes,
+    ) -> Result<Pushed, RegistryError> {
+        let registry = self.registry;
+        if let Some(client) = self.client {
+            let is_granted = |class: &str| client.may_push_class(repository.as_str(), class);
+            registry.policy.check_class(&body, declared, is_granted)?;
+        }
+        let algorithm = expected.map_or(Algorithm::Sha256, Digest::algorithm);
+        let digest = algorithm.digest(&body);
+        if let Some(expected) = expected.filter(|expected| **expected != digest) {
+            let (expected, actual) = (expected.clone(), digest);
+            return Err(RegistryError::DigestMismatch { expected, actual });
+        }
+        let manifest = Manifest::parse(&body, declared)?;
+        registry.policy.check_urls(&manifest)?;
+        let subject = manifest
+            .subject
+            .as_ref()
+            .map(|subject| subject.digest.clone());
+        let mut put = PutManifest {
+            tags: tags.iter().map(Tag::to_string).collect(),
+            ..manifest_command(
+                &registry.policy,
+                repository.as_str(),
+                &digest,
+                &manifest,
+                body,
+            )
+        };
+        match provenance {
+            Provenance::Client => {}
+            // The cache does not start below feature level 2.
+            Provenance::Cache => {
+                put.is_cached = true;
+                for content in &mut put.contents {
+                    content.is_required = false;
+                }
+            }
+            Provenance::Replica(times) => {
+                let level = registry
+                    .metadata
+                    .feature_level()
+                    .map_err(RegistryError::metadata)?;
+                put.replica_unix_ms = (level >= events::LEVEL).then_some(times.tag);
+                if level >= PUSH_TIME_LEVEL {
+                    put.origin_unix_ms = times.push.unwrap_or(0);
+                }
+            }
+        }
+        if !put.is_cached && put.contents.iter().any(|content| !content.is_required) {
+            registry
+                .metadata
+                .read(|view| removed::require_pushed(view, &mut put))
+                .await
+                .map_err(RegistryError::metadata)?;
+        }
+        let response = registry.repositories.put_manifest(repository, put).await?;
+        match expect_outcome(response) {
+            Ok(()) => Ok(Pushed { digest, subject }),
+            Err(CommandError::Refused(refusal)) if refusal.reason() == Reason::BlobUnknown => {
+                Err(RegistryError::ManifestBlobsUnknown(refusal.digests))
+            }
+            Err(error) => Err(error.into()),
         }
     }
 }

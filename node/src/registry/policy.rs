@@ -29,6 +29,22 @@ pub struct Policy {
     pub tags_max: usize,
 }
 
+/// Proof that the node is not read-only. The operator's use cases take it, so that a new caller
+/// cannot omit the check.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct WriteAccess(());
+
+impl WriteAccess {
+    /// Fails if `storage.maintenance.readonly` is set.
+    pub(crate) fn check(is_read_only: bool) -> Result<Self, RegistryError> {
+        if is_read_only {
+            Err(RegistryError::ReadOnly)
+        } else {
+            Ok(Self(()))
+        }
+    }
+}
+
 impl Policy {
     /// Builds the policy from the configuration.
     ///
@@ -67,11 +83,12 @@ impl Policy {
 
     /// Fails if the registry is read-only.
     pub fn check_write(&self) -> Result<(), RegistryError> {
-        if self.is_read_only {
-            Err(RegistryError::ReadOnly)
-        } else {
-            Ok(())
-        }
+        self.write_access().map(drop)
+    }
+
+    /// Like [`Self::check_write`], but returns the proof.
+    pub(crate) fn write_access(&self) -> Result<WriteAccess, RegistryError> {
+        WriteAccess::check(self.is_read_only)
     }
 
     /// Fails if the registry is read-only or deletes are disabled.
@@ -112,7 +129,7 @@ impl Policy {
 
     /// Applies `policy.repository.classes`. `is_granted` reports whether the client's token covers
     /// a class. An index has no class.
-    pub(crate) fn check_class(
+    pub(super) fn check_class(
         &self,
         body: &[u8],
         declared: Option<&MediaType>,

@@ -9,8 +9,8 @@ use roadstead_proto::rpc::metadata::refusal::Reason;
 use roadstead_proto::rpc::metadata::{self as command, ContinueDeletion, DeleteRepository};
 use roadstead_proto::rpc::state::Repository;
 
-use super::finish_deletion;
 use super::limits::{DELETIONS_LOOK, DELETIONS_RESUMED};
+use super::{WriteAccess, finish_deletion};
 use crate::error::{RegistryError, Source};
 use crate::runtime::leader::LeaderWorker;
 
@@ -54,6 +54,7 @@ pub(crate) struct Deletion {
 impl Deletion {
     /// Starts the deletion, or joins one in progress. The repository then reads as absent.
     pub(crate) async fn begin(
+        _: WriteAccess,
         metadata: Metadata,
         name: RepositoryName,
     ) -> Result<Self, RegistryError> {

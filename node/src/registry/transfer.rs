@@ -5,14 +5,14 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures::StreamExt;
 use futures::stream::BoxStream;
-use roadstead_cluster::{Metadata, RequestContext, read};
+use roadstead_cluster::{Metadata, RequestContext, Seen, read};
 use roadstead_proto::rpc::state::Caller;
 use roadstead_proto::{Digest, RepositoryName};
 use roadstead_storage::BlobReader;
 use tokio::sync::{mpsc, oneshot};
 
 use super::Registry;
-use super::upload::{Chunk, Piece};
+use super::upload::{Chunk, Piece, Uploads};
 use crate::error::RegistryError;
 use crate::runtime::Arbiters;
 
@@ -58,16 +58,11 @@ impl Transfers {
             .map_err(RegistryError::metadata)?
             .filter(|it| !it.blob.damaged);
         let found = found.ok_or_else(|| RegistryError::BlobUnknown(digest.clone()))?;
-        let key = found
-            .blob
-            .object_key
-            .parse()
-            .map_err(RegistryError::store)?;
-        self.registry
-            .store
-            .read(&key, None)
-            .await
-            .map_err(RegistryError::store)
+        let is_local = false;
+        let opened = self
+            .registry
+            .open_linked(name, digest, Seen { found, is_local }, None);
+        Box::pin(opened).await
     }
 
     /// Stores a blob as an ordinary upload, so nothing is linked unless it matches `digest`.
@@ -78,10 +73,11 @@ impl Transfers {
         size: u64,
         mut chunks: BoxStream<'_, Result<Bytes, E>>,
     ) -> Result<(), E> {
-        self.registry.check_push()?;
+        let uploads = self.registry.push_copy()?.uploads().clone();
         self.registry.look_before_push(digest).await?;
         let (pieces, body) = mpsc::channel(CHUNKS_WAITING);
         let committed = self.commit(
+            uploads,
             name.clone(),
             digest.clone(),
             Chunk {
@@ -107,12 +103,13 @@ impl Transfers {
 
     fn commit(
         &self,
+        uploads: Uploads,
         name: RepositoryName,
         digest: Digest,
         chunk: Chunk,
     ) -> oneshot::Receiver<Result<(), RegistryError>> {
         let (done, result) = oneshot::channel();
-        let (uploads, context) = (self.registry.uploads.clone(), RequestContext::current());
+        let context = RequestContext::current();
         self.arbiters.pick().spawn_fn(move || {
             actix_rt::spawn(context.scope(async move {
                 let _ = done.send(uploads.commit_at_once(&name, &digest, chunk).await);

@@ -55,8 +55,7 @@ async fn delete(
     name: &RepositoryName,
     reference: Reference,
 ) -> Result<(), Error> {
-    local.registry.policy().check_write()?;
-    optional(local.registry.delete_manifest(name, &reference).await).map(drop)
+    optional(local.registry.delete_copy(name, &reference).await).map(drop)
 }
 
 #[async_trait]
@@ -176,8 +175,8 @@ impl Site for Transfers {
         from: Option<&RepositoryName>,
         content: LazyBlob<'_>,
     ) -> Result<u64, Error> {
-        self.registry.check_push()?;
-        if from.is_some() && self.registry.mount_blob(name, digest, from).await? {
+        let push = self.registry.push_copy()?;
+        if from.is_some() && push.mount_blob(name, digest, from).await? {
             return Ok(0);
         }
         let (size, chunks) = content.await?;
@@ -192,7 +191,7 @@ impl Site for Transfers {
         document: &Document,
         times: Option<TagTimes>,
     ) -> Result<(), Error> {
-        self.registry.check_push()?;
+        let push = self.registry.push_copy()?;
         let tags = match reference {
             Reference::Tag(tag) => slice::from_ref(tag),
             Reference::Digest(_) => &[],
@@ -203,16 +202,15 @@ impl Site for Transfers {
             manifest,
         } = document;
         let provenance = times.map_or(Provenance::Client, Provenance::Replica);
-        self.registry
-            .put_manifest_from(
-                provenance,
-                name,
-                Some(digest),
-                tags,
-                Some(&manifest.media_type),
-                body.clone(),
-            )
-            .await?;
+        push.put_manifest(
+            provenance,
+            name,
+            Some(digest),
+            tags,
+            Some(&manifest.media_type),
+            body.clone(),
+        )
+        .await?;
         Ok(())
     }
 

@@ -9,7 +9,7 @@ use crate::policies::Policies;
 use crate::policies::file;
 use crate::policies::retention::Scheduler;
 use crate::policies::usage::Backfill;
-use crate::registry::Registry;
+use crate::registry::{Registry, WriteAccess};
 use crate::replication::Replicator;
 use crate::runtime::leader;
 use crate::runtime::quorum::with_quorum;
@@ -61,8 +61,9 @@ pub(super) fn start(
     if let Some(path) = &config.policies.file {
         runtime.spawn(file::watch(policies.clone(), path.clone()));
     }
-    if !config.storage.is_read_only {
-        let scheduler = Scheduler::new(policies.clone(), config.policies.retention_interval);
+    if let Ok(access) = WriteAccess::check(config.storage.is_read_only) {
+        let scheduler =
+            Scheduler::new(access, policies.clone(), config.policies.retention_interval);
         runtime.spawn(leader::run(metadata.clone(), scheduler));
     }
     policies

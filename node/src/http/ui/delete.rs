@@ -63,7 +63,8 @@ pub(super) async fn repository(
     if !question.is_confirmed(visit) {
         return question.ask(visit);
     }
-    let deletion = Deletion::begin(visit.web.metadata.clone(), name).await?;
+    let access = visit.shared.registry.policy().write_access()?;
+    let deletion = Deletion::begin(access, visit.web.metadata.clone(), name).await?;
     actix_rt::spawn(RequestContext::current().scope(async move {
         if let Err(error) = deletion.finish(|_| ()).await {
             tracing::warn!(

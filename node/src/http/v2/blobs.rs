@@ -144,7 +144,6 @@ pub(crate) async fn delete(
     name: &RepositoryName,
     digest: &Digest,
 ) -> Result<HttpResponse, RegistryError> {
-    shared.registry.policy().check_delete()?;
     shared.registry.delete_blob(name, digest).await?;
     Ok(HttpResponse::Accepted()
         .insert_header((CONTENT_DIGEST, digest.as_str()))

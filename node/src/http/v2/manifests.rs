@@ -21,46 +21,44 @@ use crate::http::response::{
     etag_matches, etag_of,
 };
 use crate::http::room;
-use crate::registry::{StoredManifest, replicas};
-use crate::signatures::Pull;
+use crate::pull::{PullRequest, Pulled};
+use crate::registry::replicas;
 
-/// Applies the signature rules, records the pull, and returns the response's `Cache-Control` value.
-async fn admit(
+/// The size up to which a manifest is read without reserving memory first.
+const SMALL_BYTES: u64 = ANSWER_PIECE_BYTES as u64;
+
+/// Pulls a manifest for the request's client. See [`Puller::pull`](crate::pull::Puller::pull).
+async fn pull(
     shared: &Shared,
     request: &HttpRequest,
     repository: &RepositoryName,
     reference: &Reference,
-    found: &StoredManifest,
-) -> Result<&'static str, RegistryError> {
+) -> Result<Pulled, RegistryError> {
     let user_agent = request.headers().get(USER_AGENT);
-    let pull = Pull {
+    let pull = PullRequest {
         repository,
         reference,
-        digest: &found.digest,
         principal: &guard::principal(request)?,
         user_agent: user_agent
             .and_then(|value| value.to_str().ok())
             .unwrap_or_default(),
-        is_head: request.method() == Method::HEAD,
+        body_max: (request.method() != Method::HEAD).then_some(SMALL_BYTES),
+        is_recorded: sites::is_pull(request),
     };
-    let has_rules = shared.signatures.check(&pull).await?;
-    if sites::is_pull(request) {
-        let pulls = shared.registry.pulls();
-        pulls.record(repository.as_str(), &found.digest);
-    }
-    // A shared cache must not reuse a decision for another client or a later policy.
-    Ok(match reference {
-        Reference::Digest(_) if !has_rules => IMMUTABLE,
-        _ => NO_CACHE,
-    })
+    shared.puller.pull(&pull).await
 }
 
 fn with_headers(
     mut response: HttpResponseBuilder,
     reference: &Reference,
-    found: &StoredManifest,
-    caching: &'static str,
+    pulled: &Pulled,
 ) -> HttpResponseBuilder {
+    let found = &pulled.manifest;
+    // A shared cache must not reuse a decision for another client or a later policy.
+    let caching = match reference {
+        Reference::Digest(_) if !pulled.is_gated => IMMUTABLE,
+        _ => NO_CACHE,
+    };
     response
         .insert_header((CONTENT_DIGEST, found.digest.as_str()))
         .insert_header((ETAG, etag_of(&found.digest)))
@@ -83,12 +81,12 @@ pub(crate) async fn head(
     if let Some(response) = sites::expiry(shared, request, name, reference).await? {
         return Ok(response);
     }
-    let found = shared.registry.stat_manifest(name, reference).await?;
-    let caching = admit(shared, request, name, reference, &found).await?;
+    let pulled = pull(shared, request, name, reference).await?;
+    let found = &pulled.manifest;
     if etag_matches(request.headers().get(IF_NONE_MATCH), &found.digest) {
-        return Ok(with_headers(HttpResponse::NotModified(), reference, &found, caching).finish());
+        return Ok(with_headers(HttpResponse::NotModified(), reference, &pulled).finish());
     }
-    let mut response = with_headers(HttpResponse::Ok(), reference, &found, caching);
+    let mut response = with_headers(HttpResponse::Ok(), reference, &pulled);
     sites::describe(
         shared,
         request,
@@ -105,35 +103,32 @@ pub(crate) async fn get(
     name: &RepositoryName,
     reference: &Reference,
 ) -> Result<HttpResponse, RegistryError> {
-    const SMALL: u64 = ANSWER_PIECE_BYTES as u64;
     let registry = &shared.registry;
-    let found = registry.manifest(name, reference, SMALL).await;
-    if matches!(found, Err(RegistryError::ManifestUnknown(_)))
-        && sites::checks_absence(request)
-        && !registry
-            .read_local(|view| replicas::confirms_absence(view, name.as_str(), reference))?
-    {
-        return Ok(sites::unconfirmed_absence());
+    loop {
+        let pulled = pull(shared, request, name, reference).await;
+        if matches!(pulled, Err(RegistryError::ManifestUnknown(_)))
+            && sites::checks_absence(request)
+            && !registry
+                .read_local(|view| replicas::confirms_absence(view, name.as_str(), reference))?
+        {
+            return Ok(sites::unconfirmed_absence());
+        }
+        let pulled = pulled?;
+        let found = &pulled.manifest;
+        if etag_matches(request.headers().get(IF_NONE_MATCH), &found.digest) {
+            return Ok(with_headers(HttpResponse::NotModified(), reference, &pulled).finish());
+        }
+        let mut response = with_headers(HttpResponse::Ok(), reference, &pulled);
+        if found.size <= SMALL_BYTES {
+            return Ok(response.body(pulled.manifest.body));
+        }
+        // Reserve memory before reading the body, so that waiting requests do not hold their bodies.
+        let room = room::take(&shared.answer_room, found.size, "manifests").await?;
+        // If the manifest was deleted during the wait, its tag may point to another one now.
+        if let Some(body) = shared.puller.body(name, &pulled).await? {
+            return Ok(response.body(LargeBody::new(body, room)));
+        }
     }
-    let found = found?;
-    let caching = admit(shared, request, name, reference, &found).await?;
-    if etag_matches(request.headers().get(IF_NONE_MATCH), &found.digest) {
-        return Ok(with_headers(HttpResponse::NotModified(), reference, &found, caching).finish());
-    }
-    if found.size <= SMALL {
-        let mut response = with_headers(HttpResponse::Ok(), reference, &found, caching);
-        return Ok(response.body(found.body));
-    }
-    // Reserve memory before reading the body, so that waiting requests do not hold their bodies.
-    let room = room::take(&shared.answer_room, found.size, "manifests").await?;
-    // The tag may have moved during the wait.
-    let admitted = found.digest;
-    let found = registry.manifest(name, reference, u64::MAX).await?;
-    if found.digest != admitted {
-        admit(shared, request, name, reference, &found).await?;
-    }
-    let mut response = with_headers(HttpResponse::Ok(), reference, &found, caching);
-    Ok(response.body(LargeBody::new(found.body, room)))
 }
 
 /// Handles `PUT` for a manifest (end-7a and end-7b).
@@ -144,7 +139,8 @@ pub(crate) async fn put(
     name: &RepositoryName,
     reference: &Reference,
 ) -> Result<HttpResponse, RegistryError> {
-    shared.registry.check_push()?;
+    let principal = guard::principal(request)?;
+    let push = shared.registry.push_as(&principal)?;
     let query = Query::of(request);
     let mut asked: Vec<Tag> = Vec::new();
     for text in query.all("tag") {
@@ -172,16 +168,8 @@ pub(crate) async fn put(
     let (body, coming) = read_manifest(payload, content_length(request), room).await?;
     let _room = room.at_work(&body).await?;
     drop(coming);
-    let is_granted = |class: &str| {
-        guard::principal(request).is_ok_and(|it| it.may_push_class(name.as_str(), class))
-    };
-    shared
-        .registry
-        .policy()
-        .check_class(&body, declared.as_ref(), is_granted)?;
-    let registry = &shared.registry;
-    let pushed = registry
-        .put_manifest_from(provenance, name, expected, &tags, declared.as_ref(), body)
+    let pushed = push
+        .put_manifest(provenance, name, expected, &tags, declared.as_ref(), body)
         .await?;
     let mut response = HttpResponse::Created();
     response
@@ -205,7 +193,6 @@ pub(crate) async fn delete(
     name: &RepositoryName,
     reference: &Reference,
 ) -> Result<HttpResponse, RegistryError> {
-    shared.registry.policy().check_delete()?;
     shared.registry.delete_manifest(name, reference).await?;
     Ok(HttpResponse::Accepted().finish())
 }

@@ -47,20 +47,16 @@ pub(crate) async fn begin(
     payload: &mut Payload,
     name: &RepositoryName,
 ) -> Result<HttpResponse, RegistryError> {
-    shared.registry.check_push()?;
+    let principal = guard::principal(request)?;
+    let push = shared.registry.push_as(&principal)?;
     let query = Query::of(request);
     // A mount that cannot succeed starts an upload instead.
     if let Some(Ok(digest)) = query.get("mount").map(str::parse::<Digest>)
         && let Ok(from) = query.get("from").map(str::parse).transpose()
     {
-        let principal = guard::principal(request)?;
         let sources = shared.registry.mount_sources(&principal, &digest, from);
         for from in sources.await? {
-            if shared
-                .registry
-                .mount_blob(name, &digest, Some(&from))
-                .await?
-            {
+            if push.mount_blob(name, &digest, Some(&from)).await? {
                 return Ok(created(shared, request, name, &digest));
             }
         }
@@ -69,7 +65,7 @@ pub(crate) async fn begin(
         Some(text) => text.parse()?,
         None => Algorithm::default(),
     };
-    let uploads = shared.registry.uploads();
+    let uploads = push.uploads();
     if let Some(digest) = query.given("digest") {
         // end-4b: the whole blob in one request.
         let digest: Digest = digest.parse()?;
@@ -99,9 +95,10 @@ pub(crate) async fn patch(
     name: &RepositoryName,
     id: UploadId,
 ) -> Result<HttpResponse, RegistryError> {
-    shared.registry.check_push()?;
+    let principal = guard::principal(request)?;
+    let push = shared.registry.push_as(&principal)?;
     let (start, length) = announced(request)?;
-    let uploads = shared.registry.uploads();
+    let uploads = push.uploads();
     let work = |chunk| uploads.append(name, id, chunk);
     let offset = shared.pump.run(payload, start, length, work).await?;
     Ok(progress(
@@ -122,7 +119,8 @@ pub(crate) async fn put(
     name: &RepositoryName,
     id: UploadId,
 ) -> Result<HttpResponse, RegistryError> {
-    shared.registry.check_push()?;
+    let principal = guard::principal(request)?;
+    let push = shared.registry.push_as(&principal)?;
     let query = Query::of(request);
     let digest = query
         .get("digest")
@@ -130,7 +128,7 @@ pub(crate) async fn put(
     let digest: Digest = digest.parse()?;
     let (start, length) = announced(request)?;
     shared.registry.look_before_push(&digest).await?;
-    let uploads = shared.registry.uploads();
+    let uploads = push.uploads();
     let work = |chunk| uploads.commit(name, id, &digest, chunk);
     shared.pump.run(payload, start, length, work).await?;
     Ok(created(shared, request, name, &digest))
@@ -143,7 +141,7 @@ pub(crate) async fn status(
     name: &RepositoryName,
     id: UploadId,
 ) -> Result<HttpResponse, RegistryError> {
-    let offset = shared.registry.uploads().status(name, id).await?;
+    let offset = shared.registry.upload_offset(name, id).await?;
     Ok(progress(
         HttpResponse::NoContent(),
         shared,
@@ -160,8 +158,7 @@ pub(crate) async fn cancel(
     name: &RepositoryName,
     id: UploadId,
 ) -> Result<HttpResponse, RegistryError> {
-    shared.registry.policy().check_write()?;
-    shared.registry.uploads().cancel(name, id).await?;
+    shared.registry.cancel_upload(name, id).await?;
     Ok(HttpResponse::NoContent()
         .insert_header((UPLOAD_UUID, id.to_string()))
         .finish())

@@ -15,6 +15,7 @@ use super::open_sessions::{OpenSessions, Session};
 use super::session::{Append, Cancel, Commit, GetStatus, Release};
 use super::{Chunk, Tools, Upload};
 use crate::error::RegistryError;
+use crate::registry::WriteAccess;
 use crate::registry::limits::{CANCEL_WAIT, CLAIM_TRIES, ROOM_TIME, UPLOAD_YIELDS};
 use crate::runtime::Arbiters;
 use crate::runtime::mailbox::Undelivered;
@@ -233,6 +234,15 @@ impl Uploads {
         id: UploadId,
     ) -> Result<(), RegistryError> {
         self.row(repository, id).await?;
+        self.cancel_any(id).await
+    }
+
+    /// Cancels an upload that an operator selected by its ID.
+    pub(crate) async fn cancel_as_operator(
+        &self,
+        _: WriteAccess,
+        id: UploadId,
+    ) -> Result<(), RegistryError> {
         self.cancel_any(id).await
     }
 
