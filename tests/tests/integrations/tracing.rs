@@ -51,6 +51,15 @@ impl Collector {
                 .map(drop)
         });
     }
+
+    /// Counts the spans with this name. They end before their parent, so they arrive no later.
+    fn count(&self, trace: u8, name: &str) -> usize {
+        let output = self.service.output();
+        let is_counted = |span: &&str| {
+            field(span, "Trace ID") == Some(&trace_id(trace)) && field(span, "Name") == Some(name)
+        };
+        output.split("Span #").filter(is_counted).count()
+    }
 }
 
 fn field<'a>(span: &'a str, name: &str) -> Option<&'a str> {
@@ -103,6 +112,14 @@ fn one_trace_covers_http_storage_and_the_forwarded_proposal() {
     collector.wait_for(1, &[put, "raft forward", "raft commit"]);
     collector.wait_for(2, &[get, "raft read barrier"]);
     collector.wait_for(2, &[get, "storage read"]);
+
+    // No manifest references the blob, so a HEAD also needs cluster time and the grace period.
+    let head = follower.request("HEAD", &format!("blobs/{digest}"));
+    head.header("traceparent", &traceparent(3, true))
+        .send()
+        .expect(200);
+    collector.wait_for(3, &["HEAD /v2/{name}/blobs/{digest}", "raft read barrier"]);
+    assert_eq!(collector.count(3, "raft read barrier"), 1);
 }
 
 #[test]
