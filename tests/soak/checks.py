@@ -111,8 +111,8 @@ def unpaid(world, flow):
         ours, theirs = ledger.state(flow.source, repository), ledger.state(flow.target, repository)
         if book.has_quota(repository) or push.digest not in ours.kept:
             continue
-        # A pull rule finds images by their tags, and copies a signature only with its image.
-        if flow.direction == "pull" and tag and signed_by(tag) and signed_by(tag) not in theirs.kept:
+        # A signature is copied only with its image, which may be untagged or expired at the target.
+        if tag and signed_by(tag) and signed_by(tag) not in theirs.kept:
             continue
         if tag and ours.permitted(tag) == {push} and not book.is_frozen(repository, tag):
             values = theirs.permitted(tag)
