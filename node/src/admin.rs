@@ -71,7 +71,6 @@ use self::limits::{
     ADMINISTRATION_CALLS, ADMINISTRATION_PAGE, ADMINISTRATION_SILENCE, ADMINISTRATION_STOP,
 };
 use crate::browse::Browser;
-use crate::error::RegistryError;
 use crate::gc::Collector;
 use crate::import::Importer;
 use crate::net::Bound;

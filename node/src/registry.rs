@@ -119,20 +119,9 @@ impl Registry {
         confirmed.await.map_err(RegistryError::metadata)
     }
 
-    /// Reads immutable content. Falls back to local state if there is no quorum within
-    /// `local_after`.
-    async fn read_settled<T>(
-        &self,
-        look: impl FnOnce(&dyn View) -> Result<T, Fault>,
-    ) -> Result<Seen<T>, RegistryError> {
-        let local_after = self.policy.reads().local_after;
-        let seen = self.metadata.read_settled(local_after, look).await;
-        seen.map_err(RegistryError::metadata)
-    }
-
-    /// Like [`Self::read_settled`], but waits out an election if the local result is not usable.
-    /// A short `local_after` then speeds up pulls without failing other requests. Also returns
-    /// cluster time, if the read barrier supplied it.
+    /// Reads immutable content, from local state if there is no quorum within `local_after`. Waits
+    /// out an election if that result is not usable, so a short `local_after` speeds up pulls
+    /// without failing other requests. Also returns cluster time, if the read barrier supplied it.
     async fn read_usable<T>(
         &self,
         query: impl Fn(&dyn View) -> Result<T, Fault>,

@@ -39,14 +39,11 @@ impl Space for Service {
             older_than_ms,
             dry_run,
             delete_untagged,
-            ignore_read_only,
+            ..
         } = request;
         audit::arguments(format!(
             "older_than_ms={older_than_ms} dry_run={dry_run} delete_untagged={delete_untagged}"
         ));
-        if !dry_run && !ignore_read_only {
-            self.tools.write_access()?;
-        }
         let enabled = self.tools.metadata.require_feature_level(forced::LEVEL);
         enabled.await.map_err(status::of_metadata)?;
         if delete_untagged && !dry_run {
@@ -54,6 +51,7 @@ impl Space for Service {
             super::migration::check_no_unfinished_import(&self.tools).await?;
         }
         let running = self.tools.collector.force(request);
+        let running = running.map_err(|error| status::of(&error))?;
         Ok(Response::new(events(&self.stopped, move |teller| {
             collection::tell(running, teller)
         })))

@@ -48,6 +48,15 @@ pub enum CollectionError {
     Refused(String),
 }
 
+impl From<roadstead_cluster::CommandError> for CollectionError {
+    fn from(error: roadstead_cluster::CommandError) -> Self {
+        match error {
+            roadstead_cluster::CommandError::Failed(error) => Self::Metadata(error),
+            error => Self::Refused(error.to_string()),
+        }
+    }
+}
+
 impl CollectionError {
     /// Returns whether the cycle was interrupted by an expected condition rather than a failure.
     pub fn is_pause(&self) -> bool {

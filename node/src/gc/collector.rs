@@ -26,6 +26,7 @@ pub struct Collector {
     // The same actor with a separate bound, so that queued runs cannot crowd out status requests.
     queries: Mailbox<GarbageCollector>,
     tools: Tools,
+    is_read_only: bool,
     progress: Arc<Progress>,
     is_stopping: Arc<AtomicBool>,
     runtime: runtime::Handle,
@@ -49,6 +50,7 @@ impl Collector {
         arbiters: &Arbiters,
         runtime: runtime::Handle,
     ) -> Self {
+        let is_read_only = options.is_read_only;
         let worker = Worker::new(
             tools.clone(),
             Throttle::with_limits(options.rate, duty_cycle),
@@ -60,6 +62,7 @@ impl Collector {
             move |_context| GarbageCollector::new(worker, options, progress, runtime)
         });
         Self {
+            is_read_only,
             runs: Mailbox::new(address.clone(), COLLECTOR_MAILBOX),
             queries: Mailbox::new(address, STATUS_MAILBOX),
             tools,
@@ -78,10 +81,15 @@ impl Collector {
     }
 
     /// Starts a forced collection. It occupies the deleter, so forced runs do not overlap.
-    pub(crate) fn force(&self, request: FreeSpaceRequest) -> Running {
-        self.start_run(request.dry_run, |mailbox, progress| async move {
-            mailbox.ask(Force { request, progress }).await
-        })
+    pub(crate) fn force(&self, request: FreeSpaceRequest) -> Result<Running, RegistryError> {
+        if self.is_read_only && !request.dry_run && !request.ignore_read_only {
+            return Err(RegistryError::ReadOnly);
+        }
+        Ok(
+            self.start_run(request.dry_run, |mailbox, progress| async move {
+                mailbox.ask(Force { request, progress }).await
+            }),
+        )
     }
 
     /// Sends a request from a task of its own, so that the run continues if the client disconnects.

@@ -13,6 +13,7 @@ use roadstead_cluster::metadata::View;
 use roadstead_cluster::{garbage, read};
 use roadstead_proto::rpc::metadata::Forget;
 use roadstead_proto::rpc::metadata::command::Action;
+use roadstead_storage::Backoff;
 use roadstead_storage::batch_delete::Attempt;
 use tokio::time::Instant;
 
@@ -257,8 +258,8 @@ struct Position {
     // Where the current round resumes, and when the next one starts.
     round: Option<Cursor>,
     round_at: Instant,
-    // The delay between rounds. Zero while the store refuses nothing.
-    backoff: Duration,
+    // The number of consecutive rounds that were scheduled early, because the store refused deletes.
+    retries: u32,
     // Whether a delete has failed since the last round ended.
     has_failures: bool,
     has_finished_round: bool,
@@ -275,7 +276,7 @@ impl Default for Position {
             complete_ms: 0,
             round: None,
             round_at: now,
-            backoff: Duration::ZERO,
+            retries: 0,
             has_failures: false,
             has_finished_round: false,
             suspended_until: now,
@@ -314,10 +315,16 @@ impl Position {
 
     /// Schedules an early round after the store refused to delete a new object.
     fn record_refusal(&mut self) {
-        if self.backoff.is_zero() {
-            self.backoff = DELETE_BACKOFF_MIN;
-            self.round_at = self.round_at.min(Instant::now() + DELETE_BACKOFF_MIN);
+        if self.retries == 0 {
+            let delay = self.next_retry();
+            self.round_at = self.round_at.min(Instant::now() + delay);
         }
+    }
+
+    fn next_retry(&mut self) -> Duration {
+        let delay = Backoff::new(DELETE_BACKOFF_MIN, DELETE_BACKOFF_MAX).delay(self.retries);
+        self.retries = self.retries.saturating_add(1);
+        delay
     }
 
     fn is_round_due(&self) -> bool {
@@ -342,12 +349,11 @@ impl Position {
     /// this worker's memory.
     fn end_round(&mut self) {
         self.has_finished_round = true;
-        let delay;
-        (self.backoff, delay) = if std::mem::take(&mut self.has_failures) {
-            let backoff = (self.backoff * 2).clamp(DELETE_BACKOFF_MIN, DELETE_BACKOFF_MAX);
-            (backoff, backoff)
+        let delay = if std::mem::take(&mut self.has_failures) {
+            self.next_retry()
         } else {
-            (Duration::ZERO, DELETE_BACKOFF_MAX)
+            self.retries = 0;
+            DELETE_BACKOFF_MAX
         };
         self.round_at = Instant::now() + delay;
     }
@@ -377,8 +383,9 @@ mod tests {
         position.record_refusal();
         let mut expected = DELETE_BACKOFF_MIN;
         for _ in 0..20 {
-            assert_eq!(position.round_at - Instant::now(), expected);
-            advance(expected).await;
+            let delay = position.round_at - Instant::now();
+            assert!(delay.abs_diff(expected) <= expected / 3, "{delay:?}");
+            advance(delay).await;
             assert!(position.is_round_due());
             finish_round(&mut position, 1);
             expected = (expected * 2).min(DELETE_BACKOFF_MAX);
@@ -386,8 +393,8 @@ mod tests {
         finish_round(&mut position, 0);
         position.record_refusal();
         let soon = position.round_at - Instant::now();
-        assert_eq!(
-            soon, DELETE_BACKOFF_MIN,
+        assert!(
+            soon < DELETE_BACKOFF_MIN * 3 / 2,
             "the backoff restarts after a clean round"
         );
     }

@@ -12,7 +12,6 @@ use roadstead_storage::BlobStore;
 use super::CollectionError;
 use super::limits::DELETED_PER_STEP;
 use super::throttle::{Step, Throttle};
-use crate::error::outcome;
 use crate::integrity::marker::StoreGuard;
 use crate::integrity::ownership;
 
@@ -114,8 +113,7 @@ impl Worker {
     }
 
     pub(super) async fn propose(&self, action: Action) -> Result<Outcome, CollectionError> {
-        let response = self.tools.metadata.propose(action).await?;
-        outcome(response).map_err(|refused| CollectionError::Refused(format!("{refused:?}")))
+        Ok(self.tools.metadata.execute(action).await?)
     }
 
     pub(super) fn deletes_per_step(&self) -> usize {

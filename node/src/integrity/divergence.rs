@@ -21,7 +21,7 @@ use uuid::Uuid;
 
 use super::limits::{HEARTBEAT, HEARTBEAT_ARCHIVE_TIMEOUT, HEARTBEATS_DELETED_MAX, STORE_LOOK};
 use super::marker::{GuardError, StoreGuard};
-use crate::error::{CollectionError, Source, outcome};
+use crate::error::{CollectionError, Source};
 use crate::runtime::leader::LeaderWorker;
 
 /// Checks the store for heartbeats that are ahead of the metadata, and suspends GC until
@@ -173,9 +173,7 @@ pub async fn change_settings(
     metadata: &Metadata,
     change: ChangeSettings,
 ) -> Result<(), CollectionError> {
-    let response = metadata.propose(Action::ChangeSettings(change)).await?;
-    let refused = |refused| CollectionError::Refused(format!("{refused:?}"));
-    outcome(response).map(drop).map_err(refused)
+    Ok(metadata.execute(Action::ChangeSettings(change)).await?)
 }
 
 impl From<GuardError> for CollectionError {

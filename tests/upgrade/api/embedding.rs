@@ -30,7 +30,9 @@ async fn open(datadir: PathBuf) -> Result<Metadata, Box<dyn Error>> {
     };
     let metadata = Metadata::open(&options).await?;
     let query = |view: &dyn View| read::tag(view, "app", "latest");
-    let tag = RequestContext::current().scope(metadata.read(query)).await?;
+    let tag = RequestContext::current()
+        .scope(metadata.read(query))
+        .await?;
     let Seen { found, is_local } = metadata.read_settled(Duration::ZERO, query).await?;
     let local = [metadata.read_local(query)?, metadata.read_rows(query)?];
     metadata.on_release(|upload: String| Box::pin(async {}));

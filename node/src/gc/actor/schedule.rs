@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use roadstead_storage::Backoff;
 use tokio::time::Instant;
 
 use crate::gc::limits::{REPEAT_INTERVAL, first_sweep};
@@ -64,7 +65,7 @@ impl Schedule {
             self.manifests_due = next(options.untagged_look, REPEAT_INTERVAL);
         }
         if run.sweep {
-            let retry = REPEAT_INTERVAL.saturating_mul(1 << self.sweeps_failed.min(16));
+            let retry = Backoff::new(REPEAT_INTERVAL, options.sweep).delay(self.sweeps_failed);
             self.sweep_due = next(options.sweep, retry);
             match error {
                 None => self.sweeps_failed = 0,
