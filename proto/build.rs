@@ -46,8 +46,8 @@ fn main() -> Result<(), Box<dyn Error>> {
     compiler.open_file("proto/robots.proto")?;
     compiler.open_file("proto/space.proto")?;
     compiler.open_file("proto/users.proto")?;
-    let described = PathBuf::from(env::var("OUT_DIR")?).join("admin.bin");
-    fs::write(described, compiler.encode_file_descriptor_set())?;
+    let descriptor_path = PathBuf::from(env::var("OUT_DIR")?).join("admin.bin");
+    fs::write(descriptor_path, compiler.encode_file_descriptor_set())?;
 
     for file in FILES {
         println!("cargo::rerun-if-changed={file}");

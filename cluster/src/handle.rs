@@ -397,7 +397,7 @@ impl Metadata {
     /// Returns a function that estimates the temporary disk space for compacting the state, in
     /// bytes. Compaction writes new files before it deletes the old ones. The function does not
     /// keep the database open.
-    pub fn merging_bytes(&self) -> impl Fn() -> u64 + Send + use<> {
+    pub fn compaction_bytes(&self) -> impl Fn() -> u64 + Send + use<> {
         self.state.merging_bytes()
     }
 

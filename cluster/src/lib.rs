@@ -17,6 +17,7 @@ pub mod retention;
 
 mod batcher;
 mod clock;
+mod compat;
 mod consensus;
 mod context;
 mod error;
@@ -32,6 +33,7 @@ mod statistics;
 mod store;
 
 pub use clock::{milliseconds, unix_ms};
+pub use compat::create_folder;
 pub use context::RequestContext;
 pub use error::{Error, OpenError};
 pub use handle::{ArchiveProgress, BACKUP_FORMAT, Replay, Restore, StoreCheck, restore, salvage};
@@ -41,4 +43,4 @@ pub use metadata::{FEATURE_LEVEL, activity, events, garbage, policy, read, usage
 pub use network::{Connection, Connector, Tls, TlsError, TlsFiles};
 pub use outcome::{CommandError, FromOutcome, expect as expect_outcome};
 pub use statistics::{LatencyObserver, Statistics};
-pub use store::directory::create as create_folder;
+pub use store::directory::create as create_directory;

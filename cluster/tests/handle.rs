@@ -20,9 +20,9 @@ use roadstead_proto::rpc::state::Owner;
 
 const DIGEST: &str = "sha256:e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855";
 
-fn options(folder: &Path) -> Options {
+fn options(directory: &Path) -> Options {
     Options {
-        datadir: folder.to_owned(),
+        datadir: directory.to_owned(),
         proposal_timeout: Duration::from_secs(10),
         snapshot_after_entries: 50,
         keep_entries: 5,
@@ -32,18 +32,18 @@ fn options(folder: &Path) -> Options {
 }
 
 /// Opens a node and proposes the commands of a normal startup.
-async fn start(folder: &Path) -> Metadata {
-    start_with(&options(folder)).await
+async fn start(directory: &Path) -> Metadata {
+    start_with(&options(directory)).await
 }
 
 async fn start_with(options: &Options) -> Metadata {
     let metadata = Metadata::open(options).await.expect("the metadata open");
-    let found = FoundCluster {
+    let bootstrap = FoundCluster {
         cluster_id: "c".to_owned(),
         grace_ms: 1_000,
         feature_level: 1,
     };
-    propose(&metadata, Action::FoundCluster(found)).await;
+    propose(&metadata, Action::FoundCluster(bootstrap)).await;
     let start = StartNode {
         node: metadata.identity().node,
         instance: metadata.identity().instance.to_string(),
@@ -78,9 +78,9 @@ fn put_manifest(tag: &str) -> Action {
 }
 
 /// Simulates a power failure. The state's write-ahead log is not synced, so all of it may be lost.
-fn remove_write_ahead_log_of_the_state(folder: &Path) {
+fn remove_write_ahead_log_of_the_state(directory: &Path) {
     let mut removed = 0;
-    for entry in std::fs::read_dir(folder.join("state/1")).expect("the state is there") {
+    for entry in std::fs::read_dir(directory.join("state/1")).expect("the state is there") {
         let path = entry.expect("the state can be listed").path();
         if path.extension().is_some_and(|extension| extension == "log") {
             std::fs::remove_file(path).expect("a file can be removed");
@@ -105,14 +105,14 @@ async fn until(what: &str, mut holds: impl FnMut() -> bool) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_was_acknowledged_is_there_after_a_restart() {
-    let folder = tempfile::tempdir().unwrap();
-    let first = start(folder.path()).await;
+async fn acknowledged_writes_survive_a_restart() {
+    let directory = tempfile::tempdir().unwrap();
+    let first = start(directory.path()).await;
     propose(&first, put_manifest("kept")).await;
     let (instance, boot) = (first.identity().instance, first.boot());
     first.close().await.unwrap();
 
-    let second = start(folder.path()).await;
+    let second = start(directory.path()).await;
     assert_eq!(tag(&second, "kept").await.as_deref(), Some(DIGEST));
     assert_eq!(second.identity().instance, instance);
     assert!(
@@ -123,9 +123,9 @@ async fn what_was_acknowledged_is_there_after_a_restart() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_log_is_purged_behind_a_snapshot_and_nothing_is_lost() {
-    let folder = tempfile::tempdir().unwrap();
-    let first = start(folder.path()).await;
+async fn the_log_is_purged_after_a_snapshot_without_data_loss() {
+    let directory = tempfile::tempdir().unwrap();
+    let first = start(directory.path()).await;
     for number in 0..200 {
         propose(&first, put_manifest(&format!("t{number:03}"))).await;
     }
@@ -143,7 +143,7 @@ async fn the_log_is_purged_behind_a_snapshot_and_nothing_is_lost() {
     assert!(before.snapshot_index >= before.purged_index);
     first.close().await.unwrap();
 
-    let second = start(folder.path()).await;
+    let second = start(directory.path()).await;
     assert!(second.status().purged_index >= before.purged_index);
     let page = second
         .read(|view| read::tags(view, "r", None, 1_000))
@@ -154,13 +154,13 @@ async fn the_log_is_purged_behind_a_snapshot_and_nothing_is_lost() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_state_that_lost_its_newest_writes_is_made_whole_by_the_log() {
-    let folder = tempfile::tempdir().unwrap();
-    let first = start(folder.path()).await;
+async fn lost_state_writes_are_replayed_from_the_log() {
+    let directory = tempfile::tempdir().unwrap();
+    let first = start(directory.path()).await;
     propose(&first, put_manifest("a")).await;
     first.close().await.unwrap();
-    remove_write_ahead_log_of_the_state(folder.path());
-    let second = start(folder.path()).await;
+    remove_write_ahead_log_of_the_state(directory.path());
+    let second = start(directory.path()).await;
     assert_eq!(tag(&second, "a").await.as_deref(), Some(DIGEST));
     second.shutdown().await.unwrap();
 }
@@ -168,10 +168,10 @@ async fn a_state_that_lost_its_newest_writes_is_made_whole_by_the_log() {
 /// A power failure can leave a follower in this state, because a follower applies entries that are
 /// durable on other nodes.
 #[tokio::test(flavor = "multi_thread")]
-async fn state_that_is_ahead_of_its_log_can_still_be_made_anew() {
-    let folder = tempfile::tempdir().unwrap();
-    let (log, kept) = (folder.path().join("log"), folder.path().join("kept"));
-    let first = start(folder.path()).await;
+async fn a_state_that_is_ahead_of_its_log_can_still_be_rebuilt() {
+    let directory = tempfile::tempdir().unwrap();
+    let (log, kept) = (directory.path().join("log"), directory.path().join("kept"));
+    let first = start(directory.path()).await;
     for number in 0..60 {
         propose(&first, put_manifest(&format!("t{number}"))).await;
     }
@@ -182,24 +182,24 @@ async fn state_that_is_ahead_of_its_log_can_still_be_made_anew() {
         let file = file.unwrap();
         std::fs::copy(file.path(), kept.join(file.file_name())).unwrap();
     }
-    let second = start(folder.path()).await;
+    let second = start(directory.path()).await;
     propose(&second, put_manifest("last")).await;
     second.close().await.unwrap();
     std::fs::remove_dir_all(&log).unwrap();
     std::fs::rename(&kept, &log).unwrap();
-    let third = Metadata::open(&options(folder.path())).await.unwrap();
+    let third = Metadata::open(&options(directory.path())).await.unwrap();
     third.close().await.unwrap();
-    std::fs::remove_dir_all(folder.path().join("state")).unwrap();
-    let fourth = start(folder.path()).await;
+    std::fs::remove_dir_all(directory.path().join("state")).unwrap();
+    let fourth = start(directory.path()).await;
     assert_eq!(tag(&fourth, "last").await.as_deref(), Some(DIGEST));
     fourth.shutdown().await.unwrap();
 }
 
 /// openraft may already be building a snapshot, which lacks the entries applied since it began.
 #[tokio::test(flavor = "multi_thread")]
-async fn snapshot_that_is_asked_for_has_all_that_was_applied() {
-    let folder = tempfile::tempdir().unwrap();
-    let metadata = start(folder.path()).await;
+async fn a_requested_snapshot_includes_every_applied_entry() {
+    let directory = tempfile::tempdir().unwrap();
+    let metadata = start(directory.path()).await;
     for _ in 0..20 {
         let puts = (0..75).map(|number| put_manifest(&format!("t{number}")));
         let puts = puts.map(|put| Box::pin(propose(&metadata, put)));
@@ -212,19 +212,19 @@ async fn snapshot_that_is_asked_for_has_all_that_was_applied() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn first_read_waits_for_what_the_log_brings_back() {
+async fn the_first_read_waits_for_log_replay() {
     const TAGS: usize = 1_500;
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     let many = Options {
         snapshot_after_entries: 1_000_000,
-        ..options(folder.path())
+        ..options(directory.path())
     };
     let first = start_with(&many).await;
     let puts = (0..TAGS).map(|number| put_manifest(&format!("t{number}")));
     let puts = puts.map(|put| Box::pin(propose(&first, put)));
     futures::future::join_all(puts).await;
     first.close().await.unwrap();
-    remove_write_ahead_log_of_the_state(folder.path());
+    remove_write_ahead_log_of_the_state(directory.path());
     let second = Metadata::open(&many).await.unwrap();
     let last = format!("t{}", TAGS - 1);
     assert_eq!(tag(&second, &last).await.as_deref(), Some(DIGEST));
@@ -232,9 +232,9 @@ async fn first_read_waits_for_what_the_log_brings_back() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn writers_side_by_side_all_get_their_answers() {
-    let folder = tempfile::tempdir().unwrap();
-    let metadata = start(folder.path()).await;
+async fn concurrent_writers_all_get_responses() {
+    let directory = tempfile::tempdir().unwrap();
+    let metadata = start(directory.path()).await;
     let writers = (0..64).map(|number| {
         let metadata = metadata.clone();
         tokio::spawn(async move { propose(&metadata, put_manifest(&format!("t{number}"))).await })
@@ -251,9 +251,9 @@ async fn writers_side_by_side_all_get_their_answers() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_request_of_an_earlier_life_is_refused() {
-    let folder = tempfile::tempdir().unwrap();
-    let metadata = start(folder.path()).await;
+async fn a_request_from_an_earlier_boot_is_refused() {
+    let directory = tempfile::tempdir().unwrap();
+    let metadata = start(directory.path()).await;
     propose(&metadata, put_manifest("a")).await;
     metadata.set_boot(metadata.boot() - 1);
     let delete = DeleteTag {
@@ -267,9 +267,9 @@ async fn a_request_of_an_earlier_life_is_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_upload_goes_from_begin_to_commit() {
-    let folder = tempfile::tempdir().unwrap();
-    let metadata = start(folder.path()).await;
+async fn an_upload_can_be_begun_and_committed() {
+    let directory = tempfile::tempdir().unwrap();
+    let metadata = start(directory.path()).await;
     let begin = BeginUpload {
         upload: "u".to_owned(),
         repository: "r".to_owned(),
@@ -301,21 +301,21 @@ async fn an_upload_goes_from_begin_to_commit() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn cluster_time_goes_on_over_a_restart() {
-    let folder = tempfile::tempdir().unwrap();
-    let first = start(folder.path()).await;
+async fn cluster_time_does_not_decrease_across_a_restart() {
+    let directory = tempfile::tempdir().unwrap();
+    let first = start(directory.path()).await;
     propose(&first, put_manifest("a")).await;
     let before = first.read(|view| read::now_ms(view)).await.unwrap();
     first.close().await.unwrap();
-    let second = start(folder.path()).await;
+    let second = start(directory.path()).await;
     assert!(second.cluster_time().await.unwrap() >= before);
     second.shutdown().await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_older_version_does_not_open_a_higher_feature_level() {
-    let folder = tempfile::tempdir().unwrap();
-    let (older, mut newer) = (options(folder.path()), options(folder.path()));
+    let directory = tempfile::tempdir().unwrap();
+    let (older, mut newer) = (options(directory.path()), options(directory.path()));
     newer.feature_level_max = 2;
     let metadata = start_with(&newer).await;
     let raise = RaiseFeatureLevel { level: 2 };
@@ -331,14 +331,14 @@ async fn an_older_version_does_not_open_a_higher_feature_level() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn damage_is_named_and_left_alone() {
+async fn corruption_is_reported_and_the_files_are_left_unchanged() {
     for damaged in ["log/CURRENT", "state/1/CURRENT", "state/current"] {
-        let folder = tempfile::tempdir().unwrap();
-        let metadata = start(folder.path()).await;
+        let directory = tempfile::tempdir().unwrap();
+        let metadata = start(directory.path()).await;
         metadata.close().await.unwrap();
-        let path = folder.path().join(damaged);
+        let path = directory.path().join(damaged);
         std::fs::write(&path, "garbage").unwrap();
-        let error = Metadata::open(&options(folder.path()))
+        let error = Metadata::open(&options(directory.path()))
             .await
             .expect_err(damaged);
         assert!(
@@ -353,8 +353,8 @@ async fn damage_is_named_and_left_alone() {
 /// Exercises `LOG_BYTES_MAX`.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_log_of_few_large_entries_is_shortened() {
-    let folder = tempfile::tempdir().unwrap();
-    let metadata = start(folder.path()).await;
+    let directory = tempfile::tempdir().unwrap();
+    let metadata = start(directory.path()).await;
     let put = || {
         // Random bytes are incompressible.
         let mut body = vec![0; 11 << 20];
@@ -389,17 +389,17 @@ async fn a_log_of_few_large_entries_is_shortened() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_command_that_is_too_large_is_refused() {
     const BYTES_MAX: usize = 12 << 20;
-    let folder = tempfile::tempdir().unwrap();
-    let metadata = start(folder.path()).await;
-    for (body_bytes, is_taken) in [(BYTES_MAX - 1_000, true), (BYTES_MAX, false)] {
+    let directory = tempfile::tempdir().unwrap();
+    let metadata = start(directory.path()).await;
+    for (body_bytes, is_accepted) in [(BYTES_MAX - 1_000, true), (BYTES_MAX, false)] {
         let put = PutManifest {
             body: vec![b' '; body_bytes].into(),
             ..PutManifest::default()
         };
         match metadata.propose(Action::PutManifest(put)).await {
-            Ok(_) => assert!(is_taken, "{body_bytes} bytes"),
+            Ok(_) => assert!(is_accepted, "{body_bytes} bytes"),
             Err(Error::TooLarge { bytes, bytes_max }) => {
-                assert!(!is_taken && bytes > bytes_max, "{bytes} bytes");
+                assert!(!is_accepted && bytes > bytes_max, "{bytes} bytes");
             }
             Err(error) => panic!("{error}"),
         }
@@ -408,9 +408,9 @@ async fn a_command_that_is_too_large_is_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn who_keeps_the_metadata_open_holds_up_the_end_for_a_while() {
-    let folder = tempfile::tempdir().unwrap();
-    let metadata = start(folder.path()).await;
+async fn close_times_out_while_another_handle_is_open() {
+    let directory = tempfile::tempdir().unwrap();
+    let metadata = start(directory.path()).await;
     let kept = metadata.clone();
     let began = Instant::now();
     let closed = metadata.close().await;
@@ -421,10 +421,10 @@ async fn who_keeps_the_metadata_open_holds_up_the_end_for_a_while() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn two_processes_do_not_share_a_folder() {
-    let folder = tempfile::tempdir().unwrap();
-    let first = start(folder.path()).await;
-    let error = Metadata::open(&options(folder.path()))
+async fn a_data_directory_cannot_be_opened_twice() {
+    let directory = tempfile::tempdir().unwrap();
+    let first = start(directory.path()).await;
+    let error = Metadata::open(&options(directory.path()))
         .await
         .expect_err("the folder is in use");
     assert!(matches!(error, OpenError::Locked(_)), "{error}");

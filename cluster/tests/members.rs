@@ -17,11 +17,11 @@ use uuid::Uuid;
 const DIGEST: &str = "sha256:e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855";
 
 /// An upper bound for any step of a test, even on a busy machine.
-const PATIENCE: Duration = Duration::from_secs(60);
+const STEP_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The data directory and address of a node that a test starts.
 struct Site {
-    folder: TempDir,
+    directory: TempDir,
     address: String,
 }
 
@@ -29,13 +29,13 @@ impl Site {
     fn new() -> (Self, TcpListener) {
         let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
         let address = listener.local_addr().expect("its address").to_string();
-        let folder = tempfile::tempdir().expect("a temporary folder");
-        (Self { folder, address }, listener)
+        let directory = tempfile::tempdir().expect("a temporary folder");
+        (Self { directory, address }, listener)
     }
 
     fn options(&self, listener: TcpListener, members: &[String], join: Option<&str>) -> Options {
         Options {
-            datadir: self.folder.path().to_owned(),
+            datadir: self.directory.path().to_owned(),
             proposal_timeout: Duration::from_secs(10),
             snapshot_after_entries: 50,
             keep_entries: 5,
@@ -72,7 +72,7 @@ async fn start(options: Options) -> Result<Metadata, OpenError> {
             "c".to_owned()
         }
     };
-    metadata.founded(&cluster_id, 1);
+    metadata.set_bootstrapped(&cluster_id, 1);
     let start = StartNode {
         node: metadata.identity().node,
         instance: metadata.identity().instance.to_string(),
@@ -90,7 +90,7 @@ async fn start(options: Options) -> Result<Metadata, OpenError> {
 }
 
 async fn propose(metadata: &Metadata, action: Action) -> Outcome {
-    let response = timeout(PATIENCE, metadata.propose(action)).await;
+    let response = timeout(STEP_TIMEOUT, metadata.propose(action)).await;
     let response = response.expect("in time").expect("it is answered");
     response.outcome.expect("every command has an outcome")
 }
@@ -110,7 +110,7 @@ async fn put(metadata: &Metadata, tag: &str) {
 
 async fn has(metadata: &Metadata, tag: &str) -> bool {
     let found = metadata.read(|view| read::tag(view, "r", tag));
-    let found = timeout(PATIENCE, found).await.expect("in time");
+    let found = timeout(STEP_TIMEOUT, found).await.expect("in time");
     found.expect("there is a quorum").is_some()
 }
 
@@ -125,7 +125,7 @@ async fn cluster(count: usize) -> (Vec<Site>, Vec<Metadata>) {
         .collect();
     let mut nodes = Vec::new();
     for start in starts {
-        let node = timeout(PATIENCE, start).await.expect("in time");
+        let node = timeout(STEP_TIMEOUT, start).await.expect("in time");
         let node = node.expect("it does not panic");
         nodes.push(node.expect("it starts"));
     }
@@ -140,16 +140,16 @@ async fn stop(nodes: Vec<Metadata>) {
 
 /// Binds a node's address again, as soon as the previous listener has released it.
 async fn bind_again(address: &str) -> TcpListener {
-    let mut look = tokio::time::interval(Duration::from_millis(20));
+    let mut poll = tokio::time::interval(Duration::from_millis(20));
     let bound = async {
         loop {
             if let Ok(listener) = TcpListener::bind(address) {
                 return listener;
             }
-            look.tick().await;
+            poll.tick().await;
         }
     };
-    timeout(PATIENCE, bound).await.expect("it becomes free")
+    timeout(STEP_TIMEOUT, bound).await.expect("it becomes free")
 }
 
 fn leader(nodes: &[Metadata]) -> usize {
@@ -206,7 +206,7 @@ async fn largest_command_reaches_every_node() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn two_of_three_go_on_and_the_third_catches_up_by_snapshot() {
+async fn two_of_three_nodes_continue_and_the_third_catches_up_by_snapshot() {
     let (sites, mut nodes) = cluster(3).await;
     let lost = leader(&nodes);
     nodes.remove(lost).close().await.expect("it stops");
@@ -216,7 +216,7 @@ async fn two_of_three_go_on_and_the_third_catches_up_by_snapshot() {
     }
     let listener = bind_again(&sites[lost].address).await;
     let again = start(sites[lost].options(listener, &[], None));
-    let again = timeout(PATIENCE, again)
+    let again = timeout(STEP_TIMEOUT, again)
         .await
         .expect("in time")
         .expect("it starts");
@@ -228,16 +228,16 @@ async fn two_of_three_go_on_and_the_third_catches_up_by_snapshot() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn wiped_node_neither_votes_nor_founds() {
+async fn a_wiped_node_neither_votes_nor_bootstraps() {
     let (mut sites, mut nodes) = cluster(3).await;
     let members: Vec<_> = sites.iter().map(|site| site.address.clone()).collect();
     let first = nodes.iter().position(|node| node.identity().node == 1);
     let first = first.expect("somebody has founded it");
     nodes.remove(first).close().await.expect("it stops");
-    sites[first].folder = tempfile::tempdir().unwrap();
+    sites[first].directory = tempfile::tempdir().unwrap();
     let listener = bind_again(&sites[first].address).await;
     let wiped = start(sites[first].options(listener, &members, None));
-    let refused = timeout(PATIENCE, wiped).await.expect("in time");
+    let refused = timeout(STEP_TIMEOUT, wiped).await.expect("in time");
     let refused = refused.expect_err("its folder is another one");
     assert!(refused.to_string().contains("cluster remove"), "{refused}");
     put(&nodes[0], "on").await;
@@ -251,7 +251,7 @@ async fn node_joins_a_cluster_of_one() {
     put(&nodes[0], "before").await;
     let (site, listener) = Site::new();
     let joining = start(site.options(listener, &[], Some(&sites[0].address)));
-    let joined = timeout(PATIENCE, joining).await.expect("in time");
+    let joined = timeout(STEP_TIMEOUT, joining).await.expect("in time");
     nodes.push(joined.expect("it joins"));
     assert_eq!(nodes[1].identity().node, 2);
     assert!(has(&nodes[1], "before").await);
@@ -264,7 +264,7 @@ async fn node_joins_a_cluster_of_one() {
 async fn joined_and_stopped(other: &Site) -> Site {
     let (site, listener) = Site::new();
     let options = site.options(listener, &[], Some(&other.address));
-    let joined = timeout(PATIENCE, Metadata::open(&options)).await;
+    let joined = timeout(STEP_TIMEOUT, Metadata::open(&options)).await;
     let joined = joined.expect("in time").expect("it joins");
     joined.close().await.expect("it stops");
     site
@@ -272,7 +272,7 @@ async fn joined_and_stopped(other: &Site) -> Site {
 
 /// A node that has just joined may still find that its store is not the cluster's, and exit.
 #[tokio::test(flavor = "multi_thread")]
-async fn nobody_needs_a_node_that_has_only_joined() {
+async fn a_node_that_has_only_joined_does_not_count_toward_quorum() {
     let (sites, nodes) = cluster(1).await;
     joined_and_stopped(&sites[0]).await;
     put(&nodes[0], "on").await;
@@ -285,7 +285,7 @@ async fn nobody_needs_a_node_that_has_only_joined() {
 /// If the node became a voter, it would count toward quorum at an address that is no longer its
 /// own.
 #[tokio::test(flavor = "multi_thread")]
-async fn node_that_has_another_address_before_it_votes_is_refused() {
+async fn a_learner_with_a_changed_address_is_refused() {
     let (sites, nodes) = cluster(1).await;
     let site = joined_and_stopped(&sites[0]).await;
     // The old address still reaches the node.
@@ -294,7 +294,9 @@ async fn node_that_has_another_address_before_it_votes_is_refused() {
     if let Some(cluster) = &mut options.cluster {
         cluster.address = site.address.replace("127.0.0.1", "localhost");
     }
-    let refused = timeout(PATIENCE, start(options)).await.expect("in time");
+    let refused = timeout(STEP_TIMEOUT, start(options))
+        .await
+        .expect("in time");
     let refused = refused.expect_err("its address is another one");
     let words = "this node is registered as";
     assert!(refused.to_string().contains(words), "{refused}");
@@ -304,33 +306,35 @@ async fn node_that_has_another_address_before_it_votes_is_refused() {
 
 /// A node that cannot use its store never becomes a voter, so the wait for it would never end.
 #[tokio::test(flavor = "multi_thread")]
-async fn founder_does_not_wait_for_who_was_removed() {
+async fn bootstrap_does_not_wait_for_a_removed_member() {
     // The node with the lowest address bootstraps the cluster.
     let mut sites = [Site::new(), Site::new()];
     sites.sort_by(|(site, _), (other, _)| site.address.cmp(&other.address));
     let [(first, first_listener), (second, second_listener)] = sites;
     let members = [first.address.clone(), second.address.clone()];
-    let founding = tokio::spawn(start(first.options(first_listener, &members, None)));
+    let bootstrapping = tokio::spawn(start(first.options(first_listener, &members, None)));
     let options = second.options(second_listener, &members, None);
-    let joined = timeout(PATIENCE, Metadata::open(&options)).await;
+    let joined = timeout(STEP_TIMEOUT, Metadata::open(&options)).await;
     let joined = joined.expect("in time").expect("it joins");
     let removed = joined.change(Change::Remove(joined.identity().node)).await;
     removed.expect("it can be removed");
-    let founder = timeout(PATIENCE, founding).await.expect("in time");
-    let founder = founder.expect("it does not panic").expect("it starts");
-    stop(vec![joined, founder]).await;
+    let bootstrap_node = timeout(STEP_TIMEOUT, bootstrapping).await.expect("in time");
+    let bootstrap_node = bootstrap_node
+        .expect("it does not panic")
+        .expect("it starts");
+    stop(vec![joined, bootstrap_node]).await;
 }
 
 /// Either removal alone leaves a reachable quorum, but both together do not.
 #[tokio::test(flavor = "multi_thread")]
-async fn of_two_removals_at_once_the_second_sees_what_the_first_has_left() {
+async fn concurrent_removals_cannot_break_quorum() {
     let (_sites, mut nodes) = cluster(4).await;
     let leads = nodes.remove(leader(&nodes));
     let silent = nodes.pop().expect("three others");
     silent.close().await.expect("it stops");
     let removals = nodes.iter().map(|node| {
         let remove = Change::Remove(node.identity().node);
-        timeout(PATIENCE, leads.change(remove))
+        timeout(STEP_TIMEOUT, leads.change(remove))
     });
     let removed = futures::future::join_all(removals).await;
     let removed: Vec<_> = removed
@@ -346,7 +350,7 @@ async fn of_two_removals_at_once_the_second_sees_what_the_first_has_left() {
 
 /// This state occurs if the leader fails between the two steps of a join or a removal.
 #[tokio::test(flavor = "multi_thread")]
-async fn what_was_joined_by_half_is_shown_and_can_be_removed() {
+async fn a_partly_joined_member_is_listed_and_can_be_removed() {
     let (_sites, nodes) = cluster(1).await;
     let admit = || {
         Action::AdmitNode(AdmitNode {
@@ -372,7 +376,7 @@ async fn what_was_joined_by_half_is_shown_and_can_be_removed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn node_that_was_alone_becomes_the_first_of_a_cluster() {
+async fn a_standalone_node_becomes_the_first_member_of_a_cluster() {
     let (site, listener) = Site::new();
     let later = listener.try_clone().expect("a second handle");
     let mut options = site.options(listener, &[], None);
@@ -384,14 +388,14 @@ async fn node_that_was_alone_becomes_the_first_of_a_cluster() {
     let first = first.await.expect("it starts again");
     let (other, listener) = Site::new();
     let joining = start(other.options(listener, &[], Some(&site.address)));
-    let joined = timeout(PATIENCE, joining).await.expect("in time");
+    let joined = timeout(STEP_TIMEOUT, joining).await.expect("in time");
     let joined = joined.expect("it joins");
     assert!(has(&joined, "before").await);
     stop(vec![first, joined]).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn address_that_the_others_do_not_know_is_refused() {
+async fn a_voter_with_a_changed_address_is_refused() {
     // With three nodes, the other two keep a quorum and send new entries to the old address.
     let (sites, mut nodes) = cluster(3).await;
     let last = nodes.pop().expect("three of them");
@@ -402,7 +406,9 @@ async fn address_that_the_others_do_not_know_is_refused() {
     if let Some(cluster) = &mut options.cluster {
         cluster.address.clone_from(&elsewhere.address);
     }
-    let refused = timeout(PATIENCE, start(options)).await.expect("in time");
+    let refused = timeout(STEP_TIMEOUT, start(options))
+        .await
+        .expect("in time");
     let refused = refused.expect_err("its address is another one");
     let words = "this node is registered as";
     assert!(refused.to_string().contains(words), "{refused}");
@@ -410,14 +416,16 @@ async fn address_that_the_others_do_not_know_is_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn member_that_would_not_listen_is_refused() {
+async fn a_member_without_a_cluster_listener_is_refused() {
     let (sites, mut nodes) = cluster(2).await;
     let last = nodes.pop().expect("two of them");
     last.close().await.expect("it stops");
     let (_, listener) = Site::new();
     let mut options = sites[1].options(listener, &[], None);
     options.cluster = None;
-    let refused = timeout(PATIENCE, start(options)).await.expect("in time");
+    let refused = timeout(STEP_TIMEOUT, start(options))
+        .await
+        .expect("in time");
     let refused = refused.expect_err("nobody could reach it");
     assert!(
         refused.to_string().contains("must be reachable"),
@@ -427,7 +435,7 @@ async fn member_that_would_not_listen_is_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn minority_answers_that_there_is_no_quorum() {
+async fn a_minority_reports_that_there_is_no_quorum() {
     let (_sites, mut nodes) = cluster(3).await;
     put(&nodes[0], "kept").await;
     let last = nodes.remove((leader(&nodes) + 1) % 3);
@@ -437,14 +445,14 @@ async fn minority_answers_that_there_is_no_quorum() {
         matches!(read, Err(roadstead_cluster::Error::Unavailable(_))),
         "{read:?}"
     );
-    let changed = timeout(PATIENCE, last.change(Change::Promote(1))).await;
+    let changed = timeout(STEP_TIMEOUT, last.change(Change::Promote(1))).await;
     let refused = changed.expect("in time").expect_err("there is no leader");
     assert!(refused.message().contains("no quorum"), "{refused}");
     last.close().await.expect("it stops");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn lists_that_differ_are_refused() {
+async fn differing_member_lists_are_refused() {
     let (first, first_listener) = Site::new();
     let (second, second_listener) = Site::new();
     let own = [first.address.clone(), second.address.clone()];
@@ -460,7 +468,7 @@ async fn lists_that_differ_are_refused() {
             refused = start(second.options(second_listener, &own, None)) => refused,
         }
     };
-    let refused = timeout(PATIENCE, Box::pin(refused)).await;
+    let refused = timeout(STEP_TIMEOUT, Box::pin(refused)).await;
     let refused = refused.expect("in time");
     let refused = refused.expect_err("the lists differ");
     assert!(
@@ -470,7 +478,7 @@ async fn lists_that_differ_are_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn node_that_is_none_of_the_members_is_refused() {
+async fn a_node_missing_from_the_member_list_is_refused() {
     let (site, listener) = Site::new();
     let members = ["127.0.0.1:1".to_owned()];
     let refused = start(site.options(listener, &members, None)).await;
@@ -484,15 +492,15 @@ async fn node_that_is_none_of_the_members_is_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn folder_that_lost_its_log_and_state_does_not_vote_again() {
+async fn a_node_that_lost_its_log_and_state_does_not_vote_again() {
     let (sites, mut nodes) = cluster(2).await;
     let last = nodes.pop().expect("two of them");
     last.close().await.expect("it stops");
     for name in ["log", "state", "snapshots"] {
-        std::fs::remove_dir_all(sites[1].folder.path().join(name)).expect("it is there");
+        std::fs::remove_dir_all(sites[1].directory.path().join(name)).expect("it is there");
     }
     let listener = bind_again(&sites[1].address).await;
-    let refused = timeout(PATIENCE, start(sites[1].options(listener, &[], None))).await;
+    let refused = timeout(STEP_TIMEOUT, start(sites[1].options(listener, &[], None))).await;
     let refused = refused.expect("in time").expect_err("it has voted");
     assert!(
         refused.to_string().contains("has already voted"),
@@ -508,7 +516,7 @@ async fn local_reads_begin_and_end_with_an_outage() {
     let (sites, mut nodes) = cluster(3).await;
     put(&nodes[2], "kept").await;
     let last = nodes.pop().expect("three of them");
-    let seen = |tag: &'static str| last.read_settled(SOON, move |view| read::tag(view, "r", tag));
+    let seen = |tag: &'static str| last.read_immutable(SOON, move |view| read::tag(view, "r", tag));
     let kept = seen("kept").await.expect("there is a quorum");
     assert!(!kept.is_local && kept.found.is_some());
     stop(nodes).await;
@@ -518,20 +526,20 @@ async fn local_reads_begin_and_end_with_an_outage() {
     }
     let listener = bind_again(&sites[0].address).await;
     let again = start(sites[0].options(listener, &[], None));
-    let again = timeout(PATIENCE, again).await.expect("in time");
+    let again = timeout(STEP_TIMEOUT, again).await.expect("in time");
     let again = again.expect("it starts");
     put(&again, "more").await;
-    let mut look = tokio::time::interval(Duration::from_millis(20));
+    let mut poll = tokio::time::interval(Duration::from_millis(20));
     let more = async {
         loop {
-            look.tick().await;
+            poll.tick().await;
             let more = seen("more").await.expect("it is answered");
             if !more.is_local {
                 return more.found;
             }
         }
     };
-    let more = timeout(PATIENCE, more).await.expect("in time");
+    let more = timeout(STEP_TIMEOUT, more).await.expect("in time");
     assert!(more.is_some(), "a barrier was passed");
     stop(vec![again, last]).await;
 }

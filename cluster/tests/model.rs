@@ -47,7 +47,7 @@ use roadstead_proto::rpc::metadata::response::Outcome;
 use roadstead_proto::rpc::metadata::{Command, RaiseFeatureLevel, Response};
 use roadstead_proto::rpc::state::Upload;
 
-use architecture::Watch;
+use architecture::InvariantChecker;
 use facts::Facts;
 use scenario::Scenario;
 use steps::Step;
@@ -69,12 +69,12 @@ proptest! {
     #![proptest_config(configuration())]
 
     #[test]
-    fn the_state_machine_does_what_the_naive_model_says(
+    fn the_state_machine_matches_the_naive_model(
         steps in steps::sequences(STEPS_MAX),
         batches in vec(1..9_usize, 1..9),
         middle in 0..STEPS_MAX,
     ) {
-        let (commands, state) = follow(&steps, |_, _, _| ())?;
+        let (commands, state) = run_and_check(&steps, |_, _, _| ())?;
         prop_assert_eq!(&apply_all(Memory::default(), &commands, &[1]), &state, "replayed");
         prop_assert_eq!(&apply_all(Memory::default(), &commands, &batches), &state, "batched");
         let (first, rest) = commands.split_at(middle.min(commands.len()));
@@ -84,25 +84,25 @@ proptest! {
 }
 
 /// Applies random steps one at a time and checks each. Returns their commands and the final state.
-fn follow(
+fn run_and_check(
     steps: &[Step],
     mut seen: impl FnMut(&Command, &Response, [&Facts; 2]),
 ) -> Result<(Vec<Command>, Memory), TestCaseError> {
     let mut scenario = Scenario::default();
-    let (mut state, mut watch) = (Memory::default(), Watch::default());
-    let mut founding = Vec::from(Scenario::founding());
+    let (mut state, mut watch) = (Memory::default(), InvariantChecker::default());
+    let mut bootstrap = Vec::from(Scenario::bootstrap_actions());
     // Half of the histories record events from the start.
     if steps.len().is_multiple_of(2) {
-        founding.push(Action::RaiseFeatureLevel(RaiseFeatureLevel { level: 2 }));
+        bootstrap.push(Action::RaiseFeatureLevel(RaiseFeatureLevel { level: 2 }));
     }
-    let founding = Vec::from_iter(founding.into_iter().map(|action| Command {
+    let bootstrap = Vec::from_iter(bootstrap.into_iter().map(|action| Command {
         action: Some(action),
         ..Command::default()
     }));
-    for command in &founding {
+    for command in &bootstrap {
         scenario.execute(command);
     }
-    state = apply_all(state, &founding, &[1]);
+    state = apply_all(state, &bootstrap, &[1]);
     let mut before = Facts::of(&state);
     let mut position = 0;
     for step in steps {
@@ -112,8 +112,13 @@ fn follow(
         prop_assert_eq!(&response, &predicted, "{:?}", command);
         let after = Facts::of(&state);
         after.must_equal(&scenario.naive.facts())?;
-        let broken = invariant::check(&state).expect("rows that decode");
-        prop_assert!(broken.is_empty(), "{:?} after {:?}", broken, command);
+        let violations = invariant::check(&state).expect("rows that decode");
+        prop_assert!(
+            violations.is_empty(),
+            "{:?} after {:?}",
+            violations,
+            command
+        );
         watch.step(&before, &command, &after)?;
         let emitted = roadstead_cluster::events::after(&state, position, usize::MAX);
         let emitted = emitted.expect("events that decode");
@@ -186,7 +191,7 @@ fn random_commands_reach_every_outcome() {
                 reached.entry(name).or_default().insert(outcome);
             }
         };
-        follow(&steps, seen).expect("a history as predicted");
+        run_and_check(&steps, seen).expect("a history as predicted");
     }
     let line = |(name, outcomes): (&String, &BTreeSet<&str>)| {
         let outcomes: Vec<_> = outcomes.iter().copied().collect();

@@ -68,7 +68,7 @@ use tonic_reflection::pb::{v1 as reflection_v1, v1alpha as reflection_v1alpha};
 
 use self::audit::Audited;
 use self::limits::{
-    ADMINISTRATION_CALLS, ADMINISTRATION_PAGE, ADMINISTRATION_SILENCE, ADMINISTRATION_STOP,
+    ADMINISTRATION_CALLS, ADMINISTRATION_IDLE_TIMEOUT, ADMINISTRATION_PAGE, ADMINISTRATION_STOP,
 };
 use crate::browse::Browser;
 use crate::gc::Collector;
@@ -136,7 +136,7 @@ fn page_length(limit: u32) -> usize {
 
 /// Truncates `found` to `length` rows and returns whether more rows follow. The caller must have
 /// queried for `length + 1` rows.
-fn cut<T>(mut found: Vec<T>, length: usize) -> (Vec<T>, bool) {
+fn truncate_page<T>(mut found: Vec<T>, length: usize) -> (Vec<T>, bool) {
     let has_more = found.len() > length;
     found.truncate(length);
     (found, has_more)
@@ -149,7 +149,7 @@ pub struct Administration {
     pub(crate) services: Routes,
     health: HealthReporter,
     stopping: watch::Sender<bool>,
-    ended: JoinHandle<()>,
+    task: JoinHandle<()>,
 }
 
 impl Administration {
@@ -232,12 +232,12 @@ impl Administration {
         let services = routes.clone();
         metadata.administer(routes.clone());
         let Some(bound) = bound else {
-            let ended = runtime.spawn(std::future::ready(()));
+            let task = runtime.spawn(std::future::ready(()));
             return Ok(Self {
                 services,
                 health,
                 stopping,
-                ended,
+                task,
             });
         };
         let address = bound.address;
@@ -255,7 +255,7 @@ impl Administration {
                 .await;
             let served = Server::builder()
                 .max_concurrent_streams(ADMINISTRATION_CALLS)
-                .http2_keepalive_interval(Some(ADMINISTRATION_SILENCE / 3))
+                .http2_keepalive_interval(Some(ADMINISTRATION_IDLE_TIMEOUT / 3))
                 .add_routes(routes)
                 .add_service(health_service)
                 .add_service(reflection().build_v1().map_err(io::Error::other)?)
@@ -266,7 +266,7 @@ impl Administration {
                 });
             served.await.map_err(io::Error::other)
         };
-        let ended = runtime.spawn(async move {
+        let task = runtime.spawn(async move {
             if let Err(error) = serve.await {
                 tracing::error!(%error, "admin server failed");
             }
@@ -276,7 +276,7 @@ impl Administration {
             services,
             health,
             stopping,
-            ended,
+            task,
         })
     }
 
@@ -288,9 +288,9 @@ impl Administration {
             // Clearing the status ends the health watch streams.
             self.health.clear_service_status(name).await;
         }
-        if timeout(ADMINISTRATION_STOP, &mut self.ended).await.is_err() {
+        if timeout(ADMINISTRATION_STOP, &mut self.task).await.is_err() {
             tracing::warn!("closed admin connections that were still open at shutdown");
-            self.ended.abort();
+            self.task.abort();
         }
     }
 }
@@ -326,7 +326,7 @@ struct Service {
     stopped: watch::Receiver<bool>,
 }
 
-type Answer<T> = Result<Response<T>, Status>;
+type RpcResult<T> = Result<Response<T>, Status>;
 
 #[tonic::async_trait]
 impl Rpc for Service {
@@ -338,14 +338,14 @@ impl Rpc for Service {
     async fn get_collection_status(
         &self,
         _request: Request<GetCollectionStatusRequest>,
-    ) -> Answer<CollectionStatus> {
+    ) -> RpcResult<CollectionStatus> {
         collection::status(&self.tools).await.map(Response::new)
     }
 
     async fn run_collection(
         &self,
         request: Request<RunCollectionRequest>,
-    ) -> Answer<Self::RunCollectionStream> {
+    ) -> RpcResult<Self::RunCollectionStream> {
         let RunCollectionRequest { dry_run, sweep } = request.get_ref();
         audit::arguments(format!("dry_run={dry_run} sweep={sweep}"));
         let events = collection::run(&self.tools, &self.stopped, request.get_ref());
@@ -355,7 +355,7 @@ impl Rpc for Service {
     async fn pause_collection(
         &self,
         _request: Request<PauseCollectionRequest>,
-    ) -> Answer<PauseCollectionResponse> {
+    ) -> RpcResult<PauseCollectionResponse> {
         collection::set_paused(&self.tools, true).await?;
         Ok(Response::new(PauseCollectionResponse {}))
     }
@@ -363,12 +363,15 @@ impl Rpc for Service {
     async fn resume_collection(
         &self,
         _request: Request<ResumeCollectionRequest>,
-    ) -> Answer<ResumeCollectionResponse> {
+    ) -> RpcResult<ResumeCollectionResponse> {
         collection::set_paused(&self.tools, false).await?;
         Ok(Response::new(ResumeCollectionResponse {}))
     }
 
-    async fn explain_digest(&self, request: Request<ExplainDigestRequest>) -> Answer<Explanation> {
+    async fn explain_digest(
+        &self,
+        request: Request<ExplainDigestRequest>,
+    ) -> RpcResult<Explanation> {
         let explained = collection::explain(&self.tools, &request.get_ref().digest);
         explained.await.map(Response::new)
     }
@@ -376,7 +379,7 @@ impl Rpc for Service {
     async fn list_repositories(
         &self,
         request: Request<ListRepositoriesRequest>,
-    ) -> Answer<RepositoryPage> {
+    ) -> RpcResult<RepositoryPage> {
         let page = repositories::list(&self.tools, request.get_ref());
         page.await.map(Response::new)
     }
@@ -384,14 +387,14 @@ impl Rpc for Service {
     async fn delete_repository(
         &self,
         request: Request<DeleteRepositoryRequest>,
-    ) -> Answer<Self::DeleteRepositoryStream> {
+    ) -> RpcResult<Self::DeleteRepositoryStream> {
         audit::arguments(format!("repository={}", request.get_ref().repository));
         let name = &request.get_ref().repository;
         let events = repositories::delete(&self.tools, &self.stopped, name);
         events.await.map(Response::new)
     }
 
-    async fn list_uploads(&self, request: Request<ListUploadsRequest>) -> Answer<UploadPage> {
+    async fn list_uploads(&self, request: Request<ListUploadsRequest>) -> RpcResult<UploadPage> {
         let page = uploads::list(&self.tools, request.get_ref());
         page.await.map(Response::new)
     }
@@ -399,13 +402,13 @@ impl Rpc for Service {
     async fn cancel_upload(
         &self,
         request: Request<CancelUploadRequest>,
-    ) -> Answer<CancelUploadResponse> {
+    ) -> RpcResult<CancelUploadResponse> {
         audit::arguments(format!("id={}", request.get_ref().id));
         uploads::cancel(&self.tools, &request.get_ref().id).await?;
         Ok(Response::new(CancelUploadResponse {}))
     }
 
-    async fn verify(&self, request: Request<VerifyRequest>) -> Answer<Self::VerifyStream> {
+    async fn verify(&self, request: Request<VerifyRequest>) -> RpcResult<Self::VerifyStream> {
         let events = verify::verify(&self.tools, &self.stopped, request.get_ref());
         Ok(Response::new(events))
     }
@@ -413,11 +416,11 @@ impl Rpc for Service {
     async fn get_cluster_status(
         &self,
         _request: Request<GetClusterStatusRequest>,
-    ) -> Answer<ClusterStatus> {
+    ) -> RpcResult<ClusterStatus> {
         cluster::show(&self.tools).await.map(Response::new)
     }
 
-    async fn add_node(&self, request: Request<AddNodeRequest>) -> Answer<AddNodeResponse> {
+    async fn add_node(&self, request: Request<AddNodeRequest>) -> RpcResult<AddNodeResponse> {
         audit::arguments(format!("address={}", request.get_ref().address));
         let added = cluster::add(&self.tools, &request.get_ref().address);
         added.await.map(Response::new)
@@ -426,13 +429,16 @@ impl Rpc for Service {
     async fn promote_node(
         &self,
         request: Request<PromoteNodeRequest>,
-    ) -> Answer<PromoteNodeResponse> {
+    ) -> RpcResult<PromoteNodeResponse> {
         audit::arguments(format!("node={}", request.get_ref().node));
         cluster::change(&self.tools, Change::Promote(request.get_ref().node)).await?;
         Ok(Response::new(PromoteNodeResponse {}))
     }
 
-    async fn remove_node(&self, request: Request<RemoveNodeRequest>) -> Answer<RemoveNodeResponse> {
+    async fn remove_node(
+        &self,
+        request: Request<RemoveNodeRequest>,
+    ) -> RpcResult<RemoveNodeResponse> {
         audit::arguments(format!("node={}", request.get_ref().node));
         cluster::change(&self.tools, Change::Remove(request.get_ref().node)).await?;
         Ok(Response::new(RemoveNodeResponse {}))
@@ -441,13 +447,13 @@ impl Rpc for Service {
     async fn transfer_leadership(
         &self,
         request: Request<TransferLeadershipRequest>,
-    ) -> Answer<TransferLeadershipResponse> {
+    ) -> RpcResult<TransferLeadershipResponse> {
         audit::arguments(format!("node={}", request.get_ref().node));
         let transferred = cluster::transfer(&self.tools, request.get_ref().node);
         transferred.await.map(Response::new)
     }
 
-    async fn drain_node(&self, request: Request<DrainNodeRequest>) -> Answer<DrainNodeResponse> {
+    async fn drain_node(&self, request: Request<DrainNodeRequest>) -> RpcResult<DrainNodeResponse> {
         audit::arguments(format!("node={}", request.get_ref().node));
         cluster::drain(&self.tools, request.get_ref().node).await?;
         Ok(Response::new(DrainNodeResponse {}))
@@ -456,14 +462,14 @@ impl Rpc for Service {
     async fn take_snapshot(
         &self,
         _request: Request<TakeSnapshotRequest>,
-    ) -> Answer<TakeSnapshotResponse> {
+    ) -> RpcResult<TakeSnapshotResponse> {
         cluster::take_snapshot(&self.tools).await.map(Response::new)
     }
 
     async fn raise_feature_level(
         &self,
         request: Request<RaiseFeatureLevelRequest>,
-    ) -> Answer<RaiseFeatureLevelResponse> {
+    ) -> RpcResult<RaiseFeatureLevelResponse> {
         audit::arguments(format!("level={}", request.get_ref().level));
         cluster::raise_level(&self.tools, request.get_ref().level).await?;
         Ok(Response::new(RaiseFeatureLevelResponse {}))
@@ -472,17 +478,17 @@ impl Rpc for Service {
     async fn set_log_level(
         &self,
         request: Request<SetLogLevelRequest>,
-    ) -> Answer<SetLogLevelResponse> {
+    ) -> RpcResult<SetLogLevelResponse> {
         audit::arguments(format!("filter={}", request.get_ref().filter));
         cluster::set_log_level(&self.tools, &request.get_ref().filter)?;
         Ok(Response::new(SetLogLevelResponse {}))
     }
 
-    async fn backup(&self, _request: Request<BackupRequest>) -> Answer<Self::BackupStream> {
+    async fn backup(&self, _request: Request<BackupRequest>) -> RpcResult<Self::BackupStream> {
         cluster::back_up(&self.tools).await.map(Response::new)
     }
 
-    async fn hash_state(&self, _request: Request<HashStateRequest>) -> Answer<StateHash> {
+    async fn hash_state(&self, _request: Request<HashStateRequest>) -> RpcResult<StateHash> {
         cluster::hash_state(&self.tools).await.map(Response::new)
     }
 }
@@ -492,15 +498,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_page_is_never_longer_than_its_bound() {
-        for (asked, expected) in [
+    fn page_length_is_capped_at_the_limit() {
+        for (result, expected) in [
             (0, ADMINISTRATION_PAGE),
             (1, 1),
             (999, 999),
             (1_001, ADMINISTRATION_PAGE),
             (u32::MAX, ADMINISTRATION_PAGE),
         ] {
-            assert_eq!(page_length(asked), expected, "{asked}");
+            assert_eq!(page_length(result), expected, "{result}");
         }
     }
 }

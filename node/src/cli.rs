@@ -180,15 +180,15 @@ pub fn run(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
         Command::Export(arguments) => remote::run(export::run(arguments)),
         Command::Verify(arguments) => remote::run(verify::run(arguments)),
         Command::Health { config } => remote::run(health::run(config)),
-        Command::Htpasswd { user } => remote::ended(htpasswd::run(&user)),
-        Command::Version => say(
+        Command::Htpasswd { user } => remote::exit_code(htpasswd::run(&user)),
+        Command::Version => write_line(
             io::stdout(),
             &format!("roadstead {}", env!("CARGO_PKG_VERSION")),
         ),
         Command::Completions { shell } => {
             let mut script = Vec::new();
             clap_complete::generate(shell, &mut Arguments::command(), "roadstead", &mut script);
-            say(io::stdout(), String::from_utf8_lossy(&script).trim_end())
+            write_line(io::stdout(), String::from_utf8_lossy(&script).trim_end())
         }
     }
 }
@@ -208,7 +208,7 @@ fn load_with(unknown: UnknownKeys, path: Option<PathBuf>) -> Result<Loaded, Conf
 
 fn serve(path: Option<PathBuf>) -> ExitCode {
     // This must run first, while the process has only one thread.
-    roadstead_malloc::keep_little(LARGE_BUFFER_BYTES, FREED_BYTES_KEPT);
+    roadstead_malloc::limit_retained_memory(LARGE_BUFFER_BYTES, FREED_BYTES_KEPT);
     let loaded = match load(path) {
         Ok(loaded) => loaded,
         Err(error) => return config_error(&error),
@@ -216,15 +216,15 @@ fn serve(path: Option<PathBuf>) -> ExitCode {
     match server::run(loaded) {
         Ok(()) => ExitCode::SUCCESS,
         Err(Stopped::Config(message)) => {
-            complain(&message);
+            print_error(&message);
             ExitCode::from(3)
         }
         Err(Stopped::Start(message)) => {
-            complain(&message);
+            print_error(&message);
             ExitCode::from(4)
         }
         Err(Stopped::Failed(message)) => {
-            complain(&message);
+            print_error(&message);
             ExitCode::from(1)
         }
     }
@@ -241,10 +241,10 @@ fn check(path: Option<PathBuf>) -> ExitCode {
         Err(error) => return config_error(&error),
     };
     for warning in &loaded.warnings {
-        say(io::stderr(), &format!("warning: {warning}"));
+        write_line(io::stderr(), &format!("warning: {warning}"));
     }
     if let Err(message) = Policy::new(&loaded.config).and_then(|_| Backend::load(&loaded)) {
-        complain(&message);
+        print_error(&message);
         return ExitCode::from(3);
     }
     if let Some(Err(error)) = loaded
@@ -257,36 +257,36 @@ fn check(path: Option<PathBuf>) -> ExitCode {
         return config_error(&error);
     }
     if let Err(message) = server::Remotes::new(&loaded.config) {
-        complain(&message);
+        print_error(&message);
         return ExitCode::from(3);
     }
     if let Err(error) = Endpoints::new(&loaded.config.notifications) {
-        complain(&with_causes(&error));
+        print_error(&with_causes(&error));
         return ExitCode::from(3);
     }
     let source = loaded
         .source
         .file
         .map_or_else(|| "defaults".to_owned(), |file| file.display().to_string());
-    say(io::stdout(), &format!("{source}: configuration is valid"))
+    write_line(io::stdout(), &format!("{source}: configuration is valid"))
 }
 
 fn config_error(error: &ConfigError) -> ExitCode {
     for warning in error.warnings() {
-        say(io::stderr(), &format!("warning: {warning}"));
+        write_line(io::stderr(), &format!("warning: {warning}"));
     }
-    complain(&error.to_string());
+    print_error(&error.to_string());
     ExitCode::from(3)
 }
 
 /// Writes a line. Unlike `println!`, it does not panic on a closed pipe.
-fn say(mut out: impl Write, text: &str) -> ExitCode {
+fn write_line(mut out: impl Write, text: &str) -> ExitCode {
     match writeln!(out, "{text}") {
         Ok(()) => ExitCode::SUCCESS,
         Err(_) => ExitCode::FAILURE,
     }
 }
 
-fn complain(message: &str) {
-    say(io::stderr(), &format!("roadstead: {message}"));
+fn print_error(message: &str) {
+    write_line(io::stderr(), &format!("roadstead: {message}"));
 }

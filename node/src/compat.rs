@@ -1,6 +1,7 @@
 //! Public paths of earlier releases. New code imports from the modules that own the items.
 
 pub(crate) mod gc;
+pub(crate) mod renamed;
 
 pub use crate::integrity::{disk_space as space, divergence as heartbeat, marker as store_guard};
 pub use crate::registry::upload;
@@ -20,6 +21,7 @@ pub mod limits {
     pub use roadstead_storage::batch_delete::TIMEOUT as DELETE_PATIENCE;
 
     pub use super::gc::limits::*;
+    pub use super::renamed::limits::*;
     pub use super::unused_limits::*;
     pub use crate::admin::limits::*;
     pub use crate::archive::limits::BACKUP_PIECE_BYTES_MAX;

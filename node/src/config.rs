@@ -69,13 +69,13 @@ pub use archive::Archive;
 pub use audit::Audit;
 pub use auth::{Auth, TokenServer};
 pub use clients::Clients;
-pub use cluster::{ADMINISTRATION_PORT, Administration, Cluster, DataFolder};
-pub(crate) use collection::for_whole_names;
+pub use cluster::{ADMINISTRATION_PORT, Administration, Cluster, DataDirectory};
+pub(crate) use collection::anchored_patterns;
 pub use collection::{Collection, Untagged};
 pub use error::ConfigError;
 pub use group::{Drain, Group, Reads, Tls};
 pub use headers::Header;
-pub use health::{FileCheck, Health, HttpCheck, Pace, StorageDriver, TcpCheck};
+pub use health::{CheckSchedule, FileCheck, Health, HttpCheck, StorageDriver, TcpCheck};
 pub use http::{Debug, Http, Prometheus};
 pub use import::ImportMode;
 pub(crate) use leniency::UnknownKeys;
@@ -102,6 +102,8 @@ use limits::{CONFIG_BYTES_MAX, PAGE_SETTING_MAX};
 use reader::{Section, expected};
 use schema::{Key, Shape};
 use tree::{Kind, Node, Origin, Scalar, Value};
+
+pub use crate::compat::renamed::config::{DataFolder, Pace};
 
 /// The top-level keys.
 const KEYS: &[Key] = &[
@@ -263,7 +265,7 @@ impl Config {
         environment: impl Iterator<Item = (String, String)>,
     ) -> Result<Loaded, ConfigError> {
         let report = Report::new(path.map(|path| path.display().to_string()));
-        let Some(mut root) = path.map_or_else(nothing, |path| parse_file(path, &report)) else {
+        let Some(mut root) = path.map_or_else(empty_tree, |path| parse_file(path, &report)) else {
             return Err(report.into_error());
         };
         environment::expand_names(&mut root);
@@ -343,7 +345,7 @@ impl Config {
     }
 }
 
-fn nothing() -> Option<Node> {
+fn empty_tree() -> Option<Node> {
     Some(Node::empty_map(Origin::Whole))
 }
 

@@ -25,8 +25,10 @@ use roadstead_proto::upload::ContentRangeError;
 use roadstead_proto::{Digest, RepositoryName};
 
 pub use self::collection::CollectionError;
-pub use self::free_space::Room;
+pub use self::free_space::FreeSpace;
 use self::limits::{MANIFEST_BYTES_MAX, TAGS_PER_PUT_MAX};
+
+pub use crate::compat::renamed::error::Room;
 
 /// Advice for an operator whose disk is full.
 pub(crate) const FREE_SPACE_HINT: &str =
@@ -138,7 +140,7 @@ pub enum RegistryError {
     #[error("the registry is importing Distribution's data; try again later")]
     Importing,
     #[error("{0}; pulls and deletes still work; {FREE_SPACE_HINT}")]
-    Short(Room),
+    Short(FreeSpace),
     #[error("cannot confirm that the object store belongs to this registry; see the registry log")]
     StoreChanged,
     #[error("the object store is out of space; {FREE_SPACE_HINT}")]

@@ -16,7 +16,7 @@ use tokio::runtime::Handle;
 use tokio::task::AbortHandle;
 use tokio::time::{sleep, timeout};
 
-use crate::config::{self, Pace};
+use crate::config::{self, CheckSchedule};
 use check::Check;
 
 mod check;
@@ -26,13 +26,13 @@ mod tests;
 
 /// The health checks of a node. Dropping this value stops them.
 pub struct Health {
-    found: Arc<Found>,
+    results: Arc<Results>,
     tasks: Vec<AbortHandle>,
 }
 
 /// The latest results of the checks.
 #[derive(Debug)]
-struct Found {
+struct Results {
     is_healthy: AtomicBool,
     /// The name of a check whose failure does not make the node unhealthy.
     advisory: Option<String>,
@@ -43,7 +43,7 @@ impl Health {
     /// Starts every configured check on `runtime`. Each check first runs immediately, and counts as
     /// passing until it reaches its failure threshold.
     pub fn start(config: &config::Health, store: Arc<dyn BlobStore>, runtime: &Handle) -> Self {
-        let found = Arc::new(Found {
+        let results = Arc::new(Results {
             is_healthy: AtomicBool::new(true),
             advisory: config
                 .storage_driver
@@ -52,25 +52,25 @@ impl Health {
             failures: Mutex::default(),
         });
         let start = |(name, (check, pace))| {
-            let watch = Watch::new(name, pace, Arc::clone(&found));
-            runtime.spawn(watch.run(check)).abort_handle()
+            let monitor = Monitor::new(name, pace, Arc::clone(&results));
+            runtime.spawn(monitor.run(check)).abort_handle()
         };
         let tasks = named(checks(config, store)).into_iter().map(start);
         Self {
             tasks: tasks.collect(),
-            found,
+            results,
         }
     }
 
     /// Returns whether all checks pass, ignoring an advisory check. This is cheap enough to call
     /// for every request.
     pub fn is_healthy(&self) -> bool {
-        self.found.is_healthy.load(Ordering::Acquire)
+        self.results.is_healthy.load(Ordering::Acquire)
     }
 
     /// Returns the name of each failing check, with the reason for its latest failure.
     pub fn failures(&self) -> Vec<(String, String)> {
-        let failures = self.found.failures().clone();
+        let failures = self.results.failures().clone();
         failures.into_iter().collect()
     }
 
@@ -100,12 +100,12 @@ impl fmt::Debug for Health {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         formatter
             .debug_struct("Health")
-            .field("found", &self.found)
+            .field("found", &self.results)
             .finish_non_exhaustive()
     }
 }
 
-impl Found {
+impl Results {
     fn failures(&self) -> MutexGuard<'_, BTreeMap<String, String>> {
         self.failures.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -124,7 +124,7 @@ impl Found {
     }
 }
 
-fn checks(config: &config::Health, store: Arc<dyn BlobStore>) -> Vec<(Check, Pace)> {
+fn checks(config: &config::Health, store: Arc<dyn BlobStore>) -> Vec<(Check, CheckSchedule)> {
     let mut checks = Vec::new();
     if config.storage_driver.is_enabled {
         checks.push((Check::Store(store), config.storage_driver.pace));
@@ -142,7 +142,7 @@ fn checks(config: &config::Health, store: Arc<dyn BlobStore>) -> Vec<(Check, Pac
 }
 
 /// Assigns a unique name to every check. A duplicate name gets a numeric suffix.
-fn named(checks: Vec<(Check, Pace)>) -> BTreeMap<String, (Check, Pace)> {
+fn named(checks: Vec<(Check, CheckSchedule)>) -> BTreeMap<String, (Check, CheckSchedule)> {
     let mut named = BTreeMap::new();
     for (check, pace) in checks {
         let name = check.name();
@@ -156,20 +156,20 @@ fn named(checks: Vec<(Check, Pace)>) -> BTreeMap<String, (Check, Pace)> {
 }
 
 /// The task that runs one check periodically and counts its consecutive failures.
-struct Watch {
+struct Monitor {
     name: String,
-    pace: Pace,
-    found: Arc<Found>,
-    failures_in_a_row: u32,
+    pace: CheckSchedule,
+    results: Arc<Results>,
+    consecutive_failures: u32,
 }
 
-impl Watch {
-    fn new(name: String, pace: Pace, found: Arc<Found>) -> Self {
+impl Monitor {
+    fn new(name: String, pace: CheckSchedule, results: Arc<Results>) -> Self {
         Self {
             name,
             pace,
-            found,
-            failures_in_a_row: 0,
+            results,
+            consecutive_failures: 0,
         }
     }
 
@@ -184,15 +184,15 @@ impl Watch {
     /// as a failure.
     async fn attempt(&mut self, check: &Check) {
         let limit = check.limit();
-        let mut patience = limit;
+        let mut wait = limit;
         let mut attempt = Box::pin(check.run());
         loop {
-            let Ok(result) = timeout(patience, &mut attempt).await else {
-                self.record(Err(hanging(limit)));
+            let Ok(result) = timeout(wait, &mut attempt).await else {
+                self.record(Err(timeout_message(limit)));
                 if check.can_be_dropped() {
                     return;
                 }
-                patience = self.pace.interval;
+                wait = self.pace.interval;
                 continue;
             };
             return self.record(result);
@@ -207,17 +207,17 @@ impl Watch {
     }
 
     fn pass(&mut self) {
-        self.failures_in_a_row = 0;
-        if self.found.set(&self.name, None) {
+        self.consecutive_failures = 0;
+        if self.results.set(&self.name, None) {
             tracing::info!(check = self.name, "health check recovered");
         }
     }
 
     fn fail(&mut self, reason: String) {
-        self.failures_in_a_row = self.failures_in_a_row.saturating_add(1);
-        if self.failures_in_a_row < self.pace.threshold {
+        self.consecutive_failures = self.consecutive_failures.saturating_add(1);
+        if self.consecutive_failures < self.pace.threshold {
             tracing::debug!(check = self.name, reason, "health check failed");
-        } else if !self.found.set(&self.name, Some(reason.clone())) {
+        } else if !self.results.set(&self.name, Some(reason.clone())) {
             tracing::error!(
                 check = self.name,
                 reason,
@@ -227,6 +227,6 @@ impl Watch {
     }
 }
 
-fn hanging(limit: Duration) -> String {
+fn timeout_message(limit: Duration) -> String {
     format!("timed out after {limit:?}")
 }

@@ -11,10 +11,10 @@ mod guard;
 mod importing;
 pub(crate) mod limits;
 mod observed;
+mod permits;
 mod redact;
 mod request;
 mod response;
-mod room;
 mod routes;
 mod server;
 mod session;
@@ -32,8 +32,10 @@ mod web;
 pub(crate) use events::EventSource;
 pub(crate) use guard::Guard;
 pub use server::Server;
-pub use startup::Anteroom;
+pub use startup::StartupListener;
 pub use state::Shared;
 pub(crate) use web::Web;
+
+pub use crate::compat::renamed::http::Anteroom;
 
 pub use crate::compat::moved::Bound;

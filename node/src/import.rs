@@ -230,7 +230,7 @@ impl Importer {
 
     async fn propose(&self, action: Action) -> Result<(), Error> {
         // An unmounted store looks like a tree from which everything was removed.
-        self.guard.look().await?;
+        self.guard.recheck().await?;
         match outcome(self.metadata().propose(action).await?) {
             Ok(_) => Ok(()),
             Err(refused) => Err(Error::Refused(format!(

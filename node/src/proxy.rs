@@ -47,14 +47,14 @@ const AGENT: &str = "roadstead-cache";
 
 /// Why a fetch failed. Every request that waited for it gets a copy.
 #[derive(Debug, Clone, thiserror::Error)]
-pub(crate) enum Failure {
+pub(crate) enum CacheError {
     #[error(transparent)]
     Upstream(#[from] remote::Error),
     #[error("{}", with_causes(&**.0))]
     Local(Arc<RegistryError>),
 }
 
-impl From<RegistryError> for Failure {
+impl From<RegistryError> for CacheError {
     fn from(error: RegistryError) -> Self {
         match error {
             RegistryError::DigestMismatch { expected, .. } => {
@@ -65,7 +65,7 @@ impl From<RegistryError> for Failure {
     }
 }
 
-impl Failure {
+impl CacheError {
     fn is_absence(&self) -> bool {
         matches!(self, Self::Upstream(error) if error.is_not_found() || error.is_denied())
     }
@@ -104,8 +104,8 @@ pub(crate) fn clients(config: &Proxy) -> Result<Vec<Arc<Client>>, String> {
 struct Link {
     client: Arc<Client>,
     blobs: Flights<Progress>,
-    manifests: Flights<Option<Result<Resolution, Failure>>>,
-    tag_lists: Flights<Option<Result<TagList, Failure>>>,
+    manifests: Flights<Option<Result<Resolution, CacheError>>>,
+    tag_lists: Flights<Option<Result<TagList, CacheError>>>,
     /// Fetches of the remaining platforms of a moved tag.
     completions: Flights<()>,
     pending_tags: PendingTags,
@@ -260,7 +260,7 @@ impl CachedRepository {
     }
 
     /// Logs and counts a failed fetch once, however many requests waited for it.
-    fn report(&self, failure: &Failure) {
+    fn report(&self, failure: &CacheError) {
         let upstream = self.upstream().remote.url.authority();
         if failure.is_absence() {
             tracing::debug!(upstream, repository = %self.name, error = %failure, "content not found upstream");

@@ -127,7 +127,7 @@ impl Registry {
         query: impl Fn(&dyn View) -> Result<T, Fault>,
         is_usable: impl FnOnce(&T) -> bool,
     ) -> Result<(Seen<T>, Option<u64>), RegistryError> {
-        let read = |local_after| self.metadata.read_settled_with_time(local_after, &query);
+        let read = |local_after| self.metadata.read_immutable_with_time(local_after, &query);
         let first = read(self.policy.reads().local_after).await;
         let (seen, now_ms) = first.map_err(RegistryError::metadata)?;
         if !seen.is_local || is_usable(&seen.found) {
@@ -140,18 +140,18 @@ impl Registry {
     /// Reads this node's state, for a request that has already passed a read barrier.
     pub(crate) fn read_local<T>(
         &self,
-        look: impl FnOnce(&dyn View) -> Result<T, Fault>,
+        query: impl FnOnce(&dyn View) -> Result<T, Fault>,
     ) -> Result<T, RegistryError> {
-        let found = self.metadata.read_local(look);
+        let found = self.metadata.read_local(query);
         found.map_err(RegistryError::metadata)
     }
 
     /// Like [`Self::read_local`], for rows that need not be consistent with each other.
     pub(crate) fn read_rows<T>(
         &self,
-        look: impl FnOnce(&dyn View) -> Result<T, Fault>,
+        query: impl FnOnce(&dyn View) -> Result<T, Fault>,
     ) -> Result<T, RegistryError> {
-        let found = self.metadata.read_rows(look);
+        let found = self.metadata.read_rows(query);
         found.map_err(RegistryError::metadata)
     }
 

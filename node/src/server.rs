@@ -33,8 +33,8 @@ use tokio::runtime::{Builder, Runtime};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::time::sleep;
 
-use self::directories::{Folders, absolute};
-use self::limits::{LOG_ENTRIES_KEPT, RELEASE_TIME, SNAPSHOT_AFTER_ENTRIES};
+use self::directories::{Directories, absolute};
+use self::limits::{LOG_ENTRIES_KEPT, RELEASE_TIMEOUT, SNAPSHOT_AFTER_ENTRIES};
 use self::listeners::Listeners;
 pub(crate) use self::remotes::Remotes;
 use self::serving::Serving;
@@ -44,7 +44,7 @@ use crate::config::limits::PROPOSAL_TIMEOUT;
 use crate::config::{Config, Driver, Group, Loaded};
 use crate::error::{Source, with_causes};
 use crate::gc;
-use crate::http::{Anteroom, Guard};
+use crate::http::{Guard, StartupListener};
 use crate::import;
 use crate::net::{Bound, ListenSocket, Listener};
 use crate::notifications::Endpoints;
@@ -82,7 +82,7 @@ pub fn run(loaded: Loaded) -> Result<(), Stopped> {
     let backend = Backend::load(&loaded).map_err(Stopped::Config)?;
     roadstead_cluster::conditions::set_authentication(enforcement::configured(&loaded.config));
     // Outlives the runtime, whose tasks could otherwise write to a removed temporary directory.
-    let folders = Folders::of(&loaded.config)?;
+    let directories = Directories::of(&loaded.config)?;
     let runtime = Builder::new_multi_thread()
         .thread_name("roadstead")
         .enable_all()
@@ -90,7 +90,7 @@ pub fn run(loaded: Loaded) -> Result<(), Stopped> {
         .map_err(system_error("start the runtime"))?;
     let exporter = traces::install(runtime.handle());
     let result = System::new().block_on(serve(
-        (loaded.config, &folders),
+        (loaded.config, &directories),
         policy,
         backend,
         inherited,
@@ -101,7 +101,7 @@ pub fn run(loaded: Loaded) -> Result<(), Stopped> {
     drop(exporter);
     // Do not wait indefinitely for a hung store call; nothing that it could still do was
     // acknowledged.
-    runtime.shutdown_timeout(RELEASE_TIME);
+    runtime.shutdown_timeout(RELEASE_TIMEOUT);
     drop(logs);
     result
 }
@@ -131,14 +131,14 @@ struct Environment<'a> {
     runtime: &'a Runtime,
     logs: &'a Logs,
     metrics: Arc<Metrics>,
-    folders: &'a Folders,
+    directories: &'a Directories,
     webhooks: Endpoints,
     remotes: Remotes,
 }
 
 /// Starts a node, waits for a reason to stop, and shuts it down.
 async fn serve(
-    (mut config, folders): (Config, &Folders),
+    (mut config, directories): (Config, &Directories),
     policy: Policy,
     backend: Option<Backend>,
     inherited: Option<ListenSocket>,
@@ -157,7 +157,7 @@ async fn serve(
         remotes: Remotes::new(&config).map_err(Stopped::Config)?,
         webhooks: Endpoints::new(&config.notifications)
             .map_err(|error| Stopped::Config(with_causes(&error)))?,
-        folders,
+        directories,
         metrics: Arc::new(Metrics::new()),
         config,
         capacity,
@@ -181,7 +181,7 @@ async fn serve(
         metadata.clone(),
     )?;
     enforcement::warn_if_open(&environment.config, address);
-    announce(&url, address, environment.folders);
+    log_startup(&url, address, environment.directories);
 
     let result = tokio::select! {
         result = wait(&mut signals, &metadata) => result,
@@ -209,13 +209,13 @@ async fn start_guard(
     metadata: &Metadata,
 ) -> Result<Guard, Stopped> {
     let config = &environment.config;
-    let may_serve = enforcement::may_serve(config, &environment.folders.metadata, metadata);
+    let may_serve = enforcement::may_serve(config, &environment.directories.metadata, metadata);
     if !may_serve.await.map_err(Stopped::Start)? {
         return Ok(Guard::closed());
     }
     let authenticator = match backend {
         Some(backend) => {
-            let (access, datadir) = (config.access.as_ref(), &environment.folders.metadata);
+            let (access, datadir) = (config.access.as_ref(), &environment.directories.metadata);
             let local_after = policy.reads().local_after;
             let started = Authenticator::start(backend, access, datadir, metadata, local_after);
             Some(started.await.map_err(Stopped::Start)?)
@@ -241,17 +241,17 @@ async fn find_cluster(
     } = environment;
     let group = config.cluster.group.clone().zip(listeners.group.take());
     // A single node with a data directory has nothing to wait for.
-    let anteroom = if group.is_some() || config.archive.is_only_copy {
+    let startup_listener = if group.is_some() || config.archive.is_only_copy {
         let debug = listeners.debug.as_ref().map(Listener::plain);
         let http = [listeners.http.try_clone()].into_iter().chain(debug);
-        let started = Anteroom::start_on(http, listeners.administration.as_ref(), *capacity);
+        let started = StartupListener::start_on(http, listeners.administration.as_ref(), *capacity);
         Some(started.map_err(system_error("start the startup listener"))?)
     } else {
         None
     };
     let mut opening = environment.runtime.spawn(open_or_restore(
         config.clone(),
-        environment.folders.metadata.clone(),
+        environment.directories.metadata.clone(),
         group,
         Arc::clone(&environment.metrics),
     ));
@@ -266,7 +266,7 @@ async fn find_cluster(
     };
     let (store, metadata) = opened.map_err(|error| start_error(&*error))?;
     let configured = async {
-        settle_ages(&metadata, config)
+        apply_ages(&metadata, config)
             .await
             .map_err(|error| start_error(&error))?;
         schedule_import(config, &metadata, store.as_ref()).await?;
@@ -281,8 +281,8 @@ async fn find_cluster(
             return Ok(None);
         }
     }
-    if let Some(anteroom) = anteroom {
-        anteroom.stop().await;
+    if let Some(startup_listener) = startup_listener {
+        startup_listener.stop().await;
     }
     Ok(Some((store, metadata)))
 }
@@ -299,7 +299,7 @@ async fn open_or_restore(
     }
     let existed = datadir.exists();
     let opened = Box::pin(open(config.storage, datadir.clone(), group, metrics)).await;
-    if let Err(bootstrap::FoundingError::Open(roadstead_cluster::OpenError::Refused(_))) = &opened
+    if let Err(bootstrap::BootstrapError::Open(roadstead_cluster::OpenError::Refused(_))) = &opened
         && Metadata::discard_unused(&datadir).is_ok()
         && !existed
     {
@@ -319,9 +319,9 @@ async fn open(
     datadir: PathBuf,
     group: Option<(Group, Bound)>,
     metrics: Arc<Metrics>,
-) -> Result<(Arc<dyn BlobStore>, Metadata), bootstrap::FoundingError> {
+) -> Result<(Arc<dyn BlobStore>, Metadata), bootstrap::BootstrapError> {
     if let (Some(_), Driver::Filesystem { root }) = (&group, &storage.driver) {
-        nfs::warn_of_absent_names(root);
+        nfs::warn_of_negative_lookup_cache(root);
     }
     let is_member = group.is_some() && Metadata::has_joined(&datadir);
     let (mut store, outage) = if is_member {
@@ -355,13 +355,13 @@ async fn open(
     let metadata = Metadata::open(&options).await?;
     let start = || async {
         match &outage {
-            Some(outage) => outage.take_part(&metadata).await,
-            None => bootstrap::take_part(&metadata, store.as_ref()).await,
+            Some(outage) => outage.join_or_bootstrap(&metadata).await,
+            None => bootstrap::join_or_bootstrap(&metadata, store.as_ref()).await,
         }
     };
     loop {
         match with_quorum(start).await {
-            Err(bootstrap::FoundingError::Store(error)) if is_member && error.is_outage() => {
+            Err(bootstrap::BootstrapError::Store(error)) if is_member && error.is_outage() => {
                 store_outage::wait(with_causes(&error)).await;
             }
             started => break started.map(drop)?,
@@ -395,14 +395,14 @@ async fn cluster_of(
     bound: Bound,
     store: &dyn BlobStore,
     is_member: bool,
-) -> Result<Cluster, bootstrap::FoundingError> {
+) -> Result<Cluster, bootstrap::BootstrapError> {
     let found_refusal = match bootstrap::check_fresh(store).await {
         Ok(()) => None,
-        Err(bootstrap::FoundingError::Store(error)) if is_member => Some(error.to_string()),
+        Err(bootstrap::BootstrapError::Store(error)) if is_member => Some(error.to_string()),
         // This prevents only bootstrapping: a joining node expects to find its cluster's marker.
         Err(
-            error @ (bootstrap::FoundingError::StoreInUse { .. }
-            | bootstrap::FoundingError::StoreUnmarked),
+            error @ (bootstrap::BootstrapError::StoreInUse { .. }
+            | bootstrap::BootstrapError::StoreUnmarked),
         ) => Some(error.to_string()),
         Err(error) => return Err(error),
     };
@@ -431,7 +431,7 @@ async fn cluster_of(
 }
 
 /// Applies the configured ages to the cluster settings, waiting for a quorum if necessary.
-async fn settle_ages(metadata: &Metadata, config: &Config) -> Result<(), gc::CollectionError> {
+async fn apply_ages(metadata: &Metadata, config: &Config) -> Result<(), gc::CollectionError> {
     let purging = &config.storage.upload_purging;
     with_quorum(|| gc::sync_settings(metadata, &config.collection, purging)).await
 }
@@ -473,11 +473,11 @@ fn file_capacity() -> Result<Capacity, Stopped> {
 }
 
 /// Logs the listen address, the storage locations and a sample push command.
-fn announce(url: &str, address: Option<std::net::SocketAddr>, folders: &Folders) {
+fn log_startup(url: &str, address: Option<std::net::SocketAddr>, directories: &Directories) {
     tracing::info!("roadstead {} listening on {url}", env!("CARGO_PKG_VERSION"));
     tracing::info!(
-        blobs = %folders.data,
-        metadata = %absolute(&folders.metadata),
+        blobs = %directories.data,
+        metadata = %absolute(&directories.metadata),
         "storage opened"
     );
     let Some(address) = address else { return };

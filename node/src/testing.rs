@@ -9,10 +9,10 @@ use tokio::time::{sleep, timeout};
 /// A timeout far longer than any operation needs. Reaching it indicates a hang.
 pub(crate) const LONG: Duration = Duration::from_secs(30);
 
-/// Polls `is_so` until it returns `true`. Panics after `LONG`.
-pub(crate) async fn until(what: &str, mut is_so: impl AsyncFnMut() -> bool) {
+/// Polls `condition` until it returns `true`. Panics after `LONG`.
+pub(crate) async fn until(what: &str, mut condition: impl AsyncFnMut() -> bool) {
     let waiting = async {
-        while !is_so().await {
+        while !condition().await {
             sleep(Duration::from_millis(5)).await;
         }
     };

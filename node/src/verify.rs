@@ -25,7 +25,8 @@ use tokio::sync::{Mutex, mpsc};
 use tokio::time::{Instant, sleep_until};
 
 use self::limits::{
-    RESTORED_AT_ONCE, VERIFIED_PER_STEP, VERIFY_BYTES_PER_SECOND, VERIFY_REPOSITORIES_NAMED,
+    RESTORE_CHECK_CONCURRENCY, VERIFIED_PER_STEP, VERIFY_BYTES_PER_SECOND,
+    VERIFY_REPOSITORIES_NAMED,
 };
 use crate::archive;
 use crate::error::{outcome, with_causes};
@@ -33,6 +34,8 @@ use crate::gc::limits::VERIFY_CONCURRENCY;
 use crate::gc::{self, CollectionError, Tools};
 use crate::integrity::divergence;
 use crate::integrity::marker::{GuardError, StoreGuard, marker_of};
+
+pub use crate::compat::renamed::verify::Wanted;
 
 /// Compares the object store with the metadata.
 #[derive(Debug, Clone)]
@@ -45,7 +48,7 @@ pub struct Verifier {
 
 /// The options of a verification.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Wanted {
+pub struct VerifyOptions {
     /// Whether to read every object and compare its digest. Otherwise only its existence and size
     /// are checked.
     pub hash: bool,
@@ -53,7 +56,7 @@ pub struct Wanted {
     pub bytes_per_second: u64,
 }
 
-impl Default for Wanted {
+impl Default for VerifyOptions {
     fn default() -> Self {
         Self {
             hash: false,
@@ -198,26 +201,26 @@ impl Verifier {
     /// Returns [`VerifyError`]. Findings that were already reported remain valid.
     pub async fn run(
         &self,
-        wanted: Wanted,
+        options: VerifyOptions,
         events: &mpsc::Sender<Event>,
     ) -> Result<(), VerifyError> {
-        self.report(wanted, events).await.map(drop)
+        self.report(options, events).await.map(drop)
     }
 
     /// Like [`Self::run`], but also returns the final report.
     pub(crate) async fn report(
         &self,
-        wanted: Wanted,
+        options: VerifyOptions,
         events: &mpsc::Sender<Event>,
     ) -> Result<Report, VerifyError> {
         let before = self.wait_for_others(events).await?;
         let mut report = Report::default();
-        self.blobs(wanted, &mut report, events).await?;
+        self.blobs(options, &mut report, events).await?;
         if self.is_owned {
             self.objects(&mut report, events).await?;
         }
         self.confirm(&report, &before).await?;
-        tell(events, Event::Report(report)).await?;
+        emit(events, Event::Report(report)).await?;
         Ok(report)
     }
 
@@ -260,7 +263,7 @@ impl Verifier {
             return Ok(settings);
         }
         let phase = "whether others use the store";
-        tell(events, Event::Progress(phase, Report::default())).await?;
+        emit(events, Event::Progress(phase, Report::default())).await?;
         let mut now = settings.clone();
         for _ in 0..3 {
             tokio::time::sleep(divergence::interval()).await;
@@ -279,9 +282,9 @@ impl Verifier {
         Ok(settings)
     }
 
-    async fn look_at_marker(&self) -> Result<(), GuardError> {
+    async fn check_marker(&self) -> Result<(), GuardError> {
         if self.is_owned {
-            self.tools.guard.look().await?;
+            self.tools.guard.recheck().await?;
         }
         Ok(())
     }
@@ -309,23 +312,23 @@ impl Verifier {
 
     async fn blobs(
         &self,
-        wanted: Wanted,
+        options: VerifyOptions,
         report: &mut Report,
         events: &mpsc::Sender<Event>,
     ) -> Result<(), VerifyError> {
-        let pace = BytePace::new(wanted.bytes_per_second);
-        let at_once = if self.is_owned {
+        let limiter = RateLimiter::new(options.bytes_per_second);
+        let concurrency = if self.is_owned {
             VERIFY_CONCURRENCY
         } else {
-            RESTORED_AT_ONCE
+            RESTORE_CHECK_CONCURRENCY
         };
         let mut from = Vec::new();
         loop {
-            let look = |view: &dyn View| garbage::blobs(view, &from, VERIFIED_PER_STEP);
-            let found = self.tools.metadata.read(look).await?;
+            let inspect = |view: &dyn View| garbage::blobs(view, &from, VERIFIED_PER_STEP);
+            let found = self.tools.metadata.read(inspect).await?;
             let mut checked = stream::iter(found.items)
-                .map(|(digest, blob)| self.check(digest, blob, wanted, &pace))
-                .buffer_unordered(at_once);
+                .map(|(digest, blob)| self.check(digest, blob, options, &limiter))
+                .buffer_unordered(concurrency);
             while let Some(checked) = checked.next().await {
                 let checked = checked?;
                 report.blobs += 1;
@@ -333,13 +336,13 @@ impl Verifier {
                 report.marked_now += u64::from(checked.is_marked);
                 if let Some(finding) = checked.finding {
                     // When hashing, the mark has been cleared, so it no longer counts as a problem.
-                    if finding.kind != Kind::Marked || !wanted.hash {
+                    if finding.kind != Kind::Marked || !options.hash {
                         report.count(finding.kind);
                     }
-                    tell(events, Event::Finding(finding)).await?;
+                    emit(events, Event::Finding(finding)).await?;
                 }
             }
-            tell(events, Event::Progress("blobs", *report)).await?;
+            emit(events, Event::Progress("blobs", *report)).await?;
             match found.next {
                 Some(next) => from = next,
                 None => return Ok(()),
@@ -352,44 +355,44 @@ impl Verifier {
         &self,
         digest: String,
         blob: Blob,
-        wanted: Wanted,
-        pace: &BytePace,
+        options: VerifyOptions,
+        limiter: &RateLimiter,
     ) -> Result<Checked, VerifyError> {
-        let (mut bytes, mut wrong) = self.look(&digest, &blob, wanted, pace).await;
-        if wrong.as_ref().is_some_and(|(kind, _)| kind.is_damage()) {
+        let (mut bytes, mut problem) = self.inspect(&digest, &blob, options, limiter).await;
+        if problem.as_ref().is_some_and(|(kind, _)| kind.is_damage()) {
             // Recheck before marking anything: an unmounted store appears empty, and a disk error
             // may be transient.
-            self.look_at_marker().await?;
-            (bytes, wrong) = self.look(&digest, &blob, wanted, pace).await;
+            self.check_marker().await?;
+            (bytes, problem) = self.inspect(&digest, &blob, options, limiter).await;
         }
-        let right = Checked {
+        let no_finding = Checked {
             bytes,
             finding: None,
             is_marked: false,
         };
         let marked = || {
-            let detail = if wanted.hash {
+            let detail = if options.hash {
                 "intact; damage mark cleared"
             } else {
                 "size matches; verify with --hash, or push it again"
             };
             (Kind::Marked, detail.to_owned())
         };
-        let Some((kind, detail)) = wrong.or_else(|| blob.damaged.then(marked)) else {
-            return Ok(right);
+        let Some((kind, detail)) = problem.or_else(|| blob.damaged.then(marked)) else {
+            return Ok(no_finding);
         };
-        let look = |view: &dyn View| {
+        let inspect = |view: &dyn View| {
             let again = garbage::blob(view, &digest)?;
             let holders = read::holders_of_blob(view, &digest, VERIFY_REPOSITORIES_NAMED)?;
             Ok((again, holders))
         };
-        let (again, repositories) = self.tools.metadata.read(look).await?;
+        let (again, repositories) = self.tools.metadata.read(inspect).await?;
         // The blob was collected or pushed again since its record was read, so the finding is
         // obsolete.
         let Some(again) = again.filter(|again| again.object_key == blob.object_key) else {
-            return Ok(right);
+            return Ok(no_finding);
         };
-        if kind == Kind::Marked && wanted.hash {
+        if kind == Kind::Marked && options.hash {
             self.mark(&digest, &blob, true).await?;
         }
         let is_marked =
@@ -407,12 +410,12 @@ impl Verifier {
         })
     }
 
-    async fn look(
+    async fn inspect(
         &self,
         digest: &str,
         blob: &Blob,
-        wanted: Wanted,
-        pace: &BytePace,
+        options: VerifyOptions,
+        limiter: &RateLimiter,
     ) -> (u64, Option<(Kind, String)>) {
         let key = match blob.object_key.parse::<ObjectKey>() {
             Ok(key) => key,
@@ -420,16 +423,16 @@ impl Verifier {
         };
         let size = match self.tools.store.size(&key).await {
             Ok(size) => size,
-            Err(error) => return (0, Some(wrong(&error))),
+            Err(error) => return (0, Some(problem(&error))),
         };
         if size != blob.size {
             let detail = format!("{size} bytes instead of {}", blob.size);
             return (0, Some((Kind::WrongSize, detail)));
         }
-        if !wanted.hash {
+        if !options.hash {
             return (size, None);
         }
-        match self.hash(digest, &key, pace).await {
+        match self.hash(digest, &key, limiter).await {
             Ok(found) if found.as_deref() == Some(digest) => (size, None),
             Ok(Some(found)) => (size, Some((Kind::WrongHash, format!("hashes to {found}")))),
             Ok(None) => {
@@ -440,7 +443,7 @@ impl Verifier {
             Err(error @ StoreError::Corrupt { .. }) => {
                 (0, Some((Kind::WrongHash, error.to_string())))
             }
-            Err(error) => (0, Some(wrong(&error))),
+            Err(error) => (0, Some(problem(&error))),
         }
     }
 
@@ -450,7 +453,7 @@ impl Verifier {
         &self,
         digest: &str,
         key: &ObjectKey,
-        pace: &BytePace,
+        limiter: &RateLimiter,
     ) -> Result<Option<String>, StoreError> {
         let Ok(expected) = digest.parse::<Digest>() else {
             return Ok(None);
@@ -459,7 +462,7 @@ impl Verifier {
         let mut chunks = self.tools.store.read(key, None).await?.into_chunks();
         while let Some(chunk) = chunks.next().await {
             let chunk = chunk?;
-            pace.take(chunk.len()).await;
+            limiter.take(chunk.len()).await;
             hasher.update(&chunk);
         }
         Ok(Some(hasher.finish().to_string()))
@@ -508,7 +511,7 @@ impl Verifier {
                         detail: error.to_string(),
                         repositories: Vec::new(),
                     };
-                    tell(events, Event::Finding(finding)).await?;
+                    emit(events, Event::Finding(finding)).await?;
                 }
                 None => {}
             }
@@ -518,7 +521,7 @@ impl Verifier {
             report.objects += step.len() as u64;
             for orphan in orphans.among(&self.tools, &step).await? {
                 report.count(Kind::Orphan);
-                let is_whole = if orphan.unfinished {
+                let prefix = if orphan.unfinished {
                     "unfinished, "
                 } else {
                     ""
@@ -527,13 +530,13 @@ impl Verifier {
                     kind: Kind::Orphan,
                     digest: String::new(),
                     object_key: orphan.key.to_string(),
-                    detail: format!("{is_whole}{} bytes", orphan.size),
+                    detail: format!("{prefix}{} bytes", orphan.size),
                     repositories: Vec::new(),
                 };
-                tell(events, Event::Finding(finding)).await?;
+                emit(events, Event::Finding(finding)).await?;
             }
             step.clear();
-            tell(events, Event::Progress("objects", *report)).await?;
+            emit(events, Event::Progress("objects", *report)).await?;
             if is_end {
                 return Ok(());
             }
@@ -562,7 +565,7 @@ impl Report {
 }
 
 /// Classifies a store error for a blob. A transient error does not count as damage.
-fn wrong(error: &StoreError) -> (Kind, String) {
+fn problem(error: &StoreError) -> (Kind, String) {
     let kind = match error {
         StoreError::NotFound { .. } => Kind::Missing,
         StoreError::Corrupt { .. } => Kind::WrongSize,
@@ -571,18 +574,18 @@ fn wrong(error: &StoreError) -> (Kind, String) {
     (kind, error.to_string())
 }
 
-async fn tell(events: &mpsc::Sender<Event>, event: Event) -> Result<(), VerifyError> {
-    let told = events.send(event).await;
-    told.map_err(|_closed| VerifyError::Abandoned)
+async fn emit(events: &mpsc::Sender<Event>, event: Event) -> Result<(), VerifyError> {
+    let sent = events.send(event).await;
+    sent.map_err(|_closed| VerifyError::Abandoned)
 }
 
 /// A rate limiter, in bytes per second, that all readers share.
-struct BytePace {
+struct RateLimiter {
     per_second: u64,
     free_at: Mutex<Instant>,
 }
 
-impl BytePace {
+impl RateLimiter {
     fn new(per_second: u64) -> Self {
         Self {
             per_second: per_second.max(1),
@@ -605,18 +608,18 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn all_readers_together_read_so_many_bytes_a_second() {
-        let pace = BytePace::new(1_000);
+    async fn rate_limit_is_shared_by_all_readers() {
+        let limiter = RateLimiter::new(1_000);
         let began = Instant::now();
         for _ in 0..10 {
-            tokio::join!(pace.take(300), pace.take(200));
+            tokio::join!(limiter.take(300), limiter.take(200));
         }
         assert_eq!(began.elapsed().as_secs(), 5);
         // Unused allowance does not accumulate.
         tokio::time::advance(Duration::from_secs(60)).await;
         let began = Instant::now();
-        pace.take(1_000).await;
-        pace.take(1_000).await;
+        limiter.take(1_000).await;
+        limiter.take(1_000).await;
         assert_eq!(began.elapsed().as_secs(), 2);
     }
 }

@@ -288,7 +288,7 @@ mod tests {
     }
 
     #[test]
-    fn refuses_what_is_outside_the_grammar() {
+    fn rejects_invalid_digests() {
         let upper = EMPTY.to_uppercase();
         let short = &EMPTY[..EMPTY.len() - 1];
         let long = format!("{EMPTY}0");
@@ -325,7 +325,7 @@ mod tests {
     }
 
     #[test]
-    fn goes_on_from_a_saved_state_at_any_offset() {
+    fn resumes_from_a_saved_state_at_any_offset() {
         let content: Vec<u8> = (0..1000u32).map(|n| (n % 251) as u8).collect();
         for algorithm in Algorithm::ALL {
             for split in [0, 1, 63, 64, 65, 127, 128, 129, 500, 1000] {

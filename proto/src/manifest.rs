@@ -366,7 +366,7 @@ mod tests {
     }
 
     #[test]
-    fn sniffs_the_type_when_nothing_names_it() {
+    fn infers_the_media_type_if_none_is_declared() {
         let manifest = parse(&image(""), None).unwrap();
         assert_eq!(manifest.media_type.as_str(), OCI_IMAGE_MANIFEST);
         let manifest = parse(r#"{"schemaVersion":2,"manifests":null}"#, None);
@@ -376,7 +376,7 @@ mod tests {
     }
 
     #[test]
-    fn takes_the_artifact_type_from_the_config_when_there_is_none() {
+    fn artifact_type_defaults_to_the_config_media_type() {
         let config = Some("application/vnd.oci.image.config.v1+json".to_owned());
         for (extra, expected) in [
             ("", config.clone()),
@@ -405,7 +405,7 @@ mod tests {
 
     /// BuildKit pushes its cache as an index of blobs.
     #[test]
-    fn index_may_name_blobs() {
+    fn an_index_may_reference_blobs() {
         let layer = descriptor("application/vnd.oci.image.layer.v1.tar+gzip");
         let child = descriptor(OCI_IMAGE_MANIFEST);
         let index = format!(r#"{{"schemaVersion":2,"manifests":[{layer},{child}]}}"#);
@@ -416,7 +416,7 @@ mod tests {
     }
 
     #[test]
-    fn refuses_what_is_no_manifest() {
+    fn rejects_invalid_manifests() {
         let config = descriptor("a/b");
         let huge = config.replace(r#""size":0"#, r#""size":9223372036854775808"#);
         let negative = config.replace(r#""size":0"#, r#""size":-2"#);

@@ -127,7 +127,7 @@ mod tests {
     }
 
     #[test]
-    fn refuses_what_is_no_type() {
+    fn rejects_invalid_media_types() {
         let long = format!("a/{}", "b".repeat(MEDIA_TYPE_BYTES_MAX));
         for text in [
             "", "a", "a/", "/b", "a/b/c", "a b/c", "ä/b", "a/\r\nx", &long,
@@ -137,7 +137,7 @@ mod tests {
     }
 
     #[test]
-    fn knows_layers_that_lie_elsewhere() {
+    fn recognizes_non_distributable_layers() {
         for (text, expected) in [
             (
                 "application/vnd.oci.image.layer.nondistributable.v1.tar+gzip",

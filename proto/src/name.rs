@@ -101,7 +101,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn accepts_the_grammar() {
+    fn accepts_valid_names() {
         let longest = "a".repeat(NAME_BYTES_MAX);
         for text in [
             "a",
@@ -120,7 +120,7 @@ mod tests {
     }
 
     #[test]
-    fn refuses_what_is_outside_the_grammar() {
+    fn rejects_invalid_names() {
         let too_long = "a".repeat(NAME_BYTES_MAX + 1);
         for text in [
             "", "/", "a/", "/a", "a//b", "A", "a..b", "a___b", "a._b", "-a", "a-", "a/.b", "..",

@@ -110,7 +110,7 @@ mod tests {
     }
 
     #[test]
-    fn refuses_what_is_no_tag() {
+    fn rejects_invalid_tags() {
         let too_long = "a".repeat(TAG_BYTES_MAX + 1);
         for text in ["", ".a", "-a", "a/b", "a b", "a+b", "ä", "a\n", &too_long] {
             assert!(text.parse::<Tag>().is_err(), "{text}");
@@ -118,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn a_colon_makes_a_digest() {
+    fn a_reference_with_a_colon_is_parsed_as_a_digest() {
         assert!(matches!("latest".parse(), Ok(Reference::Tag(_))));
         assert!(matches!(
             "sha256:ab".parse::<Reference>(),

@@ -104,7 +104,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_upload_id_has_one_form() {
+    fn accepts_only_canonical_upload_ids() {
         let id = "0b9a1c58-3a3e-4b9f-9a52-6f6f0e3f5e11";
         assert_eq!(id.parse::<UploadId>().unwrap().to_string(), id);
         for text in [

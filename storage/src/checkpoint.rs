@@ -78,13 +78,13 @@ impl Checkpoint {
                 "unsupported version {version}"
             )));
         }
-        let cut_short = || Error::invalid_checkpoint("truncated");
-        let (offset, rest) = rest.split_first_chunk().ok_or_else(cut_short)?;
-        let (length, payload) = rest.split_first_chunk().ok_or_else(cut_short)?;
+        let truncated = || Error::invalid_checkpoint("truncated");
+        let (offset, rest) = rest.split_first_chunk().ok_or_else(truncated)?;
+        let (length, payload) = rest.split_first_chunk().ok_or_else(truncated)?;
         let length = usize::try_from(u32::from_be_bytes(*length))
             .map_err(|_| Error::invalid_checkpoint("payload length out of range"))?;
         if payload.len() < length {
-            return Err(cut_short());
+            return Err(truncated());
         }
         if payload.len() > length {
             return Err(Error::invalid_checkpoint(
@@ -123,7 +123,7 @@ mod tests {
     }
 
     #[test]
-    fn decodes_what_it_encodes() {
+    fn encoding_round_trips() {
         for (offset, payload) in [
             (0, vec![]),
             (u64::MAX, vec![0; 7]),
@@ -147,7 +147,7 @@ mod tests {
     }
 
     #[test]
-    fn refuses_what_is_not_a_checkpoint() {
+    fn rejects_malformed_encodings() {
         let (_, mut trailing) = golden();
         trailing.push(0);
         let table: [(&[u8], &str); 5] = [

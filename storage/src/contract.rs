@@ -158,7 +158,7 @@ fn key(text: &str) -> ObjectKey {
 /// Returns bytes that vary with their position, so that shifted or swapped data is detected.
 fn pattern(length: usize) -> Bytes {
     (0..length)
-        .map(|place| (place ^ (place >> 8) ^ (place >> 16)) as u8)
+        .map(|position| (position ^ (position >> 8) ^ (position >> 16)) as u8)
         .collect()
 }
 
@@ -168,7 +168,7 @@ async fn write(writer: &mut Box<dyn BlobWriter>, bytes: &Bytes) {
 
 /// Creates a checkpoint after which more bytes can be written. If the checkpoint seals the writer,
 /// moves the upload to a fresh key, as real callers do, and deletes the previous key.
-async fn checkpoint_to_go_on(
+async fn appendable_checkpoint(
     store: &dyn BlobStore,
     key: &mut ObjectKey,
     writer: &mut Box<dyn BlobWriter>,
@@ -200,7 +200,7 @@ async fn get(store: &dyn BlobStore, key: &ObjectKey) -> Result<Bytes> {
     store.read(key, None).await?.collect(u64::MAX).await
 }
 
-async fn assert_holds(store: &dyn BlobStore, key: &ObjectKey, expected: &Bytes) {
+async fn assert_content(store: &dyn BlobStore, key: &ObjectKey, expected: &Bytes) {
     let found = get(store, key)
         .await
         .unwrap_or_else(|error| panic!("read {key}: {error}"));

@@ -295,7 +295,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn errors_of_the_system_keep_their_meaning_and_source() {
+    fn os_errors_keep_their_meaning_and_source() {
         let table = [
             (Errno::NOENT, "not_found"),
             (Errno::EXIST, "already_exists"),
@@ -321,7 +321,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_may_pass_is_transient() {
+    fn io_error_is_transient_but_full_disk_is_not() {
         let unavailable = Error::from_io("write", Path::new("/x"), Errno::IO.into());
         let full = Error::from_io("write", Path::new("/x"), Errno::NOSPC.into());
         assert!(unavailable.is_transient());

@@ -26,9 +26,11 @@ mod plan;
 #[cfg(test)]
 mod tests;
 
-pub use plan::{Failure, Fault, Plan};
+pub use plan::{Fault, InjectedError, Plan};
 
 use plan::Calls;
+
+pub use crate::compat::Failure;
 
 /// A store that injects the faults of a plan.
 ///
@@ -81,7 +83,8 @@ impl Script {
         keys: &[ObjectKey],
         call: impl Future<Output = Vec<Result<()>>>,
     ) -> Vec<Result<()>> {
-        let failures = |failure: Failure| keys.iter().map(|_| Err(failure.error(action))).collect();
+        let failures =
+            |failure: InjectedError| keys.iter().map(|_| Err(failure.error(action))).collect();
         match self.next(action) {
             None => call.await,
             Some(Fault::Fail(failure)) => failures(failure),
@@ -180,7 +183,7 @@ impl BlobStore for Faulty {
         let script = Arc::clone(&self.script);
         Ok(reader
             .without_file()
-            .map_chunks(|chunks| disturbed(chunks, script)))
+            .map_chunks(|chunks| with_faults(chunks, script)))
     }
 
     async fn size(&self, key: &ObjectKey) -> Result<u64> {
@@ -243,7 +246,7 @@ impl BlobStore for Faulty {
 }
 
 /// Injects faults into a stream of chunks. The stream ends after an error, as a driver's would.
-fn disturbed(
+fn with_faults(
     chunks: BoxStream<'static, Result<Bytes>>,
     script: Arc<Script>,
 ) -> BoxStream<'static, Result<Bytes>> {

@@ -26,14 +26,14 @@ use url::Url;
 
 use crate::checkpoint::Checkpoint;
 use crate::error::{Error, Result};
-use crate::limits::{BATCHES_MAX, FOLDER_PATIENCE, MARKER_BYTES_MAX};
+use crate::limits::{BATCHES_MAX, DELETE_STALL_TIMEOUT, MARKER_BYTES_MAX};
 use crate::marker::Marker;
 use crate::path::ObjectKey;
 use crate::store::{BlobReader, BlobStore, BlobWriter, ObjectInfo};
 
 mod blocking;
 mod deletion;
-mod folders;
+mod directories;
 mod layout;
 mod opening;
 mod probe;
@@ -46,7 +46,7 @@ mod writer;
 
 use crate::key_locks::{KeyLock, KeyLocks};
 use deletion::Remove;
-use folders::Folders;
+use directories::Directories;
 use layout::{Layout, Paths};
 use watchdog::Watchdog;
 use writer::Writer;
@@ -57,7 +57,7 @@ const NAME: &str = "filesystem";
 #[derive(Debug)]
 pub struct Filesystem {
     layout: Layout,
-    folders: Arc<Folders>,
+    directories: Arc<Directories>,
     locks: Arc<KeyLocks>,
     watchdog: Watchdog,
     // Limits the number of large batches that all uploads together may buffer.
@@ -85,7 +85,7 @@ impl Filesystem {
         tracing::debug!(root = %root.display(), "filesystem storage opened");
         Ok(Self {
             layout: Layout::new(&root),
-            folders: Arc::new(Folders::new(&root)),
+            directories: Arc::new(Directories::new(&root)),
             locks: Arc::default(),
             watchdog: Watchdog::default(),
             batches: Arc::new(Semaphore::new(BATCHES_MAX)),
@@ -101,9 +101,9 @@ impl Filesystem {
         let key = lock.key().clone();
         let opening = opening::Opening {
             paths: self.layout.paths(&key)?,
-            folders: Arc::clone(&self.folders),
+            directories: Arc::clone(&self.directories),
             // The blocking task keeps the key locked even if the caller drops this future.
-            tenure: lock.tenure(),
+            lease: lock.lease(),
         };
         let target = blocking::run("open a writer", move || {
             let opened = open(&opening)?;
@@ -140,7 +140,7 @@ impl Filesystem {
     /// Makes one attempt to remove the files. Fails as a whole if the attempt stalls or the
     /// blocking pool has shut down, because its progress is then unknown.
     async fn try_remove(&self, keys: &[ObjectKey], remove: Remove) -> Result<Vec<Result<()>>> {
-        let deadline = Instant::now() + FOLDER_PATIENCE;
+        let deadline = Instant::now() + DELETE_STALL_TIMEOUT;
         let mut paths = Vec::with_capacity(keys.len());
         for key in keys {
             paths.push(self.removable(key, deadline).await);
@@ -158,11 +158,11 @@ impl Filesystem {
     /// call.
     async fn removable(&self, key: &ObjectKey, deadline: Instant) -> Result<Paths> {
         let paths = self.layout.paths(key)?;
-        self.watchdog.admit(paths.folder())?;
+        self.watchdog.admit(paths.directory())?;
         // A cancelled call may still be about to create the file that is being removed.
         match timeout_at(deadline, self.locks.settled(key)).await {
             Ok(()) => Ok(paths),
-            Err(_elapsed) => Err(watchdog::no_answer(paths.folder())),
+            Err(_elapsed) => Err(watchdog::timed_out(paths.directory())),
         }
     }
 }
@@ -248,8 +248,8 @@ impl BlobStore for Filesystem {
 
     async fn put(&self, key: &ObjectKey, bytes: Bytes) -> Result<()> {
         let path = self.layout.paths(key)?.object;
-        let folders = Arc::clone(&self.folders);
-        blocking::run("write object", move || folders.replace(&path, &bytes)).await
+        let directories = Arc::clone(&self.directories);
+        blocking::run("write object", move || directories.replace(&path, &bytes)).await
     }
 
     fn list_directories(&self, parent: &ObjectKey) -> BoxStream<'_, Result<String>> {
@@ -272,9 +272,9 @@ impl BlobStore for Filesystem {
 
     async fn write_marker(&self, marker: &Marker) -> Result<()> {
         let path = self.layout.paths(&ObjectKey::marker())?.object;
-        let (folders, text) = (Arc::clone(&self.folders), marker.encode());
+        let (directories, text) = (Arc::clone(&self.directories), marker.encode());
         blocking::run("write the marker", move || {
-            folders.replace(&path, text.as_bytes())
+            directories.replace(&path, text.as_bytes())
         })
         .await
     }

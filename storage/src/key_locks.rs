@@ -27,13 +27,13 @@ enum Phase {
 }
 
 /// The exclusive right to write a key. Dropping it releases the lock, but the key becomes available
-/// only when the last reference to its `Tenure` is dropped.
+/// only when the last reference to its `Lease` is dropped.
 #[derive(Debug)]
-pub(crate) struct KeyLock(Arc<Tenure>);
+pub(crate) struct KeyLock(Arc<Lease>);
 
 /// Keeps a key unavailable to other writers. Each background task holds it while it runs.
 #[derive(Debug)]
-pub(crate) struct Tenure {
+pub(crate) struct Lease {
     locks: Arc<KeyLocks>,
     key: ObjectKey,
 }
@@ -53,7 +53,7 @@ impl KeyLocks {
                     None => {
                         taken.insert(key.clone(), Phase::Held);
                         let (locks, key) = (Arc::clone(self), key.clone());
-                        return Some(KeyLock(Arc::new(Tenure { locks, key })));
+                        return Some(KeyLock(Arc::new(Lease { locks, key })));
                     }
                 }
             }
@@ -83,7 +83,7 @@ impl KeyLock {
         &self.0.key
     }
 
-    pub(crate) fn tenure(&self) -> Arc<Tenure> {
+    pub(crate) fn lease(&self) -> Arc<Lease> {
         Arc::clone(&self.0)
     }
 }
@@ -97,7 +97,7 @@ impl Drop for KeyLock {
     }
 }
 
-impl Tenure {
+impl Lease {
     /// Returns whether the lock was released, which means that no caller waits for the task's
     /// result.
     pub(crate) fn is_abandoned(&self) -> bool {
@@ -105,7 +105,7 @@ impl Tenure {
     }
 }
 
-impl Drop for Tenure {
+impl Drop for Lease {
     fn drop(&mut self) {
         self.locks.taken().remove(&self.key);
         self.locks.freed.notify_waiters();
@@ -123,8 +123,8 @@ mod tests {
         let locks = Arc::new(KeyLocks::default());
         let key = ObjectKey::parse("a").unwrap();
         let lock = locks.take(&key).await.unwrap();
-        let tenure = lock.tenure();
-        assert!(!tenure.is_abandoned());
+        let lease = lock.lease();
+        assert!(!lease.is_abandoned());
         assert!(
             locks.take(&key).await.is_none(),
             "a held key is not given twice"
@@ -135,13 +135,13 @@ mod tests {
         );
 
         drop(lock);
-        assert!(tenure.is_abandoned());
+        assert!(lease.is_abandoned());
         let mut next = Box::pin(locks.take(&key));
         let mut settled = Box::pin(locks.settled(&key));
         assert!(next.as_mut().now_or_never().is_none(), "work still runs");
         assert!(settled.as_mut().now_or_never().is_none(), "work still runs");
 
-        drop(tenure);
+        drop(lease);
         settled.await;
         assert!(next.await.is_some());
         assert!(locks.taken().is_empty(), "nothing is left behind");

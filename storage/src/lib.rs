@@ -42,6 +42,7 @@ pub mod azure;
 mod backoff;
 pub mod batch_delete;
 pub mod checkpoint;
+mod compat;
 #[cfg(any(test, feature = "contract"))]
 pub mod contract;
 mod deferred;

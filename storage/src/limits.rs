@@ -44,11 +44,11 @@ pub(crate) const COPY_BYTES: u64 = 64 * 1024 * 1024;
 
 /// Maximum number of directories cached as durable. When the cache is full, it is cleared and the
 /// directories are fsynced again.
-pub(crate) const KNOWN_FOLDERS_MAX: usize = 4096;
+pub(crate) const KNOWN_DIRECTORIES_MAX: usize = 4096;
 
 /// Timeout for deleting one file, or for the fsync of its directory afterwards. After it, the
 /// caller gets a transient error and may retry.
-pub(crate) const FOLDER_PATIENCE: Duration = Duration::from_secs(10);
+pub(crate) const DELETE_STALL_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// No delete starts while this many are stalled, because each blocks a thread that pulls and pushes
 /// need.
@@ -85,7 +85,7 @@ pub const OBJECT_BYTES_MAX: u64 = 5 << 40;
 
 /// Parts of one upload that are sent concurrently to hide the store's latency. More would let one
 /// upload use the whole memory budget.
-pub(crate) const PARTS_AT_ONCE: usize = 4;
+pub(crate) const CONCURRENT_PARTS: usize = 4;
 
 /// Size in bytes of an upload's first reservation from the budget. The reservation then doubles as
 /// needed.
@@ -112,13 +112,13 @@ pub(crate) const STORE_OPERATION_TIME: Duration = Duration::from_secs(30);
 pub(crate) const STORE_ASSEMBLY_TIME: Duration = Duration::from_secs(60);
 
 /// Interval for polling a store that is still assembling an object.
-pub(crate) const STORE_COMPLETION_LOOK: Duration = Duration::from_secs(1);
+pub(crate) const STORE_COMPLETION_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Minimum expected rate of copies within a store, in bytes per second.
 pub(crate) const STORE_COPIED_PER_SECOND_MIN: u64 = 32 << 20;
 
 /// Minimum expected upload rate to a store, in bytes per second, from which a part's extra timeout
-/// is computed. All parts in flight share the bandwidth, [`PARTS_AT_ONCE`] for each upload. With a
+/// is computed. All parts in flight share the bandwidth, [`CONCURRENT_PARTS`] for each upload. With a
 /// lower rate, a client that pushes to a stalled store would wait more than a minute for the error.
 pub(crate) const STORE_BYTES_PER_SECOND_MIN: u64 = 256 << 10;
 
@@ -148,10 +148,10 @@ pub(crate) const STORE_CONNECTIONS_IDLE: usize = 64;
 pub(crate) const STORE_IDLE_TIME: Duration = Duration::from_secs(20);
 
 /// Maximum number of objects that one request deletes. This is the S3 limit.
-pub(crate) const STORE_DELETED_AT_ONCE: usize = 1000;
+pub(crate) const STORE_DELETE_BATCH_MAX: usize = 1000;
 
 /// Keys that a deletion processes concurrently, limited so that it does not use all connections.
-pub(crate) const STORE_DELETES_AT_ONCE: usize = 8;
+pub(crate) const STORE_CONCURRENT_DELETES: usize = 8;
 
 /// How long an upload waits for memory before it is rejected. It is shorter than client timeouts.
 pub(crate) const BUFFER_WAIT_TIME: Duration = Duration::from_secs(30);

@@ -114,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn refuses_what_is_not_a_marker() {
+    fn rejects_malformed_markers() {
         let upper_case = GOLDEN.replace("6f1c", "6F1C");
         let newer = GOLDEN.replace("marker 1", "marker 2");
         let padded = GOLDEN.replace("marker 1", "marker 01");

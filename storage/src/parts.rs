@@ -19,7 +19,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 
 use crate::error::Result;
-use crate::limits::{PART_BYTES_MAX, PARTS_AT_ONCE};
+use crate::limits::{CONCURRENT_PARTS, PART_BYTES_MAX};
 
 mod block;
 mod budget;
@@ -56,7 +56,7 @@ impl Default for PartRules {
         Self {
             equal_bytes: None,
             needs_all_parts: false,
-            number_gap: PARTS_AT_ONCE as u32,
+            number_gap: CONCURRENT_PARTS as u32,
             copy_bytes_max: PART_BYTES_MAX,
         }
     }
@@ -120,5 +120,5 @@ pub(crate) trait PartStore: fmt::Debug + Send + Sync + 'static {
     }
 
     /// Aborts the multipart uploads of `name`, except `kept`, from which its object was assembled.
-    async fn end_others(&self, name: &str, kept: Option<&str>) -> Result<()>;
+    async fn abort_others(&self, name: &str, kept: Option<&str>) -> Result<()>;
 }

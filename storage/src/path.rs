@@ -103,8 +103,8 @@ impl ObjectKey {
     /// Returns the key that one upload writes to. The ID must be fresh and random.
     pub fn for_upload(id: Uuid) -> Self {
         let id = id.hyphenated().to_string();
-        let folder = &id[..2];
-        Self(Arc::from(format!("{OBJECTS_PREFIX}{folder}/{id}")))
+        let shard = &id[..2];
+        Self(Arc::from(format!("{OBJECTS_PREFIX}{shard}/{id}")))
     }
 
     /// Returns whether the key has the form that [`Self::for_upload`] produces, which means that
@@ -206,7 +206,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_an_upload_is_given_is_of_an_upload() {
+    fn only_generated_upload_keys_are_recognized() {
         let key = |text: &str| ObjectKey::parse(&format!("{OBJECTS_PREFIX}{text}")).unwrap();
         let id = "3fa9c1d2-0000-4000-8000-00000000009b";
         assert!(key(&format!("3f/{id}")).is_of_upload());

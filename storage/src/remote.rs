@@ -44,7 +44,7 @@ pub(crate) trait Backend: PartStore {
     async fn directories(&self, prefix: &str, cursor: Cursor) -> Result<Page<String>>;
 
     /// Deletes what belongs to the keys, with one result for each.
-    async fn delete(&self, keys: Vec<ObjectKey>, wanted: Wanted) -> Vec<Result<()>>;
+    async fn delete(&self, keys: Vec<ObjectKey>, scope: DeleteScope) -> Vec<Result<()>>;
 
     /// A URL that needs no credentials, if one can be issued.
     async fn signed_url(&self, name: &str, valid_for: Duration) -> Result<Option<Url>>;
@@ -97,7 +97,7 @@ impl Page<String> {
 
 /// Which of a key's data to delete.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Wanted {
+pub(crate) enum DeleteScope {
     Everything,
     /// Only unfinished writes: neither the object nor any parts it may consist of.
     Unfinished,
@@ -226,16 +226,16 @@ impl BlobStore for Remote {
 
     async fn size(&self, key: &ObjectKey) -> Result<u64> {
         let (backend, key) = (Arc::clone(&self.backend), key.clone());
-        let looking = async move { backend.size(key.as_str()).await };
-        self.run("stat object", looking).await
+        let request = async move { backend.size(key.as_str()).await };
+        self.run("stat object", request).await
     }
 
     async fn delete(&self, keys: &[ObjectKey]) -> Vec<Result<()>> {
-        self.remove(keys, Wanted::Everything).await
+        self.remove(keys, DeleteScope::Everything).await
     }
 
     async fn discard_unfinished(&self, keys: &[ObjectKey]) -> Vec<Result<()>> {
-        self.remove(keys, Wanted::Unfinished).await
+        self.remove(keys, DeleteScope::Unfinished).await
     }
 
     fn list(&self, prefix: &str) -> BoxStream<'_, Result<ObjectInfo>> {
@@ -293,13 +293,13 @@ impl BlobStore for Remote {
 }
 
 impl Remote {
-    async fn remove(&self, keys: &[ObjectKey], wanted: Wanted) -> Vec<Result<()>> {
+    async fn remove(&self, keys: &[ObjectKey], scope: DeleteScope) -> Vec<Result<()>> {
         for key in keys {
             // A dropped writer may still have requests in flight that store data under this key.
             self.opener.settled(key).await;
         }
         let (backend, given) = (Arc::clone(&self.backend), keys.to_vec());
-        let removing = async move { Ok(backend.delete(given, wanted).await) };
+        let removing = async move { Ok(backend.delete(given, scope).await) };
         let removed = self.run("delete", removing).await;
         removed.unwrap_or_else(|error| {
             let reason = error.to_string();

@@ -40,48 +40,48 @@ use tokio::sync::mpsc;
 use tokio::time::{MissedTickBehavior, interval};
 use uuid::Uuid;
 
-type Failure = Box<dyn std::error::Error + Send + Sync>;
+type BoxError = Box<dyn std::error::Error + Send + Sync>;
 
 /// Blobs per manifest: enough for blobs to dominate the metadata.
-const CONTENTS: u64 = 100;
+const BLOBS_PER_MANIFEST: u64 = 100;
 /// Manifests per repository.
 const MANIFESTS: u64 = 10;
 /// Log entries between snapshots while seeding. A large interval makes each flush larger.
 const SEEDED_PER_SNAPSHOT: u64 = 100_000;
 /// Manifests that are seeded concurrently, each with its blobs.
-const AT_ONCE: usize = 8;
+const CONCURRENT_MANIFESTS: usize = 8;
 /// Dead blobs that are pushed concurrently.
-const PUSHED_AT_ONCE: usize = 64;
+const CONCURRENT_PUSHES: usize = 64;
 /// The number of repositories that dead blobs are spread over.
 const REPOSITORIES: u64 = 10;
 /// The collector's rate limit in objects per second, set too high to affect the result.
 const RATE: u32 = 100_000;
 /// The grace period. A hold lasts twice as long.
 const GRACE_MS: u64 = 1;
-const BATCH_WITHIN: Duration = Duration::from_secs(60);
+const BATCH_TIMEOUT: Duration = Duration::from_secs(60);
 /// The process counts as idle if its CPU time during this interval is less than 5% of it.
 const QUIET_FOR: Duration = Duration::from_millis(200);
 
-fn main() -> Result<(), Failure> {
+fn main() -> Result<(), BoxError> {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
     let words: Vec<&str> = arguments.iter().map(String::as_str).collect();
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .enable_all()
         .build()?;
     match words.as_slice() {
-        ["seed", folder, live] => runtime.block_on(seed(Path::new(folder), live.parse()?)),
-        ["collect", folder, batches, dead] => {
+        ["seed", directory, live] => runtime.block_on(seed(Path::new(directory), live.parse()?)),
+        ["collect", directory, batches, dead] => {
             let (batches, dead) = (batches.parse()?, dead.parse()?);
-            runtime.block_on(collect(Path::new(folder), batches, dead))
+            runtime.block_on(collect(Path::new(directory), batches, dead))
         }
         _ => Err("usage: among seed FOLDER LIVE | among collect FOLDER BATCHES DEAD".into()),
     }
 }
 
-async fn open(folder: &Path, snapshot_after_entries: u64) -> Result<Metadata, Failure> {
+async fn open(directory: &Path, snapshot_after_entries: u64) -> Result<Metadata, BoxError> {
     let options = Options {
-        datadir: folder.to_owned(),
-        proposal_timeout: BATCH_WITHIN,
+        datadir: directory.to_owned(),
+        proposal_timeout: BATCH_TIMEOUT,
         snapshot_after_entries,
         keep_entries: LOG_ENTRIES_KEPT,
         feature_level_max: 1,
@@ -90,7 +90,7 @@ async fn open(folder: &Path, snapshot_after_entries: u64) -> Result<Metadata, Fa
     Ok(Metadata::open(&options).await?)
 }
 
-async fn propose(metadata: &Metadata, action: Action) -> Result<Outcome, Failure> {
+async fn propose(metadata: &Metadata, action: Action) -> Result<Outcome, BoxError> {
     match metadata.propose(action).await?.outcome {
         Some(Outcome::Refusal(refusal)) => Err(format!("refused: {refusal:?}").into()),
         Some(outcome) => Ok(outcome),
@@ -100,13 +100,13 @@ async fn propose(metadata: &Metadata, action: Action) -> Result<Outcome, Failure
 
 // --- Seeding -------------------------------------------------------------------------------------
 
-async fn seed(folder: &Path, live: u64) -> Result<(), Failure> {
-    let metadata = open(folder, SEEDED_PER_SNAPSHOT).await?;
-    founding::take_part(&metadata, &Memory::new()).await?;
+async fn seed(directory: &Path, live: u64) -> Result<(), BoxError> {
+    let metadata = open(directory, SEEDED_PER_SNAPSHOT).await?;
+    founding::join_or_bootstrap(&metadata, &Memory::new()).await?;
     let began = Instant::now();
-    stream::iter(0..live.div_ceil(CONTENTS))
+    stream::iter(0..live.div_ceil(BLOBS_PER_MANIFEST))
         .map(|number| seed_manifest(&metadata, number))
-        .buffer_unordered(AT_ONCE)
+        .buffer_unordered(CONCURRENT_MANIFESTS)
         .try_collect::<()>()
         .await?;
     println!("seconds {:.3}", began.elapsed().as_secs_f64());
@@ -115,13 +115,13 @@ async fn seed(folder: &Path, live: u64) -> Result<(), Failure> {
 }
 
 /// Seeds a manifest and its blobs, using the three commands of a push.
-async fn seed_manifest(metadata: &Metadata, number: u64) -> Result<(), Failure> {
+async fn seed_manifest(metadata: &Metadata, number: u64) -> Result<(), BoxError> {
     let repository = format!("live/r{:05}", number / MANIFESTS);
     let owner = Owner {
         node: metadata.identity().node,
         boot: metadata.boot(),
     };
-    let blobs: Vec<(String, String)> = (0..CONTENTS)
+    let blobs: Vec<(String, String)> = (0..BLOBS_PER_MANIFEST)
         .map(|blob| {
             let digest = Algorithm::Sha256.digest(format!("{number}/{blob}").as_bytes());
             (Uuid::new_v4().to_string(), digest.to_string())
@@ -174,8 +174,8 @@ async fn seed_manifest(metadata: &Metadata, number: u64) -> Result<(), Failure> 
 
 // --- Collecting ----------------------------------------------------------------------------------
 
-async fn collect(folder: &Path, batches: u64, dead: u64) -> Result<(), Failure> {
-    let metadata = open(folder, SNAPSHOT_AFTER_ENTRIES).await?;
+async fn collect(directory: &Path, batches: u64, dead: u64) -> Result<(), BoxError> {
+    let metadata = open(directory, SNAPSHOT_AFTER_ENTRIES).await?;
     let store = Arc::new(Memory::new());
     // The seeding process's in-memory store is gone. It held only the marker, so recreate that.
     let settings = metadata.read(|view| read::settings(view)).await?;
@@ -185,7 +185,7 @@ async fn collect(folder: &Path, batches: u64, dead: u64) -> Result<(), Failure> 
         incarnation: settings.incarnation,
     };
     store.write_marker(&marker).await?;
-    founding::take_part(&metadata, store.as_ref()).await?;
+    founding::join_or_bootstrap(&metadata, store.as_ref()).await?;
     let change = ChangeSettings {
         grace_ms: Some(GRACE_MS),
         reading_delay_ms: Some(0),
@@ -208,23 +208,23 @@ async fn collect(folder: &Path, batches: u64, dead: u64) -> Result<(), Failure> 
     for _ in 0..batches {
         stream::iter(0..dead)
             .map(|number| push(&pushing, number % REPOSITORIES))
-            .buffer_unordered(PUSHED_AT_ONCE)
+            .buffer_unordered(CONCURRENT_PUSHES)
             .try_collect::<()>()
             .await?;
         wait_until_due(&metadata, dead).await?;
-        wait_until_merged().await?;
+        wait_until_compacted().await?;
         batch(&mut pass, dead).await?;
     }
     Ok(())
 }
 
 /// Waits until the holds of all dead blobs have expired.
-async fn wait_until_due(metadata: &Metadata, dead: u64) -> Result<(), Failure> {
+async fn wait_until_due(metadata: &Metadata, dead: u64) -> Result<(), BoxError> {
     let (began, limit) = (Instant::now(), usize::try_from(dead)? + 1);
-    while began.elapsed() < BATCH_WITHIN {
+    while began.elapsed() < BATCH_TIMEOUT {
         let now_ms = metadata.cluster_time().await?;
-        let look = |view: &dyn View| garbage::due_links(view, &[], now_ms, limit);
-        if metadata.read(look).await?.items.len() as u64 == dead {
+        let poll = |view: &dyn View| garbage::due_links(view, &[], now_ms, limit);
+        if metadata.read(poll).await?.items.len() as u64 == dead {
             return Ok(());
         }
         tokio::task::yield_now().await;
@@ -235,16 +235,16 @@ async fn wait_until_due(metadata: &Metadata, dead: u64) -> Result<(), Failure> {
 /// Waits until the databases have finished the compactions caused by the pushes. That cost belongs
 /// to the pushes and grows with the number of blobs. Nothing else in this process uses significant
 /// CPU time.
-async fn wait_until_merged() -> Result<(), Failure> {
+async fn wait_until_compacted() -> Result<(), BoxError> {
     let began = Instant::now();
-    let mut look = interval(QUIET_FOR);
-    look.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut poll = interval(QUIET_FOR);
+    poll.set_missed_tick_behavior(MissedTickBehavior::Delay);
     // The first tick completes immediately.
-    look.tick().await;
-    let mut before = processor_time()?;
-    while began.elapsed() < BATCH_WITHIN {
-        look.tick().await;
-        let used = processor_time()?;
+    poll.tick().await;
+    let mut before = cpu_time()?;
+    while began.elapsed() < BATCH_TIMEOUT {
+        poll.tick().await;
+        let used = cpu_time()?;
         if used - before < QUIET_FOR / 20 {
             return Ok(());
         }
@@ -254,12 +254,12 @@ async fn wait_until_merged() -> Result<(), Failure> {
 }
 
 /// Returns the CPU time that this process has used so far.
-fn processor_time() -> Result<Duration, Failure> {
+fn cpu_time() -> Result<Duration, BoxError> {
     Ok(clock_gettime(ClockId::ProcessCPUTime).try_into()?)
 }
 
 /// Pushes a small blob that no manifest will reference.
-async fn push(tools: &upload::Tools, number: u64) -> Result<(), Failure> {
+async fn push(tools: &upload::Tools, number: u64) -> Result<(), BoxError> {
     let repository: RepositoryName = format!("dead/r{number}").parse()?;
     let content = Bytes::from(Uuid::new_v4().to_string());
     let digest = Algorithm::Sha256.digest(&content);
@@ -280,7 +280,7 @@ async fn push(tools: &upload::Tools, number: u64) -> Result<(), Failure> {
 
 /// Collects all dead blobs. Prints the duration in milliseconds, and the initial and peak resident
 /// memory in kilobytes.
-async fn batch(pass: &mut Pass, dead: u64) -> Result<(), Failure> {
+async fn batch(pass: &mut Pass, dead: u64) -> Result<(), BoxError> {
     let progress = Progress::default();
     // Reset the peak resident set size.
     fs::write("/proc/self/clear_refs", "5")?;
@@ -289,7 +289,7 @@ async fn batch(pass: &mut Pass, dead: u64) -> Result<(), Failure> {
     while progress.counts().objects < dead {
         pass.run(Run::default(), &progress).await?;
         pass.run_deletes(Run::default(), &progress).await?;
-        if began.elapsed() > BATCH_WITHIN {
+        if began.elapsed() > BATCH_TIMEOUT {
             return Err(format!("not collected in time: {:?}", progress.counts()).into());
         }
     }
@@ -305,7 +305,7 @@ async fn batch(pass: &mut Pass, dead: u64) -> Result<(), Failure> {
 }
 
 /// Returns a field of `/proc/self/status`, in kilobytes.
-fn kilobytes(field: &str) -> Result<u64, Failure> {
+fn kilobytes(field: &str) -> Result<u64, BoxError> {
     let status = fs::read_to_string("/proc/self/status")?;
     let line = status.lines().find(|line| line.starts_with(field));
     let number = line.and_then(|line| line.split_whitespace().nth(1));

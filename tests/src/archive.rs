@@ -6,13 +6,13 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use crate::asked::{Asked, ask_json};
+use crate::cli::{CliOutput, run_cli_json};
 use crate::client::{Image, Request};
-use crate::wait::{self, LONG, Over, until};
+use crate::wait::{self, LONG, SetOnDrop, until};
 use crate::{Client, Registry, Repository, fixture, process};
 
 /// Runs `cluster restore --from-store` with the registry's configuration.
-pub fn restore(registry: &Registry, arguments: &[&str]) -> Asked {
+pub fn restore(registry: &Registry, arguments: &[&str]) -> CliOutput {
     let mut command = process::command();
     command.args(["cluster", "restore", "--from-store", "--config"]);
     command.arg(registry.config()).args(arguments);
@@ -23,9 +23,9 @@ pub fn restore(registry: &Registry, arguments: &[&str]) -> Asked {
 /// Waits until everything acknowledged so far is archived.
 #[track_caller]
 pub fn wait_until_archived(registry: &Registry) {
-    let applied = ask_json(registry, &["cluster", "hash"])["index"].as_u64();
+    let applied = run_cli_json(registry, &["cluster", "hash"])["index"].as_u64();
     until("the archive catches up", LONG, || {
-        let status = ask_json(registry, &["cluster", "status"]);
+        let status = run_cli_json(registry, &["cluster", "status"]);
         (status["archive"]["index"].as_u64() >= applied).then_some(())
     });
 }
@@ -63,11 +63,11 @@ impl Workload {
     pub fn during<T>(&self, clients: &[Client], scenario: impl FnOnce() -> T) -> T {
         let is_over = &AtomicBool::new(false);
         thread::scope(|scope| {
-            let _over = Over(is_over);
+            let _over = SetOnDrop(is_over);
             for client in clients {
                 scope.spawn(move || {
                     let repository = client.repository("load");
-                    while wait::last(Duration::from_millis(50), || {
+                    while wait::sleep_unless(Duration::from_millis(50), || {
                         is_over.load(Ordering::Acquire)
                     }) {
                         self.push(&repository);

@@ -20,7 +20,7 @@ pub struct Balancer {
     statistics_port: u16,
     nodes: usize,
     // Holds haproxy's configuration file.
-    _folder: TempDir,
+    _directory: TempDir,
 }
 
 /// The haproxy configuration, without the backend servers and the listen addresses.
@@ -63,7 +63,7 @@ impl Balancer {
     }
 
     fn spawn(settings: &str, nodes: &[String]) -> Self {
-        let folder = tempfile::tempdir().expect("a temporary folder can be made");
+        let directory = tempfile::tempdir().expect("a temporary folder can be made");
         let (port, statistics_port) = (free_port(), free_port());
         let mut text = settings.to_owned();
         for (number, node) in nodes.iter().enumerate() {
@@ -76,7 +76,7 @@ impl Balancer {
             "frontend statistics\n    bind 127.0.0.1:{statistics_port}\n"
         );
         text.push_str("    mode http\n    stats enable\n    stats uri /\n");
-        let path = folder.path().join("haproxy.cfg");
+        let path = directory.path().join("haproxy.cfg");
         fs::write(&path, text).expect("it can be written");
         // haproxy is in an sbin directory, which may not be in the user's `PATH`.
         let mut command = command("haproxy");
@@ -89,13 +89,13 @@ impl Balancer {
             port,
             statistics_port,
             nodes: nodes.len(),
-            _folder: folder,
+            _directory: directory,
         }
     }
 
     /// Waits until haproxy reports every node as up.
     #[track_caller]
-    pub fn sees_all(&self) {
+    pub fn wait_until_all_up(&self) {
         let statistics = Client::new(&format!("127.0.0.1:{}", self.statistics_port));
         until("haproxy reaches every node", LONG, || {
             let table = statistics.get("/;csv").expect(200);

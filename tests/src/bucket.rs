@@ -50,7 +50,7 @@ pub struct Object {
 
 /// A response from the object store.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Told {
+pub struct StoreResponse {
     /// The status code.
     pub status: u16,
     /// The body.
@@ -63,7 +63,7 @@ impl Bucket {
     /// # Panics
     /// If they are not set, because these tests are meaningless without a store.
     #[track_caller]
-    pub fn given() -> Self {
+    pub fn from_env() -> Self {
         Self {
             server: variable("SERVER"),
             endpoint: variable("ENDPOINT"),
@@ -82,7 +82,7 @@ impl Bucket {
     }
 
     /// Returns the same bucket, reached through another `host:port` such as a proxy.
-    pub fn by(&self, address: &str) -> Self {
+    pub fn via(&self, address: &str) -> Self {
         Self {
             endpoint: format!("http://{address}"),
             ..self.clone()
@@ -122,7 +122,7 @@ impl Bucket {
             if let Some(token) = &token {
                 query.push(("continuation-token", token));
             }
-            let text = self.ask("GET", "", &query, b"").xml(200);
+            let text = self.request("GET", "", &query, b"").xml(200);
             for entry in elements(&text, "Contents") {
                 found.push(Object {
                     key: element(entry, "Key"),
@@ -147,7 +147,7 @@ impl Bucket {
         }
         // MinIO does not filter by prefix.
         let query = [("uploads", "")];
-        let text = self.ask("GET", "", &query, b"").xml(200);
+        let text = self.request("GET", "", &query, b"").xml(200);
         assert_ne!(element(&text, "IsTruncated"), "true", "too many uploads");
         let entries = elements(&text, "Upload").into_iter();
         let keys = entries.map(|entry| element(entry, "Key"));
@@ -158,7 +158,7 @@ impl Bucket {
     #[track_caller]
     pub fn begin_upload(&self, key: &str) -> String {
         element(
-            &self.ask("POST", key, &[("uploads", "")], b"").xml(200),
+            &self.request("POST", key, &[("uploads", "")], b"").xml(200),
             "UploadId",
         )
     }
@@ -166,40 +166,52 @@ impl Bucket {
     /// Returns the content of an object.
     #[track_caller]
     pub fn get(&self, key: &str) -> Vec<u8> {
-        self.ask("GET", key, &[], b"").expect(200).body
+        self.request("GET", key, &[], b"").expect(200).body
     }
 
     /// Creates or overwrites an object.
     #[track_caller]
     pub fn put(&self, key: &str, content: &[u8]) {
-        let told = self.ask("PUT", key, &[], content);
-        assert!(matches!(told.status, 200 | 201), "{told:?}");
+        let response = self.request("PUT", key, &[], content);
+        assert!(matches!(response.status, 200 | 201), "{response:?}");
     }
 
     /// Deletes an object.
     #[track_caller]
     pub fn delete(&self, key: &str) {
-        let told = self.ask("DELETE", key, &[], b"");
-        assert!(matches!(told.status, 200 | 202 | 204), "{told:?}");
+        let response = self.request("DELETE", key, &[], b"");
+        assert!(matches!(response.status, 200 | 202 | 204), "{response:?}");
     }
 
     /// Sends a request for an object, or for the bucket if `key` is empty.
     #[track_caller]
-    pub fn ask(&self, method: &str, key: &str, query: &[(&str, &str)], body: &[u8]) -> Told {
+    pub fn request(
+        &self,
+        method: &str,
+        key: &str,
+        query: &[(&str, &str)],
+        body: &[u8],
+    ) -> StoreResponse {
         let mut query: Vec<_> = query
             .iter()
-            .map(|(name, value)| format!("{}={}", quoted(name, ""), quoted(value, "")))
+            .map(|(name, value)| {
+                format!(
+                    "{}={}",
+                    percent_encoded(name, ""),
+                    percent_encoded(value, "")
+                )
+            })
             .collect();
         query.sort();
         let query = query.join("&");
         if self.driver() != "s3" {
             return other_protocols::send(self, method, key, &query, body);
         }
-        let path = format!("/{}/{}", self.name, quoted(key, "/"));
+        let path = format!("/{}/{}", self.name, percent_encoded(key, "/"));
         let url = format!("{}{path}?{query}", self.endpoint);
         let method = method.parse().expect("a method");
         let now = SystemTime::now().duration_since(UNIX_EPOCH);
-        let now = stamp(now.expect("it is after 1970").as_secs());
+        let now = timestamp(now.expect("it is after 1970").as_secs());
         let hashed = fixture::digest(body).hex().to_owned();
         let signature = self.signature(&method, &path, &query, &now, &hashed);
         let request = HTTP
@@ -208,12 +220,12 @@ impl Bucket {
             .header("x-amz-date", now)
             .header("authorization", signature)
             .body(body.to_vec());
-        let answer = request.send();
-        let answer = answer.unwrap_or_else(|error| panic!("no answer for {url}: {error:?}"));
-        let status = answer.status().as_u16();
-        let body = answer.bytes();
+        let response = request.send();
+        let response = response.unwrap_or_else(|error| panic!("no answer for {url}: {error:?}"));
+        let status = response.status().as_u16();
+        let body = response.bytes();
         let body = body.unwrap_or_else(|error| panic!("no whole answer for {url}: {error:?}"));
-        Told {
+        StoreResponse {
             status,
             body: body.to_vec(),
         }
@@ -240,9 +252,9 @@ impl Bucket {
         let text = format!("AWS4-HMAC-SHA256\n{now}\n{scope}\n{}", canonical.hex());
         let mut key = format!("AWS4{}", self.secret_key).into_bytes();
         for part in scope.split('/') {
-            key = authenticated(&key, part.as_bytes());
+            key = hmac_sha256(&key, part.as_bytes());
         }
-        let signature = hex(&authenticated(&key, text.as_bytes()));
+        let signature = hex(&hmac_sha256(&key, text.as_bytes()));
         format!(
             "AWS4-HMAC-SHA256 Credential={}/{scope}, SignedHeaders={names}, Signature={signature}",
             self.access_key
@@ -250,7 +262,7 @@ impl Bucket {
     }
 }
 
-impl Told {
+impl StoreResponse {
     /// Asserts that the response has this status.
     #[track_caller]
     pub fn expect(self, status: u16) -> Self {
@@ -287,21 +299,21 @@ fn element(text: &str, name: &str) -> String {
 }
 
 /// Percent-encodes everything except unreserved characters and those in `kept`.
-fn quoted(text: &str, kept: &str) -> String {
-    let mut quoted = String::new();
+fn percent_encoded(text: &str, kept: &str) -> String {
+    let mut percent_encoded = String::new();
     for byte in text.bytes() {
         let letter = char::from(byte);
         if letter.is_ascii_alphanumeric() || "-_.~".contains(letter) || kept.contains(letter) {
-            quoted.push(letter);
+            percent_encoded.push(letter);
         } else {
-            let _ = write!(quoted, "%{byte:02X}");
+            let _ = write!(percent_encoded, "%{byte:02X}");
         }
     }
-    quoted
+    percent_encoded
 }
 
 /// Formats a Unix time in seconds like `20261122T201623Z`.
-fn stamp(seconds: u64) -> String {
+fn timestamp(seconds: u64) -> String {
     let (days, second) = (seconds / 86_400, seconds % 86_400);
     // Counted from 1 March of the year 0, so that leap days come last.
     let shifted = days + 719_468;
@@ -317,7 +329,7 @@ fn stamp(seconds: u64) -> String {
 }
 
 /// Computes HMAC-SHA256.
-fn authenticated(key: &[u8], text: &[u8]) -> Vec<u8> {
+fn hmac_sha256(key: &[u8], text: &[u8]) -> Vec<u8> {
     const BLOCK: usize = 64;
     let mut padded = if key.len() > BLOCK {
         sha256(key)
@@ -352,7 +364,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn stamps_are_of_the_calendar() {
+    fn timestamps_follow_the_calendar() {
         let table = [
             (0, "19700101T000000Z"),
             (951_782_399, "20000228T235959Z"),
@@ -361,7 +373,7 @@ mod tests {
             (4_107_542_400, "21000301T000000Z"),
         ];
         for (seconds, expected) in table {
-            assert_eq!(stamp(seconds), expected);
+            assert_eq!(timestamp(seconds), expected);
         }
     }
 
@@ -370,7 +382,7 @@ mod tests {
     fn keys_are_derived_as_documented() {
         let mut key = b"AWS4wJalrXUtnFEMI/K7MDENG+bPxRfiCYEXAMPLEKEY".to_vec();
         for part in ["20120215", "us-east-1", "iam", "aws4_request"] {
-            key = authenticated(&key, part.as_bytes());
+            key = hmac_sha256(&key, part.as_bytes());
         }
         let expected = "f4780e2d9f65fa895f9c67b32ce1baf0b0d8a43505a000a1a9e090d414db404d";
         assert_eq!(hex(&key), expected);

@@ -8,16 +8,17 @@ use reqwest::blocking::{Body, RequestBuilder};
 use reqwest::{Method, Url, redirect};
 use roadstead_proto::Digest;
 
-use crate::Answer;
+use crate::Response;
 use crate::fixture::{self, CONFIG, Document, LAYER};
 use crate::wait::LONG;
 
 static HTTP1: LazyLock<reqwest::blocking::Client> = LazyLock::new(|| build(false, 0, LONG));
 static HTTP2: LazyLock<reqwest::blocking::Client> = LazyLock::new(|| build(true, 0, LONG));
-static KEPT: LazyLock<reqwest::blocking::Client> = LazyLock::new(|| build(false, KEPT_IDLE, LONG));
+static POOLED: LazyLock<reqwest::blocking::Client> =
+    LazyLock::new(|| build(false, IDLE_CONNECTIONS_MAX, LONG));
 
 /// The maximum number of idle connections per host for clients that reuse connections.
-const KEPT_IDLE: usize = 16;
+const IDLE_CONNECTIONS_MAX: usize = 16;
 
 /// A client of one registry.
 #[derive(Debug, Clone)]
@@ -32,7 +33,7 @@ pub struct Client {
 pub struct Request {
     line: String,
     // Whether the path is in the registry API, whose response invariants are then checked.
-    is_of_registry: bool,
+    is_registry_api: bool,
     builder: RequestBuilder,
 }
 
@@ -64,7 +65,7 @@ pub struct Image {
 
 /// Builds an HTTP client that times out after `limit` and does not reuse connections. It connects
 /// from the network namespace of the calling thread.
-pub(crate) fn patient_for(limit: Duration) -> reqwest::blocking::Client {
+pub(crate) fn client_with_timeout(limit: Duration) -> reqwest::blocking::Client {
     build(false, 0, limit)
 }
 
@@ -111,7 +112,7 @@ impl Client {
     }
 
     /// Returns a client that adds a path prefix, such as `/registry`.
-    pub fn below(&self, prefix: &str) -> Self {
+    pub fn with_prefix(&self, prefix: &str) -> Self {
         Self {
             base: format!("{}{prefix}", self.base),
             http: self.http.clone(),
@@ -119,7 +120,7 @@ impl Client {
     }
 
     /// Returns a client that uses HTTP/2 with prior knowledge.
-    pub fn by_http2(&self) -> Self {
+    pub fn with_http2(&self) -> Self {
         Self {
             base: self.base.clone(),
             http: HTTP2.clone(),
@@ -127,10 +128,10 @@ impl Client {
     }
 
     /// Returns a client that reuses connections, which is faster for many requests.
-    pub fn keeping_connections(&self) -> Self {
+    pub fn with_keep_alive(&self) -> Self {
         Self {
             base: self.base.clone(),
-            http: KEPT.clone(),
+            http: POOLED.clone(),
         }
     }
 
@@ -163,21 +164,21 @@ impl Client {
         let method = Method::from_bytes(method.as_bytes()).expect("a method");
         Request {
             line: format!("{method} {url}"),
-            is_of_registry: url.path().contains("/v2/"),
+            is_registry_api: url.path().contains("/v2/"),
             builder: self.http.request(method, url),
         }
     }
 
     /// Sends a `GET` request for a path.
     #[track_caller]
-    pub fn get(&self, path: &str) -> Answer {
+    pub fn get(&self, path: &str) -> Response {
         self.request("GET", path).send()
     }
 
     /// Returns whether `/readyz` responds with 200.
     pub fn is_ready(&self) -> bool {
-        let answer = self.request("GET", "/readyz").builder.send();
-        answer.is_ok_and(|answer| answer.status() == 200)
+        let response = self.request("GET", "/readyz").builder.send();
+        response.is_ok_and(|response| response.status() == 200)
     }
 }
 
@@ -208,34 +209,34 @@ impl Request {
 
     /// Sends the request and reads the complete response.
     #[track_caller]
-    pub fn send(self) -> Answer {
+    pub fn send(self) -> Response {
         match self.try_send() {
-            Ok(answer) => answer,
+            Ok(response) => response,
             Err(error) => panic!("no answer: {error}"),
         }
     }
 
     /// Like `send`, but returns an error instead of panicking if there is no complete response.
     #[track_caller]
-    pub fn try_send(self) -> Result<Answer, String> {
+    pub fn try_send(self) -> Result<Response, String> {
         let Self {
             line,
-            is_of_registry,
+            is_registry_api,
             builder,
         } = self;
         let failed = |error: reqwest::Error| format!("{line}: {error:?}");
         let response = builder.send().map_err(failed)?;
-        let answer = Answer {
+        let response = Response {
             request: line.clone(),
             status: response.status().as_u16(),
             version: response.version(),
             headers: response.headers().clone(),
             body: response.bytes().map_err(failed)?,
         };
-        if is_of_registry {
-            answer.check_promises();
+        if is_registry_api {
+            response.check_invariants();
         }
-        Ok(answer)
+        Ok(response)
     }
 }
 
@@ -255,16 +256,16 @@ impl Repository {
     /// Starts an upload (end-4a).
     #[track_caller]
     pub fn start_upload(&self) -> Upload {
-        let answer = self.request("POST", "blobs/uploads/").send().expect(202);
-        self.upload(&answer)
+        let response = self.request("POST", "blobs/uploads/").send().expect(202);
+        self.upload(&response)
     }
 
     /// Returns the upload at the response's `Location`.
     #[track_caller]
-    pub fn upload(&self, answer: &Answer) -> Upload {
+    pub fn upload(&self, response: &Response) -> Upload {
         Upload {
             client: self.client.clone(),
-            location: answer.header("location").to_owned(),
+            location: response.header("location").to_owned(),
         }
     }
 
@@ -280,25 +281,25 @@ impl Repository {
 
     /// Pulls a blob (end-2).
     #[track_caller]
-    pub fn get_blob(&self, digest: &Digest) -> Answer {
+    pub fn get_blob(&self, digest: &Digest) -> Response {
         self.request("GET", &format!("blobs/{digest}")).send()
     }
 
     /// Checks whether a blob exists (end-2).
     #[track_caller]
-    pub fn head_blob(&self, digest: &Digest) -> Answer {
+    pub fn head_blob(&self, digest: &Digest) -> Response {
         self.request("HEAD", &format!("blobs/{digest}")).send()
     }
 
     /// Deletes a blob (end-10).
     #[track_caller]
-    pub fn delete_blob(&self, digest: &Digest) -> Answer {
+    pub fn delete_blob(&self, digest: &Digest) -> Response {
         self.request("DELETE", &format!("blobs/{digest}")).send()
     }
 
     /// Pushes a manifest with its media type (end-7).
     #[track_caller]
-    pub fn put_manifest(&self, reference: impl fmt::Display, manifest: &Document) -> Answer {
+    pub fn put_manifest(&self, reference: impl fmt::Display, manifest: &Document) -> Response {
         self.request("PUT", &format!("manifests/{reference}"))
             .header("content-type", &manifest.media_type)
             .body(manifest.bytes())
@@ -307,34 +308,34 @@ impl Repository {
 
     /// Pulls a manifest (end-3).
     #[track_caller]
-    pub fn get_manifest(&self, reference: impl fmt::Display) -> Answer {
+    pub fn get_manifest(&self, reference: impl fmt::Display) -> Response {
         self.request("GET", &format!("manifests/{reference}"))
             .send()
     }
 
     /// Checks whether a manifest exists (end-3).
     #[track_caller]
-    pub fn head_manifest(&self, reference: impl fmt::Display) -> Answer {
+    pub fn head_manifest(&self, reference: impl fmt::Display) -> Response {
         self.request("HEAD", &format!("manifests/{reference}"))
             .send()
     }
 
     /// Deletes a manifest or tag (end-9).
     #[track_caller]
-    pub fn delete_manifest(&self, reference: impl fmt::Display) -> Answer {
+    pub fn delete_manifest(&self, reference: impl fmt::Display) -> Response {
         self.request("DELETE", &format!("manifests/{reference}"))
             .send()
     }
 
     /// Lists tags (end-8). `query` is empty or starts with `?`.
     #[track_caller]
-    pub fn tags(&self, query: &str) -> Answer {
+    pub fn tags(&self, query: &str) -> Response {
         self.request("GET", &format!("tags/list{query}")).send()
     }
 
     /// Lists referrers (end-12). `query` is empty or starts with `?`.
     #[track_caller]
-    pub fn referrers(&self, digest: &Digest, query: &str) -> Answer {
+    pub fn referrers(&self, digest: &Digest, query: &str) -> Response {
         self.request("GET", &format!("referrers/{digest}{query}"))
             .send()
     }
@@ -374,18 +375,18 @@ impl Upload {
 
     /// Appends bytes without `Content-Range` (end-5).
     #[track_caller]
-    pub fn patch(&mut self, bytes: &[u8]) -> Answer {
-        let answer = self.request("PATCH").body(bytes).send();
-        self.follow(answer)
+    pub fn patch(&mut self, bytes: &[u8]) -> Response {
+        let response = self.request("PATCH").body(bytes).send();
+        self.follow(response)
     }
 
     /// Sends a chunk with `Content-Range` (end-5).
     #[track_caller]
-    pub fn chunk(&mut self, start: usize, bytes: &[u8]) -> Answer {
+    pub fn chunk(&mut self, start: usize, bytes: &[u8]) -> Response {
         let range = content_range(start, bytes);
         let request = self.request("PATCH").header("content-range", &range);
-        let answer = request.body(bytes).send();
-        self.follow(answer)
+        let response = request.body(bytes).send();
+        self.follow(response)
     }
 
     /// Returns the same upload, accessed through another node.
@@ -401,59 +402,59 @@ impl Upload {
 
     /// Completes the upload with these final bytes (end-6).
     #[track_caller]
-    pub fn put(&self, digest: &str, bytes: &[u8]) -> Answer {
-        self.closing(digest).body(bytes).send()
+    pub fn put(&self, digest: &str, bytes: &[u8]) -> Response {
+        self.final_put(digest).body(bytes).send()
     }
 
     /// Completes the upload with a final chunk that has `Content-Range` (end-6).
     #[track_caller]
-    pub fn put_chunk(&self, digest: &str, start: usize, bytes: &[u8]) -> Answer {
+    pub fn put_chunk(&self, digest: &str, start: usize, bytes: &[u8]) -> Response {
         let range = content_range(start, bytes);
-        let request = self.closing(digest).header("content-range", &range);
+        let request = self.final_put(digest).header("content-range", &range);
         request.body(bytes).send()
     }
 
     /// Builds the `PUT` request that completes the upload.
     #[track_caller]
-    pub fn closing(&self, digest: &str) -> Request {
-        let joint = if self.location.contains('?') {
+    pub fn final_put(&self, digest: &str) -> Request {
+        let separator = if self.location.contains('?') {
             '&'
         } else {
             '?'
         };
-        let target = format!("{}{joint}digest={digest}", self.location);
+        let target = format!("{}{separator}digest={digest}", self.location);
         self.client.request_to("PUT", &target)
     }
 
     /// Queries the upload status (end-13).
     #[track_caller]
-    pub fn status(&mut self) -> Answer {
-        let answer = self.request("GET").send();
-        self.follow(answer)
+    pub fn status(&mut self) -> Response {
+        let response = self.request("GET").send();
+        self.follow(response)
     }
 
     /// Returns the number of bytes that the registry reports as received.
     #[track_caller]
     pub fn offset(&mut self) -> usize {
-        let answer = self.status().expect(204);
-        let range = answer.header("range");
+        let response = self.status().expect(204);
+        let range = response.header("range");
         let end = range.strip_prefix("0-").and_then(|end| end.parse().ok());
-        let end: usize = end.unwrap_or_else(|| panic!("Range {range:?} in {answer}"));
+        let end: usize = end.unwrap_or_else(|| panic!("Range {range:?} in {response}"));
         // `0-0` is ambiguous: it means zero bytes or one byte.
         if end == 0 { 0 } else { end + 1 }
     }
 
     /// Cancels the upload (end-14).
     #[track_caller]
-    pub fn cancel(&self) -> Answer {
+    pub fn cancel(&self) -> Response {
         self.request("DELETE").send()
     }
 
-    fn follow(&mut self, answer: Answer) -> Answer {
-        if matches!(answer.status, 202 | 204) && answer.has("location") {
-            answer.header("location").clone_into(&mut self.location);
+    fn follow(&mut self, response: Response) -> Response {
+        if matches!(response.status, 202 | 204) && response.has("location") {
+            response.header("location").clone_into(&mut self.location);
         }
-        answer
+        response
     }
 
     /// Returns the upload's path and query, for raw requests.

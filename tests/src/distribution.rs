@@ -8,7 +8,7 @@ use reqwest::blocking::{Client, Response};
 use roadstead_proto::media_type::DOCKER_MANIFEST;
 use tempfile::NamedTempFile;
 
-use crate::asked::ask;
+use crate::cli::run_cli;
 use crate::client::Image;
 use crate::fixture::{self, Document};
 use crate::process::free_port;
@@ -195,7 +195,7 @@ pub fn round_trip(storage: &str, empty_storage: &str) {
     assert_serves(&app, "deleted", &deleted);
     delete(&deleted);
     old.push("latest", &late);
-    ask(&registry, &["import"]).ended(0);
+    run_cli(&registry, &["import"]).expect_exit(0);
     assert_eq!(
         app.tags("").json()["tags"],
         serde_json::json!(["docker", "latest", "multi"])
@@ -209,11 +209,11 @@ pub fn round_trip(storage: &str, empty_storage: &str) {
 
     let new = Distribution::start(empty_storage);
     for target in [&old, &new] {
-        ask(
+        run_cli(
             &registry,
             &["export", "--to", &target.config.path().to_string_lossy()],
         )
-        .ended(0);
+        .expect_exit(0);
     }
     new.collect_garbage();
     for (reference, image) in images {

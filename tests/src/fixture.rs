@@ -145,7 +145,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn random_bytes_depend_on_the_seed_alone() {
+    fn same_seed_gives_the_same_bytes() {
         assert_eq!(random(1, 100), random(1, 100));
         assert_eq!(random(1, 100)[..37], random(1, 37)[..]);
         assert_ne!(random(1, 100), random(2, 100));
@@ -153,7 +153,7 @@ mod tests {
     }
 
     #[test]
-    fn empty_is_the_digest_of_nothing() {
+    fn empty_constant_is_the_digest_of_no_bytes() {
         assert_eq!(digest(b"").as_str(), EMPTY);
     }
 }

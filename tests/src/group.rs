@@ -8,17 +8,17 @@ use std::time::Duration;
 use serde_json::Value;
 use tempfile::TempDir;
 
-use crate::asked::{Asked, ask, ask_json};
-use crate::folder::{self, Objects};
+use crate::cli::{CliOutput, run_cli, run_cli_json};
+use crate::directory::{self, Objects};
 use crate::process::free_port;
 use crate::wait::{self, LONG};
-use crate::{Client, Network, Place, Registry, Setup};
+use crate::{BucketRoot, Client, Network, Registry, Setup};
 
 /// The peer port of a node that runs in its own network namespace.
 const PORT: u16 = 7400;
 
 /// Disables the drain notice, since there is no load balancer to notify.
-const AT_ONCE: &str = "drain:\n  notice: 0s";
+const NO_DRAIN_NOTICE: &str = "drain:\n  notice: 0s";
 
 /// A node's applied log index and the hash of its state at that index.
 #[derive(Debug)]
@@ -28,15 +28,15 @@ struct State {
 }
 
 /// Returns the node's state hash, or the output of the failed command.
-fn state(node: &Registry) -> Result<State, Asked> {
-    let asked = ask(node, &["cluster", "hash", "--output", "json"]);
-    if asked.code != Some(0) {
-        return Err(asked);
+fn state(node: &Registry) -> Result<State, CliOutput> {
+    let output = run_cli(node, &["cluster", "hash", "--output", "json"]);
+    if output.code != Some(0) {
+        return Err(output);
     }
-    let told: Value = serde_json::from_str(&asked.out).expect("one document");
+    let reported: Value = serde_json::from_str(&output.stdout).expect("one document");
     Ok(State {
-        index: told["index"].as_u64().expect("the index of an entry"),
-        hash: told["hash"].as_str().expect("a hash").to_owned(),
+        index: reported["index"].as_u64().expect("the index of an entry"),
+        hash: reported["hash"].as_str().expect("a hash").to_owned(),
     })
 }
 
@@ -48,7 +48,7 @@ pub struct Group {
     addresses: Vec<String>,
     blobs: TempDir,
     // Replaces the blob directory if this run stores blobs in a bucket.
-    place: Option<Place>,
+    bucket_root: Option<BucketRoot>,
     // Lines added to every node's `cluster` section.
     lines: String,
 }
@@ -61,13 +61,13 @@ impl Group {
         for node in &mut group.nodes {
             node.spawn();
         }
-        group.are_ready();
+        group.wait_until_ready();
         group
     }
 
     /// Creates `count` new nodes without starting them.
     pub fn prepare(count: usize) -> Self {
-        Self::prepare_with(count, |_folder| AT_ONCE.to_owned())
+        Self::prepare_with(count, |_directory| NO_DRAIN_NOTICE.to_owned())
     }
 
     /// Like `prepare`, with extra lines for each node's `cluster` section. `lines` receives a
@@ -78,12 +78,12 @@ impl Group {
     }
 
     /// Like `prepare`, with each node on its own host of `network`. `setup` specifies a node's data
-    /// directory and timeouts. The first `founders` nodes bootstrap the cluster, and the rest join
+    /// directory and timeouts. The first `bootstrap_nodes` nodes bootstrap the cluster, and the rest join
     /// through the first node.
     pub fn on(
         network: &Network,
         count: usize,
-        founders: usize,
+        bootstrap_nodes: usize,
         setup: impl Fn(usize) -> Setup,
     ) -> Self {
         let hosts: Vec<_> = (0..count).map(|node| network.host(node)).collect();
@@ -92,9 +92,9 @@ impl Group {
         // isolated. Local reads by digest during an outage may be stale, which a test cannot
         // distinguish from a bug, so `local_after` is longer than any outage here.
         let reads = "reads:\n  local_after: 10m";
-        let lines = |_: &Path| format!("{AT_ONCE}\ninsecure: true\n{reads}");
+        let lines = |_: &Path| format!("{NO_DRAIN_NOTICE}\ninsecure: true\n{reads}");
         let base = |node: usize| setup(node).on(hosts[node].clone());
-        Self::of(addresses.collect(), founders, lines, base)
+        Self::of(addresses.collect(), bootstrap_nodes, lines, base)
     }
 
     /// Creates nodes that serve HTTPS, with extra lines in the `cluster` section.
@@ -106,7 +106,7 @@ impl Group {
 
     fn of(
         addresses: Vec<String>,
-        founders: usize,
+        bootstrap_nodes: usize,
         lines: impl FnOnce(&Path) -> String,
         base: impl Fn(usize) -> Setup,
     ) -> Self {
@@ -120,14 +120,21 @@ impl Group {
             nodes: Vec::new(),
             addresses,
             blobs,
-            place: Place::if_chosen(),
+            bucket_root: BucketRoot::if_enabled(),
             lines,
         };
-        let members = format!("members: [{}]", group.addresses[..founders].join(", "));
+        let members = format!(
+            "members: [{}]",
+            group.addresses[..bootstrap_nodes].join(", ")
+        );
         let join = format!("join: {}", group.addresses[0]);
         let nodes = group.addresses.iter().enumerate();
         let nodes = nodes.map(|(node, address)| {
-            let others = if node < founders { &members } else { &join };
+            let others = if node < bootstrap_nodes {
+                &members
+            } else {
+                &join
+            };
             Registry::prepare(group.setup(base(node), address, others))
         });
         group.nodes = nodes.collect();
@@ -139,10 +146,10 @@ impl Group {
     }
 
     fn setup(&self, base: Setup, address: &str, others: &str) -> Setup {
-        let storage = match &self.place {
+        let storage = match &self.bucket_root {
             None => format!("filesystem:\n  rootdirectory: {}", self.blobs().display()),
             // The suites test the nodes' own responses, not the store's.
-            Some(place) => place.storage() + "\nredirect:\n  disable: true",
+            Some(bucket_root) => bucket_root.storage() + "\nredirect:\n  disable: true",
         };
         base.with("http", "addr: {host}:{port}")
             .with_debug()
@@ -164,7 +171,7 @@ impl Group {
     }
 
     /// Adds a node with no `join` or `members` setting, without starting it. Returns its index.
-    pub fn add_untold(&mut self) -> usize {
+    pub fn add_without_join(&mut self) -> usize {
         let address = format!("127.0.0.1:{}", free_port());
         let setup = self.setup(Self::base(), &address, "");
         self.nodes.push(Registry::prepare(setup));
@@ -173,7 +180,7 @@ impl Group {
     }
 
     /// Replaces a removed node with an empty one at the same peer address, without starting it.
-    pub fn renew(&mut self, node: usize) -> &mut Registry {
+    pub fn replace(&mut self, node: usize) -> &mut Registry {
         let other = (node + 1) % self.addresses.len();
         let join = format!("join: {}", self.addresses[other]);
         let setup = self.setup(Self::base(), &self.addresses[node], &join);
@@ -183,15 +190,15 @@ impl Group {
 
     /// Waits until every started node is ready.
     #[track_caller]
-    pub fn are_ready(&mut self) {
+    pub fn wait_until_ready(&mut self) {
         for node in self.nodes.iter_mut().filter(|node| node.is_started()) {
             let client = node.client();
-            let come = wait::poll(LONG, || {
+            let ready = wait::poll(LONG, || {
                 let ended = node.try_wait();
                 assert!(ended.is_none(), "it ended: {ended:?}\n{}", node.logs());
                 client.is_ready().then_some(())
             });
-            assert!(come.is_some(), "not ready after {LONG:?}\n{}", node.logs());
+            assert!(ready.is_some(), "not ready after {LONG:?}\n{}", node.logs());
         }
     }
 
@@ -201,14 +208,14 @@ impl Group {
     }
 
     /// Returns a directory that all nodes share.
-    pub fn folder(&self) -> &Path {
+    pub fn directory(&self) -> &Path {
         self.blobs.path()
     }
 
     /// Returns a node's ID, as reported by the node.
     #[track_caller]
     pub fn id(&self, node: usize) -> String {
-        let status = ask_json(&self.nodes[node], &["cluster", "status"]);
+        let status = run_cli_json(&self.nodes[node], &["cluster", "status"]);
         status["answered_by"].to_string()
     }
 
@@ -225,17 +232,17 @@ impl Group {
     pub fn leader(&self) -> usize {
         let found = wait::poll(LONG, || {
             let mut nodes = 0..self.nodes.len();
-            nodes.find(|node| self.leads(*node))
+            nodes.find(|node| self.is_leader(*node))
         });
         found.expect("some node leads")
     }
 
     /// Returns whether the node responds and reports that it is the leader.
-    pub fn leads(&self, node: usize) -> bool {
+    pub fn is_leader(&self, node: usize) -> bool {
         let client = self.nodes[node].debug_client();
         let metrics = client.request("GET", "/metrics").try_send();
-        metrics.is_ok_and(|answer| {
-            String::from_utf8_lossy(&answer.body).contains("\nroadstead_raft_is_leader 1\n")
+        metrics.is_ok_and(|response| {
+            String::from_utf8_lossy(&response.body).contains("\nroadstead_raft_is_leader 1\n")
         })
     }
 
@@ -244,17 +251,21 @@ impl Group {
     /// # Errors
     /// If the nodes do not converge within `limit` or their hashes differ. The message includes
     /// each node's state.
-    pub fn have_one_state(&self, limit: Duration) -> Result<(), String> {
+    pub fn check_convergence(&self, limit: Duration) -> Result<(), String> {
         let mut last = Vec::new();
         let settled = wait::poll(limit, || {
             last = self.nodes.iter().map(state).collect();
             let first = last.first()?.as_ref().ok()?;
-            let is_same_entry = |told: &Result<State, Asked>| {
-                let told = told.as_ref();
-                told.is_ok_and(|told| told.index == first.index && told.index > 0)
+            let is_same_entry = |reported: &Result<State, CliOutput>| {
+                let reported = reported.as_ref();
+                reported.is_ok_and(|reported| reported.index == first.index && reported.index > 0)
             };
             let is_settled = last.iter().all(is_same_entry);
-            is_settled.then(|| last.iter().flatten().all(|told| told.hash == first.hash))
+            is_settled.then(|| {
+                last.iter()
+                    .flatten()
+                    .all(|reported| reported.hash == first.hash)
+            })
         });
         match settled {
             Some(true) => Ok(()),
@@ -270,9 +281,9 @@ impl Group {
 
     /// Counts the objects in the shared store.
     pub fn objects(&self) -> Objects {
-        match &self.place {
-            None => folder::objects(&self.blobs()),
-            Some(place) => place.counted(),
+        match &self.bucket_root {
+            None => directory::objects(&self.blobs()),
+            Some(bucket_root) => bucket_root.count_objects(),
         }
     }
 }

@@ -9,26 +9,26 @@
 
 use std::any::Any;
 
-pub mod answer;
 pub mod archive;
-pub mod asked;
 pub mod balancer;
 pub mod bucket;
-pub mod chance;
+pub mod bucket_root;
+pub mod cli;
 pub mod client;
+pub mod directory;
 pub mod distribution;
 pub mod fixture;
-pub mod folder;
 pub mod group;
 pub mod mount;
 pub mod network;
-pub mod place;
 pub mod process;
 pub mod proxy;
 pub mod raw;
 pub mod receiver;
 pub mod recent;
 pub mod release;
+pub mod response;
+pub mod rng;
 pub mod seed;
 pub mod setup;
 pub mod shared;
@@ -39,22 +39,22 @@ pub mod visitor;
 pub mod volume;
 pub mod wait;
 
-pub use answer::Answer;
 pub use bucket::Bucket;
-pub use chance::Chance;
+pub use bucket_root::BucketRoot;
 pub use client::{Client, Repository, Upload};
 pub use group::Group;
 pub use mount::Mount;
 pub use network::Network;
-pub use place::Place;
 pub use process::Registry;
 pub use proxy::Proxy;
 pub use recent::Recent;
+pub use response::Response;
+pub use rng::Rng;
 pub use setup::Setup;
 pub use volume::Volume;
 
 /// Returns the message of a panic. Test clients panic when a response violates an invariant.
-pub fn told(panic: &(dyn Any + Send)) -> String {
+pub fn panic_message(panic: &(dyn Any + Send)) -> String {
     let text = panic.downcast_ref::<String>();
     text.map_or_else(|| "a client has panicked".to_owned(), String::clone)
 }

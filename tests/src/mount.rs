@@ -11,12 +11,12 @@ use tempfile::TempDir;
 
 /// Directories of administrative programs, which may not be in the user's `PATH`. `deploy/setup`
 /// searches them too.
-const FOLDERS_OF_ROOT: [&str; 2] = ["/usr/sbin", "/sbin"];
+const SBIN_DIRECTORIES: [&str; 2] = ["/usr/sbin", "/sbin"];
 
 /// A mounted file system.
 #[derive(Debug)]
 pub struct Mount {
-    folder: TempDir,
+    directory: TempDir,
 }
 
 /// A guard that keeps a file system frozen until it is dropped.
@@ -54,7 +54,7 @@ impl Mount {
     #[track_caller]
     pub fn ext4(bytes: u64) -> Self {
         let mount = Self::empty();
-        let image = mount.folder.path().join("image");
+        let image = mount.directory.path().join("image");
         let file = File::create(&image).and_then(|file| file.set_len(bytes));
         file.expect("an image can be made");
         run("mkfs.ext4", &["-q", "-F"], &image);
@@ -64,17 +64,17 @@ impl Mount {
     }
 
     fn empty() -> Self {
-        let folder = tempfile::Builder::new()
+        let directory = tempfile::Builder::new()
             .prefix("roadstead-mount-")
             .tempdir()
             .expect("a temporary folder can be made");
-        std::fs::create_dir(folder.path().join("mounted")).expect("a folder can be made");
-        Self { folder }
+        std::fs::create_dir(directory.path().join("mounted")).expect("a folder can be made");
+        Self { directory }
     }
 
     /// Returns the mount point.
     pub fn path(&self) -> PathBuf {
-        self.folder.path().join("mounted")
+        self.directory.path().join("mounted")
     }
 
     /// Remounts the file system read-only or read-write. No process may be writing to it.
@@ -98,11 +98,11 @@ impl Mount {
     pub fn fill(&self) -> PathBuf {
         let path = self.path().join("filler");
         let mut file = File::create(&path).expect("the filler can be made");
-        let mut piece = vec![b'x'; 1 << 20];
-        while !piece.is_empty() {
+        let mut chunk = vec![b'x'; 1 << 20];
+        while !chunk.is_empty() {
             // If the chunk does not fit, half of it still might.
-            if std::io::Write::write_all(&mut file, &piece).is_err() {
-                piece.truncate(piece.len() / 2);
+            if std::io::Write::write_all(&mut file, &chunk).is_err() {
+                chunk.truncate(chunk.len() / 2);
             }
         }
         path
@@ -137,9 +137,9 @@ impl Drop for Mount {
 /// Builds a command whose `PATH` includes the sbin directories.
 pub(crate) fn command(program: &str) -> Command {
     let path = env::var_os("PATH").unwrap_or_default();
-    let of_root = FOLDERS_OF_ROOT.iter().map(PathBuf::from);
-    let folders = env::split_paths(&path).chain(of_root);
-    let path = env::join_paths(folders).expect("no folder of PATH has a colon");
+    let sbin = SBIN_DIRECTORIES.iter().map(PathBuf::from);
+    let directories = env::split_paths(&path).chain(sbin);
+    let path = env::join_paths(directories).expect("no folder of PATH has a colon");
     let mut command = Command::new(program);
     command.env("PATH", path);
     command

@@ -21,7 +21,7 @@ use std::time::Duration;
 
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 
-use crate::client::patient_for;
+use crate::client::client_with_timeout;
 use crate::mount::command;
 
 /// The address of the bridge, where the clients run.
@@ -31,9 +31,9 @@ const HUB: Ipv4Addr = Ipv4Addr::new(10, 77, 0, 1);
 #[derive(Debug)]
 pub struct Network {
     hosts: Vec<Host>,
-    spaces: Vec<Space>,
+    namespaces: Vec<Namespace>,
     // Dropped last, so that no link loses its bridge end first.
-    hub: Space,
+    hub: Namespace,
 }
 
 /// A host in the test network.
@@ -41,37 +41,37 @@ pub struct Network {
 pub struct Host {
     /// The host's IP address.
     pub address: Ipv4Addr,
-    space: String,
+    namespace: String,
     pub(crate) http: reqwest::blocking::Client,
 }
 
 /// A network namespace.
 #[derive(Debug)]
-struct Space {
+struct Namespace {
     // Keeps the namespace alive, and exits when its standard input closes.
     holder: Child,
 }
 
 impl Network {
     /// Creates a network of `hosts` hosts and runs `test` in the bridge's namespace. Client
-    /// requests time out after `patience`.
+    /// requests time out after `timeout`.
     ///
     /// # Panics
     /// If the test panics, or the user is not allowed to create network namespaces.
     pub fn with<T: Send>(
         hosts: usize,
-        patience: Duration,
+        timeout: Duration,
         test: impl FnOnce(&Self) -> T + Send,
     ) -> T {
         let mut network = Self::make(hosts);
         thread::scope(|scope| {
             let inside = scope.spawn(|| {
                 network.hub.enter();
-                let http = patient_for(patience);
+                let http = client_with_timeout(timeout);
                 network.hosts = (0..hosts)
                     .map(|host| Host {
                         address: address(host),
-                        space: network.spaces[host].path(),
+                        namespace: network.namespaces[host].path(),
                         http: http.clone(),
                     })
                     .collect();
@@ -86,22 +86,22 @@ impl Network {
 
     #[track_caller]
     fn make(hosts: usize) -> Self {
-        let hub = Space::make();
+        let hub = Namespace::make();
         hub.run(&format!(
             "ip link set lo up
              ip link add bridge type bridge
              ip link set bridge up
              ip address add {HUB}/24 dev bridge"
         ));
-        let spaces: Vec<_> = (0..hosts).map(|_| Space::make()).collect();
-        for (host, space) in spaces.iter().enumerate() {
-            let holder = space.holder.id();
+        let namespaces: Vec<_> = (0..hosts).map(|_| Namespace::make()).collect();
+        for (host, namespace) in namespaces.iter().enumerate() {
+            let holder = namespace.holder.id();
             hub.run(&format!(
                 "ip link add host{host} type veth peer name port netns {holder}
                  ip link set host{host} master bridge
                  ip link set host{host} up"
             ));
-            space.run(&format!(
+            namespace.run(&format!(
                 "ip link set lo up
                  ip address add {}/24 dev port
                  ip link set port up",
@@ -110,7 +110,7 @@ impl Network {
         }
         Self {
             hosts: Vec::new(),
-            spaces,
+            namespaces,
             hub,
         }
     }
@@ -124,14 +124,14 @@ impl Network {
     #[track_caller]
     pub fn cut(&self, from: usize, to: usize) {
         let from = address(from);
-        self.spaces[to].run(&format!("iptables -w -A INPUT -s {from} -j DROP"));
+        self.namespaces[to].run(&format!("iptables -w -A INPUT -s {from} -j DROP"));
     }
 
     /// Removes all partitions.
     #[track_caller]
     pub fn heal(&self) {
-        for space in &self.spaces {
-            space.run("iptables -w -F INPUT");
+        for namespace in &self.namespaces {
+            namespace.run("iptables -w -F INPUT");
         }
     }
 }
@@ -144,36 +144,36 @@ fn address(host: usize) -> Ipv4Addr {
 impl Host {
     /// Builds a command that runs a program on this host.
     pub fn program(&self, program: &Path) -> Command {
-        enter(&self.space, program)
+        enter(&self.namespace, program)
     }
 }
 
-fn enter(space: &str, program: impl AsRef<OsStr>) -> Command {
+fn enter(namespace: &str, program: impl AsRef<OsStr>) -> Command {
     let mut entering = command("nsenter");
     entering
-        .arg(format!("--net={space}"))
+        .arg(format!("--net={namespace}"))
         .arg("--")
         .arg(program);
     entering
 }
 
-impl Space {
+impl Namespace {
     #[track_caller]
     fn make() -> Self {
         let mut unshare = command("unshare");
         unshare.args(["--net", "sh", "-c", "echo there && exec cat"]);
         unshare.stdin(Stdio::piped()).stdout(Stdio::piped());
         let mut holder = unshare.spawn().expect("unshare can be run");
-        let said = holder.stdout.take().expect("its output is a pipe");
+        let stdout = holder.stdout.take().expect("its output is a pipe");
         let mut line = String::new();
         // The holder prints this line once it is inside the new namespace.
-        let read = BufReader::new(said).read_line(&mut line);
-        let space = Self { holder };
+        let read = BufReader::new(stdout).read_line(&mut line);
+        let namespace = Self { holder };
         assert!(
             read.is_ok() && line == "there\n",
             "no network namespace can be made (it needs root)"
         );
-        space
+        namespace
     }
 
     fn path(&self) -> String {
@@ -202,7 +202,7 @@ impl Space {
     }
 }
 
-impl Drop for Space {
+impl Drop for Namespace {
     fn drop(&mut self) {
         // A signal sent to the test's process group may have killed it already.
         let _ = self.holder.kill();

@@ -15,7 +15,7 @@ use roadstead_proto::Digest;
 use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 
-use crate::folder::{self, Objects};
+use crate::directory::{self, Objects};
 use crate::wait::{self, LONG};
 use crate::{Client, Repository, Setup};
 
@@ -33,7 +33,7 @@ const SHOWN_LINES: usize = 80;
 #[derive(Debug)]
 pub struct Registry {
     setup: Setup,
-    folder: TempDir,
+    directory: TempDir,
     port: u16,
     debug_port: u16,
     process: Option<Child>,
@@ -45,7 +45,7 @@ pub struct Registry {
 
 /// The result of a process that exited instead of serving.
 #[derive(Debug)]
-pub struct Ended {
+pub struct Exited {
     /// The exit status.
     pub status: ExitStatus,
     /// The standard output.
@@ -139,14 +139,14 @@ impl Registry {
 
     /// Creates a registry in an empty directory without starting it.
     pub fn prepare(setup: Setup) -> Self {
-        let folder = tempfile::Builder::new()
+        let directory = tempfile::Builder::new()
             .prefix("roadstead-test-")
             .permissions(fs::Permissions::from_mode(0o755))
             .tempdir()
             .expect("a temporary folder can be made");
         let registry = Self {
             setup,
-            folder,
+            directory,
             port: free_port(),
             debug_port: free_port(),
             process: None,
@@ -154,7 +154,7 @@ impl Registry {
             release: None,
         };
         if let Some(text) = registry.setup.file() {
-            registry.write_config(&registry.fill_in(&text));
+            registry.write_config(&registry.expand_placeholders(&text));
         }
         registry
     }
@@ -181,12 +181,12 @@ impl Registry {
 
     /// Returns the path of the configuration file, which may not exist.
     pub fn config(&self) -> PathBuf {
-        self.folder().join("config.yml")
+        self.directory().join("config.yml")
     }
 
     /// Replaces the `{folder}`, `{host}`, `{port}` and `{debug}` placeholders in `text`.
-    pub fn fill_in(&self, text: &str) -> String {
-        text.replace("{folder}", &self.folder().display().to_string())
+    pub fn expand_placeholders(&self, text: &str) -> String {
+        text.replace("{folder}", &self.directory().display().to_string())
             .replace("{host}", &self.host())
             .replace("{port}", &self.port.to_string())
             .replace("{debug}", &self.debug_port.to_string())
@@ -209,21 +209,21 @@ impl Registry {
             Some(ca) => ca.client_as(&self.address(), &ca.issue("probe", &[])),
             None => self.client(),
         };
-        let has_come = wait::poll(LONG, || match self.try_wait() {
+        let outcome = wait::poll(LONG, || match self.try_wait() {
             Some(status) => Some(Err(format!("ended at start with {status}"))),
             None => client.is_ready().then_some(Ok(())),
         });
-        let come = has_come.unwrap_or_else(|| Err(format!("not ready after {LONG:?}")));
-        come.map_err(|reason| format!("{reason}\n{}", self.logs()))
+        let result = outcome.unwrap_or_else(|| Err(format!("not ready after {LONG:?}")));
+        result.map_err(|reason| format!("{reason}\n{}", self.logs()))
     }
 
     /// Starts the process and waits for it to exit on its own.
     #[track_caller]
-    pub fn run_to_end(&mut self) -> Ended {
+    pub fn run_until_exit(&mut self) -> Exited {
         self.spawn();
         let status = self.wait();
         self.process = None;
-        Ended {
+        Exited {
             status,
             stdout: self.stdout(),
             stderr: self.stderr(),
@@ -243,7 +243,7 @@ impl Registry {
     fn command(&self) -> Command {
         let is_root = rustix::process::geteuid().is_root();
         let program = if self.setup.is_unprivileged() && is_root {
-            crate::unprivileged::install(&self.binary(), self.folder())
+            crate::unprivileged::install(&self.binary(), self.directory())
                 .expect("the binary can be copied")
         } else {
             self.binary()
@@ -261,19 +261,19 @@ impl Registry {
         };
         if self.setup.is_unprivileged() && is_root {
             command.uid(NOBODY).gid(NOBODY);
-            command.env("LD_LIBRARY_PATH", self.folder());
+            command.env("LD_LIBRARY_PATH", self.directory());
         }
         let mut command = clean(command);
-        command.current_dir(self.folder()).arg("serve");
+        command.current_dir(self.directory()).arg("serve");
         if self.config().exists() {
             command.arg(self.config());
         }
-        if !self.setup.has_default_administration() {
+        if !self.setup.has_default_admin_address() {
             // The default admin port would conflict between tests.
             command.env("REGISTRY_CLUSTER_ADMIN_ADDR", "127.0.0.1:0");
         }
         for (name, value) in self.setup.environment() {
-            command.env(name, self.fill_in(value));
+            command.env(name, self.expand_placeholders(value));
         }
         command
     }
@@ -290,7 +290,7 @@ impl Registry {
     #[track_caller]
     pub fn stop(&mut self) -> ExitStatus {
         self.signal(Signal::TERM);
-        self.ended()
+        self.wait_for_exit()
     }
 
     /// Kills the process with `SIGKILL`, simulating a crash.
@@ -333,7 +333,7 @@ impl Registry {
 
     /// Waits for the process to exit on its own, after which it can be started again.
     #[track_caller]
-    pub fn ended(&mut self) -> ExitStatus {
+    pub fn wait_for_exit(&mut self) -> ExitStatus {
         let status = self.wait();
         self.process = None;
         status
@@ -346,13 +346,13 @@ impl Registry {
     }
 
     /// Returns this registry's private directory, which is also its working directory.
-    pub fn folder(&self) -> &Path {
-        self.folder.path()
+    pub fn directory(&self) -> &Path {
+        self.directory.path()
     }
 
     /// Returns the store's root directory in file-based setups.
     pub fn data(&self) -> PathBuf {
-        self.folder().join("data")
+        self.directory().join("data")
     }
 
     /// Returns the metadata directory in file-based setups.
@@ -405,25 +405,25 @@ impl Registry {
 
     /// Counts the objects in the store.
     pub fn objects(&self) -> Objects {
-        match self.setup.place() {
-            Some(place) => place.counted(),
-            None => folder::objects(&self.data()),
+        match self.setup.bucket_root() {
+            Some(bucket_root) => bucket_root.count_objects(),
+            None => directory::objects(&self.data()),
         }
     }
 
     /// Reads every complete object in the store, and returns its location and digest.
     pub fn digests(&self) -> Vec<(String, Digest)> {
-        if let Some(place) = self.setup.place() {
-            return place.digests();
+        if let Some(bucket_root) = self.setup.bucket_root() {
+            return bucket_root.digests();
         }
-        let found = folder::digests(&self.data()).into_iter();
+        let found = directory::digests(&self.data()).into_iter();
         let found = found.map(|(path, digest)| (path.display().to_string(), digest));
         found.collect()
     }
 
     /// Waits until the store has exactly `finished` objects and no unfinished writes.
     #[track_caller]
-    pub fn holds_objects(&self, finished: usize) {
+    pub fn wait_for_objects(&self, finished: usize) {
         let expected = Objects {
             finished,
             partial: 0,
@@ -454,7 +454,7 @@ impl Registry {
 
     /// Returns the running process's admin API address as `host:port`.
     #[track_caller]
-    pub fn administration(&self) -> String {
+    pub fn admin_address(&self) -> String {
         // Release ffbcb9b logs the second phrase.
         const PHRASES: [&str; 2] = ["admin API available at ", "administration is served on "];
         let line = self.wait_for_line("the admin address", |line| {
@@ -493,12 +493,12 @@ impl Registry {
 
     /// Asserts that a blob can be pushed, pulled and deleted.
     #[track_caller]
-    pub fn serves(&self) {
+    pub fn assert_serving(&self) {
         let repository = self.repository("still/serving");
         let content = crate::fixture::random(u64::from(self.port), 1000);
         let digest = repository.push_blob(&content);
-        let answer = repository.get_blob(&digest).expect(200);
-        assert_eq!(answer.body, content);
+        let response = repository.get_blob(&digest).expect(200);
+        assert_eq!(response.body, content);
         repository.delete_blob(&digest).expect(202);
     }
 
@@ -524,7 +524,7 @@ impl Registry {
     /// Waits until the latest process logs a line that contains all of `words`, and returns that
     /// line.
     #[track_caller]
-    pub fn says(&self, words: &[&str]) -> String {
+    pub fn wait_for_log(&self, words: &[&str]) -> String {
         self.wait_for_line(&format!("{words:?}"), |line| {
             words.iter().all(|word| line.contains(word))
         })
@@ -535,15 +535,16 @@ impl Registry {
         let found = wait::poll(LONG, || {
             // The last line may be incomplete.
             let whole = |text: String| text.rfind('\n').map(|end| text[..=end].to_owned());
-            let said = [self.stderr(), self.stdout()].map(|text| whole(text).unwrap_or_default());
-            let mut lines = said.iter().flat_map(|text| text.lines());
+            let outputs =
+                [self.stderr(), self.stdout()].map(|text| whole(text).unwrap_or_default());
+            let mut lines = outputs.iter().flat_map(|text| text.lines());
             lines.find(|line| matches(line)).map(str::to_owned)
         });
         found.unwrap_or_else(|| panic!("no line has {description}\n{}", self.logs()))
     }
 
     fn log(&self, name: &str) -> PathBuf {
-        self.folder().join(format!("{name}.{}", self.run))
+        self.directory().join(format!("{name}.{}", self.run))
     }
 
     /// Returns the standard output of the latest process.
@@ -589,11 +590,11 @@ impl Drop for Registry {
     }
 }
 
-impl Ended {
+impl Exited {
     /// Asserts that the process exited with an error, without a signal or panic, and wrote all of
     /// `words` to standard error.
     #[track_caller]
-    pub fn failed_saying(&self, words: &[&str]) {
+    pub fn expect_failure(&self, words: &[&str]) {
         let Self {
             status,
             stdout,

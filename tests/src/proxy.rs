@@ -17,12 +17,12 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::runtime::Runtime;
 
-pub use fault::{Fault, Planned};
+pub use fault::{Fault, FaultPlan};
 pub use head::{Head, Kind};
 
 /// A recorded request and its outcome.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Seen {
+pub struct RecordedRequest {
     /// The method.
     pub method: String,
     /// The path, exactly as sent.
@@ -39,18 +39,18 @@ pub struct Seen {
     pub status: Option<u16>,
 }
 
-type Plan = Box<dyn FnMut(&Seen) -> Option<Fault> + Send>;
+type Plan = Box<dyn FnMut(&RecordedRequest) -> Option<Fault> + Send>;
 
 struct Shared {
     store: SocketAddr,
     plan: Mutex<Plan>,
-    seen: Mutex<Log>,
+    requests: Mutex<Log>,
 }
 
 /// Requests in arrival order.
 #[derive(Default)]
 struct Log {
-    all: Vec<Seen>,
+    all: Vec<RecordedRequest>,
     // Requests before this index have been cleared.
     from: usize,
 }
@@ -70,7 +70,7 @@ impl Proxy {
     /// # Panics
     /// If the address is invalid or no port is free.
     #[track_caller]
-    pub fn before(store: &str) -> Self {
+    pub fn in_front_of(store: &str) -> Self {
         let store = store.parse().expect("an address of the store");
         let runtime = tokio::runtime::Builder::new_multi_thread()
             .worker_threads(2)
@@ -83,7 +83,7 @@ impl Proxy {
         let shared = Arc::new(Shared {
             store,
             plan: Mutex::new(Box::new(|_| None)),
-            seen: Mutex::default(),
+            requests: Mutex::default(),
         });
         runtime.spawn(accept(listener, Arc::clone(&shared)));
         Self {
@@ -99,47 +99,50 @@ impl Proxy {
     }
 
     /// Sets the plan that selects a fault for each later request, once its head has arrived.
-    pub fn spoil(&self, plan: impl FnMut(&Seen) -> Option<Fault> + Send + 'static) {
+    pub fn inject(&self, plan: impl FnMut(&RecordedRequest) -> Option<Fault> + Send + 'static) {
         *lock(&self.shared.plan) = Box::new(plan);
     }
 
     /// Stops injecting faults.
     pub fn heal(&self) {
-        self.spoil(|_| None);
+        self.inject(|_| None);
     }
 
-    /// Returns the requests recorded since the start or the last `forget`.
-    pub fn seen(&self) -> Vec<Seen> {
-        let log = lock(&self.shared.seen);
+    /// Returns the requests recorded since the start or the last `clear_requests`.
+    pub fn requests(&self) -> Vec<RecordedRequest> {
+        let log = lock(&self.shared.requests);
         log.all[log.from..].to_vec()
     }
 
     /// Counts the recorded requests that match a predicate.
-    pub fn count(&self, fits: impl Fn(&Seen) -> bool) -> usize {
-        let log = lock(&self.shared.seen);
-        log.all[log.from..].iter().filter(|one| fits(one)).count()
+    pub fn count(&self, predicate: impl Fn(&RecordedRequest) -> bool) -> usize {
+        let log = lock(&self.shared.requests);
+        log.all[log.from..]
+            .iter()
+            .filter(|one| predicate(one))
+            .count()
     }
 
     /// Clears the recorded requests, including those in flight.
-    pub fn forget(&self) {
-        let mut log = lock(&self.shared.seen);
+    pub fn clear_requests(&self) {
+        let mut log = lock(&self.shared.requests);
         log.from = log.all.len();
     }
 }
 
 impl Shared {
     /// Selects a fault for a request and records both. Returns the fault and the index in the log.
-    fn see(&self, head: &Head) -> (Option<Fault>, usize) {
-        let mut one = head.seen();
-        one.fault = (*lock(&self.plan))(&one).filter(|fault| fault.fits(&one));
+    fn record(&self, head: &Head) -> (Option<Fault>, usize) {
+        let mut one = head.to_record();
+        one.fault = (*lock(&self.plan))(&one).filter(|fault| fault.applies_to(&one));
         let fault = one.fault;
-        let mut log = lock(&self.seen);
+        let mut log = lock(&self.requests);
         log.all.push(one);
         (fault, log.all.len() - 1)
     }
 
-    fn answered(&self, place: usize, status: u16) {
-        lock(&self.seen).all[place].status = Some(status);
+    fn record_status(&self, index: usize, status: u16) {
+        lock(&self.requests).all[index].status = Some(status);
     }
 }
 
@@ -177,7 +180,7 @@ impl fmt::Debug for Proxy {
     }
 }
 
-impl fmt::Display for Seen {
+impl fmt::Display for RecordedRequest {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self {
             method,

@@ -16,7 +16,7 @@ pub struct Raw {
 
 /// A response, as received.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct RawAnswer {
+pub struct RawResponse {
     /// The status code.
     pub status: u16,
     /// The header lines.
@@ -51,10 +51,10 @@ impl Raw {
 
     /// Sends one request on a new connection and reads the response.
     #[track_caller]
-    pub fn ask(address: &str, request: impl AsRef<[u8]>) -> RawAnswer {
+    pub fn round_trip(address: &str, request: impl AsRef<[u8]>) -> RawResponse {
         let mut raw = Self::connect(address);
         raw.send(request);
-        raw.answer()
+        raw.response()
     }
 
     /// Writes bytes and returns whether that succeeded. It fails if the peer has closed the
@@ -68,29 +68,29 @@ impl Raw {
     }
 
     /// Shuts down the write half of the connection. Reading remains possible.
-    pub fn end(&mut self) {
+    pub fn shutdown_write(&mut self) {
         // This fails only if the peer has already closed the connection.
         let _ = self.stream.get_ref().shutdown(Shutdown::Write);
     }
 
     /// Closes the connection with a FIN, like a client that is stopped.
-    pub fn break_off(self) {
+    pub fn close(self) {
         let _ = self.stream.get_ref().shutdown(Shutdown::Both);
     }
 
     /// Closes the connection with a reset, like a client that has crashed.
     #[track_caller]
     pub fn reset(self) {
-        let at_once = Some(Duration::ZERO);
-        rustix::net::sockopt::set_socket_linger(self.stream.get_ref(), at_once)
+        let no_linger = Some(Duration::ZERO);
+        rustix::net::sockopt::set_socket_linger(self.stream.get_ref(), no_linger)
             .expect("a socket can be told to reset");
     }
 
     /// Reads a complete response.
     #[track_caller]
-    pub fn answer(&mut self) -> RawAnswer {
-        match self.try_answer() {
-            Ok(Some(answer)) => answer,
+    pub fn response(&mut self) -> RawResponse {
+        match self.try_response() {
+            Ok(Some(response)) => response,
             Ok(None) => panic!("the connection was closed without an answer"),
             Err(error) => panic!("no whole answer: {error}"),
         }
@@ -100,31 +100,31 @@ impl Raw {
     ///
     /// # Errors
     /// If the response is truncated or the read times out.
-    pub fn try_answer(&mut self) -> io::Result<Option<RawAnswer>> {
-        let Some(mut answer) = self.head()? else {
+    pub fn try_response(&mut self) -> io::Result<Option<RawResponse>> {
+        let Some(mut response) = self.head()? else {
             return Ok(None);
         };
-        let length = answer.header("content-length").map(str::to_owned);
-        if matches!(answer.status, 204 | 304) {
-            return Ok(Some(answer));
+        let length = response.header("content-length").map(str::to_owned);
+        if matches!(response.status, 204 | 304) {
+            return Ok(Some(response));
         }
-        if answer.header("transfer-encoding") == Some("chunked") {
-            answer.body = self.chunked()?;
+        if response.header("transfer-encoding") == Some("chunked") {
+            response.body = self.chunked()?;
         } else if let Some(length) = length {
             let length = length.parse().map_err(io::Error::other)?;
-            answer.body = vec![0; length];
-            self.stream.read_exact(&mut answer.body)?;
+            response.body = vec![0; length];
+            self.stream.read_exact(&mut response.body)?;
         } else {
-            self.stream.read_to_end(&mut answer.body)?;
+            self.stream.read_to_end(&mut response.body)?;
         }
-        Ok(Some(answer))
+        Ok(Some(response))
     }
 
     /// Reads a response head, or returns `None` if the connection is closed instead.
     ///
     /// # Errors
     /// If the head is truncated or is not HTTP.
-    pub fn head(&mut self) -> io::Result<Option<RawAnswer>> {
+    pub fn head(&mut self) -> io::Result<Option<RawResponse>> {
         let mut lines = Vec::new();
         loop {
             let mut line = String::new();
@@ -151,7 +151,7 @@ impl Raw {
             .nth(1)
             .and_then(|status| status.parse().ok());
         let status = status.ok_or_else(|| io::Error::other(format!("not HTTP: {first}")))?;
-        Ok(Some(RawAnswer {
+        Ok(Some(RawResponse {
             status,
             headers: lines,
             body: Vec::new(),
@@ -170,7 +170,7 @@ impl Raw {
 
     /// Reads until the connection closes. Returns the bytes, and whether it closed cleanly before
     /// the timeout.
-    pub fn rest(&mut self) -> (Vec<u8>, bool) {
+    pub fn read_to_end(&mut self) -> (Vec<u8>, bool) {
         let mut bytes = Vec::new();
         let ended = self.stream.read_to_end(&mut bytes);
         (bytes, ended.is_ok())
@@ -180,7 +180,7 @@ impl Raw {
     ///
     /// # Panics
     /// If `limit` is zero.
-    pub fn set_limit(&self, limit: Duration) {
+    pub fn set_read_timeout(&self, limit: Duration) {
         let set = self.stream.get_ref().set_read_timeout(Some(limit));
         set.expect("a limit above zero can be set");
     }
@@ -200,7 +200,7 @@ impl Raw {
     }
 }
 
-impl RawAnswer {
+impl RawResponse {
     /// Returns the value of a header.
     pub fn header(&self, name: &str) -> Option<&str> {
         self.headers.iter().find_map(|line| {
@@ -212,7 +212,7 @@ impl RawAnswer {
     /// Asserts that the response has this status and an OCI error body. Returns the error code and
     /// the body.
     #[track_caller]
-    pub fn refused(&self, status: u16) -> (String, String) {
+    pub fn expect_error(&self, status: u16) -> (String, String) {
         let text = String::from_utf8_lossy(&self.body).into_owned();
         let what = format!("{} {:?} {text}", self.status, self.headers);
         assert_eq!(self.status, status, "{what}");

@@ -8,16 +8,16 @@ use std::time::Instant;
 #[derive(Debug)]
 pub struct Recent<T> {
     began: Instant,
-    kept: usize,
+    capacity: usize,
     events: Mutex<VecDeque<T>>,
 }
 
 impl<T> Recent<T> {
-    /// Creates a buffer that keeps the last `kept` events.
-    pub fn new(kept: usize) -> Self {
+    /// Creates a buffer that keeps the last `capacity` events.
+    pub fn new(capacity: usize) -> Self {
         Self {
             began: Instant::now(),
-            kept,
+            capacity,
             events: Mutex::default(),
         }
     }
@@ -33,19 +33,24 @@ impl<T> Recent<T> {
     }
 
     /// Records an event.
-    pub fn note(&self, event: T) {
+    pub fn record(&self, event: T) {
         let mut events = self.events.lock().unwrap_or_else(PoisonError::into_inner);
-        if events.len() == self.kept {
+        if events.len() == self.capacity {
             events.pop_front();
         }
         events.push_back(event);
     }
 
-    /// Maps the most recent events with `told` and returns up to `shown` results, oldest first.
+    /// Maps the most recent events with `describe` and returns up to `limit` results, oldest first.
     /// Events that map to `None` are skipped.
-    pub fn last<R>(&self, shown: usize, told: impl FnMut(&T) -> Option<R>) -> Vec<R> {
+    pub fn last<R>(&self, limit: usize, describe: impl FnMut(&T) -> Option<R>) -> Vec<R> {
         let events = self.events.lock().unwrap_or_else(PoisonError::into_inner);
-        let mut last: Vec<_> = events.iter().rev().filter_map(told).take(shown).collect();
+        let mut last: Vec<_> = events
+            .iter()
+            .rev()
+            .filter_map(describe)
+            .take(limit)
+            .collect();
         last.reverse();
         last
     }
@@ -56,10 +61,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn keeps_and_shows_the_last_in_order() {
+    fn returns_the_most_recent_events_in_order() {
         let recent = Recent::new(5);
         for number in 0..9 {
-            recent.note(number);
+            recent.record(number);
         }
         assert_eq!(recent.last(9, |number| Some(*number)), [4, 5, 6, 7, 8]);
         let even = |number: &i32| (number % 2 == 0).then_some(*number);

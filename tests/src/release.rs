@@ -6,7 +6,7 @@ use std::process::Command;
 
 use serde_json::json;
 
-use crate::asked::{Asked, ask, ask_json};
+use crate::cli::{CliOutput, run_cli, run_cli_json};
 use crate::fixture::{self, CONFIG, Document, LAYER};
 use crate::{Registry, Setup, process};
 
@@ -59,7 +59,7 @@ impl Release {
         let mut tar = Command::new("tar");
         tar.arg("-xzf")
             .arg(self.fixture())
-            .current_dir(registry.folder());
+            .current_dir(registry.directory());
         assert!(tar.status().expect("tar is installed").success());
         registry
     }
@@ -93,12 +93,12 @@ pub fn unpack() -> Registry {
 
 /// Saves the metadata as `backup` in the registry's directory.
 pub fn back_up(registry: &Registry) {
-    let file = registry.folder().join("backup").display().to_string();
-    ask(registry, &["cluster", "backup", &file]).ended(0);
+    let file = registry.directory().join("backup").display().to_string();
+    run_cli(registry, &["cluster", "backup", &file]).expect_exit(0);
 }
 
 /// Deletes a stopped registry's data directory, if any, and restores `backup` with its binary.
-pub fn restore(registry: &Registry) -> Asked {
+pub fn restore(registry: &Registry) -> CliOutput {
     if registry.metadata().exists() {
         fs::remove_dir_all(registry.metadata()).expect("the data directory is removable");
     }
@@ -106,7 +106,7 @@ pub fn restore(registry: &Registry) -> Asked {
     command.args(["cluster", "restore", "backup", "--take-over", "--config"]);
     command
         .arg(registry.config())
-        .current_dir(registry.folder());
+        .current_dir(registry.directory());
     command.output().expect("the binary starts").into()
 }
 
@@ -154,7 +154,7 @@ fn populate_images(registry: &Registry) {
             app.put_manifest(tag, &manifest).expect(201);
         }
     }
-    ask(registry, &["cluster", "snapshot"]).ended(0);
+    run_cli(registry, &["cluster", "snapshot"]).expect_exit(0);
     app.delete_manifest("moved").expect(202);
     app.delete_manifest(deleted.digest()).expect(202);
     let mount = format!(
@@ -167,8 +167,8 @@ fn populate_images(registry: &Registry) {
     other.delete_blob(&other.push_blob(&blob(5))).expect(202);
     let mut upload = other.start_upload();
     upload.chunk(0, &blob(6)[..UPLOADED]).expect(202);
-    fs::write(registry.folder().join("upload"), upload.path()).expect("the file is writable");
-    ask(registry, &["gc", "pause"]).ended(0);
+    fs::write(registry.directory().join("upload"), upload.path()).expect("the file is writable");
+    run_cli(registry, &["gc", "pause"]).expect_exit(0);
 }
 
 /// Asserts that the registry serves the images of a fixture, and none that it deleted.
@@ -202,38 +202,39 @@ pub fn check(registry: &Registry) {
     let response = other.get_blob(&fixture::sha512(&blob(4)));
     assert_eq!(response.expect(200).body, blob(4));
     other.get_blob(&fixture::digest(&blob(5))).expect(404);
-    assert_eq!(ask_json(registry, &["gc", "status"])["is_paused"], true);
-    ask(registry, &["verify", "--hash"]).ended(0);
+    assert_eq!(run_cli_json(registry, &["gc", "status"])["is_paused"], true);
+    run_cli(registry, &["verify", "--hash"]).expect_exit(0);
 }
 
 fn populate_level_2(registry: &Registry) {
-    let policy = registry.folder().join("policy.yml");
+    let policy = registry.directory().join("policy.yml");
     fs::write(&policy, POLICY).expect("the file is writable");
-    ask(registry, &["policy", "apply", &policy.to_string_lossy()]).ended(0);
+    run_cli(registry, &["policy", "apply", &policy.to_string_lossy()]).expect_exit(0);
     let create = "robot create ci --grant team/*:pull --expires never";
-    let robot = ask_json(registry, &Vec::from_iter(create.split(' ')));
+    let robot = run_cli_json(registry, &Vec::from_iter(create.split(' ')));
     let secret = robot["secret"].as_str().expect("a secret");
-    fs::write(registry.folder().join("secret"), secret).expect("the file is writable");
+    fs::write(registry.directory().join("secret"), secret).expect("the file is writable");
 }
 
 fn check_level_2(registry: &Registry) {
     let app = registry.repository("team/app");
-    app.delete_manifest("v1").refused(403, "DENIED");
-    let policy = ask(registry, &["policy", "show"]).ended(0).out;
+    app.delete_manifest("v1").expect_error(403, "DENIED");
+    let policy = run_cli(registry, &["policy", "show"]).expect_exit(0).stdout;
     assert!(policy.contains("1MiB"), "{policy}");
-    let robots = ask_json(registry, &["robot", "list"]);
+    let robots = run_cli_json(registry, &["robot", "list"]);
     assert_eq!(
         robots["robots"][0]["grants"],
         json!([{ "repository": "team/*", "actions": ["pull"] }])
     );
     // Five pushes and one delete.
-    let history = ask_json(registry, &["tag", "history", "team/app:moved"]);
+    let history = run_cli_json(registry, &["tag", "history", "team/app:moved"]);
     assert_eq!(history["entries"].as_array().map(Vec::len), Some(6));
 }
 
 /// Completes the interrupted upload, which depends on its saved checkpoint and hash state.
 pub fn finish_upload(registry: &Registry) {
-    let path = fs::read_to_string(registry.folder().join("upload")).expect("the upload was saved");
+    let path =
+        fs::read_to_string(registry.directory().join("upload")).expect("the upload was saved");
     let other = registry.repository("other");
     let mut upload = other.upload(&registry.client().get(&path).expect(204));
     assert_eq!(upload.offset(), UPLOADED);
@@ -246,6 +247,6 @@ pub fn finish_upload(registry: &Registry) {
 
 /// Returns the cluster's feature level, and the highest level that all its members support.
 pub fn levels(registry: &Registry) -> [u64; 2] {
-    let status = ask_json(registry, &["cluster", "status"]);
+    let status = run_cli_json(registry, &["cluster", "status"]);
     ["feature_level", "feature_level_max"].map(|field| status[field].as_u64().expect("a level"))
 }

@@ -3,7 +3,7 @@
 use std::env;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use crate::Chance;
+use crate::Rng;
 
 /// A random seed. If dropped during a panic, it prints the command that reproduces the run's
 /// choices.
@@ -13,32 +13,33 @@ pub struct Seed {
     variable: &'static str,
     target: &'static str,
     // Other variable assignments that are needed to reproduce the run.
-    beside: String,
+    extra_variables: String,
 }
 
 impl Seed {
     /// Reads the seed from an environment variable, or generates one. `target` is the `make` target
     /// that runs the suite.
-    pub fn take(variable: &'static str, target: &'static str) -> Self {
+    pub fn from_env(variable: &'static str, target: &'static str) -> Self {
         let since = SystemTime::now().duration_since(UNIX_EPOCH);
         let fresh = since.map_or(0, |since| u64::from(since.subsec_nanos()));
         Self {
             value: number(variable).unwrap_or(fresh),
             variable,
             target,
-            beside: String::new(),
+            extra_variables: String::new(),
         }
     }
 
     /// Adds a variable that the random choices also depend on to the reproduction command.
-    pub fn beside(mut self, variable: &str, value: u64) -> Self {
-        self.beside.push_str(&format!(" {variable}={value}"));
+    pub fn extra_variables(mut self, variable: &str, value: u64) -> Self {
+        self.extra_variables
+            .push_str(&format!(" {variable}={value}"));
         self
     }
 
     /// Returns a random number generator initialized with this seed.
-    pub fn chance(&self) -> Chance {
-        Chance::new(self.value)
+    pub fn rng(&self) -> Rng {
+        Rng::new(self.value)
     }
 }
 
@@ -52,10 +53,10 @@ impl Drop for Seed {
             value,
             variable,
             target,
-            beside,
+            extra_variables,
         } = self;
         if std::thread::panicking() {
-            eprintln!("to repeat its choices: {variable}={value}{beside} make {target}");
+            eprintln!("to repeat its choices: {variable}={value}{extra_variables} make {target}");
         }
     }
 }

@@ -12,7 +12,7 @@ use std::fmt::Write;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use crate::Place;
+use crate::BucketRoot;
 use crate::network::Host;
 use crate::tls::Authority;
 
@@ -24,8 +24,8 @@ pub struct Setup {
     environment: Vec<(String, String)>,
     descriptors_max: Option<u32>,
     is_unprivileged: bool,
-    has_default_administration: bool,
-    place: Option<Place>,
+    has_default_admin_address: bool,
+    bucket_root: Option<BucketRoot>,
     host: Option<Host>,
     pub(crate) authority: Option<Authority>,
 }
@@ -52,8 +52,8 @@ impl Setup {
             environment: Vec::new(),
             descriptors_max: None,
             is_unprivileged: false,
-            has_default_administration: false,
-            place: None,
+            has_default_admin_address: false,
+            bucket_root: None,
             host: None,
             authority: None,
         }
@@ -77,29 +77,29 @@ impl Setup {
         self
     }
 
-    /// Stores all data under `folder`. If this run uses a bucket, only the metadata is stored
+    /// Stores all data under `directory`. If this run uses a bucket, only the metadata is stored
     /// there.
-    pub fn with_data_in(self, folder: &str) -> Self {
-        match Place::if_chosen() {
+    pub fn with_data_in(self, directory: &str) -> Self {
+        match BucketRoot::if_enabled() {
             None => self.with(
                 "storage",
-                &format!("filesystem:\n  rootdirectory: {folder}"),
+                &format!("filesystem:\n  rootdirectory: {directory}"),
             ),
-            Some(place) => {
+            Some(bucket_root) => {
                 // The same path as with the filesystem driver.
-                let metadata = format!("datadir: {folder}/roadstead/metadata");
+                let metadata = format!("datadir: {directory}/roadstead/metadata");
                 // The suites test the registry's own responses, not the store's.
                 self.with("cluster", &metadata)
                     .with("storage", "redirect:\n  disable: true")
-                    .with_blobs_in(place)
+                    .with_blobs_in(bucket_root)
             }
         }
     }
 
     /// Stores blobs in a bucket.
-    pub fn with_blobs_in(self, place: Place) -> Self {
-        let mut setup = self.with("storage", &place.storage());
-        setup.place = Some(place);
+    pub fn with_blobs_in(self, bucket_root: BucketRoot) -> Self {
+        let mut setup = self.with("storage", &bucket_root.storage());
+        setup.bucket_root = Some(bucket_root);
         setup
     }
 
@@ -112,8 +112,8 @@ impl Setup {
         self.with("http", &section.replace('\n', "\n  "))
     }
 
-    pub(crate) fn place(&self) -> Option<&Place> {
-        self.place.as_ref()
+    pub(crate) fn bucket_root(&self) -> Option<&BucketRoot> {
+        self.bucket_root.as_ref()
     }
 
     /// Enables the debug listener, with metrics, on a second port.
@@ -163,13 +163,13 @@ impl Setup {
 
     /// Serves the admin API on its default address, which only one process can use at a time.
     /// Otherwise it gets a free port.
-    pub fn default_administration(mut self) -> Self {
-        self.has_default_administration = true;
+    pub fn default_admin_address(mut self) -> Self {
+        self.has_default_admin_address = true;
         self
     }
 
-    pub(crate) fn has_default_administration(&self) -> bool {
-        self.has_default_administration
+    pub(crate) fn has_default_admin_address(&self) -> bool {
+        self.has_default_admin_address
     }
 
     pub(crate) fn environment(&self) -> &[(String, String)] {
@@ -199,14 +199,15 @@ impl Setup {
 
 /// Finds libfaketime in `/usr/lib*` and the subdirectories of `/usr/lib`, as `deploy/setup` does.
 fn faketime() -> PathBuf {
-    let within = |folder: &str| {
-        let entries = fs::read_dir(folder).into_iter().flatten();
+    let within = |directory: &str| {
+        let entries = fs::read_dir(directory).into_iter().flatten();
         entries.filter_map(Result::ok).map(|entry| entry.path())
     };
-    let is_of_libraries = |folder: &PathBuf| folder.display().to_string().starts_with("/usr/lib");
-    let folders = within("/usr").filter(is_of_libraries);
-    let folders = folders.chain(within("/usr/lib"));
-    let mut paths = folders.map(|folder| folder.join("faketime/libfaketime.so.1"));
+    let is_library_directory =
+        |directory: &PathBuf| directory.display().to_string().starts_with("/usr/lib");
+    let directories = within("/usr").filter(is_library_directory);
+    let directories = directories.chain(within("/usr/lib"));
+    let mut paths = directories.map(|directory| directory.join("faketime/libfaketime.so.1"));
     let found = paths.find(|path| path.is_file());
     found.expect("libfaketime is installed (`deploy/setup pressure` and `collect` do)")
 }
@@ -216,7 +217,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn sections_grow_and_are_written_once() {
+    fn lines_for_one_section_are_merged() {
         let setup = Setup::empty()
             .with("http", "addr: a\nprefix: b")
             .with("http", "headers:\n  X: [y]");
@@ -225,7 +226,7 @@ mod tests {
     }
 
     #[test]
-    fn without_a_file_there_is_no_text() {
+    fn setup_without_a_file_renders_nothing() {
         assert_eq!(Setup::without_file().file(), None);
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! It runs as long as a test holds a reference to it. With `ROADSTEAD_SUITE_NODES=3` it is a
 //! three-node cluster behind a load balancer, which must behave identically.
-//! `ROADSTEAD_SUITE_STORE` selects where blobs are stored (see `Place`).
+//! `ROADSTEAD_SUITE_STORE` selects where blobs are stored (see `BucketRoot`).
 
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 
@@ -40,7 +40,7 @@ impl Kind {
                 let group = Group::start(nodes);
                 let addresses: Vec<_> = group.nodes.iter().map(Registry::address).collect();
                 let balancer = Balancer::start(&addresses);
-                balancer.sees_all();
+                balancer.wait_until_all_up();
                 Self::Several(Box::new((balancer, group)))
             }
         }

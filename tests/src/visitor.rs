@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use reqwest::Url;
 
 use crate::client::Request;
-use crate::{Answer, Client, Registry};
+use crate::{Client, Registry, Response};
 
 /// A browser-like client. It sends its cookies to every port and does not follow redirects.
 #[derive(Debug, Clone)]
@@ -26,7 +26,7 @@ impl Visitor {
     }
 
     /// Sends a request with the cookies, and stores those of the response.
-    pub fn send(&mut self, request: Request) -> Answer {
+    pub fn send(&mut self, request: Request) -> Response {
         let pairs: Vec<_> = self
             .cookies
             .iter()
@@ -48,12 +48,12 @@ impl Visitor {
     }
 
     /// Requests a path or URL.
-    pub fn get(&mut self, target: &str) -> Answer {
+    pub fn get(&mut self, target: &str) -> Response {
         self.send(self.client.request_to("GET", target))
     }
 
     /// Posts exactly these fields.
-    pub fn post(&mut self, target: &str, fields: &[(&str, &str)]) -> Answer {
+    pub fn post(&mut self, target: &str, fields: &[(&str, &str)]) -> Response {
         let url = Url::parse_with_params("http://localhost", fields).expect("a URL");
         let request = self
             .client
@@ -69,13 +69,13 @@ impl Visitor {
     }
 
     /// Posts these fields and the CSRF token.
-    pub fn submit(&mut self, target: &str, fields: &[(&str, &str)]) -> Answer {
+    pub fn submit(&mut self, target: &str, fields: &[(&str, &str)]) -> Response {
         let csrf = self.csrf();
         self.post(target, &[fields, &[("csrf", csrf.as_str())]].concat())
     }
 
     /// Submits the password form.
-    pub fn sign_in(&mut self, user: &str, password: &str) -> Answer {
+    pub fn sign_in(&mut self, user: &str, password: &str) -> Response {
         self.submit("/ui/login", &[("username", user), ("password", password)])
     }
 
@@ -94,18 +94,18 @@ impl Visitor {
 }
 
 /// Returns the body as text.
-pub fn text(response: &Answer) -> &str {
+pub fn text(response: &Response) -> &str {
     str::from_utf8(&response.body).expect("UTF-8")
 }
 
 /// Returns the first value of an HTML attribute.
-pub fn attribute(page: &Answer, name: &str) -> String {
+pub fn attribute(page: &Response, name: &str) -> String {
     let (_, rest) = text(page).split_once(&format!("{name}=\"")).expect(name);
     rest.split('"').next().unwrap_or_default().to_owned()
 }
 
 /// Exchanges a password for a token for `team/app`, as registry clients do.
-pub fn exchange(registry: &Registry, user: &str, password: &str) -> Answer {
+pub fn exchange(registry: &Registry, user: &str, password: &str) -> Response {
     let fields = [
         ("grant_type", "password"),
         ("username", user),
@@ -116,7 +116,7 @@ pub fn exchange(registry: &Registry, user: &str, password: &str) -> Answer {
 }
 
 /// Starts an upload with the token from [`exchange`] and returns the status.
-pub fn push_status(registry: &Registry, exchanged: &Answer) -> u16 {
+pub fn push_status(registry: &Registry, exchanged: &Response) -> u16 {
     assert_eq!(exchanged.status, 200, "{}", text(exchanged));
     let header = format!(
         "Bearer {}",

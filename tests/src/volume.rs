@@ -17,15 +17,15 @@ use crate::process::built;
 use crate::wait::{self, LONG};
 
 /// Each command gets its reply before the next is sent.
-const ANSWERS_WAITING: usize = 1;
+const PENDING_REPLIES_MAX: usize = 1;
 
 /// A mounted file system.
 #[derive(Debug)]
 pub struct Volume {
-    folder: TempDir,
+    directory: TempDir,
     // `None` only during drop. Closing it makes the process exit.
     commands: Option<ChildStdin>,
-    answers: Receiver<String>,
+    replies: Receiver<String>,
     process: Child,
 }
 
@@ -35,19 +35,19 @@ impl Volume {
     /// # Panics
     /// If FUSE is unavailable or the user is not allowed to use it.
     pub fn mount() -> Self {
-        let folder = tempfile::Builder::new()
+        let directory = tempfile::Builder::new()
             .prefix("roadstead-volume-")
             .tempdir()
             .expect("a temporary folder can be made");
         let mut process = Command::new(built("roadstead-volatile"))
-            .arg(folder.path())
+            .arg(directory.path())
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .spawn()
             .expect("the file system can be started");
         let commands = process.stdin.take();
         let output = process.stdout.take().expect("its output is a pipe");
-        let (sender, answers) = sync_channel(ANSWERS_WAITING);
+        let (sender, replies) = sync_channel(PENDING_REPLIES_MAX);
         // Pipe reads have no timeout, so read in a thread, which ends when the process exits.
         thread::spawn(move || {
             let lines = BufReader::new(output).lines().map_while(Result::ok);
@@ -58,14 +58,14 @@ impl Volume {
             }
         });
         let mut volume = Self {
-            folder,
+            directory,
             commands,
-            answers,
+            replies,
             process,
         };
-        let answer = volume.answer();
+        let reply = volume.reply();
         assert_eq!(
-            answer, "ok",
+            reply, "ok",
             "FUSE is needed: /dev/fuse, and to be root or to have fusermount3"
         );
         volume
@@ -73,7 +73,7 @@ impl Volume {
 
     /// Returns the mount point.
     pub fn path(&self) -> &Path {
-        self.folder.path()
+        self.directory.path()
     }
 
     /// Simulates a power loss that discards everything that was not fsynced. The volume must not be
@@ -106,11 +106,9 @@ impl Volume {
     /// Returns the number of ignored fsyncs.
     #[track_caller]
     pub fn ignored(&mut self) -> u64 {
-        let answer = self.command("ignored");
-        let number = answer
-            .strip_prefix("ok ")
-            .and_then(|text| text.parse().ok());
-        number.unwrap_or_else(|| panic!("the volume says {answer:?}"))
+        let reply = self.command("ignored");
+        let number = reply.strip_prefix("ok ").and_then(|text| text.parse().ok());
+        number.unwrap_or_else(|| panic!("the volume says {reply:?}"))
     }
 
     #[track_caller]
@@ -118,14 +116,14 @@ impl Volume {
         let commands = self.commands.as_mut().expect("it is mounted");
         let sent = writeln!(commands, "{line}").and_then(|()| commands.flush());
         sent.expect("the file system listens");
-        let answer = self.answer();
-        assert!(answer.starts_with("ok"), "{line}: {answer}");
-        answer
+        let reply = self.reply();
+        assert!(reply.starts_with("ok"), "{line}: {reply}");
+        reply
     }
 
     #[track_caller]
-    fn answer(&mut self) -> String {
-        match self.answers.recv_timeout(LONG) {
+    fn reply(&mut self) -> String {
+        match self.replies.recv_timeout(LONG) {
             Ok(line) => line.trim_end().to_owned(),
             Err(RecvTimeoutError::Disconnected) => "nothing: it has ended".to_owned(),
             Err(RecvTimeoutError::Timeout) => {
@@ -136,7 +134,7 @@ impl Volume {
         }
     }
 
-    fn has_ended(&mut self) -> bool {
+    fn wait_for_exit(&mut self) -> bool {
         wait::poll(LONG, || self.process.try_wait().ok().flatten()).is_some()
     }
 }
@@ -145,9 +143,9 @@ impl Drop for Volume {
     fn drop(&mut self) {
         drop(self.commands.take());
         // The process unmounts and exits, unless it hangs or was killed.
-        if !self.has_ended() {
+        if !self.wait_for_exit() {
             let _ = self.process.kill();
-            self.has_ended();
+            self.wait_for_exit();
         }
         // This is a fallback: the volume is normally unmounted by now.
         let mut unmount = mount::command("umount");

@@ -4,33 +4,33 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use crate::chance::Chance;
+use crate::rng::Rng;
 
 /// A timeout far longer than any operation takes. Reaching it indicates a hang.
 pub const LONG: Duration = Duration::from_secs(60);
 
-const PAUSE: Duration = Duration::from_millis(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
-/// Polls until `look` returns a value, and panics on timeout.
+/// Polls until `probe` returns a value, and panics on timeout.
 #[track_caller]
-pub fn until<T>(what: &str, limit: Duration, mut look: impl FnMut() -> Option<T>) -> T {
-    match poll(limit, &mut look) {
+pub fn until<T>(what: &str, limit: Duration, mut probe: impl FnMut() -> Option<T>) -> T {
+    match poll(limit, &mut probe) {
         Some(found) => found,
         None => panic!("after {limit:?} still not: {what}"),
     }
 }
 
-/// Polls until `look` returns a value, or returns `None` on timeout.
-pub fn poll<T>(limit: Duration, mut look: impl FnMut() -> Option<T>) -> Option<T> {
+/// Polls until `probe` returns a value, or returns `None` on timeout.
+pub fn poll<T>(limit: Duration, mut probe: impl FnMut() -> Option<T>) -> Option<T> {
     let deadline = Instant::now() + limit;
     loop {
-        if let Some(found) = look() {
+        if let Some(found) = probe() {
             return Some(found);
         }
         if Instant::now() >= deadline {
             return None;
         }
-        thread::sleep(PAUSE);
+        thread::sleep(POLL_INTERVAL);
     }
 }
 
@@ -38,23 +38,23 @@ pub fn poll<T>(limit: Duration, mut look: impl FnMut() -> Option<T>) -> Option<T
 ///
 /// Use it only where the duration itself is under test, such as that of a fault. Later steps must
 /// not rely on it for synchronization.
-pub fn last(time: Duration, is_over: impl Fn() -> bool) -> bool {
+pub fn sleep_unless(time: Duration, is_over: impl Fn() -> bool) -> bool {
     poll(time, || is_over().then_some(())).is_none()
 }
 
-/// Sleeps for a random time below `most`.
-pub fn some_time(chance: &mut Chance, most: Duration) {
-    let most = usize::try_from(most.as_micros()).unwrap_or(usize::MAX);
-    let limit = Duration::from_micros(chance.below(most) as u64);
+/// Sleeps for a random time below `max`.
+pub fn sleep_random(rng: &mut Rng, max: Duration) {
+    let max = usize::try_from(max.as_micros()).unwrap_or(usize::MAX);
+    let limit = Duration::from_micros(rng.below(max) as u64);
     let _ = poll(limit, || None::<()>);
 }
 
 /// A guard that sets a flag when it is dropped, including during a panic. This stops threads that
 /// loop until the flag is set, so that their scope can end.
 #[derive(Debug)]
-pub struct Over<'a>(pub &'a AtomicBool);
+pub struct SetOnDrop<'a>(pub &'a AtomicBool);
 
-impl Drop for Over<'_> {
+impl Drop for SetOnDrop<'_> {
     fn drop(&mut self) {
         self.0.store(true, Ordering::Release);
     }
@@ -65,17 +65,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn ends_when_the_condition_holds() {
-        let mut looks = 0;
+    fn poll_returns_when_the_condition_holds() {
+        let mut attempts = 0;
         let found = poll(LONG, || {
-            looks += 1;
-            (looks == 3).then_some(looks)
+            attempts += 1;
+            (attempts == 3).then_some(attempts)
         });
         assert_eq!(found, Some(3));
     }
 
     #[test]
-    fn gives_up_at_the_deadline() {
+    fn poll_times_out_at_the_deadline() {
         assert_eq!(poll(Duration::ZERO, || None::<()>), None);
     }
 }

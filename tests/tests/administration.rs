@@ -1,9 +1,9 @@
 //! The gRPC admin API and the CLI commands that use it.
 
 mod administration {
-    mod asked;
     mod collection;
     mod commands;
+    mod grpc;
     mod repositories;
     mod service;
     mod start;

@@ -14,7 +14,7 @@ mod bad_input {
     mod sessions;
     mod slow;
     mod start_config;
-    mod start_folder;
+    mod start_directory;
     mod start_store;
     mod start_system;
 }

@@ -24,7 +24,7 @@ mod stores {
 
     mod s3 {
         mod down;
-        mod hand;
+        mod inspector;
         mod leftovers;
         mod middleware;
         mod requests;

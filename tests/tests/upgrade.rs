@@ -5,11 +5,11 @@ use std::process::Command;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::{env, fs, thread};
 
-use roadstead_tests::asked::{ask, ask_json};
 use roadstead_tests::balancer::Balancer;
+use roadstead_tests::cli::{run_cli, run_cli_json};
 use roadstead_tests::client::Image;
 use roadstead_tests::release::{CURRENT_LEVEL, RELEASES, Release};
-use roadstead_tests::wait::{LONG, Over, until};
+use roadstead_tests::wait::{LONG, SetOnDrop, until};
 use roadstead_tests::{Client, Group, Registry, Setup, archive, fixture, release};
 
 const RAISE: [&str; 3] = ["cluster", "raise-feature-level", "3"];
@@ -60,13 +60,13 @@ struct Load {
 impl Load {
     /// Runs `step` under load, then compares the state of all nodes.
     fn during(&mut self, group: &mut Group, step: impl FnOnce(&mut Group)) {
-        self.balancer.sees_all();
+        self.balancer.wait_until_all_up();
         let is_over = AtomicBool::new(false);
         let pushed = thread::scope(|scope| {
-            let over = Over(&is_over);
+            let over = SetOnDrop(&is_over);
             let workers = [(); 2].map(|()| scope.spawn(|| self.work(&is_over)));
             step(group);
-            self.balancer.sees_all();
+            self.balancer.wait_until_all_up();
             let target = self.next_seed.load(Ordering::Relaxed) + 4;
             until("clients make progress", LONG, || {
                 let has_failed = workers.iter().any(thread::ScopedJoinHandle::is_finished);
@@ -76,7 +76,9 @@ impl Load {
             workers.map(|worker| worker.join().expect("no request fails"))
         });
         self.images.extend(pushed.into_iter().flatten());
-        group.have_one_state(LONG).expect("state hashes are equal");
+        group
+            .check_convergence(LONG)
+            .expect("state hashes are equal");
     }
 
     /// Pushes, pulls and deletes. Returns the images that it did not delete.
@@ -125,7 +127,7 @@ fn pull(client: &Client, seed: u64, image: &Image) {
 
 /// A field of the status of each reachable member.
 fn indexes(node: &Registry, field: &str) -> Vec<u64> {
-    let status = ask_json(node, &["cluster", "status"]);
+    let status = run_cli_json(node, &["cluster", "status"]);
     let members = status["members"].as_array().expect("a list of members");
     members
         .iter()
@@ -142,7 +144,7 @@ fn send_snapshot_to_old_node(group: &mut Group) {
         (purged.len() == 2 && purged.into_iter().min() > last).then_some(())
     });
     group.nodes[2].run();
-    group.nodes[2].says(&[message("a snapshot arrived", "snapshot received")]);
+    group.nodes[2].wait_for_log(&[message("a snapshot arrived", "snapshot received")]);
 }
 
 #[test]
@@ -157,7 +159,7 @@ fn rolling_upgrade_and_rollback_fail_no_request() {
         node.use_release(previous());
         node.spawn();
     }
-    group.are_ready();
+    group.wait_until_ready();
     let addresses: Vec<_> = group.nodes.iter().map(Registry::address).collect();
     let mut load = Load {
         balancer: Balancer::start(&addresses),
@@ -167,7 +169,7 @@ fn rolling_upgrade_and_rollback_fail_no_request() {
 
     load.replace(&mut group, 0, CURRENT);
     load.replace(&mut group, 1, CURRENT);
-    ask(&group.nodes[0], &RAISE).failed(7, &[&format!("node {}", group.id(2))]);
+    run_cli(&group.nodes[0], &RAISE).expect_failure(7, &[&format!("node {}", group.id(2))]);
     load.during(&mut group, send_snapshot_to_old_node);
     load.replace(&mut group, 2, CURRENT);
     assert_eq!(release::levels(&group.nodes[0]), [level, CURRENT_LEVEL]);
@@ -180,14 +182,14 @@ fn rolling_upgrade_and_rollback_fail_no_request() {
     }
 
     load.during(&mut group, |group| {
-        ask(&group.nodes[0], &RAISE).ended(0);
+        run_cli(&group.nodes[0], &RAISE).expect_exit(0);
     });
     assert_eq!(release::levels(&group.nodes[1]), [CURRENT_LEVEL; 2]);
     load.during(&mut group, |group| {
         let node = &mut group.nodes[1];
         node.stop();
         node.use_release(previous());
-        node.run_to_end().failed_saying(&[too_old()]);
+        node.run_until_exit().expect_failure(&[too_old()]);
         node.use_release(CURRENT);
         node.run();
     });
@@ -206,10 +208,10 @@ fn a_new_cluster_with_an_old_member_starts_at_its_level() {
     for node in &mut group.nodes {
         node.spawn();
     }
-    group.are_ready();
-    group.nodes[joining].serves();
+    group.wait_until_ready();
+    group.nodes[joining].assert_serving();
     assert_eq!(release::levels(&group.nodes[0]), [origin().level; 2]);
-    group.have_one_state(LONG).unwrap();
+    group.check_convergence(LONG).unwrap();
 }
 
 #[test]
@@ -220,20 +222,20 @@ fn the_previous_release_restores_backups_up_to_its_level() {
     release::back_up(&registry);
     registry.stop();
     registry.use_release(previous());
-    release::restore(&registry).ended(0);
+    release::restore(&registry).expect_exit(0);
     registry.run();
     origin().check(&registry);
 
     registry.use_release(CURRENT);
     registry.restart();
-    ask(&registry, &RAISE).ended(0);
+    run_cli(&registry, &RAISE).expect_exit(0);
     release::back_up(&registry);
     registry.stop();
     registry.use_release(previous());
-    let refused = release::restore(&registry).ended(1);
-    assert!(refused.error.contains(too_old()), "{refused:?}");
+    let refused = release::restore(&registry).expect_exit(1);
+    assert!(refused.stderr.contains(too_old()), "{refused:?}");
     registry.use_release(CURRENT);
-    release::restore(&registry).ended(0);
+    release::restore(&registry).expect_exit(0);
     registry.run();
     origin().check(&registry);
 }
@@ -250,11 +252,11 @@ fn write_fixture() {
     if origin().has_archive() {
         archive::wait_until_archived(&registry);
     }
-    let state = ask_json(&registry, &["cluster", "hash"]);
+    let state = run_cli_json(&registry, &["cluster", "hash"]);
     // A clean shutdown would change the state after it was hashed.
     registry.kill();
     fs::write(
-        registry.folder().join("hash"),
+        registry.directory().join("hash"),
         state["hash"].as_str().unwrap(),
     )
     .unwrap();
@@ -265,7 +267,7 @@ fn write_fixture() {
     tar.args(["data", "backup", "hash", "upload"]);
     tar.args((origin().level >= 2).then_some("secret"));
     assert!(
-        tar.current_dir(registry.folder())
+        tar.current_dir(registry.directory())
             .status()
             .unwrap()
             .success()
@@ -280,7 +282,7 @@ fn archive_catches_up_after_a_rollback() {
     let mut images = Vec::new();
     for (seed, release) in (0..).zip([previous(), CURRENT, previous(), CURRENT]) {
         if seed == 3 && !origin().has_archive() {
-            archive::restore(&registry, &[]).failed(1, &["without archiving"]);
+            archive::restore(&registry, &[]).expect_failure(1, &["without archiving"]);
         }
         registry.use_release(release);
         registry.run();
@@ -291,7 +293,7 @@ fn archive_catches_up_after_a_rollback() {
         );
         registry.stop();
     }
-    archive::restore(&registry, &[]).ended(0);
+    archive::restore(&registry, &[]).expect_exit(0);
     registry.variable(
         "REGISTRY_CLUSTER_DATADIR",
         "{folder}/data/roadstead/metadata",

@@ -51,14 +51,14 @@ impl<T> Histogram<T> {
     pub fn percentile_stats(&self) -> PercentileStats {
         PercentileStats {
             samples: self.samples(),
-            p0_1: self.at_most(1),
-            p1: self.at_most(10),
-            p5: self.at_most(50),
-            p10: self.at_most(100),
-            p50: self.at_most(500),
-            p90: self.at_most(900),
-            p99: self.at_most(990),
-            p99_9: self.at_most(999),
+            p0_1: self.quantile_bound(1),
+            p1: self.quantile_bound(10),
+            p5: self.quantile_bound(50),
+            p10: self.quantile_bound(100),
+            p50: self.quantile_bound(500),
+            p90: self.quantile_bound(900),
+            p99: self.quantile_bound(990),
+            p99_9: self.quantile_bound(999),
         }
     }
 
@@ -70,7 +70,7 @@ impl<T> Histogram<T> {
 
     /// Returns the upper bound of the bucket that contains the `permille` quantile, or 0 if the
     /// histogram is empty.
-    fn at_most(&self, permille: u64) -> u64 {
+    fn quantile_bound(&self, permille: u64) -> u64 {
         let wanted = (u128::from(self.samples()) * u128::from(permille)).div_ceil(1000);
         let mut seen = 0;
         let bucket = self.counts.iter().position(|count| {

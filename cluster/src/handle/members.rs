@@ -65,8 +65,8 @@ impl Metadata {
     /// # Errors
     /// [`Fault`] if the local state cannot be read.
     pub async fn members(&self) -> Result<Members, Fault> {
-        let asked = timeout(DESCRIBE_TIME, self.barrier());
-        let (passed, members) = future::join(asked, self.describe_all()).await;
+        let result = timeout(DESCRIBE_TIME, self.barrier());
+        let (passed, members) = future::join(result, self.describe_all()).await;
         let settings = self.state.view(|view| read::settings(view))?;
         Ok(Members {
             name: self.shared.local.name.clone(),
@@ -94,7 +94,7 @@ impl Metadata {
                 .collect();
             (voters, peers)
         };
-        let asked = peers.iter().map(|there| async {
+        let result = peers.iter().map(|there| async {
             let (node, peer) = there;
             let status = if *node == self.shared.identity.node {
                 Ok(self.describe())
@@ -113,7 +113,7 @@ impl Metadata {
                 status,
             }
         });
-        let mut members = future::join_all(asked).await;
+        let mut members = future::join_all(result).await;
         // A node whose join or removal was interrupted between its two steps still occupies its
         // address, so list it too.
         let is_interrupted = |(node, row): &&(u64, Member)| {
@@ -246,7 +246,7 @@ impl Metadata {
                         status.message()
                     )));
                 }
-                answer => return answer,
+                response => return response,
             }
             sleep(RETRY_AFTER).await;
         }
@@ -261,7 +261,7 @@ impl Metadata {
         match change {
             Change::Promote(node) => self.promote_here(node).await,
             Change::Remove(node) => self.remove_here(node).await,
-            Change::Transfer(to) => self.hand_over(to).await.map(drop),
+            Change::Transfer(to) => self.transfer_leadership(to).await.map(drop),
         }
     }
 
@@ -350,7 +350,7 @@ impl Metadata {
             let change = if voters.contains(&node) {
                 self.check_quorum_without(node, &voters).await?;
                 if node == self.shared.identity.node {
-                    self.hand_over(0).await?;
+                    self.transfer_leadership(0).await?;
                     return Err(Status::unavailable(
                         "leadership was transferred away from the node being removed; retry the \
                          removal",
@@ -412,15 +412,15 @@ impl Metadata {
     ///
     /// # Errors
     /// `FailedPrecondition` if no suitable voter exists. `Unavailable` if the transfer times out.
-    pub async fn hand_over(&self, to: u64) -> Result<u64, Status> {
+    pub async fn transfer_leadership(&self, to: u64) -> Result<u64, Status> {
         let own = self.shared.identity.node;
         if to == own {
             return Ok(own);
         }
         let wanted = to;
         let to = self.successor(to)?;
-        let asked = self.raft.trigger().transfer_leader(to).await;
-        asked.map_err(|fatal| Status::unavailable(with_source(&stopped(fatal))))?;
+        let result = self.raft.trigger().transfer_leader(to).await;
+        result.map_err(|fatal| Status::unavailable(with_source(&stopped(fatal))))?;
         let moved = until(self.raft.server_metrics(), |metrics| {
             metrics.current_leader.filter(|leader| *leader != own)
         });
@@ -476,7 +476,7 @@ impl Metadata {
         if !self.status().is_leader || self.is_sole_voter() {
             return;
         }
-        if let Err(status) = self.hand_over(0).await {
+        if let Err(status) = self.transfer_leadership(0).await {
             tracing::warn!(reason = status.message(), "leadership transfer failed");
         }
     }
@@ -491,8 +491,8 @@ impl Metadata {
             return Ok(());
         }
         let there = (node, self.peer_of(node).ok_or_else(|| unknown(node))?);
-        let told = self.shared.calls.drain(&there, DESCRIBE_TIME).await;
-        told.map_err(|status| {
+        let reported = self.shared.calls.drain(&there, DESCRIBE_TIME).await;
+        reported.map_err(|status| {
             Status::unavailable(format!(
                 "node {node} is unreachable ({}); it may have stopped already",
                 status.message()

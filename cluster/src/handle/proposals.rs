@@ -118,7 +118,7 @@ impl Metadata {
                         });
                     }
                 }
-                answer => return answer,
+                response => return response,
             }
             sleep(RETRY_AFTER).await;
         }

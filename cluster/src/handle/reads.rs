@@ -147,21 +147,21 @@ impl Metadata {
     /// # Errors
     /// As [`Self::read`]. A node that only lags behind the leader returns [`Error::Unavailable`]
     /// instead of falling back.
-    pub async fn read_settled<T>(
+    pub async fn read_immutable<T>(
         &self,
         local_after: Duration,
         query: impl FnOnce(&dyn View) -> Result<T, Fault>,
     ) -> Result<Seen<T>, Error> {
-        let (seen, _) = self.read_settled_with_time(local_after, query).await?;
+        let (seen, _) = self.read_immutable_with_time(local_after, query).await?;
         Ok(seen)
     }
 
-    /// Like [`Self::read_settled`]. Also returns cluster time if the leader supplied it with the
+    /// Like [`Self::read_immutable`]. Also returns cluster time if the leader supplied it with the
     /// barrier, which saves the second barrier of [`Self::cluster_time`].
     ///
     /// # Errors
-    /// As [`Self::read_settled`].
-    pub async fn read_settled_with_time<T>(
+    /// As [`Self::read_immutable`].
+    pub async fn read_immutable_with_time<T>(
         &self,
         local_after: Duration,
         query: impl FnOnce(&dyn View) -> Result<T, Fault>,
@@ -310,9 +310,9 @@ impl Metadata {
             let attempt = match self.leader() {
                 Leader::Local => self.read_index_here().await,
                 Leader::Remote(leader) => {
-                    let asked = self.shared.calls.read_index(&leader, REQUEST_TIMEOUT).await;
-                    let answer = asked.map(|answer| (answer.index, answer.now_ms));
-                    answer.map_err(|status| match status.code() {
+                    let result = self.shared.calls.read_index(&leader, REQUEST_TIMEOUT).await;
+                    let response = result.map(|response| (response.index, response.now_ms));
+                    response.map_err(|status| match status.code() {
                         // The leader has a quorum, but has not applied all committed entries yet.
                         Code::Aborted => Error::TimedOut(REQUEST_TIMEOUT),
                         _ => Error::Unavailable(status.into()),

@@ -174,13 +174,13 @@ impl Metadata {
         // A node that joined before the bootstrapping node wrote the marker could mark a different
         // store.
         if let Some(settings) = settings.filter(|settings| settings.marker_written) {
-            self.founded(&settings.cluster_id, settings.incarnation);
+            self.set_bootstrapped(&settings.cluster_id, settings.incarnation);
         }
         Ok(())
     }
 
     /// Records that the cluster is bootstrapped with this ID, which allows other nodes to join.
-    pub fn founded(&self, cluster_id: &str, incarnation: u64) {
+    pub fn set_bootstrapped(&self, cluster_id: &str, incarnation: u64) {
         let id = format!("{cluster_id}/{incarnation}");
         self.shared.local.set_cluster_id(&id);
     }

@@ -10,7 +10,7 @@ use crate::limits::REQUEST_TIMEOUT;
 impl Metadata {
     /// Requests that the owner of an upload release it, so that its data need not be copied. The
     /// upload's row shows whether the owner did.
-    pub async fn ask_release(&self, owner: u64, upload: &str) {
+    pub async fn request_release(&self, owner: u64, upload: &str) {
         if owner == self.shared.identity.node {
             return;
         }
@@ -19,8 +19,8 @@ impl Metadata {
         };
         let calls = &self.shared.calls;
         let owner_there = (owner, peer);
-        let asked = calls.release_upload(&owner_there, upload.to_owned(), REQUEST_TIMEOUT);
-        if let Err(status) = asked.await {
+        let result = calls.release_upload(&owner_there, upload.to_owned(), REQUEST_TIMEOUT);
+        if let Err(status) = result.await {
             tracing::debug!(%status, upload, owner, "upload release request failed");
         }
     }

@@ -49,7 +49,7 @@ pub fn list<V: View + ?Sized>(
     limit: usize,
 ) -> Result<Page<(String, Account)>, Fault> {
     let prefix = keys::accounts::all();
-    let rows = view.rows(&prefix, &prefix.behind(last), limit.saturating_add(1))?;
+    let rows = view.rows(&prefix, &prefix.start_after(last), limit.saturating_add(1))?;
     let has_more = rows.len() > limit;
     let named = rows
         .into_iter()

@@ -64,8 +64,8 @@ fn execute_once<V: View + ?Sized>(
     let Some(origin) = &command.origin else {
         return dispatch(transaction, moment, action);
     };
-    if let Some(answer) = request::admit(transaction, origin)? {
-        return Ok(answer);
+    if let Some(recorded) = request::admit(transaction, origin)? {
+        return Ok(recorded);
     }
     let response = dispatch(transaction, moment, action)?;
     request::remember(transaction, origin, &response);
@@ -78,7 +78,7 @@ fn dispatch<V: View + ?Sized>(
     action: &Action,
 ) -> Result<Response, Fault> {
     match action {
-        Action::FoundCluster(found) => membership::found(transaction, found),
+        Action::FoundCluster(bootstrap) => membership::bootstrap(transaction, bootstrap),
         Action::AdmitNode(admit) => membership::admit_node(transaction, admit),
         Action::RemoveNode(remove) => membership::remove_node(transaction, remove.node),
         Action::StartNode(start) => membership::start_node(transaction, start),
@@ -106,7 +106,7 @@ fn dispatch<V: View + ?Sized>(
 
         Action::PutManifest(put) => manifest::put(transaction, moment, put),
         Action::DeleteManifest(delete) => deletion::delete_manifest(transaction, moment, delete),
-        Action::ContinueDeletion(step) => deletion::go_on(transaction, moment, step),
+        Action::ContinueDeletion(step) => deletion::resume(transaction, moment, step),
         Action::DeleteTag(delete) => manifest::delete_tag(transaction, moment, delete),
         Action::DeleteRepository(delete) => repository::delete(transaction, moment, delete),
 

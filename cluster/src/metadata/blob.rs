@@ -10,7 +10,7 @@ use super::events::event;
 use super::hold::{link, renew, unlink};
 use super::limits::REFERENCES_NAMED_MAX;
 use super::read::is_deleting;
-use super::refusal::{done, refuse, refuse_naming};
+use super::refusal::{done, refuse, refuse_with_details};
 use super::transaction::Transaction;
 use super::view::{Fault, View, ViewExt};
 use super::{keys, manifest, usage};
@@ -31,7 +31,7 @@ pub(super) fn mount<V: View + ?Sized>(
     let blob = transaction.row(&keys::blob(&mount.digest))?;
     // A damaged blob must be pushed again, so it is not mounted into more repositories.
     let Some(blob) = blob.filter(|blob| is_readable && !blob.damaged) else {
-        return Ok(refuse_naming(
+        return Ok(refuse_with_details(
             Reason::BlobUnknown,
             vec![mount.digest.clone()],
         ));
@@ -59,13 +59,16 @@ pub(super) fn delete<V: View + ?Sized>(
     let row = transaction.row(&keys::link(repository, digest))?;
     let is_deleting = is_deleting(transaction, repository)?;
     let Some(row) = row.filter(|_| !is_deleting) else {
-        return Ok(refuse_naming(Reason::BlobUnknown, vec![digest.clone()]));
+        return Ok(refuse_with_details(
+            Reason::BlobUnknown,
+            vec![digest.clone()],
+        ));
     };
     let references = keys::references(repository, digest);
     let manifests = transaction.keys(&references, &[], REFERENCES_NAMED_MAX)?;
     if !manifests.is_empty() {
         let names = manifests.iter().map(|key| keys::last_part(key)).collect();
-        return Ok(refuse_naming(Reason::StillReferenced, names));
+        return Ok(refuse_with_details(Reason::StillReferenced, names));
     }
     unlink(transaction, moment, repository, digest, &row)?;
     transaction.emit(event(Kind::BlobDelete, repository, digest));
@@ -80,7 +83,10 @@ pub(super) fn renew_hold<V: View + ?Sized>(
     hold: &RenewHold,
 ) -> Result<Response, Fault> {
     if is_deleting(transaction, &hold.repository)? {
-        return Ok(refuse_naming(Reason::BlobUnknown, hold.digests.clone()));
+        return Ok(refuse_with_details(
+            Reason::BlobUnknown,
+            hold.digests.clone(),
+        ));
     }
     let mut gone = Vec::new();
     for digest in &hold.digests {
@@ -93,7 +99,7 @@ pub(super) fn renew_hold<V: View + ?Sized>(
     Ok(if gone.is_empty() {
         done()
     } else {
-        refuse_naming(Reason::BlobUnknown, gone)
+        refuse_with_details(Reason::BlobUnknown, gone)
     })
 }
 
@@ -110,7 +116,7 @@ pub(super) fn mark_damaged<V: View + ?Sized>(
             transaction.put(&key, &blob);
             Ok(done())
         }
-        _ => Ok(refuse_naming(
+        _ => Ok(refuse_with_details(
             Reason::BlobUnknown,
             vec![mark.digest.clone()],
         )),

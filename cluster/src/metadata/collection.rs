@@ -11,7 +11,7 @@ use roadstead_proto::rpc::state::{Link, Manifest, Settings, object};
 use super::apply::Moment;
 use super::hold::unlink;
 use super::read::is_deleting;
-use super::refusal::{answer, done};
+use super::refusal::{done, respond};
 use super::transaction::Transaction;
 use super::view::{Fault, View, ViewExt};
 use super::{deletion, keys, removed, upload};
@@ -50,7 +50,7 @@ pub(super) fn condemn_if<V: View + ?Sized>(
             condemned.objects += 1;
         }
     }
-    Ok(answer(Outcome::Condemned(condemned)))
+    Ok(respond(Outcome::Condemned(condemned)))
 }
 
 /// Removes the rows of reclaimed objects that have been deleted from the store.
@@ -89,7 +89,7 @@ pub(super) fn expire_uploads<V: View + ?Sized>(
             expired.count += 1;
         }
     }
-    Ok(answer(Outcome::Expired(expired)))
+    Ok(respond(Outcome::Expired(expired)))
 }
 
 /// Deletes the given manifests if they have been unheld for the configured age. A referrer whose
@@ -129,7 +129,7 @@ pub(super) fn expire_unheld<V: View + ?Sized>(
         {
             continue;
         }
-        if has_living_subject(transaction, repository, &row)? {
+        if has_live_subject(transaction, repository, &row)? {
             transaction.delete(&keys::unheld(since_ms, repository, digest));
             continue;
         }
@@ -137,7 +137,7 @@ pub(super) fn expire_unheld<V: View + ?Sized>(
         deletion::begin(transaction, moment, repository, digest, row)?;
         expired.count += 1;
     }
-    Ok(answer(Outcome::Expired(expired)))
+    Ok(respond(Outcome::Expired(expired)))
 }
 
 /// Returns how long an unheld manifest is kept, in milliseconds, or `None` if it never expires. The
@@ -150,7 +150,7 @@ pub fn untagged_age_ms(settings: &Settings) -> Option<u64> {
 }
 
 /// Returns whether the manifest's subject exists in the repository and is not being deleted.
-pub(super) fn has_living_subject<V: View + ?Sized>(
+pub(super) fn has_live_subject<V: View + ?Sized>(
     view: &V,
     repository: &str,
     manifest: &Manifest,

@@ -54,7 +54,7 @@ pub(super) fn begin<V: View + ?Sized>(
 }
 
 /// Runs the next step of a deletion. Reports the deletion as finished if it is not in progress.
-pub(super) fn go_on<V: View + ?Sized>(
+pub(super) fn resume<V: View + ?Sized>(
     transaction: &mut Transaction<'_, V>,
     moment: Moment,
     next: &ContinueDeletion,
@@ -81,7 +81,11 @@ fn step<V: View + ?Sized>(
 ) -> Result<Response, Fault> {
     let key = keys::deletion(repository, digest);
     let tags = keys::tags_of(repository, digest);
-    for key in transaction.keys(&tags, &tags.behind(&row.last_tag), TAGS_PER_DELETION_STEP)? {
+    for key in transaction.keys(
+        &tags,
+        &tags.start_after(&row.last_tag),
+        TAGS_PER_DELETION_STEP,
+    )? {
         row.last_tag = keys::last_part(&key);
         remove_tag(transaction, moment, repository, &row.last_tag, digest)?;
     }
@@ -89,8 +93,9 @@ fn step<V: View + ?Sized>(
         transaction.put(&key, &row);
         return Ok(deletion(false));
     }
-    let told = tell_referrers(transaction, moment, repository, digest, &row.last_referrer)?;
-    if let Some(last_referrer) = told {
+    let last_released =
+        release_referrers(transaction, moment, repository, digest, &row.last_referrer)?;
+    if let Some(last_referrer) = last_released {
         row.last_referrer = last_referrer;
         transaction.put(&key, &row);
         return Ok(deletion(false));
@@ -102,7 +107,7 @@ fn step<V: View + ?Sized>(
 
 /// Releases a batch of the subject's referrers. Those that nothing else holds count as unheld from
 /// now. Returns the last released referrer if more remain.
-fn tell_referrers<V: View + ?Sized>(
+fn release_referrers<V: View + ?Sized>(
     transaction: &mut Transaction<'_, V>,
     moment: Moment,
     repository: &str,
@@ -110,14 +115,14 @@ fn tell_referrers<V: View + ?Sized>(
     last: &str,
 ) -> Result<Option<String>, Fault> {
     let prefix = keys::referrers(repository, subject);
-    let most = REFERRERS_PER_DELETION_STEP + 1;
-    let found = transaction.keys(&prefix, &prefix.behind(last), most)?;
+    let limit = REFERRERS_PER_DELETION_STEP + 1;
+    let found = transaction.keys(&prefix, &prefix.start_after(last), limit)?;
     let has_more = found.len() > REFERRERS_PER_DELETION_STEP;
-    let mut told = None;
+    let mut last_released = None;
     for key in found.iter().take(REFERRERS_PER_DELETION_STEP) {
         let referrer = keys::last_part(key);
         renew_unheld(transaction, moment, repository, &referrer)?;
-        told = Some(referrer);
+        last_released = Some(referrer);
     }
-    Ok(told.filter(|_| has_more))
+    Ok(last_released.filter(|_| has_more))
 }

@@ -325,18 +325,18 @@ fn remove<V: View + ?Sized>(transaction: &mut Transaction<'_, V>, event: &Event)
 
 /// Checks that the log's gaps are counted, that cursors point into the log, and that the tag
 /// history indexes exactly the log's tag changes.
-pub(super) fn check<V: View + ?Sized>(view: &V, broken: &mut Vec<String>) -> Result<(), Fault> {
+pub(super) fn check<V: View + ?Sized>(view: &V, violations: &mut Vec<String>) -> Result<(), Fault> {
     let Bounds { trimmed, last } = bounds(view)?;
     let events = after(view, 0, usize::MAX)?;
     if events.len() as u64 + gaps(view)? != last - trimmed
         || events.first().is_some_and(|it| it.sequence <= trimmed)
         || events.last().map_or(trimmed, |it| it.sequence) != last
     {
-        broken.push(format!("the event log does not span ({trimmed}, {last}]"));
+        violations.push(format!("the event log does not span ({trimmed}, {last}]"));
     }
     for (name, row) in cursors(view)? {
         if !(trimmed..=last).contains(&row.position) {
-            broken.push(format!("cursor {name} is outside the event log"));
+            violations.push(format!("cursor {name} is outside the event log"));
         }
     }
     let key = |it: &Event| keys::tag_change(&it.repository, &it.tag, it.sequence);
@@ -345,7 +345,7 @@ pub(super) fn check<V: View + ?Sized>(view: &V, broken: &mut Vec<String>) -> Res
     expected.sort_unstable();
     let index = Prefix::<Presence>::whole(Table::TagHistory);
     if view.keys(&index, &[], usize::MAX)? != expected {
-        broken.push("the tag history does not match the event log".to_owned());
+        violations.push("the tag history does not match the event log".to_owned());
     }
     Ok(())
 }

@@ -8,7 +8,7 @@ use roadstead_proto::rpc::metadata::{
 use roadstead_proto::rpc::state::{Link, Settings};
 
 use super::apply::Moment;
-use super::collection::{condemn_if, expire_unheld, has_living_subject};
+use super::collection::{condemn_if, expire_unheld, has_live_subject};
 use super::transaction::Transaction;
 use super::view::{Fault, View, ViewExt};
 use super::{import, keys, read};
@@ -114,7 +114,7 @@ pub fn count_without_subject<V: View + ?Sized>(
     let mut count = 0;
     for ManifestName { repository, digest } in manifests {
         if let Some(row) = read::manifest(view, repository, digest)? {
-            count += u64::from(!has_living_subject(view, repository, &row)?);
+            count += u64::from(!has_live_subject(view, repository, &row)?);
         }
     }
     Ok(count)

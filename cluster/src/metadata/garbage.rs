@@ -8,13 +8,13 @@
 use roadstead_proto::rpc::metadata::{LinkName, ManifestName, UploadName};
 use roadstead_proto::rpc::state::{Blob, Object, Presence, Reclaimed, Repository, Upload, object};
 
-use super::collection::has_living_subject;
+use super::collection::has_live_subject;
 use super::keys::{self, Prefix};
 use super::read::is_deleting;
 use super::view::{Fault, View, ViewExt};
 
 /// The number of scanned rows after which a filtered page ends, even if it is not full.
-const LOOKED_AT_PER_PAGE: usize = 256;
+const ROWS_SCANNED_PER_PAGE: usize = 256;
 
 /// One page of a scan.
 #[derive(Debug, Clone, PartialEq)]
@@ -127,16 +127,16 @@ pub fn reclaimed<V: View + ?Sized>(
 }
 
 /// Returns a page of manifests that have been unheld since `until_ms` or earlier, in the
-/// repositories that `is_for` accepts. A page may be short or empty if most scanned manifests are
+/// repositories that `is_selected` accepts. A page may be short or empty if most scanned manifests are
 /// in other repositories.
 pub fn unheld<V: View + ?Sized>(
     view: &V,
     from: &[u8],
     until_ms: u64,
     limit: usize,
-    is_for: impl Fn(&str) -> bool,
+    is_selected: impl Fn(&str) -> bool,
 ) -> Result<Page<ManifestName>, Fault> {
-    let (mut items, mut looked_at) = (Vec::new(), 0);
+    let (mut items, mut scanned) = (Vec::new(), 0);
     let mut from = from.to_vec();
     loop {
         let page = due(
@@ -146,15 +146,15 @@ pub fn unheld<V: View + ?Sized>(
             until_ms,
             limit - items.len(),
         )?;
-        looked_at += page.items.len();
+        scanned += page.items.len();
         for (_since_ms, rest) in page.items {
             let (repository, digest) = pair(&rest)?;
-            if is_for(&repository) {
+            if is_selected(&repository) {
                 items.push(ManifestName { repository, digest });
             }
         }
         match page.next {
-            Some(next) if items.len() < limit && looked_at < LOOKED_AT_PER_PAGE => from = next,
+            Some(next) if items.len() < limit && scanned < ROWS_SCANNED_PER_PAGE => from = next,
             next => return Ok(Page { items, next }),
         }
     }
@@ -353,7 +353,7 @@ pub fn explain<V: View + ?Sized>(
         let is_manifest_deleting = manifest.as_ref().is_some_and(|row| row.deleting);
         let (mut subject, mut unheld_since_ms) = (None, None);
         if let Some(row) = manifest {
-            if has_living_subject(view, &repository, &row)? {
+            if has_live_subject(view, &repository, &row)? {
                 subject = Some(row.subject);
             } else {
                 unheld_since_ms = row.unheld_since_ms;

@@ -9,7 +9,7 @@ use roadstead_proto::rpc::policy::ImmutabilityRule;
 use roadstead_proto::wildcard;
 
 use super::limits::{IMMUTABILITY_INDEXES_MAX, IMMUTABILITY_TAGS_MAX, ROWS_PER_SCAN};
-use super::refusal::{refuse, refuse_naming};
+use super::refusal::{refuse, refuse_with_details};
 use super::view::{Fault, View, ViewExt};
 use super::{keys, read};
 
@@ -50,7 +50,7 @@ pub fn is_immutable<V: View + ?Sized>(
 }
 
 fn refusal(tag: &str) -> Response {
-    refuse_naming(Reason::Immutable, vec![tag.to_owned()])
+    refuse_with_details(Reason::Immutable, vec![tag.to_owned()])
 }
 
 pub(super) fn check_push<V: View + ?Sized>(
@@ -124,7 +124,7 @@ fn search<V: View + ?Sized, R>(
 ) -> Result<Option<Response>, Fault> {
     let mut last = String::new();
     loop {
-        let page = view.keys(tags, &tags.behind(&last), ROWS_PER_SCAN)?;
+        let page = view.keys(tags, &tags.start_after(&last), ROWS_PER_SCAN)?;
         for key in &page {
             last = keys::last_part(key);
             if rules.covers(&last) {

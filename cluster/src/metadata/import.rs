@@ -277,11 +277,11 @@ pub(super) fn reclaim_unless_protected<V: View + ?Sized>(
 }
 
 /// Checks that none of Distribution's files is queued for deletion before the import is finalized.
-pub(super) fn check<V: View + ?Sized>(view: &V, broken: &mut Vec<String>) -> Result<(), Fault> {
+pub(super) fn check<V: View + ?Sized>(view: &V, violations: &mut Vec<String>) -> Result<(), Fault> {
     for key in view.keys(&keys::all_reclaimable(), &[], usize::MAX)? {
         let object_key = keys::last_part(keys::split_number(&key).unwrap_or_default().1);
         if protects(view, &object_key)? {
-            broken.push(format!("{object_key} was reclaimed before finalizing"));
+            violations.push(format!("{object_key} was reclaimed before finalizing"));
         }
     }
     Ok(())

@@ -14,18 +14,18 @@ use super::view::{Fault, View, ViewExt};
 /// # Errors
 /// Returns a [`Fault`] if a row cannot be read or decoded.
 pub fn check<V: View + ?Sized>(view: &V) -> Result<Vec<String>, Fault> {
-    let mut broken = Vec::new();
-    check_blobs(view, &mut broken)?;
-    check_candidates(view, &mut broken)?;
-    check_objects(view, &mut broken)?;
-    check_manifests(view, &mut broken)?;
-    check_tags(view, &mut broken)?;
-    check_counters(view, &mut broken)?;
-    check_credentials(view, &mut broken)?;
-    super::import::check(view, &mut broken)?;
-    super::events::check(view, &mut broken)?;
-    super::usage::invariant::check(view, &mut broken)?;
-    Ok(broken)
+    let mut violations = Vec::new();
+    check_blobs(view, &mut violations)?;
+    check_candidates(view, &mut violations)?;
+    check_objects(view, &mut violations)?;
+    check_manifests(view, &mut violations)?;
+    check_tags(view, &mut violations)?;
+    check_counters(view, &mut violations)?;
+    check_credentials(view, &mut violations)?;
+    super::import::check(view, &mut violations)?;
+    super::events::check(view, &mut violations)?;
+    super::usage::invariant::check(view, &mut violations)?;
+    Ok(violations)
 }
 
 fn all<V: View + ?Sized, R: prost::Message + Default>(
@@ -37,25 +37,25 @@ fn all<V: View + ?Sized, R: prost::Message + Default>(
 
 /// Checks that each link has a blob record and a reverse index entry, and that each blob record has
 /// the correct link count and a live object.
-fn check_blobs<V: View + ?Sized>(view: &V, broken: &mut Vec<String>) -> Result<(), Fault> {
+fn check_blobs<V: View + ?Sized>(view: &V, violations: &mut Vec<String>) -> Result<(), Fault> {
     let mut linked: BTreeMap<String, u64> = BTreeMap::new();
     for (key, _) in all::<_, state::Link>(view, keys::Table::Links)? {
         let parts = keys::parts(&key);
         let (repository, digest) = (&parts[0], &parts[1]);
         *linked.entry(digest.clone()).or_default() += 1;
         if !view.has(&keys::blob(digest))? {
-            broken.push(format!(
+            violations.push(format!(
                 "link of {digest} in {repository} has no blob record"
             ));
         }
         if !view.has(&keys::linked_in(digest, repository))? {
-            broken.push(format!("link of {digest} in {repository} has no mirror"));
+            violations.push(format!("link of {digest} in {repository} has no mirror"));
         }
     }
     for (key, _) in all::<_, state::Presence>(view, keys::Table::LinkedIn)? {
         let parts = keys::parts(&key);
         if !view.has(&keys::link(&parts[1], &parts[0]))? {
-            broken.push(format!(
+            violations.push(format!(
                 "mirror of {} in {} has no link",
                 parts[0], parts[1]
             ));
@@ -65,7 +65,7 @@ fn check_blobs<V: View + ?Sized>(view: &V, broken: &mut Vec<String>) -> Result<(
         let digest = keys::last_part(&key);
         let links = linked.get(&digest).copied().unwrap_or_default();
         if links == 0 || links != blob.links {
-            broken.push(format!(
+            violations.push(format!(
                 "blob {digest} has {links} links and counts {}",
                 blob.links
             ));
@@ -74,14 +74,14 @@ fn check_blobs<V: View + ?Sized>(view: &V, broken: &mut Vec<String>) -> Result<(
             .row(&keys::object(&blob.object_key))?
             .unwrap_or_default();
         if object.state != Some(object::State::Live(digest.clone())) {
-            broken.push(format!("the object of {digest} is {:?}", object.state));
+            violations.push(format!("the object of {digest} is {:?}", object.state));
         }
     }
     Ok(())
 }
 
 /// Checks that exactly the unreferenced links are candidates, each keyed by the end of its hold.
-fn check_candidates<V: View + ?Sized>(view: &V, broken: &mut Vec<String>) -> Result<(), Fault> {
+fn check_candidates<V: View + ?Sized>(view: &V, violations: &mut Vec<String>) -> Result<(), Fault> {
     let mut expected = BTreeSet::new();
     for (key, link) in all::<_, state::Link>(view, keys::Table::Links)? {
         let parts = keys::parts(&key);
@@ -93,13 +93,13 @@ fn check_candidates<V: View + ?Sized>(view: &V, broken: &mut Vec<String>) -> Res
     let found = all::<_, state::Presence>(view, keys::Table::Candidates)?;
     let found: BTreeSet<_> = found.into_iter().map(|(key, _)| key).collect();
     if found != expected {
-        broken.push("the candidates are not the links without references".to_owned());
+        violations.push("the candidates are not the links without references".to_owned());
     }
     Ok(())
 }
 
 /// Checks that each object's state matches the upload, blob or queue entry that refers to it.
-fn check_objects<V: View + ?Sized>(view: &V, broken: &mut Vec<String>) -> Result<(), Fault> {
+fn check_objects<V: View + ?Sized>(view: &V, violations: &mut Vec<String>) -> Result<(), Fault> {
     let mut reclaimed = BTreeSet::new();
     for (key, object) in all::<_, state::Object>(view, keys::Table::Objects)? {
         let object_key = keys::last_part(&key);
@@ -121,7 +121,7 @@ fn check_objects<V: View + ?Sized>(view: &V, broken: &mut Vec<String>) -> Result
             None => false,
         };
         if !holds {
-            broken.push(format!("object {object_key} is not what its state says"));
+            violations.push(format!("object {object_key} is not what its state says"));
         }
     }
     let found = all::<_, state::Presence>(view, keys::Table::Reclaimable)?;
@@ -131,7 +131,7 @@ fn check_objects<V: View + ?Sized>(view: &V, broken: &mut Vec<String>) -> Result
         .collect::<BTreeSet<_>>()
         != reclaimed
     {
-        broken.push("the reclaimable rows are not the reclaimed objects".to_owned());
+        violations.push("the reclaimable rows are not the reclaimed objects".to_owned());
     }
     for (key, row) in all::<_, state::Upload>(view, keys::Table::Uploads)? {
         let upload = keys::last_part(&key);
@@ -139,13 +139,13 @@ fn check_objects<V: View + ?Sized>(view: &V, broken: &mut Vec<String>) -> Result
             let object = view.row(&keys::object(object_key))?.unwrap_or_default();
             let is_own = object.state == Some(object::State::Uploading(upload.clone()));
             if !object_key.is_empty() && !is_own {
-                broken.push(format!(
+                violations.push(format!(
                     "upload {upload} writes to {object_key}, not its own"
                 ));
             }
         }
         if row.released && !row.former_key.is_empty() {
-            broken.push(format!("upload {upload} was released without a checkpoint"));
+            violations.push(format!("upload {upload} was released without a checkpoint"));
         }
     }
     Ok(())
@@ -153,7 +153,7 @@ fn check_objects<V: View + ?Sized>(view: &V, broken: &mut Vec<String>) -> Result
 
 /// Checks that each manifest has its body and reverse index entry, and that the reference rows
 /// match the manifests' contents exactly.
-fn check_manifests<V: View + ?Sized>(view: &V, broken: &mut Vec<String>) -> Result<(), Fault> {
+fn check_manifests<V: View + ?Sized>(view: &V, violations: &mut Vec<String>) -> Result<(), Fault> {
     let (mut references, mut referrers, mut held_in) = (BTreeSet::new(), BTreeSet::new(), 0);
     let unheld = view.keys(&keys::all_unheld(), &[], usize::MAX)?;
     let mut unheld: BTreeSet<Vec<u8>> = unheld.into_iter().collect();
@@ -163,10 +163,10 @@ fn check_manifests<V: View + ?Sized>(view: &V, broken: &mut Vec<String>) -> Resu
         held_in += 1;
         let body = view.row(&keys::manifest_body(repository, digest))?;
         if body.is_none_or(|body| body.body.len() as u64 != row.size) {
-            broken.push(format!("manifest {digest} has no body of its size"));
+            violations.push(format!("manifest {digest} has no body of its size"));
         }
         if !view.has(&keys::manifest_in(digest, repository))? {
-            broken.push(format!("manifest {digest} has no mirror for {repository}"));
+            violations.push(format!("manifest {digest} has no mirror for {repository}"));
         }
         for content in view
             .row(&keys::contents(repository, digest))?
@@ -186,24 +186,24 @@ fn check_manifests<V: View + ?Sized>(view: &V, broken: &mut Vec<String>) -> Resu
         let is_held = view.any(&keys::tags_of(repository, digest))?
             || view.any(&keys::references(repository, digest))?;
         if is_held == row.unheld_since_ms.is_some() {
-            broken.push(format!(
+            violations.push(format!(
                 "manifest {digest} of {repository} is held and unheld at once"
             ));
         }
         if row.deleting != view.has(&keys::deletion(repository, digest))? {
-            broken.push(format!(
+            violations.push(format!(
                 "the deletion of {digest} of {repository} is not listed"
             ));
         }
         if let Some(since_ms) = row.unheld_since_ms {
             let key = keys::unheld(since_ms, repository, digest);
-            if !unheld.remove(key.bytes()) && !will_be_told(view, repository, digest, &row)? {
-                broken.push(format!("nobody would find unheld {digest} of {repository}"));
+            if !unheld.remove(key.bytes()) && !will_be_released(view, repository, digest, &row)? {
+                violations.push(format!("nobody would find unheld {digest} of {repository}"));
             }
         }
     }
     if !unheld.is_empty() {
-        broken.push("there are rows of unheld manifests that are held or gone".to_owned());
+        violations.push("there are rows of unheld manifests that are held or gone".to_owned());
     }
     let rows = |table| -> Result<BTreeSet<Vec<u8>>, Fault> {
         Ok(all::<_, state::Presence>(view, table)?
@@ -212,20 +212,20 @@ fn check_manifests<V: View + ?Sized>(view: &V, broken: &mut Vec<String>) -> Resu
             .collect())
     };
     if rows(keys::Table::References)? != references {
-        broken.push("the references are not what the manifests point at".to_owned());
+        violations.push("the references are not what the manifests point at".to_owned());
     }
     if rows(keys::Table::Referrers)? != referrers {
-        broken.push("the referrers are not the manifests with a subject".to_owned());
+        violations.push("the referrers are not the manifests with a subject".to_owned());
     }
     if rows(keys::Table::ManifestIn)?.len() != held_in {
-        broken.push("there are mirrors of manifests that are not there".to_owned());
+        violations.push("there are mirrors of manifests that are not there".to_owned());
     }
-    check_left_over(view, broken)
+    check_leftover_rows(view, violations)
 }
 
 /// Returns whether an unheld manifest without a row in `unheld` can still be removed: either the
 /// deletion of its subject will queue it again, or its repository is being deleted.
-fn will_be_told<V: View + ?Sized>(
+fn will_be_released<V: View + ?Sized>(
     view: &V,
     repository: &str,
     digest: &str,
@@ -244,7 +244,10 @@ fn will_be_told<V: View + ?Sized>(
 }
 
 /// Checks that no row that belongs to a manifest outlives the manifest.
-fn check_left_over<V: View + ?Sized>(view: &V, broken: &mut Vec<String>) -> Result<(), Fault> {
+fn check_leftover_rows<V: View + ?Sized>(
+    view: &V,
+    violations: &mut Vec<String>,
+) -> Result<(), Fault> {
     for table in [
         keys::Table::Activity,
         keys::Table::Contents,
@@ -253,15 +256,15 @@ fn check_left_over<V: View + ?Sized>(view: &V, broken: &mut Vec<String>) -> Resu
     ] {
         for (key, _) in view.scan(table, &[], &[], usize::MAX)? {
             let parts = keys::parts(&key);
-            let is_there = if parts[1].is_empty() {
+            let exists = if parts[1].is_empty() {
                 let repository = view.row(&keys::repository(&parts[0]))?;
                 repository.is_some_and(|row| row.deleting)
             } else {
                 view.has(&keys::manifest(&parts[0], &parts[1]))?
             };
-            if !is_there {
+            if !exists {
                 let (name, [repository, digest]) = (table.name(), [&parts[0], &parts[1]]);
-                broken.push(format!("{name} of {digest} of {repository} were left over"));
+                violations.push(format!("{name} of {digest} of {repository} were left over"));
             }
         }
     }
@@ -269,17 +272,17 @@ fn check_left_over<V: View + ?Sized>(view: &V, broken: &mut Vec<String>) -> Resu
 }
 
 /// Checks that each tag points to a manifest of its repository and matches the reverse index.
-fn check_tags<V: View + ?Sized>(view: &V, broken: &mut Vec<String>) -> Result<(), Fault> {
+fn check_tags<V: View + ?Sized>(view: &V, violations: &mut Vec<String>) -> Result<(), Fault> {
     let mut mirrors = BTreeSet::new();
     for (key, row) in all::<_, state::Tag>(view, keys::Table::Tags)? {
         let parts = keys::parts(&key);
         let (repository, tag) = (&parts[0], &parts[1]);
         match view.row(&keys::manifest(repository, &row.digest))? {
-            None => broken.push(format!("tag {tag} of {repository} points at nothing")),
+            None => violations.push(format!("tag {tag} of {repository} points at nothing")),
             Some(manifest)
                 if (&manifest.media_type, manifest.size) != (&row.media_type, row.size) =>
             {
-                broken.push(format!(
+                violations.push(format!(
                     "tag {tag} of {repository} describes another manifest"
                 ));
             }
@@ -298,14 +301,14 @@ fn check_tags<V: View + ?Sized>(view: &V, broken: &mut Vec<String>) -> Result<()
         .collect::<BTreeSet<_>>()
         != mirrors
     {
-        broken.push("the tags and their mirror disagree".to_owned());
+        violations.push("the tags and their mirror disagree".to_owned());
     }
     Ok(())
 }
 
 /// Checks that each repository's counters equal a recount, and that a repository has a row in
 /// `deletions` exactly while it is being deleted.
-fn check_counters<V: View + ?Sized>(view: &V, broken: &mut Vec<String>) -> Result<(), Fault> {
+fn check_counters<V: View + ?Sized>(view: &V, violations: &mut Vec<String>) -> Result<(), Fault> {
     let mut counted: BTreeMap<String, [u64; 3]> = BTreeMap::new();
     let tables = [
         keys::Table::Manifests,
@@ -322,41 +325,44 @@ fn check_counters<V: View + ?Sized>(view: &V, broken: &mut Vec<String>) -> Resul
         let name = keys::last_part(&key);
         let counters = [row.manifests, row.tags, row.links];
         if counted.remove(&name).unwrap_or_default() != counters {
-            broken.push(format!("repository {name} counts {counters:?} wrongly"));
+            violations.push(format!("repository {name} counts {counters:?} wrongly"));
         }
         if row.deleting != view.has(&keys::deletion(&name, ""))? {
-            broken.push(format!("the deletion of {name} is not listed"));
+            violations.push(format!("the deletion of {name} is not listed"));
         }
     }
     for name in counted.keys() {
-        broken.push(format!("repository {name} has rows but no row of its own"));
+        violations.push(format!("repository {name} has rows but no row of its own"));
     }
     Ok(())
 }
 
 /// Checks that the account and robot counts are exact, and that each signing key belongs to a
 /// different current member.
-fn check_credentials<V: View + ?Sized>(view: &V, broken: &mut Vec<String>) -> Result<(), Fault> {
+fn check_credentials<V: View + ?Sized>(
+    view: &V,
+    violations: &mut Vec<String>,
+) -> Result<(), Fault> {
     let accounts = all::<_, state::Account>(view, keys::Table::Accounts)?.len() as u64;
     let count = view
         .row(&keys::accounts::count())?
         .unwrap_or_default()
         .value;
     if accounts != count {
-        broken.push(format!(
+        violations.push(format!(
             "{accounts} accounts exist, but the count is {count}"
         ));
     }
     let robots = all::<_, state::Robot>(view, keys::Table::Robots)?.len() as u64;
     let count = view.row(&keys::robot_count())?.unwrap_or_default().value;
     if robots != count {
-        broken.push(format!("{robots} robots exist, but the count is {count}"));
+        violations.push(format!("{robots} robots exist, but the count is {count}"));
     }
     let mut nodes = BTreeSet::new();
     for (_, key) in all::<_, state::SigningKey>(view, keys::Table::SigningKeys)? {
         let member = view.row(&keys::member(key.node))?;
         if member.is_none_or(|member| member.removed) || !nodes.insert(key.node) {
-            broken.push(format!("node {} has a stale signing key", key.node));
+            violations.push(format!("node {} has a stale signing key", key.node));
         }
     }
     Ok(())

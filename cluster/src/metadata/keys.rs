@@ -15,6 +15,8 @@ use std::marker::PhantomData;
 use roadstead_proto::rpc::metadata::Response;
 use roadstead_proto::rpc::state;
 
+pub use crate::compat::Front;
+
 /// A table of rows of one kind, stored in the column family of its [`home`](Self::home).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[allow(missing_docs, reason = "each table is described where its key is made")]
@@ -231,10 +233,10 @@ impl Table {
 
     /// Returns the key prefix by which existence checks search the table, if any. The storage
     /// engine can build a prefix filter on it.
-    pub fn sought_by(self) -> Option<Front> {
+    pub fn filter_prefix(self) -> Option<FilterPrefix> {
         match self {
-            Self::LinkedIn => Some(Front::One),
-            Self::References | Self::Referrers | Self::TaggedBy => Some(Front::Two),
+            Self::LinkedIn => Some(FilterPrefix::One),
+            Self::References | Self::Referrers | Self::TaggedBy => Some(FilterPrefix::Two),
             _ => None,
         }
     }
@@ -243,12 +245,12 @@ impl Table {
 /// The number of leading text parts in a key prefix.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[allow(missing_docs, reason = "each name says how many")]
-pub enum Front {
+pub enum FilterPrefix {
     One,
     Two,
 }
 
-impl Front {
+impl FilterPrefix {
     /// Returns these leading parts of `key`, including the separator after each. Returns `None` if
     /// the key has too few separators.
     pub fn of(self, key: &[u8]) -> Option<&[u8]> {
@@ -339,7 +341,7 @@ impl<R> Prefix<R> {
 
     /// Returns the start key for a listing that resumes after the name `last`. If `last` is empty,
     /// the listing starts at the beginning.
-    pub fn behind(&self, last: &str) -> Vec<u8> {
+    pub fn start_after(&self, last: &str) -> Vec<u8> {
         match last {
             "" => Vec::new(),
             last => after(&self.at(last)),
@@ -358,7 +360,7 @@ fn join_prefix<const PARTS: usize>(parts: [&str; PARTS]) -> Vec<u8> {
     bytes
 }
 
-fn number_then(number: u64, rest: &[u8]) -> Vec<u8> {
+fn with_number_prefix(number: u64, rest: &[u8]) -> Vec<u8> {
     [&number.to_be_bytes(), rest].concat()
 }
 
@@ -556,7 +558,7 @@ pub fn uploads() -> Prefix<state::Upload> {
 
 /// Returns the queue key of an unreferenced link, ordered by the end of its hold.
 pub fn candidate(eligible_at_ms: u64, repository: &str, digest: &str) -> Key<state::Presence> {
-    let bytes = number_then(eligible_at_ms, &join([repository, digest]));
+    let bytes = with_number_prefix(eligible_at_ms, &join([repository, digest]));
     Key::new(Table::Candidates, bytes)
 }
 
@@ -568,7 +570,7 @@ pub fn candidates() -> Prefix<state::Presence> {
 /// Returns the queue key of a manifest that no tag or index holds, ordered by when it became
 /// unheld. The row is absent while the collector knows that a subject holds the manifest.
 pub fn unheld(since_ms: u64, repository: &str, digest: &str) -> Key<state::Presence> {
-    let bytes = number_then(since_ms, &join([repository, digest]));
+    let bytes = with_number_prefix(since_ms, &join([repository, digest]));
     Key::new(Table::Unheld, bytes)
 }
 
@@ -581,7 +583,7 @@ pub fn all_unheld() -> Prefix<state::Presence> {
 pub fn reclaimable(since_ms: u64, object_key: &str) -> Key<state::Presence> {
     Key::new(
         Table::Reclaimable,
-        number_then(since_ms, object_key.as_bytes()),
+        with_number_prefix(since_ms, object_key.as_bytes()),
     )
 }
 
@@ -724,7 +726,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn rows_of_one_repository_lie_together() {
+    fn rows_of_one_repository_are_contiguous() {
         let prefix = tags("a/b");
         assert!(tag("a/b", "x").bytes().starts_with(prefix.bytes()));
         assert!(!tag("a/bc", "x").bytes().starts_with(prefix.bytes()));
@@ -734,7 +736,7 @@ mod tests {
     }
 
     #[test]
-    fn bodies_lie_between_the_tags_of_their_repository_and_the_next() {
+    fn bodies_sort_between_their_repositorys_tags_and_the_next() {
         let body = manifest_body("a", "sha256:m");
         assert!(tag("a", "z").bytes() < body.bytes());
         // No character of a name sorts before `-`.
@@ -742,14 +744,20 @@ mod tests {
     }
 
     #[test]
-    fn the_front_of_a_key_ends_with_a_separator() {
+    fn a_filter_prefix_ends_with_a_separator() {
         let reference = reference("r", "c", "m");
         let prefix = references("r", "c");
-        assert_eq!(Front::Two.of(reference.bytes()), Some(prefix.bytes()));
-        assert_eq!(Front::Two.of(prefix.bytes()), Some(prefix.bytes()));
-        assert_eq!(Front::One.of(prefix.bytes()), Some(b"r\0".as_slice()));
-        assert_eq!(Front::Two.of(links("r").bytes()), None);
-        assert_eq!(Front::One.of(b""), None);
+        assert_eq!(
+            FilterPrefix::Two.of(reference.bytes()),
+            Some(prefix.bytes())
+        );
+        assert_eq!(FilterPrefix::Two.of(prefix.bytes()), Some(prefix.bytes()));
+        assert_eq!(
+            FilterPrefix::One.of(prefix.bytes()),
+            Some(b"r\0".as_slice())
+        );
+        assert_eq!(FilterPrefix::Two.of(links("r").bytes()), None);
+        assert_eq!(FilterPrefix::One.of(b""), None);
     }
 
     #[test]

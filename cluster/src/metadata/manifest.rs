@@ -13,7 +13,7 @@ use super::apply::Moment;
 use super::events::event;
 use super::hold::{renew, repository_or_new, retain};
 use super::read::{self, is_deleting};
-use super::refusal::{done, refuse, refuse_naming};
+use super::refusal::{done, refuse, refuse_with_details};
 use super::transaction::Transaction;
 use super::view::{Fault, View, ViewExt};
 use super::{activity, immutability, keys, policy, removed, usage};
@@ -50,7 +50,7 @@ pub(super) fn put<V: View + ?Sized>(
     }
     let missing = missing_contents(transaction, moment, put)?;
     if !missing.is_empty() {
-        return Ok(refuse_naming(Reason::BlobUnknown, missing));
+        return Ok(refuse_with_details(Reason::BlobUnknown, missing));
     }
     let mut uncounted = Vec::new();
     if is_tracked {
@@ -202,7 +202,7 @@ fn missing_contents<V: View + ?Sized>(
         {
             continue;
         }
-        let is_there = if content.is_manifest {
+        let exists = if content.is_manifest {
             let row = transaction.row(&keys::manifest(repository, digest))?;
             row.is_some_and(|row| !row.deleting)
         } else {
@@ -211,7 +211,7 @@ fn missing_contents<V: View + ?Sized>(
                     .row(&keys::blob(digest))?
                     .is_some_and(|blob| !blob.damaged)
         };
-        if !is_there {
+        if !exists {
             missing.push(content.digest.clone());
         }
     }
@@ -263,7 +263,7 @@ fn store<V: View + ?Sized>(
             &keys::reference(repository, &content.digest, digest),
             &Presence {},
         );
-        settle(transaction, moment, repository, &content.digest)?;
+        update_unheld(transaction, moment, repository, &content.digest)?;
     }
     Ok(row)
 }
@@ -291,13 +291,13 @@ fn set_tag<V: View + ?Sized>(
         return Ok(true);
     };
     if former.digest != digest {
-        let_go(transaction, moment, repository, &former.digest, tag)?;
+        detach_tag(transaction, moment, repository, &former.digest, tag)?;
     }
     Ok(false)
 }
 
 /// Removes the reverse index entry of a tag. The manifest becomes unheld if nothing else holds it.
-fn let_go<V: View + ?Sized>(
+fn detach_tag<V: View + ?Sized>(
     transaction: &mut Transaction<'_, V>,
     moment: Moment,
     repository: &str,
@@ -309,7 +309,7 @@ fn let_go<V: View + ?Sized>(
     if transaction.any_left(&keys::tags_of(repository, digest), &pointer)? {
         return Ok(());
     }
-    settle(transaction, moment, repository, digest)
+    update_unheld(transaction, moment, repository, digest)
 }
 
 /// Removes a tag. The manifest remains, and becomes unheld if nothing else holds it.
@@ -333,7 +333,7 @@ pub(super) fn remove_tag<V: View + ?Sized>(
         ))
     })?;
     transaction.put(&keys::repository(repository), &counters);
-    let_go(transaction, moment, repository, digest, tag)
+    detach_tag(transaction, moment, repository, digest, tag)
 }
 
 /// Returns whether a tag points to the manifest or an index contains it.
@@ -347,7 +347,7 @@ fn is_held<V: View + ?Sized>(
 }
 
 /// Updates `unheld_since_ms` to match whether the manifest is held.
-pub(super) fn settle<V: View + ?Sized>(
+pub(super) fn update_unheld<V: View + ?Sized>(
     transaction: &mut Transaction<'_, V>,
     moment: Moment,
     repository: &str,
@@ -453,7 +453,7 @@ pub(super) fn remove<V: View + ?Sized>(
         usage::release(transaction, repository, content)?;
         // A new hold begins when the last referencing manifest is removed.
         renew(transaction, moment, repository, content)?;
-        settle(transaction, moment, repository, content)?;
+        update_unheld(transaction, moment, repository, content)?;
     }
     transaction.delete(&contents);
     let mut counters = repository_or_new(transaction, moment, repository)?;

@@ -9,29 +9,29 @@ use roadstead_proto::rpc::metadata::{
 use roadstead_proto::rpc::state::{Member, Settings};
 
 use super::apply::Moment;
-use super::refusal::{answer, done, refuse};
+use super::refusal::{done, refuse, respond};
 use super::transaction::Transaction;
 use super::view::{Fault, View, ViewExt};
 use super::{keys, policy, read, signing_key, usage};
 
 /// The ID of the node that bootstraps a cluster.
-const FOUNDER: u64 = 1;
+const BOOTSTRAP_NODE_ID: u64 = 1;
 
 /// Bootstraps the cluster. This is the first command; a repeat with the same cluster ID is a retry.
-pub(super) fn found<V: View + ?Sized>(
+pub(super) fn bootstrap<V: View + ?Sized>(
     transaction: &mut Transaction<'_, V>,
-    found: &FoundCluster,
+    bootstrap: &FoundCluster,
 ) -> Result<Response, Fault> {
     match transaction.row(&keys::settings())? {
-        Some(settings) if settings.cluster_id == found.cluster_id => Ok(done()),
+        Some(settings) if settings.cluster_id == bootstrap.cluster_id => Ok(done()),
         Some(_) => Ok(refuse(Reason::IdentityMismatch)),
         None => {
             let settings = Settings {
-                cluster_id: found.cluster_id.clone(),
+                cluster_id: bootstrap.cluster_id.clone(),
                 incarnation: 1,
                 marker_written: false,
-                feature_level: found.feature_level,
-                grace_ms: found.grace_ms,
+                feature_level: bootstrap.feature_level,
+                grace_ms: bootstrap.grace_ms,
                 ..Settings::default()
             };
             transaction.put(&keys::settings(), &settings);
@@ -52,13 +52,13 @@ pub(super) fn admit_node<V: View + ?Sized>(
     if admit.feature_level_max < level {
         return Ok(refuse(Reason::FeatureLevel));
     }
-    let mut highest = FOUNDER;
+    let mut highest = BOOTSTRAP_NODE_ID;
     for (node, member) in read::members(transaction)? {
         if member.instance == admit.instance {
             return Ok(if member.removed {
                 refuse(Reason::IdentityMismatch)
             } else {
-                answer(Outcome::Admitted(Admitted { node }))
+                respond(Outcome::Admitted(Admitted { node }))
             });
         }
         if !member.removed && member.address == admit.address {
@@ -77,7 +77,7 @@ pub(super) fn admit_node<V: View + ?Sized>(
         ..Member::default()
     };
     transaction.put(&keys::member(node), &member);
-    Ok(answer(Outcome::Admitted(Admitted { node })))
+    Ok(respond(Outcome::Admitted(Admitted { node })))
 }
 
 /// Marks a member as removed. From then on, commands with its origin are refused, no peer responds
@@ -170,8 +170,8 @@ pub(super) fn start_node<V: View + ?Sized>(
     }
     let key = keys::member(start.node);
     let former = transaction.row(&key)?;
-    let is_another = |former: &Member| former.removed || former.instance != start.instance;
-    if former.as_ref().is_some_and(is_another) {
+    let is_mismatch = |former: &Member| former.removed || former.instance != start.instance;
+    if former.as_ref().is_some_and(is_mismatch) {
         return Ok(refuse(Reason::IdentityMismatch));
     }
     let former = former.unwrap_or_default();
@@ -188,7 +188,7 @@ pub(super) fn start_node<V: View + ?Sized>(
         dropped_serial: former.dropped_serial,
     };
     transaction.put(&key, &member);
-    Ok(answer(Outcome::Started(Started { boot })))
+    Ok(respond(Outcome::Started(Started { boot })))
 }
 
 /// Records that the marker was written. From then on, a missing marker raises an alarm.

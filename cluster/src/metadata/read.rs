@@ -41,7 +41,7 @@ pub struct Page<T> {
 impl<T> Page<T> {
     /// Truncates `items` to `limit`. The caller fetches one extra item to reveal whether more
     /// follow.
-    fn cut(mut items: Vec<T>, limit: usize) -> Self {
+    fn truncated(mut items: Vec<T>, limit: usize) -> Self {
         let has_more = items.len() > limit;
         items.truncate(limit);
         Self { items, has_more }
@@ -75,7 +75,7 @@ pub fn repositories<V: View + ?Sized>(
         let present = rows.into_iter().filter(|(_, row)| !row.deleting);
         names.extend(present.map(|(key, _)| keys::last_part(&key)));
         if is_last || names.len() > limit {
-            return Ok(Page::cut(names, limit));
+            return Ok(Page::truncated(names, limit));
         }
     }
 }
@@ -105,7 +105,7 @@ pub fn tags<V: View + ?Sized>(
         return Ok(None);
     }
     let tags = found.iter().map(|key| keys::last_part(key)).collect();
-    Ok(Some(Page::cut(tags, limit)))
+    Ok(Some(Page::truncated(tags, limit)))
 }
 
 /// Returns a tag whose manifest can be pulled. The row includes the manifest's media type and size,
@@ -213,7 +213,7 @@ pub fn referrers<V: View + ?Sized>(
             }
         }
         if is_last || items.len() > limit {
-            return Ok(Page::cut(items, limit));
+            return Ok(Page::truncated(items, limit));
         }
     }
 }
@@ -292,12 +292,12 @@ pub fn robots<V: View + ?Sized>(
     limit: usize,
 ) -> Result<Page<(String, Robot)>, Fault> {
     let prefix = keys::robots();
-    let from = prefix.behind(last.unwrap_or_default());
+    let from = prefix.start_after(last.unwrap_or_default());
     let rows = view.rows(&prefix, &from, limit.saturating_add(1))?;
     let named = rows
         .into_iter()
         .map(|(key, robot)| (keys::last_part(&key), robot));
-    Ok(Page::cut(named.collect(), limit))
+    Ok(Page::truncated(named.collect(), limit))
 }
 
 /// Returns the token-signing public key of a current member.

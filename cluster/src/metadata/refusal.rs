@@ -9,22 +9,22 @@ const TYPED_QUOTA_LEVEL: u64 = 3;
 
 /// Builds the response to a command that succeeded.
 pub(super) fn done() -> Response {
-    answer(Outcome::Done(Done {}))
+    respond(Outcome::Done(Done {}))
 }
 
 /// Builds the response to a deletion step, which reports whether another step is needed.
 pub(super) fn deletion(is_finished: bool) -> Response {
-    answer(Outcome::Deletion(Deletion { is_finished }))
+    respond(Outcome::Deletion(Deletion { is_finished }))
 }
 
 /// Builds a refusal without details.
 pub(super) fn refuse(reason: Reason) -> Response {
-    refuse_naming(reason, Vec::new())
+    refuse_with_details(reason, Vec::new())
 }
 
 /// Builds a refusal that lists the digests or other values that caused it.
-pub(super) fn refuse_naming(reason: Reason, digests: Vec<String>) -> Response {
-    answer(Outcome::Refusal(Refusal {
+pub(super) fn refuse_with_details(reason: Reason, digests: Vec<String>) -> Response {
+    respond(Outcome::Refusal(Refusal {
         reason: reason.into(),
         digests,
         quota: None,
@@ -38,9 +38,9 @@ pub(super) fn refuse_quota(excess: QuotaExcess, level: u64) -> Response {
         let numbers = [excess.used_bytes, excess.limit_bytes, excess.added_bytes];
         let mut details = vec![excess.prefix];
         details.extend(numbers.map(|bytes| bytes.to_string()));
-        return refuse_naming(Reason::QuotaExceeded, details);
+        return refuse_with_details(Reason::QuotaExceeded, details);
     }
-    answer(Outcome::Refusal(Refusal {
+    respond(Outcome::Refusal(Refusal {
         reason: Reason::QuotaExceeded.into(),
         digests: Vec::new(),
         quota: Some(excess),
@@ -48,7 +48,7 @@ pub(super) fn refuse_quota(excess: QuotaExcess, level: u64) -> Response {
 }
 
 /// Builds a response with any outcome.
-pub(super) fn answer(outcome: Outcome) -> Response {
+pub(super) fn respond(outcome: Outcome) -> Response {
     Response {
         outcome: Some(outcome),
     }

@@ -69,7 +69,7 @@ fn remove_tags<V: View + ?Sized>(
     last: &mut String,
 ) -> Result<bool, Fault> {
     let tags = keys::tags(repository);
-    for (key, row) in transaction.rows(&tags, &tags.behind(last), TAGS_PER_DELETION_STEP)? {
+    for (key, row) in transaction.rows(&tags, &tags.start_after(last), TAGS_PER_DELETION_STEP)? {
         *last = keys::last_part(&key);
         remove_tag(transaction, moment, repository, last, &row.digest)?;
     }
@@ -85,7 +85,7 @@ fn remove_manifests<V: View + ?Sized>(
     last: &mut String,
 ) -> Result<bool, Fault> {
     let manifests = keys::manifests(repository);
-    let from = manifests.behind(last);
+    let from = manifests.start_after(last);
     let mut contents = 0;
     for key in transaction.keys(&manifests, &from, MANIFESTS_PER_DELETION_STEP)? {
         *last = keys::last_part(&key);
@@ -130,7 +130,9 @@ fn remove_links<V: View + ?Sized>(
     last: &mut String,
 ) -> Result<bool, Fault> {
     let links = keys::links(repository);
-    for (key, link) in transaction.rows(&links, &links.behind(last), LINKS_PER_DELETION_STEP)? {
+    for (key, link) in
+        transaction.rows(&links, &links.start_after(last), LINKS_PER_DELETION_STEP)?
+    {
         *last = keys::last_part(&key);
         removed::note(transaction, moment, repository, last)?;
         unlink(transaction, moment, repository, last, &link)?;

@@ -29,7 +29,7 @@ pub(super) fn admit<V: View + ?Sized>(
     }
     let before = member.clone();
     member.lowest_serial = member.lowest_serial.max(origin.lowest_outstanding);
-    drop_answered(transaction, origin.node, &mut member)?;
+    drop_obsolete_responses(transaction, origin.node, &mut member)?;
     if member != before {
         transaction.put(&key, &member);
     }
@@ -58,7 +58,7 @@ const FIRST_SERIAL: u64 = 1;
 /// Drops a bounded number of the node's responses that can no longer be requested. Responses of
 /// earlier boots come first, and are found by a scan that resumes where the previous one ended.
 /// Responses of the current boot are then deleted by serial, without checking that they exist.
-fn drop_answered<V: View + ?Sized>(
+fn drop_obsolete_responses<V: View + ?Sized>(
     transaction: &mut Transaction<'_, V>,
     node: u64,
     member: &mut Member,
@@ -83,10 +83,10 @@ fn drop_answered<V: View + ?Sized>(
         }
         (member.dropped_boot, member.dropped_serial) = (member.boot, FIRST_SERIAL);
     }
-    let some = member
+    let batch_end = member
         .dropped_serial
         .saturating_add(REQUESTS_DROPPED_MAX as u64);
-    let end = member.lowest_serial.min(some);
+    let end = member.lowest_serial.min(batch_end);
     for serial in member.dropped_serial..end {
         transaction.delete(&keys::request(node, member.boot, serial));
     }

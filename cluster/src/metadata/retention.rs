@@ -5,8 +5,8 @@ use roadstead_proto::rpc::metadata::{ApplyRetention, Removal, Response};
 use roadstead_proto::rpc::policy::RetentionTotals;
 
 use super::apply::Moment;
-use super::collection::has_living_subject;
-use super::refusal::answer;
+use super::collection::has_live_subject;
+use super::refusal::respond;
 use super::transaction::Transaction;
 use super::view::{Fault, View, ViewExt};
 use super::{activity, deletion, keys, manifest, policy, read, removed};
@@ -52,7 +52,7 @@ pub(super) fn apply<V: View + ?Sized>(
 ) -> Result<Response, Fault> {
     let mut totals = RetentionTotals::default();
     if plan.revision != policy::revision(transaction)? {
-        return Ok(answer(Outcome::Removed(totals)));
+        return Ok(respond(Outcome::Removed(totals)));
     }
     removed::trim(transaction, moment)?;
     let repository = &plan.repository;
@@ -72,14 +72,14 @@ pub(super) fn apply<V: View + ?Sized>(
             // Delete only manifests that this command made unheld. Any other has changed since the
             // plan was made.
             && row.unheld_since_ms == Some(moment.now_ms)
-            && !has_living_subject(transaction, repository, &row)?
+            && !has_live_subject(transaction, repository, &row)?
         {
             removed::note(transaction, moment, repository, digest)?;
             deletion::begin(transaction, moment, repository, digest, row)?;
             totals.manifests += 1;
         }
     }
-    Ok(answer(Outcome::Removed(totals)))
+    Ok(respond(Outcome::Removed(totals)))
 }
 
 fn is_still_expired<V: View + ?Sized>(
@@ -95,7 +95,7 @@ fn is_still_expired<V: View + ?Sized>(
         if !is_alias(&removal.tag, &removal.digest)
             || view.keys(&tags, &[], 2)?.len() > 1
             || view.any(&keys::references(repository, &subject))?
-            || has_living_subject(view, repository, &row)?
+            || has_live_subject(view, repository, &row)?
         {
             return Ok(false);
         }

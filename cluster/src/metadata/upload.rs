@@ -19,7 +19,7 @@ use super::events::event;
 use super::hold::{link, reclaim, renew};
 use super::limits::{COMMITTED_FOR_MS, COMMITTED_SWEPT_MAX};
 use super::read::is_deleting;
-use super::refusal::{answer, done, refuse, refuse_naming};
+use super::refusal::{done, refuse, refuse_with_details, respond};
 use super::transaction::Transaction;
 use super::view::{Fault, View, ViewExt};
 use super::{Table, import, keys, usage};
@@ -49,7 +49,7 @@ fn put_uploading<V: View + ?Sized>(
 }
 
 /// Reclaims the object that the upload used before a takeover, if there is one.
-fn let_go_of_former<V: View + ?Sized>(
+fn reclaim_former_key<V: View + ?Sized>(
     transaction: &mut Transaction<'_, V>,
     moment: Moment,
     row: &mut Upload,
@@ -110,7 +110,7 @@ pub(super) fn checkpoint<V: View + ?Sized>(
     if at.offset < row.offset {
         return Ok(refuse(Reason::OffsetBehind));
     }
-    let_go_of_former(transaction, moment, &mut row);
+    reclaim_former_key(transaction, moment, &mut row);
     row.offset = at.offset;
     row.hash_state = at.hash_state.clone();
     row.checkpoint = at.checkpoint.clone();
@@ -189,7 +189,7 @@ pub(super) fn claim<V: View + ?Sized>(
 }
 
 fn claimed(row: Upload) -> Response {
-    answer(Outcome::Claimed(Claimed { upload: Some(row) }))
+    respond(Outcome::Claimed(Claimed { upload: Some(row) }))
 }
 
 /// Commits a complete upload with a verified digest, and links the blob into the repository.
@@ -201,7 +201,7 @@ pub(super) fn commit<V: View + ?Sized>(
     let mut row = match current(transaction, &commit.upload, commit.epoch)? {
         Ok(row) => row,
         Err(refusal) => {
-            return Ok(remembered(transaction, moment, commit)?.unwrap_or(refusal));
+            return Ok(replay_commit(transaction, moment, commit)?.unwrap_or(refusal));
         }
     };
     if is_deleting(transaction, &row.repository)? {
@@ -213,7 +213,7 @@ pub(super) fn commit<V: View + ?Sized>(
         end(transaction, moment, &commit.upload, row);
         return Ok(refusal);
     }
-    let_go_of_former(transaction, moment, &mut row);
+    reclaim_former_key(transaction, moment, &mut row);
     let stored = transaction.row(&keys::blob(&commit.digest))?;
     if stored.as_ref().is_some_and(|blob| !blob.damaged) {
         reclaim(
@@ -264,7 +264,7 @@ pub(super) fn commit<V: View + ?Sized>(
 
 /// Returns the response to a repeated commit, which succeeds as long as the link exists. Returns
 /// `None` if there is no matching, unexpired record of the commit.
-fn remembered<V: View + ?Sized>(
+fn replay_commit<V: View + ?Sized>(
     transaction: &mut Transaction<'_, V>,
     moment: Moment,
     commit: &CommitUpload,
@@ -278,7 +278,7 @@ fn remembered<V: View + ?Sized>(
     }
     let is_linked = !is_deleting(transaction, &row.repository)?
         && renew(transaction, moment, &row.repository, &commit.digest)?;
-    let unknown = || refuse_naming(Reason::BlobUnknown, vec![commit.digest.clone()]);
+    let unknown = || refuse_with_details(Reason::BlobUnknown, vec![commit.digest.clone()]);
     Ok(Some(if is_linked { done() } else { unknown() }))
 }
 
@@ -334,7 +334,7 @@ pub(super) fn end<V: View + ?Sized>(
         let checkpoint = row.checkpoint.clone();
         reclaim(transaction, moment, &row.object_key, checkpoint, row.offset);
     } else {
-        let_go_of_former(transaction, moment, &mut row);
+        reclaim_former_key(transaction, moment, &mut row);
         reclaim(transaction, moment, &row.object_key, Bytes::new(), 0);
     }
     transaction.delete(&keys::upload(upload));

@@ -97,13 +97,13 @@ pub trait ViewExt: View {
     /// Deleting rows in key order leaves tombstones that a scan from the start must skip, so this
     /// first searches from `removed` onward.
     fn any_left<R>(&self, prefix: &Prefix<R>, removed: &Key<R>) -> Result<bool, Fault> {
-        let behind = self.scan(prefix.table(), prefix.bytes(), removed.bytes(), 1)?;
-        Ok(!behind.is_empty() || self.any(prefix)?)
+        let following = self.scan(prefix.table(), prefix.bytes(), removed.bytes(), 1)?;
+        Ok(!following.is_empty() || self.any(prefix)?)
     }
 
     /// Returns whether any key begins with `prefix` and has a remainder that sorts after `last`.
     fn any_behind<R>(&self, prefix: &Prefix<R>, last: &str) -> Result<bool, Fault> {
-        Ok(!self.keys(prefix, &prefix.behind(last), 1)?.is_empty())
+        Ok(!self.keys(prefix, &prefix.start_after(last), 1)?.is_empty())
     }
 
     /// Returns at most `limit` keys that begin with `prefix` and are at least `from`.

@@ -72,10 +72,10 @@ fn client(address: &str, local: &LocalNode) -> Result<PeerClient<Channel>, Statu
 
 async fn with_timeout<T>(
     limit: Duration,
-    answer: impl Future<Output = Result<tonic::Response<T>, Status>>,
+    response: impl Future<Output = Result<tonic::Response<T>, Status>>,
 ) -> Result<T, Status> {
-    match timeout(limit, answer).await {
-        Ok(answer) => Ok(answer?.into_inner()),
+    match timeout(limit, response).await {
+        Ok(response) => Ok(response?.into_inner()),
         Err(_elapsed) => Err(Status::deadline_exceeded(format!(
             "no response within {limit:?}"
         ))),
@@ -148,10 +148,10 @@ impl Calls {
     async fn await_response<T>(
         &self,
         limit: Duration,
-        answer: impl Future<Output = Result<tonic::Response<T>, Status>>,
+        response: impl Future<Output = Result<tonic::Response<T>, Status>>,
     ) -> Result<T, Status> {
-        let answer = with_timeout(limit, answer).await;
-        answer.inspect_err(|status| self.local.check_exclusion(status))
+        let response = with_timeout(limit, response).await;
+        response.inspect_err(|status| self.local.check_exclusion(status))
     }
 
     pub(crate) async fn propose(
@@ -164,9 +164,9 @@ impl Calls {
         let command = Some(command);
         let mut request = self.local.addressed(ProposeRequest { command }, &side);
         let span = Span::client("raft forward", request.metadata_mut());
-        let answer = span.end(self.await_response(limit, client.propose(request)).await)?;
+        let response = span.end(self.await_response(limit, client.propose(request)).await)?;
         let absent = || Status::internal("the leader sent an empty response");
-        answer.response.ok_or_else(absent)
+        response.response.ok_or_else(absent)
     }
 
     /// Like [`Self::propose`], but shares a call with concurrent proposals and carries no trace.

@@ -98,11 +98,11 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn falls_back_to_cached_addresses_while_dns_is_down() {
         let address = |port: u16| vec![SocketAddr::from(([127, 0, 0, 1], port))];
-        let answer = |port| future::ready(Ok(address(port)));
+        let response = |port| future::ready(Ok(address(port)));
         let refusal = || future::ready(Err(io::ErrorKind::NotFound.into()));
         let ask = async |lookup| resolve_cached("a:1".to_owned(), lookup).await.unwrap();
-        assert_eq!(ask(answer(1)).await, address(1));
-        assert_eq!(ask(answer(2)).await, address(2));
+        assert_eq!(ask(response(1)).await, address(1));
+        assert_eq!(ask(response(2)).await, address(2));
         let deadline = Instant::now() + Duration::from_secs(5);
         let late = async move {
             sleep_until(deadline).await;
@@ -113,7 +113,7 @@ mod tests {
             address(2)
         );
         // No second lookup starts while the first is in flight.
-        assert_eq!(ask(answer(4)).await, address(2));
+        assert_eq!(ask(response(4)).await, address(2));
         sleep_until(deadline + Duration::from_secs(1)).await;
         assert_eq!(ask(refusal()).await, address(3), "the late answer counts");
         assert!(resolve_cached("b:1".to_owned(), refusal()).await.is_err());

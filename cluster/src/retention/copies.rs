@@ -48,7 +48,7 @@ pub fn has_expired(
     }
     let (tags, mut last, mut newer) = (keys::tags(repository), String::new(), 0);
     while newer < rule.keep_last {
-        let page = view.rows(&tags, &tags.behind(&last), ROWS_PER_SCAN)?;
+        let page = view.rows(&tags, &tags.start_after(&last), ROWS_PER_SCAN)?;
         if page.is_empty() {
             return Ok(false);
         }

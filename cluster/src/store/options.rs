@@ -12,7 +12,7 @@ use crate::limits::{
     TAGS_BLOCK_BYTES, WRITE_AHEAD_BYTES,
 };
 use crate::metadata::Table;
-use crate::metadata::keys::{Front, first_parts};
+use crate::metadata::keys::{FilterPrefix, first_parts};
 
 /// RocksDB's default column family. It is empty, but it is opened with the same options as the
 /// others: RocksDB preallocates the write-ahead log based on the largest write buffer, and the
@@ -46,7 +46,7 @@ pub(crate) fn state_memtables() -> WriteBufferManager {
 /// prefix, its Bloom filters contain prefixes instead of whole keys. `None` is a column family that
 /// the state machine does not use.
 pub(crate) fn state_table(cache: &Cache, of: Option<Table>) -> Options {
-    let sought_by = of.and_then(Table::sought_by);
+    let sought_by = of.and_then(Table::filter_prefix);
     let mut blocks = blocks(cache);
     if of == Some(Table::Tags) {
         blocks.set_block_size(TAGS_BLOCK_BYTES);
@@ -73,8 +73,8 @@ pub(crate) fn state_table(cache: &Cache, of: Option<Table>) -> Options {
         // A new function needs a new name, and files with the old name are then read without their
         // filters.
         options.set_prefix_extractor(match front {
-            Front::One => extractor::<1>("first-part"),
-            Front::Two => extractor::<2>("first-two-parts"),
+            FilterPrefix::One => extractor::<1>("first-part"),
+            FilterPrefix::Two => extractor::<2>("first-two-parts"),
         });
     }
     options

@@ -435,7 +435,7 @@ impl Generation {
             at.set_iterate_upper_bound(end);
         }
         // The prefix filter is valid only if all keys in the scan share a complete filter prefix.
-        let front = table.sought_by().and_then(|front| front.of(prefix));
+        let front = table.filter_prefix().and_then(|front| front.of(prefix));
         at.set_total_order_seek(front.is_none());
         let family = self.home(table);
         let family = family.map_err(|error| Fault::Read(error.into()))?;

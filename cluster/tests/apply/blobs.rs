@@ -17,7 +17,7 @@ pub(crate) fn mark_deleting(machine: &mut Machine, name: &str) {
 }
 
 #[test]
-fn a_mount_links_the_blob_and_leaves_its_bytes() {
+fn a_mount_links_the_blob_without_copying_it() {
     check(
         "push d in a",
         "@7 mount d from a to b",
@@ -50,7 +50,7 @@ fn mounting_again_renews_the_hold() {
 }
 
 #[test]
-fn a_mount_from_where_the_blob_is_not_is_refused() {
+fn a_mount_from_a_repository_without_the_blob_is_refused() {
     check(
         "push d in a
          push e in b",
@@ -85,7 +85,7 @@ fn a_damaged_blob_is_not_mounted() {
 }
 
 #[test]
-fn a_repository_that_is_being_deleted_takes_and_gives_no_mounts() {
+fn mounts_to_or_from_a_repository_being_deleted_are_refused() {
     let mut machine = Machine::after("push d in a");
     mark_deleting(&mut machine, "b");
     expect![[r#"
@@ -98,7 +98,7 @@ fn a_repository_that_is_being_deleted_takes_and_gives_no_mounts() {
 }
 
 #[test]
-fn a_mount_of_a_blob_that_a_manifest_waits_for_is_no_candidate() {
+fn a_mounted_blob_that_is_already_referenced_is_not_a_candidate() {
     check(
         "push d in a
          put m in b of d?",
@@ -170,7 +170,7 @@ fn a_blob_that_a_manifest_references_cannot_be_deleted() {
 }
 
 #[test]
-fn at_most_ten_of_the_manifests_that_reference_a_blob_are_named() {
+fn a_refused_blob_deletion_lists_at_most_ten_manifests() {
     let mut machine = Machine::after("push d in a");
     for number in 0..12 {
         machine.given(&format!("put m{number:02} in a of d"));
@@ -182,7 +182,7 @@ fn at_most_ten_of_the_manifests_that_reference_a_blob_are_named() {
 }
 
 #[test]
-fn a_blob_can_be_deleted_when_its_manifest_is() {
+fn a_blob_can_be_deleted_after_its_manifest() {
     check(
         "push d in a
          put m in a of d
@@ -219,7 +219,7 @@ fn a_renewed_hold_lasts_twice_the_grace_from_now() {
 }
 
 #[test]
-fn renewing_passes_over_what_is_referenced_and_names_what_is_gone() {
+fn renewal_skips_referenced_content_and_lists_missing_content() {
     check(
         "push d in a
          put m in a of d tags x",
@@ -236,7 +236,7 @@ fn renewing_passes_over_what_is_referenced_and_names_what_is_gone() {
 }
 
 #[test]
-fn renewing_an_unheld_manifest_makes_it_unheld_from_now() {
+fn renewing_an_unheld_manifest_resets_its_age() {
     check(
         "put m in a",
         "@150 renew m in a
@@ -255,7 +255,7 @@ fn renewing_an_unheld_manifest_makes_it_unheld_from_now() {
 }
 
 #[test]
-fn a_changed_grace_counts_for_holds_from_then_on() {
+fn a_changed_grace_period_applies_only_to_later_holds() {
     check(
         "push d in a
          push e in a
@@ -284,7 +284,7 @@ fn a_changed_grace_counts_for_holds_from_then_on() {
 }
 
 #[test]
-fn a_lowered_grace_takes_back_no_hold_that_was_given() {
+fn lowering_the_grace_period_does_not_shorten_existing_holds() {
     check(
         "push d in a
          settings 10",
@@ -302,7 +302,7 @@ fn a_lowered_grace_takes_back_no_hold_that_was_given() {
 }
 
 #[test]
-fn a_blob_is_marked_damaged_only_under_the_key_that_was_found_so() {
+fn marking_a_blob_damaged_requires_its_current_object_key() {
     check(
         "push d in a",
         "damage d at other
@@ -324,7 +324,7 @@ fn a_blob_is_marked_damaged_only_under_the_key_that_was_found_so() {
 }
 
 #[test]
-fn a_mark_is_taken_back_only_under_the_key_that_was_found_right() {
+fn clearing_a_damage_mark_requires_the_current_object_key() {
     check(
         "push d in a
          damage d at k-d-a",
@@ -344,7 +344,7 @@ fn a_mark_is_taken_back_only_under_the_key_that_was_found_right() {
 }
 
 #[test]
-fn a_late_report_of_damage_does_not_hit_the_replacement() {
+fn a_late_damage_report_does_not_affect_the_replacement() {
     check(
         "push d in a
          damage d at k-d-a
@@ -357,7 +357,7 @@ fn a_late_report_of_damage_does_not_hit_the_replacement() {
 }
 
 #[test]
-fn a_damaged_blob_goes_like_any_other() {
+fn a_damaged_blob_is_collected_like_any_other() {
     check(
         "push d in a
          damage d at k-d-a",

@@ -19,7 +19,7 @@ fn a_released_upload_is_resumed_under_its_key() {
 }
 
 #[test]
-fn an_upload_that_was_not_released_goes_on_under_the_fresh_key() {
+fn an_unreleased_upload_continues_under_the_fresh_key() {
     check(
         "begin u in a at k
          checkpoint u 1 5 c5",
@@ -34,7 +34,7 @@ fn an_upload_that_was_not_released_goes_on_under_the_fresh_key() {
 }
 
 #[test]
-fn a_checkpoint_on_the_new_key_lets_the_former_go() {
+fn a_checkpoint_on_the_new_key_reclaims_the_former_key() {
     check(
         "begin u in a at k
          checkpoint u 1 5 c5
@@ -51,7 +51,7 @@ fn a_checkpoint_on_the_new_key_lets_the_former_go() {
 }
 
 #[test]
-fn a_commit_on_the_new_key_lets_the_former_go() {
+fn a_commit_on_the_new_key_reclaims_the_former_key() {
     check(
         "begin u in a at k
          checkpoint u 1 5 c5
@@ -75,7 +75,7 @@ fn a_commit_on_the_new_key_lets_the_former_go() {
 }
 
 #[test]
-fn a_release_of_the_new_key_lets_the_former_go() {
+fn a_release_on_the_new_key_reclaims_the_former_key() {
     check(
         "begin u in a at k
          checkpoint u 1 5 c5
@@ -148,7 +148,7 @@ fn an_upload_that_was_resumed_must_be_released_again() {
 }
 
 #[test]
-fn a_repeated_claim_gets_the_row_as_it_is_now() {
+fn a_repeated_claim_returns_the_current_row() {
     check(
         "begin u in a at k
          claim u 1 by 2.1 at l",
@@ -170,7 +170,7 @@ fn a_repeated_claim_gets_the_row_as_it_is_now() {
 }
 
 #[test]
-fn of_two_claims_the_first_wins() {
+fn the_first_of_two_claims_wins() {
     check(
         "begin u in a at k
          claim u 1 by 2.1 at l",
@@ -232,7 +232,7 @@ fn a_claim_needs_a_key_that_was_never_used() {
 }
 
 #[test]
-fn a_former_owner_can_do_nothing_more() {
+fn commands_from_a_former_owner_are_refused() {
     check(
         "begin u in a at k
          claim u 1 by 2.1 at l
@@ -255,7 +255,7 @@ fn a_former_owner_can_do_nothing_more() {
 }
 
 #[test]
-fn an_epoch_at_the_end_of_numbers_is_refused_like_any_other() {
+fn a_claim_with_the_maximum_epoch_is_refused_without_overflow() {
     check(
         "begin u in a at k",
         &format!("claim u {} by 2.1 at l", u64::MAX),

@@ -4,13 +4,13 @@ use expect_test::{Expect, expect};
 
 use super::machine::{Machine, check};
 
-fn check_from_nothing(commands: &str, expected: Expect) {
+fn check_from_empty_state(commands: &str, expected: Expect) {
     expected.assert_eq(&Machine::default().steps(commands));
 }
 
 #[test]
-fn founding_writes_the_settings() {
-    check_from_nothing(
+fn bootstrap_writes_the_settings() {
+    check_from_empty_state(
         "found x 100 1",
         expect![[r#"
         done
@@ -20,7 +20,7 @@ fn founding_writes_the_settings() {
 }
 
 #[test]
-fn founding_again_is_a_retry_and_changes_nothing() {
+fn a_repeated_bootstrap_changes_nothing() {
     check(
         "settings 7",
         "found cluster 100 2",
@@ -31,7 +31,7 @@ fn founding_again_is_a_retry_and_changes_nothing() {
 }
 
 #[test]
-fn another_cluster_cannot_be_founded_over_this_one() {
+fn a_bootstrap_with_another_cluster_id_is_refused() {
     check(
         "",
         "found other 100 1",
@@ -43,7 +43,7 @@ fn another_cluster_cannot_be_founded_over_this_one() {
 
 #[test]
 fn every_start_of_a_node_is_a_new_boot() {
-    check_from_nothing(
+    check_from_empty_state(
         "found x 100 1
          start 7 i
          start 7 i 3
@@ -66,8 +66,8 @@ fn every_start_of_a_node_is_a_new_boot() {
 }
 
 #[test]
-fn a_node_is_admitted_once_under_an_id_that_none_has_had() {
-    check_from_nothing(
+fn a_node_is_admitted_once_with_an_unused_id() {
+    check_from_empty_state(
         "found x 100 2
          start 1 i 2
          admit j host2 2
@@ -138,8 +138,8 @@ fn a_binary_below_the_feature_level_cannot_start() {
 }
 
 #[test]
-fn a_removed_node_cannot_start_or_ask_and_its_address_is_free() {
-    check_from_nothing(
+fn a_removed_node_is_refused_and_its_address_can_be_reused() {
+    check_from_empty_state(
         "found x 100 1
          start 1 i
          admit j host2
@@ -188,7 +188,7 @@ fn a_removed_node_cannot_start_or_ask_and_its_address_is_free() {
 }
 
 #[test]
-fn a_restore_begins_a_new_life_without_the_former_members() {
+fn a_restore_starts_a_new_incarnation_without_the_old_members() {
     check(
         "start 2 instance2",
         "restore other 2 9 r
@@ -270,7 +270,7 @@ fn the_marker_is_confirmed_for_this_cluster_and_incarnation_only() {
 }
 
 #[test]
-fn settings_change_what_is_named_and_nothing_else() {
+fn only_the_specified_settings_change() {
     check(
         "",
         "settings
@@ -307,7 +307,7 @@ fn settings_change_what_is_named_and_nothing_else() {
 
 /// A command from a former leader may arrive late.
 #[test]
-fn heartbeats_never_go_back() {
+fn the_divergence_counter_never_decreases() {
     check(
         "",
         "settings heartbeat 5 outrun yes
@@ -330,7 +330,7 @@ fn heartbeats_never_go_back() {
 }
 
 #[test]
-fn the_feature_level_rises_only_as_far_as_every_member_can_follow() {
+fn raising_the_feature_level_requires_support_from_every_member() {
     check(
         "start 1 instance1 3
          start 2 instance2 2",

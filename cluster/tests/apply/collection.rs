@@ -5,7 +5,7 @@ use expect_test::expect;
 use super::machine::check;
 
 #[test]
-fn a_link_is_condemned_when_its_hold_is_over_and_not_before() {
+fn a_link_is_condemned_only_after_its_hold_expires() {
     check(
         "@0 push d in a",
         "@199 condemn a/d
@@ -75,7 +75,7 @@ fn a_link_whose_hold_was_renewed_meanwhile_stays() {
 }
 
 #[test]
-fn a_link_that_a_manifest_references_stays_whatever_its_hold() {
+fn a_referenced_link_is_kept_after_its_hold_expires() {
     check(
         "@0 push d in a
          put m in a of d",
@@ -88,7 +88,7 @@ fn a_link_that_a_manifest_references_stays_whatever_its_hold() {
 }
 
 #[test]
-fn a_new_hold_begins_when_the_last_manifest_goes() {
+fn a_new_hold_begins_when_the_last_manifest_is_deleted() {
     check(
         "@0 push d in a
          put m1 in a of d
@@ -138,7 +138,7 @@ fn a_new_hold_begins_when_the_last_manifest_goes() {
 }
 
 #[test]
-fn condemning_passes_over_what_is_not_there_and_counts_each_link_once() {
+fn condemn_skips_missing_links_and_counts_duplicates_once() {
     check(
         "@0 push d in a
          push e in a",

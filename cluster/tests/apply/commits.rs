@@ -49,7 +49,7 @@ fn a_commit_of_a_stored_digest_reclaims_the_new_object_and_links_the_old() {
 }
 
 #[test]
-fn a_commit_of_a_blob_that_the_repository_holds_renews_its_hold() {
+fn committing_an_already_linked_blob_renews_its_hold() {
     check(
         "push d in a
          begin u in a at k",
@@ -173,7 +173,7 @@ fn a_commit_is_remembered_for_an_hour_of_cluster_time() {
 }
 
 #[test]
-fn a_remembered_commit_whose_link_is_gone_says_so() {
+fn a_repeated_commit_is_refused_if_its_link_was_removed() {
     check(
         "begin u in a at k
          commit u 1 as d in a
@@ -186,7 +186,7 @@ fn a_remembered_commit_whose_link_is_gone_says_so() {
 }
 
 #[test]
-fn a_commit_is_remembered_when_its_blob_came_back_another_way() {
+fn a_repeated_commit_succeeds_if_the_blob_was_linked_again() {
     check(
         "begin u in a at k
          commit u 1 as d in a
@@ -201,7 +201,7 @@ fn a_commit_is_remembered_when_its_blob_came_back_another_way() {
 }
 
 #[test]
-fn a_commit_drops_a_few_expired_memories_and_no_others() {
+fn a_commit_drops_a_few_expired_commit_records_and_no_others() {
     let mut machine = Machine::after("");
     for number in 0..6 {
         machine.given(&format!("push d in r{number}"));

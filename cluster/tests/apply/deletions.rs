@@ -9,7 +9,7 @@ use super::machine::{Machine, check};
 use super::render;
 
 #[test]
-fn a_manifest_goes_with_its_tags_and_lets_its_blobs_go() {
+fn deleting_a_manifest_removes_its_tags_and_releases_its_blobs() {
     check(
         "push d in a
          put m in a of d tags x y
@@ -56,7 +56,7 @@ fn a_blob_that_another_manifest_references_stays_retained() {
 }
 
 #[test]
-fn a_manifest_that_is_not_there_cannot_be_deleted() {
+fn deleting_a_missing_manifest_is_refused() {
     check(
         "put m in a",
         "delete x in a
@@ -71,7 +71,7 @@ fn a_manifest_that_is_not_there_cannot_be_deleted() {
 }
 
 #[test]
-fn a_deletion_that_has_ended_or_never_began_is_finished() {
+fn continuing_a_completed_or_unknown_deletion_reports_finished() {
     check(
         "put m in a
          put n in a tags x
@@ -91,7 +91,7 @@ fn a_deletion_that_has_ended_or_never_began_is_finished() {
 }
 
 /// Returns a state in which a manifest with `count` tags has had one deletion step.
-fn begun(count: usize) -> Machine {
+fn partly_deleted(count: usize) -> Machine {
     let mut machine = Machine::after(&format!(
         "push d in a
          put m in a of d tags t*{count}"
@@ -112,7 +112,7 @@ fn tags(machine: &Machine) -> usize {
 }
 
 #[test]
-fn as_many_tags_as_one_step_removes_go_at_once() {
+fn tags_up_to_the_step_limit_are_removed_in_one_command() {
     let count = TAGS_PER_DELETION_STEP;
     let mut machine = Machine::after(&format!("put m in a tags t*{count}"));
     let response = machine.apply("delete m in a");
@@ -121,8 +121,8 @@ fn as_many_tags_as_one_step_removes_go_at_once() {
 }
 
 #[test]
-fn more_tags_go_in_steps_and_the_manifest_with_the_last() {
-    let mut machine = begun(2 * TAGS_PER_DELETION_STEP + 1);
+fn many_tags_are_removed_in_steps_and_the_manifest_last() {
+    let mut machine = partly_deleted(2 * TAGS_PER_DELETION_STEP + 1);
     assert_eq!(tags(&machine), TAGS_PER_DELETION_STEP + 1);
     let response = machine.apply("continue m in a");
     assert_eq!(render::response(&response), "to be continued");
@@ -148,8 +148,8 @@ fn more_tags_go_in_steps_and_the_manifest_with_the_last() {
 /// A scan from the start has to skip the tombstones of earlier steps, so each step would be slower
 /// than the previous one.
 #[test]
-fn a_step_looks_behind_what_was_removed() {
-    let machine = begun(2 * TAGS_PER_DELETION_STEP + 1);
+fn a_step_resumes_its_scan_after_the_removed_rows() {
+    let machine = partly_deleted(2 * TAGS_PER_DELETION_STEP + 1);
     let searches = machine.searches("continue m in a");
     assert!(
         searches < 10,
@@ -167,7 +167,7 @@ fn a_step_looks_behind_what_was_removed() {
 
 #[test]
 fn a_manifest_that_is_being_deleted_reads_as_absent_and_refuses_writes() {
-    let mut machine = begun(TAGS_PER_DELETION_STEP + 1);
+    let mut machine = partly_deleted(TAGS_PER_DELETION_STEP + 1);
     assert_eq!(read::manifest(&machine.state, "a", "m").unwrap(), None);
     let deletions = read::deletions(&machine.state, 10).unwrap();
     assert_eq!(deletions, [("a".to_owned(), "m".to_owned())]);
@@ -194,8 +194,8 @@ fn a_manifest_that_is_being_deleted_reads_as_absent_and_refuses_writes() {
 }
 
 #[test]
-fn a_tag_can_be_moved_away_or_deleted_while_its_manifest_is_being_deleted() {
-    let mut machine = begun(TAGS_PER_DELETION_STEP + 2);
+fn a_tag_can_be_moved_or_deleted_during_its_manifests_deletion() {
+    let mut machine = partly_deleted(TAGS_PER_DELETION_STEP + 2);
     let text = machine.steps(
         "put other in a tags t256
          untag t257 in a
@@ -237,8 +237,8 @@ fn a_tag_can_be_moved_away_or_deleted_while_its_manifest_is_being_deleted() {
 }
 
 #[test]
-fn an_optional_child_that_is_being_deleted_still_goes() {
-    let mut machine = begun(TAGS_PER_DELETION_STEP + 1);
+fn a_new_index_does_not_stop_the_deletion_of_an_optional_child() {
+    let mut machine = partly_deleted(TAGS_PER_DELETION_STEP + 1);
     let text = machine.steps(
         "put index in a of m*?
          continue m in a",
@@ -271,7 +271,7 @@ fn an_optional_child_that_is_being_deleted_still_goes() {
 
 #[test]
 fn deletions_of_one_digest_in_two_repositories_are_independent() {
-    let mut machine = begun(TAGS_PER_DELETION_STEP + 1);
+    let mut machine = partly_deleted(TAGS_PER_DELETION_STEP + 1);
     machine.given("put m in b");
     assert!(read::manifest(&machine.state, "b", "m").unwrap().is_some());
     machine.given("continue m in a");
@@ -280,8 +280,8 @@ fn deletions_of_one_digest_in_two_repositories_are_independent() {
 }
 
 #[test]
-fn what_is_being_deleted_is_explained_so() {
-    let mut machine = begun(TAGS_PER_DELETION_STEP + 1);
+fn explain_reports_deletions_in_progress() {
+    let mut machine = partly_deleted(TAGS_PER_DELETION_STEP + 1);
     machine.given("put m in b");
     machine.given("put m in c");
     mark_deleting(&mut machine, "c");

@@ -6,7 +6,7 @@ use roadstead_cluster::metadata::limits::TAGS_PER_DELETION_STEP;
 use super::machine::{Machine, check};
 
 #[test]
-fn a_manifest_goes_when_nothing_held_it_for_the_age_and_not_before() {
+fn an_unheld_manifest_expires_only_after_the_configured_age() {
     check(
         "settings untagged 300
          push d in a
@@ -38,7 +38,7 @@ fn a_manifest_goes_when_nothing_held_it_for_the_age_and_not_before() {
 }
 
 #[test]
-fn a_manifest_stays_for_a_hold_however_short_the_age() {
+fn an_unheld_manifest_is_kept_for_at_least_one_hold() {
     check(
         "settings untagged 1
          @10 put m in a",
@@ -103,7 +103,7 @@ fn manifests_stay_without_a_policy_or_an_age() {
 }
 
 #[test]
-fn what_a_tag_or_an_index_holds_stays_whatever_its_age() {
+fn manifests_held_by_a_tag_or_an_index_never_expire() {
     check(
         "settings untagged 300
          put m in a tags x
@@ -118,7 +118,7 @@ fn what_a_tag_or_an_index_holds_stays_whatever_its_age() {
 }
 
 #[test]
-fn what_was_renewed_meanwhile_stays() {
+fn manifests_renewed_since_the_scan_do_not_expire() {
     check(
         "settings untagged 300
          put pushed in a
@@ -169,7 +169,7 @@ fn what_was_renewed_meanwhile_stays() {
 }
 
 #[test]
-fn manifests_that_are_not_there_are_passed_over_and_each_counts_once() {
+fn expiry_skips_missing_manifests_and_counts_duplicates_once() {
     check(
         "settings untagged 300
          put m in a
@@ -189,7 +189,7 @@ fn manifests_that_are_not_there_are_passed_over_and_each_counts_once() {
 }
 
 #[test]
-fn a_child_follows_its_index_after_an_age_of_its_own() {
+fn a_child_expires_one_full_age_after_its_index() {
     check(
         "settings untagged 300
          put child in a
@@ -227,7 +227,7 @@ fn a_child_follows_its_index_after_an_age_of_its_own() {
 }
 
 #[test]
-fn a_child_of_two_indexes_follows_the_last() {
+fn a_child_of_two_indexes_expires_after_the_last_one() {
     check(
         "settings untagged 300
          put child in a
@@ -318,7 +318,7 @@ fn manifests_of_a_repository_that_is_being_deleted_do_not_expire() {
 }
 
 #[test]
-fn the_age_of_a_manifest_stops_at_the_end_of_time() {
+fn manifest_expiry_does_not_overflow_at_the_maximum_time() {
     let end = u64::MAX - 1000;
     check(
         &format!("settings untagged {end}\n @2000 put m in a"),

@@ -57,7 +57,7 @@ fn with_links() -> Machine {
 }
 
 #[test]
-fn due_links_come_in_pages_the_oldest_first() {
+fn due_links_are_paginated_oldest_first() {
     let state = with_links().state;
     let all = ["a/d2", "b/d1", "a/d3", "a/d4", "a/b/d5"];
     // Each case is the page size, the time bound and the expected pages.
@@ -83,7 +83,7 @@ fn due_links_come_in_pages_the_oldest_first() {
 }
 
 #[test]
-fn a_page_goes_on_from_a_key_whatever_became_of_it() {
+fn a_page_resumes_from_a_key_that_was_deleted() {
     let mut machine = with_links();
     let first = garbage::due_links(&machine.state, &[], u64::MAX, 2).unwrap();
     let from = first.next.expect("a second page");
@@ -95,7 +95,7 @@ fn a_page_goes_on_from_a_key_whatever_became_of_it() {
 }
 
 #[test]
-fn reclaimed_objects_come_in_pages_up_to_a_time() {
+fn reclaimed_objects_are_paginated_up_to_a_time() {
     let machine = Machine::after(
         "begin u in a at k1
          begin v in a at k2
@@ -126,7 +126,7 @@ fn reclaimed_objects_come_in_pages_up_to_a_time() {
 }
 
 #[test]
-fn unheld_manifests_come_in_pages_up_to_a_time() {
+fn unheld_manifests_are_paginated_up_to_a_time() {
     let machine = Machine::after(
         "settings untagged 300
          put tagged in a tags x
@@ -151,7 +151,7 @@ fn unheld_manifests_come_in_pages_up_to_a_time() {
 }
 
 #[test]
-fn idle_uploads_come_with_their_epochs_and_pages_may_be_empty() {
+fn idle_uploads_include_their_epochs_and_pages_may_be_empty() {
     let machine = Machine::after(
         "begin u1 in a at k1
          begin u2 in a at k2
@@ -178,7 +178,7 @@ fn idle_uploads_come_with_their_epochs_and_pages_may_be_empty() {
 }
 
 #[test]
-fn blobs_come_in_pages() {
+fn blobs_are_paginated() {
     let machine = Machine::after("push d2 in a\n push d1 in a\n mount d1 from a to b");
     let found = pages(|from| garbage::blobs(&machine.state, from, 1));
     let found: Vec<Vec<_>> = found
@@ -194,7 +194,7 @@ fn blobs_come_in_pages() {
 }
 
 #[test]
-fn an_object_is_what_its_row_says_or_unknown() {
+fn an_object_lookup_returns_its_state_or_none() {
     let machine = Machine::after("push d in a\n begin u in a at k");
     let state = |key| {
         garbage::object(&machine.state, key)
@@ -213,7 +213,7 @@ fn an_object_is_what_its_row_says_or_unknown() {
 }
 
 #[test]
-fn what_waits_is_counted_up_to_a_limit() {
+fn the_backlog_is_counted_up_to_a_limit() {
     let mut machine = Machine::after("");
     assert_eq!(
         garbage::backlog(&machine.state, 9).unwrap(),
@@ -253,7 +253,7 @@ fn a_key_without_a_time_is_a_fault() {
 }
 
 #[test]
-fn why_a_digest_is_kept_is_explained() {
+fn explain_reports_why_a_digest_is_kept() {
     let machine = Machine::after(
         "@10 push d in a
          mount d from a to b

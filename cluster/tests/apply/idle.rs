@@ -6,7 +6,7 @@ use super::blobs;
 use super::machine::{Machine, check};
 
 #[test]
-fn an_upload_ends_when_it_has_the_age_and_not_before() {
+fn an_idle_upload_expires_only_after_the_configured_age() {
     check(
         "settings uploads 300
          @10 begin u in a at k
@@ -34,7 +34,7 @@ fn an_upload_ends_when_it_has_the_age_and_not_before() {
 }
 
 #[test]
-fn an_upload_that_went_on_meanwhile_stays() {
+fn an_upload_active_since_the_scan_does_not_expire() {
     check(
         "settings uploads 300
          begin u in a at k
@@ -72,7 +72,7 @@ fn an_upload_that_went_on_meanwhile_stays() {
 }
 
 #[test]
-fn an_upload_of_another_epoch_stays_whatever_its_age() {
+fn an_upload_with_another_epoch_does_not_expire() {
     check(
         "settings uploads 300
          begin u in a at k
@@ -95,7 +95,7 @@ fn an_upload_of_another_epoch_stays_whatever_its_age() {
 }
 
 #[test]
-fn uploads_stand_for_ever_without_an_age() {
+fn uploads_never_expire_without_a_configured_age() {
     let forever = "
         begin u in a at k
         @9000 expire-upload u/1
@@ -114,7 +114,7 @@ fn uploads_stand_for_ever_without_an_age() {
 }
 
 #[test]
-fn uploads_that_are_not_there_are_passed_over_and_each_counts_once() {
+fn expiry_skips_missing_uploads_and_counts_duplicates_once() {
     check(
         "settings uploads 300
          begin u in a at k
@@ -134,7 +134,7 @@ fn uploads_that_are_not_there_are_passed_over_and_each_counts_once() {
 }
 
 #[test]
-fn an_upload_that_was_taken_over_ends_with_both_its_objects() {
+fn expiry_after_a_takeover_reclaims_both_objects() {
     check(
         "settings uploads 300
          begin u in a at k
@@ -168,7 +168,7 @@ fn an_upload_ends_although_its_repository_is_being_deleted() {
 }
 
 #[test]
-fn the_age_of_an_upload_stops_at_the_end_of_time() {
+fn upload_expiry_does_not_overflow_at_the_maximum_time() {
     let end = u64::MAX - 1000;
     check(
         &format!("settings uploads {end}\n @2000 begin u in a at k"),

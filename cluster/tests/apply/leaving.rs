@@ -8,7 +8,7 @@ use super::render;
 
 /// Returns a state in which the deletion of repository `a` has begun. The repository had one more
 /// tag than a step removes.
-fn begun(given: &str) -> Machine {
+fn partly_deleted(given: &str) -> Machine {
     let many = TAGS_PER_DELETION_STEP + 1;
     let mut machine = Machine::after(given);
     machine.given(&format!("put tagged in a tags t*{many}"));
@@ -18,8 +18,8 @@ fn begun(given: &str) -> Machine {
 }
 
 #[test]
-fn a_repository_that_is_being_deleted_takes_no_writes() {
-    let mut machine = begun(
+fn a_repository_being_deleted_refuses_writes() {
+    let mut machine = partly_deleted(
         "push d in a
          push d in b
          put m in a of d
@@ -77,8 +77,8 @@ fn a_repository_that_is_being_deleted_takes_no_writes() {
 }
 
 #[test]
-fn uploads_into_a_deleted_repository_go_on_and_make_it_anew() {
-    let mut machine = begun("push d in a\n begin u in a at k");
+fn uploads_survive_a_repository_deletion_and_recreate_it() {
+    let mut machine = partly_deleted("push d in a\n begin u in a at k");
     expect![[r#"
         > checkpoint u 1 5 c
         done
@@ -128,8 +128,8 @@ fn uploads_into_a_deleted_repository_go_on_and_make_it_anew() {
 }
 
 #[test]
-fn the_collector_takes_its_part_of_a_repository_that_is_being_deleted() {
-    let mut machine = begun("push d in a\n push e in a\n put m in a of e");
+fn gc_condemns_links_in_a_repository_being_deleted() {
+    let mut machine = partly_deleted("push d in a\n push e in a\n put m in a of e");
     expect![[r#"
         > @200 condemn a/d a/e
         condemned links 1 objects 1

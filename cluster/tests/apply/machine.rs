@@ -13,12 +13,12 @@ use roadstead_proto::rpc::metadata::{Command, Response};
 use super::{notation, render};
 
 /// A view that counts, for each prefix, the scans that start at its first row.
-struct Counted<'a> {
+struct CountingView<'a> {
     state: &'a Memory,
     searches: RefCell<BTreeMap<(Table, Vec<u8>), usize>>,
 }
 
-impl View for Counted<'_> {
+impl View for CountingView<'_> {
     fn get(&self, table: Table, key: &[u8]) -> Result<Option<Vec<u8>>, Fault> {
         self.state.get(table, key)
     }
@@ -39,7 +39,7 @@ impl View for Counted<'_> {
 }
 
 /// The setup of every test: two nodes and a grace period of 100, so that a hold lasts 200.
-const FOUNDING: &str = "
+const BOOTSTRAP: &str = "
     found cluster 100 1
     start 1 instance1
     start 2 instance2
@@ -62,7 +62,7 @@ impl Machine {
     /// Returns a bootstrapped cluster to which the commands in `given` have been applied.
     pub(crate) fn after(given: &str) -> Self {
         let mut machine = Self::default();
-        machine.given(FOUNDING);
+        machine.given(BOOTSTRAP);
         machine.given(given);
         machine
     }
@@ -122,8 +122,8 @@ impl Machine {
     }
 
     fn check_invariants(&self, line: &str) {
-        let broken = invariant::check(&self.state).expect("rows that decode");
-        assert!(broken.is_empty(), "after `{line}`: {broken:#?}");
+        let violations = invariant::check(&self.state).expect("rows that decode");
+        assert!(violations.is_empty(), "after `{line}`: {violations:#?}");
     }
 
     /// Applies one command.
@@ -138,7 +138,7 @@ impl Machine {
     /// Returns the highest number of times that a command would scan any one prefix from its start.
     /// Does not change the state.
     pub(crate) fn searches(&self, line: &str) -> usize {
-        let view = Counted {
+        let view = CountingView {
             state: &self.state,
             searches: RefCell::default(),
         };

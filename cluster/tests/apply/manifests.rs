@@ -29,7 +29,7 @@ fn a_manifest_is_stored_with_its_contents_and_retains_its_blobs() {
 }
 
 #[test]
-fn a_manifest_without_its_required_contents_is_refused_naming_them() {
+fn a_refused_manifest_lists_its_missing_required_content() {
     check(
         "push d in a
          push e in b
@@ -69,7 +69,7 @@ fn a_manifest_with_a_damaged_blob_is_refused_even_if_it_is_stored() {
 }
 
 #[test]
-fn a_manifest_may_come_before_its_optional_contents() {
+fn a_manifest_may_be_pushed_before_its_optional_content() {
     check(
         "",
         "put m in a of d? c*?
@@ -104,7 +104,7 @@ fn a_manifest_may_come_before_its_optional_contents() {
 }
 
 #[test]
-fn a_manifest_takes_its_blob_out_of_the_candidates_of_its_repository_only() {
+fn a_reference_protects_a_blob_only_in_its_own_repository() {
     check(
         "push d in a
          mount d from a to b",
@@ -208,7 +208,7 @@ fn an_index_holds_its_children() {
 }
 
 #[test]
-fn a_child_that_comes_after_its_index_is_held_from_the_start() {
+fn a_child_pushed_after_its_index_is_held_immediately() {
     check(
         "put m in a of c*? tags x",
         "@7 put c in a",
@@ -225,7 +225,7 @@ fn a_child_that_comes_after_its_index_is_held_from_the_start() {
 }
 
 #[test]
-fn a_child_that_was_deleted_and_comes_back_is_held() {
+fn a_deleted_child_that_is_pushed_again_is_held() {
     check(
         "put c in a
          put m in a of c* tags x
@@ -244,7 +244,7 @@ fn a_child_that_was_deleted_and_comes_back_is_held() {
 }
 
 #[test]
-fn a_child_begins_to_be_unheld_when_its_last_index_goes() {
+fn a_child_becomes_unheld_when_its_last_index_is_deleted() {
     check(
         "put c in a
          put m1 in a of c*
@@ -279,7 +279,7 @@ fn a_child_begins_to_be_unheld_when_its_last_index_goes() {
 }
 
 #[test]
-fn a_child_that_is_deleted_leaves_its_index() {
+fn deleting_a_child_keeps_its_index() {
     check(
         "put c in a
          put m in a of c*",
@@ -300,7 +300,7 @@ fn a_child_that_is_deleted_leaves_its_index() {
 }
 
 #[test]
-fn a_referrer_may_come_before_its_subject_and_does_not_hold_it() {
+fn a_referrer_may_precede_its_subject_and_does_not_hold_it() {
     check(
         "put r in a subject m",
         "put m in a
@@ -337,7 +337,7 @@ fn a_referrer_may_come_before_its_subject_and_does_not_hold_it() {
 }
 
 #[test]
-fn a_repository_that_is_being_deleted_takes_no_manifests() {
+fn a_repository_being_deleted_refuses_manifests() {
     let mut machine = Machine::after("");
     mark_deleting(&mut machine, "a");
     expect![[r#"
@@ -347,7 +347,7 @@ fn a_repository_that_is_being_deleted_takes_no_manifests() {
 }
 
 #[test]
-fn a_refused_manifest_leaves_no_repository() {
+fn a_refused_manifest_creates_no_repository() {
     check(
         "",
         "put m in a of d",

@@ -397,8 +397,8 @@ impl Words {
     fn origin(&mut self) -> Option<Origin> {
         let word = self.left.front().filter(|word| word.contains('#'))?.clone();
         self.left.pop_front();
-        let (life, serials) = word.split_once('#')?;
-        let (node, boot) = life.split_once('.').expect("node.boot");
+        let (sender, serials) = word.split_once('#')?;
+        let (node, boot) = sender.split_once('.').expect("node.boot");
         let (serial, lowest) = serials.split_once('/').unwrap_or((serials, "0"));
         Some(Origin {
             node: number(node),

@@ -28,7 +28,7 @@ fn put(machine: &mut Machine, line: &str, change: impl FnOnce(&mut PutManifest))
 }
 
 #[test]
-fn a_replica_replaces_only_an_older_value_and_is_silent_otherwise() {
+fn a_replica_replaces_an_older_value_or_emits_no_event() {
     let mut machine = Machine::after(LEVEL_2);
     for (line, time, expected) in [
         ("put b in r tags t", 50, ("b", 50, 1)),

@@ -17,7 +17,7 @@ fn page(items: &[&str], has_more: bool) -> Page<String> {
 }
 
 #[test]
-fn repositories_come_in_pages_without_those_that_are_being_deleted() {
+fn repository_pages_omit_repositories_being_deleted() {
     let mut machine = Machine::after("");
     for name in ["a", "a/b", "a-b", "b", "c", "d"] {
         machine.given(&format!("put m in {name}"));
@@ -44,7 +44,7 @@ fn repositories_come_in_pages_without_those_that_are_being_deleted() {
 }
 
 #[test]
-fn tags_come_in_pages() {
+fn tags_are_paginated() {
     let machine = Machine::after("put m in a tags x y.z y z\n put m in ab tags w");
     let pages = [
         (None, 2, page(&["x", "y"], true)),
@@ -71,7 +71,7 @@ fn referrers(machine: &Machine, last: Option<&str>, limit: usize) -> Page<String
 }
 
 #[test]
-fn referrers_come_in_pages_without_those_that_are_being_deleted() {
+fn referrer_pages_omit_manifests_being_deleted() {
     let mut machine = Machine::after("");
     let many = TAGS_PER_DELETION_STEP + 1;
     for name in ["r1", "r2", "r3", "r4"] {
@@ -124,7 +124,7 @@ fn uploads_settings_and_time_are_read() {
 }
 
 #[test]
-fn nothing_of_a_repository_that_is_being_deleted_is_read() {
+fn all_content_of_a_repository_being_deleted_reads_as_absent() {
     let many = TAGS_PER_DELETION_STEP + 1;
     let mut machine = Machine::after(&format!(
         "push d in a
@@ -148,7 +148,7 @@ fn nothing_of_a_repository_that_is_being_deleted_is_read() {
 }
 
 #[test]
-fn a_tag_says_what_its_manifest_is_while_that_can_be_pulled() {
+fn a_tag_describes_its_manifest_until_deletion_begins() {
     let many = TAGS_PER_DELETION_STEP + 1;
     let mut machine = Machine::after(&format!("put m in a tags t*{many}"));
     let manifest = read::manifest(&machine.state, "a", "m").unwrap().unwrap();

@@ -106,8 +106,8 @@ fn bytes_text(bytes: &[u8]) -> String {
 }
 
 /// Renders `name` if the flag is set.
-fn flag(is_so: bool, name: &str) -> String {
-    if is_so {
+fn flag(is_set: bool, name: &str) -> String {
+    if is_set {
         format!(" {name}")
     } else {
         String::new()

@@ -13,7 +13,7 @@ use super::machine::{Machine, check};
 use super::render;
 
 #[test]
-fn a_small_repository_goes_at_once_with_all_that_it_has() {
+fn a_small_repository_is_deleted_in_one_command() {
     check(
         "push d in a
          push e in a
@@ -63,7 +63,7 @@ fn a_small_repository_goes_at_once_with_all_that_it_has() {
 }
 
 #[test]
-fn what_other_repositories_hold_stays() {
+fn content_shared_with_other_repositories_is_kept() {
     check(
         "push d in a
          mount d from a to ab
@@ -106,7 +106,7 @@ fn what_other_repositories_hold_stays() {
 }
 
 #[test]
-fn a_repository_that_is_not_there_cannot_be_deleted() {
+fn deleting_a_missing_repository_is_refused() {
     check(
         "begin u in a at k
          put m in ab",
@@ -125,7 +125,7 @@ fn a_repository_that_is_not_there_cannot_be_deleted() {
 }
 
 #[test]
-fn a_repository_that_nothing_is_left_in_can_be_deleted() {
+fn an_empty_repository_can_be_deleted() {
     check(
         "put m in a
          delete m in a",
@@ -142,7 +142,7 @@ fn a_repository_that_nothing_is_left_in_can_be_deleted() {
 }
 
 #[test]
-fn what_is_deleted_can_be_made_again() {
+fn a_deleted_repository_can_be_recreated() {
     check(
         "push d in a
          put m in a of d tags x
@@ -182,7 +182,7 @@ fn what_is_deleted_can_be_made_again() {
 }
 
 #[test]
-fn a_manifest_whose_own_deletion_has_begun_goes_with_its_repository() {
+fn a_partly_deleted_manifest_is_removed_with_its_repository() {
     let many = TAGS_PER_DELETION_STEP + 2;
     let mut machine = Machine::after(&format!(
         "put m in a tags m*{many}
@@ -201,7 +201,7 @@ fn a_manifest_whose_own_deletion_has_begun_goes_with_its_repository() {
         > continue-repository a
         finished
     "#]]
-    .assert_eq(&answers(&machine.steps(
+    .assert_eq(&responses(&machine.steps(
         "delete-repository a
          continue n in a
          continue-repository a
@@ -227,7 +227,7 @@ fn a_deletion_of_a_manifest_may_end_before_that_of_its_repository() {
         > continue m in a
         finished
     "#]]
-    .assert_eq(&answers(
+    .assert_eq(&responses(
         &machine.steps("continue m in a\n continue m in a"),
     ));
     let deletions = machine.state.keys(&keys::deletions(), &[], 9).unwrap();
@@ -236,10 +236,10 @@ fn a_deletion_of_a_manifest_may_end_before_that_of_its_repository() {
 }
 
 /// Returns only the command and response lines of a snapshot.
-fn answers(text: &str) -> String {
-    let is_answer = |line: &&str| !line.starts_with(['+', '-', '~']);
+fn responses(text: &str) -> String {
+    let is_response = |line: &&str| !line.starts_with(['+', '-', '~']);
     text.lines()
-        .filter(is_answer)
+        .filter(is_response)
         .map(|line| format!("{line}\n"))
         .collect()
 }
@@ -274,7 +274,7 @@ fn count(machine: &Machine) -> [u64; 3] {
 }
 
 #[test]
-fn as_many_tags_as_one_step_removes_go_at_once() {
+fn tags_up_to_the_step_limit_are_removed_in_one_command() {
     let many = TAGS_PER_DELETION_STEP;
     let mut machine = Machine::after(&format!("put m in a tags t*{many}"));
     let response = machine.apply("delete-repository a");
@@ -283,7 +283,7 @@ fn as_many_tags_as_one_step_removes_go_at_once() {
 }
 
 #[test]
-fn tags_of_many_manifests_go_in_steps_before_the_manifests() {
+fn tags_are_removed_in_steps_before_the_manifests() {
     let many = TAGS_PER_DELETION_STEP;
     let mut machine = Machine::after(&format!(
         "push d in a
@@ -328,7 +328,7 @@ fn tags_of_many_manifests_go_in_steps_before_the_manifests() {
 }
 
 #[test]
-fn manifests_go_in_steps_whatever_parked_them() {
+fn manifests_are_removed_in_steps_even_if_parked() {
     let step = MANIFESTS_PER_DELETION_STEP;
     let mut machine = Machine::after("settings untagged 300\n push d in a\n put m in a of d");
     let all = |line: fn(usize) -> String| (0..2 * step).map(line);
@@ -345,7 +345,7 @@ fn manifests_go_in_steps_whatever_parked_them() {
 }
 
 #[test]
-fn as_many_manifests_as_one_step_removes_go_at_once() {
+fn manifests_up_to_the_step_limit_are_removed_in_one_command() {
     let mut machine = Machine::after("");
     let all = 0..MANIFESTS_PER_DELETION_STEP;
     machine.given_many(all.map(|number| format!("put m{number} in a tags t{number}")));
@@ -354,7 +354,7 @@ fn as_many_manifests_as_one_step_removes_go_at_once() {
 }
 
 #[test]
-fn a_step_ends_when_its_manifests_have_let_enough_go() {
+fn a_step_ends_at_the_limit_of_released_references() {
     let contents = |count: usize| -> String {
         let all = (0..count).map(|number| format!("d{number}? "));
         all.collect()
@@ -380,7 +380,7 @@ fn a_step_ends_when_its_manifests_have_let_enough_go() {
 }
 
 #[test]
-fn links_go_in_steps_and_the_last_link_of_a_blob_reclaims_its_object() {
+fn links_are_removed_in_steps_and_the_last_reclaims_the_object() {
     let step = LINKS_PER_DELETION_STEP;
     let mut machine = Machine::after("");
     machine.given_many((0..=2 * step).map(|number| format!("push d{number:03} in a")));
@@ -424,7 +424,7 @@ fn links_go_in_steps_and_the_last_link_of_a_blob_reclaims_its_object() {
 }
 
 #[test]
-fn as_many_links_as_one_step_removes_go_at_once() {
+fn links_up_to_the_step_limit_are_removed_in_one_command() {
     let mut machine = Machine::after("");
     let all = 0..LINKS_PER_DELETION_STEP;
     machine.given_many(all.map(|number| format!("push d{number:03} in a")));
@@ -435,7 +435,7 @@ fn as_many_links_as_one_step_removes_go_at_once() {
 /// A crash between two steps loses nothing, because the state records where to resume. A step that
 /// is repeated, late or from another node is harmless.
 #[test]
-fn a_deletion_that_was_left_is_found_and_ends() {
+fn an_interrupted_deletion_is_listed_and_can_be_finished() {
     let many = 2 * TAGS_PER_DELETION_STEP + 1;
     let mut machine = Machine::after(&format!("put m in a tags t*{many}"));
     machine.given("delete-repository a");
@@ -451,7 +451,7 @@ fn a_deletion_that_was_left_is_found_and_ends() {
 }
 
 #[test]
-fn a_repeated_request_to_delete_has_its_first_answer() {
+fn a_repeated_delete_request_gets_the_original_response() {
     let many = TAGS_PER_DELETION_STEP + 1;
     let mut machine = Machine::after(&format!("put m in a tags t*{many}"));
     machine.given("1.1#1 delete-repository a");
@@ -467,7 +467,7 @@ fn a_repeated_request_to_delete_has_its_first_answer() {
         > 1.1#1 delete-repository a
         to be continued
     "#]]
-    .assert_eq(&answers(&machine.steps(
+    .assert_eq(&responses(&machine.steps(
         "1.1#1 delete-repository a
          1.1#2 delete-repository a
          continue-repository a

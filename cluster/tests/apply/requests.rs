@@ -7,7 +7,7 @@ use roadstead_cluster::metadata::view::ViewExt;
 use super::machine::{Machine, check};
 
 #[test]
-fn a_request_keeps_its_answer() {
+fn the_response_to_a_request_is_recorded() {
     check(
         "",
         "1.1#1 put m in a tags x",
@@ -26,7 +26,7 @@ fn a_request_keeps_its_answer() {
 }
 
 #[test]
-fn a_repeated_request_gets_its_answer_again_and_does_nothing() {
+fn a_repeated_request_gets_the_recorded_response_and_has_no_effect() {
     check(
         "push d in a
          1.1#1 unlink d in a",
@@ -43,7 +43,7 @@ fn a_repeated_request_gets_its_answer_again_and_does_nothing() {
 }
 
 #[test]
-fn a_refusal_is_an_answer_that_is_kept_too() {
+fn a_refusal_is_also_recorded() {
     let mut machine = Machine::after("");
     machine.apply("1.1#1 untag x in a");
     machine.given("put m in a tags x");
@@ -54,7 +54,7 @@ fn a_refusal_is_an_answer_that_is_kept_too() {
 }
 
 #[test]
-fn a_repeated_serial_gets_the_first_answer_whatever_it_asks() {
+fn a_reused_serial_gets_the_first_response_for_any_command() {
     check(
         "1.1#1 put m in a tags x",
         "1.1#1 untag x in a",
@@ -104,7 +104,7 @@ fn requests_of_an_earlier_or_later_boot_or_an_unknown_node_are_refused() {
 }
 
 #[test]
-fn a_new_boot_numbers_from_the_beginning() {
+fn serials_restart_with_each_boot() {
     check(
         "1.1#7/7 put m in a tags x
          start 1 instance1",
@@ -167,7 +167,7 @@ fn the_lowest_outstanding_serial_only_rises() {
 }
 
 #[test]
-fn a_request_that_is_refused_for_its_serial_still_moves_the_lowest() {
+fn a_forgotten_serial_still_raises_the_lowest_outstanding_serial() {
     check(
         "1.1#1 settings",
         "1.1#2/3 settings",
@@ -180,7 +180,7 @@ fn a_request_that_is_refused_for_its_serial_still_moves_the_lowest() {
 }
 
 #[test]
-fn an_outstanding_request_keeps_its_answer_while_others_go() {
+fn an_outstanding_response_is_kept_while_others_are_dropped() {
     check(
         "1.1#1 settings
          1.1#2 put m in a tags x
@@ -199,7 +199,7 @@ fn kept(machine: &Machine) -> usize {
 }
 
 #[test]
-fn one_command_drops_sixteen_answers_at_most() {
+fn one_command_drops_at_most_sixteen_responses() {
     let mut machine = Machine::after("");
     for serial in 1..=40 {
         machine.given(&format!("1.1#{serial} settings"));
@@ -214,7 +214,7 @@ fn one_command_drops_sixteen_answers_at_most() {
 }
 
 #[test]
-fn numbers_that_never_came_are_passed_over() {
+fn unused_serials_are_skipped() {
     let mut machine = Machine::after("1.1#1 settings");
     // The serials in between found no leader and were abandoned.
     for serial in 1_000..1_100 {
@@ -224,7 +224,7 @@ fn numbers_that_never_came_are_passed_over() {
 }
 
 #[test]
-fn many_answers_of_an_earlier_boot_go_before_those_of_this_one() {
+fn many_responses_of_an_earlier_boot_are_dropped_in_steps_first() {
     let mut machine = Machine::after("");
     for serial in 1..=40 {
         machine.given(&format!("1.1#{serial} settings"));
@@ -238,7 +238,7 @@ fn many_answers_of_an_earlier_boot_go_before_those_of_this_one() {
 }
 
 #[test]
-fn answers_of_earlier_boots_are_dropped_first() {
+fn responses_of_earlier_boots_are_dropped_first() {
     check(
         "1.1#1 settings
          1.1#2 settings

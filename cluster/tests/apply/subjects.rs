@@ -9,7 +9,7 @@ use super::machine::{Machine, check};
 use super::render;
 
 #[test]
-fn a_living_subject_parks_its_referrer_until_it_is_deleted() {
+fn a_referrer_is_parked_until_its_subject_is_deleted() {
     check(
         "settings untagged 300
          put m in a tags x
@@ -57,7 +57,7 @@ fn a_living_subject_parks_its_referrer_until_it_is_deleted() {
 }
 
 #[test]
-fn what_is_parked_comes_back_when_it_is_pushed_seen_or_tagged_and_untagged() {
+fn a_parked_referrer_is_requeued_by_a_push_renewal_or_untag() {
     check(
         "settings untagged 300
          put m in a tags x
@@ -105,7 +105,7 @@ fn what_is_parked_comes_back_when_it_is_pushed_seen_or_tagged_and_untagged() {
 }
 
 #[test]
-fn what_is_parked_goes_with_its_own_deletion() {
+fn a_parked_referrer_can_be_deleted_directly() {
     check(
         "settings untagged 300
          put m in a tags x
@@ -136,7 +136,7 @@ fn what_is_parked_goes_with_its_own_deletion() {
 }
 
 #[test]
-fn a_subject_and_its_referrer_do_not_go_at_once_in_either_order() {
+fn a_subject_and_its_referrer_never_expire_in_one_command() {
     let given = "
         settings untagged 300
         put m in a
@@ -261,7 +261,7 @@ fn a_subject_that_is_being_deleted_holds_nothing() {
 }
 
 #[test]
-fn a_referrer_that_a_tag_holds_is_not_unheld_by_the_loss_of_its_subject() {
+fn a_tagged_referrer_stays_held_when_its_subject_is_deleted() {
     check(
         "settings untagged 300
          put m in a tags x
@@ -282,7 +282,7 @@ fn a_referrer_that_a_tag_holds_is_not_unheld_by_the_loss_of_its_subject() {
 }
 
 #[test]
-fn a_referrer_that_is_being_deleted_is_told_nothing() {
+fn deleting_a_subject_skips_a_referrer_being_deleted() {
     let many = TAGS_PER_DELETION_STEP + 1;
     let mut machine = Machine::after(&format!(
         "put m in a
@@ -320,7 +320,7 @@ fn waiting(machine: &Machine) -> u64 {
 }
 
 #[test]
-fn as_many_referrers_as_one_step_tells_come_back_at_once() {
+fn referrers_up_to_the_step_limit_are_requeued_in_one_command() {
     let mut machine = with_referrers(REFERRERS_PER_DELETION_STEP);
     let response = machine.apply("@1000 delete m in a");
     assert_eq!(render::response(&response), "finished");
@@ -328,7 +328,7 @@ fn as_many_referrers_as_one_step_tells_come_back_at_once() {
 }
 
 #[test]
-fn more_referrers_come_back_in_steps_and_the_subject_goes_with_the_last() {
+fn many_referrers_are_requeued_in_steps_before_the_subject_is_removed() {
     let step = REFERRERS_PER_DELETION_STEP;
     let mut machine = with_referrers(2 * step + 1);
     let response = machine.apply("@1000 delete m in a");
@@ -372,16 +372,19 @@ fn more_referrers_come_back_in_steps_and_the_subject_goes_with_the_last() {
     .assert_eq(&machine.steps("@1030 continue m in a\n continue m in a"));
 
     assert_eq!(waiting(&machine), 2 * step as u64 + 2);
-    let told = "@1300 expire a/r000 a/r255 a/r256 a/r100x";
-    assert_eq!(render::response(&machine.apply(told)), "expired 2");
+    let expire_released = "@1300 expire a/r000 a/r255 a/r256 a/r100x";
+    assert_eq!(
+        render::response(&machine.apply(expire_released)),
+        "expired 2"
+    );
 }
 
 #[test]
-fn an_expired_manifest_with_many_referrers_goes_in_steps_too() {
+fn an_expired_manifest_with_many_referrers_is_deleted_in_steps() {
     let mut machine = with_referrers(REFERRERS_PER_DELETION_STEP + 1);
     machine.given("untag x in a");
     let text = machine.steps("@1000 expire a/m a/m a/r000\n continue m in a");
-    let answers: Vec<_> = text
+    let responses: Vec<_> = text
         .lines()
         .filter(|line| !line.starts_with(['+', '-', '~']))
         .collect();
@@ -391,6 +394,6 @@ fn an_expired_manifest_with_many_referrers_goes_in_steps_too() {
         "> continue m in a",
         "finished",
     ];
-    assert_eq!(answers, expected);
+    assert_eq!(responses, expected);
     assert_eq!(waiting(&machine), REFERRERS_PER_DELETION_STEP as u64 + 1);
 }

@@ -44,7 +44,7 @@ fn a_tag_named_twice_is_one_tag() {
 }
 
 #[test]
-fn a_tag_moves_to_another_manifest_and_the_former_begins_to_be_unheld() {
+fn moving_a_tag_makes_the_previous_manifest_unheld() {
     check(
         "put m1 in a tags x",
         "@7 put m2 in a tags x",
@@ -86,7 +86,7 @@ fn a_former_manifest_with_another_tag_stays_held() {
 }
 
 #[test]
-fn a_tag_that_is_set_again_keeps_its_place_and_gets_a_new_time() {
+fn setting_a_tag_again_updates_only_its_time() {
     check(
         "put m in a tags x",
         "@7 put m in a tags x",
@@ -99,7 +99,7 @@ fn a_tag_that_is_set_again_keeps_its_place_and_gets_a_new_time() {
 }
 
 #[test]
-fn tags_of_repositories_are_their_own() {
+fn tags_are_scoped_to_their_repository() {
     check(
         "put m in a tags x",
         "put m in b tags x
@@ -126,7 +126,7 @@ fn tags_of_repositories_are_their_own() {
 }
 
 #[test]
-fn a_deleted_tag_leaves_its_manifest() {
+fn deleting_a_tag_keeps_its_manifest() {
     check(
         "put m in a tags x y",
         "@7 untag x in a
@@ -151,7 +151,7 @@ fn a_deleted_tag_leaves_its_manifest() {
 }
 
 #[test]
-fn a_tag_that_is_not_there_cannot_be_deleted() {
+fn deleting_a_missing_tag_is_refused() {
     check(
         "put m in a tags x",
         "untag y in a

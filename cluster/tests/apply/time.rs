@@ -19,7 +19,7 @@ fn time_advances_with_any_command_even_a_refused_one() {
 }
 
 #[test]
-fn a_stamp_that_lies_behind_counts_as_the_last_one() {
+fn an_earlier_timestamp_does_not_lower_cluster_time() {
     check(
         "@50 settings",
         "@40 begin u in a at k",
@@ -32,7 +32,7 @@ fn a_stamp_that_lies_behind_counts_as_the_last_one() {
 }
 
 #[test]
-fn a_hold_counts_from_cluster_time_not_from_a_stamp_behind_it() {
+fn a_hold_starts_at_cluster_time_despite_an_earlier_timestamp() {
     check(
         "@500 begin u in a at k",
         "@10 commit u 1 as d in a
@@ -66,7 +66,7 @@ fn a_hold_counts_from_cluster_time_not_from_a_stamp_behind_it() {
 }
 
 #[test]
-fn time_stops_at_its_end_instead_of_wrapping() {
+fn time_saturates_instead_of_wrapping() {
     let end = u64::MAX - 1000;
     check(
         &format!(

@@ -5,7 +5,7 @@ use expect_test::expect;
 use super::machine::{Machine, check};
 
 #[test]
-fn an_upload_begins_with_a_key_of_its_own_and_no_repository() {
+fn beginning_an_upload_reserves_a_key_and_creates_no_repository() {
     check(
         "",
         "@5 begin u in a at k",
@@ -54,7 +54,7 @@ fn an_upload_id_or_key_that_is_in_use_is_refused() {
 }
 
 #[test]
-fn beginning_again_after_a_claim_is_refused_whatever_key_it_names() {
+fn beginning_again_after_a_claim_is_refused_for_any_key() {
     check(
         "begin u in a at k
          claim u 1 by 2.1 at l",
@@ -82,7 +82,7 @@ fn a_key_stays_used_after_its_upload_was_cancelled() {
 }
 
 #[test]
-fn a_repository_that_is_being_deleted_takes_no_uploads() {
+fn a_repository_being_deleted_refuses_uploads() {
     let mut machine = Machine::after("begin u in a at k");
     super::blobs::mark_deleting(&mut machine, "a");
     let text = machine.steps(
@@ -134,7 +134,7 @@ fn a_checkpoint_at_the_same_offset_is_a_retry() {
 }
 
 #[test]
-fn an_acknowledged_offset_never_goes_back() {
+fn an_acknowledged_offset_never_decreases() {
     check(
         "begin u in a at k
          checkpoint u 1 5 c5",
@@ -224,7 +224,7 @@ fn a_release_is_a_checkpoint_and_can_be_repeated() {
 }
 
 #[test]
-fn a_late_repeat_of_a_checkpoint_does_not_take_a_release_back() {
+fn a_delayed_checkpoint_retry_does_not_undo_a_release() {
     check(
         "begin u in a at k
          checkpoint u 1 5 c5
@@ -242,7 +242,7 @@ fn a_late_repeat_of_a_checkpoint_does_not_take_a_release_back() {
 }
 
 #[test]
-fn a_cancelled_upload_leaves_its_key_with_what_its_removal_needs() {
+fn a_cancelled_upload_reclaims_its_key_with_the_checkpoint() {
     check(
         "begin u in a at k
          checkpoint u 1 5 c5",
@@ -262,7 +262,7 @@ fn a_cancelled_upload_leaves_its_key_with_what_its_removal_needs() {
 }
 
 #[test]
-fn a_cancelled_take_over_reclaims_both_keys_each_with_its_own_checkpoint() {
+fn cancelling_after_a_takeover_reclaims_both_keys() {
     check(
         "begin u in a at k
          checkpoint u 1 5 c5

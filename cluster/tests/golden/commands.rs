@@ -16,7 +16,7 @@ use crate::encoded;
 
 /// Returns the index of an action in the list of samples, which has `ACTIONS` entries. A new
 /// variant needs the next index and a sample.
-fn place(action: &Action) -> usize {
+fn sample_index(action: &Action) -> usize {
     match action {
         Action::FoundCluster(_) => 0,
         Action::StartNode(_) => 1,
@@ -522,12 +522,12 @@ fn samples() -> Vec<Action> {
 
 #[test]
 fn every_action_has_a_sample() {
-    let places: Vec<_> = samples().iter().map(place).collect();
-    assert_eq!(places, Vec::from_iter(0..ACTIONS));
+    let indexes: Vec<_> = samples().iter().map(sample_index).collect();
+    assert_eq!(indexes, Vec::from_iter(0..ACTIONS));
 }
 
 #[test]
-fn commands_are_encoded_as_ever() {
+fn commands_keep_their_encoding() {
     let mut lines = String::new();
     for action in samples() {
         let debug = format!("{action:?}");
@@ -608,7 +608,7 @@ fn commands_are_encoded_as_ever() {
 
 /// Covers fields that were added to a command later. Without them, its encoding is unchanged.
 #[test]
-fn settings_that_came_later_are_encoded_as_ever() {
+fn settings_added_later_keep_their_encoding() {
     let change = rpc::ChangeSettings {
         grace_ms: Some(0),
         reading_delay_ms: Some(0),
@@ -630,11 +630,11 @@ fn settings_that_came_later_are_encoded_as_ever() {
         6a170800100018ac02220c08ac021204612f2e2a12016228
             00"#]]
     .assert_eq(&encoded(&command));
-    let nothing_held = rpc::ChangeSettings {
+    let default_untagged = rpc::ChangeSettings {
         untagged: Some(Untagged::default()),
         ..rpc::ChangeSettings::default()
     };
-    expect!["2200"].assert_eq(&encoded(&nothing_held));
+    expect!["2200"].assert_eq(&encoded(&default_untagged));
     let outrun = rpc::ChangeSettings {
         heartbeat: Some(300),
         outrun: true,
@@ -647,7 +647,7 @@ fn settings_that_came_later_are_encoded_as_ever() {
 
 /// Repository deletions and manifest deletions are continued by the same command.
 #[test]
-fn the_next_step_of_a_repository_is_encoded_as_ever() {
+fn a_repository_deletion_step_keeps_its_encoding() {
     let step = rpc::ContinueDeletion {
         repository: text("a/b"),
         digest: String::new(),
@@ -660,7 +660,7 @@ fn the_next_step_of_a_repository_is_encoded_as_ever() {
 }
 
 #[test]
-fn the_frame_of_a_command_is_encoded_as_ever() {
+fn the_command_envelope_keeps_its_encoding() {
     let command = Command {
         now_ms: 1,
         unix_ms: 2,
@@ -693,7 +693,7 @@ fn upload() -> Upload {
     }
 }
 
-/// Returns the name of an outcome. As in `place`, the exhaustive match forces an update for each
+/// Returns the name of an outcome. As in `sample_index`, the exhaustive match forces an update for each
 /// new variant.
 fn outcome_name(outcome: &Outcome) -> &'static str {
     match outcome {
@@ -710,7 +710,7 @@ fn outcome_name(outcome: &Outcome) -> &'static str {
 }
 
 #[test]
-fn answers_are_encoded_as_ever() {
+fn responses_keep_their_encoding() {
     let samples = [
         Outcome::Refusal(rpc::Refusal {
             reason: Reason::BlobUnknown.into(),
@@ -758,7 +758,7 @@ fn answers_are_encoded_as_ever() {
 }
 
 #[test]
-fn reasons_have_the_numbers_that_they_ever_had() {
+fn refusal_reasons_keep_their_numbers() {
     let mut lines = String::new();
     for number in 0..1_000 {
         if let Ok(reason) = Reason::try_from(number) {
@@ -831,7 +831,7 @@ fn fields_for_the_cache_and_replication_keep_their_numbers() {
 }
 
 #[test]
-fn push_times_and_origins() {
+fn push_times_and_origins_keep_their_encoding() {
     let lines = [
         encoded(&rpc::PutManifest {
             origin_unix_ms: 1,

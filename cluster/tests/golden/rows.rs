@@ -305,12 +305,12 @@ fn manifests(repository: &str) -> String {
 
 /// Renders deletion rows. An empty `last_referrer` means that no referrer has been released yet.
 fn deletions(repository: &str) -> String {
-    let told = state::Deletion {
+    let with_referrer = state::Deletion {
         last_referrer: text("sha256:r"),
         last_tag: text("t"),
         ..state::Deletion::default()
     };
-    let begun = state::Deletion {
+    let of_repository = state::Deletion {
         last_tag: text("t"),
         last_manifest: text("sha256:m"),
         last_link: text("sha256:b"),
@@ -319,8 +319,8 @@ fn deletions(repository: &str) -> String {
     let key = keys::deletion(repository, "sha256:m");
     let lines = [
         line(&key, &state::Deletion::default()),
-        line(&key, &told),
-        line(&keys::deletion(repository, ""), &begun),
+        line(&key, &with_referrer),
+        line(&keys::deletion(repository, ""), &of_repository),
     ];
     lines.concat()
 }
@@ -413,19 +413,19 @@ fn settings() -> String {
         verify_due: true,
         ..row.clone()
     };
-    let beating = state::Settings {
+    let diverged = state::Settings {
         heartbeat: 300,
         outruns: 2,
         verified_ms: 300,
         ..row.clone()
     };
-    [row, later, restored, beating]
+    [row, later, restored, diverged]
         .map(|row| line(&keys::settings(), &row))
         .concat()
 }
 
 #[test]
-fn keys_and_rows_are_encoded_as_ever() {
+fn keys_and_rows_keep_their_encoding() {
     let lines = Table::ALL.map(samples).concat();
     expect![[r#"
         repositories 612f62 = 08011001180220032804
@@ -497,7 +497,7 @@ fn keys_and_rows_are_encoded_as_ever() {
 }
 
 #[test]
-fn tables_have_the_names_that_they_ever_had() {
+fn tables_keep_their_names() {
     let names = Table::ALL.map(Table::name).join("\n");
     expect![[r#"
         repositories

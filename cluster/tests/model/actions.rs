@@ -5,8 +5,10 @@ use roadstead_proto::rpc::metadata::refusal::Reason;
 use roadstead_proto::rpc::metadata::response::Outcome;
 use roadstead_proto::rpc::metadata::{self as rpc, Response};
 
-use crate::facts::{BlobFacts, Life, Name};
-use crate::naive::{Manifest, Naive, Object, Upload, name, no, no_because_of, outcome, yes};
+use crate::facts::{BlobFacts, Name, ObjectState};
+use crate::naive::{
+    Manifest, Naive, Object, Upload, done, name, outcome, refuse, refuse_with_details,
+};
 
 /// The number of tags that one deletion step removes.
 const TAGS_PER_STEP: usize = 256;
@@ -17,7 +19,7 @@ impl Naive {
     pub(crate) fn act(&mut self, action: &Action, unix_ms: u64) -> Response {
         let before = self.clone();
         let response = match action {
-            Action::FoundCluster(found) => self.found(found),
+            Action::FoundCluster(found) => self.bootstrap(found),
             Action::AdmitNode(admit) => self.admit(admit),
             Action::RemoveNode(remove) => self.remove(remove.node),
             Action::RestoreCluster(restore) => self.restore(restore),
@@ -48,9 +50,11 @@ impl Naive {
             Action::PutManifest(put) => self.put(put),
             Action::DeleteManifest(delete) => self.delete(&delete.repository, &delete.digest),
             Action::ContinueDeletion(step) if step.digest.is_empty() => {
-                self.empty(&step.repository)
+                self.continue_repository_deletion(&step.repository)
             }
-            Action::ContinueDeletion(step) => self.go_on(&step.repository, &step.digest),
+            Action::ContinueDeletion(step) => {
+                self.continue_deletion(&step.repository, &step.digest)
+            }
             Action::DeleteTag(delete) => self.untag(delete),
             Action::Condemn(condemn) => self.condemn(condemn),
             Action::Forget(forget) => self.forget(forget),
@@ -59,7 +63,7 @@ impl Naive {
             Action::ExpireManifests(expire) => self.expire_manifests(expire),
             other => unreachable!("the model does not generate {other:?}"),
         };
-        self.follow(&before);
+        self.apply_consequences(&before);
         match response.outcome {
             // The response contains the row after all consequences have been applied.
             Some(Outcome::Claimed(_)) => self.claimed(action),
@@ -71,16 +75,16 @@ impl Naive {
         if let Some(upload) = self.uploads.get(&begin.upload) {
             let is_repeat = upload.epoch == 1 && upload.key == begin.object_key;
             return if is_repeat {
-                yes()
+                done()
             } else {
-                no(Reason::KeyUsed)
+                refuse(Reason::KeyUsed)
             };
         }
         if self.objects.contains_key(&begin.object_key) {
-            return no(Reason::KeyUsed);
+            return refuse(Reason::KeyUsed);
         }
-        if self.doomed.contains(&begin.repository) {
-            return no(Reason::Deleting);
+        if self.deleting_repositories.contains(&begin.repository) {
+            return refuse(Reason::Deleting);
         }
         let upload = Upload {
             repository: begin.repository.clone(),
@@ -97,14 +101,14 @@ impl Naive {
             last_claim: None,
         };
         self.uploads.insert(begin.upload.clone(), upload);
-        yes()
+        done()
     }
 
     /// Returns the refusal for a command on an unknown upload or with a stale epoch.
     fn refusal(&self, upload: &str, epoch: u64) -> Option<Response> {
         match self.uploads.get(upload) {
-            None => Some(no(Reason::UploadUnknown)),
-            Some(upload) => (upload.epoch != epoch).then(|| no(Reason::EpochStale)),
+            None => Some(refuse(Reason::UploadUnknown)),
+            Some(upload) => (upload.epoch != epoch).then(|| refuse(Reason::EpochStale)),
         }
     }
 
@@ -114,7 +118,7 @@ impl Naive {
         }
         let upload = self.uploads.get_mut(&at.upload).expect("an upload");
         if at.offset < upload.offset {
-            return no(Reason::OffsetBehind);
+            return refuse(Reason::OffsetBehind);
         }
         upload.offset = at.offset;
         upload.hash_state = at.hash_state.to_vec();
@@ -124,24 +128,24 @@ impl Naive {
         let object = self.objects.get_mut(&upload.key).expect("its object");
         object.checkpoint = at.checkpoint.to_vec();
         object.size = at.offset;
-        yes()
+        done()
     }
 
     fn claim(&mut self, claim: &rpc::ClaimUpload) -> Response {
         let is_used = self.objects.contains_key(&claim.fresh_key);
         let Some(upload) = self.uploads.get_mut(&claim.upload) else {
-            return no(Reason::UploadUnknown);
+            return refuse(Reason::UploadUnknown);
         };
         let claimed = outcome(Outcome::Claimed(rpc::Claimed { upload: None }));
         if upload.last_claim.as_ref() == Some(claim) && upload.key == claim.fresh_key {
             return claimed;
         }
         if upload.epoch != claim.epoch_seen {
-            return no(Reason::EpochStale);
+            return refuse(Reason::EpochStale);
         }
         if !upload.is_released {
             if is_used {
-                return no(Reason::KeyUsed);
+                return refuse(Reason::KeyUsed);
             }
             let abandoned = std::mem::replace(&mut upload.key, claim.fresh_key.clone());
             // The data is read from the first key that has, or may have, a checkpoint.
@@ -165,13 +169,13 @@ impl Naive {
 
     fn commit(&mut self, commit: &rpc::CommitUpload) -> Response {
         if let Some(refusal) = self.refusal(&commit.upload, commit.epoch) {
-            return self.remembered(commit).unwrap_or(refusal);
+            return self.replay_commit(commit).unwrap_or(refusal);
         }
         if self
-            .doomed
+            .deleting_repositories
             .contains(&self.uploads[&commit.upload].repository)
         {
-            return no(Reason::Deleting);
+            return refuse(Reason::Deleting);
         }
         let upload = self.uploads.remove(&commit.upload).expect("an upload");
         // The object is complete, so no unfinished write remains.
@@ -188,26 +192,26 @@ impl Naive {
             self.blobs.insert(commit.digest.clone(), blob);
         }
         self.link(&upload.repository, &commit.digest);
-        let memory = (upload.repository, self.now_ms);
+        let record = (upload.repository, self.now_ms);
         self.commits
-            .insert(name(&commit.upload, &commit.digest), memory);
-        yes()
+            .insert(name(&commit.upload, &commit.digest), record);
+        done()
     }
 
-    fn remembered(&mut self, commit: &rpc::CommitUpload) -> Option<Response> {
-        let memory = self.commits.get(&name(&commit.upload, &commit.digest));
-        let (repository, at_ms) = memory?.clone();
+    fn replay_commit(&mut self, commit: &rpc::CommitUpload) -> Option<Response> {
+        let record = self.commits.get(&name(&commit.upload, &commit.digest));
+        let (repository, at_ms) = record?.clone();
         if repository != commit.repository || at_ms + HOUR_MS <= self.now_ms {
             return None;
         }
         if !self.is_readable(&name(&repository, &commit.digest)) {
-            return Some(no_because_of(
+            return Some(refuse_with_details(
                 Reason::BlobUnknown,
                 vec![commit.digest.clone()],
             ));
         }
         self.renew(&repository, &commit.digest);
-        Some(yes())
+        Some(done())
     }
 
     fn cancel(&mut self, cancel: &rpc::CancelUpload) -> Response {
@@ -215,12 +219,12 @@ impl Naive {
             return refusal;
         }
         self.uploads.remove(&cancel.upload);
-        yes()
+        done()
     }
 
     /// Returns whether the blob can be read in the repository.
     fn is_readable(&self, link: &Name) -> bool {
-        self.links.contains_key(link) && !self.doomed.contains(&link.0)
+        self.links.contains_key(link) && !self.deleting_repositories.contains(&link.0)
     }
 
     fn link(&mut self, repository: &str, digest: &str) {
@@ -240,28 +244,28 @@ impl Naive {
     }
 
     fn mount(&mut self, mount: &rpc::MountBlob) -> Response {
-        if self.doomed.contains(&mount.repository) {
-            return no(Reason::Deleting);
+        if self.deleting_repositories.contains(&mount.repository) {
+            return refuse(Reason::Deleting);
         }
-        let is_there = self.is_readable(&name(&mount.from, &mount.digest));
-        if !is_there || self.blobs[&mount.digest].damaged {
-            return no_because_of(Reason::BlobUnknown, vec![mount.digest.clone()]);
+        let exists = self.is_readable(&name(&mount.from, &mount.digest));
+        if !exists || self.blobs[&mount.digest].damaged {
+            return refuse_with_details(Reason::BlobUnknown, vec![mount.digest.clone()]);
         }
         self.link(&mount.repository, &mount.digest);
-        yes()
+        done()
     }
 
     fn unlink(&mut self, delete: &rpc::DeleteBlob) -> Response {
         let link = name(&delete.repository, &delete.digest);
         if !self.is_readable(&link) {
-            return no_because_of(Reason::BlobUnknown, vec![delete.digest.clone()]);
+            return refuse_with_details(Reason::BlobUnknown, vec![delete.digest.clone()]);
         }
         let manifests = self.pointing_at(&link.0, &link.1);
         if !manifests.is_empty() {
-            return no_because_of(Reason::StillReferenced, manifests);
+            return refuse_with_details(Reason::StillReferenced, manifests);
         }
         self.links.remove(&link);
-        yes()
+        done()
     }
 
     fn renew_all(&mut self, renew: &rpc::RenewHold) -> Response {
@@ -270,21 +274,21 @@ impl Naive {
             let at = name(&renew.repository, digest);
             if self.is_readable(&at) {
                 self.renew(&renew.repository, digest);
-            } else if !self.is_living(&at) {
+            } else if !self.is_live(&at) {
                 gone.push(digest.clone());
             }
             self.renew_unheld(&at);
         }
         if gone.is_empty() {
-            yes()
+            done()
         } else {
-            no_because_of(Reason::BlobUnknown, gone)
+            refuse_with_details(Reason::BlobUnknown, gone)
         }
     }
 
     /// Resets the unheld time of a manifest to now, if it is unheld.
     fn renew_unheld(&mut self, at: &Name) {
-        if self.is_living(at)
+        if self.is_live(at)
             && let Some(manifest) = self.manifests.get_mut(at)
             && manifest.unheld_since_ms.is_some()
         {
@@ -296,16 +300,16 @@ impl Naive {
     fn damage(&mut self, mark: &rpc::MarkDamaged) -> Response {
         let blob = self.blobs.get_mut(&mark.digest);
         let Some(blob) = blob.filter(|blob| blob.object_key == mark.object_key) else {
-            return no_because_of(Reason::BlobUnknown, vec![mark.digest.clone()]);
+            return refuse_with_details(Reason::BlobUnknown, vec![mark.digest.clone()]);
         };
         blob.damaged = !mark.sound;
-        yes()
+        done()
     }
 
     fn is_usable(&self, repository: &str, content: &rpc::Content) -> bool {
         let at = name(repository, &content.digest);
         if content.is_manifest {
-            self.is_living(&at)
+            self.is_live(&at)
         } else {
             self.links.contains_key(&at) && !self.blobs[&content.digest].damaged
         }
@@ -323,9 +327,9 @@ impl Naive {
 
     fn put(&mut self, put: &rpc::PutManifest) -> Response {
         let at = name(&put.repository, &put.digest);
-        let is_doomed = self.manifests.get(&at).is_some_and(|it| it.is_doomed);
-        if is_doomed || self.doomed.contains(&put.repository) {
-            return no(Reason::Deleting);
+        let is_deleting = self.manifests.get(&at).is_some_and(|it| it.is_deleting);
+        if is_deleting || self.deleting_repositories.contains(&put.repository) {
+            return refuse(Reason::Deleting);
         }
         let required = put.contents.iter().filter(|content| {
             let removed_ms = self.removed.get(&name(&put.repository, &content.digest));
@@ -336,7 +340,7 @@ impl Naive {
             .map(|content| content.digest.clone())
             .collect();
         if !missing.is_empty() {
-            return no_because_of(Reason::BlobUnknown, missing);
+            return refuse_with_details(Reason::BlobUnknown, missing);
         }
         self.repositories.insert(put.repository.clone());
         self.renew_unheld(&at);
@@ -344,29 +348,29 @@ impl Naive {
             contents: put.contents.clone(),
             subject: put.subject.clone(),
             unheld_since_ms: None,
-            is_doomed: false,
+            is_deleting: false,
             is_parked: false,
         });
         for tag in &put.tags {
             self.tags
                 .insert(name(&put.repository, tag), put.digest.clone());
         }
-        yes()
+        done()
     }
 
     fn delete(&mut self, repository: &str, digest: &str) -> Response {
         let at = name(repository, digest);
-        if !self.is_living(&at) {
-            return no(Reason::ManifestUnknown);
+        if !self.is_live(&at) {
+            return refuse(Reason::ManifestUnknown);
         }
-        self.manifests.get_mut(&at).expect("a manifest").is_doomed = true;
-        self.go_on(repository, digest)
+        self.manifests.get_mut(&at).expect("a manifest").is_deleting = true;
+        self.continue_deletion(repository, digest)
     }
 
-    fn go_on(&mut self, repository: &str, digest: &str) -> Response {
+    fn continue_deletion(&mut self, repository: &str, digest: &str) -> Response {
         let at = name(repository, digest);
         let mut is_finished = true;
-        if self.manifests.get(&at).is_some_and(|it| it.is_doomed) {
+        if self.manifests.get(&at).is_some_and(|it| it.is_deleting) {
             let tags = self
                 .tags
                 .iter()
@@ -378,35 +382,37 @@ impl Naive {
             }
             if is_finished {
                 self.manifests.remove(&at);
-                self.tell_referrers(&at);
+                self.release_referrers(&at);
             }
         }
         outcome(Outcome::Deletion(rpc::Deletion { is_finished }))
     }
 
     /// Releases the referrers of a deleted subject, so that their own age starts now.
-    fn tell_referrers(&mut self, subject: &Name) {
+    fn release_referrers(&mut self, subject: &Name) {
         let all = self.manifests.iter();
-        let told = all.filter(|(at, it)| at.0 == subject.0 && it.subject == subject.1);
-        let told: Vec<Name> = told.map(|(at, _)| at.clone()).collect();
-        for at in told {
+        let referrers = all.filter(|(at, it)| at.0 == subject.0 && it.subject == subject.1);
+        let referrers: Vec<Name> = referrers.map(|(at, _)| at.clone()).collect();
+        for at in referrers {
             self.renew_unheld(&at);
         }
     }
 
     fn delete_repository(&mut self, repository: &str) -> Response {
-        if !self.repositories.contains(repository) || self.doomed.contains(repository) {
-            return no(Reason::RepositoryUnknown);
+        if !self.repositories.contains(repository)
+            || self.deleting_repositories.contains(repository)
+        {
+            return refuse(Reason::RepositoryUnknown);
         }
-        self.doomed.insert(repository.to_owned());
-        self.empty(repository)
+        self.deleting_repositories.insert(repository.to_owned());
+        self.continue_repository_deletion(repository)
     }
 
     /// Runs one step of a repository's deletion. Only tags need several steps, because the model
     /// never has enough manifests or links.
-    fn empty(&mut self, repository: &str) -> Response {
+    fn continue_repository_deletion(&mut self, repository: &str) -> Response {
         let mut is_finished = true;
-        if self.doomed.contains(repository) {
+        if self.deleting_repositories.contains(repository) {
             let tags = self.tags.keys().filter(|tag| tag.0 == repository);
             let tags: Vec<_> = tags.cloned().collect();
             is_finished = tags.len() <= TAGS_PER_STEP;
@@ -414,7 +420,7 @@ impl Naive {
                 self.tags.remove(tag);
             }
         }
-        if is_finished && self.doomed.remove(repository) {
+        if is_finished && self.deleting_repositories.remove(repository) {
             let contents = self.manifests.keys().chain(self.links.keys());
             for at in Vec::from_iter(contents.filter(|at| at.0 == repository).cloned()) {
                 self.note_removal(&at);
@@ -449,13 +455,13 @@ impl Naive {
         for named in &expire.manifests {
             let before = self.clone();
             count += u64::from(self.expire(&name(&named.repository, &named.digest)));
-            self.follow(&before);
+            self.apply_consequences(&before);
         }
         outcome(Outcome::Expired(rpc::Expired { count }))
     }
 
     fn expire(&mut self, at: &Name) -> bool {
-        if !self.is_living(at) {
+        if !self.is_live(at) {
             return false;
         }
         let manifest = &self.manifests[at];
@@ -463,7 +469,7 @@ impl Naive {
         if due_ms.is_none_or(|due_ms| due_ms > self.now_ms) {
             return false;
         }
-        if self.is_living(&name(&at.0, &manifest.subject)) {
+        if self.is_live(&name(&at.0, &manifest.subject)) {
             self.manifests.get_mut(at).expect("a manifest").is_parked = true;
             return false;
         }
@@ -473,12 +479,12 @@ impl Naive {
     }
 
     fn untag(&mut self, delete: &rpc::DeleteTag) -> Response {
-        if self.doomed.contains(&delete.repository) {
-            return no(Reason::TagUnknown);
+        if self.deleting_repositories.contains(&delete.repository) {
+            return refuse(Reason::TagUnknown);
         }
         match self.tags.remove(&name(&delete.repository, &delete.tag)) {
-            Some(_) => yes(),
-            None => no(Reason::TagUnknown),
+            Some(_) => done(),
+            None => refuse(Reason::TagUnknown),
         }
     }
 
@@ -503,11 +509,11 @@ impl Naive {
 
     fn forget(&mut self, forget: &rpc::Forget) -> Response {
         for key in &forget.object_keys {
-            let is_reclaimed = |it: &Object| matches!(it.life, Life::Reclaimed { .. });
+            let is_reclaimed = |it: &Object| matches!(it.state, ObjectState::Reclaimed { .. });
             if self.objects.get(key).is_some_and(is_reclaimed) {
                 self.objects.remove(key);
             }
         }
-        yes()
+        done()
     }
 }

@@ -7,16 +7,16 @@ use proptest::prelude::{TestCaseError, prop_assert, prop_assert_eq};
 use roadstead_proto::rpc::metadata::Command;
 use roadstead_proto::rpc::metadata::command::Action;
 
-use crate::facts::{Facts, Life};
+use crate::facts::{Facts, ObjectState};
 
 /// Checks the successive steps of one history.
 #[derive(Debug, Default)]
-pub(crate) struct Watch {
+pub(crate) struct InvariantChecker {
     /// Object keys whose records were removed by `Forget`.
     gone: BTreeSet<String>,
 }
 
-impl Watch {
+impl InvariantChecker {
     pub(crate) fn step(
         &mut self,
         before: &Facts,
@@ -24,13 +24,13 @@ impl Watch {
         after: &Facts,
     ) -> Result<(), TestCaseError> {
         let action = command.action.as_ref().expect("an action");
-        time_never_goes_back(before, after)?;
-        no_blob_record_names_what_is_not_live(after)?;
-        links_go_only_without_reference_and_hold(before, action, after)?;
-        manifests_expire_only_without_tag_subject_and_visitor(before, action, after)?;
-        uploads_expire_only_after_standing_still(before, action, after)?;
-        a_claimer_writes_on_only_where_the_owner_let_go(before, after)?;
-        acknowledged_offsets_never_go_back(before, after)?;
+        time_never_decreases(before, after)?;
+        every_blob_has_a_live_object(after)?;
+        only_unreferenced_and_unheld_links_are_removed(before, action, after)?;
+        only_old_unheld_manifests_expire(before, action, after)?;
+        only_idle_uploads_expire(before, action, after)?;
+        a_claim_keeps_the_key_only_after_a_release(before, after)?;
+        acknowledged_offsets_never_decrease(before, after)?;
         self.keys_move_forward_only(before, action, after)
     }
 
@@ -46,19 +46,24 @@ impl Watch {
             prop_assert!(!self.gone.contains(key), "{key} came back");
             let was = before.objects.get(key);
             let is_forward = match (was, is) {
-                (None, Life::Uploading(_)) => true,
-                (Some(Life::Uploading(_)), Life::Live(_)) => {
+                (None, ObjectState::Uploading(_)) => true,
+                (Some(ObjectState::Uploading(_)), ObjectState::Live(_)) => {
                     matches!(action, Action::CommitUpload(_))
                 }
-                (Some(Life::Uploading(_) | Life::Live(_)), Life::Reclaimed { .. }) => true,
+                (
+                    Some(ObjectState::Uploading(_) | ObjectState::Live(_)),
+                    ObjectState::Reclaimed { .. },
+                ) => true,
                 (was, is) => was == Some(is),
             };
             prop_assert!(is_forward, "{key} went from {was:?} to {is:?}");
         }
         for (key, was) in &before.objects {
             if !after.objects.contains_key(key) {
-                let is_forgotten =
-                    matches!((was, action), (Life::Reclaimed { .. }, Action::Forget(_)));
+                let is_forgotten = matches!(
+                    (was, action),
+                    (ObjectState::Reclaimed { .. }, Action::Forget(_))
+                );
                 prop_assert!(is_forgotten, "{key} was {was:?} and is gone");
                 self.gone.insert(key.clone());
             }
@@ -67,18 +72,18 @@ impl Watch {
     }
 }
 
-fn time_never_goes_back(before: &Facts, after: &Facts) -> Result<(), TestCaseError> {
+fn time_never_decreases(before: &Facts, after: &Facts) -> Result<(), TestCaseError> {
     prop_assert!(before.now_ms <= after.now_ms);
     Ok(())
 }
 
 /// Checks that objects are written before they are linked, and unlinked before they are deleted.
-fn no_blob_record_names_what_is_not_live(after: &Facts) -> Result<(), TestCaseError> {
+fn every_blob_has_a_live_object(after: &Facts) -> Result<(), TestCaseError> {
     for (digest, blob) in &after.blobs {
-        let life = after.objects.get(&blob.object_key);
+        let state = after.objects.get(&blob.object_key);
         prop_assert_eq!(
-            life,
-            Some(&Life::Live(digest.clone())),
+            state,
+            Some(&ObjectState::Live(digest.clone())),
             "object of {}",
             digest
         );
@@ -88,7 +93,7 @@ fn no_blob_record_names_what_is_not_live(after: &Facts) -> Result<(), TestCaseEr
 
 /// Checks that a blob stays usable for at least one grace period after a client has seen it,
 /// regardless of what the collector proposes.
-fn links_go_only_without_reference_and_hold(
+fn only_unreferenced_and_unheld_links_are_removed(
     before: &Facts,
     action: &Action,
     after: &Facts,
@@ -102,7 +107,7 @@ fn links_go_only_without_reference_and_hold(
             Action::DeleteBlob(_) => hold.is_some(),
             // A repository deletion overrides references and holds.
             Action::DeleteRepository(delete) => delete.repository == link.0,
-            Action::ContinueDeletion(_) => before.doomed.contains(&link.0),
+            Action::ContinueDeletion(_) => before.deleting_repositories.contains(&link.0),
             _ => false,
         };
         prop_assert!(
@@ -117,7 +122,7 @@ fn links_go_only_without_reference_and_hold(
 /// Checks that the collector removes no manifest that may still be needed. Neither a tag nor an
 /// existing subject may hold it, and it must have been unheld for longer than a client was
 /// promised.
-fn manifests_expire_only_without_tag_subject_and_visitor(
+fn only_old_unheld_manifests_expire(
     before: &Facts,
     action: &Action,
     after: &Facts,
@@ -132,7 +137,10 @@ fn manifests_expire_only_without_tag_subject_and_visitor(
         if was.deleting || is.is_some_and(|is| !is.deleting) {
             continue;
         }
-        prop_assert!(!before.doomed.contains(&at.0), "{at:?} goes otherwise");
+        prop_assert!(
+            !before.deleting_repositories.contains(&at.0),
+            "{at:?} goes otherwise"
+        );
         prop_assert!(
             !before
                 .tags
@@ -149,7 +157,7 @@ fn manifests_expire_only_without_tag_subject_and_visitor(
     Ok(())
 }
 
-fn uploads_expire_only_after_standing_still(
+fn only_idle_uploads_expire(
     before: &Facts,
     action: &Action,
     after: &Facts,
@@ -166,7 +174,7 @@ fn uploads_expire_only_after_standing_still(
     Ok(())
 }
 
-fn a_claimer_writes_on_only_where_the_owner_let_go(
+fn a_claim_keeps_the_key_only_after_a_release(
     before: &Facts,
     after: &Facts,
 ) -> Result<(), TestCaseError> {
@@ -181,7 +189,7 @@ fn a_claimer_writes_on_only_where_the_owner_let_go(
     Ok(())
 }
 
-fn acknowledged_offsets_never_go_back(before: &Facts, after: &Facts) -> Result<(), TestCaseError> {
+fn acknowledged_offsets_never_decrease(before: &Facts, after: &Facts) -> Result<(), TestCaseError> {
     for (id, was) in &before.uploads {
         if let Some(is) = after.uploads.get(id) {
             prop_assert!(is.offset >= was.offset, "{id} went back to {}", is.offset);

@@ -1,15 +1,15 @@
 //! The derived state of the naive model, which is recomputed in full after every command.
 
-use crate::facts::Life;
+use crate::facts::ObjectState;
 use crate::naive::{Naive, Object};
 
 impl Naive {
     /// Applies the consequences of a command. `before` is the state before the command.
-    pub(crate) fn follow(&mut self, before: &Self) {
+    pub(crate) fn apply_consequences(&mut self, before: &Self) {
         self.forget_blobs_without_links();
         self.hold_links_that_lost_their_manifests(before);
-        self.note_since_when_manifests_are_unheld();
-        self.reclaim_objects_without_names();
+        self.update_unheld_times();
+        self.reclaim_unreferenced_objects();
     }
 
     fn forget_blobs_without_links(&mut self) {
@@ -23,13 +23,13 @@ impl Naive {
         let links: Vec<_> = self.links.keys().cloned().collect();
         for link in links {
             if before.is_referenced(&link) && !self.is_referenced(&link) {
-                let told = self.links[&link];
-                self.links.insert(link, hold.max(told));
+                let promised = self.links[&link];
+                self.links.insert(link, hold.max(promised));
             }
         }
     }
 
-    fn note_since_when_manifests_are_unheld(&mut self) {
+    fn update_unheld_times(&mut self) {
         let manifests: Vec<_> = self.manifests.keys().cloned().collect();
         for at in manifests {
             let (is_held, now_ms) = (self.is_held(&at), self.now_ms);
@@ -43,33 +43,33 @@ impl Naive {
         }
     }
 
-    fn reclaim_objects_without_names(&mut self) {
+    fn reclaim_unreferenced_objects(&mut self) {
         let mut named = Vec::new();
         for (id, upload) in &self.uploads {
             for key in upload.former.iter().chain([&upload.key]) {
-                named.push((key.clone(), Life::Uploading(id.clone())));
+                named.push((key.clone(), ObjectState::Uploading(id.clone())));
             }
         }
         for (digest, blob) in &self.blobs {
-            named.push((blob.object_key.clone(), Life::Live(digest.clone())));
+            named.push((blob.object_key.clone(), ObjectState::Live(digest.clone())));
         }
         for (key, object) in &mut self.objects {
             let is_named = named.iter().any(|(name, _)| name == key);
-            if !is_named && !matches!(object.life, Life::Reclaimed { .. }) {
-                object.life = Life::Reclaimed {
+            if !is_named && !matches!(object.state, ObjectState::Reclaimed { .. }) {
+                object.state = ObjectState::Reclaimed {
                     since_ms: self.now_ms,
                     checkpoint: object.checkpoint.clone(),
                     size: object.size,
                 };
             }
         }
-        for (key, life) in named {
+        for (key, state) in named {
             let fresh = Object {
-                life: life.clone(),
+                state: state.clone(),
                 checkpoint: Vec::new(),
                 size: 0,
             };
-            self.objects.entry(key).or_insert(fresh).life = life;
+            self.objects.entry(key).or_insert(fresh).state = state;
         }
     }
 }

@@ -12,7 +12,8 @@ use crate::facts::{Facts, Name};
 /// Returns the manifests that a client can pull.
 fn visible(facts: &Facts) -> BTreeSet<Name> {
     let manifests = facts.manifests.iter();
-    let visible = manifests.filter(|(name, it)| !it.deleting && !facts.doomed.contains(&name.0));
+    let visible = manifests
+        .filter(|(name, it)| !it.deleting && !facts.deleting_repositories.contains(&name.0));
     visible.map(|(name, _)| name.clone()).collect()
 }
 
@@ -28,7 +29,7 @@ pub(crate) fn check(before: &Facts, emitted: &[Event], after: &Facts) -> Result<
     }
     let (mut tags, mut manifests) = (before.tags.clone(), visible(before));
     let mut links: BTreeSet<_> = before.links.keys().cloned().collect();
-    let mut doomed = BTreeSet::from_iter(&before.doomed);
+    let mut deleting = BTreeSet::from_iter(&before.deleting_repositories);
     for event in emitted {
         let content = (event.repository.clone(), event.digest.clone());
         let tag = (event.repository.clone(), event.tag.clone());
@@ -44,13 +45,13 @@ pub(crate) fn check(before: &Facts, emitted: &[Event], after: &Facts) -> Result<
                 }
             }
             // A deleted repository reports its untagged images, which are already invisible.
-            Kind::ManifestDelete if doomed.contains(&event.repository) => {
+            Kind::ManifestDelete if deleting.contains(&event.repository) => {
                 prop_assert!(before.manifests.contains_key(&content));
             }
             Kind::ManifestDelete => prop_assert!(manifests.remove(&content)),
             Kind::TagDelete => prop_assert!(tags.remove(&tag).is_some()),
             Kind::RepositoryDelete => {
-                doomed.insert(&event.repository);
+                deleting.insert(&event.repository);
                 manifests.retain(|name| name.0 != event.repository);
             }
             Kind::BlobPush | Kind::BlobMount => {

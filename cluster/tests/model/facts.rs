@@ -15,7 +15,7 @@ pub(crate) type Name = (String, String);
 
 /// The lifecycle state of an object key.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Life {
+pub(crate) enum ObjectState {
     Uploading(String),
     Live(String),
     Reclaimed {
@@ -49,7 +49,7 @@ pub(crate) struct Facts {
     /// Each repository's counters of manifests, tags and links.
     pub(crate) repositories: BTreeMap<String, [u64; 3]>,
     /// The repositories that are being deleted.
-    pub(crate) doomed: BTreeSet<String>,
+    pub(crate) deleting_repositories: BTreeSet<String>,
     pub(crate) tags: BTreeMap<Name, String>,
     pub(crate) manifests: BTreeMap<Name, ManifestFacts>,
     /// The manifests in the collector's queue, with the time at which each became unheld.
@@ -60,7 +60,7 @@ pub(crate) struct Facts {
     pub(crate) blobs: BTreeMap<String, BlobFacts>,
     /// The end of each link's hold, or `None` while a manifest references it.
     pub(crate) links: BTreeMap<Name, Option<u64>>,
-    pub(crate) objects: BTreeMap<String, Life>,
+    pub(crate) objects: BTreeMap<String, ObjectState>,
     pub(crate) uploads: BTreeMap<String, state::Upload>,
 }
 
@@ -116,7 +116,7 @@ impl Facts {
             let name = keys::last_part(&key);
             if row.deleting {
                 must_read_as_absent(view, &name);
-                facts.doomed.insert(name.clone());
+                facts.deleting_repositories.insert(name.clone());
             }
             facts.repositories.insert(name, counters);
         }
@@ -171,23 +171,23 @@ impl Facts {
             let references = keys::references(&repository, &digest);
             let is_referenced = view.any(&references).expect("a look");
             let hold = (!is_referenced).then_some(row.hold_until_ms);
-            if !self.doomed.contains(&repository) {
+            if !self.deleting_repositories.contains(&repository) {
                 let found = read::blob(view, &repository, &digest).expect("a blob");
                 assert_eq!(found.expect("a linked blob").hold_until_ms, hold);
             }
             self.links.insert((repository, digest), hold);
         }
         for (key, row) in rows::<state::Object>(view, Table::Objects) {
-            let life = match row.state.expect("a state") {
-                object::State::Uploading(upload) => Life::Uploading(upload),
-                object::State::Live(digest) => Life::Live(digest),
-                object::State::Reclaimed(row) => Life::Reclaimed {
+            let state = match row.state.expect("a state") {
+                object::State::Uploading(upload) => ObjectState::Uploading(upload),
+                object::State::Live(digest) => ObjectState::Live(digest),
+                object::State::Reclaimed(row) => ObjectState::Reclaimed {
                     since_ms: row.since_ms,
                     checkpoint: row.checkpoint.to_vec(),
                     size: row.size,
                 },
             };
-            self.objects.insert(keys::last_part(&key), life);
+            self.objects.insert(keys::last_part(&key), state);
         }
         for (key, row) in rows::<state::Upload>(view, Table::Uploads) {
             self.uploads.insert(keys::last_part(&key), row);
@@ -200,7 +200,10 @@ impl Facts {
         prop_assert_eq!(&self.settings, &predicted.settings);
         prop_assert_eq!(&self.nodes, &predicted.nodes);
         prop_assert_eq!(&self.repositories, &predicted.repositories);
-        prop_assert_eq!(&self.doomed, &predicted.doomed);
+        prop_assert_eq!(
+            &self.deleting_repositories,
+            &predicted.deleting_repositories
+        );
         prop_assert_eq!(&self.tags, &predicted.tags);
         prop_assert_eq!(&self.manifests, &predicted.manifests);
         prop_assert_eq!(&self.unheld, &predicted.unheld);

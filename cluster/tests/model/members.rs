@@ -5,21 +5,21 @@ use roadstead_proto::rpc::metadata::response::Outcome;
 use roadstead_proto::rpc::metadata::{self as rpc, Response};
 use roadstead_proto::rpc::state;
 
-use crate::naive::{Naive, Node, no, outcome, yes};
+use crate::naive::{Naive, Node, done, outcome, refuse};
 
 impl Naive {
-    pub(super) fn found(&mut self, found: &rpc::FoundCluster) -> Response {
+    pub(super) fn bootstrap(&mut self, bootstrap: &rpc::FoundCluster) -> Response {
         let settings = self.settings.get_or_insert_with(|| state::Settings {
-            cluster_id: found.cluster_id.clone(),
+            cluster_id: bootstrap.cluster_id.clone(),
             incarnation: 1,
-            feature_level: found.feature_level,
-            grace_ms: found.grace_ms,
+            feature_level: bootstrap.feature_level,
+            grace_ms: bootstrap.grace_ms,
             ..state::Settings::default()
         });
-        if settings.cluster_id == found.cluster_id {
-            yes()
+        if settings.cluster_id == bootstrap.cluster_id {
+            done()
         } else {
-            no(Reason::IdentityMismatch)
+            refuse(Reason::IdentityMismatch)
         }
     }
 
@@ -29,20 +29,20 @@ impl Naive {
 
     pub(super) fn admit(&mut self, admit: &rpc::AdmitNode) -> Response {
         if admit.feature_level_max < self.settings().feature_level {
-            return no(Reason::FeatureLevel);
+            return refuse(Reason::FeatureLevel);
         }
         let admitted = |node: u64| outcome(Outcome::Admitted(rpc::Admitted { node }));
         let mut known = self.nodes.iter();
         if let Some((id, node)) = known.find(|(_, node)| node.instance == admit.instance) {
             return if node.is_removed {
-                no(Reason::IdentityMismatch)
+                refuse(Reason::IdentityMismatch)
             } else {
                 admitted(*id)
             };
         }
         let mut members = self.nodes.values().filter(|node| !node.is_removed);
         if members.any(|node| node.address == admit.address) {
-            return no(Reason::IdentityMismatch);
+            return refuse(Reason::IdentityMismatch);
         }
         let id = self.nodes.keys().max().copied().unwrap_or(1).max(1) + 1;
         let node = Node {
@@ -61,20 +61,20 @@ impl Naive {
         match self.nodes.get_mut(&node) {
             Some(node) => {
                 node.is_removed = true;
-                yes()
+                done()
             }
-            None => no(Reason::IdentityMismatch),
+            None => refuse(Reason::IdentityMismatch),
         }
     }
 
     pub(super) fn restore(&mut self, restore: &rpc::RestoreCluster) -> Response {
         let settings = self.settings();
         if settings.cluster_id != restore.cluster_id || restore.incarnation < settings.incarnation {
-            return no(Reason::IdentityMismatch);
+            return refuse(Reason::IdentityMismatch);
         }
         if restore.incarnation > settings.incarnation {
             if self.nodes.contains_key(&restore.node) {
-                return no(Reason::IdentityMismatch);
+                return refuse(Reason::IdentityMismatch);
             }
             let settings = self.settings();
             settings.incarnation = restore.incarnation;
@@ -93,27 +93,27 @@ impl Naive {
             };
             self.nodes.insert(restore.node, node);
         }
-        yes()
+        done()
     }
 
     pub(super) fn verified(&mut self, outruns: u64) -> Response {
         let now_ms = self.now_ms;
         let settings = self.settings();
         if settings.outruns != outruns {
-            return no(Reason::Outrun);
+            return refuse(Reason::Outrun);
         }
         settings.verify_due = false;
         settings.verified_ms = now_ms;
-        yes()
+        done()
     }
 
     pub(super) fn start(&mut self, start: &rpc::StartNode) -> Response {
         if start.feature_level_max < self.settings().feature_level {
-            return no(Reason::FeatureLevel);
+            return refuse(Reason::FeatureLevel);
         }
         let former = self.nodes.get(&start.node);
         if former.is_some_and(|node| node.is_removed || node.instance != start.instance) {
-            return no(Reason::IdentityMismatch);
+            return refuse(Reason::IdentityMismatch);
         }
         let boot = former.map_or(1, |node| node.boot + 1);
         let node = Node {
@@ -132,10 +132,10 @@ impl Naive {
         let settings = self.settings();
         let ours = (&settings.cluster_id, settings.incarnation);
         if ours != (&confirm.cluster_id, confirm.incarnation) {
-            return no(Reason::IdentityMismatch);
+            return refuse(Reason::IdentityMismatch);
         }
         settings.marker_written = true;
-        yes()
+        done()
     }
 
     pub(super) fn change(&mut self, change: &rpc::ChangeSettings) -> Response {
@@ -156,16 +156,16 @@ impl Naive {
         if let Some(is_paused) = change.collection_paused {
             settings.collection_paused = is_paused;
         }
-        yes()
+        done()
     }
 
     pub(super) fn raise(&mut self, level: u64) -> Response {
         let mut members = self.nodes.values().filter(|node| !node.is_removed);
-        let can_all = members.all(|node| node.level_max >= level);
-        if !can_all || level < self.settings().feature_level {
-            return no(Reason::FeatureLevel);
+        let is_supported = members.all(|node| node.level_max >= level);
+        if !is_supported || level < self.settings().feature_level {
+            return refuse(Reason::FeatureLevel);
         }
         self.settings().feature_level = level;
-        yes()
+        done()
     }
 }

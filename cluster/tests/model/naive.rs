@@ -12,7 +12,7 @@ use roadstead_proto::rpc::metadata::response::Outcome;
 use roadstead_proto::rpc::metadata::{self as rpc, Command, Content, Origin, Refusal, Response};
 use roadstead_proto::rpc::state;
 
-use crate::facts::{BlobFacts, Facts, Life, ManifestFacts, Name};
+use crate::facts::{BlobFacts, Facts, ManifestFacts, Name, ObjectState};
 
 #[derive(Debug, Clone)]
 pub(crate) struct Node {
@@ -29,7 +29,7 @@ pub(crate) struct Manifest {
     pub(crate) contents: Vec<Content>,
     pub(crate) subject: String,
     pub(crate) unheld_since_ms: Option<u64>,
-    pub(crate) is_doomed: bool,
+    pub(crate) is_deleting: bool,
     /// Whether the collector found that the subject exists, and removed the manifest from its
     /// queue.
     pub(crate) is_parked: bool,
@@ -37,7 +37,7 @@ pub(crate) struct Manifest {
 
 #[derive(Debug, Clone)]
 pub(crate) struct Object {
-    pub(crate) life: Life,
+    pub(crate) state: ObjectState,
     /// The last checkpoint that was recorded for this key.
     pub(crate) checkpoint: Vec<u8>,
     /// The number of acknowledged bytes under this key.
@@ -68,10 +68,10 @@ pub(crate) struct Naive {
     pub(crate) settings: Option<state::Settings>,
     pub(crate) nodes: BTreeMap<u64, Node>,
     /// The response to every request. The model never drops them.
-    pub(crate) answers: BTreeMap<(u64, u64, u64), Response>,
+    pub(crate) responses: BTreeMap<(u64, u64, u64), Response>,
     pub(crate) repositories: BTreeSet<String>,
     /// Repositories that are being deleted.
-    pub(crate) doomed: BTreeSet<String>,
+    pub(crate) deleting_repositories: BTreeSet<String>,
     pub(crate) tags: BTreeMap<Name, String>,
     pub(crate) manifests: BTreeMap<Name, Manifest>,
     pub(crate) blobs: BTreeMap<String, BlobFacts>,
@@ -85,15 +85,15 @@ pub(crate) struct Naive {
     pub(crate) removed: BTreeMap<Name, u64>,
 }
 
-pub(crate) fn yes() -> Response {
+pub(crate) fn done() -> Response {
     outcome(Outcome::Done(rpc::Done {}))
 }
 
-pub(crate) fn no(reason: Reason) -> Response {
-    no_because_of(reason, Vec::new())
+pub(crate) fn refuse(reason: Reason) -> Response {
+    refuse_with_details(reason, Vec::new())
 }
 
-pub(crate) fn no_because_of(reason: Reason, digests: Vec<String>) -> Response {
+pub(crate) fn refuse_with_details(reason: Reason, digests: Vec<String>) -> Response {
     outcome(Outcome::Refusal(Refusal {
         reason: reason.into(),
         digests,
@@ -119,28 +119,28 @@ impl Naive {
         let Some(origin) = &command.origin else {
             return self.act(action, command.unix_ms);
         };
-        if let Some(answer) = self.answer_of(origin) {
-            return answer;
+        if let Some(response) = self.recorded_response(origin) {
+            return response;
         }
-        let answer = self.act(action, command.unix_ms);
+        let response = self.act(action, command.unix_ms);
         let request = (origin.node, origin.boot, origin.serial);
-        self.answers.insert(request, answer.clone());
-        answer
+        self.responses.insert(request, response.clone());
+        response
     }
 
     /// Returns the response to a request that must not be executed, because it is stale or
     /// repeated.
-    fn answer_of(&mut self, origin: &Origin) -> Option<Response> {
+    fn recorded_response(&mut self, origin: &Origin) -> Option<Response> {
         let node = self.nodes.get_mut(&origin.node);
         let Some(node) = node.filter(|node| node.boot == origin.boot && !node.is_removed) else {
-            return Some(no(Reason::BootStale));
+            return Some(refuse(Reason::BootStale));
         };
         node.lowest = node.lowest.max(origin.lowest_outstanding);
         if origin.serial < node.lowest {
-            return Some(no(Reason::SerialForgotten));
+            return Some(refuse(Reason::SerialForgotten));
         }
         let request = (origin.node, origin.boot, origin.serial);
-        self.answers.get(&request).cloned()
+        self.responses.get(&request).cloned()
     }
 
     pub(crate) fn hold(&self) -> u64 {
@@ -167,10 +167,10 @@ impl Naive {
     }
 
     /// Returns every object key that was used and is not yet forgotten, with its state.
-    pub(crate) fn objects(&self) -> Vec<(&String, &Life)> {
+    pub(crate) fn objects(&self) -> Vec<(&String, &ObjectState)> {
         self.objects
             .iter()
-            .map(|(key, it)| (key, &it.life))
+            .map(|(key, it)| (key, &it.state))
             .collect()
     }
 
@@ -191,8 +191,11 @@ impl Naive {
 
     /// Returns the deletions in progress. A repository's deletion has an empty digest.
     pub(crate) fn begun_deletions(&self) -> Vec<Name> {
-        let manifests = self.manifests.iter().filter(|(_, it)| it.is_doomed);
-        let repositories = self.doomed.iter().map(|repository| name(repository, ""));
+        let manifests = self.manifests.iter().filter(|(_, it)| it.is_deleting);
+        let repositories = self
+            .deleting_repositories
+            .iter()
+            .map(|repository| name(repository, ""));
         manifests
             .map(|(at, _)| at.clone())
             .chain(repositories)
@@ -226,9 +229,12 @@ impl Naive {
     }
 
     /// Returns whether the manifest can be read.
-    pub(crate) fn is_living(&self, manifest: &Name) -> bool {
-        !self.doomed.contains(&manifest.0)
-            && self.manifests.get(manifest).is_some_and(|it| !it.is_doomed)
+    pub(crate) fn is_live(&self, manifest: &Name) -> bool {
+        !self.deleting_repositories.contains(&manifest.0)
+            && self
+                .manifests
+                .get(manifest)
+                .is_some_and(|it| !it.is_deleting)
     }
 
     pub(crate) fn upload_row(&self, upload: &Upload) -> state::Upload {
@@ -256,7 +262,7 @@ impl Naive {
             settings: self.settings.clone(),
             tags: self.tags.clone(),
             blobs: self.blobs.clone(),
-            doomed: self.doomed.clone(),
+            deleting_repositories: self.deleting_repositories.clone(),
             ..Facts::default()
         };
         for (id, node) in &self.nodes {
@@ -272,7 +278,7 @@ impl Naive {
             facts.repositories.insert(repository.clone(), counts);
         }
         for (key, object) in &self.objects {
-            facts.objects.insert(key.clone(), object.life.clone());
+            facts.objects.insert(key.clone(), object.state.clone());
         }
         for (id, upload) in &self.uploads {
             facts.uploads.insert(id.clone(), self.upload_row(upload));
@@ -290,7 +296,7 @@ impl Naive {
             let row = ManifestFacts {
                 subject: manifest.subject.clone(),
                 unheld_since_ms: manifest.unheld_since_ms,
-                deleting: manifest.is_doomed,
+                deleting: manifest.is_deleting,
             };
             facts.manifests.insert(at.clone(), row);
             if let Some(since_ms) = manifest.unheld_since_ms
@@ -300,7 +306,7 @@ impl Naive {
             }
             let body = crate::universe::body(&at.1);
             facts.bodies.insert(at.clone(), body);
-            if !manifest.subject.is_empty() && self.is_living(at) {
+            if !manifest.subject.is_empty() && self.is_live(at) {
                 let subject = name(&at.0, &manifest.subject);
                 facts
                     .referrers

@@ -85,8 +85,8 @@ impl History {
             .extend(refusal.map(|reason| format!("{name} {reason:?}")));
     }
 
-    fn step(&mut self, [kind, place, item, extra]: [u8; 4]) {
-        let repository = pick(&REPOSITORIES, place).to_owned();
+    fn step(&mut self, [kind, repository_index, item, extra]: [u8; 4]) {
+        let repository = pick(&REPOSITORIES, repository_index).to_owned();
         let (blob, size) = pick(&BLOBS, item);
         let (blob, manifest) = (digest(blob), digest(pick(&MANIFESTS, item).0));
         let tag = pick(&["v1", "v2", "x", "y", &signature_tag()], extra).to_owned();

@@ -11,7 +11,7 @@ use roadstead_proto::rpc::state::{Owner, Untagged};
 
 use crate::facts::Name;
 use crate::naive::Naive;
-use crate::steps::{Asker, KeyChoice, Kind, Step, Time};
+use crate::steps::{KeyChoice, Kind, Sender, Step, Time};
 use crate::universe::{self, BLOBS, REPOSITORIES, TAGS, UPLOADS, Validation, pick};
 
 const NODES: [u64; 3] = [1, 2, 3];
@@ -32,10 +32,10 @@ pub(crate) struct Scenario {
 impl Scenario {
     /// Returns the commands that bootstrap a two-node cluster in which uploads and manifests
     /// expire.
-    pub(crate) fn founding() -> [Action; 4] {
+    pub(crate) fn bootstrap_actions() -> [Action; 4] {
         let start = |node| start(node, true, 3);
         let ages = settings(None, Some(300), Some(150), None);
-        [found(true), start(1), start(2), ages]
+        [bootstrap(true), start(1), start(2), ages]
     }
 
     /// Records a command and predicts its response.
@@ -55,7 +55,7 @@ impl Scenario {
             now_ms,
             unix_ms,
             caller: None,
-            origin: self.origin(&step.asker, &action),
+            origin: self.origin(&step.sender, &action),
             action: Some(action),
         }
     }
@@ -123,7 +123,7 @@ impl Scenario {
         (id.to_owned(), epoch.saturating_add_signed(shift), offset)
     }
 
-    fn origin(&mut self, asker: &Asker, action: &Action) -> Option<Origin> {
+    fn origin(&mut self, sender: &Sender, action: &Action) -> Option<Origin> {
         // These commands never have an origin.
         if matches!(
             action,
@@ -135,23 +135,23 @@ impl Scenario {
         ) {
             return None;
         }
-        let (node, shift) = match asker {
-            Asker::Nobody => return None,
-            Asker::Next { node, .. } | Asker::Earlier { node, .. } => (node, 0),
-            Asker::Stale { node, back } => (node, *back as i64 - 3),
+        let (node, shift) = match sender {
+            Sender::Absent => return None,
+            Sender::Next { node, .. } | Sender::Earlier { node, .. } => (node, 0),
+            Sender::Stale { node, back } => (node, *back as i64 - 3),
         };
         let owner = self.owner(*node)?;
         let (node, boot) = (owner.node, owner.boot.saturating_add_signed(shift));
         let last = self.serials.entry((node, boot)).or_default();
-        let (serial, lowest_outstanding) = match asker {
-            Asker::Next { lag, .. } => {
+        let (serial, lowest_outstanding) = match sender {
+            Sender::Next { lag, .. } => {
                 *last += 1;
                 (*last, (*last + 1).saturating_sub(*lag))
             }
-            Asker::Earlier { back, .. } | Asker::Stale { back, .. } => {
+            Sender::Earlier { back, .. } | Sender::Stale { back, .. } => {
                 (last.saturating_sub(*back), 0)
             }
-            Asker::Nobody => return None,
+            Sender::Absent => return None,
         };
         Some(Origin {
             node,
@@ -334,7 +334,7 @@ fn condemn(mask: u8) -> Action {
     })
 }
 
-fn found(is_same: bool) -> Action {
+fn bootstrap(is_same: bool) -> Action {
     Action::FoundCluster(rpc::FoundCluster {
         cluster_id: if is_same { "cluster" } else { "other" }.to_owned(),
         grace_ms: 100,
@@ -471,7 +471,7 @@ fn fixed(kind: &Kind) -> Action {
                 manifests: names.collect(),
             })
         }
-        Kind::Found { is_same } => found(*is_same),
+        Kind::Bootstrap { is_same } => bootstrap(*is_same),
         Kind::Marker { incarnation } => Action::ConfirmMarker(rpc::ConfirmMarker {
             cluster_id: "cluster".to_owned(),
             incarnation: *incarnation,

@@ -17,8 +17,8 @@ pub(crate) enum KeyChoice {
 
 /// The origin of a command.
 #[derive(Debug, Clone)]
-pub(crate) enum Asker {
-    Nobody,
+pub(crate) enum Sender {
+    Absent,
     /// The node's next serial. `lag` sets how far the lowest outstanding serial trails it.
     Next {
         node: u8,
@@ -161,7 +161,7 @@ pub(crate) enum Kind {
         repository: u8,
         is_largest: bool,
     },
-    Found {
+    Bootstrap {
         is_same: bool,
     },
     Marker {
@@ -185,7 +185,7 @@ pub(crate) enum Time {
 #[derive(Debug, Clone)]
 pub(crate) struct Step {
     pub(crate) time: Time,
-    pub(crate) asker: Asker,
+    pub(crate) sender: Sender,
     pub(crate) kind: Kind,
 }
 
@@ -197,7 +197,7 @@ pub(crate) fn sequences(count: usize) -> impl Strategy<Value = Vec<Step>> {
 fn step() -> impl Strategy<Value = Step> {
     let kinds = prop_oneof![30 => uploads(), 14 => blobs(), 24 => manifests(), 18 => collection(),
         4 => cluster(), 9 => repeats()];
-    (time(), asker(), kinds).prop_map(|(time, asker, kind)| Step { time, asker, kind })
+    (time(), sender(), kinds).prop_map(|(time, sender, kind)| Step { time, sender, kind })
 }
 
 /// Generates times in multiples of ten, like hold durations, so that they often fall exactly on the
@@ -217,13 +217,13 @@ fn time() -> impl Strategy<Value = Time> {
     ]
 }
 
-fn asker() -> impl Strategy<Value = Asker> {
+fn sender() -> impl Strategy<Value = Sender> {
     let (node, back) = (any::<u8>(), 0..6_u64);
     prop_oneof![
-        20 => Just(Asker::Nobody),
-        10 => (node, 0..5_u64).prop_map(|(node, lag)| Asker::Next { node, lag }),
-        2 => (node, back.clone()).prop_map(|(node, back)| Asker::Earlier { node, back }),
-        1 => (node, back).prop_map(|(node, back)| Asker::Stale { node, back }),
+        20 => Just(Sender::Absent),
+        10 => (node, 0..5_u64).prop_map(|(node, lag)| Sender::Next { node, lag }),
+        2 => (node, back.clone()).prop_map(|(node, back)| Sender::Earlier { node, back }),
+        1 => (node, back).prop_map(|(node, back)| Sender::Stale { node, back }),
     ]
 }
 
@@ -346,7 +346,7 @@ fn cluster() -> impl Strategy<Value = Kind> {
                 grace_ms, upload_age_ms, untagged_age_ms, is_paused
             }
         ),
-        4 => any::<bool>().prop_map(|is_same| Kind::Found { is_same }),
+        4 => any::<bool>().prop_map(|is_same| Kind::Bootstrap { is_same }),
         4 => (0..3_u64).prop_map(|incarnation| Kind::Marker { incarnation }),
     ]
 }

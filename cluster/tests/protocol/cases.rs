@@ -5,7 +5,7 @@ use super::client::Client;
 use super::collector::{Collector, Sweep};
 use super::facts::Hold;
 use super::universe::Set;
-use super::world::{Harm, Protocol, World};
+use super::world::{Protocol, Violation, World};
 
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Case {
@@ -91,7 +91,7 @@ pub(super) const EMPTIED: Case = Case {
 pub(super) const PUSH_RETRIED: Case = Case {
     name: "a manifest that a forced run made fail is acknowledged on retry",
     is_met: |_, world| {
-        world.is_harmed(Harm::PromiseBroken)
+        world.has_violation(Violation::PromiseBroken)
             && world.acknowledged.contains(0)
             && world.metadata.facts.blob == Some(1)
     },

@@ -11,12 +11,12 @@ use super::command::Command;
 use super::machine::{Machine, execute};
 use super::mistake::Mistake;
 use super::properties::{
-    BYTES_KEPT, GARBAGE_ENDS, GRACE_KEPT, MANIFESTS_HAVE_BYTES, NOT_DELETED_IN_USE, ONE_WRITER,
-    WRITTEN_BEFORE_LINKED,
+    BYTES_KEPT, GARBAGE_IS_COLLECTED, GRACE_KEPT, MANIFESTS_HAVE_BYTES, NOT_DELETED_IN_USE,
+    ONE_WRITER, WRITTEN_BEFORE_LINKED,
 };
 use super::relative;
 use super::scenario::{
-    CLAIM_AND_PUSH, CLAIM_BESIDE_COLLECTORS, CLAIMS, CLAIMS_AGAIN, FORCED, FORCED_ALONE, GRACE,
+    CLAIM_AND_PUSH, CLAIM_WITH_COLLECTORS, CLAIMS, CLAIMS_AGAIN, FORCED, FORCED_ALONE, GRACE,
     PUSHES, Scenario,
 };
 use super::universe::{NOW_MS, Set, TICK_MS};
@@ -83,8 +83,8 @@ fn claim_and_push() {
 }
 
 #[test]
-fn claim_beside_collectors() {
-    holds(CLAIM_BESIDE_COLLECTORS);
+fn claim_with_concurrent_collectors() {
+    holds(CLAIM_WITH_COLLECTORS);
 }
 
 #[test]
@@ -99,7 +99,7 @@ fn forced_collection() {
 }
 
 #[test]
-fn a_forced_run_that_ignores_references_is_seen() {
+fn detects_a_forced_run_that_ignores_references() {
     fails(
         FORCED,
         Mistake::ForceIgnoresReferences,
@@ -141,49 +141,49 @@ fn fails(scenario: Scenario, mistake: Mistake, name: &'static str) {
 }
 
 #[test]
-fn a_reused_key_is_seen() {
+fn detects_a_reused_key() {
     fails(PUSHES, Mistake::ReusedKey, NOT_DELETED_IN_USE);
     fails(PUSHES, Mistake::ReusedKey, WRITTEN_BEFORE_LINKED);
 }
 
 #[test]
-fn no_second_check_in_condemn_is_seen() {
+fn detects_a_condemn_without_a_recheck() {
     fails(PUSHES, Mistake::NoSecondCheck, MANIFESTS_HAVE_BYTES);
 }
 
 #[test]
-fn a_sweep_that_looks_up_before_it_lists_is_seen() {
+fn detects_a_sweep_that_looks_up_keys_before_listing() {
     fails(PUSHES, Mistake::LookUpBeforeList, NOT_DELETED_IN_USE);
 }
 
 #[test]
-fn a_claim_that_keeps_a_key_which_was_not_released_is_seen() {
+fn detects_a_claim_that_keeps_an_unreleased_key() {
     fails(CLAIMS, Mistake::ClaimKeepsKey, ONE_WRITER);
 }
 
 #[test]
-fn a_release_with_a_write_unanswered_is_seen() {
-    fails(CLAIMS, Mistake::ReleaseUnanswered, ONE_WRITER);
+fn detects_a_release_with_a_write_in_flight() {
+    fails(CLAIMS, Mistake::ReleaseWithWriteInFlight, ONE_WRITER);
 }
 
 #[test]
-fn a_sweep_that_takes_a_former_key_is_seen() {
+fn detects_a_sweep_that_deletes_a_former_key() {
     fails(CLAIMS, Mistake::SweepTakesFormerKey, BYTES_KEPT);
 }
 
 #[test]
-fn a_head_that_renews_nothing_is_seen() {
+fn detects_a_head_that_does_not_renew_the_hold() {
     fails(GRACE, Mistake::HeadRenewsNothing, GRACE_KEPT);
 }
 
 #[test]
-fn a_repeated_commit_that_is_believed_is_seen() {
-    fails(PUSHES, Mistake::RepeatBelieved, GRACE_KEPT);
+fn detects_a_repeated_commit_that_skips_the_link_check() {
+    fails(PUSHES, Mistake::RepeatedCommitUnchecked, GRACE_KEPT);
 }
 
 #[test]
-fn a_cluster_that_never_sweeps_is_seen() {
-    fails(PUSHES, Mistake::NoSweep, GARBAGE_ENDS);
+fn detects_a_cluster_that_never_sweeps() {
+    fails(PUSHES, Mistake::NoSweep, GARBAGE_IS_COLLECTED);
 }
 
 /// Builds an arbitrary command of the model from random bytes.
@@ -244,12 +244,12 @@ proptest! {
     /// time advances. Every command must have the same outcome, and the rows must be equal relative
     /// to the current time.
     #[test]
-    fn time_as_a_distance_from_now_is_as_good_as_time(
+    fn relative_time_is_equivalent_to_absolute_time(
         kinds in vec((any::<u8>(), any::<u8>(), 1..4_u8), 1..120),
     ) {
         let machine = Machine::new(2);
-        let (mut state, mut now_ms) = (machine.founding(), NOW_MS);
-        let mut metadata = machine.founded();
+        let (mut state, mut now_ms) = (machine.bootstrap_state(), NOW_MS);
+        let mut metadata = machine.bootstrapped();
         for (kind, which, epoch) in kinds {
             let command = command(kind, which, epoch);
             if command == Command::Advance {

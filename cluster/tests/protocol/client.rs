@@ -4,7 +4,7 @@
 use super::command::Command;
 use super::facts::Hold;
 use super::mistake::Mistake;
-use super::world::{Action, Harm, Protocol, World};
+use super::world::{Action, Protocol, Violation, World};
 
 /// The index of the repository that `HEAD` targets, which is also the source of mounts.
 const FIRST: u8 = 0;
@@ -16,18 +16,18 @@ pub(super) enum Client {
     /// The node found less than one grace period left on the hold, and is about to renew it.
     Renewing,
     /// The client was told `ago` ticks ago that the blob exists.
-    Told { ago: u8 },
+    Promised { ago: u8 },
 }
 
 impl Client {
-    pub(super) fn told() -> Self {
-        Self::Told { ago: 0 }
+    pub(super) fn promised() -> Self {
+        Self::Promised { ago: 0 }
     }
 
     /// Advances the client's age by one tick. Ages beyond the grace period are equivalent, so it is
     /// capped there.
-    pub(super) fn grow_older(&mut self, grace: u8) {
-        if let Self::Told { ago } = self {
+    pub(super) fn tick(&mut self, grace: u8) {
+        if let Self::Promised { ago } = self {
             *ago = grace.min(*ago + 1);
         }
     }
@@ -43,14 +43,14 @@ impl Protocol {
                 // After a 404, the client retries, possibly forever.
                 Client::Waiting => {}
                 Client::Renewing => actions.push(Action::RenewHold),
-                Client::Told { .. } => actions.push(Action::PutManifestAfterHead),
+                Client::Promised { .. } => actions.push(Action::PutManifestAfterHead),
             }
         }
         if self.scenario.mount.is_some() {
             match world.mounter {
                 Client::Waiting if is_linked => actions.push(Action::MountBlob),
                 Client::Waiting | Client::Renewing => {}
-                Client::Told { .. } => actions.push(Action::PutManifestAfterMount),
+                Client::Promised { .. } => actions.push(Action::PutManifestAfterMount),
             }
         }
         if self.scenario.deletes {
@@ -64,7 +64,7 @@ impl Protocol {
             Action::RenewHold => {
                 let is_done = self.propose(world, Command::RenewHold { repository: FIRST });
                 world.head = if is_done {
-                    Client::told()
+                    Client::promised()
                 } else {
                     Client::Waiting
                 };
@@ -76,7 +76,7 @@ impl Protocol {
             }
             Action::MountBlob => {
                 if self.propose(world, Command::MountBlob) {
-                    world.mounter = Client::told();
+                    world.mounter = Client::promised();
                 }
             }
             Action::PutManifestAfterMount => {
@@ -101,7 +101,7 @@ impl Protocol {
             Some(Hold::Remaining(ticks)) if renews && ticks < self.scenario.grace.into() => {
                 Client::Renewing
             }
-            Some(Hold::Remaining(_) | Hold::Referenced) => Client::told(),
+            Some(Hold::Remaining(_) | Hold::Referenced) => Client::promised(),
         }
     }
 
@@ -109,8 +109,8 @@ impl Protocol {
     pub(super) fn put_manifest(&self, world: &mut World, client: Client, manifest: u8) {
         if self.propose(world, Command::PutManifest { manifest }) {
             world.acknowledged.insert(manifest);
-        } else if matches!(client, Client::Told { ago } if ago < self.scenario.grace) {
-            world.harm(Harm::PromiseBroken);
+        } else if matches!(client, Client::Promised { ago } if ago < self.scenario.grace) {
+            world.violation(Violation::PromiseBroken);
         }
     }
 }

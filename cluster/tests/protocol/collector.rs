@@ -132,11 +132,11 @@ impl Protocol {
 
     /// Adds the possible next actions of the sweep, with its crash last.
     pub(super) fn sweep_actions(&self, world: &World, actions: &mut Vec<Action>) {
-        let begins_with_look = self.scenario.mistake == Some(Mistake::LookUpBeforeList);
+        let looks_up_first = self.scenario.mistake == Some(Mistake::LookUpBeforeList);
         match world.sweep {
             Sweep::Idle if self.scenario.mistake == Some(Mistake::NoSweep) => return,
-            Sweep::Idle if world.stored().is_empty() && !begins_with_look => return,
-            Sweep::Idle if begins_with_look => {
+            Sweep::Idle if world.stored().is_empty() && !looks_up_first => return,
+            Sweep::Idle if looks_up_first => {
                 actions.push(Action::LookUp);
                 return;
             }

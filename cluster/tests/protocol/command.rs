@@ -37,7 +37,7 @@ pub(super) enum Command {
     /// Seeded bug: like `ClaimUpload`, but keeps the key even if the upload was not released.
     ClaimKeepingKey { upload: u8, epoch_seen: u8, owner: u8 },
     /// Seeded bug: like `CommitUpload`, but a recorded commit succeeds without checking its link.
-    CommitBelieved { upload: u8, epoch: u8, repository: u8 },
+    CommitUnchecked { upload: u8, epoch: u8, repository: u8 },
 }
 
 fn name(names: &[&str], number: u8) -> String {
@@ -98,7 +98,7 @@ impl Command {
                 epoch,
                 repository,
             }
-            | Self::CommitBelieved {
+            | Self::CommitUnchecked {
                 upload,
                 epoch,
                 repository,

@@ -45,7 +45,7 @@ pub(super) struct Facts {
     /// Keys that have been reclaimed for at least the reading delay.
     pub(super) reclaimable: Set,
     /// Violations of the state machine's own invariants.
-    pub(super) broken: Vec<String>,
+    pub(super) violations: Vec<String>,
 }
 
 fn rows<R: prost::Message + Default>(state: &Memory, table: Table) -> Vec<(Vec<u8>, R)> {
@@ -68,7 +68,7 @@ impl Facts {
     pub(super) fn of(state: &Memory) -> Self {
         let key_number = |key: &str| number_of(&KEYS, key);
         let mut facts = Self {
-            broken: invariant::check(state).expect("rows that decode"),
+            violations: invariant::check(state).expect("rows that decode"),
             ..Self::default()
         };
         for (number, repository) in REPOSITORIES.iter().enumerate() {

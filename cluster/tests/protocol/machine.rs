@@ -84,20 +84,20 @@ impl Machine {
     }
 
     /// Returns the state after bootstrap, as in production.
-    pub(super) fn founding(&self) -> Memory {
+    pub(super) fn bootstrap_state(&self) -> Memory {
         let mut state = Memory::default();
-        let found = Action::FoundCluster(FoundCluster {
+        let bootstrap = Action::FoundCluster(FoundCluster {
             cluster_id: "cluster".to_owned(),
             grace_ms: self.grace_ms,
             feature_level: 1,
         });
-        execute(&mut state, NOW_MS, found);
+        execute(&mut state, NOW_MS, bootstrap);
         state
     }
 
     /// Returns the interned state after bootstrap.
-    pub(super) fn founded(&self) -> Arc<Metadata> {
-        self.known(&self.founding())
+    pub(super) fn bootstrapped(&self) -> Arc<Metadata> {
+        self.known(&self.bootstrap_state())
     }
 
     /// Applies a command.
@@ -123,8 +123,8 @@ impl Machine {
         let mut hasher = DefaultHasher::new();
         rows.hash(&mut hasher);
         let mut states = self.states.lock().expect("no panic");
-        let alike = states.entry(hasher.finish()).or_default();
-        if let Some(known) = alike.iter().find(|known| known.rows == rows) {
+        let bucket = states.entry(hasher.finish()).or_default();
+        if let Some(known) = bucket.iter().find(|known| known.rows == rows) {
             return Arc::clone(known);
         }
         let facts = Facts::of(&relative::state(&rows));
@@ -134,7 +134,7 @@ impl Machine {
             rows,
             facts,
         });
-        alike.push(Arc::clone(&metadata));
+        bucket.push(Arc::clone(&metadata));
         metadata
     }
 }
@@ -152,7 +152,7 @@ fn execute_or_mistake(state: &mut Memory, command: Command) -> bool {
             let release = pretended_release(state, &claim);
             execute(state, NOW_MS, release) && execute(state, NOW_MS, Action::ClaimUpload(claim))
         }
-        (Command::CommitBelieved { .. }, Action::CommitUpload(commit)) => {
+        (Command::CommitUnchecked { .. }, Action::CommitUpload(commit)) => {
             let remembered = state.row(&keys::committed(&commit.upload, &commit.digest));
             remembered.expect("a row that decodes").is_some()
                 || execute(state, NOW_MS, Action::CommitUpload(commit))

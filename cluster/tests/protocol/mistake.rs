@@ -21,11 +21,11 @@ pub(super) enum Mistake {
     /// A claim keeps the key of an upload that was not released.
     ClaimKeepsKey,
     /// The owner releases the upload while a write is in flight.
-    ReleaseUnanswered,
+    ReleaseWithWriteInFlight,
     /// The sweep deletes the key that an upload used before a takeover.
     SweepTakesFormerKey,
     /// A repeated commit gets the original response, even if its link has since been removed.
-    RepeatBelieved,
+    RepeatedCommitUnchecked,
     /// `HEAD` returns 200 without renewing the hold, however little of it remains.
     HeadRenewsNothing,
     /// The sweep never runs.

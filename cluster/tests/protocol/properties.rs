@@ -10,7 +10,7 @@ use super::facts::{Hold, Object};
 use super::machine::Metadata;
 use super::scenario::Scenario;
 use super::universe::{KEYS, MANIFESTS, Set};
-use super::world::{Harm, Protocol, Stored, World};
+use super::world::{Protocol, Stored, Violation, World};
 
 /// The names of the properties. The last is a liveness property.
 pub(super) const MANIFESTS_HAVE_BYTES: &str = "no acknowledged manifest names bytes that are gone";
@@ -20,7 +20,7 @@ pub(super) const NOT_DELETED_IN_USE: &str = "no key that is in use is deleted";
 pub(super) const BYTES_KEPT: &str = "no bytes are lost that a client was told of";
 pub(super) const GRACE_KEPT: &str = "what a client has seen can be used for a grace";
 pub(super) const SOUND: &str = "the state machine's own invariants hold";
-pub(super) const GARBAGE_ENDS: &str = "garbage is gone in the end";
+pub(super) const GARBAGE_IS_COLLECTED: &str = "garbage is gone in the end";
 
 pub(super) fn all(scenario: &Scenario) -> Vec<Property<Protocol>> {
     let mut properties = vec![
@@ -29,22 +29,22 @@ pub(super) fn all(scenario: &Scenario) -> Vec<Property<Protocol>> {
             blob_has_bytes(world)
         }),
         Property::always(ONE_WRITER, |_, world: &World| {
-            !world.is_harmed(Harm::WrittenByAnother)
+            !world.has_violation(Violation::WrittenByAnother)
         }),
         Property::always(NOT_DELETED_IN_USE, |_, world: &World| {
-            !world.is_harmed(Harm::DeletedInUse)
+            !world.has_violation(Violation::DeletedInUse)
         }),
         Property::always(BYTES_KEPT, |_, world: &World| {
-            !world.is_harmed(Harm::BytesLost)
+            !world.has_violation(Violation::BytesLost)
         }),
         Property::always(GRACE_KEPT, |protocol: &Protocol, world: &World| {
             // This is the only guarantee that a forced run gives up.
-            protocol.scenario.forces || !world.is_harmed(Harm::PromiseBroken)
+            protocol.scenario.forces || !world.has_violation(Violation::PromiseBroken)
         }),
         Property::always(SOUND, |_, world: &World| {
-            world.metadata.facts.broken.is_empty()
+            world.metadata.facts.violations.is_empty()
         }),
-        Property::always(GARBAGE_ENDS, garbage_ends),
+        Property::always(GARBAGE_IS_COLLECTED, garbage_is_collected),
     ];
     let cases = scenario.meets.iter();
     properties.extend(cases.map(|case| Property::sometimes(case.name, case.is_met)));
@@ -73,7 +73,7 @@ pub(super) struct Endings(RwLock<HashMap<(u32, [Stored; KEYS.len()]), bool>>);
 /// Checks liveness as a property of a single state. If every client and collector stopped
 /// permanently now, one new, undisturbed collector must leave exactly the content that manifests
 /// reference. Because this holds in every state, no state leaks garbage.
-fn garbage_ends(protocol: &Protocol, world: &World) -> bool {
+fn garbage_is_collected(protocol: &Protocol, world: &World) -> bool {
     let key = (world.metadata.number(), world.store);
     let known = protocol
         .endings
@@ -93,7 +93,7 @@ fn garbage_ends(protocol: &Protocol, world: &World) -> bool {
 impl Protocol {
     /// Returns the world long after every actor has stopped and a new collector has taken over.
     fn ending(&self, metadata: Arc<Metadata>, store: [Stored; KEYS.len()]) -> World {
-        let mut world = self.beginning(metadata);
+        let mut world = self.initial_world(metadata);
         world.store = store;
         for upload in 0..world.metadata.facts.uploads.len() as u8 {
             self.cancel(&mut world, upload);
@@ -101,12 +101,12 @@ impl Protocol {
         // Allow time for holds and then reading delays to expire, with a few spare ticks.
         let ticks = 2 * self.scenario.grace + 4;
         for _ in 0..ticks {
-            world = self.exhausted(world, |world, actions| {
+            world = self.run_until_idle(world, |world, actions| {
                 self.collector_actions(world, 0, actions);
             });
             // Start only one sweep, because it would otherwise list the store again forever.
             let is_first = std::cell::Cell::new(true);
-            world = self.exhausted(world, |world, actions| {
+            world = self.run_until_idle(world, |world, actions| {
                 if is_first.replace(false) || world.sweep != Sweep::Idle {
                     self.sweep_actions(world, actions);
                 }
@@ -117,7 +117,7 @@ impl Protocol {
     }
 
     /// Repeatedly takes the first available step until there is none.
-    fn exhausted(
+    fn run_until_idle(
         &self,
         mut world: World,
         steps: impl Fn(&World, &mut Vec<<Self as Model>::Action>),

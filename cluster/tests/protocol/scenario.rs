@@ -28,7 +28,7 @@ pub(super) struct Plan {
     /// Whether the session records checkpoints, after which it may release the upload.
     pub(super) checkpoints: bool,
     /// Whether a write may get no response and reach the store at any later time.
-    pub(super) leaves_attempts: bool,
+    pub(super) delays_writes: bool,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -47,7 +47,7 @@ pub(super) struct Scenario {
     pub(super) cancels: bool,
     /// Whether the response to a claim or a commit may be lost, so that the command is proposed
     /// again.
-    pub(super) loses_answers: bool,
+    pub(super) loses_responses: bool,
     /// The number of concurrent collectors. A stalled collector is replaced, and may later resume.
     pub(super) collectors: usize,
     /// Whether collectors may also run `gc run --older-than 0s`.
@@ -67,20 +67,20 @@ const fn push(upload: u8, repository: u8, key: u8, manifest: u8) -> Plan {
         key,
         manifest,
         checkpoints: false,
-        leaves_attempts: false,
+        delays_writes: false,
     }
 }
 
 const OWNER: Plan = Plan {
     checkpoints: true,
-    leaves_attempts: true,
+    delays_writes: true,
     ..push(0, 0, 0, 0)
 };
 
 const fn claim(fresh_key: u8) -> Plan {
     Plan {
         start: Start::Claim,
-        leaves_attempts: false,
+        delays_writes: false,
         key: fresh_key,
         ..OWNER
     }
@@ -94,7 +94,7 @@ pub(super) const PUSHES: Scenario = Scenario {
     grace: 1,
     sessions: &[
         Plan {
-            leaves_attempts: true,
+            delays_writes: true,
             ..push(0, 0, 0, 0)
         },
         push(1, 1, 1, 1),
@@ -103,7 +103,7 @@ pub(super) const PUSHES: Scenario = Scenario {
     mount: Some(2),
     deletes: true,
     cancels: true,
-    loses_answers: true,
+    loses_responses: true,
     collectors: 2,
     forces: false,
     mistake: None,
@@ -127,7 +127,7 @@ pub(super) const GRACE: Scenario = Scenario {
     grace: 2,
     sessions: &[push(0, 0, 0, 0), push(1, 1, 1, 1)],
     cancels: false,
-    loses_answers: false,
+    loses_responses: false,
     meets: &[
         DELETES_FORGOTTEN,
         EMPTIED,
@@ -149,7 +149,7 @@ pub(super) const CLAIMS: Scenario = Scenario {
     head: None,
     mount: None,
     deletes: false,
-    loses_answers: false,
+    loses_responses: false,
     collectors: 1,
     meets: &[EMPTIED, FORMER_KEY, ORPHAN, RESUMED],
     states_min: 4_200_000,
@@ -161,7 +161,7 @@ pub(super) const CLAIMS: Scenario = Scenario {
 pub(super) const CLAIMS_AGAIN: Scenario = Scenario {
     name: "claims again",
     cancels: false,
-    loses_answers: true,
+    loses_responses: true,
     states_min: 5_500_000,
     ..CLAIMS
 };
@@ -188,12 +188,12 @@ pub(super) const CLAIM_AND_PUSH: Scenario = Scenario {
 
 /// An upload that is claimed while two collectors run, one of which resumes late. A `HEAD` of its
 /// blob is followed by a manifest, and manifests are deleted.
-pub(super) const CLAIM_BESIDE_COLLECTORS: Scenario = Scenario {
+pub(super) const CLAIM_WITH_COLLECTORS: Scenario = Scenario {
     name: "claim beside collectors",
     sessions: &[OWNER, claim(1)],
     head: Some(3),
     deletes: true,
-    loses_answers: true,
+    loses_responses: true,
     collectors: 2,
     meets: &[
         DELETES_FORGOTTEN,
@@ -216,7 +216,7 @@ pub(super) const FORCED: Scenario = Scenario {
     sessions: &[push(0, 0, 0, 0), push(1, 0, 1, 0)],
     head: None,
     cancels: false,
-    loses_answers: false,
+    loses_responses: false,
     forces: true,
     meets: &[
         DELETES_FORGOTTEN,

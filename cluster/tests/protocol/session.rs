@@ -6,14 +6,14 @@ use super::command::Command;
 use super::facts::Upload;
 use super::mistake::Mistake;
 use super::scenario::{Plan, Start};
-use super::world::{Action, Harm, Protocol, Stored, World};
+use super::world::{Action, Protocol, Stored, Violation, World};
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash)]
 enum Phase {
     #[default]
     Waiting,
     /// The session has read the epoch of an upload that it is about to claim.
-    Looked,
+    EpochRead,
     /// The session was assigned a fresh key, to which it must copy the data under `former`.
     Claimed {
         former: u8,
@@ -37,9 +37,9 @@ pub(super) struct Session {
 }
 
 impl Session {
-    pub(super) fn grow_older(&mut self, grace: u8) {
+    pub(super) fn tick(&mut self, grace: u8) {
         if let Phase::Committed(client) = &mut self.phase {
-            client.grow_older(grace);
+            client.tick(grace);
         }
     }
 
@@ -78,12 +78,12 @@ impl Protocol {
             }
             Phase::Waiting => {
                 if world.metadata.facts.uploads[usize::from(plan.upload)].is_some() {
-                    actions.push(Action::LookAtUpload(number));
+                    actions.push(Action::ReadUploadEpoch(number));
                 }
             }
-            Phase::Looked => {
+            Phase::EpochRead => {
                 actions.push(Action::ClaimUpload(number));
-                if self.scenario.loses_answers {
+                if self.scenario.loses_responses {
                     actions.push(Action::ClaimUploadUnanswered(number));
                 }
             }
@@ -97,7 +97,8 @@ impl Protocol {
                 can_attempt = true;
                 if plan.checkpoints {
                     actions.push(Action::CheckpointUpload(number));
-                    let is_mistaken = self.scenario.mistake == Some(Mistake::ReleaseUnanswered);
+                    let is_mistaken =
+                        self.scenario.mistake == Some(Mistake::ReleaseWithWriteInFlight);
                     if !session.is_attempting || is_mistaken {
                         actions.push(Action::ReleaseUpload(number));
                     }
@@ -105,7 +106,7 @@ impl Protocol {
             }
             Phase::Finished => {
                 actions.push(Action::CommitUpload(number));
-                if self.scenario.loses_answers {
+                if self.scenario.loses_responses {
                     actions.push(Action::CommitUploadUnanswered(number));
                 }
             }
@@ -114,7 +115,7 @@ impl Protocol {
         }
         if session.is_attempting {
             actions.push(Action::AttemptArrives(number));
-        } else if can_attempt && plan.leaves_attempts {
+        } else if can_attempt && plan.delays_writes {
             actions.push(Action::Attempt(number));
         }
     }
@@ -142,10 +143,10 @@ impl Protocol {
             }
             Action::CheckpointUpload(number) => self.checkpoint(world, number),
             Action::ReleaseUpload(number) => self.release(world, number),
-            Action::LookAtUpload(number) => {
+            Action::ReadUploadEpoch(number) => {
                 let upload = self.row(world, number).expect("an upload to look at");
                 let session = &mut world.sessions[usize::from(number)];
-                (session.phase, session.epoch) = (Phase::Looked, upload.epoch);
+                (session.phase, session.epoch) = (Phase::EpochRead, upload.epoch);
             }
             Action::ClaimUpload(number) => self.claim(world, number),
             Action::ClaimUploadUnanswered(number) => {
@@ -163,7 +164,7 @@ impl Protocol {
                 let session = &mut world.sessions[usize::from(number)];
                 session.end();
                 if is_done {
-                    session.phase = Phase::Committed(Client::told());
+                    session.phase = Phase::Committed(Client::promised());
                 }
             }
             Action::CommitUploadUnanswered(number) => {
@@ -260,7 +261,7 @@ impl Protocol {
             (None, false) => Phase::Begun,
         };
         if phase == Phase::Writing && world.store[usize::from(row.key)] == Stored::Nothing {
-            world.harm(Harm::BytesLost);
+            world.violation(Violation::BytesLost);
         }
         let session = &mut world.sessions[usize::from(number)];
         (session.phase, session.epoch, session.key) = (phase, row.epoch, row.key);
@@ -278,7 +279,7 @@ impl Protocol {
                 .row(world, number)
                 .is_some_and(|row| row.epoch == session.epoch)
             {
-                world.harm(Harm::BytesLost);
+                world.violation(Violation::BytesLost);
             }
             world.sessions[usize::from(number)].end();
             return;
@@ -291,8 +292,8 @@ impl Protocol {
         let plan = self.plan(number);
         let (upload, repository) = (plan.upload, plan.repository);
         let epoch = world.sessions[usize::from(number)].epoch;
-        if self.scenario.mistake == Some(Mistake::RepeatBelieved) {
-            return Command::CommitBelieved {
+        if self.scenario.mistake == Some(Mistake::RepeatedCommitUnchecked) {
+            return Command::CommitUnchecked {
                 upload,
                 epoch,
                 repository,

@@ -30,7 +30,7 @@ pub(super) enum Stored {
 
 /// A safety violation, recorded when it occurs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Harm {
+pub(super) enum Violation {
     /// A session wrote to a key that had since been assigned to another session.
     WrittenByAnother,
     /// An object was deleted while an upload or a blob still used it.
@@ -54,7 +54,7 @@ pub(super) struct World {
     pub(super) sweep: Sweep,
     /// Manifests that were acknowledged with 201 and have not been deleted since.
     pub(super) acknowledged: Set,
-    pub(super) harms: Set,
+    pub(super) violations: Set,
 }
 
 /// A step of the model. Steps that propose a command are named after it. The number identifies a
@@ -71,7 +71,7 @@ pub(super) enum Action {
     CheckpointUpload(u8),
     ReleaseUpload(u8),
     /// A prospective owner reads the upload's epoch.
-    LookAtUpload(u8),
+    ReadUploadEpoch(u8),
     ClaimUpload(u8),
     ClaimUploadUnanswered(u8),
     /// The data up to the checkpoint is copied to the fresh key.
@@ -112,18 +112,18 @@ pub(super) enum Action {
 }
 
 impl World {
-    pub(super) fn harm(&mut self, harm: Harm) {
-        self.harms.insert(harm as u8);
+    pub(super) fn violation(&mut self, violation: Violation) {
+        self.violations.insert(violation as u8);
     }
 
-    pub(super) fn is_harmed(&self, harm: Harm) -> bool {
-        self.harms.contains(harm as u8)
+    pub(super) fn has_violation(&self, violation: Violation) -> bool {
+        self.violations.contains(violation as u8)
     }
 
     /// Applies a session's write to the store.
     pub(super) fn write(&mut self, session: u8, key: u8, stored: Stored) {
         if self.writers[usize::from(key)] != Some(session) {
-            self.harm(Harm::WrittenByAnother);
+            self.violation(Violation::WrittenByAnother);
         }
         let object = &mut self.store[usize::from(key)];
         *object = stored.max(*object);
@@ -132,7 +132,7 @@ impl World {
     /// Deletes the object under a key, if there is one.
     pub(super) fn delete(&mut self, key: u8) {
         match self.metadata.facts.objects[usize::from(key)] {
-            Some(Object::Uploading | Object::Live) => self.harm(Harm::DeletedInUse),
+            Some(Object::Uploading | Object::Live) => self.violation(Violation::DeletedInUse),
             Some(Object::Reclaimed) | None => {}
         }
         self.store[usize::from(key)] = Stored::Nothing;
@@ -171,7 +171,7 @@ impl Protocol {
     }
 
     /// Returns the initial world, in which no actor has taken a step.
-    pub(super) fn beginning(&self, metadata: Arc<Metadata>) -> World {
+    pub(super) fn initial_world(&self, metadata: Arc<Metadata>) -> World {
         World {
             metadata,
             store: Default::default(),
@@ -182,7 +182,7 @@ impl Protocol {
             collectors: Default::default(),
             sweep: Sweep::default(),
             acknowledged: Set::default(),
-            harms: Set::default(),
+            violations: Set::default(),
         }
     }
 
@@ -190,10 +190,10 @@ impl Protocol {
         self.propose(world, Command::Advance);
         let grace = self.scenario.grace;
         for session in &mut world.sessions {
-            session.grow_older(grace);
+            session.tick(grace);
         }
-        world.head.grow_older(grace);
-        world.mounter.grow_older(grace);
+        world.head.tick(grace);
+        world.mounter.tick(grace);
     }
 
     /// Returns the world after a step.
@@ -206,7 +206,7 @@ impl Protocol {
             | Action::AttemptArrives(_)
             | Action::CheckpointUpload(_)
             | Action::ReleaseUpload(_)
-            | Action::LookAtUpload(_)
+            | Action::ReadUploadEpoch(_)
             | Action::ClaimUpload(_)
             | Action::ClaimUploadUnanswered(_)
             | Action::TakeOver(_)
@@ -252,7 +252,7 @@ impl Model for Protocol {
     type Action = Action;
 
     fn init_states(&self) -> Vec<World> {
-        vec![self.beginning(self.machine.founded())]
+        vec![self.initial_world(self.machine.bootstrapped())]
     }
 
     fn actions(&self, world: &World, actions: &mut Vec<Action>) {

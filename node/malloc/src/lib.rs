@@ -11,7 +11,7 @@
     target_env = "gnu",
     allow(unsafe_code, reason = "glibc has no safe interface for it")
 )]
-pub fn keep_little(large_bytes: i32, kept_bytes: i32) {
+pub fn limit_retained_memory(large_bytes: i32, kept_bytes: i32) {
     #[cfg(target_env = "gnu")]
     // SAFETY: `mallopt` takes only integers and retains no pointers.
     unsafe {

@@ -8,7 +8,7 @@ use roadstead_proto::rpc::admin::{
 };
 use tonic::{Request, Response, Status};
 
-use super::{Answer, status};
+use super::{RpcResult, status};
 use crate::auth::Principal;
 use crate::browse::{Browser, Error, Parameters, Sort, present};
 use crate::error::RegistryError;
@@ -18,7 +18,7 @@ pub(super) struct Service(pub(super) Arc<Browser>);
 
 #[tonic::async_trait]
 impl Browse for Service {
-    async fn list_tags(&self, request: Request<ListTagsRequest>) -> Answer<TagPage> {
+    async fn list_tags(&self, request: Request<ListTagsRequest>) -> RpcResult<TagPage> {
         let request = request.into_inner();
         let name = request
             .repository
@@ -59,7 +59,7 @@ impl Browse for Service {
     async fn list_search_results(
         &self,
         request: Request<ListSearchResultsRequest>,
-    ) -> Answer<SearchPage> {
+    ) -> RpcResult<SearchPage> {
         let request = request.into_inner();
         let parameters = Parameters {
             text: &request.query,

@@ -95,10 +95,10 @@ pub(super) async fn raise_level(tools: &Tools, level: u64) -> Result<(), Status>
     }
     let members = tools.metadata.members().await;
     let members = members.map_err(|fault| status::of_metadata(fault.into()))?;
-    let present = members.settings.feature_level;
-    if level < present {
+    let current = members.settings.feature_level;
+    if level < current {
         return Err(Status::failed_precondition(format!(
-            "the feature level is {present} and cannot be lowered"
+            "the feature level is {current} and cannot be lowered"
         )));
     }
     let below = members.members.iter();

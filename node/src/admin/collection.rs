@@ -11,8 +11,8 @@ use tokio::sync::watch;
 use tokio::time::{MissedTickBehavior, interval};
 use tonic::Status;
 
-use super::events::{Events, Teller, events};
-use super::limits::{EXPLAINED, PROGRESS_TOLD};
+use super::events::{EventSender, Events, events};
+use super::limits::{EXPLANATION_ITEMS_MAX, PROGRESS_INTERVAL};
 use super::{Tools, status};
 use crate::error::RegistryError;
 use crate::gc::Running;
@@ -94,18 +94,18 @@ pub(super) fn run(
         is_awaited: true,
     };
     let running = tools.collector.collect(run);
-    events(stopped, move |teller| tell(running, teller))
+    events(stopped, move |sender| stream_progress(running, sender))
 }
 
 /// Streams the progress of a GC cycle until it ends or the client disconnects.
-pub(super) async fn tell(mut running: Running, teller: Teller<CollectionProgress>) {
-    let mut ticks = interval(PROGRESS_TOLD);
+pub(super) async fn stream_progress(mut running: Running, sender: EventSender<CollectionProgress>) {
+    let mut ticks = interval(PROGRESS_INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let ended = loop {
         tokio::select! {
             ended = &mut running.ended => break ended,
             _ = ticks.tick() => {
-                if teller.send(Ok(progress(&running, false))).await.is_err() {
+                if sender.send(Ok(progress(&running, false))).await.is_err() {
                     return;
                 }
             }
@@ -113,10 +113,10 @@ pub(super) async fn tell(mut running: Running, teller: Teller<CollectionProgress
     };
     let ended = ended.unwrap_or(Err(RegistryError::Draining));
     // Report the final progress even if the cycle failed.
-    let told = teller.send(Ok(progress(&running, ended.is_ok()))).await;
-    if let (Ok(()), Err(error)) = (told, ended) {
+    let sent = sender.send(Ok(progress(&running, ended.is_ok()))).await;
+    if let (Ok(()), Err(error)) = (sent, ended) {
         // The client may have disconnected.
-        let _ = teller.send(Err(status::of(&error))).await;
+        let _ = sender.send(Err(status::of(&error))).await;
     }
 }
 
@@ -142,11 +142,11 @@ pub(super) async fn explain(tools: &Tools, digest: &str) -> Result<Explanation, 
     let digest = parsed
         .map_err(|error| status::of(&RegistryError::DigestInvalid(error)))?
         .to_string();
-    let look = |view: &dyn View| {
-        let explained = garbage::explain(view, &digest, EXPLAINED)?;
+    let query = |view: &dyn View| {
+        let explained = garbage::explain(view, &digest, EXPLANATION_ITEMS_MAX)?;
         Ok((explained, read::settings(view)?.unwrap_or_default()))
     };
-    let explained = tools.metadata.read(look).await;
+    let explained = tools.metadata.read(query).await;
     let (explained, settings) = explained.map_err(status::of_metadata)?;
     if explained.blob.is_none() && explained.kept.is_empty() {
         return Err(Status::not_found(format!(
@@ -202,7 +202,7 @@ mod tests {
     use crate::gc::Progress;
 
     #[tokio::test(start_paused = true)]
-    async fn progress_is_told_while_it_lasts_and_at_its_end() {
+    async fn reports_progress_periodically_and_on_completion() {
         let running = Running {
             progress: Arc::new(Progress::default()),
             ended: tokio::spawn(async {
@@ -210,10 +210,10 @@ mod tests {
                 Ok(())
             }),
         };
-        let (teller, mut told) = mpsc::channel(16);
-        tell(running, teller).await;
+        let (sender, mut sent) = mpsc::channel(16);
+        stream_progress(running, sender).await;
         let mut ends = Vec::new();
-        while let Some(event) = told.recv().await {
+        while let Some(event) = sent.recv().await {
             ends.push(event.expect("progress").is_finished);
         }
         // One event immediately, then one every 250 ms.

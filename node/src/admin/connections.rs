@@ -17,25 +17,25 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, Sleep, sleep};
 use tonic::transport::server::{Connected, TcpConnectInfo, TcpIncoming};
 
-use super::limits::{ADMINISTRATION_CONNECTIONS, ADMINISTRATION_SILENCE};
+use super::limits::{ADMINISTRATION_CONNECTIONS, ADMINISTRATION_IDLE_TIMEOUT};
 
 /// A connection that holds a permit and has an idle timeout.
 pub(super) struct Connection {
     stream: TcpStream,
-    silence: Pin<Box<Sleep>>,
-    _place: OwnedSemaphorePermit,
+    idle_timer: Pin<Box<Sleep>>,
+    _permit: OwnedSemaphorePermit,
 }
 
 /// Returns the incoming connections, dropping those that exceed the limit.
 pub(super) fn bounded(incoming: TcpIncoming) -> impl Stream<Item = io::Result<Connection>> {
-    let places = Arc::new(Semaphore::new(ADMINISTRATION_CONNECTIONS));
+    let permits = Arc::new(Semaphore::new(ADMINISTRATION_CONNECTIONS));
     incoming.filter_map(move |accepted| {
-        let place = Arc::clone(&places).try_acquire_owned();
-        let connection = match (accepted, place) {
-            (Ok(stream), Ok(place)) => Some(Ok(Connection {
+        let permit = Arc::clone(&permits).try_acquire_owned();
+        let connection = match (accepted, permit) {
+            (Ok(stream), Ok(permit)) => Some(Ok(Connection {
                 stream,
-                silence: Box::pin(sleep(ADMINISTRATION_SILENCE)),
-                _place: place,
+                idle_timer: Box::pin(sleep(ADMINISTRATION_IDLE_TIMEOUT)),
+                _permit: permit,
             })),
             (Ok(_), Err(_full)) => None,
             (Err(error), _) => Some(Err(error)),
@@ -60,11 +60,11 @@ impl AsyncRead for Connection {
     ) -> Poll<io::Result<()>> {
         let read = Pin::new(&mut self.stream).poll_read(context, buffer);
         if read.is_ready() {
-            let deadline = Instant::now() + ADMINISTRATION_SILENCE;
-            self.silence.as_mut().reset(deadline);
+            let deadline = Instant::now() + ADMINISTRATION_IDLE_TIMEOUT;
+            self.idle_timer.as_mut().reset(deadline);
             return read;
         }
-        ready!(self.silence.as_mut().poll(context));
+        ready!(self.idle_timer.as_mut().poll(context));
         Poll::Ready(Err(io::ErrorKind::TimedOut.into()))
     }
 }

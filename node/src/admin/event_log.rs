@@ -14,7 +14,7 @@ use roadstead_proto::rpc::state::Event;
 use tonic::{Request, Response, Status};
 
 use super::audit::arguments;
-use super::{Answer, Tools, page_length, status};
+use super::{RpcResult, Tools, page_length, status};
 use crate::audit::{self, Filter, Page};
 use crate::notifications::{Error, Notifier};
 
@@ -29,7 +29,7 @@ impl Events for Service {
     async fn list_endpoints(
         &self,
         _request: Request<ListEndpointsRequest>,
-    ) -> Answer<ListEndpointsResponse> {
+    ) -> RpcResult<ListEndpointsResponse> {
         let backlogs = self.notifier.backlogs().await.map_err(failed)?;
         let endpoints = backlogs.into_iter().map(|backlog| Endpoint {
             is_configured: self.notifier.is_configured(&backlog.endpoint),
@@ -46,14 +46,17 @@ impl Events for Service {
     async fn test_endpoint(
         &self,
         request: Request<TestEndpointRequest>,
-    ) -> Answer<TestEndpointResponse> {
+    ) -> RpcResult<TestEndpointResponse> {
         let name = request.into_inner().name;
         arguments(format!("endpoint={name}"));
         let http_status = self.notifier.test(&name).await.map_err(failed)?.into();
         Ok(Response::new(TestEndpointResponse { http_status }))
     }
 
-    async fn skip_events(&self, request: Request<SkipEventsRequest>) -> Answer<SkipEventsResponse> {
+    async fn skip_events(
+        &self,
+        request: Request<SkipEventsRequest>,
+    ) -> RpcResult<SkipEventsResponse> {
         let SkipEventsRequest { name, all } = request.into_inner();
         arguments(format!("endpoint={name} all={all}"));
         let skipped = self.notifier.skip(&name, all).await.map_err(failed)?;
@@ -63,7 +66,7 @@ impl Events for Service {
     async fn list_audit_entries(
         &self,
         request: Request<ListAuditEntriesRequest>,
-    ) -> Answer<AuditPage> {
+    ) -> RpcResult<AuditPage> {
         let request = request.into_inner();
         let filter = Filter {
             repository: parse_optional(&request.repository)?,
@@ -75,7 +78,10 @@ impl Events for Service {
         found.await.map(page).map_err(status::of_metadata)
     }
 
-    async fn list_tag_history(&self, request: Request<ListTagHistoryRequest>) -> Answer<AuditPage> {
+    async fn list_tag_history(
+        &self,
+        request: Request<ListTagHistoryRequest>,
+    ) -> RpcResult<AuditPage> {
         let request = request.into_inner();
         let (repository, tag) = (parse(&request.repository)?, parse(&request.tag)?);
         let (metadata, limit) = (&self.tools.metadata, page_length(request.limit));
@@ -83,7 +89,10 @@ impl Events for Service {
         found.await.map(page).map_err(status::of_metadata)
     }
 
-    async fn restore_tag(&self, request: Request<RestoreTagRequest>) -> Answer<RestoreTagResponse> {
+    async fn restore_tag(
+        &self,
+        request: Request<RestoreTagRequest>,
+    ) -> RpcResult<RestoreTagResponse> {
         let request = request.into_inner();
         let (repository, tag) = (parse(&request.repository)?, parse(&request.tag)?);
         arguments(format!("tag={repository}:{tag}"));

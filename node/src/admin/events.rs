@@ -6,14 +6,14 @@ use futures::stream::{self, Stream};
 use tokio::sync::{mpsc, watch};
 use tonic::Status;
 
-use super::limits::EVENTS_WAITING;
+use super::limits::EVENTS_BUFFERED;
 use crate::error::RegistryError;
 
 /// The response stream of a streaming call.
 pub(super) type Events<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
 
 /// The channel on which a task sends its events. Sending fails once the client has disconnected.
-pub(super) type Teller<T> = mpsc::Sender<Result<T, Status>>;
+pub(super) type EventSender<T> = mpsc::Sender<Result<T, Status>>;
 
 /// Spawns `work` and returns a stream of the events that it sends.
 ///
@@ -21,25 +21,25 @@ pub(super) type Teller<T> = mpsc::Sender<Result<T, Status>>;
 /// when the node stops, even if the work is unfinished.
 pub(super) fn events<T, F>(
     stopped: &watch::Receiver<bool>,
-    work: impl FnOnce(Teller<T>) -> F,
+    work: impl FnOnce(EventSender<T>) -> F,
 ) -> Events<T>
 where
     T: Send + 'static,
     F: Future<Output = ()> + Send + 'static,
 {
-    let (teller, told) = mpsc::channel(EVENTS_WAITING);
-    tokio::spawn(work(teller));
-    let state = Some((told, stopped.clone()));
+    let (sender, receiver) = mpsc::channel(EVENTS_BUFFERED);
+    tokio::spawn(work(sender));
+    let state = Some((receiver, stopped.clone()));
     Box::pin(stream::unfold(state, |state| async move {
-        let (mut told, mut stopped) = state?;
+        let (mut receiver, mut stopped) = state?;
         let event = tokio::select! {
-            event = told.recv() => event?,
+            event = receiver.recv() => event?,
             _ = stopped.wait_for(|is_stopping| *is_stopping) => {
                 let error = super::status::of(&RegistryError::Draining);
                 return Some((Err(error), None));
             }
         };
-        Some((event, Some((told, stopped))))
+        Some((event, Some((receiver, stopped))))
     }))
 }
 
@@ -50,28 +50,38 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn events_come_in_order_and_end_with_the_work() {
+    async fn events_arrive_in_order_and_end_with_the_task() {
         let (_stopping, stopped) = watch::channel(false);
-        let told = events(&stopped, |teller| async move {
+        let receiver = events(&stopped, |sender| async move {
             for number in 0..20 {
-                teller.send(Ok(number)).await.expect("somebody reads");
+                sender.send(Ok(number)).await.expect("somebody reads");
             }
         });
-        let told: Vec<u32> = told.map(|event| event.expect("a number")).collect().await;
-        assert_eq!(told, (0..20).collect::<Vec<_>>());
+        let receiver: Vec<u32> = receiver
+            .map(|event| event.expect("a number"))
+            .collect()
+            .await;
+        assert_eq!(receiver, (0..20).collect::<Vec<_>>());
     }
 
     #[tokio::test]
     async fn a_stream_ends_when_the_node_stops() {
         let (stopping, stopped) = watch::channel(false);
-        let mut told = events(&stopped, |teller| async move {
-            teller.send(Ok(1)).await.expect("somebody reads");
+        let mut receiver = events(&stopped, |sender| async move {
+            sender.send(Ok(1)).await.expect("somebody reads");
             std::future::pending::<()>().await;
         });
-        assert_eq!(told.next().await.expect("an event").expect("a number"), 1);
+        assert_eq!(
+            receiver.next().await.expect("an event").expect("a number"),
+            1
+        );
         stopping.send_replace(true);
-        let error = told.next().await.expect("an event").expect_err("the end");
+        let error = receiver
+            .next()
+            .await
+            .expect("an event")
+            .expect_err("the end");
         assert_eq!(error.code(), tonic::Code::Unavailable);
-        assert!(told.next().await.is_none());
+        assert!(receiver.next().await.is_none());
     }
 }

@@ -11,13 +11,13 @@ pub const SNAPSHOT_TIME: Duration = Duration::from_secs(60);
 pub const ADMINISTRATION_PAGE: usize = 1_000;
 
 /// Maximum number of repositories in a digest explanation, and of tags and manifests in each.
-pub const EXPLAINED: usize = 20;
+pub const EXPLANATION_ITEMS_MAX: usize = 20;
 
 /// Interval between progress events.
-pub const PROGRESS_TOLD: Duration = Duration::from_millis(250);
+pub const PROGRESS_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Maximum number of events buffered for one client.
-pub const EVENTS_WAITING: usize = 4;
+pub const EVENTS_BUFFERED: usize = 4;
 
 /// Maximum number of concurrent calls on one connection. The limit is advertised to clients, which
 /// observe it.
@@ -27,7 +27,7 @@ pub const ADMINISTRATION_CALLS: u32 = 32;
 pub const ADMINISTRATION_CONNECTIONS: usize = 64;
 
 /// Idle timeout of a connection.
-pub const ADMINISTRATION_SILENCE: Duration = Duration::from_secs(90);
+pub const ADMINISTRATION_IDLE_TIMEOUT: Duration = Duration::from_secs(90);
 
 /// How long a stopping node waits for admin calls in progress.
 pub const ADMINISTRATION_STOP: Duration = Duration::from_secs(2);

@@ -14,9 +14,9 @@ use roadstead_storage::Error as StoreError;
 use tokio::sync::{mpsc, watch};
 use tonic::{Request, Response, Status};
 
-use super::events::{Events, Teller, events};
-use super::limits::{EVENTS_WAITING, PROGRESS_TOLD};
-use super::{Answer, Tools, audit, status};
+use super::events::{EventSender, Events, events};
+use super::limits::{EVENTS_BUFFERED, PROGRESS_INTERVAL};
+use super::{RpcResult, Tools, audit, status};
 use crate::error::with_causes;
 use crate::export;
 use crate::import::{Error, Importer, Reporter, mark_exported};
@@ -47,7 +47,10 @@ impl Migration for Service {
     type ExportStream = Events<ExportItem>;
     type GetBlobStream = Events<BlobChunk>;
 
-    async fn get_import_status(&self, _: Request<GetImportStatusRequest>) -> Answer<ImportStatus> {
+    async fn get_import_status(
+        &self,
+        _: Request<GetImportStatusRequest>,
+    ) -> RpcResult<ImportStatus> {
         let import = self.importer.state().await.map_err(import_status)?;
         let settings = self
             .tools
@@ -66,7 +69,7 @@ impl Migration for Service {
     async fn run_import(
         &self,
         request: Request<RunImportRequest>,
-    ) -> Answer<Self::RunImportStream> {
+    ) -> RpcResult<Self::RunImportStream> {
         let RunImportRequest { dry_run } = request.into_inner();
         audit::arguments(format!("dry_run={dry_run}"));
         Ok(self.start(Job::Import { dry_run }))
@@ -75,7 +78,7 @@ impl Migration for Service {
     async fn finalize_import(
         &self,
         request: Request<FinalizeImportRequest>,
-    ) -> Answer<Self::FinalizeImportStream> {
+    ) -> RpcResult<Self::FinalizeImportStream> {
         let FinalizeImportRequest { discard_skipped } = request.into_inner();
         audit::arguments(format!("discard_skipped={discard_skipped}"));
         let access = self.tools.write_access()?;
@@ -85,7 +88,7 @@ impl Migration for Service {
         }))
     }
 
-    async fn export(&self, request: Request<ExportRequest>) -> Answer<Self::ExportStream> {
+    async fn export(&self, request: Request<ExportRequest>) -> RpcResult<Self::ExportStream> {
         check_no_unfinished_import(&self.tools).await?;
         let items = export::list(self.tools.metadata.clone());
         let mut items = items.map_err(Error::from).boxed();
@@ -96,7 +99,7 @@ impl Migration for Service {
         Ok(Response::new(Box::pin(items.map_err(import_status))))
     }
 
-    async fn get_blob(&self, request: Request<GetBlobRequest>) -> Answer<Self::GetBlobStream> {
+    async fn get_blob(&self, request: Request<GetBlobRequest>) -> RpcResult<Self::GetBlobStream> {
         let digest = request.into_inner().digest;
         let blob = self
             .tools
@@ -132,8 +135,8 @@ pub(super) async fn check_no_unfinished_import(tools: &Tools) -> Result<(), Stat
     }
 }
 
-async fn run(importer: Importer, job: Job, client: Teller<ImportEvent>) {
-    let (sender, mut findings) = mpsc::channel(EVENTS_WAITING);
+async fn run(importer: Importer, job: Job, client: EventSender<ImportEvent>) {
+    let (sender, mut findings) = mpsc::channel(EVENTS_BUFFERED);
     let reporter = Reporter::sending_to(sender);
     let mut work = Box::pin(async {
         match job {
@@ -145,7 +148,7 @@ async fn run(importer: Importer, job: Job, client: Teller<ImportEvent>) {
         }
     });
     let send = |event| client.send(Ok(ImportEvent { event: Some(event) }));
-    let mut ticks = tokio::time::interval(PROGRESS_TOLD);
+    let mut ticks = tokio::time::interval(PROGRESS_INTERVAL);
     let result = loop {
         let event = tokio::select! {
             result = &mut work => break result,

@@ -11,9 +11,9 @@ use roadstead_proto::rpc::policy::{
 use tokio::sync::watch;
 use tonic::{Request, Response, Status};
 
-use super::events::{Events, Teller, events};
+use super::events::{EventSender, Events, events};
 use super::limits::EXPIRED_TAGS_BYTES;
-use super::{Answer, Tools, audit, status};
+use super::{RpcResult, Tools, audit, status};
 use crate::config::policy_document;
 use crate::error::RegistryError;
 use crate::policies::retention::Pass;
@@ -49,7 +49,7 @@ impl policies_server::Policies for Service {
     async fn apply_policy(
         &self,
         request: Request<ApplyPolicyRequest>,
-    ) -> Answer<ApplyPolicyResponse> {
+    ) -> RpcResult<ApplyPolicyResponse> {
         let ApplyPolicyRequest { policy, dry_run } = request.into_inner();
         let document = policy.ok_or_else(|| Status::invalid_argument("policy is missing"))?;
         policy_document::validate(&document).map_err(Status::invalid_argument)?;
@@ -82,11 +82,11 @@ impl policies_server::Policies for Service {
         Ok(Response::new(response))
     }
 
-    async fn get_policy(&self, _: Request<GetPolicyRequest>) -> Answer<StoredPolicy> {
+    async fn get_policy(&self, _: Request<GetPolicyRequest>) -> RpcResult<StoredPolicy> {
         self.current().await.map(Response::new)
     }
 
-    async fn list_usage(&self, request: Request<ListUsageRequest>) -> Answer<UsagePage> {
+    async fn list_usage(&self, request: Request<ListUsageRequest>) -> RpcResult<UsagePage> {
         let request = request.into_inner();
         let prefix = request.prefix.trim_end_matches('/');
         if !prefix.is_empty() {
@@ -103,7 +103,7 @@ impl policies_server::Policies for Service {
     async fn list_expired_tags(
         &self,
         request: Request<ListExpiredTagsRequest>,
-    ) -> Answer<Events<ExpiredTags>> {
+    ) -> RpcResult<Events<ExpiredTags>> {
         let ListExpiredTagsRequest { repository, policy } = request.into_inner();
         let filter = (!repository.is_empty()).then(|| repository.parse::<RepositoryGlob>());
         let filter = filter
@@ -124,13 +124,13 @@ impl policies_server::Policies for Service {
     async fn run_retention(
         &self,
         _: Request<RunRetentionRequest>,
-    ) -> Answer<Events<RetentionTotals>> {
+    ) -> RpcResult<Events<RetentionTotals>> {
         let access = self.tools.write_access()?;
         self.require_level().await?;
         let policies = self.policies.clone();
         Ok(Response::new(events(
             &self.stopped,
-            |client: Teller<RetentionTotals>| async move {
+            |client: EventSender<RetentionTotals>| async move {
                 let totals = tokio::select! {
                     totals = policies.run_retention(access, |totals| drop(client.try_send(Ok(totals)))) => totals,
                     () = client.closed() => return,
@@ -147,7 +147,7 @@ impl policies_server::Policies for Service {
 async fn preview(
     mut pass: Pass,
     document: &Policy,
-    client: &Teller<ExpiredTags>,
+    client: &EventSender<ExpiredTags>,
 ) -> Result<(), RegistryError> {
     while let Some((repository, plan)) = pass.next().await? {
         let rule = retention::rule_for(document, &repository).unwrap_or_default();

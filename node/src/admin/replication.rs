@@ -13,8 +13,8 @@ use tokio::sync::{mpsc, watch};
 use tonic::{Request, Response, Status};
 
 use super::audit::arguments;
-use super::events::{Events, Teller, events};
-use super::{Answer, status};
+use super::events::{EventSender, Events, events};
+use super::{RpcResult, status};
 use crate::error::with_causes;
 use crate::integrity::ownership;
 use crate::replication::{Replicator, Rule};
@@ -59,7 +59,7 @@ impl Replication for Service {
     async fn list_replication_rules(
         &self,
         _request: Request<ListReplicationRulesRequest>,
-    ) -> Answer<ListReplicationRulesResponse> {
+    ) -> RpcResult<ListReplicationRulesResponse> {
         let mut rules = self
             .replicator
             .status()
@@ -80,7 +80,7 @@ impl Replication for Service {
     async fn run_replication(
         &self,
         request: Request<RunReplicationRequest>,
-    ) -> Answer<Events<Change>> {
+    ) -> RpcResult<Events<Change>> {
         let RunReplicationRequest { rule, dry_run } = request.into_inner();
         arguments(format!("rule={rule} dry_run={dry_run}"));
         let rules = self.rules(&rule)?;
@@ -110,7 +110,7 @@ impl Replication for Service {
     async fn explain_replication_resume(
         &self,
         request: Request<ResumeReplicationRequest>,
-    ) -> Answer<Events<Change>> {
+    ) -> RpcResult<Events<Change>> {
         let rules = self.held_rules(&request.into_inner().rule).await?;
         Ok(Response::new(events(&self.stopped, |client| async move {
             for rule in rules {
@@ -122,7 +122,7 @@ impl Replication for Service {
     async fn resume_replication(
         &self,
         request: Request<ResumeReplicationRequest>,
-    ) -> Answer<ResumeReplicationResponse> {
+    ) -> RpcResult<ResumeReplicationResponse> {
         let name = request.into_inner().rule;
         arguments(format!("rule={name}"));
         let mut rules = Vec::new();
@@ -136,7 +136,7 @@ impl Replication for Service {
     async fn forget_replication_rule(
         &self,
         request: Request<ForgetReplicationRuleRequest>,
-    ) -> Answer<ForgetReplicationRuleResponse> {
+    ) -> RpcResult<ForgetReplicationRuleResponse> {
         let rule = request.into_inner().rule;
         arguments(format!("rule={rule}"));
         if !self.replicator.rules(&rule).is_empty() {
@@ -158,7 +158,7 @@ impl Replication for Service {
 }
 
 /// Sends the changes that a rule would make, with the digests that they would replace.
-async fn preview(rule: &Rule, client: &Teller<Change>) {
+async fn preview(rule: &Rule, client: &EventSender<Change>) {
     let (listener, mut changes) = mpsc::channel::<Change>(1);
     let forward = async move {
         while let Some(mut change) = changes.recv().await {
@@ -181,7 +181,7 @@ async fn preview(rule: &Rule, client: &Teller<Change>) {
     }
 }
 
-async fn run(rule: &Rule, is_dry_run: bool, client: &Teller<Change>) {
+async fn run(rule: &Rule, is_dry_run: bool, client: &EventSender<Change>) {
     let (listener, mut changes) = mpsc::channel(1);
     let forward = async move {
         while let Some(change) = changes.recv().await

@@ -10,7 +10,7 @@ use tokio::sync::watch;
 use tonic::Status;
 
 use super::events::{Events, events};
-use super::{Tools, cut, page_length, status};
+use super::{Tools, page_length, status, truncate_page};
 use crate::error::RegistryError;
 use crate::registry::repositories::{self, Deletion};
 
@@ -20,7 +20,7 @@ pub(super) async fn list(
 ) -> Result<RepositoryPage, Status> {
     let length = page_length(request.limit);
     let found = repositories::list(&tools.metadata, &request.last, length + 1).await;
-    let (found, has_more) = cut(found.map_err(|error| status::of(&error))?, length);
+    let (found, has_more) = truncate_page(found.map_err(|error| status::of(&error))?, length);
     let repositories = found.into_iter().map(|(name, row)| Repository {
         name,
         manifests: row.manifests,
@@ -54,14 +54,14 @@ pub(super) async fn delete(
         error => status::of(&error),
     })?;
     let request = RequestContext::current();
-    Ok(events(stopped, move |teller| async move {
+    Ok(events(stopped, move |sender| async move {
         // A slow or absent client must not delay the deletion.
-        let finished = deletion.finish(|left| drop(teller.try_send(Ok(progress(left, false)))));
+        let finished = deletion.finish(|left| drop(sender.try_send(Ok(progress(left, false)))));
         let last = match request.scope(finished).await {
             Ok(()) => Ok(progress(&state::Repository::default(), true)),
             Err(error) => Err(status::of(&error)),
         };
-        let _ = teller.send(last).await;
+        let _ = sender.send(last).await;
     }))
 }
 

@@ -19,7 +19,7 @@ use roadstead_proto::rpc::peer::Authentication;
 use roadstead_proto::rpc::state;
 use tonic::{Request, Response, Status};
 
-use super::{Answer, audit, page_length, status};
+use super::{RpcResult, audit, page_length, status};
 use crate::auth::has_level;
 use crate::auth::limits::ROBOT_LIFETIME;
 use crate::auth::robots::{Secret, is_expired, parse_grant};
@@ -35,7 +35,10 @@ pub(super) struct Service(pub(super) Metadata);
 
 #[tonic::async_trait]
 impl Robots for Service {
-    async fn create_robot(&self, request: Request<CreateRobotRequest>) -> Answer<RobotCredential> {
+    async fn create_robot(
+        &self,
+        request: Request<CreateRobotRequest>,
+    ) -> RpcResult<RobotCredential> {
         let request = request.into_inner();
         let name = account_name(&request.name)?;
         let lifetime_ms = request.lifetime_ms.unwrap_or(milliseconds(ROBOT_LIFETIME));
@@ -67,7 +70,7 @@ impl Robots for Service {
         Ok(credential(name, secret.text, expires_at_unix_ms))
     }
 
-    async fn list_robots(&self, request: Request<ListRobotsRequest>) -> Answer<RobotPage> {
+    async fn list_robots(&self, request: Request<ListRobotsRequest>) -> RpcResult<RobotPage> {
         let request = request.into_inner();
         let limit = page_length(request.limit).min(PAGE_MAX);
         let page = self
@@ -97,7 +100,10 @@ impl Robots for Service {
         }))
     }
 
-    async fn rotate_robot(&self, request: Request<RotateRobotRequest>) -> Answer<RobotCredential> {
+    async fn rotate_robot(
+        &self,
+        request: Request<RotateRobotRequest>,
+    ) -> RpcResult<RobotCredential> {
         let request = request.into_inner();
         let name = account_name(&request.name)?;
         let new_lifetime = request.lifetime_ms.map_or("unchanged".to_owned(), lifetime);
@@ -132,7 +138,7 @@ impl Robots for Service {
     async fn revoke_robot(
         &self,
         request: Request<RevokeRobotRequest>,
-    ) -> Answer<RevokeRobotResponse> {
+    ) -> RpcResult<RevokeRobotResponse> {
         let name = account_name(&request.get_ref().name)?;
         audit::arguments(format!("robot={name}"));
         self.propose(

@@ -9,7 +9,7 @@ use tokio::sync::watch;
 use tonic::{Request, Response};
 
 use super::events::{Events, events};
-use super::{Answer, Tools, audit, collection, status};
+use super::{RpcResult, Tools, audit, collection, status};
 use crate::gc;
 
 #[derive(Debug)]
@@ -25,7 +25,7 @@ impl Space for Service {
     async fn get_pending_garbage(
         &self,
         _request: Request<GetPendingGarbageRequest>,
-    ) -> Answer<PendingGarbage> {
+    ) -> RpcResult<PendingGarbage> {
         let pending = gc::pending(&self.tools.metadata).await;
         pending.map(Response::new).map_err(status::of_metadata)
     }
@@ -33,7 +33,7 @@ impl Space for Service {
     async fn free_space(
         &self,
         request: Request<FreeSpaceRequest>,
-    ) -> Answer<Self::FreeSpaceStream> {
+    ) -> RpcResult<Self::FreeSpaceStream> {
         let request = request.into_inner();
         let FreeSpaceRequest {
             older_than_ms,
@@ -52,8 +52,8 @@ impl Space for Service {
         }
         let running = self.tools.collector.force(request);
         let running = running.map_err(|error| status::of(&error))?;
-        Ok(Response::new(events(&self.stopped, move |teller| {
-            collection::tell(running, teller)
+        Ok(Response::new(events(&self.stopped, move |sender| {
+            collection::stream_progress(running, sender)
         })))
     }
 }

@@ -90,7 +90,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn codes_tell_what_is_absent_from_what_is_refused_and_what_may_be_tried_again() {
+    fn codes_distinguish_not_found_refused_and_retryable() {
         let unavailable = RegistryError::Unavailable {
             what: "the metadata",
             source: "no leader".into(),

@@ -14,7 +14,7 @@ use roadstead_proto::rpc::metadata::refusal::Reason;
 use roadstead_proto::rpc::state::Account;
 use tonic::{Request, Response, Status};
 
-use super::{Answer, audit, page_length, status};
+use super::{RpcResult, audit, page_length, status};
 use crate::auth::accounts::is_expired;
 use crate::config::sign_in::Namespace;
 
@@ -29,7 +29,7 @@ pub(super) struct Service(pub(super) Metadata);
 
 #[tonic::async_trait]
 impl Users for Service {
-    async fn list_users(&self, request: Request<ListUsersRequest>) -> Answer<UserPage> {
+    async fn list_users(&self, request: Request<ListUsersRequest>) -> RpcResult<UserPage> {
         let request = request.into_inner();
         let limit = page_length(request.limit).min(PAGE_MAX);
         let page = self
@@ -43,7 +43,7 @@ impl Users for Service {
         }))
     }
 
-    async fn get_user(&self, request: Request<GetUserRequest>) -> Answer<User> {
+    async fn get_user(&self, request: Request<GetUserRequest>) -> RpcResult<User> {
         let name = Namespace::canonical(&request.into_inner().name);
         let row = self.0.read(|view| accounts::get(view, &name)).await;
         let row = row
@@ -55,7 +55,7 @@ impl Users for Service {
     async fn revoke_user_credentials(
         &self,
         request: Request<RevokeUserCredentialsRequest>,
-    ) -> Answer<RevokeUserCredentialsResponse> {
+    ) -> RpcResult<RevokeUserCredentialsResponse> {
         let request = request.into_inner();
         let (change, unknown) = match request.token_id {
             Some(id) => (Change::RevokeToken(id), TOKEN_UNKNOWN),
@@ -65,7 +65,10 @@ impl Users for Service {
         Ok(Response::new(RevokeUserCredentialsResponse {}))
     }
 
-    async fn forget_user(&self, request: Request<ForgetUserRequest>) -> Answer<ForgetUserResponse> {
+    async fn forget_user(
+        &self,
+        request: Request<ForgetUserRequest>,
+    ) -> RpcResult<ForgetUserResponse> {
         let name = request.into_inner().name;
         self.change(name, Change::Delete(Delete {}), USER_UNKNOWN)
             .await?;

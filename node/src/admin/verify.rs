@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use roadstead_proto::rpc::admin::verify_event::Event as Told;
+use roadstead_proto::rpc::admin::verify_event::Event as RpcEvent;
 use roadstead_proto::rpc::admin::{
     Finding, VerifyEvent, VerifyProgress, VerifyReport, VerifyRequest, finding,
 };
@@ -10,12 +10,12 @@ use tokio::sync::{mpsc, watch};
 use tonic::Status;
 
 use super::Tools;
-use super::events::{Events, Teller, events};
-use super::limits::EVENTS_WAITING;
+use super::events::{EventSender, Events, events};
+use super::limits::EVENTS_BUFFERED;
 use crate::telemetry::Metrics;
 use crate::verify::images::Scan;
 use crate::verify::limits::VERIFY_BYTES_PER_SECOND;
-use crate::verify::{self, Event, Kind, Report, Verifier, VerifyError, Wanted};
+use crate::verify::{self, Event, Kind, Report, Verifier, VerifyError, VerifyOptions};
 
 pub(super) fn verify(
     tools: &Tools,
@@ -24,15 +24,15 @@ pub(super) fn verify(
 ) -> Events<VerifyEvent> {
     let bytes_per_second = match request.bytes_per_second {
         0 => VERIFY_BYTES_PER_SECOND,
-        asked => asked,
+        requested => requested,
     };
-    let wanted = Wanted {
+    let wanted = VerifyOptions {
         hash: request.hash,
         bytes_per_second,
     };
     let (verifier, metrics) = (tools.verifier.clone(), Arc::clone(&tools.metrics));
-    events(stopped, move |teller| {
-        run(verifier, metrics, wanted, teller)
+    events(stopped, move |client| {
+        run(verifier, metrics, wanted, client)
     })
 }
 
@@ -40,17 +40,17 @@ pub(super) fn verify(
 async fn run(
     verifier: Verifier,
     metrics: Arc<Metrics>,
-    wanted: Wanted,
-    teller: Teller<VerifyEvent>,
+    wanted: VerifyOptions,
+    client: EventSender<VerifyEvent>,
 ) {
     let ended = tokio::select! {
-        ended = check_all(&verifier, &metrics, wanted, &teller) => ended,
+        ended = check_all(&verifier, &metrics, wanted, &client) => ended,
         // Without a client, further reads would load the store for nothing.
-        () = teller.closed() => return,
+        () = client.closed() => return,
     };
     if let Err(error) = ended {
         // The client may have disconnected.
-        let _ = teller.send(Err(status(error))).await;
+        let _ = client.send(Err(status(error))).await;
     }
 }
 
@@ -58,10 +58,10 @@ async fn run(
 async fn check_all(
     verifier: &Verifier,
     metrics: &Metrics,
-    wanted: Wanted,
-    teller: &Teller<VerifyEvent>,
+    wanted: VerifyOptions,
+    client: &EventSender<VerifyEvent>,
 ) -> Result<(), VerifyError> {
-    let report = check_blobs(verifier, wanted, teller).await?;
+    let report = check_blobs(verifier, wanted, client).await?;
     metrics.verified(report);
     let mut report = report_of(&report);
     let mut scan = Scan::default();
@@ -76,7 +76,7 @@ async fn check_all(
                 tag: image.tag,
                 ..Finding::default()
             };
-            send(teller, Told::Finding(finding)).await?;
+            send(client, RpcEvent::Finding(finding)).await?;
         }
     }
     if let Some(detail) = verifier.check_archive().await? {
@@ -86,22 +86,22 @@ async fn check_all(
             detail,
             ..Finding::default()
         };
-        send(teller, Told::Finding(finding)).await?;
+        send(client, RpcEvent::Finding(finding)).await?;
     }
-    send(teller, Told::Report(report)).await
+    send(client, RpcEvent::Report(report)).await
 }
 
 async fn check_blobs(
     verifier: &Verifier,
-    wanted: Wanted,
-    teller: &Teller<VerifyEvent>,
+    wanted: VerifyOptions,
+    client: &EventSender<VerifyEvent>,
 ) -> Result<Report, VerifyError> {
-    let (sender, mut found) = mpsc::channel(EVENTS_WAITING);
+    let (sender, mut found) = mpsc::channel(EVENTS_BUFFERED);
     let working = async move { verifier.report(wanted, &sender).await };
     let forwarding = async {
         while let Some(event) = found.recv().await {
-            if let Some(event) = told(event)
-                && send(teller, event).await.is_err()
+            if let Some(event) = to_rpc_event(event)
+                && send(client, event).await.is_err()
             {
                 // Closing the channel ends the work.
                 found.close();
@@ -111,8 +111,8 @@ async fn check_blobs(
     tokio::join!(working, forwarding).0
 }
 
-async fn send(teller: &Teller<VerifyEvent>, event: Told) -> Result<(), VerifyError> {
-    let sent = teller.send(Ok(VerifyEvent { event: Some(event) })).await;
+async fn send(client: &EventSender<VerifyEvent>, event: RpcEvent) -> Result<(), VerifyError> {
+    let sent = client.send(Ok(VerifyEvent { event: Some(event) })).await;
     sent.map_err(|_closed| VerifyError::Abandoned)
 }
 
@@ -129,15 +129,15 @@ fn status(error: VerifyError) -> Status {
 
 /// Converts a verifier event to its gRPC form. Returns `None` for the report, which is sent only
 /// after later checks have added to it.
-fn told(event: Event) -> Option<Told> {
+fn to_rpc_event(event: Event) -> Option<RpcEvent> {
     Some(match event {
-        Event::Progress(phase, report) => Told::Progress(VerifyProgress {
+        Event::Progress(phase, report) => RpcEvent::Progress(VerifyProgress {
             phase: phase.to_owned(),
             blobs: report.blobs,
             bytes: report.bytes,
             objects: report.objects,
         }),
-        Event::Finding(finding) => Told::Finding(finding_of(finding)),
+        Event::Finding(finding) => RpcEvent::Finding(finding_of(finding)),
         Event::Report(_) => return None,
     })
 }

@@ -81,7 +81,8 @@ impl Backup {
             .map_err(|_| invalid("the backup is damaged"))
     }
 
-    /// What follows. A piece is a megabyte, and read in place: nothing else goes on meanwhile.
+    /// Streams the remaining pieces. The reads block, which is acceptable for pieces of one megabyte
+    /// in a command that runs nothing else.
     pub(crate) fn pieces(self) -> impl Stream<Item = io::Result<BackupPiece>> + Send {
         stream::unfold(self, |mut backup| async move {
             let piece = backup.next().transpose()?;
@@ -97,16 +98,16 @@ mod tests {
 
     use super::*;
 
-    fn written(folder: &Path, bytes: &[u8]) -> PathBuf {
-        let path = folder.join("backup");
+    fn written(directory: &Path, bytes: &[u8]) -> PathBuf {
+        let path = directory.join("backup");
         fs::write(&path, [FIRST_LINE, bytes].concat()).unwrap();
         path
     }
 
     #[test]
-    fn what_is_no_backup_or_half_of_one_is_said() {
-        let folder = tempfile::tempdir().unwrap();
-        let other = folder.path().join("other");
+    fn rejects_foreign_and_truncated_files() {
+        let directory = tempfile::tempdir().unwrap();
+        let other = directory.path().join("other");
         fs::write(&other, "something else").unwrap();
         let error = Backup::open(&other).err().expect("it is none");
         assert!(error.to_string().contains("not a backup"), "{error}");
@@ -126,7 +127,7 @@ mod tests {
             (&[0xff, 0xff, 0xff, 0xff, 0x0f, 1], "damaged"),
             (&newer, "version 9.9"),
         ] {
-            let path = written(folder.path(), bytes);
+            let path = written(directory.path(), bytes);
             let head = Backup::open(&path).unwrap().head();
             let error = head.expect_err(words);
             assert!(error.to_string().contains(words), "{words}: {error}");

@@ -32,7 +32,7 @@ pub(super) async fn header(pieces: &mut BoxStream<'static, BackupPiece>) -> io::
 pub(super) async fn write(context: &Context, timeline: Timeline) -> Result<u64, Error> {
     context.space.check().map_err(Error::DiskFull)?;
     // Otherwise every retry would take a checkpoint and fill the disk again.
-    let estimate = context.metadata.merging_bytes()();
+    let estimate = context.metadata.compaction_bytes()();
     drop(context.space.set_aside(estimate).map_err(Error::DiskFull)?);
     let mut pieces = context.metadata.backup().await?.boxed();
     let head = header(&mut pieces).await?;

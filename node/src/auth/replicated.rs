@@ -26,12 +26,12 @@ pub(super) async fn find<T>(
     if intent == Intent::Write {
         return metadata.read(lookup).await;
     }
-    let seen = metadata.read_settled(local_after, &lookup).await?;
+    let seen = metadata.read_immutable(local_after, &lookup).await?;
     if !seen.is_local || seen.found.is_some() {
         return Ok(seen.found);
     }
     // The credential may be too new for this node: wait out an election before refusing it.
-    Ok(metadata.read_settled(LOCAL_AFTER, lookup).await?.found)
+    Ok(metadata.read_immutable(LOCAL_AFTER, lookup).await?.found)
 }
 
 /// Whether the cluster has reached a feature level, even if this node lags.

@@ -6,7 +6,7 @@ use clap::{Args, Subcommand};
 use roadstead_proto::RepositoryName;
 use serde_json::json;
 
-use super::remote::{Failure, Node, Options, print_either};
+use super::remote::{CliError, Node, Options, print_either};
 use crate::auth::User;
 use crate::auth::robots::parse_grant;
 use crate::auth::rules::Subject;
@@ -50,12 +50,12 @@ struct Decision {
     reasons: Vec<String>,
 }
 
-pub(super) async fn run(arguments: Arguments) -> Result<(), Failure> {
+pub(super) async fn run(arguments: Arguments) -> Result<(), CliError> {
     let Command::Test(test) = arguments.command;
     let loaded =
-        super::load(test.config.clone()).map_err(|error| Failure::config(error.to_string()))?;
+        super::load(test.config.clone()).map_err(|error| CliError::config(error.to_string()))?;
     let Some(access) = loaded.config.access else {
-        return Err(Failure::config(
+        return Err(CliError::config(
             "the configuration has no access section; pass the node's file with --config",
         ));
     };
@@ -94,7 +94,7 @@ pub(super) async fn run(arguments: Arguments) -> Result<(), Failure> {
     if is_allowed {
         Ok(())
     } else {
-        Err(Failure::found())
+        Err(CliError::found())
     }
 }
 
@@ -130,7 +130,7 @@ impl Test {
         rules: &Rules,
         name: &str,
         options: &Options,
-    ) -> Result<Decision, Failure> {
+    ) -> Result<Decision, CliError> {
         let robots = super::robots::list(&Node::connect(options).await?).await?;
         let Some(robot) = robots
             .iter()
@@ -145,7 +145,8 @@ impl Test {
         };
         let mut decision = self.for_user(rules, None);
         for stored in &robot.grants {
-            let grant = parse_grant(&stored.repository, &stored.actions).map_err(Failure::here)?;
+            let grant =
+                parse_grant(&stored.repository, &stored.actions).map_err(CliError::general)?;
             if grant.matches(self.repository.as_str()) {
                 decision.is_allowed |= grant.includes(self.action);
                 decision.reasons.push(format!(

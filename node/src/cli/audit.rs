@@ -11,9 +11,9 @@ use serde_json::{Value, json};
 use tonic::{Response, Status};
 
 use super::format::time;
-use super::remote::{EXIT_CODES, Failure, Node, Options, Output, print_either};
-use super::say;
+use super::remote::{CliError, EXIT_CODES, Node, Options, Output, print_either};
 use super::table::{Table, left};
+use super::write_line;
 
 #[derive(Debug, Args)]
 #[command(after_help = EXIT_CODES)]
@@ -85,7 +85,7 @@ pub(super) fn parse_time(text: &str) -> Result<u64, &'static str> {
     Ok(time.timestamp_millis().try_into().unwrap_or(0))
 }
 
-pub(super) async fn run(Arguments { options, command }: Arguments) -> Result<(), Failure> {
+pub(super) async fn run(Arguments { options, command }: Arguments) -> Result<(), CliError> {
     let Command::List {
         repository,
         user,
@@ -140,12 +140,12 @@ fn target(entry: &AuditEntry) -> String {
     text.trim_start().to_owned()
 }
 
-pub(super) fn print_page(output: Output, page: &AuditPage, table: &Table) -> Result<(), Failure> {
+pub(super) fn print_page(output: Output, page: &AuditPage, table: &Table) -> Result<(), CliError> {
     let entries: Vec<_> = page.entries.iter().map(document).collect();
     let document = json!({ "entries": entries, "next": page.next });
     print_either(output, &document, &table.to_string())?;
     if let (Output::Table, Some(next)) = (output, page.next) {
-        say(
+        write_line(
             io::stderr(),
             &format!("for older entries, add --before {next}"),
         );

@@ -9,7 +9,7 @@ use tonic::Status;
 
 use super::audit::or_dash;
 use super::format::{size, time};
-use super::remote::{EXIT_CODES, Failure, Node, Options, Output, print_either};
+use super::remote::{CliError, EXIT_CODES, Node, Options, Output, print_either};
 use super::table::{Table, left, right};
 use crate::browse::limits::PAGE_MAX;
 use crate::browse::short_digest;
@@ -79,7 +79,7 @@ pub(super) async fn search(
         query,
         limit,
     }: Search,
-) -> Result<(), Failure> {
+) -> Result<(), CliError> {
     let node = Node::connect(&options).await?;
     let mut client = BrowseClient::new(node.channel.clone());
     let found = limit.collect(async |cursor, limit| {
@@ -122,7 +122,7 @@ pub(super) async fn search(
     print(options.output, "results", &items, total, &table)
 }
 
-pub(super) async fn list_tags(node: Node, output: Output, list: TagList) -> Result<(), Failure> {
+pub(super) async fn list_tags(node: Node, output: Output, list: TagList) -> Result<(), CliError> {
     let mut client = BrowseClient::new(node.channel.clone()).max_decoding_message_size(usize::MAX);
     let found = list.limit.collect(async |cursor, limit| {
         let request = ListTagsRequest {
@@ -181,7 +181,7 @@ fn print(
     items: &[Value],
     total: u64,
     table: &Table,
-) -> Result<(), Failure> {
+) -> Result<(), CliError> {
     let text = match items.len() as u64 {
         0 => format!("no {noun} found"),
         count if count < total => {

@@ -21,9 +21,9 @@ use roadstead_proto::rpc::peer::peer_client::PeerClient;
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 
-use super::limits::{DRAIN_WAITED, SILENT_LOOKS, STATUS_LOOK};
+use super::limits::{DRAIN_FAILED_POLLS, DRAIN_POLL_INTERVAL, DRAIN_TIMEOUT};
 use super::progress;
-use super::remote::{self, EXIT_CODES, Failure, Node, Options, Output, print_either};
+use super::remote::{self, CliError, EXIT_CODES, Node, Options, Output, print_either};
 
 #[derive(Debug, Args)]
 #[command(after_help = EXIT_CODES)]
@@ -37,7 +37,7 @@ pub(super) struct Arguments {
 #[derive(Debug, Subcommand)]
 enum Command {
     #[command(flatten)]
-    Asking(Asking),
+    Online(Online),
     /// Restore the metadata from a backup file or the object store (offline).
     Restore(restore::Arguments),
     /// Write the object store's marker again after it was lost or corrupted (offline).
@@ -48,7 +48,7 @@ enum Command {
 
 /// Commands that contact a running node.
 #[derive(Debug, Subcommand)]
-enum Asking {
+enum Online {
     /// Show the members, the leader and replication lag.
     #[command(after_help = EXIT_CODES)]
     Status {
@@ -132,7 +132,7 @@ enum Asking {
     Hash,
 }
 
-impl Asking {
+impl Online {
     fn needs_quorum(&self) -> bool {
         matches!(
             self,
@@ -150,104 +150,106 @@ impl Asking {
 pub(super) fn run(arguments: Arguments) -> ExitCode {
     let Arguments { options, command } = arguments;
     match command {
-        Command::Certs(arguments) => remote::ended(certs::run(&arguments)),
-        Command::Restore(arguments) => remote::ended(restore::run(options.output, &arguments)),
-        Command::RepairMarker(arguments) => remote::ended(marker::run(options.output, &arguments)),
-        Command::Asking(Asking::Backup {
+        Command::Certs(arguments) => remote::exit_code(certs::run(&arguments)),
+        Command::Restore(arguments) => remote::exit_code(restore::run(options.output, &arguments)),
+        Command::RepairMarker(arguments) => {
+            remote::exit_code(marker::run(options.output, &arguments))
+        }
+        Command::Online(Online::Backup {
             file,
             config: Some(config),
-        }) => remote::ended(backup::salvage(options.output, &file, config)),
-        Command::Asking(asking) => remote::run(ask_node(options, asking)),
+        }) => remote::exit_code(backup::salvage(options.output, &file, config)),
+        Command::Online(command) => remote::run(run_online(options, command)),
     }
 }
 
-async fn ask_node(options: Options, asking: Asking) -> Result<(), Failure> {
+async fn run_online(options: Options, command: Online) -> Result<(), CliError> {
     let mut node = Node::connect(&options).await?;
     let output = options.output;
-    if asking.needs_quorum() {
-        status::require_quorum(&ask(&mut node).await?)?;
+    if command.needs_quorum() {
+        status::require_quorum(&fetch_status(&mut node).await?)?;
     }
-    match asking {
-        Asking::Backup { file, .. } => backup::back_up(node, output, &file).await,
-        Asking::Status { watch: None } => status::show(&ask(&mut node).await?, output),
-        Asking::Status {
+    match command {
+        Online::Backup { file, .. } => backup::back_up(node, output, &file).await,
+        Online::Status { watch: None } => status::show(&fetch_status(&mut node).await?, output),
+        Online::Status {
             watch: Some(seconds),
         } => watch(node, output, Duration::from_secs(seconds)).await,
-        Asking::Add { node: address } => {
-            let answer = node.client.add_node(AddNodeRequest { address });
-            let id = answer.await.map_err(|error| node.failed(&error))?;
+        Online::Add { node: address } => {
+            let response = node.client.add_node(AddNodeRequest { address });
+            let id = response.await.map_err(|error| node.failed(&error))?;
             let id = id.into_inner().node;
-            let words = format!("node {id} joined as a voter");
-            print_either(output, &json!({ "added": id }), &words)
+            let text = format!("node {id} joined as a voter");
+            print_either(output, &json!({ "added": id }), &text)
         }
-        Asking::Join { node: join } => {
-            let words =
+        Online::Join { node: join } => {
+            let text =
                 format!("the node is joining the cluster at {join}; see its log for progress");
             let document = json!({ "joins": join });
             let mut fresh = PeerClient::new(node.channel.clone());
-            let answer = fresh.invite(InviteRequest { join }).await;
-            answer.map_err(|error| node.failed(&error))?;
-            print_either(output, &document, &words)
+            let response = fresh.invite(InviteRequest { join }).await;
+            response.map_err(|error| node.failed(&error))?;
+            print_either(output, &document, &text)
         }
-        Asking::Remove { node: name } => {
-            let id = find(&ask(&mut node).await?, &name)?;
+        Online::Remove { node: name } => {
+            let id = find(&fetch_status(&mut node).await?, &name)?;
             let request = RemoveNodeRequest { node: id };
-            let answer = node.client.remove_node(request).await;
-            answer.map_err(|error| node.failed(&error))?;
-            let words = format!("node {id} removed; its address can be reused");
-            print_either(output, &json!({ "removed": id }), &words)
+            let response = node.client.remove_node(request).await;
+            response.map_err(|error| node.failed(&error))?;
+            let text = format!("node {id} removed; its address can be reused");
+            print_either(output, &json!({ "removed": id }), &text)
         }
-        Asking::Promote { node: name } => {
-            let id = find(&ask(&mut node).await?, &name)?;
+        Online::Promote { node: name } => {
+            let id = find(&fetch_status(&mut node).await?, &name)?;
             let request = PromoteNodeRequest { node: id };
-            let answer = node.client.promote_node(request).await;
-            answer.map_err(|error| node.failed(&error))?;
+            let response = node.client.promote_node(request).await;
+            response.map_err(|error| node.failed(&error))?;
             print_either(
                 output,
                 &json!({ "voter": id }),
                 &format!("node {id} promoted to voter"),
             )
         }
-        Asking::Transfer { node: name } => transfer(node, output, name).await,
-        Asking::Drain {
+        Online::Transfer { node: name } => transfer(node, output, name).await,
+        Online::Drain {
             node: name,
             no_wait,
         } => drain(node, output, &name, no_wait).await,
-        Asking::Snapshot => {
-            let answer = node.client.take_snapshot(TakeSnapshotRequest {}).await;
-            let index = answer.map_err(|error| node.failed(&error))?;
+        Online::Snapshot => {
+            let response = node.client.take_snapshot(TakeSnapshotRequest {}).await;
+            let index = response.map_err(|error| node.failed(&error))?;
             let index = index.into_inner().index;
-            let words = format!("snapshot saved at index {index}");
-            print_either(output, &json!({ "index": index }), &words)
+            let text = format!("snapshot saved at index {index}");
+            print_either(output, &json!({ "index": index }), &text)
         }
-        Asking::RaiseFeatureLevel { level } => {
+        Online::RaiseFeatureLevel { level } => {
             let request = RaiseFeatureLevelRequest { level };
-            let answer = node.client.raise_feature_level(request).await;
-            answer.map_err(|error| node.failed(&error))?;
-            let words = format!("the feature level is {level}");
-            print_either(output, &json!({ "feature_level": level }), &words)
+            let response = node.client.raise_feature_level(request).await;
+            response.map_err(|error| node.failed(&error))?;
+            let text = format!("the feature level is {level}");
+            print_either(output, &json!({ "feature_level": level }), &text)
         }
-        Asking::LogLevel { filter } => {
-            let words = format!("log filter set to {filter} until the node restarts");
+        Online::LogLevel { filter } => {
+            let text = format!("log filter set to {filter} until the node restarts");
             let document = json!({ "filter": filter });
-            let answer = node.client.set_log_level(SetLogLevelRequest { filter });
-            answer.await.map_err(|error| node.failed(&error))?;
-            print_either(output, &document, &words)
+            let response = node.client.set_log_level(SetLogLevelRequest { filter });
+            response.await.map_err(|error| node.failed(&error))?;
+            print_either(output, &document, &text)
         }
-        Asking::Hash => {
-            let answer = node.client.hash_state(HashStateRequest {}).await;
-            let found = answer.map_err(|error| node.failed(&error))?.into_inner();
-            let words = format!("{} at index {}", found.hash, found.index);
+        Online::Hash => {
+            let response = node.client.hash_state(HashStateRequest {}).await;
+            let found = response.map_err(|error| node.failed(&error))?.into_inner();
+            let text = format!("{} at index {}", found.hash, found.index);
             let document = json!({ "index": found.index, "hash": found.hash });
-            print_either(output, &document, &words)
+            print_either(output, &document, &text)
         }
     }
 }
 
-async fn ask(node: &mut Node) -> Result<ClusterStatus, Failure> {
+async fn fetch_status(node: &mut Node) -> Result<ClusterStatus, CliError> {
     let request = GetClusterStatusRequest {};
-    let answer = node.client.get_cluster_status(request).await;
-    let status = answer.map_err(|error| node.failed(&error))?;
+    let response = node.client.get_cluster_status(request).await;
+    let status = response.map_err(|error| node.failed(&error))?;
     Ok(status.into_inner())
 }
 
@@ -255,77 +257,77 @@ async fn ask(node: &mut Node) -> Result<ClusterStatus, Failure> {
 ///
 /// An ID that matches no member is accepted, because it may belong to a partially removed node. The
 /// node that handles the change validates it.
-fn find(status: &ClusterStatus, name: &str) -> Result<u64, Failure> {
+fn find(status: &ClusterStatus, name: &str) -> Result<u64, CliError> {
     let mut members = status.members.iter();
     if let Some(member) = members.find(|member| member.address == name) {
         return Ok(member.node);
     }
     name.parse().map_err(|_| {
-        Failure::usage(format!(
+        CliError::usage(format!(
             "no member has the ID or address {name:?}; see `roadstead cluster status`"
         ))
     })
 }
 
-async fn watch(mut node: Node, output: Output, every: Duration) -> Result<(), Failure> {
+async fn watch(mut node: Node, output: Output, every: Duration) -> Result<(), CliError> {
     loop {
-        let status = ask(&mut node).await?;
+        let status = fetch_status(&mut node).await?;
         status::show_again(&status, output)?;
         sleep(every).await;
     }
 }
 
-async fn transfer(mut node: Node, output: Output, name: Option<String>) -> Result<(), Failure> {
+async fn transfer(mut node: Node, output: Output, name: Option<String>) -> Result<(), CliError> {
     let id = match name {
-        Some(name) => find(&ask(&mut node).await?, &name)?,
+        Some(name) => find(&fetch_status(&mut node).await?, &name)?,
         None => 0,
     };
     let request = TransferLeadershipRequest { node: id };
-    let answer = node.client.transfer_leadership(request).await;
-    let leader = answer.map_err(|error| node.failed(&error))?;
+    let response = node.client.transfer_leadership(request).await;
+    let leader = response.map_err(|error| node.failed(&error))?;
     let leader = leader.into_inner().leader;
-    let words = format!("node {leader} is the leader");
-    print_either(output, &json!({ "leader": leader }), &words)
+    let text = format!("node {leader} is the leader");
+    print_either(output, &json!({ "leader": leader }), &text)
 }
 
-async fn drain(mut node: Node, output: Output, name: &str, no_wait: bool) -> Result<(), Failure> {
-    let status = ask(&mut node).await?;
+async fn drain(mut node: Node, output: Output, name: &str, no_wait: bool) -> Result<(), CliError> {
+    let status = fetch_status(&mut node).await?;
     let id = find(&status, name)?;
-    let (is_itself, mut silent) = (status.answered_by == id, 0);
+    let (is_connected_node, mut failed_polls) = (status.answered_by == id, 0);
     let request = DrainNodeRequest { node: id };
-    let answer = node.client.drain_node(request).await;
-    answer.map_err(|error| node.failed(&error))?;
+    let response = node.client.drain_node(request).await;
+    response.map_err(|error| node.failed(&error))?;
     if no_wait {
-        let words = format!("node {id} is draining and will then stop");
-        return print_either(output, &json!({ "draining": id }), &words);
+        let text = format!("node {id} is draining and will then stop");
+        return print_either(output, &json!({ "draining": id }), &text);
     }
     let spinner = progress::spinner(output);
     spinner.set_message(format!("draining node {id}"));
-    let deadline = Instant::now() + DRAIN_WAITED;
+    let deadline = Instant::now() + DRAIN_TIMEOUT;
     let ended = loop {
-        match ask(&mut node).await {
+        match fetch_status(&mut node).await {
             // The CLI is connected to the draining node, so a failed call means that it has
             // stopped.
-            Err(_) if is_itself => break Ok(()),
+            Err(_) if is_connected_node => break Ok(()),
             Err(failure) => break Err(failure),
             Ok(status) => {
                 let member = status.members.iter().find(|member| member.node == id);
-                let is_silent = member.is_none_or(|member| member.status.is_none());
-                silent = if is_silent { silent + 1 } else { 0 };
+                let is_unreachable = member.is_none_or(|member| member.status.is_none());
+                failed_polls = if is_unreachable { failed_polls + 1 } else { 0 };
             }
         }
         // Require consecutive failed polls, because a single response may be lost.
-        if silent >= SILENT_LOOKS {
+        if failed_polls >= DRAIN_FAILED_POLLS {
             break Ok(());
         }
         if Instant::now() >= deadline {
-            let waited = format!("node {id} did not stop within {DRAIN_WAITED:?}; check its log");
-            break Err(Failure::here(waited));
+            let waited = format!("node {id} did not stop within {DRAIN_TIMEOUT:?}; check its log");
+            break Err(CliError::general(waited));
         }
-        sleep(STATUS_LOOK).await;
+        sleep(DRAIN_POLL_INTERVAL).await;
     };
     spinner.finish_and_clear();
     ended?;
-    let words = format!("node {id} has stopped");
-    print_either(output, &json!({ "stopped": id }), &words)
+    let text = format!("node {id} has stopped");
+    print_either(output, &json!({ "stopped": id }), &text)
 }

@@ -10,7 +10,7 @@ use roadstead_proto::rpc::admin::{
 use serde_json::{Value, json};
 
 use super::format::{age, count, size, time};
-use super::remote::{EXIT_CODES, Failure, Node, Options, Output, print_either};
+use super::remote::{CliError, EXIT_CODES, Node, Options, Output, print_either};
 use super::table::Table;
 
 #[derive(Debug, Args)]
@@ -44,7 +44,7 @@ enum Command {
     },
 }
 
-pub(super) async fn run(arguments: Arguments) -> Result<(), Failure> {
+pub(super) async fn run(arguments: Arguments) -> Result<(), CliError> {
     let Arguments { options, command } = arguments;
     let node = Node::connect(&options).await?;
     match command {
@@ -56,11 +56,11 @@ pub(super) async fn run(arguments: Arguments) -> Result<(), Failure> {
     }
 }
 
-async fn show_status(mut node: Node, output: Output) -> Result<(), Failure> {
-    let answer = node
+async fn show_status(mut node: Node, output: Output) -> Result<(), CliError> {
+    let response = node
         .client
         .get_collection_status(GetCollectionStatusRequest {});
-    let status = answer.await.map_err(|error| node.failed(&error))?;
+    let status = response.await.map_err(|error| node.failed(&error))?;
     let status = status.into_inner();
     print_either(output, &status_json(&status), &status_table(&status))
 }
@@ -137,23 +137,23 @@ fn state_of(status: &CollectionStatus) -> String {
 
 fn status_table(status: &CollectionStatus) -> String {
     let backlog = status.backlog.unwrap_or_default();
-    let mut table = Table::of_facts();
-    table.fact("collection", state_of(status));
-    table.fact("rate", format!("up to {} items/s", status.rate));
-    table.fact("grace", age(status.grace_ms));
-    table.fact("reading delay", age(status.reading_delay_ms));
-    table.fact("uploads expire", expiry(status.upload_age_ms, &[]));
+    let mut table = Table::of_fields();
+    table.field("collection", state_of(status));
+    table.field("rate", format!("up to {} items/s", status.rate));
+    table.field("grace", age(status.grace_ms));
+    table.field("reading delay", age(status.reading_delay_ms));
+    table.field("uploads expire", expiry(status.upload_age_ms, &[]));
     let untagged_age_ms = status.untagged_age_ms.unwrap_or_default();
     let untagged = expiry(untagged_age_ms, &status.untagged_repositories);
-    table.fact("untagged expire", untagged);
-    table.fact("unreferenced links", links_waiting(&backlog));
-    table.fact("objects to delete", objects_waiting(&backlog));
-    table.fact("untagged manifests", up_to(backlog.manifests, &backlog));
-    table.fact("counted since", "node start");
+    table.field("untagged expire", untagged);
+    table.field("unreferenced links", links_waiting(&backlog));
+    table.field("objects to delete", objects_waiting(&backlog));
+    table.field("untagged manifests", up_to(backlog.manifests, &backlog));
+    table.field("counted since", "node start");
     collected_facts(&mut table, &status.collected.unwrap_or_default());
     match &status.last_sweep {
         Some(sweep) => sweep_facts(&mut table, sweep),
-        None => table.fact("sweep", "none yet"),
+        None => table.field("sweep", "none yet"),
     }
     table.to_string()
 }
@@ -199,7 +199,7 @@ fn objects_waiting(backlog: &Backlog) -> String {
 }
 
 /// Formats the objects and bytes freed, as shown in progress output.
-fn collected_words(collected: &Collected) -> String {
+fn collected_text(collected: &Collected) -> String {
     format!(
         "{} ({})",
         count(collected.objects, "object"),
@@ -209,28 +209,28 @@ fn collected_words(collected: &Collected) -> String {
 
 /// Adds the collected totals of each kind to the table.
 fn collected_facts(table: &mut Table, collected: &Collected) {
-    table.fact("freed", collected_words(collected));
+    table.field("freed", collected_text(collected));
     let removed = [
         count(collected.links, "link"),
         count(collected.manifests, "manifest"),
         count(collected.uploads, "upload"),
     ];
-    table.fact("removed", removed.join(", "));
+    table.field("removed", removed.join(", "));
     if collected.orphans > 0 {
-        table.fact("orphans", collected.orphans.to_string());
+        table.field("orphans", collected.orphans.to_string());
     }
     if collected.leftovers > 0 {
-        table.fact("leftovers", collected.leftovers.to_string());
+        table.field("leftovers", collected.leftovers.to_string());
     }
     if collected.failures > 0 {
         let failures = count(collected.failures, "delete");
-        table.fact("refused", format!("{failures} by the store; will retry"));
+        table.field("refused", format!("{failures} by the store; will retry"));
     }
 }
 
 fn sweep_facts(table: &mut Table, sweep: &Sweep) {
     let (begun, taken) = (time(sweep.started_at_unix_ms), age(sweep.duration_ms));
-    table.fact("sweep", format!("{begun}, took {taken}"));
+    table.field("sweep", format!("{begun}, took {taken}"));
     let mut swept = format!(
         "{}, {}",
         count(sweep.objects, "object"),
@@ -242,9 +242,9 @@ fn sweep_facts(table: &mut Table, sweep: &Sweep) {
     if sweep.foreign > 0 {
         swept.push_str(&format!(", {} with an unrecognized key", sweep.foreign));
     }
-    table.fact("swept", swept);
+    table.field("swept", swept);
     if !sweep.error.is_empty() {
-        table.fact("sweep error", sweep.error.as_str());
+        table.field("sweep error", sweep.error.as_str());
     }
 }
 
@@ -258,9 +258,9 @@ fn progress_json(event: &CollectionProgress) -> Value {
 }
 
 fn run_table(last: &CollectionProgress, is_dry: bool) -> String {
-    let mut table = Table::of_facts();
+    let mut table = Table::of_fields();
     if is_dry {
-        table.fact(
+        table.field(
             "dry run",
             "nothing was changed; a real run would do the following",
         );
@@ -272,9 +272,9 @@ fn run_table(last: &CollectionProgress, is_dry: bool) -> String {
     table.to_string()
 }
 
-async fn set_paused(mut node: Node, output: Output, is_paused: bool) -> Result<(), Failure> {
+async fn set_paused(mut node: Node, output: Output, is_paused: bool) -> Result<(), CliError> {
     let client = &mut node.client;
-    let answer = if is_paused {
+    let response = if is_paused {
         client
             .pause_collection(PauseCollectionRequest {})
             .await
@@ -285,21 +285,21 @@ async fn set_paused(mut node: Node, output: Output, is_paused: bool) -> Result<(
             .await
             .map(drop)
     };
-    answer.map_err(|error| node.failed(&error))?;
-    let words = if is_paused {
+    response.map_err(|error| node.failed(&error))?;
+    let text = if is_paused {
         "garbage collection paused until `roadstead gc resume`, even across restarts"
     } else {
         "garbage collection resumed"
     };
-    print_either(output, &json!({ "is_paused": is_paused }), words)
+    print_either(output, &json!({ "is_paused": is_paused }), text)
 }
 
-async fn explain(mut node: Node, output: Output, digest: String) -> Result<(), Failure> {
-    let answer = node.client.explain_digest(ExplainDigestRequest { digest });
-    let explanation = answer.await.map_err(|error| node.failed(&error))?;
+async fn explain(mut node: Node, output: Output, digest: String) -> Result<(), CliError> {
+    let response = node.client.explain_digest(ExplainDigestRequest { digest });
+    let explanation = response.await.map_err(|error| node.failed(&error))?;
     let explanation = explanation.into_inner();
-    let words = explanation_words(&explanation);
-    print_either(output, &explanation_json(&explanation), &words)
+    let text = explanation_text(&explanation);
+    print_either(output, &explanation_json(&explanation), &text)
 }
 
 fn explanation_json(explanation: &Explanation) -> Value {
@@ -329,36 +329,36 @@ fn explanation_json(explanation: &Explanation) -> Value {
     })
 }
 
-fn explanation_words(explanation: &Explanation) -> String {
-    let mut table = Table::of_facts();
+fn explanation_text(explanation: &Explanation) -> String {
+    let mut table = Table::of_fields();
     let kind = match (explanation.is_manifest, &explanation.blob) {
         (true, Some(_)) => "manifest and blob",
         (true, None) => "manifest",
         (false, _) => "blob",
     };
-    table.fact(kind, explanation.digest.as_str());
+    table.field(kind, explanation.digest.as_str());
     if let Some(blob) = &explanation.blob {
-        table.fact("size", size(blob.size));
-        table.fact("stored", time(blob.committed_at_unix_ms));
-        table.fact("object", blob.object_key.as_str());
+        table.field("size", size(blob.size));
+        table.field("stored", time(blob.committed_at_unix_ms));
+        table.field("object", blob.object_key.as_str());
         if blob.is_damaged {
-            table.fact(
+            table.field(
                 "damaged",
                 "data is missing or corrupt; push the blob again to repair it",
             );
         }
     }
-    let mut words = table.to_string();
+    let mut text = table.to_string();
     for kept in &explanation.kept {
-        words.push_str(&format!("\n{}\n", kept.repository));
+        text.push_str(&format!("\n{}\n", kept.repository));
         for reason in reasons(kept, explanation.is_manifest) {
-            words.push_str(&format!("  {reason}\n"));
+            text.push_str(&format!("  {reason}\n"));
         }
     }
     if explanation.has_more {
-        words.push_str("\nmore results omitted\n");
+        text.push_str("\nmore results omitted\n");
     }
-    words
+    text
 }
 
 /// Returns one line for each reason why one repository keeps the digest.

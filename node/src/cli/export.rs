@@ -20,7 +20,7 @@ use super::garbage_collect::run_as_owner;
 use super::import::print_finding;
 use super::limits::{EXPORT_ITEM_BYTES_MAX, EXPORT_WRITES_CONCURRENT};
 use super::progress;
-use super::remote::{Failure, Node, Options, Output, print, print_event};
+use super::remote::{CliError, Node, Options, Output, print, print_event};
 use crate::config::{Config, Driver};
 use crate::error::with_causes;
 use crate::export::{Destination, Error};
@@ -85,7 +85,7 @@ impl Report {
     }
 }
 
-pub(super) async fn run(arguments: Arguments) -> Result<(), Failure> {
+pub(super) async fn run(arguments: Arguments) -> Result<(), CliError> {
     let (output, driver) = (arguments.options.output, driver(&arguments)?);
     if let Driver::Filesystem { root } = &driver {
         let tree = root.join(Layout::default().prefix());
@@ -141,13 +141,13 @@ pub(super) async fn run(arguments: Arguments) -> Result<(), Failure> {
         Output::Table => print(&format!("exported {}", report.summary()))?,
     }
     if report.skipped + report.conflicts > 0 {
-        Err(Failure::found())
+        Err(CliError::found())
     } else {
         Ok(())
     }
 }
 
-fn driver(arguments: &Arguments) -> Result<Driver, Failure> {
+fn driver(arguments: &Arguments) -> Result<Driver, CliError> {
     let driver = match &arguments.directory {
         Some(root) => Driver::Filesystem { root: root.clone() },
         None => {
@@ -155,17 +155,17 @@ fn driver(arguments: &Arguments) -> Result<Driver, Failure> {
             let variables = [("REGISTRY_CLUSTER_DATADIR".to_owned(), "unused".to_owned())];
             let loaded = Config::load(arguments.to.as_deref(), variables.into_iter());
             loaded
-                .map_err(|error| Failure::config(error.to_string()))?
+                .map_err(|error| CliError::config(error.to_string()))?
                 .config
                 .storage
                 .driver
         }
     };
     if matches!(driver, Driver::InMemory) {
-        return Err(Failure::config("cannot export to the `inmemory` driver"));
+        return Err(CliError::config("cannot export to the `inmemory` driver"));
     }
     if arguments.azure_v2 && !matches!(&driver, Driver::Azure(azure) if azure.root.is_empty()) {
-        return Err(Failure::usage(
+        return Err(CliError::usage(
             "--azure-v2 requires the `azure` driver without a `rootdirectory`",
         ));
     }
@@ -176,7 +176,7 @@ async fn open(
     driver: Driver,
     arguments: &Arguments,
     source: &ImportStatus,
-) -> Result<Destination, Failure> {
+) -> Result<Destination, CliError> {
     let store = open_store(driver).await.map_err(cannot_write)?;
     let azure_v2 = arguments.azure_v2;
     let mut layout = if azure_v2 {
@@ -187,7 +187,7 @@ async fn open(
     let marker = store.read_marker().await.map_err(cannot_write)?;
     if let Some(marker) = &marker {
         if source.is_finalized || marker.cluster_id.to_string() != source.cluster_id {
-            return Err(Failure::usage(
+            return Err(CliError::usage(
                 "the destination belongs to another Roadstead cluster or to a finalized import, \
                  so garbage collection could delete the export; choose another destination",
             ));
@@ -211,7 +211,7 @@ async fn write(
     source: &Node,
     destination: &Destination,
     item: ExportItem,
-) -> Result<Written, Failure> {
+) -> Result<Written, CliError> {
     let ExportItem {
         repository,
         digest,
@@ -219,7 +219,7 @@ async fn write(
         tag_details,
     } = item;
     let (Ok(digest), Some(item)) = (digest.parse::<Digest>(), item) else {
-        return Err(Failure::here(
+        return Err(CliError::general(
             "the node sent an unknown item; use the node's version of roadstead",
         ));
     };
@@ -253,7 +253,7 @@ async fn write_blob(
     repository: String,
     digest: &Digest,
     size: u64,
-) -> Result<Written, Failure> {
+) -> Result<Written, CliError> {
     let open = async {
         let mut client = MigrationClient::new(source.channel.clone());
         let chunks = client
@@ -281,6 +281,6 @@ async fn write_blob(
     }))
 }
 
-fn cannot_write(error: roadstead_storage::Error) -> Failure {
-    Failure::here(format!("cannot write the export: {}", with_causes(&error)))
+fn cannot_write(error: roadstead_storage::Error) -> CliError {
+    CliError::general(format!("cannot write the export: {}", with_causes(&error)))
 }

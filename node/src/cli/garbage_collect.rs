@@ -23,8 +23,8 @@ use rustix::process::{Signal, geteuid, getpid, kill_process};
 
 use super::collection::run::{consequences, force};
 use super::limits::{STARTUP_POLL, VERIFICATION_WAIT};
-use super::remote::{EXIT_CODES, Failure, Node, Options, Output, print};
-use crate::config::{Address, Auth, Config, DataFolder, Group, ImportMode, Level, Loaded};
+use super::remote::{CliError, EXIT_CODES, Node, Options, Output, print};
+use crate::config::{Address, Auth, Config, DataDirectory, Group, ImportMode, Level, Loaded};
 use crate::error::{CollectionError, with_causes};
 use crate::server::{self, Stopped};
 
@@ -62,9 +62,9 @@ fn with_optional_value(argument: Arg) -> Arg {
         .hide_possible_values(true)
 }
 
-pub(super) async fn run(arguments: Arguments) -> Result<(), Failure> {
+pub(super) async fn run(arguments: Arguments) -> Result<(), CliError> {
     let loaded =
-        super::load(arguments.config).map_err(|error| Failure::config(error.to_string()))?;
+        super::load(arguments.config).map_err(|error| CliError::config(error.to_string()))?;
     let config = &loaded.config;
     let older_than = arguments.older_than.or(config.collection.backup_retention);
     let has_explicit_age = arguments.older_than.is_some();
@@ -118,7 +118,7 @@ async fn awaits_finalizing(node: &Node) -> bool {
     status.is_ok_and(|status| status.get_ref().phase != "none" && !status.get_ref().is_finalized)
 }
 
-async fn collection_status(node: &mut Node) -> Result<CollectionStatus, Failure> {
+async fn collection_status(node: &mut Node) -> Result<CollectionStatus, CliError> {
     let status = node
         .client
         .get_collection_status(GetCollectionStatusRequest {})
@@ -128,7 +128,7 @@ async fn collection_status(node: &mut Node) -> Result<CollectionStatus, Failure>
 
 /// Waits until the store is verified. A node without a data directory verifies it after each start,
 /// and cannot collect before that.
-async fn wait_for_verification(node: &mut Node) -> Result<(), Failure> {
+async fn wait_for_verification(node: &mut Node) -> Result<(), CliError> {
     let started = Instant::now();
     while started.elapsed() < VERIFICATION_WAIT {
         if collection_status(node).await?.alarm != CollectionError::Unverified.to_string() {
@@ -139,12 +139,12 @@ async fn wait_for_verification(node: &mut Node) -> Result<(), Failure> {
     Ok(())
 }
 
-fn failure(error: impl std::error::Error) -> Failure {
-    Failure::here(with_causes(&error))
+fn failure(error: impl std::error::Error) -> CliError {
+    CliError::general(with_causes(&error))
 }
 
 /// Returns the ID of the cluster that owns the configured store.
-async fn cluster_id(config: &Config) -> Result<Option<String>, Failure> {
+async fn cluster_id(config: &Config) -> Result<Option<String>, CliError> {
     let store = server::open_store(config.storage.driver.clone())
         .await
         .map_err(failure)?;
@@ -152,7 +152,7 @@ async fn cluster_id(config: &Config) -> Result<Option<String>, Failure> {
     Ok(marker.map(|marker| marker.cluster_id.to_string()))
 }
 
-type Connected = Result<(Node, ClusterStatus), Failure>;
+type Connected = Result<(Node, ClusterStatus), CliError>;
 
 /// Connects to a node of the cluster. The default admin address may belong to another registry.
 async fn connect(address: Address, group: Option<&Group>, cluster_id: &str) -> Connected {
@@ -164,7 +164,7 @@ async fn connect(address: Address, group: Option<&Group>, cluster_id: &str) -> C
         .await;
     let status = status.map_err(|error| node.failed(&error))?.into_inner();
     if status.cluster_id != cluster_id {
-        return Err(Failure::here(format!(
+        return Err(CliError::general(format!(
             "the node at {address} belongs to another registry"
         )));
     }
@@ -172,7 +172,7 @@ async fn connect(address: Address, group: Option<&Group>, cluster_id: &str) -> C
 }
 
 /// Finds the leader through the local node, or through its peers if it is stopped.
-async fn leader(mut found: Connected, group: &Group, cluster_id: &str) -> Result<Node, Failure> {
+async fn leader(mut found: Connected, group: &Group, cluster_id: &str) -> Result<Node, CliError> {
     for peer in [&group.advertise]
         .into_iter()
         .chain(&group.members)
@@ -192,7 +192,7 @@ async fn leader(mut found: Connected, group: &Group, cluster_id: &str) -> Result
         .find(|member| member.node == status.leader);
     let address = leader.and_then(|leader| Address::parse(&leader.address));
     let address = address.ok_or_else(|| {
-        Failure::here("the cluster has no leader; check `roadstead cluster status`")
+        CliError::general("the cluster has no leader; check `roadstead cluster status`")
     })?;
     Ok(connect(address, Some(group), cluster_id).await?.0)
 }
@@ -202,9 +202,9 @@ async fn with_private_node(
     mut loaded: Loaded,
     is_dry_run: bool,
     cluster_id: &str,
-    work: impl AsyncFnOnce(Node) -> Result<(), Failure>,
-) -> Result<(), Failure> {
-    if let DataFolder::At(datadir) = &loaded.config.cluster.data {
+    work: impl AsyncFnOnce(Node) -> Result<(), CliError>,
+) -> Result<(), CliError> {
+    if let DataDirectory::At(datadir) = &loaded.config.cluster.data {
         run_as_owner(&datadir.join("identity"))?;
     }
     let private = std::os::unix::fs::PermissionsExt::from_mode(0o700);
@@ -225,7 +225,7 @@ async fn with_private_node(
     (config.http.tls, config.http.debug) = (None, None);
     (config.auth, config.access) = (Auth::None, None);
     let cannot_start = |reason: &str| {
-        Failure::here(format!(
+        CliError::general(format!(
             "the node does not respond at {configured} (`cluster.admin.addr`); if it is running, \
              run this command on its host or in its container. Starting it failed: {reason}"
         ))
@@ -236,7 +236,7 @@ async fn with_private_node(
     let server = thread::Builder::new()
         .spawn(|| server::run(loaded))
         .map_err(failure)?;
-    let mut result = Err(Failure::here("interrupted"));
+    let mut result = Err(CliError::general("interrupted"));
     while !server.is_finished() {
         if let Ok((node, _)) = connect(address.clone(), None, cluster_id).await {
             result = work(node).await;
@@ -250,7 +250,7 @@ async fn with_private_node(
     // for.
     match tokio::task::spawn_blocking(|| server.join()).await {
         Ok(Ok(Err(Stopped::Config(reason) | Stopped::Failed(reason)))) => {
-            Err(Failure::here(reason))
+            Err(CliError::general(reason))
         }
         Ok(Ok(Err(Stopped::Start(reason)))) => Err(cannot_start(&reason)),
         _ => result,
@@ -259,7 +259,7 @@ async fn with_private_node(
 
 /// Restarts this command as the owner of `path` if it runs as root, as cron jobs do. A registry
 /// could not write to the files that root would leave there.
-pub(super) fn run_as_owner(path: &Path) -> Result<(), Failure> {
+pub(super) fn run_as_owner(path: &Path) -> Result<(), CliError> {
     match path.metadata() {
         Ok(owner) if geteuid().is_root() && owner.uid() != 0 => {
             let error = Command::new(env::current_exe().map_err(failure)?)
@@ -267,7 +267,7 @@ pub(super) fn run_as_owner(path: &Path) -> Result<(), Failure> {
                 .uid(owner.uid())
                 .gid(owner.gid())
                 .exec();
-            Err(Failure::here(format!(
+            Err(CliError::general(format!(
                 "cannot run as the owner of {}: {error}",
                 path.display()
             )))

@@ -7,7 +7,7 @@ use std::time::Duration;
 use roadstead_proto::rpc::admin::GetClusterStatusRequest;
 use roadstead_proto::rpc::admin::administration_client::AdministrationClient;
 
-use super::remote::{Failure, print};
+use super::remote::{CliError, print};
 use crate::config::{Address, CertificateSource, Config, HttpTls};
 use crate::error::with_causes;
 
@@ -16,14 +16,16 @@ const TIMEOUT: Duration = Duration::from_secs(8);
 
 /// Runs the check. Every failure exits with status 1, the only status that Docker defines as
 /// unhealthy.
-pub(super) async fn run(path: Option<PathBuf>) -> Result<(), Failure> {
-    let loaded = super::load(path).map_err(|error| Failure::here(error.to_string()))?;
+pub(super) async fn run(path: Option<PathBuf>) -> Result<(), CliError> {
+    let loaded = super::load(path).map_err(|error| CliError::general(error.to_string()))?;
     let reason = match tokio::time::timeout(TIMEOUT, check(&loaded.config)).await {
         Ok(Ok(())) => return print("ready"),
         Ok(Err(error)) => with_causes(error.as_ref()),
         Err(_) => format!("no response within {TIMEOUT:?}"),
     };
-    Err(Failure::here(format!("the node is not ready: {reason}")))
+    Err(CliError::general(format!(
+        "the node is not ready: {reason}"
+    )))
 }
 
 async fn check(config: &Config) -> Result<(), Box<dyn Error>> {

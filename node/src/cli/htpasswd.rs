@@ -2,44 +2,44 @@
 
 use std::io::{self, IsTerminal, Read};
 
-use super::remote::{Failure, print};
+use super::remote::{CliError, print};
 
 const COST: u32 = 10;
 /// bcrypt ignores any further bytes.
 const PASSWORD_BYTES_MAX: usize = 72;
 const INPUT_BYTES_MAX: u64 = 1024;
 
-pub(super) fn run(user: &str) -> Result<(), Failure> {
+pub(super) fn run(user: &str) -> Result<(), CliError> {
     if io::stdin().is_terminal() {
-        return Err(Failure::usage(
+        return Err(CliError::usage(
             "a terminal would display the password; pass it through a pipe or redirect a file",
         ));
     }
     let input = io::read_to_string(io::stdin().take(INPUT_BYTES_MAX))
-        .map_err(|error| Failure::here(format!("failed to read the password: {error}")))?;
+        .map_err(|error| CliError::general(format!("failed to read the password: {error}")))?;
     print(&entry(user, &input)?)
 }
 
-fn entry(user: &str, input: &str) -> Result<String, Failure> {
+fn entry(user: &str, input: &str) -> Result<String, CliError> {
     let is_reserved = |c: char| c == ':' || c.is_whitespace() || c.is_control();
     if user.is_empty()
         || user.starts_with('#')
         || user.starts_with("robot+")
         || user.contains(is_reserved)
     {
-        return Err(Failure::usage(
+        return Err(CliError::usage(
             "the user name must not be empty, start with '#' or 'robot+', or contain ':' or spaces",
         ));
     }
     let password = input.trim_start_matches('\u{feff}');
     let password = password.trim_end_matches(['\r', '\n']);
     if !(1..=PASSWORD_BYTES_MAX).contains(&password.len()) || password.contains(char::is_control) {
-        return Err(Failure::usage(format!(
+        return Err(CliError::usage(format!(
             "the password on standard input must be one line of 1 to {PASSWORD_BYTES_MAX} bytes"
         )));
     }
     let hash = bcrypt::hash(password, COST)
-        .map_err(|error| Failure::here(format!("failed to hash the password: {error}")))?;
+        .map_err(|error| CliError::general(format!("failed to hash the password: {error}")))?;
     Ok(format!("{user}:{hash}"))
 }
 

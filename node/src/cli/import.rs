@@ -13,7 +13,7 @@ use tonic::{Response, Status, Streaming};
 
 use super::format::{count, size};
 use super::progress;
-use super::remote::{Failure, Node, Options, Output, print, print_either, print_event};
+use super::remote::{CliError, Node, Options, Output, print, print_either, print_event};
 use super::table::Table;
 use crate::import::LIVE_DATA_WARNING;
 
@@ -45,14 +45,16 @@ enum Command {
     },
 }
 
-pub(super) async fn run(arguments: Arguments) -> Result<(), Failure> {
+pub(super) async fn run(arguments: Arguments) -> Result<(), CliError> {
     let Arguments {
         options,
         dry_run,
         command,
     } = arguments;
     if dry_run && command.is_some() {
-        return Err(Failure::usage("--dry-run cannot be used with a subcommand"));
+        return Err(CliError::usage(
+            "--dry-run cannot be used with a subcommand",
+        ));
     }
     let (node, output) = (Node::connect(&options).await?, options.output);
     let mut client = MigrationClient::new(node.channel.clone());
@@ -62,7 +64,7 @@ pub(super) async fn run(arguments: Arguments) -> Result<(), Failure> {
             let report = follow(&node, output, events).await?;
             print_report(output, &report, dry_run)?;
             if report.skipped > 0 {
-                Err(Failure::found())
+                Err(CliError::found())
             } else {
                 Ok(())
             }
@@ -108,7 +110,7 @@ async fn follow(
     node: &Node,
     output: Output,
     events: Result<Response<Streaming<ImportEvent>>, Status>,
-) -> Result<ImportReport, Failure> {
+) -> Result<ImportReport, CliError> {
     let mut events = events.map_err(|error| node.failed(&error))?.into_inner();
     let bar = progress::bar(output, 1).with_finish(ProgressFinish::AndClear);
     while let Some(event) = events
@@ -132,12 +134,12 @@ async fn follow(
             None => {}
         }
     }
-    Err(Failure::here(
+    Err(CliError::general(
         "the import ended early; run it again to resume",
     ))
 }
 
-pub(super) fn print_finding(output: Output, finding: &ImportFinding) -> Result<(), Failure> {
+pub(super) fn print_finding(output: Output, finding: &ImportFinding) -> Result<(), CliError> {
     let ImportFinding {
         repository,
         entry,
@@ -156,7 +158,7 @@ pub(super) fn print_finding(output: Output, finding: &ImportFinding) -> Result<(
     }
 }
 
-fn print_report(output: Output, report: &ImportReport, dry_run: bool) -> Result<(), Failure> {
+fn print_report(output: Output, report: &ImportReport, dry_run: bool) -> Result<(), CliError> {
     let note = if dry_run {
         "dry run: nothing was changed"
     } else {
@@ -178,24 +180,24 @@ fn print_report(output: Output, report: &ImportReport, dry_run: bool) -> Result<
             "note": note,
         }}));
     }
-    let mut table = Table::of_facts();
-    table.fact("repositories", report.repositories.to_string());
-    table.fact(
+    let mut table = Table::of_fields();
+    table.field("repositories", report.repositories.to_string());
+    table.field(
         "manifests",
         format!("{} ({} new)", report.manifests, report.manifests_added),
     );
-    table.fact(
+    table.field(
         "tags",
         format!(
             "{} ({} new or moved, {} removed)",
             report.tags, report.tags_updated, report.tags_removed
         ),
     );
-    table.fact(
+    table.field(
         "blob links",
         format!("{} ({} stale ignored)", report.links, report.stale_links),
     );
-    table.fact("conflicts", report.conflicts.to_string());
-    table.fact("skipped", report.skipped.to_string());
+    table.field("conflicts", report.conflicts.to_string());
+    table.field("skipped", report.skipped.to_string());
     print(&format!("{table}\n{note}"))
 }

@@ -20,25 +20,25 @@ pub const CERTIFICATE_DAYS: u32 = 365;
 pub const CA_DAYS: u32 = 3_650;
 
 /// How often `roadstead cluster drain` checks whether the node has stopped.
-pub const STATUS_LOOK: Duration = Duration::from_millis(500);
+pub const DRAIN_POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Number of consecutive failed polls after which a draining node is considered stopped.
-pub const SILENT_LOOKS: u32 = 3;
+pub const DRAIN_FAILED_POLLS: u32 = 3;
 
 /// How long `roadstead cluster drain` waits: twice the default time that a node may take to
 /// announce its shutdown and finish its requests. No test reaches this limit, because it would have
 /// to wait this long.
-pub const DRAIN_WAITED: Duration = Duration::from_secs(150);
+pub const DRAIN_TIMEOUT: Duration = Duration::from_secs(150);
 
 /// Timeout for connecting to a node.
-pub const CONNECT_TIME: Duration = Duration::from_secs(5);
+pub const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Timeout for the start of a response. It exceeds the node's limit for its slowest operation, a
 /// snapshot. No test reaches it, because the node times out first.
-pub const ANSWER_TIME: Duration = Duration::from_secs(90);
+pub const RESPONSE_TIMEOUT: Duration = Duration::from_secs(90);
 
 /// Interval and timeout of the HTTP/2 keepalive pings that a command sends to the node.
-pub const SIGN_OF_LIFE: Duration = Duration::from_secs(10);
+pub const KEEPALIVE: Duration = Duration::from_secs(10);
 
 /// Maximum size of one export item: the largest manifest with its name.
 pub(super) const EXPORT_ITEM_BYTES_MAX: usize = 5 << 20;

@@ -8,7 +8,7 @@ use roadstead_proto::rpc::events::{
 use serde_json::{Value, json};
 
 use super::format::{age, count};
-use super::remote::{EXIT_CODES, Failure, Node, Options, print_either};
+use super::remote::{CliError, EXIT_CODES, Node, Options, print_either};
 use super::table::{Table, left, right};
 
 #[derive(Debug, Args)]
@@ -39,7 +39,7 @@ enum Command {
     },
 }
 
-pub(super) async fn run(Arguments { options, command }: Arguments) -> Result<(), Failure> {
+pub(super) async fn run(Arguments { options, command }: Arguments) -> Result<(), CliError> {
     let node = Node::connect(&options).await?;
     let mut client = EventsClient::new(node.channel.clone());
     let failed = |status| node.failed(&status);

@@ -10,7 +10,7 @@ use roadstead_proto::rpc::policy::{
 use serde_json::json;
 
 use super::format::{size, time};
-use super::remote::{EXIT_CODES, Failure, Node, Options, print_either};
+use super::remote::{CliError, EXIT_CODES, Node, Options, print_either};
 use super::{retention, usage};
 use crate::config::policy_document;
 
@@ -37,23 +37,23 @@ enum Command {
     Show,
 }
 
-pub(super) async fn run(Arguments { options, command }: Arguments) -> Result<(), Failure> {
+pub(super) async fn run(Arguments { options, command }: Arguments) -> Result<(), CliError> {
     match command {
         Command::Apply { file, dry_run } => apply(&options, load(&file)?, dry_run).await,
         Command::Show => show(&options).await,
     }
 }
 
-pub(super) fn load(file: &Path) -> Result<Policy, Failure> {
+pub(super) fn load(file: &Path) -> Result<Policy, CliError> {
     let file = if file == Path::new("-") {
         Path::new(policy_document::STANDARD_INPUT)
     } else {
         file
     };
-    policy_document::load(file).map_err(|error| Failure::config(error.to_string()))
+    policy_document::load(file).map_err(|error| CliError::config(error.to_string()))
 }
 
-async fn apply(options: &Options, policy: Policy, dry_run: bool) -> Result<(), Failure> {
+async fn apply(options: &Options, policy: Policy, dry_run: bool) -> Result<(), CliError> {
     let node = Node::connect(options).await?;
     let request = ApplyPolicyRequest {
         policy: Some(policy.clone()),
@@ -97,7 +97,7 @@ async fn apply(options: &Options, policy: Policy, dry_run: bool) -> Result<(), F
     print_either(options.output, &document, &lines.join("\n"))
 }
 
-async fn show(options: &Options) -> Result<(), Failure> {
+async fn show(options: &Options) -> Result<(), CliError> {
     let node = Node::connect(options).await?;
     let stored = PoliciesClient::new(node.channel.clone())
         .get_policy(GetPolicyRequest {})

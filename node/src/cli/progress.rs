@@ -9,7 +9,7 @@ use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use super::remote::Output;
 
 /// Interval between spinner frames.
-const TURN: Duration = Duration::from_millis(120);
+const TICK_INTERVAL: Duration = Duration::from_millis(120);
 
 /// Returns a spinner for work of unknown size.
 pub(super) fn spinner(output: Output) -> ProgressBar {
@@ -18,7 +18,7 @@ pub(super) fn spinner(output: Output) -> ProgressBar {
         bar.set_style(style);
     }
     if !bar.is_hidden() {
-        bar.enable_steady_tick(TURN);
+        bar.enable_steady_tick(TICK_INTERVAL);
     }
     bar
 }
@@ -33,7 +33,7 @@ pub(super) fn bar(output: Output, total: u64) -> ProgressBar {
 }
 
 /// Turns a spinner into a bar, once the amount of work is known.
-pub(super) fn show_share(bar: &ProgressBar, done: u64, total: u64) {
+pub(super) fn show_percentage(bar: &ProgressBar, done: u64, total: u64) {
     if bar.length().is_none()
         && let Ok(style) =
             ProgressStyle::with_template("{spinner} {elapsed} {bar:30} {percent}% {msg}")

@@ -13,8 +13,8 @@ use serde_json::Value;
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, Status};
 
-use super::limits::{ANSWER_TIME, CONNECT_TIME, SIGN_OF_LIFE};
-use super::{complain, say};
+use super::limits::{CONNECT_TIMEOUT, KEEPALIVE, RESPONSE_TIMEOUT};
+use super::{print_error, write_line};
 use crate::config::{ADMINISTRATION_PORT, Address};
 use crate::error::with_causes;
 
@@ -69,7 +69,7 @@ impl Options {
         }
     }
 
-    fn tls(&self) -> Result<Option<Arc<Tls>>, Failure> {
+    fn tls(&self) -> Result<Option<Arc<Tls>>, CliError> {
         let (Some(ca), Some(certificate), Some(key)) = (&self.ca, &self.certificate, &self.key)
         else {
             return Ok(None);
@@ -79,7 +79,7 @@ impl Options {
             certificate: certificate.clone(),
             key: key.clone(),
         };
-        let tls = Tls::open(files).map_err(|error| Failure::here(error.to_string()))?;
+        let tls = Tls::open(files).map_err(|error| CliError::general(error.to_string()))?;
         Ok(Some(Arc::new(tls)))
     }
 }
@@ -91,13 +91,13 @@ fn address(text: &str) -> Result<Address, String> {
 
 /// A command's error message and exit code.
 #[derive(Debug)]
-pub(super) struct Failure {
+pub(super) struct CliError {
     // Empty if there is nothing to print.
     message: String,
     code: u8,
 }
 
-impl Failure {
+impl CliError {
     /// Creates an error for invalid usage.
     pub(super) fn usage(message: impl Into<String>) -> Self {
         Self {
@@ -115,7 +115,7 @@ impl Failure {
     }
 
     /// Creates a general error, for a failure in the CLI itself.
-    pub(super) fn here(message: impl Into<String>) -> Self {
+    pub(super) fn general(message: impl Into<String>) -> Self {
         Self {
             message: message.into(),
             code: 1,
@@ -153,16 +153,16 @@ pub(super) struct Node {
 
 impl Node {
     /// Connects to the node that the options name.
-    pub(super) async fn connect(options: &Options) -> Result<Self, Failure> {
+    pub(super) async fn connect(options: &Options) -> Result<Self, CliError> {
         let address = options.address.clone();
         let unreachable =
-            |error: tonic::transport::Error| Failure::unreachable(&address, &with_causes(&error));
+            |error: tonic::transport::Error| CliError::unreachable(&address, &with_causes(&error));
         let endpoint = Endpoint::from_shared(format!("http://{address}"))
             .map_err(unreachable)?
-            .connect_timeout(CONNECT_TIME)
-            .timeout(ANSWER_TIME)
-            .http2_keep_alive_interval(SIGN_OF_LIFE)
-            .keep_alive_timeout(SIGN_OF_LIFE);
+            .connect_timeout(CONNECT_TIMEOUT)
+            .timeout(RESPONSE_TIMEOUT)
+            .http2_keep_alive_interval(KEEPALIVE)
+            .keep_alive_timeout(KEEPALIVE);
         let connector = Connector::new(options.tls()?);
         let connected = endpoint.connect_with_connector(connector).await;
         let channel = connected.map_err(unreachable)?;
@@ -187,19 +187,19 @@ impl Node {
     }
 
     /// Converts the status of a failed call to an error message and exit code.
-    pub(super) fn failed(&self, status: &Status) -> Failure {
-        let said = status.message();
+    pub(super) fn failed(&self, status: &Status) -> CliError {
+        let reason = status.message();
         // Only transport errors have a source; a status sent by the node has none.
         let is_broken = status.source().is_some();
         let (code, message) = match status.code() {
-            Code::InvalidArgument => (2, said.to_owned()),
-            Code::NotFound => (5, said.to_owned()),
-            Code::FailedPrecondition => (7, said.to_owned()),
+            Code::InvalidArgument => (2, reason.to_owned()),
+            Code::NotFound => (5, reason.to_owned()),
+            Code::FailedPrecondition => (7, reason.to_owned()),
             Code::DeadlineExceeded | Code::Cancelled => (
                 6,
                 format!("the request to {} timed out; try again", self.address),
             ),
-            Code::Unimplemented if said.is_empty() => (
+            Code::Unimplemented if reason.is_empty() => (
                 1,
                 format!(
                     "the node at {} does not support this command; upgrade it",
@@ -209,12 +209,12 @@ impl Node {
             _ if is_broken => (
                 6,
                 format!(
-                    "the connection to {} failed ({said}); {}",
+                    "the connection to {} failed ({reason}); {}",
                     self.address,
                     self.connection_hint()
                 ),
             ),
-            _ if said.starts_with("grpc-status header missing") => (
+            _ if reason.starts_with("grpc-status header missing") => (
                 6,
                 format!(
                     "{} is not an admin API endpoint; set --address to the node's \
@@ -222,31 +222,31 @@ impl Node {
                     self.address
                 ),
             ),
-            _ => (1, said.to_owned()),
+            _ => (1, reason.to_owned()),
         };
-        Failure { message, code }
+        CliError { message, code }
     }
 }
 
 /// Runs an asynchronous command to completion and returns its exit code.
-pub(super) fn run(command: impl Future<Output = Result<(), Failure>>) -> ExitCode {
+pub(super) fn run(command: impl Future<Output = Result<(), CliError>>) -> ExitCode {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build();
-    let ended = match runtime {
+    let exit_code = match runtime {
         Ok(runtime) => runtime.block_on(command),
-        Err(error) => Err(Failure::here(format!("cannot start: {error}"))),
+        Err(error) => Err(CliError::general(format!("cannot start: {error}"))),
     };
-    self::ended(ended)
+    self::exit_code(exit_code)
 }
 
 /// Prints the command's error, if any, and returns its exit code.
-pub(super) fn ended(ended: Result<(), Failure>) -> ExitCode {
-    match ended {
+pub(super) fn exit_code(exit_code: Result<(), CliError>) -> ExitCode {
+    match exit_code {
         Ok(()) => ExitCode::SUCCESS,
-        Err(Failure { message, code }) => {
+        Err(CliError { message, code }) => {
             if !message.is_empty() {
-                complain(&message);
+                print_error(&message);
             }
             ExitCode::from(code)
         }
@@ -254,29 +254,29 @@ pub(super) fn ended(ended: Result<(), Failure>) -> ExitCode {
 }
 
 /// Prints text to standard output.
-pub(super) fn print(text: &str) -> Result<(), Failure> {
-    if text.is_empty() || say(io::stdout(), text.trim_end()) == ExitCode::SUCCESS {
+pub(super) fn print(text: &str) -> Result<(), CliError> {
+    if text.is_empty() || write_line(io::stdout(), text.trim_end()) == ExitCode::SUCCESS {
         return Ok(());
     }
     // The reader has closed standard output, so exit without a message.
-    Err(Failure::here(""))
+    Err(CliError::general(""))
 }
 
 /// Prints the JSON document or the text, depending on the output format.
-pub(super) fn print_either(output: Output, document: &Value, words: &str) -> Result<(), Failure> {
+pub(super) fn print_either(output: Output, document: &Value, text: &str) -> Result<(), CliError> {
     match output {
         Output::Json => print_json(document),
-        Output::Table => print(words),
+        Output::Table => print(text),
     }
 }
 
 /// Prints an indented JSON document.
-pub(super) fn print_json(document: &Value) -> Result<(), Failure> {
+pub(super) fn print_json(document: &Value) -> Result<(), CliError> {
     print(&format!("{document:#}"))
 }
 
 /// Prints one event of a stream as a single line of JSON.
-pub(super) fn print_event(event: &Value) -> Result<(), Failure> {
+pub(super) fn print_event(event: &Value) -> Result<(), CliError> {
     print(&event.to_string())
 }
 

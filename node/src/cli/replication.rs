@@ -11,7 +11,9 @@ use tonic::Streaming;
 
 use super::format::{age, count, size, time};
 use super::prompt;
-use super::remote::{EXIT_CODES, Failure, Node, Options, Output, print, print_either, print_event};
+use super::remote::{
+    CliError, EXIT_CODES, Node, Options, Output, print, print_either, print_event,
+};
 use super::table::{Table, left, right};
 
 #[derive(Debug, Args)]
@@ -53,7 +55,7 @@ enum Command {
     },
 }
 
-pub(super) async fn run(Arguments { options, command }: Arguments) -> Result<(), Failure> {
+pub(super) async fn run(Arguments { options, command }: Arguments) -> Result<(), CliError> {
     let node = Node::connect(&options).await?;
     let mut client = ReplicationClient::new(node.channel.clone());
     let failed = |status| node.failed(&status);
@@ -115,20 +117,20 @@ pub(super) async fn run(Arguments { options, command }: Arguments) -> Result<(),
     }
 }
 
-fn confirm_resume(is_previewed: bool) -> Result<(), Failure> {
+fn confirm_resume(is_previewed: bool) -> Result<(), CliError> {
     if !is_previewed {
-        Err(Failure::here(
+        Err(CliError::general(
             "the preview failed, so nothing was resumed; check the target with `roadstead \
              replication resume --dry-run`, or pass `--yes` to resume anyway",
         ))
     } else if prompt::is_interactive() && !prompt::confirm("Resume and make these changes?") {
-        Err(Failure::here("nothing was resumed"))
+        Err(CliError::general("nothing was resumed"))
     } else {
         Ok(())
     }
 }
 
-fn print_resumed(output: Output, rules: &[String]) -> Result<(), Failure> {
+fn print_resumed(output: Output, rules: &[String]) -> Result<(), CliError> {
     match output {
         Output::Json => print_event(&json!({ "resumed": rules })),
         Output::Table if rules.is_empty() => print("no rule was waiting to be resumed"),
@@ -144,7 +146,7 @@ async fn print_changes(
     mut changes: Streaming<Change>,
     output: Output,
     is_dry_run: bool,
-) -> Result<(), Failure> {
+) -> Result<(), CliError> {
     let (mut made, mut failures) = (0, 0);
     while let Some(change) = changes
         .message()
@@ -182,7 +184,7 @@ async fn print_changes(
         print(&format!("{verb} {}", count(made, "change")))?;
     }
     if failures > 0 {
-        return Err(Failure::here(format!(
+        return Err(CliError::general(format!(
             "replication ended with {}",
             count(failures, "failure")
         )));

@@ -10,9 +10,9 @@ use serde_json::{Value, json};
 
 use super::format::time;
 use super::progress;
-use super::remote::{EXIT_CODES, Failure, Node, Options, Output, print, print_event, print_json};
+use super::remote::{CliError, EXIT_CODES, Node, Options, Output, print, print_event, print_json};
 use super::table::{Table, left, right};
-use super::{complain, say};
+use super::{print_error, write_line};
 use crate::admin::limits::ADMINISTRATION_PAGE;
 
 #[derive(Debug, Args)]
@@ -59,7 +59,7 @@ enum Command {
     },
 }
 
-pub(super) async fn run(arguments: Arguments) -> Result<(), Failure> {
+pub(super) async fn run(arguments: Arguments) -> Result<(), CliError> {
     let Arguments { options, command } = arguments;
     match command {
         Command::List { page } => list(Node::connect(&options).await?, options.output, page).await,
@@ -73,9 +73,9 @@ pub(super) async fn run(arguments: Arguments) -> Result<(), Failure> {
 }
 
 /// Prompts the operator to confirm the deletion by typing the repository name.
-fn confirm(name: &str) -> Result<(), Failure> {
+fn confirm(name: &str) -> Result<(), CliError> {
     if !(io::stdin().is_terminal() && io::stderr().is_terminal()) {
-        return Err(Failure::usage(
+        return Err(CliError::usage(
             "cannot prompt for confirmation without a terminal; pass `--yes` to delete",
         ));
     }
@@ -84,15 +84,16 @@ fn confirm(name: &str) -> Result<(), Failure> {
     let asked = write!(error, "{question}").and_then(|()| error.flush());
     let mut answer = String::new();
     let answered = asked.and_then(|()| io::stdin().lock().read_line(&mut answer));
-    answered.map_err(|error| Failure::here(format!("cannot read from the terminal: {error}")))?;
+    answered
+        .map_err(|error| CliError::general(format!("cannot read from the terminal: {error}")))?;
     if answer.trim() == name {
         Ok(())
     } else {
-        Err(Failure::here("nothing was deleted"))
+        Err(CliError::general("nothing was deleted"))
     }
 }
 
-async fn list(mut node: Node, output: Output, page: Page) -> Result<(), Failure> {
+async fn list(mut node: Node, output: Output, page: Page) -> Result<(), CliError> {
     let request = ListRepositoriesRequest {
         last: page.last.unwrap_or_default(),
         limit: page.limit,
@@ -111,14 +112,14 @@ pub(super) fn print_page(
     document: &Value,
     table: &str,
     last: Option<&str>,
-) -> Result<(), Failure> {
+) -> Result<(), CliError> {
     match output {
         Output::Json => print_json(document),
         Output::Table => {
             print(table)?;
             if let Some(last) = last {
                 let more = format!("more results available; continue with --last {last}");
-                say(io::stderr(), &more);
+                write_line(io::stderr(), &more);
             }
             Ok(())
         }
@@ -169,7 +170,7 @@ fn page_table(page: &RepositoryPage) -> String {
     table.to_string()
 }
 
-async fn delete(mut node: Node, output: Output, name: String) -> Result<(), Failure> {
+async fn delete(mut node: Node, output: Output, name: String) -> Result<(), CliError> {
     let request = DeleteRepositoryRequest {
         repository: name.clone(),
     };
@@ -190,13 +191,13 @@ async fn delete(mut node: Node, output: Output, name: String) -> Result<(), Fail
                     break Ok(());
                 }
             }
-            Ok(None) => break Err(Failure::here("the response ended early")),
+            Ok(None) => break Err(CliError::general("the response ended early")),
             Err(error) => break Err(node.failed(&error)),
         }
     };
     bar.finish_and_clear();
     if ended.is_err() {
-        complain("the deletion continues in the background");
+        print_error("the deletion continues in the background");
     }
     ended?;
     match output {
@@ -222,7 +223,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_page_is_a_table_or_a_document() {
+    fn renders_a_page_as_a_table_and_as_json() {
         let page = RepositoryPage {
             repositories: vec![
                 Repository {

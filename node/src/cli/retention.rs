@@ -12,7 +12,7 @@ use serde::Serialize;
 use serde_json::json;
 
 use super::format::{count, size, time};
-use super::remote::{EXIT_CODES, Failure, Node, Options, Output, print, print_either, print_json};
+use super::remote::{CliError, EXIT_CODES, Node, Options, Output, print, print_either, print_json};
 use super::table::{Table, left, right};
 
 #[derive(Debug, Args)]
@@ -70,7 +70,7 @@ impl fmt::Display for Totals {
     }
 }
 
-pub(super) async fn run(Arguments { options, command }: Arguments) -> Result<(), Failure> {
+pub(super) async fn run(Arguments { options, command }: Arguments) -> Result<(), CliError> {
     let Command::Preview { repository, policy } = command else {
         return remove(&options).await;
     };
@@ -113,8 +113,8 @@ pub(super) async fn run(Arguments { options, command }: Arguments) -> Result<(),
 pub(super) async fn visit_expired(
     node: &Node,
     request: ListExpiredTagsRequest,
-    mut visit: impl FnMut(ExpiredTags) -> Result<(), Failure>,
-) -> Result<Totals, Failure> {
+    mut visit: impl FnMut(ExpiredTags) -> Result<(), CliError>,
+) -> Result<Totals, CliError> {
     let failed = |status| node.failed(&status);
     let mut client = PoliciesClient::new(node.channel.clone());
     let mut stream = client
@@ -135,7 +135,7 @@ pub(super) async fn visit_expired(
     Ok(totals)
 }
 
-fn print_table(expired: ExpiredTags) -> Result<(), Failure> {
+fn print_table(expired: ExpiredTags) -> Result<(), CliError> {
     if expired.undated_tags > 0 {
         print(&format!(
             "{}: `last` keeps {} of unknown push time; `undated: created` would order them by \
@@ -176,7 +176,7 @@ fn print_table(expired: ExpiredTags) -> Result<(), Failure> {
     ))
 }
 
-async fn remove(options: &Options) -> Result<(), Failure> {
+async fn remove(options: &Options) -> Result<(), CliError> {
     let node = Node::connect(options).await?;
     let failed = |status| node.failed(&status);
     let mut client = PoliciesClient::new(node.channel.clone());

@@ -13,9 +13,9 @@ use serde_json::json;
 
 use super::audit::or_dash;
 use super::format::time;
-use super::remote::{EXIT_CODES, Failure, Node, Options, Output, print_either};
-use super::say;
+use super::remote::{CliError, EXIT_CODES, Node, Options, Output, print_either};
 use super::table::{Table, left};
+use super::write_line;
 use crate::auth::robots::parse_grant;
 
 #[derive(Debug, Args)]
@@ -80,7 +80,7 @@ fn lifetime_ms(text: &str) -> Result<u64, &'static str> {
     }
 }
 
-pub(super) async fn run(Arguments { options, command }: Arguments) -> Result<(), Failure> {
+pub(super) async fn run(Arguments { options, command }: Arguments) -> Result<(), CliError> {
     let node = Node::connect(&options).await?;
     let mut client = RobotsClient::new(node.channel.clone());
     let failed = |status| node.failed(&status);
@@ -125,7 +125,7 @@ pub(super) async fn run(Arguments { options, command }: Arguments) -> Result<(),
     }
 }
 
-pub(super) async fn list(node: &Node) -> Result<Vec<Robot>, Failure> {
+pub(super) async fn list(node: &Node) -> Result<Vec<Robot>, CliError> {
     let mut client = RobotsClient::new(node.channel.clone());
     let mut robots: Vec<Robot> = Vec::new();
     loop {
@@ -152,14 +152,14 @@ fn expiry(unix_ms: u64) -> String {
     }
 }
 
-fn print_credential(output: Output, credential: &RobotCredential) -> Result<(), Failure> {
+fn print_credential(output: Output, credential: &RobotCredential) -> Result<(), CliError> {
     if !credential.warning.is_empty() {
-        say(io::stderr(), &format!("warning: {}", credential.warning));
+        write_line(io::stderr(), &format!("warning: {}", credential.warning));
     }
-    let mut table = Table::of_facts();
-    table.fact("username", &credential.username);
-    table.fact("secret", &credential.secret);
-    table.fact("expires", expiry(credential.expires_at_unix_ms));
+    let mut table = Table::of_fields();
+    table.field("username", &credential.username);
+    table.field("secret", &credential.secret);
+    table.field("expires", expiry(credential.expires_at_unix_ms));
     let document = json!({
         "username": credential.username,
         "secret": credential.secret,
@@ -172,7 +172,7 @@ fn print_credential(output: Output, credential: &RobotCredential) -> Result<(), 
     )
 }
 
-fn print_robots(output: Output, robots: &[Robot]) -> Result<(), Failure> {
+fn print_robots(output: Output, robots: &[Robot]) -> Result<(), CliError> {
     let mut table = Table::new(&["NAME", "GRANTS", "EXPIRES", "CREATOR", "DESCRIPTION"].map(left));
     let mut documents = Vec::new();
     for robot in robots {

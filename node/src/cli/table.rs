@@ -40,7 +40,7 @@ impl Table {
     }
 
     /// Creates a table of names and values, without a header.
-    pub(super) fn of_facts() -> Self {
+    pub(super) fn of_fields() -> Self {
         Self::new(&[left(""), left("")])
     }
 
@@ -51,7 +51,7 @@ impl Table {
     }
 
     /// Adds a name and its value.
-    pub(super) fn fact(&mut self, name: &str, value: impl Into<String>) {
+    pub(super) fn field(&mut self, name: &str, value: impl Into<String>) {
         self.row([name.to_owned(), value.into()]);
     }
 }
@@ -117,10 +117,10 @@ mod tests {
     }
 
     #[test]
-    fn facts_have_no_header() {
-        let mut table = Table::of_facts();
-        table.fact("state", "running");
-        table.fact("oldest object", "3 min");
+    fn field_tables_have_no_header() {
+        let mut table = Table::of_fields();
+        table.field("state", "running");
+        table.field("oldest object", "3 min");
         expect![[r#"
             state          running
             oldest object  3 min
@@ -131,11 +131,11 @@ mod tests {
     #[test]
     fn a_table_without_rows_is_its_header() {
         assert_eq!(Table::new(&[left("ID")]).to_string(), "ID\n");
-        assert_eq!(Table::of_facts().to_string(), "");
+        assert_eq!(Table::of_fields().to_string(), "");
     }
 
     #[test]
-    fn wide_letters_are_counted_as_letters() {
+    fn width_counts_characters_not_bytes() {
         let mut table = Table::new(&[left("A"), left("B")]);
         table.row(["\u{e9}\u{e9}".into(), "x".into()]);
         assert_eq!(table.to_string(), "A   B\n\u{e9}\u{e9}  x\n");

@@ -9,7 +9,7 @@ use serde_json::json;
 use super::audit::{Paging, or_dash, print_page};
 use super::browse::{TagList, list_tags};
 use super::format::time;
-use super::remote::{EXIT_CODES, Failure, Node, Options, Output, print_either};
+use super::remote::{CliError, EXIT_CODES, Node, Options, Output, print_either};
 use super::table::{Table, left};
 
 #[derive(Debug, Args)]
@@ -51,7 +51,7 @@ fn parse_name(text: &str) -> Result<Name, &'static str> {
     Ok((repository.to_owned(), tag.to_owned()))
 }
 
-pub(super) async fn run(Arguments { options, command }: Arguments) -> Result<(), Failure> {
+pub(super) async fn run(Arguments { options, command }: Arguments) -> Result<(), CliError> {
     let node = Node::connect(&options).await?;
     match command {
         Command::List(list) => list_tags(node, options.output, list).await,
@@ -60,7 +60,7 @@ pub(super) async fn run(Arguments { options, command }: Arguments) -> Result<(),
     }
 }
 
-async fn history(node: Node, output: Output, name: Name, paging: Paging) -> Result<(), Failure> {
+async fn history(node: Node, output: Output, name: Name, paging: Paging) -> Result<(), CliError> {
     let mut client = EventsClient::new(node.channel.clone());
     let page = paging.collect(async |before, limit| {
         let (repository, tag) = name.clone();
@@ -96,7 +96,7 @@ async fn restore(
     output: Output,
     (repository, tag): Name,
     digest: Option<Digest>,
-) -> Result<(), Failure> {
+) -> Result<(), CliError> {
     let request = RestoreTagRequest {
         repository: repository.clone(),
         tag: tag.clone(),

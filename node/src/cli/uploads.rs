@@ -5,7 +5,7 @@ use roadstead_proto::rpc::admin::{CancelUploadRequest, ListUploadsRequest, Uploa
 use serde_json::{Value, json};
 
 use super::format::{age, size, time};
-use super::remote::{EXIT_CODES, Failure, Node, Options, Output, print_either};
+use super::remote::{CliError, EXIT_CODES, Node, Options, Output, print_either};
 use super::repositories::{Page, print_page};
 use super::table::{Table, left, right};
 
@@ -34,7 +34,7 @@ enum Command {
     },
 }
 
-pub(super) async fn run(arguments: Arguments) -> Result<(), Failure> {
+pub(super) async fn run(arguments: Arguments) -> Result<(), CliError> {
     let Arguments { options, command } = arguments;
     let node = Node::connect(&options).await?;
     match command {
@@ -43,13 +43,13 @@ pub(super) async fn run(arguments: Arguments) -> Result<(), Failure> {
     }
 }
 
-async fn list(mut node: Node, output: Output, page: Page) -> Result<(), Failure> {
+async fn list(mut node: Node, output: Output, page: Page) -> Result<(), CliError> {
     let request = ListUploadsRequest {
         last: page.last.unwrap_or_default(),
         limit: page.limit,
     };
-    let answer = node.client.list_uploads(request).await;
-    let page = answer.map_err(|error| node.failed(&error))?.into_inner();
+    let response = node.client.list_uploads(request).await;
+    let page = response.map_err(|error| node.failed(&error))?.into_inner();
     let last = page.uploads.last().filter(|_| page.has_more);
     let last = last.map(|last| last.id.as_str());
     print_page(output, &page_json(&page), &page_table(&page), last)
@@ -94,10 +94,10 @@ fn page_table(page: &UploadPage) -> String {
     table.to_string()
 }
 
-async fn cancel(mut node: Node, output: Output, id: String) -> Result<(), Failure> {
+async fn cancel(mut node: Node, output: Output, id: String) -> Result<(), CliError> {
     let request = CancelUploadRequest { id: id.clone() };
-    let answer = node.client.cancel_upload(request).await;
-    answer.map_err(|error| node.failed(&error))?;
+    let response = node.client.cancel_upload(request).await;
+    response.map_err(|error| node.failed(&error))?;
     let document = json!({ "id": id, "is_cancelled": true });
     print_either(output, &document, &format!("cancelled upload {id}"))
 }
@@ -110,7 +110,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_page_is_a_table_or_a_document() {
+    fn renders_a_page_as_a_table_and_as_json() {
         let page = UploadPage {
             uploads: vec![Upload {
                 id: "2f0c1f2e".to_owned(),

@@ -6,7 +6,7 @@ use clap::{Args, Subcommand};
 use roadstead_proto::{Reference, RepositoryName};
 use serde_json::json;
 
-use super::remote::{Failure, Output, print_either};
+use super::remote::{CliError, Output, print_either};
 use super::table::{Table, left};
 use crate::config::{Config, Direction, ReplicationRule, Upstream};
 use crate::remote::{Client, Step, Subject, Verdict};
@@ -72,14 +72,14 @@ fn targets(config: &Config) -> Vec<(&str, Target<'_>)> {
         .collect()
 }
 
-pub(super) async fn run(Arguments { command }: Arguments) -> Result<(), Failure> {
+pub(super) async fn run(Arguments { command }: Arguments) -> Result<(), CliError> {
     let Command::Test {
         name,
         config,
         image,
         output,
     } = command;
-    let loaded = super::load(config).map_err(|error| Failure::config(error.to_string()))?;
+    let loaded = super::load(config).map_err(|error| CliError::config(error.to_string()))?;
     let targets = targets(&loaded.config);
     let mut steps = Vec::new();
     // An upstream and a rule may have the same name.
@@ -88,7 +88,7 @@ pub(super) async fn run(Arguments { command }: Arguments) -> Result<(), Failure>
     }
     if steps.is_empty() {
         let known: Vec<_> = targets.iter().map(|(name, _)| *name).collect();
-        return Err(Failure::usage(if known.is_empty() {
+        return Err(CliError::usage(if known.is_empty() {
             "no upstream or rule is configured; pass the node's configuration file".to_owned()
         } else {
             format!(
@@ -99,12 +99,12 @@ pub(super) async fn run(Arguments { command }: Arguments) -> Result<(), Failure>
     }
     print(&name, &steps, output)?;
     match steps.iter().find(|step| step.verdict == Verdict::Failed) {
-        Some(step) => Err(Failure::here(format!("the {} step failed", step.name))),
+        Some(step) => Err(CliError::general(format!("the {} step failed", step.name))),
         None => Ok(()),
     }
 }
 
-async fn test(target: Target<'_>, image: Option<Image>) -> Result<Vec<Step>, Failure> {
+async fn test(target: Target<'_>, image: Option<Image>) -> Result<Vec<Step>, CliError> {
     let (remote, rule) = match target {
         Target::Upstream(upstream) => (&upstream.remote, None),
         Target::Rule(rule) => (&rule.remote, Some(rule)),
@@ -126,11 +126,11 @@ async fn test(target: Target<'_>, image: Option<Image>) -> Result<Vec<Step>, Fai
         needs_catalog: pull_rule.is_some() && !patterns.is_empty(),
         is_target: rule.is_some() && pull_rule.is_none(),
     };
-    let client = Client::new(remote, AGENT).map_err(Failure::config)?;
+    let client = Client::new(remote, AGENT).map_err(CliError::config)?;
     Ok(client.diagnose(subject).await)
 }
 
-fn print(name: &str, steps: &[Step], output: Output) -> Result<(), Failure> {
+fn print(name: &str, steps: &[Step], output: Output) -> Result<(), CliError> {
     let mut table = Table::new(&[left("STEP"), left("RESULT"), left("DETAIL")]);
     let mut documents = Vec::new();
     for step in steps {

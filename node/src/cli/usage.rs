@@ -6,7 +6,7 @@ use roadstead_proto::rpc::policy::{ListUsageRequest, PrefixSize, UsagePage};
 use serde_json::{Value, json};
 
 use super::format::{size, time};
-use super::remote::{EXIT_CODES, Failure, Node, Options, Output, print, print_json};
+use super::remote::{CliError, EXIT_CODES, Node, Options, Output, print, print_json};
 use super::table::{Table, left, right};
 
 #[derive(Debug, Args)]
@@ -18,7 +18,7 @@ pub(super) struct Arguments {
     prefix: Option<String>,
 }
 
-pub(super) async fn run(Arguments { options, prefix }: Arguments) -> Result<(), Failure> {
+pub(super) async fn run(Arguments { options, prefix }: Arguments) -> Result<(), CliError> {
     let node = Node::connect(&options).await?;
     let mut client = PoliciesClient::new(node.channel.clone());
     let mut all = UsagePage {

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use tonic::Code;
 
 use super::format::time;
-use super::remote::{EXIT_CODES, Failure, Node, Options, Output, print_either};
+use super::remote::{CliError, EXIT_CODES, Node, Options, Output, print_either};
 use super::robots;
 use super::table::{Table, left};
 use crate::config::sign_in::Namespace;
@@ -55,7 +55,7 @@ enum Command {
     },
 }
 
-pub(super) async fn run(Arguments { options, command }: Arguments) -> Result<(), Failure> {
+pub(super) async fn run(Arguments { options, command }: Arguments) -> Result<(), CliError> {
     let node = Node::connect(&options).await?;
     let mut client = UsersClient::new(node.channel.clone());
     let failed = |status| node.failed(&status);
@@ -120,7 +120,7 @@ pub(super) async fn run(Arguments { options, command }: Arguments) -> Result<(),
     }
 }
 
-async fn list(node: &Node) -> Result<Vec<User>, Failure> {
+async fn list(node: &Node) -> Result<Vec<User>, CliError> {
     let mut client = UsersClient::new(node.channel.clone());
     let mut users: Vec<User> = Vec::new();
     loop {
@@ -138,7 +138,7 @@ async fn list(node: &Node) -> Result<Vec<User>, Failure> {
 }
 
 /// Revokes the credentials of one user at a time, so it can be repeated after an interruption.
-async fn revoke_many(node: &Node, output: Output, prefix: &str) -> Result<(), Failure> {
+async fn revoke_many(node: &Node, output: Output, prefix: &str) -> Result<(), CliError> {
     let prefix = &Namespace::canonical(prefix);
     let mut client = UsersClient::new(node.channel.clone());
     let mut names = Vec::new();
@@ -169,7 +169,7 @@ async fn revoke_many(node: &Node, output: Output, prefix: &str) -> Result<(), Fa
 }
 
 /// Returns the robots that a matching user created or last rotated.
-async fn robots_of(node: &Node, matches: impl Fn(&str) -> bool) -> Result<Vec<String>, Failure> {
+async fn robots_of(node: &Node, matches: impl Fn(&str) -> bool) -> Result<Vec<String>, CliError> {
     let matches = |user: &str| !user.is_empty() && matches(user);
     let mut robots = robots::list(node).await?;
     robots.retain(|robot| matches(&robot.created_by) || matches(&robot.rotated_by));
@@ -181,7 +181,7 @@ fn print_with_robots(
     mut document: Value,
     mut text: String,
     robots: &[String],
-) -> Result<(), Failure> {
+) -> Result<(), CliError> {
     document["robots"] = json!(robots);
     if !robots.is_empty() {
         text += &format!(
@@ -212,7 +212,7 @@ fn document(user: &User) -> Value {
     })
 }
 
-fn print_users(output: Output, users: &[User]) -> Result<(), Failure> {
+fn print_users(output: Output, users: &[User]) -> Result<(), CliError> {
     let mut table = Table::new(&["NAME", "LAST SIGN-IN", "SESSIONS", "TOKENS"].map(left));
     for user in users {
         table.row([
@@ -226,12 +226,12 @@ fn print_users(output: Output, users: &[User]) -> Result<(), Failure> {
     print_either(output, &json!({ "users": documents }), &table.to_string())
 }
 
-fn print_user(output: Output, user: &User) -> Result<(), Failure> {
-    let mut facts = Table::of_facts();
-    facts.fact("name", &user.name);
-    facts.fact("groups", user.groups.join(", "));
-    facts.fact("last sign-in", time(user.signed_in_at_unix_ms));
-    facts.fact("sessions", user.sessions.to_string());
+fn print_user(output: Output, user: &User) -> Result<(), CliError> {
+    let mut facts = Table::of_fields();
+    facts.field("name", &user.name);
+    facts.field("groups", user.groups.join(", "));
+    facts.field("last sign-in", time(user.signed_in_at_unix_ms));
+    facts.field("sessions", user.sessions.to_string());
     let mut tokens = Table::new(&["TOKEN", "CREATED", "EXPIRES", "DESCRIPTION"].map(left));
     for token in &user.tokens {
         let note = if token.is_expired { " (expired)" } else { "" };

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use super::format::{count, size};
 use super::progress;
-use super::remote::{Failure, Node, Options, Output, print, print_event};
+use super::remote::{CliError, Node, Options, Output, print, print_event};
 use super::table::Table;
 
 /// The exit code summary in the command's help.
@@ -31,15 +31,15 @@ pub(super) struct Arguments {
     require_complete: bool,
 }
 
-pub(super) async fn run(arguments: Arguments) -> Result<(), Failure> {
+pub(super) async fn run(arguments: Arguments) -> Result<(), CliError> {
     let output = arguments.options.output;
     let mut node = Node::connect(&arguments.options).await?;
     let request = VerifyRequest {
         hash: arguments.hash,
         bytes_per_second: arguments.bytes_per_second,
     };
-    let answer = node.client.verify(request).await;
-    let mut events = answer.map_err(|error| node.failed(&error))?.into_inner();
+    let response = node.client.verify(request).await;
+    let mut events = response.map_err(|error| node.failed(&error))?.into_inner();
     let spinner = progress::spinner(output);
     let mut report = None;
     let ended = loop {
@@ -51,7 +51,7 @@ pub(super) async fn run(arguments: Arguments) -> Result<(), Failure> {
                     spinner.set_message(format!("{}: {seen}, {objects}", at.phase));
                 }
                 Some(Event::Finding(finding)) => {
-                    spinner.suspend(|| tell(output, &finding))?;
+                    spinner.suspend(|| print_finding(output, &finding))?;
                 }
                 Some(Event::Report(found)) => report = Some(found),
                 None => {}
@@ -62,7 +62,7 @@ pub(super) async fn run(arguments: Arguments) -> Result<(), Failure> {
     };
     spinner.finish_and_clear();
     ended?;
-    let early = || Failure::here("verification ended early; try again");
+    let early = || CliError::general("verification ended early; try again");
     let report = report.ok_or_else(early)?;
     match output {
         Output::Json => print_event(&report_json(&report))?,
@@ -71,7 +71,7 @@ pub(super) async fn run(arguments: Arguments) -> Result<(), Failure> {
     if is_clean(&report) && !(arguments.require_complete && report.incomplete > 0) {
         Ok(())
     } else {
-        Err(Failure::found())
+        Err(CliError::found())
     }
 }
 
@@ -80,7 +80,7 @@ fn is_clean(report: &VerifyReport) -> bool {
     damage + report.unreadable + report.orphans == 0 && !report.is_archive_damaged
 }
 
-fn word(kind: finding::Kind) -> &'static str {
+fn kind_name(kind: finding::Kind) -> &'static str {
     match kind {
         finding::Kind::Unspecified => "unknown",
         finding::Kind::Missing => "missing",
@@ -94,22 +94,22 @@ fn word(kind: finding::Kind) -> &'static str {
     }
 }
 
-fn tell(output: Output, finding: &Finding) -> Result<(), Failure> {
+fn print_finding(output: Output, finding: &Finding) -> Result<(), CliError> {
     match output {
         Output::Json => print_event(&json!({
-            "finding": word(finding.kind()),
+            "finding": kind_name(finding.kind()),
             "digest": (!finding.digest.is_empty()).then_some(&finding.digest),
             "object_key": finding.object_key,
             "detail": finding.detail,
             "repositories": finding.repositories,
             "tag": (!finding.tag.is_empty()).then_some(&finding.tag),
         })),
-        Output::Table => print(&finding_words(finding)),
+        Output::Table => print(&finding_text(finding)),
     }
 }
 
-fn finding_words(finding: &Finding) -> String {
-    let what = word(finding.kind()).replace('_', " ");
+fn finding_text(finding: &Finding) -> String {
+    let what = kind_name(finding.kind()).replace('_', " ");
     let repositories = finding.repositories.join(", ");
     match finding.kind() {
         finding::Kind::Archive => return format!("{what}: {}", finding.detail),
@@ -149,17 +149,17 @@ fn report_json(report: &VerifyReport) -> Value {
 }
 
 fn report_table(report: &VerifyReport, is_hashed: bool) -> String {
-    let mut table = Table::of_facts();
+    let mut table = Table::of_fields();
     let how = if is_hashed {
         "read and hashed"
     } else {
         "checked by size"
     };
-    table.fact(
+    table.field(
         "blobs",
         format!("{} ({}), {how}", report.blobs, size(report.bytes)),
     );
-    table.fact("objects", format!("{} in the store", report.objects));
+    table.field("objects", format!("{} in the store", report.objects));
     for (name, found) in [
         ("missing", report.missing),
         ("wrong size", report.wrong_size),
@@ -169,20 +169,20 @@ fn report_table(report: &VerifyReport, is_hashed: bool) -> String {
         ("orphans", report.orphans),
         ("incomplete images", report.incomplete),
     ] {
-        table.fact(name, found.to_string());
+        table.field(name, found.to_string());
     }
     if report.is_archive_damaged {
-        table.fact("archive", "damaged or unreadable");
+        table.field("archive", "damaged or unreadable");
     }
     if report.marked_now > 0 {
         let marked = count(report.marked_now, "blob");
-        table.fact(
+        table.field(
             "marked",
             format!("{marked} as damaged; push again to repair"),
         );
     }
     if report.orphans > 0 {
-        table.fact(
+        table.field(
             "next",
             "after a restore or rollback, orphans may be layers of newer images that the archive \
              can still restore; otherwise `roadstead gc run --sweep` deletes them",
@@ -196,7 +196,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_finding_says_what_where_and_who_has_it() {
+    fn a_finding_shows_its_kind_object_and_repositories() {
         let finding = Finding {
             kind: finding::Kind::WrongHash.into(),
             digest: "sha256:ab".to_owned(),
@@ -206,7 +206,7 @@ mod tests {
             tag: String::new(),
         };
         assert_eq!(
-            finding_words(&finding),
+            finding_text(&finding),
             "wrong hash: sha256:ab in a, b/c (hashes to sha256:ef; object \
              roadstead/v1/objects/cd/cd)"
         );
@@ -217,7 +217,7 @@ mod tests {
             ..finding
         };
         assert_eq!(
-            finding_words(&orphan),
+            finding_text(&orphan),
             "orphan: roadstead/v1/objects/cd/cd (7 bytes)"
         );
     }

@@ -21,7 +21,7 @@ pub struct Address {
 
 impl Address {
     /// Returns the wildcard address with this port.
-    pub(super) fn every(port: u16) -> Self {
+    pub(super) fn wildcard(port: u16) -> Self {
         Self { host: None, port }
     }
 
@@ -50,7 +50,7 @@ impl Address {
         }
         let port = port.parse().ok()?;
         if host.is_empty() {
-            return Some(Self::every(port));
+            return Some(Self::wildcard(port));
         }
         let host = match host.strip_prefix('[') {
             Some(rest) => rest.strip_suffix(']').filter(|host| is_ipv6(host))?,
@@ -142,7 +142,7 @@ mod tests {
     }
 
     #[test]
-    fn refuses_what_is_no_address() {
+    fn rejects_invalid_addresses() {
         let longest = "h".repeat(HOST_NAME_BYTES_MAX);
         assert!(Address::parse(&format!("{longest}:80")).is_some());
         for text in [
@@ -171,7 +171,7 @@ mod tests {
 
     #[test]
     fn address_without_host_resolves_to_both_families() {
-        let addresses: Vec<String> = Address::every(5000)
+        let addresses: Vec<String> = Address::wildcard(5000)
             .to_socket_addrs()
             .unwrap()
             .map(|address| address.to_string())

@@ -1,6 +1,6 @@
 //! The `archive` section: the copy of the metadata in the object store.
 
-use super::cluster::{Cluster, DataFolder};
+use super::cluster::{Cluster, DataDirectory};
 use super::reader::Section;
 use super::schema::Key;
 use super::storage::{Driver, Storage};
@@ -32,7 +32,8 @@ impl Archive {
         let mut section = root.section("archive");
         let is_persistent = !matches!(storage.driver, Driver::InMemory);
         let is_clustered = cluster.group.is_some();
-        let is_only_copy = is_persistent && !is_clustered && cluster.data == DataFolder::Temporary;
+        let is_only_copy =
+            is_persistent && !is_clustered && cluster.data == DataDirectory::Temporary;
         let is_enabled = section.boolean("enabled", true);
         let is_synchronous = section.boolean("synchronous", is_only_copy);
         let conflict = if is_only_copy && !(is_enabled && is_synchronous) {

@@ -8,8 +8,8 @@ use roadstead_storage::limits::PART_BYTES_DEFAULT;
 use url::Url;
 
 use super::parameters::{
-    BUFFER_MEMORY, CHUNK_SIZE, ROOT, address, buffers, complain, container, flag, optional, parsed,
-    password, required, root,
+    BUFFER_MEMORY, CHUNK_SIZE, ROOT, address, buffers, container, flag, optional, parsed, password,
+    report_error, required, root,
 };
 use super::reader::{Section, expected};
 use super::schema::Key;
@@ -64,7 +64,7 @@ pub(super) fn read(section: &mut Section<'_>) -> Option<Options> {
         address(section, "serviceurl", true).or(derived.filter(|url| url.authority() == host));
     if endpoint.is_none() {
         let message = "storage.azure.accountname and realm do not form a valid host name";
-        complain(section, "accountname", message.to_owned());
+        report_error(section, "accountname", message.to_owned());
     }
     let retries = section.integer("max_retries", 0..=100, RETRIES, expected("0 to 100", "5"));
     Some(Options {

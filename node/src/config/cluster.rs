@@ -113,7 +113,7 @@ pub struct Cluster {
     /// `cluster.datadir`: the directory for the node's metadata, which must be on a local disk.
     /// Defaults to `roadstead/metadata` under the root of the filesystem driver; other drivers use
     /// a temporary directory. Required in a cluster.
-    pub data: DataFolder,
+    pub data: DataDirectory,
     /// The settings for replicating metadata with peers, or `None` for a standalone node.
     pub group: Option<Group>,
     /// `cluster.admin`: the admin API listener.
@@ -133,7 +133,7 @@ pub struct Administration {
 
 /// The location of a node's metadata.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum DataFolder {
+pub enum DataDirectory {
     /// A persistent directory.
     At(PathBuf),
     /// A temporary directory. With an object store, the metadata is restored from the archive at
@@ -153,11 +153,11 @@ impl Cluster {
             section.missing("datadir", wanted);
         }
         let data = match (given, driver) {
-            (Some(folder), _) => DataFolder::At(folder),
+            (Some(directory), _) => DataDirectory::At(directory),
             (None, Driver::Filesystem { root }) => {
-                DataFolder::At(root.join("roadstead").join("metadata"))
+                DataDirectory::At(root.join("roadstead").join("metadata"))
             }
-            (None, _) => DataFolder::Temporary,
+            (None, _) => DataDirectory::Temporary,
         };
         Self {
             data,

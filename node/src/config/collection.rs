@@ -5,7 +5,7 @@ use std::time::Duration;
 use regex::RegexSet;
 
 use super::duration;
-use super::limits::REDIRECT_VALID;
+use super::limits::REDIRECT_LIFETIME;
 use super::reader::{Expected, Section, expected};
 use super::schema::Key;
 use super::storage::Storage;
@@ -123,13 +123,13 @@ impl Collection {
     pub(super) fn read(root: &mut Section<'_>, storage: &Storage) -> Self {
         const DAY: Duration = Duration::from_secs(24 * 60 * 60);
         let mut section = root.section("gc");
-        let reading_delay = given(&mut section, "readingdelay", Duration::ZERO);
-        let backup_retention = given(&mut section, "backupretention", Duration::ZERO);
+        let reading_delay = optional_duration(&mut section, "readingdelay", Duration::ZERO);
+        let backup_retention = optional_duration(&mut section, "backupretention", Duration::ZERO);
         if storage.may_redirect() {
-            refuse_short(&mut section, reading_delay.max(backup_retention));
+            reject_short_reading_delay(&mut section, reading_delay.max(backup_retention));
         }
         Self {
-            grace: given(&mut section, "grace", Duration::from_secs(1)),
+            grace: optional_duration(&mut section, "grace", Duration::from_secs(1)),
             reading_delay,
             backup_retention,
             untagged: untagged(&mut section),
@@ -142,16 +142,16 @@ impl Collection {
 
 /// Rejects a reading delay shorter than the lifetime of a redirect URL, because a client may use
 /// the URL until it expires.
-fn refuse_short(section: &mut Section<'_>, reading_delay: Option<Duration>) {
+fn reject_short_reading_delay(section: &mut Section<'_>, reading_delay: Option<Duration>) {
     let node = section.node("readingdelay");
     let (Some(node), Some(found)) = (node, reading_delay) else {
         return;
     };
-    if found < REDIRECT_VALID {
+    if found < REDIRECT_LIFETIME {
         let (path, found) = (section.name("readingdelay"), node.describe());
-        let least = duration::show(REDIRECT_VALID);
+        let minimum = duration::show(REDIRECT_LIFETIME);
         let message = format!(
-            "{path} is {found}; expected at least {least}, the lifetime of redirect URLs. \
+            "{path} is {found}; expected at least {minimum}, the lifetime of redirect URLs. \
              Increase it or set storage.redirect.disable: true"
         );
         section.report().error(&node.origin, message);
@@ -159,14 +159,18 @@ fn refuse_short(section: &mut Section<'_>, reading_delay: Option<Duration>) {
 }
 
 /// Reads a duration, or returns `None` if the key is not set.
-fn given(section: &mut Section<'_>, key: &'static str, least: Duration) -> Option<Duration> {
+fn optional_duration(
+    section: &mut Section<'_>,
+    key: &'static str,
+    minimum: Duration,
+) -> Option<Duration> {
     section.node(key)?;
-    Some(section.duration(key, least, least))
+    Some(section.duration(key, minimum, minimum))
 }
 
 /// Compiles patterns that are anchored to match whole names. They select content for deletion, so a
 /// pattern must not match more than it spells out.
-pub(crate) fn for_whole_names(patterns: &[String]) -> Result<RegexSet, regex::Error> {
+pub(crate) fn anchored_patterns(patterns: &[String]) -> Result<RegexSet, regex::Error> {
     // Validate the patterns alone first, because an invalid one could become valid inside the
     // anchors.
     RegexSet::new(patterns)?;
@@ -188,7 +192,7 @@ fn untagged(section: &mut Section<'_>) -> Option<Untagged> {
     });
     let age = section.duration("age", Duration::from_secs(1), AGE);
     let repositories = section.strings("repositories", PATTERN);
-    if let Err(error) = for_whole_names(&repositories) {
+    if let Err(error) = anchored_patterns(&repositories) {
         let (path, origin) = (section.name("repositories"), section.origin());
         section.report().error(origin, format!("{path}: {error}"));
     }

@@ -67,7 +67,7 @@ fn term(text: &str) -> Option<(u128, &str)> {
     };
     let nanoseconds = count
         .checked_mul(unit)?
-        .checked_add(part_of(unit, fraction))?;
+        .checked_add(fraction_nanoseconds(unit, fraction))?;
     Some((nanoseconds, after))
 }
 
@@ -79,7 +79,7 @@ fn digits(text: &str) -> (&str, &str) {
 }
 
 /// Returns the nanoseconds in a decimal fraction of a unit, rounded down.
-fn part_of(unit: u128, fraction: &str) -> u128 {
+fn fraction_nanoseconds(unit: u128, fraction: &str) -> u128 {
     let mut scale: u128 = 1;
     let mut value: u128 = 0;
     for digit in fraction.bytes().take(DURATION_DIGITS_MAX) {
@@ -156,7 +156,7 @@ mod tests {
     }
 
     #[test]
-    fn shown_durations_read_back() {
+    fn formatted_durations_round_trip() {
         for (nanoseconds, expected) in [
             (0, "0s"),
             (168, "168ns"),

@@ -193,16 +193,16 @@ fn current<'n>(root: &'n Node, steps: &[Step]) -> Option<(String, &'n Node)> {
 }
 
 fn ignored(segments: &[&str], unknown: &Unknown) -> String {
-    let (right, rest) = segments.split_at(unknown.right.min(segments.len()));
-    let meant = rest
+    let (right, rest) = segments.split_at(unknown.matched.min(segments.len()));
+    let suggestion = rest
         .first()
-        .and_then(|wrong| nearest(wrong, unknown.known.iter().copied()));
-    let Some(meant) = meant else {
+        .and_then(|segment| nearest(segment, unknown.known.iter().copied()));
+    let Some(suggestion) = suggestion else {
         return "is not a known setting, and is ignored".to_owned();
     };
     let mut name = right.to_vec();
-    let meant = meant.to_uppercase();
-    name.push(&meant);
+    let suggestion = suggestion.to_uppercase();
+    name.push(&suggestion);
     name.extend(rest.iter().skip(1));
     let name = name.join("_");
     format!("is not a known setting, and is ignored; did you mean {PREFIX}{name}?")

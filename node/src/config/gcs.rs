@@ -4,8 +4,8 @@ use roadstead_storage::Secret;
 use roadstead_storage::gcs::{Credentials, Options};
 
 use super::parameters::{
-    BUFFER_MEMORY, CHUNK_SIZE, ROOT, address, buffers, complain, container, optional, parsed,
-    printable, root, warn,
+    BUFFER_MEMORY, CHUNK_SIZE, ROOT, address, buffers, container, optional, parsed, printable,
+    report_error, root, warn,
 };
 use super::reader::{Section, expected};
 use super::schema::Key;
@@ -53,7 +53,7 @@ pub(super) fn read(section: &mut Section<'_>) -> Options {
     };
     if optional(section, "keyfile").is_some_and(|text| text.contains("PRIVATE KEY")) {
         let message = "storage.gcs.keyfile must be a path; put the key itself in credentials";
-        complain(section, "keyfile", message.to_owned());
+        report_error(section, "keyfile", message.to_owned());
     }
     Options {
         bucket: container(section, "bucket"),
@@ -75,7 +75,7 @@ fn inline_key(section: &mut Section<'_>) -> Option<Secret> {
     if let Value::Scalar(scalar) = &section.node("credentials")?.value {
         if !scalar.text.is_empty() {
             let message = "storage.gcs.credentials must be a map; remove the quotes around the key";
-            complain(section, "credentials", message.to_owned());
+            report_error(section, "credentials", message.to_owned());
         }
         return None;
     }

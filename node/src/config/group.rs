@@ -91,9 +91,9 @@ impl Group {
     pub(super) fn read(section: &mut Section<'_>) -> Option<Self> {
         let name = section.string("name", NAME);
         let listen = section.parsed("listen", LISTEN, Address::parse);
-        let advertise = section.parsed("advertise", NODE, named);
+        let advertise = section.parsed("advertise", NODE, peer_address);
         let members = members(section);
-        let join = section.parsed("join", NODE, named);
+        let join = section.parsed("join", NODE, peer_address);
         let timing = timing(section);
         let proposal_timeout =
             section.duration("proposaltimeout", Duration::from_secs(1), PROPOSAL_TIMEOUT);
@@ -103,17 +103,17 @@ impl Group {
         let feature_level = section.parsed("featurelevel", LEVEL, level);
         let drain = drain(&mut section.section("drain"));
         let Some(listen) = listen else {
-            let wants_others = !members.is_empty() || join.is_some() || advertise.is_some();
-            if wants_others && section.node("listen").is_none() {
+            let has_peer_settings = !members.is_empty() || join.is_some() || advertise.is_some();
+            if has_peer_settings && section.node("listen").is_none() {
                 section.missing("listen", LISTEN);
             }
             return None;
         };
         if !listen.is_loopback() && !is_insecure && tls.is_none() {
-            refuse_plain(section);
+            reject_plaintext(section);
         }
         if !members.is_empty() && join.is_some() {
-            refuse_ambiguous(section);
+            reject_members_with_join(section);
         }
         let advertise = advertise.or_else(|| is_specific(&listen).then(|| listen.clone()));
         let Some(advertise) = advertise else {
@@ -190,7 +190,7 @@ fn drain(section: &mut Section<'_>) -> Drain {
 }
 
 /// Parses an address that peers can connect to: it needs a specific host and a nonzero port.
-fn named(text: &str) -> Option<Address> {
+fn peer_address(text: &str) -> Option<Address> {
     let address = Address::parse(text)?;
     (is_specific(&address) && address.port() != 0).then_some(address)
 }
@@ -205,7 +205,10 @@ fn is_specific(address: &Address) -> bool {
 fn members(section: &mut Section<'_>) -> Vec<Address> {
     let written = section.strings("members", NODES);
     let count = written.len();
-    let members: Vec<Address> = written.iter().filter_map(|text| named(text)).collect();
+    let members: Vec<Address> = written
+        .iter()
+        .filter_map(|text| peer_address(text))
+        .collect();
     if members.len() < count
         && let Some(node) = section.node("members")
     {
@@ -239,7 +242,7 @@ fn timing(section: &mut Section<'_>) -> Timing {
     }
 }
 
-fn refuse_plain(section: &mut Section<'_>) {
+fn reject_plaintext(section: &mut Section<'_>) {
     if let Some(entry) = section.entry("listen") {
         let message = "cluster.listen is not a loopback address, so peer traffic requires TLS; set \
              cluster.tls (`roadstead cluster certs` generates the files), or set \
@@ -248,7 +251,7 @@ fn refuse_plain(section: &mut Section<'_>) {
     }
 }
 
-fn refuse_ambiguous(section: &mut Section<'_>) {
+fn reject_members_with_join(section: &mut Section<'_>) {
     let message = "set either cluster.members (to bootstrap a cluster) or cluster.join (to join one), not \
          both";
     section.report().error(section.origin(), message.to_owned());

@@ -86,7 +86,7 @@ pub struct Health {
 
 /// The interval and failure threshold of a check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Pace {
+pub struct CheckSchedule {
     /// `interval`: the time between two checks. Default 10 s, as in Distribution.
     pub interval: Duration,
     /// `threshold`: the number of consecutive failures that make the node unhealthy. At least 1.
@@ -105,7 +105,7 @@ pub struct StorageDriver {
     pub is_advisory: bool,
     /// The interval and threshold. If the check is on by default, the threshold defaults to 3, as
     /// in Distribution's examples.
-    pub pace: Pace,
+    pub pace: CheckSchedule,
 }
 
 /// A file whose existence takes the node out of service.
@@ -114,7 +114,7 @@ pub struct FileCheck {
     /// `file`: the path. Required.
     pub file: PathBuf,
     /// The interval and threshold. Distribution has no threshold for file checks.
-    pub pace: Pace,
+    pub pace: CheckSchedule,
 }
 
 /// A URL that must respond with the expected status.
@@ -129,7 +129,7 @@ pub struct HttpCheck {
     /// `timeout`: the request timeout. Default 3 s; Distribution waits forever.
     pub timeout: Duration,
     /// The interval and threshold.
-    pub pace: Pace,
+    pub pace: CheckSchedule,
 }
 
 /// A port that must accept connections.
@@ -140,7 +140,7 @@ pub struct TcpCheck {
     /// `timeout`: the connection timeout. Default 3 s; Distribution waits forever.
     pub timeout: Duration,
     /// The interval and threshold.
-    pub pace: Pace,
+    pub pace: CheckSchedule,
 }
 
 impl Health {
@@ -148,15 +148,19 @@ impl Health {
     pub(super) fn read(root: &mut Section<'_>, driver: &Driver, defaults: Defaults) -> Self {
         const STORAGE_THRESHOLD: u32 = 3;
         let mut section = root.section("health");
-        let is_watched = defaults == Defaults::WithoutFile || driver.is_object_store();
-        let threshold = if is_watched { STORAGE_THRESHOLD } else { 1 };
+        let is_enabled_by_default = defaults == Defaults::WithoutFile || driver.is_object_store();
+        let threshold = if is_enabled_by_default {
+            STORAGE_THRESHOLD
+        } else {
+            1
+        };
         let is_advisory = section.node("storagedriver").is_none();
         let mut storage = section.section("storagedriver");
         Self {
             storage_driver: StorageDriver {
-                is_enabled: storage.boolean("enabled", is_watched),
+                is_enabled: storage.boolean("enabled", is_enabled_by_default),
                 is_advisory,
-                pace: pace(&mut storage, threshold),
+                pace: schedule(&mut storage, threshold),
             },
             files: section
                 .sections("file")
@@ -177,9 +181,9 @@ impl Health {
     }
 }
 
-fn pace(section: &mut Section<'_>, threshold: u32) -> Pace {
+fn schedule(section: &mut Section<'_>, threshold: u32) -> CheckSchedule {
     let wanted = expected("a positive integer up to 1000000", "3");
-    Pace {
+    CheckSchedule {
         interval: section.interval("interval", INTERVAL),
         threshold: section.integer("threshold", 1..=HEALTH_THRESHOLD_MAX, threshold, wanted),
     }
@@ -190,8 +194,11 @@ fn file(mut section: Section<'_>) -> Option<FileCheck> {
     let file = required(&mut section, "file", wanted, |text| {
         Some(PathBuf::from(text))
     });
-    let pace = pace(&mut section, 1);
-    Some(FileCheck { file: file?, pace })
+    let schedule = schedule(&mut section, 1);
+    Some(FileCheck {
+        file: file?,
+        pace: schedule,
+    })
 }
 
 fn http(mut section: Section<'_>) -> Option<HttpCheck> {
@@ -203,14 +210,14 @@ fn http(mut section: Section<'_>) -> Option<HttpCheck> {
     let status = section.integer("statuscode", 100..=599, u32::from(STATUS_OK), wanted);
     let headers = headers::read(&mut section, "headers");
     let timeout = section.interval("timeout", TIMEOUT);
-    let pace = pace(&mut section, 1);
+    let schedule = schedule(&mut section, 1);
     let status_code = u16::try_from(status).unwrap_or(STATUS_OK);
     Some(HttpCheck {
         uri: uri?,
         headers,
         status_code,
         timeout,
-        pace,
+        pace: schedule,
     })
 }
 
@@ -226,11 +233,11 @@ fn tcp(mut section: Section<'_>) -> Option<TcpCheck> {
     let parse = |text: &str| Address::parse(text).filter(|address| address.port() > 0);
     let addr = required(&mut section, "addr", wanted, parse);
     let timeout = section.interval("timeout", TIMEOUT);
-    let pace = pace(&mut section, 1);
+    let schedule = schedule(&mut section, 1);
     Some(TcpCheck {
         addr: addr?,
         timeout,
-        pace,
+        pace: schedule,
     })
 }
 

@@ -128,7 +128,7 @@ impl Http {
         let h2c_default = defaults == Defaults::WithoutFile && !is_http2_disabled;
         let prefix_wanted = expected("a path of letters, digits and -._~", "/registry/");
         Self {
-            addr: addr.unwrap_or_else(|| Address::every(PORT)),
+            addr: addr.unwrap_or_else(|| Address::wildcard(PORT)),
             prefix: section
                 .parsed("prefix", prefix_wanted, prefix)
                 .unwrap_or_else(|| "/".to_owned()),

@@ -12,7 +12,7 @@ pub const DRAIN_NOTICE: Duration = Duration::from_secs(5);
 pub const LOCAL_AFTER: Duration = Duration::from_secs(5);
 
 /// Lifetime of a redirect URL, as in Distribution. GC keeps objects at least this long.
-pub const REDIRECT_VALID: Duration = Duration::from_secs(20 * 60);
+pub const REDIRECT_LIFETIME: Duration = Duration::from_secs(20 * 60);
 
 /// Largest configurable page size.
 pub const PAGE_SETTING_MAX: u32 = 1_000_000;

@@ -6,7 +6,7 @@ use roadstead_storage::middleware::{CloudFront, IpFilter, Middleware, Rewrite};
 use url::Url;
 
 use super::parameters::{
-    address, complain, flag, optional, parsed, required, required_address, warn,
+    address, flag, optional, parsed, report_error, required, required_address, warn,
 };
 use super::reader::{Section, expected};
 use super::schema::{Key, Shape};
@@ -98,7 +98,7 @@ fn read_entry(entry: &mut Section<'_>, driver: &Driver) -> Option<Middleware> {
                 "{} must be redirect, rewrite or cloudfront",
                 entry.name("name")
             );
-            complain(entry, "name", message);
+            report_error(entry, "name", message);
             None
         }
     }

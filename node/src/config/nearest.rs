@@ -14,8 +14,8 @@ pub(super) fn nearest<'n>(name: &str, known: impl IntoIterator<Item = &'n str>) 
     // An abbreviation matches the only name that begins with it, whatever the edit distance.
     if name.len() >= SHORTENED_CHARACTERS_MIN {
         let mut longer = known.iter().filter(|known| known.starts_with(&name));
-        if let (Some(meant), None) = (longer.next(), longer.next()) {
-            return Some(meant);
+        if let (Some(candidate), None) = (longer.next(), longer.next()) {
+            return Some(candidate);
         }
     }
     // Allow a third of the letters to differ. Beyond that, a suggestion is more likely to mislead.
@@ -33,7 +33,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn guesses_only_near_names() {
+    fn suggests_only_similar_names() {
         let known = ["addr", "prefix", "host", "headers"];
         for (name, expected) in [
             ("adr", Some("addr")),

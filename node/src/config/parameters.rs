@@ -42,7 +42,7 @@ pub(super) fn address(
     if written.contains('@') {
         // The value may contain a password, so it is not shown.
         let path = section.name(key);
-        complain(
+        report_error(
             section,
             key,
             format!("{path} must not contain a user name or password"),
@@ -82,7 +82,7 @@ pub(super) fn root(text: &str) -> Option<String> {
     (fits && root.len() <= S3_ROOT_BYTES_MAX).then(|| root.to_owned())
 }
 
-/// Reads a scalar as literal text, because `no` can also be a region name. As in Distribution, an
+/// Reads a scalar as literal text, because `refuse` can also be a region name. As in Distribution, an
 /// empty string means unset, since templates write one for unset values.
 pub(super) fn text(
     section: &mut Section<'_>,
@@ -134,7 +134,7 @@ pub(super) fn flag(section: &mut Section<'_>, key: &'static str, default: bool) 
     }
 }
 
-pub(super) fn complain(section: &mut Section<'_>, key: &'static str, message: String) {
+pub(super) fn report_error(section: &mut Section<'_>, key: &'static str, message: String) {
     let node = section.node(key);
     let origin = node.map_or(section.origin(), |node| &node.origin);
     section.report().error(origin, message);
@@ -153,7 +153,7 @@ pub(super) fn optional(section: &mut Section<'_>, key: &'static str) -> Option<S
 /// Reads a required string. If it is unset, reports an error and returns a placeholder.
 pub(super) fn required(section: &mut Section<'_>, key: &'static str) -> String {
     optional(section, key).unwrap_or_else(|| {
-        complain(section, key, format!("{} is required", section.name(key)));
+        report_error(section, key, format!("{} is required", section.name(key)));
         String::new()
     })
 }

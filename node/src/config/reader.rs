@@ -260,11 +260,11 @@ impl<'t> Section<'t> {
         parsed
     }
 
-    /// Reads a duration in Go's syntax that is at least `least`.
+    /// Reads a duration in Go's syntax that is at least `minimum`.
     pub(super) fn duration(
         &mut self,
         key: &'static str,
-        least: Duration,
+        minimum: Duration,
         default: Duration,
     ) -> Duration {
         self.check_default(key, default, duration::parse);
@@ -296,11 +296,11 @@ impl<'t> Section<'t> {
             Value::Null | Value::Scalar(_) | Value::List(_) | Value::Map(_) => None,
         };
         match found {
-            Some(found) if found >= least => found,
+            Some(found) if found >= minimum => found,
             Some(_) => {
                 let (path, found) = (self.name(key), node.describe());
-                let least = duration::show(least);
-                let message = format!("{path} is {found}; expected at least {least}");
+                let minimum = duration::show(minimum);
+                let message = format!("{path} is {found}; expected at least {minimum}");
                 self.report.error(&node.origin, message);
                 default
             }
@@ -325,16 +325,16 @@ impl<'t> Section<'t> {
         {
             return Some(scalar.text.clone());
         }
-        self.complain(node, path, wanted);
+        self.report_invalid(node, path, wanted);
         None
     }
 
     /// Reports that a key's value is not what was expected.
     pub(super) fn refuse(&self, node: &Node, key: &str, wanted: Expected) {
-        self.complain(node, &self.name(key), wanted);
+        self.report_invalid(node, &self.name(key), wanted);
     }
 
-    fn complain(&self, node: &Node, path: &str, wanted: Expected) {
+    fn report_invalid(&self, node: &Node, path: &str, wanted: Expected) {
         let Expected { what, example } = wanted;
         let found = node.describe();
         let message = format!("{path} is {found}; expected {what}, for example {example}");
@@ -358,8 +358,8 @@ impl<'t> Section<'t> {
         let mut known: Vec<_> = supported.map(|key| key.name).collect();
         known.sort_unstable();
         // Writing into a string cannot fail.
-        let _ = if let Some(meant) = nearest(key, self.keys.iter().map(|key| key.name)) {
-            write!(message, "; did you mean {}?", self.name(meant))
+        let _ = if let Some(suggestion) = nearest(key, self.keys.iter().map(|key| key.name)) {
+            write!(message, "; did you mean {}?", self.name(suggestion))
         } else if known.is_empty() {
             write!(message, "; {} takes no keys", self.path)
         } else {

@@ -10,7 +10,9 @@ use roadstead_storage::s3::{Credentials, Options};
 use url::Url;
 
 use super::limits::S3_CHUNK_BYTES_MAX;
-use super::parameters::{ROOT, address, complain, flag, name, parsed, printable, root, text, warn};
+use super::parameters::{
+    ROOT, address, flag, name, parsed, printable, report_error, root, text, warn,
+};
 use super::reader::{Expected, Section, expected};
 use super::schema::Key;
 use super::size;
@@ -101,7 +103,7 @@ const LOG_LEVELS: [&str; 7] = [
 
 /// Reads either of the two sections. Errors go to the report, in which case the result is not used.
 pub(super) fn read(section: &mut Section<'_>) -> Options {
-    refuse_variants(section);
+    check_unsupported_options(section);
     if section.node("bucket").is_none() {
         section.missing("bucket", BUCKET);
     }
@@ -154,13 +156,13 @@ pub(super) fn read(section: &mut Section<'_>) -> Options {
         chunk_bytes,
         buffer_bytes: buffer_bytes(section, chunk_bytes),
     };
-    judge(section, &options);
+    check_combinations(section, &options);
     options
 }
 
 /// Reports the Distribution options that Roadstead does not implement: disabling signature version
 /// 4, and FIPS endpoints.
-fn refuse_variants(section: &mut Section<'_>) {
+fn check_unsupported_options(section: &mut Section<'_>) {
     if !flag(section, "v4auth", true) {
         let path = section.name("v4auth");
         let message = format!("{path} is ignored: requests always use AWS signature version 4");
@@ -169,12 +171,12 @@ fn refuse_variants(section: &mut Section<'_>) {
     if flag(section, "usefipsendpoint", false) {
         let reason = "requests would use non-FIPS endpoints";
         let message = unsupported::refusal(&section.name("usefipsendpoint"), reason);
-        complain(section, "usefipsendpoint", message);
+        report_error(section, "usefipsendpoint", message);
     }
 }
 
 /// Reports settings that conflict or have no effect in combination.
-fn judge(section: &mut Section<'_>, options: &Options) {
+fn check_combinations(section: &mut Section<'_>, options: &Options) {
     let pairs = [
         (options.accelerate, "accelerate", "regionendpoint"),
         (options.use_dual_stack, "usedualstack", "regionendpoint"),
@@ -183,13 +185,13 @@ fn judge(section: &mut Section<'_>, options: &Options) {
         if is_set && options.endpoint.is_some() {
             let (path, other) = (section.name(key), section.name(other));
             let message = format!("{path} applies only to AWS and cannot be combined with {other}");
-            complain(section, key, message);
+            report_error(section, key, message);
         }
     }
     if options.accelerate && options.force_path_style {
         let (path, other) = (section.name("accelerate"), section.name("forcepathstyle"));
         let message = format!("{path} cannot be combined with {other}");
-        complain(section, "accelerate", message);
+        report_error(section, "accelerate", message);
     }
     if options.key_id.is_some() && !options.encrypt {
         let (path, other) = (section.name("keyid"), section.name("encrypt"));
@@ -218,8 +220,8 @@ fn credentials(section: &mut Section<'_>) -> Option<Credentials> {
         ("secretkey", secret_key.is_some()),
         ("sessiontoken", session_token.is_some()),
     ];
-    let found = keys.iter().find(|(_, is_written)| *is_written);
-    let absent = keys.iter().take(2).find(|(_, is_written)| !is_written);
+    let found = keys.iter().find(|(_, is_set)| *is_set);
+    let absent = keys.iter().take(2).find(|(_, is_set)| !is_set);
     if let (Some((found, _)), Some((absent, _))) = (found, absent) {
         let message = format!(
             "{} is set without {}; set both, or neither to use the AWS credential chain \
@@ -227,7 +229,7 @@ fn credentials(section: &mut Section<'_>) -> Option<Credentials> {
             section.name(found),
             section.name(absent),
         );
-        complain(section, found, message);
+        report_error(section, found, message);
     }
     Some(Credentials {
         access_key: access_key?.0,
@@ -244,7 +246,7 @@ fn secret(section: &mut Section<'_>, key: &'static str) -> Option<Secret> {
     if !text.bytes().all(|byte| byte.is_ascii_graphic()) {
         let path = section.name(key);
         let message = format!("{path} contains white space or non-printable characters");
-        complain(section, key, message);
+        report_error(section, key, message);
     }
     Some(Secret(text))
 }
@@ -260,9 +262,9 @@ fn chunk_bytes(section: &mut Section<'_>) -> u64 {
 /// Reads `buffermemory`. One part is sent while the next is received, so room for fewer than two
 /// parts would stall every upload.
 fn buffer_bytes(section: &mut Section<'_>, chunk_bytes: u64) -> u64 {
-    let least = 2 * chunk_bytes;
-    let parse = |text: &str| size::bytes(text).filter(|bytes| *bytes >= least);
-    let default = BUFFER_BYTES_DEFAULT.max(least);
+    let minimum = 2 * chunk_bytes;
+    let parse = |text: &str| size::bytes(text).filter(|bytes| *bytes >= minimum);
+    let default = BUFFER_BYTES_DEFAULT.max(minimum);
     parsed(section, "buffermemory", BUFFER, parse).unwrap_or(default)
 }
 

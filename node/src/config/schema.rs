@@ -169,8 +169,8 @@ impl Shape {
     pub(super) fn find(&'static self, segments: &[&str]) -> Result<Vec<Step>, Unknown> {
         let mut shape = self;
         let mut steps = Vec::with_capacity(segments.len());
-        let mut right = 0;
-        while right < segments.len() {
+        let mut matched = 0;
+        while matched < segments.len() {
             // A key may itself contain `_`, and so span several segments. The longest declared key
             // wins: `private_key_id` over `private_key`.
             let longest = if matches!(shape, Self::Section(_)) {
@@ -179,15 +179,15 @@ impl Shape {
                 1
             };
             let found = (1..=longest).rev().find_map(|taken| {
-                let segments = segments.get(right..right + taken)?;
+                let segments = segments.get(matched..matched + taken)?;
                 let (step, next) = shape.step(&segments.join("_"))?;
                 Some((step, next, taken))
             });
             let known = shape.names();
-            let (step, next, taken) = found.ok_or(Unknown { right, known })?;
+            let (step, next, taken) = found.ok_or(Unknown { matched, known })?;
             steps.push(step);
             shape = next;
-            right += taken;
+            matched += taken;
         }
         Ok(steps)
     }
@@ -250,7 +250,7 @@ impl Shape {
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Unknown {
     /// The number of leading segments that matched.
-    pub(super) right: usize,
+    pub(super) matched: usize,
     /// The names that could follow the matched segments.
     pub(super) known: Vec<&'static str>,
 }

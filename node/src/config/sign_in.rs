@@ -9,7 +9,7 @@ use std::time::Duration;
 
 pub(crate) use self::ldap::Ldap;
 pub(crate) use self::oidc::{Oidc, Provider, is_protected};
-use super::parameters::{complain, optional};
+use super::parameters::{optional, report_error};
 use super::reader::Section;
 
 /// Identity sources other than htpasswd, and the lifetimes of sessions and personal tokens.
@@ -28,14 +28,14 @@ impl SignIn {
     pub(super) fn read(auth: &mut Section<'_>, has_rules: bool) -> Self {
         for key in ["ldap", "oidc", "workloads"] {
             if !has_rules && auth.entry(key).is_some() {
-                complain(
+                report_error(
                     auth,
                     key,
                     format!("auth.{key} requires access.rules, which decide what its users may do"),
                 );
             }
         }
-        let least = Duration::from_secs(1);
+        let minimum = Duration::from_secs(1);
         Self {
             ldap: auth
                 .entry("ldap")
@@ -45,10 +45,10 @@ impl SignIn {
                 .map(|_| Oidc::read(&mut auth.section("oidc"))),
             workloads: oidc::workloads(auth),
             is_disabled: auth.entry("none").is_some(),
-            session_lifetime: auth.duration("sessionlifetime", least, Duration::from_hours(12)),
+            session_lifetime: auth.duration("sessionlifetime", minimum, Duration::from_hours(12)),
             personal_token_lifetime: auth.duration(
                 "personaltokenlifetime",
-                least,
+                minimum,
                 Duration::from_hours(90 * 24),
             ),
         }
@@ -107,7 +107,7 @@ impl SecretSource {
     fn read(section: &mut Section<'_>, key: &'static str, file_key: &'static str) -> Option<Self> {
         let (text, file) = (optional(section, key), optional(section, file_key));
         if text.is_some() && file.is_some() {
-            complain(
+            report_error(
                 section,
                 key,
                 format!("set either {} or {file_key}, not both", section.name(key)),

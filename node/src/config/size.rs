@@ -77,7 +77,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn sizes_and_parts_are_read() {
+    fn parses_sizes_and_percentages() {
         for (text, expected) in [
             ("0", Some(Reserve::Bytes(0))),
             ("1048576", Some(Reserve::Bytes(1 << 20))),
@@ -102,7 +102,7 @@ mod tests {
     }
 
     #[test]
-    fn the_usual_reserve_is_the_lesser() {
+    fn default_reserve_is_the_smaller_of_size_and_percentage() {
         assert_eq!(Reserve::Usual.of(10 << 30), (10 << 30) / 50);
         assert_eq!(Reserve::Usual.of(1 << 40), 512 << 20);
         assert_eq!(Reserve::Percent(50).of(u64::MAX), u64::MAX / 2);

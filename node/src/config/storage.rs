@@ -226,7 +226,7 @@ fn driver(section: &mut Section<'_>, defaults: Defaults) -> Driver {
         let message = "storage has no driver; expected one, for example storage.filesystem";
         report.error(section.origin(), message);
     }
-    refuse_several(&chosen, report);
+    reject_multiple_drivers(&chosen, report);
     for (name, entry) in &chosen {
         if unsupported::DRIVERS.contains(name) {
             let path = section.name(name);
@@ -265,7 +265,7 @@ fn driver(section: &mut Section<'_>, defaults: Defaults) -> Driver {
     }
 }
 
-fn refuse_several(chosen: &[(&'static str, &Entry)], report: &Report) {
+fn reject_multiple_drivers(chosen: &[(&'static str, &Entry)], report: &Report) {
     let Some(((first, first_entry), rest)) = chosen.split_first() else {
         return;
     };
@@ -274,14 +274,14 @@ fn refuse_several(chosen: &[(&'static str, &Entry)], report: &Report) {
         let mut pair = [(first, &first_entry.origin), (name, &entry.origin)];
         pair.sort_by_key(|(_, origin)| *origin);
         let [(earlier, earlier_origin), (later, later_origin)] = pair;
-        let place = match earlier_origin {
+        let location = match earlier_origin {
             Origin::Whole => "by default".to_owned(),
             Origin::Line(line) => format!("on line {line} of the file"),
             Origin::Variable(name) => format!("by {name}"),
         };
         let message = format!(
             "storage.{later} is a second storage driver; storage.{earlier} is already set \
-             {place}, expected exactly one"
+             {location}, expected exactly one"
         );
         report.error(later_origin, message);
     }

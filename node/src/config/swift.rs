@@ -5,8 +5,8 @@ use roadstead_storage::swift::{Keystone, Login, Options, Reference};
 use url::Url;
 
 use super::parameters::{
-    BUFFER_MEMORY, CHUNK_SIZE, ROOT, buffers, complain, container, flag, optional, parsed,
-    password, required, required_address, root,
+    BUFFER_MEMORY, CHUNK_SIZE, ROOT, buffers, container, flag, optional, parsed, password,
+    report_error, required, required_address, root,
 };
 use super::reader::{Section, expected};
 use super::schema::Key;
@@ -78,7 +78,7 @@ fn uses_keystone(section: &mut Section<'_>, url: Option<&Url>) -> bool {
         Some("2") => "Keystone v2 is not supported; use the /v3 URL in storage.swift.authurl",
         _ => "set storage.swift.authversion to 1 (tempauth) or 3 (Keystone)",
     };
-    complain(section, "authurl", message.to_owned());
+    report_error(section, "authurl", message.to_owned());
     false
 }
 

@@ -19,9 +19,9 @@ use super::{Config, ConfigError, Loaded};
 const SMALLEST: &str = "version: 0.1\nstorage:\n  filesystem:\n";
 
 /// A temporary directory for one test, removed on drop.
-struct Folder(PathBuf);
+struct TestDirectory(PathBuf);
 
-impl Folder {
+impl TestDirectory {
     fn new() -> Self {
         static COUNT: AtomicU64 = AtomicU64::new(0);
         let count = COUNT.fetch_add(1, Ordering::Relaxed);
@@ -41,12 +41,12 @@ impl Folder {
     }
 
     /// Removes the directory's path, which differs between runs, from `text`.
-    fn hide(&self, text: &str) -> String {
+    fn strip_path(&self, text: &str) -> String {
         text.replace(&format!("{}/", self.0.display()), "")
     }
 }
 
-impl Drop for Folder {
+impl Drop for TestDirectory {
     fn drop(&mut self) {
         let _ = fs::remove_dir_all(&self.0);
     }
@@ -61,11 +61,11 @@ fn variables(environment: &[(&str, &str)]) -> impl Iterator<Item = (String, Stri
 }
 
 /// Loads a configuration from a file with this content.
-fn with_file(content: impl AsRef<[u8]>, environment: &[(&str, &str)]) -> (Folder, Outcome) {
-    let folder = Folder::new();
-    fs::write(folder.file(), content).unwrap();
-    let outcome = folder.load(environment);
-    (folder, outcome)
+fn with_file(content: impl AsRef<[u8]>, environment: &[(&str, &str)]) -> (TestDirectory, Outcome) {
+    let directory = TestDirectory::new();
+    fs::write(directory.file(), content).unwrap();
+    let outcome = directory.load(environment);
+    (directory, outcome)
 }
 
 type Outcome = Result<Loaded, ConfigError>;
@@ -95,12 +95,12 @@ fn show_file(content: &str) -> String {
 
 /// Loads a file with environment overrides and formats the outcome.
 fn show_with(content: &str, environment: &[(&str, &str)]) -> String {
-    let (folder, outcome) = with_file(content, environment);
-    folder.hide(&show(&outcome))
+    let (directory, outcome) = with_file(content, environment);
+    directory.strip_path(&show(&outcome))
 }
 
 /// Loads a file and panics if it is invalid.
 fn config(content: &str) -> Config {
-    let (_folder, outcome) = with_file(content, &[]);
+    let (_directory, outcome) = with_file(content, &[]);
     outcome.unwrap().config
 }

@@ -278,7 +278,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn plain_scalars_mean_what_yaml_says() {
+    fn plain_scalars_resolve_to_yaml_types() {
         let string = Some(Kind::String);
         for (text, expected) in [
             ("", None),

@@ -94,7 +94,7 @@ pub struct Platform {
 
 /// The values of `platforms`.
 #[derive(Clone, Copy)]
-enum Which {
+enum PlatformMode {
     All,
     None,
     List,
@@ -151,29 +151,29 @@ fn urls(section: &mut Section<'_>) -> Urls {
 
 fn platforms(section: &mut Section<'_>) -> Platforms {
     let parse = |text: &str| match text.to_ascii_lowercase().as_str() {
-        "all" => Some(Which::All),
-        "none" => Some(Which::None),
-        "list" => Some(Which::List),
+        "all" => Some(PlatformMode::All),
+        "none" => Some(PlatformMode::None),
+        "list" => Some(PlatformMode::List),
         _ => None,
     };
-    let which = section.parsed("platforms", expected("all, none or list", "all"), parse);
+    let mode = section.parsed("platforms", expected("all, none or list", "all"), parse);
     let list: Vec<Platform> = section
         .sections("platformlist")
         .into_iter()
         .map(platform)
         .collect();
     if let Some(node) = section.node("platformlist")
-        && !matches!(which, Some(Which::List))
+        && !matches!(mode, Some(PlatformMode::List))
     {
         let message = "validation.manifests.indexes.platformlist has no effect without \
                        platforms: list";
         section.report().warn(&node.origin, message);
     }
-    match which {
-        None | Some(Which::All) => Platforms::All,
-        Some(Which::None) => Platforms::None,
-        Some(Which::List) if list.is_empty() => Platforms::All,
-        Some(Which::List) => Platforms::List(list),
+    match mode {
+        None | Some(PlatformMode::All) => Platforms::All,
+        Some(PlatformMode::None) => Platforms::None,
+        Some(PlatformMode::List) if list.is_empty() => Platforms::All,
+        Some(PlatformMode::List) => Platforms::List(list),
     }
 }
 

@@ -31,7 +31,7 @@ pub(super) fn parse(text: &str, origin: &dyn Fn(usize) -> Origin, report: &Repor
     let mut builder = Builder::new(origin, report);
     match builder.run(text) {
         Ok(()) => Some(builder.document.unwrap_or_else(|| Node::null(origin(1)))),
-        Err(Unreadable { line, message }) => {
+        Err(ParseError { line, message }) => {
             let origin = origin(line);
             let hint = match origin {
                 // The shell may have stripped quotes that YAML needs.
@@ -83,12 +83,12 @@ fn line_of_control_character(text: &str) -> Option<usize> {
 }
 
 /// A fatal parse error.
-struct Unreadable {
+struct ParseError {
     line: usize,
     message: String,
 }
 
-impl Unreadable {
+impl ParseError {
     fn new(line: usize, message: impl Into<String>) -> Self {
         Self {
             line,
@@ -97,7 +97,7 @@ impl Unreadable {
     }
 }
 
-impl From<ScanError> for Unreadable {
+impl From<ScanError> for ParseError {
     fn from(error: ScanError) -> Self {
         let message = format!("is not valid YAML: {}", error.info());
         // The parser can report line 0 for input that ends prematurely.
@@ -115,7 +115,7 @@ struct Anchored {
 }
 
 /// A map or list that is still being parsed.
-struct Open {
+struct OpenCollection {
     content: Content,
     origin: Origin,
     /// The parser's anchor ID, or zero for none.
@@ -146,7 +146,7 @@ struct Key {
 struct Builder<'a> {
     origin: &'a dyn Fn(usize) -> Origin,
     report: &'a Report,
-    open: Vec<Open>,
+    open: Vec<OpenCollection>,
     anchors: HashMap<usize, Anchored>,
     nodes: usize,
     document: Option<Node>,
@@ -164,7 +164,7 @@ impl<'a> Builder<'a> {
         }
     }
 
-    fn run(&mut self, text: &str) -> Result<(), Unreadable> {
+    fn run(&mut self, text: &str) -> Result<(), ParseError> {
         let text = text.trim_start_matches('\u{feff}');
         let mut parser = Parser::new(StrInput::new(text));
         let mut documents = 0;
@@ -175,7 +175,7 @@ impl<'a> Builder<'a> {
                 Event::DocumentStart(_) => {
                     documents += 1;
                     if documents > 1 {
-                        return Err(Unreadable::new(
+                        return Err(ParseError::new(
                             line,
                             "multiple YAML documents are not supported",
                         ));
@@ -185,7 +185,7 @@ impl<'a> Builder<'a> {
                     let is_merge = style == ScalarStyle::Plain && text == "<<";
                     let node = scalar(&text, style, tag.as_deref(), (self.origin)(line));
                     self.count(1, line)?;
-                    self.keep(anchor, &node, 1, 0);
+                    self.record_anchor(anchor, &node, 1, 0);
                     self.attach(node, line, 0, is_merge)?;
                 }
                 Event::SequenceStart(anchor, _) => {
@@ -207,10 +207,10 @@ impl<'a> Builder<'a> {
         Ok(())
     }
 
-    fn count(&mut self, nodes: usize, line: usize) -> Result<(), Unreadable> {
+    fn count(&mut self, nodes: usize, line: usize) -> Result<(), ParseError> {
         self.nodes += nodes;
         if self.nodes > CONFIG_VALUES_MAX {
-            return Err(Unreadable::new(
+            return Err(ParseError::new(
                 line,
                 format!("contains more than {CONFIG_VALUES_MAX} values"),
             ));
@@ -218,15 +218,15 @@ impl<'a> Builder<'a> {
         Ok(())
     }
 
-    fn check_depth(&self, below: usize, line: usize) -> Result<(), Unreadable> {
+    fn check_depth(&self, below: usize, line: usize) -> Result<(), ParseError> {
         if self.open.len() + below > CONFIG_DEPTH_MAX {
             let message = format!("is nested more than {CONFIG_DEPTH_MAX} levels deep");
-            return Err(Unreadable::new(line, message));
+            return Err(ParseError::new(line, message));
         }
         Ok(())
     }
 
-    fn keep(&mut self, anchor: usize, node: &Node, nodes: usize, depth: usize) {
+    fn record_anchor(&mut self, anchor: usize, node: &Node, nodes: usize, depth: usize) {
         if anchor > 0 {
             self.anchors.insert(
                 anchor,
@@ -239,12 +239,12 @@ impl<'a> Builder<'a> {
         }
     }
 
-    fn begin(&mut self, content: Content, anchor: usize, line: usize) -> Result<(), Unreadable> {
+    fn begin(&mut self, content: Content, anchor: usize, line: usize) -> Result<(), ParseError> {
         self.check_depth(1, line)?;
         let nodes_before = self.nodes;
         self.count(1, line)?;
         let origin = (self.origin)(line);
-        self.open.push(Open {
+        self.open.push(OpenCollection {
             content,
             origin,
             anchor,
@@ -254,9 +254,9 @@ impl<'a> Builder<'a> {
         Ok(())
     }
 
-    fn end(&mut self, line: usize) -> Result<(), Unreadable> {
+    fn end(&mut self, line: usize) -> Result<(), ParseError> {
         let Some(open) = self.open.pop() else {
-            return Err(Unreadable::new(
+            return Err(ParseError::new(
                 line,
                 "is not valid YAML: unexpected end of a map or list",
             ));
@@ -275,13 +275,13 @@ impl<'a> Builder<'a> {
             origin: open.origin,
         };
         let depth = open.depth_below + 1;
-        self.keep(open.anchor, &node, self.nodes - open.nodes_before, depth);
+        self.record_anchor(open.anchor, &node, self.nodes - open.nodes_before, depth);
         self.attach(node, line, depth, false)
     }
 
-    fn repeat(&mut self, anchor: usize, line: usize) -> Result<(), Unreadable> {
+    fn repeat(&mut self, anchor: usize, line: usize) -> Result<(), ParseError> {
         let Some(anchored) = self.anchors.get(&anchor) else {
-            return Err(Unreadable::new(line, "contains a recursive alias"));
+            return Err(ParseError::new(line, "contains a recursive alias"));
         };
         let (nodes, depth) = (anchored.nodes, anchored.depth);
         // Check the limits before copying, which defeats alias bombs.
@@ -304,7 +304,7 @@ impl<'a> Builder<'a> {
         line: usize,
         depth: usize,
         is_merge: bool,
-    ) -> Result<(), Unreadable> {
+    ) -> Result<(), ParseError> {
         // The keys that lead to this value.
         let keys = self.open.iter().filter_map(|open| match &open.content {
             Content::Map { key, .. } => Some(key.as_ref()?.name.as_str()),
@@ -335,7 +335,7 @@ impl<'a> Builder<'a> {
                     Value::Scalar(scalar) => scalar.text,
                     Value::Null => String::new(),
                     Value::List(_) | Value::Map(_) => {
-                        return Err(Unreadable::new(line, "has a list or a map as a key"));
+                        return Err(ParseError::new(line, "has a list or a map as a key"));
                     }
                 };
                 *key = Some(Key {
@@ -348,7 +348,7 @@ impl<'a> Builder<'a> {
                 let Some(key) = key.take() else { return Ok(()) };
                 if key.is_merge {
                     merged.extend(maps_of(node).ok_or_else(|| {
-                        Unreadable::new(line, "the merge key << requires a map or a list of maps")
+                        ParseError::new(line, "the merge key << requires a map or a list of maps")
                     })?);
                 } else {
                     insert(map, key, node, repeat, self.report);
@@ -361,11 +361,11 @@ impl<'a> Builder<'a> {
 
 fn insert(map: &mut Map, key: Key, mut node: Node, repeat: Option<Repeat>, report: &Report) {
     if let Some(first) = map.get(&key.name) {
-        let place = match first.origin {
+        let location = match first.origin {
             Origin::Line(line) => format!(", first on line {line}"),
             Origin::Whole | Origin::Variable(_) => String::new(),
         };
-        let message = format!("duplicate key {}{place}", key.name);
+        let message = format!("duplicate key {}{location}", key.name);
         let outcome = match (repeat, &first.node.value, &mut node.value) {
             (Some(Repeat::Replace), ..) => "the last value applies",
             (Some(Repeat::Merge), Value::Map(first), Value::Map(second)) => {

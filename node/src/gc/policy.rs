@@ -8,7 +8,7 @@ use regex::RegexSet;
 use roadstead_cluster::metadata::untagged_age_ms;
 use roadstead_proto::rpc::state::Settings;
 
-use crate::config::for_whole_names;
+use crate::config::anchored_patterns;
 
 /// Determines which untagged manifests expire, and when.
 #[derive(Debug)]
@@ -29,7 +29,7 @@ impl Policy {
         };
         let untagged = settings.untagged.as_ref();
         let patterns = untagged.map_or(&[][..], |untagged| &untagged.repositories);
-        let patterns = for_whole_names(patterns)?;
+        let patterns = anchored_patterns(patterns)?;
         Ok(Some(Self { age_ms, patterns }))
     }
 

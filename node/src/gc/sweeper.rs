@@ -94,7 +94,7 @@ impl Sweeper {
         report: &mut SweepReport,
         started: Instant,
     ) -> Result<(), CollectionError> {
-        self.worker.tools.guard.look().await?;
+        self.worker.tools.guard.recheck().await?;
         self.orphans = Orphans::default();
         let store = Arc::clone(&self.worker.tools.store);
         // Process the available entries without waiting for a full batch. The deleter may remove

@@ -62,7 +62,7 @@ async fn node() -> Node {
     };
     let metadata = Metadata::open(&options).await.expect("the metadata open");
     let store = Arc::new(Shim::default());
-    bootstrap::take_part(&metadata, store.as_ref())
+    bootstrap::join_or_bootstrap(&metadata, store.as_ref())
         .await
         .expect("the cluster bootstraps");
     let tools = Tools {
@@ -311,14 +311,14 @@ async fn a_stale_marker_read_does_not_override_a_later_failure() {
     let node = node().await;
     let guard = node.pass.worker.tools.guard.clone();
     let release = node.store.hold_marker_read();
-    let slow = tokio::spawn(async move { guard.look().await });
+    let slow = tokio::spawn(async move { guard.recheck().await });
     until("it has read the marker", async || {
         node.store.is_marker_read_held()
     })
     .await;
     node.store.put_marker(None);
     let guard = &node.pass.worker.tools.guard;
-    guard.look().await.expect_err("the marker is gone");
+    guard.recheck().await.expect_err("the marker is gone");
     release.send(()).expect("it waits");
     slow.await.expect("it ends").expect_err("it is outdated");
 }

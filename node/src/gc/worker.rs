@@ -99,7 +99,7 @@ impl Worker {
         ownership::check_settings(&settings)?;
         if self.tools.guard.alarm().is_some() {
             // Read the marker again, because the alarm may have cleared.
-            self.tools.guard.look().await?;
+            self.tools.guard.recheck().await?;
         }
         Ok(settings)
     }

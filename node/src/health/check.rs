@@ -103,7 +103,7 @@ impl Check {
     /// Returns a message that describes the failure.
     pub(super) async fn run(&self) -> Result<(), String> {
         match self {
-            Self::Store(store) => store.check().await.map_err(|error| sentence(&error)),
+            Self::Store(store) => store.check().await.map_err(|error| description(&error)),
             Self::File(path) => is_absent(path).await,
             Self::Http(http) => http.run().await,
             Self::Tcp(tcp) => tcp.run().await,
@@ -134,7 +134,7 @@ impl Http {
             .execute(request)
             .await
             // The name of the check already shows the URL, and the full URL may contain a password.
-            .map_err(|error| format!("request failed: {}", sentence(&error.without_url())))?;
+            .map_err(|error| format!("request failed: {}", description(&error.without_url())))?;
         let (found, expected) = (response.status().as_u16(), self.status_code);
         if found == expected {
             return Ok(());
@@ -151,7 +151,7 @@ fn prepare(config: &HttpCheck) -> Result<(Client, Request), String> {
             .pool_max_idle_per_host(0)
             .redirect(Policy::default())
     })
-    .map_err(|error| format!("cannot build the request: {}", sentence(&error)))?;
+    .map_err(|error| format!("cannot build the request: {}", description(&error)))?;
     let mut request = Request::new(Method::HEAD, config.uri.clone());
     *request.headers_mut() =
         outbound::headers(&config.headers).map_err(|error| error.to_string())?;
@@ -175,16 +175,16 @@ impl Tcp {
 }
 
 /// Formats an error with those of its causes that add information.
-fn sentence(error: &dyn Error) -> String {
-    let mut sentence = error.to_string();
-    let mut beneath = error.source();
-    while let Some(error) = beneath {
+fn description(error: &dyn Error) -> String {
+    let mut description = error.to_string();
+    let mut cause = error.source();
+    while let Some(error) = cause {
         let reason = error.to_string();
-        if !sentence.ends_with(&reason) {
+        if !description.ends_with(&reason) {
             // Writing to a string cannot fail.
-            let _ = write!(sentence, ": {reason}");
+            let _ = write!(description, ": {reason}");
         }
-        beneath = error.source();
+        cause = error.source();
     }
-    sentence
+    description
 }

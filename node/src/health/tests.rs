@@ -3,7 +3,7 @@
 use std::net::Ipv4Addr;
 use std::path::Path;
 
-use roadstead_storage::faulty::{Failure, Fault, Plan};
+use roadstead_storage::faulty::{Fault, InjectedError, Plan};
 use roadstead_storage::{Action, Faulty, Memory};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
@@ -15,18 +15,18 @@ use crate::config::{Address, FileCheck, Header, HttpCheck, StorageDriver, TcpChe
 use crate::testing::until;
 
 const SECOND: Duration = Duration::from_secs(1);
-const FAILED: Fault = Fault::Fail(Failure::Unavailable);
+const FAILED: Fault = Fault::Fail(InjectedError::Unavailable);
 const STORE: &str = "storagedriver_inmemory";
 
-fn pace(seconds: u64, threshold: u32) -> Pace {
-    Pace {
+fn pace(seconds: u64, threshold: u32) -> CheckSchedule {
+    CheckSchedule {
         interval: Duration::from_secs(seconds),
         threshold,
     }
 }
 
 /// Returns a configuration with only the store check, or with no checks if `store` is `None`.
-fn config(store: Option<Pace>) -> config::Health {
+fn config(store: Option<CheckSchedule>) -> config::Health {
     config::Health {
         storage_driver: StorageDriver {
             is_enabled: store.is_some(),
@@ -53,7 +53,7 @@ async fn at(second: u64, began: tokio::time::Instant) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_store_fails_after_its_threshold_and_passes_again_at_once() {
+async fn store_check_fails_at_threshold_and_recovers_after_one_success() {
     let plan = (2..=4).fold(Plan::none(), |plan, nth| {
         plan.on(Action::Check, nth, FAILED)
     });
@@ -89,7 +89,7 @@ async fn a_store_fails_after_its_threshold_and_passes_again_at_once() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_store_that_hangs_has_failed_and_is_not_asked_again_meanwhile() {
+async fn hanging_store_check_fails_and_is_not_restarted() {
     let plan = Plan::none().on(Action::Check, 1, Fault::Delay(35 * SECOND));
     let store = faulty(plan);
     let began = tokio::time::Instant::now();
@@ -110,7 +110,7 @@ async fn a_store_that_hangs_has_failed_and_is_not_asked_again_meanwhile() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn nothing_is_checked_after_the_end() {
+async fn checks_end_when_stopped_or_dropped() {
     let stores = [faulty(Plan::none()), faulty(Plan::none())];
     let began = tokio::time::Instant::now();
     let [stopped, dropped] = stores
@@ -137,17 +137,17 @@ async fn a_node_without_checks_is_healthy() {
 }
 
 /// Waits until the node's health equals `is_healthy`. Panics after a generous timeout.
-async fn becomes(health: &Health, is_healthy: bool) {
+async fn wait_for_health(health: &Health, is_healthy: bool) {
     let what = format!("healthy: {is_healthy}");
     until(&what, async || health.is_healthy() == is_healthy).await;
 }
 
 #[tokio::test]
 async fn a_file_takes_the_node_out_of_service_while_it_exists() {
-    let folder = tempfile::tempdir().unwrap();
-    let file = folder.path().join("offline");
+    let directory = tempfile::tempdir().unwrap();
+    let file = directory.path().join("offline");
     let mut config = config(None);
-    let pace = Pace {
+    let pace = CheckSchedule {
         interval: Duration::from_millis(1),
         threshold: 1,
     };
@@ -157,20 +157,20 @@ async fn a_file_takes_the_node_out_of_service_while_it_exists() {
     }];
     let health = start(&config, &faulty(Plan::none()));
     std::fs::write(&file, "").unwrap();
-    becomes(&health, false).await;
+    wait_for_health(&health, false).await;
     let expected = "the file exists, which takes this node out of service";
     assert_eq!(
         health.failures(),
         [(file.display().to_string(), expected.to_owned())]
     );
     std::fs::remove_file(&file).unwrap();
-    becomes(&health, true).await;
+    wait_for_health(&health, true).await;
 }
 
 #[tokio::test]
-async fn a_file_that_cannot_be_looked_for_fails() {
-    let folder = tempfile::tempdir().unwrap();
-    let file = folder.path().join("file");
+async fn file_check_fails_if_the_path_is_inaccessible() {
+    let directory = tempfile::tempdir().unwrap();
+    let file = directory.path().join("file");
     std::fs::write(&file, "").unwrap();
     let reason = Check::File(file.join("below")).run().await.unwrap_err();
     assert!(
@@ -211,8 +211,8 @@ async fn a_port_must_accept_connections() {
     assert!(reason.starts_with("connection failed: "), "{reason}");
 }
 
-/// Starts a server that sends `answer` in response to one request. Its task returns that request.
-async fn server(answer: &'static str) -> (Url, JoinHandle<String>) {
+/// Starts a server that sends `response` in response to one request. Its task returns that request.
+async fn server(response: &'static str) -> (Url, JoinHandle<String>) {
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
     let uri = format!("http://{}/health", listener.local_addr().unwrap());
     let served = tokio::spawn(async move {
@@ -221,8 +221,8 @@ async fn server(answer: &'static str) -> (Url, JoinHandle<String>) {
         while !request.ends_with(b"\r\n\r\n") {
             assert_ne!(connection.read_buf(&mut request).await.unwrap(), 0);
         }
-        connection.write_all(answer.as_bytes()).await.unwrap();
-        if answer.is_empty() {
+        connection.write_all(response.as_bytes()).await.unwrap();
+        if response.is_empty() {
             // Wait for the client to close the connection.
             let _ = connection.read_buf(&mut Vec::new()).await;
         }
@@ -242,7 +242,7 @@ fn http_config(uri: Url, status_code: u16) -> HttpCheck {
 }
 
 #[tokio::test]
-async fn an_address_must_answer_with_the_right_status() {
+async fn http_check_requires_the_expected_status() {
     let (uri, served) = server("HTTP/1.1 204 No Content\r\n\r\n").await;
     let mut config = http_config(uri, 204);
     config.headers = vec![Header {
@@ -276,7 +276,7 @@ async fn an_address_must_answer_with_the_right_status() {
 }
 
 #[tokio::test]
-async fn an_address_that_never_answers_fails_after_its_limit() {
+async fn http_check_times_out_without_a_response() {
     let (uri, _served) = server("").await;
     let mut config = config(None);
     config.http = vec![HttpCheck {
@@ -284,13 +284,13 @@ async fn an_address_that_never_answers_fails_after_its_limit() {
         ..http_config(uri.clone(), 200)
     }];
     let health = start(&config, &faulty(Plan::none()));
-    becomes(&health, false).await;
+    wait_for_health(&health, false).await;
     let expected = "timed out after 20ms".to_owned();
     assert_eq!(health.failures(), [(uri.to_string(), expected)]);
 }
 
 #[test]
-fn names_are_distinct_and_hold_no_password() {
+fn check_names_are_unique_and_omit_passwords() {
     let uri = Url::parse("http://user:secret@example.com/").unwrap();
     let http = || (Check::http(&http_config(uri.clone(), 200)), pace(10, 1));
     let names: Vec<_> = named(vec![http(), http(), http()]).into_keys().collect();

@@ -11,7 +11,7 @@ use serde_json::Value;
 use self::description::{Problem, Problems};
 use self::operations::Call;
 use super::request::Query;
-use super::web::{Failure, Web};
+use super::web::{Web, WebError};
 use super::{Shared, guard, session};
 use crate::auth::{AuthError, Requirement};
 use crate::error::RegistryError;
@@ -45,8 +45,8 @@ pub(super) async fn serve(
             .insert_header((CACHE_CONTROL, "no-store"))
             .insert_header((X_CONTENT_TYPE_OPTIONS, "nosniff"))
             .body(body)),
-        Err(Failure::Registry(error)) => Err(error),
-        Err(Failure::SignIn) => refuse(AuthError::Required),
+        Err(WebError::Registry(error)) => Err(error),
+        Err(WebError::SignIn) => refuse(AuthError::Required),
         Err(failure) => {
             let code = match failure.status() {
                 StatusCode::BAD_REQUEST => "PARAMETER_INVALID",

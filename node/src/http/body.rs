@@ -12,9 +12,9 @@ use tokio::time::timeout;
 
 use super::limits::{
     BODIES_AHEAD_MAX, BODY_IDLE, BODY_PIECES_WAITING, DRAINED_BYTES_MAX, DRAINED_TIME,
-    MANIFEST_BODY_TIME, MANIFEST_BYTES_AT_WORK, MANIFEST_BYTES_FREE, WINDOWS_OPEN_MAX,
+    MANIFEST_BODY_TIME, MANIFEST_BYTES_FREE, MANIFEST_BYTES_IN_FLIGHT, WINDOWS_OPEN_MAX,
 };
-use super::room;
+use super::permits;
 use crate::error::RegistryError;
 use crate::error::limits::MANIFEST_BYTES_MAX;
 use crate::integrity::disk_space::Space;
@@ -27,7 +27,7 @@ mod tests;
 #[derive(Debug)]
 enum End {
     /// The body was received completely.
-    Whole,
+    Complete,
     /// The client disconnected or violated the protocol.
     Broken,
     /// The client sent no data within the idle timeout.
@@ -35,7 +35,7 @@ enum End {
     /// The receiver stopped reading.
     Unwanted,
     /// There is not enough disk space for the rest of the body.
-    Short(RegistryError),
+    LowSpace(RegistryError),
 }
 
 /// Streams request bodies to their uploads while the node has enough free disk space.
@@ -75,8 +75,8 @@ impl Pump {
             *payload = Payload::None;
             return Ok(None);
         }
-        let place = self.windows.try_acquire();
-        place
+        let permit = self.windows.try_acquire();
+        permit
             .map(Some)
             .map_err(|_full| RegistryError::TooMany("requests with a body over HTTP/2"))
     }
@@ -94,11 +94,11 @@ impl Pump {
     where
         F: Future<Output = Result<T, RegistryError>>,
     {
-        let place = self.ahead.try_acquire();
-        let pieces = place.as_ref().map_or(1, |_place| BODY_PIECES_WAITING);
+        let permit = self.ahead.try_acquire();
+        let pieces = permit.as_ref().map_or(1, |_permit| BODY_PIECES_WAITING);
         let (sender, body) = mpsc::channel(pieces);
         let (end, result) = futures::join!(
-            self.pass_on(payload, sender),
+            self.forward(payload, sender),
             work(Chunk {
                 start,
                 length,
@@ -107,16 +107,16 @@ impl Pump {
         );
         match (end, result) {
             (End::Slow, Err(RegistryError::BodyBroken)) => Err(RegistryError::BodySlow),
-            (End::Short(short), Err(RegistryError::BodyBroken)) => Err(short),
+            (End::LowSpace(error), Err(RegistryError::BodyBroken)) => Err(error),
             (_, result) => result,
         }
     }
 
-    async fn pass_on(&self, payload: &mut Payload, sender: mpsc::Sender<Piece>) -> End {
+    async fn forward(&self, payload: &mut Payload, sender: mpsc::Sender<Piece>) -> End {
         loop {
             // Reserve a channel slot before reading a piece, so that no piece is buffered outside
             // the channel.
-            let Ok(place) = sender.reserve().await else {
+            let Ok(permit) = sender.reserve().await else {
                 return End::Unwanted;
             };
             let next = tokio::select! {
@@ -133,13 +133,13 @@ impl Pump {
                 }
                 Ok(None) => Piece::End,
             };
-            if let Err(short) = self.space.check() {
-                return End::Short(short);
+            if let Err(error) = self.space.check() {
+                return End::LowSpace(error);
             }
             let is_end = matches!(piece, Piece::End);
-            place.send(piece);
+            permit.send(piece);
             if is_end {
-                return End::Whole;
+                return End::Complete;
             }
         }
     }
@@ -147,32 +147,32 @@ impl Pump {
 
 /// Memory budgets, in bytes, for manifests that are being received and processed.
 #[derive(Debug)]
-pub(super) struct ManifestRoom {
-    coming: Arc<Semaphore>,
-    at_work: Arc<Semaphore>,
+pub(super) struct ManifestBudget {
+    receiving: Arc<Semaphore>,
+    processing: Arc<Semaphore>,
 }
 
-impl ManifestRoom {
+impl ManifestBudget {
     pub(super) fn new() -> Self {
-        let room = || Arc::new(Semaphore::new(MANIFEST_BYTES_AT_WORK));
+        let budget = || Arc::new(Semaphore::new(MANIFEST_BYTES_IN_FLIGHT));
         Self {
-            coming: room(),
-            at_work: room(),
+            receiving: budget(),
+            processing: budget(),
         }
     }
 
     /// Reserves memory to receive a manifest with the declared `length`, once it has proved to be
     /// large.
-    async fn coming(&self, length: usize) -> Result<OwnedSemaphorePermit, RegistryError> {
-        room::take(&self.coming, length as u64, "manifests").await
+    async fn receiving(&self, length: usize) -> Result<OwnedSemaphorePermit, RegistryError> {
+        permits::acquire(&self.receiving, length as u64, "manifests").await
     }
 
     /// Reserves memory to process a fully received manifest.
-    pub(super) async fn at_work(
+    pub(super) async fn processing(
         &self,
         body: &Bytes,
     ) -> Result<OwnedSemaphorePermit, RegistryError> {
-        room::take(&self.at_work, body.len() as u64, "manifests").await
+        permits::acquire(&self.processing, body.len() as u64, "manifests").await
     }
 }
 
@@ -181,7 +181,7 @@ impl ManifestRoom {
 pub(super) async fn read_manifest(
     payload: &mut Payload,
     length: Option<u64>,
-    room: &ManifestRoom,
+    budget: &ManifestBudget,
 ) -> Result<(Bytes, Option<OwnedSemaphorePermit>), RegistryError> {
     // Without a declared length, assume the maximum.
     let length = length.map_or(Ok(MANIFEST_BYTES_MAX), usize::try_from);
@@ -189,17 +189,17 @@ pub(super) async fn read_manifest(
     // Reject a body that is declared too large without reading it.
     let length = length.ok_or(RegistryError::ManifestTooLarge)?;
     let read = async {
-        let (mut body, mut taken) = (BytesMut::new(), None);
+        let (mut body, mut permit) = (BytesMut::new(), None);
         while let Some(data) = payload.next().await {
             body.extend_from_slice(&data.map_err(|_| RegistryError::ManifestBroken)?);
             if body.len() > MANIFEST_BYTES_MAX {
                 return Err(RegistryError::ManifestTooLarge);
             }
-            if body.len() > MANIFEST_BYTES_FREE && taken.is_none() {
-                taken = Some(room.coming(length).await?);
+            if body.len() > MANIFEST_BYTES_FREE && permit.is_none() {
+                permit = Some(budget.receiving(length).await?);
             }
         }
-        Ok((body.freeze(), taken))
+        Ok((body.freeze(), permit))
     };
     timeout(MANIFEST_BODY_TIME, read)
         .await

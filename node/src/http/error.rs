@@ -236,7 +236,7 @@ mod tests {
     }
 
     #[test]
-    fn every_answer_has_its_status_and_names_its_thing() {
+    fn errors_have_the_right_status_and_name_their_subject() {
         for (error, expected, named) in [
             (RegistryError::BlobUnknown(digest()), 404, "sha256:e3b0"),
             (RegistryError::ManifestUnknown("v1".to_owned()), 404, "v1"),
@@ -266,7 +266,7 @@ mod tests {
     }
 
     #[test]
-    fn what_may_be_tried_again_says_when() {
+    fn retryable_errors_set_retry_after() {
         for error in [
             RegistryError::TooMany("uploads"),
             RegistryError::Crowded("secret".into()),
@@ -277,7 +277,7 @@ mod tests {
     }
 
     #[test]
-    fn trouble_of_the_store_is_never_an_absence() {
+    fn store_errors_never_map_to_not_found() {
         use roadstead_storage::Error as E;
         let (subject, key) = (|| "read x".to_owned(), "x".to_owned());
         let source = || "secret".into();
@@ -318,8 +318,8 @@ mod tests {
             let error = RegistryError::store(error);
             assert_eq!(error.status_code().as_u16(), expected, "{kind}");
             assert!(!error.to_string().contains("secret"), "{kind}");
-            let is_told = error.error_response().headers().contains_key(RETRY_AFTER);
-            assert_eq!(is_told, expected == 503, "{kind}");
+            let has_retry_after = error.error_response().headers().contains_key(RETRY_AFTER);
+            assert_eq!(has_retry_after, expected == 503, "{kind}");
         }
     }
 }

@@ -15,7 +15,7 @@ pub const REFERRERS_PER_READ: usize = 16;
 
 /// Maximum number of referrers that one request scans when filtering by artifact type. A `Link`
 /// header lets the client continue.
-pub const REFERRERS_LOOKED_AT_MAX: usize = 10_000;
+pub const REFERRERS_SCANNED_MAX: usize = 10_000;
 
 /// Maximum size of a page of referrers, in bytes, because annotations can be large.
 pub const REFERRERS_BYTES_MAX: usize = 4 * 1024 * 1024;
@@ -63,9 +63,9 @@ pub const TINY_FRAMES_MAX: usize = 4_096;
 
 /// Time that a client can go without reading any of a response before its connection is closed, as
 /// in nginx.
-pub const ANSWER_IDLE: Duration = Duration::from_secs(60);
+pub const RESPONSE_IDLE: Duration = Duration::from_secs(60);
 
-/// The equivalent of `ANSWER_IDLE` for a blob over HTTP/1. nginx reads 1 GiB ahead, then reads
+/// The equivalent of `RESPONSE_IDLE` for a blob over HTTP/1. nginx reads 1 GiB ahead, then reads
 /// nothing until its own client has consumed that. No test reaches it: only the shorter timeout is
 /// tested.
 pub const BLOB_IDLE: Duration = Duration::from_secs(60 * 60);
@@ -80,15 +80,15 @@ pub const MANIFEST_BYTES_FREE: usize = 32 * 1024;
 /// Maximum total size of the manifests that a node processes concurrently. Each is held in memory
 /// several times on its way through the Raft log. A second budget of the same size covers manifests
 /// being received, by their declared length. A request that does not fit waits, then gets 429.
-pub const MANIFEST_BYTES_AT_WORK: usize = 32 * 1024 * 1024;
+pub const MANIFEST_BYTES_IN_FLIGHT: usize = 32 * 1024 * 1024;
 
 /// Size of the pieces in which a large in-memory response, such as a manifest, is sent.
-pub const ANSWER_PIECE_BYTES: usize = 32 * 1024;
+pub const RESPONSE_PIECE_BYTES: usize = 32 * 1024;
 
 /// Maximum total size of the large in-memory responses that clients have not read yet, per node,
 /// however many clients are slow. A manifest pull that does not fit waits as long as a push does,
 /// then gets 429.
-pub const ANSWER_BYTES_AT_WORK: usize = 64 * 1024 * 1024;
+pub const RESPONSE_BYTES_IN_FLIGHT: usize = 64 * 1024 * 1024;
 
 /// Timeout for receiving a whole manifest body, which is at most 4 MiB.
 pub const MANIFEST_BODY_TIME: Duration = Duration::from_secs(120);
@@ -117,7 +117,7 @@ pub const CONNECTION_IDLE_MS: u64 = 680_000;
 
 /// Time that an idle HTTP/2 connection stays open during shutdown, so that the rest of the last
 /// response can be delivered.
-pub const LAST_ANSWER_TIME: Duration = Duration::from_secs(5);
+pub const LAST_RESPONSE_TIME: Duration = Duration::from_secs(5);
 
 /// Time that a closing connection can linger, so that a client that was refused while sending its
 /// body sees the response.
@@ -148,13 +148,13 @@ pub const FILE_READ_BYTES: usize = 128 * 1024;
 pub const STREAMS_PER_CONNECTION_MAX: usize = 1_024;
 
 /// Maximum number of concurrent HTTP/2 requests per node, the same as over HTTP/1. Beyond that,
-/// connections with more than `STREAMS_MODEST` requests are closed. No test reaches it: it is
+/// connections with more than `STREAMS_GUARANTEED` requests are closed. No test reaches it: it is
 /// tested with a lower limit.
 pub const STREAMS_MAX: usize = CONNECTIONS_MAX;
 
 /// Number of concurrent requests that an HTTP/2 connection is allowed regardless of other
 /// connections.
-pub const STREAMS_MODEST: usize = 64;
+pub const STREAMS_GUARANTEED: usize = 64;
 
 /// Time that `/readyz` waits for the cluster. A load balancer must learn that there is no quorum
 /// before its own timeout expires.

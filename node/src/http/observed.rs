@@ -36,7 +36,7 @@ pub(super) struct Finished {
 impl Finished {
     /// Starts a background check of a blob whose response failed midway. If the blob is damaged,
     /// the next push repairs it.
-    fn look_at_blob(&self) {
+    fn check_blob(&self) {
         let path = percent_decoded(self.request.path()).unwrap_or_default();
         let endpoint = Endpoint::parse(&path, self.shared.locations.prefix());
         let Ok(Endpoint::Blob(_, digest)) = endpoint else {
@@ -44,13 +44,13 @@ impl Finished {
         };
         // Run one check at a time, because it reads the whole blob. If this one is skipped, the
         // next failed read tries again.
-        let Ok(place) = Arc::clone(&self.shared.look_place).try_acquire_owned() else {
+        let Ok(permit) = Arc::clone(&self.shared.blob_check_permit).try_acquire_owned() else {
             return;
         };
         let registry = self.shared.registry.clone();
         actix_rt::spawn(async move {
-            let _place = place;
-            if let Err(error) = registry.look_at_stored(&digest, Duration::MAX).await {
+            let _permit = permit;
+            if let Err(error) = registry.check_stored(&digest, Duration::MAX).await {
                 tracing::warn!(%digest, %error, "cannot check whether the blob is damaged");
             }
         });
@@ -84,17 +84,17 @@ impl MessageBody for Observed {
     ) -> Poll<Option<Result<Bytes, Self::Error>>> {
         if let Some(stream) = &mut self.stream {
             // Being polled again means that the previous piece has been sent.
-            stream.take();
+            stream.mark_read();
         }
         let polled = Pin::new(&mut self.body).poll_next(context);
         match &polled {
             Poll::Ready(Some(Ok(data))) => {
                 self.bytes += data.len() as u64;
                 if let Some(stream) = &mut self.stream {
-                    stream.give();
+                    stream.mark_waiting();
                 }
             }
-            Poll::Ready(Some(Err(_broken))) => self.finished.look_at_blob(),
+            Poll::Ready(Some(Err(_broken))) => self.finished.check_blob(),
             _ => {}
         }
         polled

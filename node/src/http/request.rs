@@ -127,7 +127,7 @@ pub(super) async fn serve(
     }
     let in_flight = shared.metrics.request_started(handler);
     let trace = trace::start(&request, handler, &id);
-    let answered = async {
+    let handled = async {
         let (endpoint, error) = match endpoint {
             Ok(endpoint) => match route(
                 &shared,
@@ -160,8 +160,8 @@ pub(super) async fn serve(
         }
         refuse(&shared, endpoint.as_ref(), &error)
     };
-    let answered = answered.instrument(span).await;
-    let mut response = in_pieces(answered, &shared.answer_room)
+    let handled = handled.instrument(span).await;
+    let mut response = in_pieces(handled, &shared.response_budget)
         .unwrap_or_else(|error| refuse(&shared, None, &error));
     if shared.is_draining() || request.version() == Version::HTTP_10 {
         // Behind a TCP load balancer, a client moves to another node only by reconnecting.
@@ -463,7 +463,7 @@ mod tests {
     }
 
     #[test]
-    fn request_ids_can_stand_in_a_log() {
+    fn request_ids_are_safe_to_log() {
         let id_of = |text: &'static str| {
             let mut headers = HeaderMap::new();
             headers.insert(REQUEST_ID, HeaderValue::from_static(text));

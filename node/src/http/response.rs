@@ -12,7 +12,7 @@ use futures::stream::BoxStream;
 use roadstead_storage::Error as StorageError;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-use super::limits::ANSWER_PIECE_BYTES;
+use super::limits::RESPONSE_PIECE_BYTES;
 use crate::error::RegistryError;
 
 /// The digest of the returned content (end-2, end-3).
@@ -40,7 +40,7 @@ pub(super) const IMMUTABLE: &str = "max-age=31536000, immutable";
 pub(super) const NO_CACHE: &str = "no-cache";
 
 /// The warning for a tag that was read without quorum (section "Warnings" of the specification).
-pub(super) const MAY_BE_OLD: (HeaderName, HeaderValue) = (
+pub(super) const STALE_WARNING: (HeaderName, HeaderValue) = (
     WARNING,
     HeaderValue::from_static("299 - \"no quorum: the tag may be stale\""),
 );
@@ -74,22 +74,22 @@ pub(super) struct StreamedBlob {
     length: u64,
     left: u64,
     chunks: BoxStream<'static, Result<Bytes, StorageError>>,
-    _place: Option<OwnedSemaphorePermit>,
+    _permit: Option<OwnedSemaphorePermit>,
 }
 
 impl StreamedBlob {
-    /// Creates a body that holds `place` until the client has received the last chunk or
+    /// Creates a body that holds `permit` until the client has received the last chunk or
     /// disconnected.
     pub(super) fn new(
         length: u64,
         chunks: BoxStream<'static, Result<Bytes, StorageError>>,
-        place: Option<OwnedSemaphorePermit>,
+        permit: Option<OwnedSemaphorePermit>,
     ) -> Self {
         Self {
             length,
             left: length,
             chunks,
-            _place: place,
+            _permit: permit,
         }
     }
 
@@ -141,16 +141,16 @@ impl MessageBody for StreamedBlob {
 pub(super) struct LargeBody {
     length: u64,
     rest: Bytes,
-    _room: OwnedSemaphorePermit,
+    _permit: OwnedSemaphorePermit,
 }
 
 impl LargeBody {
-    /// Creates a body. `room` must hold one permit for each byte of `body`.
-    pub(super) fn new(body: Bytes, room: OwnedSemaphorePermit) -> Self {
+    /// Creates a body. `permits` must hold one permit for each byte of `body`.
+    pub(super) fn new(body: Bytes, permits: OwnedSemaphorePermit) -> Self {
         Self {
             length: body.len() as u64,
             rest: body,
-            _room: room,
+            _permit: permits,
         }
     }
 }
@@ -166,7 +166,7 @@ impl MessageBody for LargeBody {
         mut self: Pin<&mut Self>,
         _context: &mut Context<'_>,
     ) -> Poll<Option<Result<Bytes, Self::Error>>> {
-        let length = self.rest.len().min(ANSWER_PIECE_BYTES);
+        let length = self.rest.len().min(RESPONSE_PIECE_BYTES);
         let piece = self.rest.split_to(length);
         Poll::Ready((!piece.is_empty()).then_some(Ok(piece)))
     }
@@ -176,9 +176,9 @@ impl MessageBody for LargeBody {
 /// exhausted.
 pub(super) fn in_pieces(
     response: HttpResponse,
-    room: &Arc<Semaphore>,
+    permits: &Arc<Semaphore>,
 ) -> Result<HttpResponse, RegistryError> {
-    if !matches!(response.body().size(), BodySize::Sized(size) if size > ANSWER_PIECE_BYTES as u64)
+    if !matches!(response.body().size(), BodySize::Sized(size) if size > RESPONSE_PIECE_BYTES as u64)
     {
         return Ok(response);
     }
@@ -186,9 +186,9 @@ pub(super) fn in_pieces(
     let body = match body.try_into_bytes() {
         Ok(bytes) => {
             let length = u32::try_from(bytes.len()).unwrap_or(u32::MAX);
-            let room = Arc::clone(room).try_acquire_many_owned(length);
-            let room = room.map_err(|_full| RegistryError::TooMany("large answers"))?;
-            BoxBody::new(LargeBody::new(bytes, room))
+            let permits = Arc::clone(permits).try_acquire_many_owned(length);
+            let permits = permits.map_err(|_full| RegistryError::TooMany("large answers"))?;
+            BoxBody::new(LargeBody::new(bytes, permits))
         }
         // The body is already streamed, or is only a length.
         Err(body) => body,
@@ -232,7 +232,7 @@ mod tests {
     }
 
     #[test]
-    fn bodies_keep_the_length_that_was_promised() {
+    fn streamed_body_fails_on_a_length_mismatch() {
         let polled = |length, chunks: &[&'static [u8]]| {
             let chunks: Vec<_> = chunks
                 .iter()
@@ -253,7 +253,7 @@ mod tests {
         let is_whole = |found: &[Result<Bytes, String>]| found.iter().all(Result::is_ok);
         assert!(is_whole(&polled(0, &[])));
         assert!(is_whole(&polled(5, &[b"abc", b"", b"de"])));
-        for (length, chunks, words) in [
+        for (length, chunks, expected) in [
             (6, &[b"abc".as_slice(), b"de"][..], "1 of 6 bytes"),
             (4, &[b"abc", b"de"], "longer than 4 bytes"),
             (1, &[], "1 of 1 bytes"),
@@ -261,22 +261,22 @@ mod tests {
             let found = polled(length, chunks);
             let last = found.last().expect("an error");
             let error = last.as_ref().expect_err("it is not whole");
-            assert!(error.contains(words), "{error}");
+            assert!(error.contains(expected), "{error}");
         }
     }
 
     #[test]
-    fn large_answers_go_out_in_pieces_where_there_is_room() {
-        const LARGE: usize = ANSWER_PIECE_BYTES + 1;
-        let room = &Arc::new(Semaphore::new(LARGE));
-        let answer = |length| in_pieces(HttpResponse::Ok().body(vec![b'x'; length]), room);
-        let _small = answer(ANSWER_PIECE_BYTES).expect("it needs no room");
-        assert_eq!(room.available_permits(), LARGE);
-        let large = answer(LARGE).expect("there is room");
+    fn large_responses_are_limited_by_the_memory_budget() {
+        const LARGE: usize = RESPONSE_PIECE_BYTES + 1;
+        let permits = &Arc::new(Semaphore::new(LARGE));
+        let respond = |length| in_pieces(HttpResponse::Ok().body(vec![b'x'; length]), permits);
+        let _small = respond(RESPONSE_PIECE_BYTES).expect("it needs no room");
+        assert_eq!(permits.available_permits(), LARGE);
+        let large = respond(LARGE).expect("there is room");
         assert_eq!(large.body().size(), BodySize::Sized(LARGE as u64));
-        assert!(matches!(answer(LARGE), Err(RegistryError::TooMany(_))));
+        assert!(matches!(respond(LARGE), Err(RegistryError::TooMany(_))));
         drop(large);
-        assert_eq!(room.available_permits(), LARGE);
+        assert_eq!(permits.available_permits(), LARGE);
     }
 
     #[test]

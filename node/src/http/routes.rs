@@ -222,7 +222,7 @@ mod tests {
     }
 
     #[test]
-    fn a_prefix_is_taken_off() {
+    fn strips_the_path_prefix() {
         assert_eq!(
             Endpoint::parse("/x/y/v2/", "/x/y/").unwrap(),
             Endpoint::Base
@@ -235,7 +235,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_endpoint_is_refused() {
+    fn rejects_invalid_paths() {
         for path in [
             "",
             "/v1/",

@@ -26,12 +26,12 @@ use crate::runtime::limits::Capacity;
 
 /// The listener that serves requests until the node has found its cluster.
 #[derive(Debug)]
-pub struct Anteroom {
+pub struct StartupListener {
     server: Server,
-    turning_away: Option<JoinHandle<()>>,
+    rejector: Option<JoinHandle<()>>,
 }
 
-impl Anteroom {
+impl StartupListener {
     /// Serves HTTP on the `http` sockets, and closes every connection to `administration`. Must be
     /// called inside an actix system.
     ///
@@ -56,7 +56,7 @@ impl Anteroom {
         capacity: Capacity,
     ) -> io::Result<Self> {
         let routes: Routes = Arc::new(|app| {
-            app.default_service(web::to(answer));
+            app.default_service(web::to(respond));
         });
         let mut server = actix_server::Server::build()
             .workers(1)
@@ -67,28 +67,28 @@ impl Anteroom {
             // HTTP/1 only, so that every response closes its connection.
             server = accept::listen(server, listener?, false, Arc::clone(&routes))?;
         }
-        let turned_away = administration.map(|bound| {
-            let listener = bound.another()?;
+        let admin_listener = administration.map(|bound| {
+            let listener = bound.clone_listener()?;
             listener.set_nonblocking(true)?;
             TcpListener::from_std(listener)
         });
-        let turned_away = turned_away.transpose()?;
+        let admin_listener = admin_listener.transpose()?;
         Ok(Self {
             server: Server::run(server.run()),
-            turning_away: turned_away.map(|listener| actix_rt::spawn(turn_away(listener))),
+            rejector: admin_listener.map(|listener| actix_rt::spawn(reject_connections(listener))),
         })
     }
 
     /// Stops serving, and leaves the sockets open for the servers that follow.
     pub async fn stop(self) {
-        if let Some(turning_away) = self.turning_away {
-            turning_away.abort();
+        if let Some(rejector) = self.rejector {
+            rejector.abort();
         }
         self.server.stop(true).await;
     }
 }
 
-async fn turn_away(listener: TcpListener) {
+async fn reject_connections(listener: TcpListener) {
     loop {
         if listener.accept().await.is_err() {
             // The process has too many open files. Wait for some to be closed.
@@ -97,7 +97,7 @@ async fn turn_away(listener: TcpListener) {
     }
 }
 
-async fn answer(request: HttpRequest) -> HttpResponse {
+async fn respond(request: HttpRequest) -> HttpResponse {
     let mut response = match request.path() {
         "/livez" => base::alive(),
         _ => RegistryError::Waiting.error_response(),
@@ -126,17 +126,17 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn no_processor_is_taken_while_the_system_gives_no_connection() {
+    async fn does_not_spin_when_accept_fails() {
         let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         listener.set_nonblocking(true).unwrap();
         // After the shutdown `accept` always fails, as it does when file descriptors are exhausted.
         let same = OwnedFd::from(listener.try_clone().unwrap());
         TcpStream::from(same).shutdown(Shutdown::Both).unwrap();
         let listener = TcpListener::from_std(listener).unwrap();
-        let worked = || Duration::try_from(clock_gettime(ClockId::ThreadCPUTime)).unwrap();
-        let (before, time) = (worked(), ACCEPT_PAUSE * 4);
-        let ended = timeout(time, turn_away(listener)).await;
+        let cpu_time = || Duration::try_from(clock_gettime(ClockId::ThreadCPUTime)).unwrap();
+        let (before, time) = (cpu_time(), ACCEPT_PAUSE * 4);
+        let ended = timeout(time, reject_connections(listener)).await;
         assert!(ended.is_err(), "some are turned away later");
-        assert!(worked() - before < time / 2, "it asks again and again");
+        assert!(cpu_time() - before < time / 2, "it asks again and again");
     }
 }

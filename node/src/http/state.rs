@@ -7,10 +7,10 @@ use actix_web::http::header::{HeaderName, HeaderValue};
 use roadstead_cluster::Metadata;
 use tokio::sync::Semaphore;
 
-use super::body::{ManifestRoom, Pump};
+use super::body::{ManifestBudget, Pump};
 use super::events::EventSource;
 use super::guard::Guard;
-use super::limits::{ANSWER_BYTES_AT_WORK, STREAMS_MAX};
+use super::limits::{RESPONSE_BYTES_IN_FLIGHT, STREAMS_MAX};
 use super::v2::location::Locations;
 use super::web::Web;
 use crate::browse::Browser;
@@ -35,16 +35,16 @@ pub struct Shared {
     pub(super) puller: Puller,
     pub(super) metrics: Arc<Metrics>,
     pub(super) locations: Locations,
-    pub(super) manifest_room: ManifestRoom,
+    pub(super) manifest_budget: ManifestBudget,
     pub(super) pump: Pump,
     // Memory budget, in bytes, for large responses that clients have not read yet.
-    pub(super) answer_room: Arc<Semaphore>,
+    pub(super) response_budget: Arc<Semaphore>,
     // The single permit for checking a blob whose response failed midway.
-    pub(super) look_place: Arc<Semaphore>,
+    pub(super) blob_check_permit: Arc<Semaphore>,
     // Permits for HTTP/2 requests.
     pub(super) streams: Arc<Semaphore>,
     // Permits for blobs that are streamed in chunks.
-    pub(super) chunk_places: Arc<Semaphore>,
+    pub(super) streaming_permits: Arc<Semaphore>,
     pub(super) access_log: AccessLog,
     /// Headers added to every response (`http.headers`).
     pub(super) headers: Vec<(HeaderName, HeaderValue)>,
@@ -84,11 +84,11 @@ impl Shared {
             guard: Guard::default(),
             metrics,
             locations: Locations::new(http),
-            manifest_room: ManifestRoom::new(),
-            answer_room: Arc::new(Semaphore::new(ANSWER_BYTES_AT_WORK)),
-            look_place: Arc::new(Semaphore::new(1)),
+            manifest_budget: ManifestBudget::new(),
+            response_budget: Arc::new(Semaphore::new(RESPONSE_BYTES_IN_FLIGHT)),
+            blob_check_permit: Arc::new(Semaphore::new(1)),
             streams: Arc::new(Semaphore::new(STREAMS_MAX)),
-            chunk_places: Arc::new(Semaphore::new(capacity.in_chunks)),
+            streaming_permits: Arc::new(Semaphore::new(capacity.in_chunks)),
             access_log,
             headers: pairs.collect(),
             capacity,

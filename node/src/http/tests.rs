@@ -33,12 +33,12 @@ use crate::server::bootstrap;
 use crate::telemetry::{AccessLog, Metrics};
 use crate::testing::LONG;
 
-mod elsewhere;
+mod failures;
 mod full;
+mod redirecting_store;
 mod redirects;
-mod troubles;
 
-use elsewhere::Elsewhere;
+use redirecting_store::RedirectingStore;
 
 /// Concurrency limits of the test server.
 const UPLOADS: usize = 16;
@@ -51,7 +51,7 @@ const STREAMED: (&str, &str) = ("REGISTRY_STORAGE_REDIRECT_DISABLE", "true");
 type Variables = [(&'static str, &'static str)];
 
 /// A test server and its dependencies.
-struct Site {
+struct TestServer {
     address: String,
     tools: Tools,
     store: Faulty,
@@ -59,24 +59,24 @@ struct Site {
 }
 
 /// Runs `test` against a server whose store supports redirects and fails according to `plan`.
-fn serve(plan: Plan, variables: &Variables, test: impl AsyncFnOnce(&Site)) {
+fn serve(plan: Plan, variables: &Variables, test: impl AsyncFnOnce(&TestServer)) {
     let runtime = Runtime::new().expect("threads can be had");
-    let folder = tempfile::tempdir().expect("a temporary folder");
+    let directory = tempfile::tempdir().expect("a temporary folder");
     System::new().block_on(async {
-        let store = Faulty::new(Arc::new(Elsewhere::default()), plan);
-        let metadata = open(&runtime, &folder, store.clone()).await;
-        let site = Site::start(metadata, store, variables, &runtime);
-        test(&site).await;
-        let Site { server, tools, .. } = site;
+        let store = Faulty::new(Arc::new(RedirectingStore::default()), plan);
+        let metadata = open(&runtime, &directory, store.clone()).await;
+        let fixture = TestServer::start(metadata, store, variables, &runtime);
+        test(&fixture).await;
+        let TestServer { server, tools, .. } = fixture;
         server.stop(false).await;
         tools.metadata.shutdown().await.expect("it ends in order");
     });
     runtime.shutdown_background();
 }
 
-async fn open(runtime: &Runtime, folder: &tempfile::TempDir, store: Faulty) -> Metadata {
+async fn open(runtime: &Runtime, directory: &tempfile::TempDir, store: Faulty) -> Metadata {
     let options = Options {
-        datadir: folder.path().to_owned(),
+        datadir: directory.path().to_owned(),
         proposal_timeout: Duration::from_secs(10),
         snapshot_after_entries: 10_000,
         keep_entries: 1_000,
@@ -85,7 +85,7 @@ async fn open(runtime: &Runtime, folder: &tempfile::TempDir, store: Faulty) -> M
     };
     let opening = async move {
         let metadata = Metadata::open(&options).await.expect("the metadata open");
-        let taken = bootstrap::take_part(&metadata, &store).await;
+        let taken = bootstrap::join_or_bootstrap(&metadata, &store).await;
         taken.expect("the node founds its cluster");
         metadata
     };
@@ -96,7 +96,7 @@ fn repository() -> RepositoryName {
     "a/b".parse().expect("a name")
 }
 
-impl Site {
+impl TestServer {
     fn start(metadata: Metadata, store: Faulty, variables: &Variables, runtime: &Runtime) -> Self {
         let usual = [
             ("REGISTRY_STORAGE", "s3"),
@@ -181,8 +181,8 @@ impl Site {
     }
 
     /// Sends one request on a new connection and returns the response, which may be truncated.
-    async fn ask(&self, method: &str, path: &str, headers: &[&str]) -> Answer {
-        Answer::of(&self.bytes(method, path, headers).await)
+    async fn request(&self, method: &str, path: &str, headers: &[&str]) -> Response {
+        Response::of(&self.bytes(method, path, headers).await)
     }
 
     /// Sends one request and returns all bytes received until the server closes the connection.
@@ -190,29 +190,34 @@ impl Site {
         let mut lines = vec![format!("{method} {path} HTTP/1.1"), "Host: r".to_owned()];
         lines.extend(headers.iter().map(|line| (*line).to_owned()));
         let request = lines.join("\r\n") + "\r\n\r\n";
-        let asked = async {
+        let exchange = async {
             let mut stream = TcpStream::connect(&self.address).await?;
             stream.write_all(request.as_bytes()).await?;
             let mut bytes = Vec::new();
             stream.read_to_end(&mut bytes).await.map(|_| bytes)
         };
-        let bytes = timeout(LONG, asked).await.expect("the connection ends");
+        let bytes = timeout(LONG, exchange).await.expect("the connection ends");
         bytes.expect("it can be read")
     }
 
-    async fn blob(&self, method: &str, digest: &Digest, headers: &[&str]) -> Answer {
+    async fn blob(&self, method: &str, digest: &Digest, headers: &[&str]) -> Response {
         let path = format!("/v2/a/b/blobs/{digest}");
         let close = ["Connection: close"];
         let headers = [&close[..], headers].concat();
-        self.ask(method, &path, &headers).await
+        self.request(method, &path, &headers).await
     }
 
     /// Polls `path` until it responds with `status`.
-    async fn becomes(&self, path: &str, status: u16) {
+    async fn wait_for_status(&self, path: &str, status: u16) {
         let waiting = async {
-            let mut look = interval(Duration::from_millis(20));
-            while self.ask("GET", path, &["Connection: close"]).await.status != status {
-                look.tick().await;
+            let mut ticker = interval(Duration::from_millis(20));
+            while self
+                .request("GET", path, &["Connection: close"])
+                .await
+                .status
+                != status
+            {
+                ticker.tick().await;
             }
         };
         let waited = timeout(LONG, waiting).await;
@@ -222,13 +227,13 @@ impl Site {
 
 /// A response, whose body may be shorter than its declared length.
 #[derive(Debug)]
-struct Answer {
+struct Response {
     status: u16,
     head: String,
     body: Vec<u8>,
 }
 
-impl Answer {
+impl Response {
     fn of(bytes: &[u8]) -> Self {
         let end = bytes.windows(4).position(|window| window == b"\r\n\r\n");
         let (head, body) = bytes.split_at(end.expect("a whole head") + 4);

@@ -24,7 +24,7 @@ use roadstead_proto::{Reference, RepositoryName};
 
 use self::layout::Layout;
 use self::visit::Visit;
-use super::web::{Failure, Web};
+use super::web::{Web, WebError};
 use super::{Shared, guard, session};
 use crate::auth::Requirement;
 use crate::config::Action;
@@ -92,7 +92,7 @@ pub(super) async fn serve(
     Ok(response)
 }
 
-async fn dispatch(visit: &Visit<'_>) -> Result<HttpResponse, Failure> {
+async fn dispatch(visit: &Visit<'_>) -> Result<HttpResponse, WebError> {
     match visit.path.split_once('/').unwrap_or((visit.path, "")) {
         ("login", page) => Box::pin(sign_in::serve(visit, page)).await,
         ("logout", "") if visit.is_post() => sign_in::sign_out(visit).await,
@@ -101,9 +101,9 @@ async fn dispatch(visit: &Visit<'_>) -> Result<HttpResponse, Failure> {
         ("delete", target) => match parse_target(target)? {
             (name, None) => delete::repository(visit, name).await,
             (name, Some(tag @ Reference::Tag(_))) => delete::tag(visit, &name, &tag).await,
-            (_, Some(Reference::Digest(_))) => Err(Failure::NotFound),
+            (_, Some(Reference::Digest(_))) => Err(WebError::NotFound),
         },
-        _ if visit.is_post() => Err(Failure::NotFound),
+        _ if visit.is_post() => Err(WebError::NotFound),
         ("", "") => lists::repositories(visit).await,
         ("search", "") => lists::search(visit).await,
         ("r", target) => match parse_target(target)? {
@@ -113,12 +113,12 @@ async fn dispatch(visit: &Visit<'_>) -> Result<HttpResponse, Failure> {
                 if visit.offers_sign_in()
                     && !visit.principal()?.may(Action::Pull, name.as_str()) =>
             {
-                Err(Failure::SignIn)
+                Err(WebError::SignIn)
             }
             (name, None) => lists::tags(visit, &name).await,
             (name, Some(reference)) => artifact::show(visit, &name, &reference).await,
         },
-        _ => Err(Failure::NotFound),
+        _ => Err(WebError::NotFound),
     }
 }
 
@@ -133,7 +133,7 @@ fn parse_target(target: &str) -> Result<(RepositoryName, Option<Reference>), Reg
     })
 }
 
-fn render(page: &impl Template) -> Result<HttpResponse, Failure> {
+fn render(page: &impl Template) -> Result<HttpResponse, WebError> {
     let html = page
         .render()
         .map_err(|error| RegistryError::internal(error.to_string()))?;
@@ -154,7 +154,7 @@ struct ErrorPage {
     message: String,
 }
 
-fn error_page(visit: &Visit<'_>, failure: Failure) -> HttpResponse {
+fn error_page(visit: &Visit<'_>, failure: WebError) -> HttpResponse {
     let Visit {
         shared, request, ..
     } = *visit;
@@ -162,23 +162,23 @@ fn error_page(visit: &Visit<'_>, failure: Failure) -> HttpResponse {
     let mut message = format::sentence(&failure.to_string());
     // The registry API's responses log the failure and set headers such as `Retry-After`.
     let mut response = match failure {
-        Failure::SignIn if session::can_sign_in(shared) => {
+        WebError::SignIn if session::can_sign_in(shared) => {
             let login = session::login_url(shared, request);
             return HttpResponse::SeeOther()
                 .insert_header((header::LOCATION, login))
                 .finish();
         }
-        Failure::SignIn => {
+        WebError::SignIn => {
             message += " This registry has no sign-in method for browsers.";
             HttpResponse::new(status)
         }
-        Failure::Registry(RegistryError::NameUnknown(name)) => {
+        WebError::Registry(RegistryError::NameUnknown(name)) => {
             message =
                 format!("The repository {name} does not exist, or you do not have access to it.");
             HttpResponse::new(status)
         }
-        Failure::Registry(error) => error.error_response(),
-        Failure::Auth(error) => guard::respond(shared, request, &Requirement::Login, error)
+        WebError::Registry(error) => error.error_response(),
+        WebError::Auth(error) => guard::respond(shared, request, &Requirement::Login, error)
             .unwrap_or_else(|error| error.error_response()),
         _ => HttpResponse::new(status),
     };

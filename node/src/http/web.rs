@@ -9,7 +9,7 @@ use actix_web::HttpRequest;
 use roadstead_cluster::Metadata;
 use tonic::service::Routes;
 
-pub(super) use self::failure::Failure;
+pub(super) use self::failure::WebError;
 use super::Shared;
 use super::request::Query;
 use crate::browse::{Browser, Parameters, present};

@@ -24,11 +24,11 @@ pub(crate) async fn schedule(
     metadata: &Metadata,
     store: &dyn BlobStore,
 ) -> Result<(), Error> {
-    let look = |view: &dyn View| {
+    let query = |view: &dyn View| {
         let is_empty = read::repositories(view, None, 1)?.items.is_empty();
         Ok((state(view)?.phase(), is_empty, read::feature_level(view)?))
     };
-    let (phase, is_empty, level) = metadata.read(look).await?;
+    let (phase, is_empty, level) = metadata.read(query).await?;
     let is_due = match mode {
         ImportMode::Manual => return Ok(()),
         ImportMode::Unset => false,

@@ -14,15 +14,17 @@ use std::thread;
 use rustix::fs::statvfs;
 use tokio::sync::Notify;
 
-use super::limits::SPACE_LOOK;
+use super::limits::SPACE_CHECK_INTERVAL;
 use crate::config::Reserve;
-pub use crate::error::Room;
+pub use crate::error::FreeSpace;
 use crate::error::{FREE_SPACE_HINT, RegistryError};
+
+pub use crate::compat::renamed::disk_space::{CopyRoom, Room};
 
 /// A directory whose file system is monitored.
 pub(crate) struct Disk {
     /// The path of the directory.
-    pub(crate) folder: PathBuf,
+    pub(crate) directory: PathBuf,
     /// Whether blobs are stored on it.
     pub(crate) has_blobs: bool,
     /// Returns the bytes that its writer may need temporarily, in addition to the reserve.
@@ -33,31 +35,31 @@ pub(crate) struct Disk {
 /// dropped. A monitor without directories always reports enough space.
 #[derive(Clone, Debug, Default)]
 pub struct Space {
-    seen: Arc<Seen>,
+    usage: Arc<Usage>,
     // The polling thread exits when all clones of this sender are dropped.
-    _looking: Option<mpsc::SyncSender<()>>,
+    _poller: Option<mpsc::SyncSender<()>>,
 }
 
 #[derive(Debug, Default)]
-struct Seen {
-    // Whether any entry of `rooms` is below its reserve.
-    is_short: AtomicBool,
-    rooms: Mutex<Vec<Room>>,
-    // Notified whenever `rooms` is updated.
-    looked: Notify,
-    // Bytes of blobs that are being copied. It increases only while `rooms` is locked.
+struct Usage {
+    // Whether any entry of `filesystems` is below its reserve.
+    is_low: AtomicBool,
+    filesystems: Mutex<Vec<FreeSpace>>,
+    // Notified whenever `filesystems` is updated.
+    updated: Notify,
+    // Bytes of blobs that are being copied. It increases only while `filesystems` is locked.
     copying: AtomicU64,
 }
 
 /// A disk space reservation for copying blobs. Dropping it releases the space.
 #[derive(Debug)]
 #[must_use = "it lasts as long as the copy"]
-pub struct CopyRoom {
+pub struct CopyReservation {
     space: Space,
     bytes: u64,
 }
 
-impl CopyRoom {
+impl CopyReservation {
     /// Runs the copy, and aborts it if other writes use up the free space meanwhile.
     ///
     /// # Errors
@@ -68,31 +70,31 @@ impl CopyRoom {
     ) -> Result<T, RegistryError> {
         tokio::select! {
             copied = copying => copied,
-            error = self.is_taken(), if self.bytes > 0 => Err(error),
+            error = self.wait_until_exhausted(), if self.bytes > 0 => Err(error),
         }
     }
 
-    async fn is_taken(&self) -> RegistryError {
+    async fn wait_until_exhausted(&self) -> RegistryError {
         loop {
             // Subscribe before checking, so that no update is missed.
-            let looked = self.space.seen.looked.notified();
-            if let Err(error) = check_blobs(&self.space.seen.rooms(), 0) {
+            let updated = self.space.usage.updated.notified();
+            if let Err(error) = check_blobs(&self.space.usage.filesystems(), 0) {
                 return error;
             }
-            looked.await;
+            updated.await;
         }
     }
 }
 
-impl Drop for CopyRoom {
+impl Drop for CopyReservation {
     fn drop(&mut self) {
-        let copying = &self.space.seen.copying;
+        let copying = &self.space.usage.copying;
         copying.fetch_sub(self.bytes, Ordering::Relaxed);
     }
 }
 
-impl Room {
-    fn is_short(&self) -> bool {
+impl FreeSpace {
+    fn is_low(&self) -> bool {
         self.free < self.reserve
     }
 }
@@ -106,22 +108,24 @@ impl Space {
         if reserve == Reserve::Bytes(0) || disks.is_empty() {
             return Ok(Self::default());
         }
-        let seen = Arc::new(Seen::default());
-        seen.set(rooms(&disks, reserve, &[]));
+        let usage = Arc::new(Usage::default());
+        usage.set(filesystems(&disks, reserve, &[]));
         // Nothing is ever sent. Closing the channel stops the thread.
-        let (looking, ended) = mpsc::sync_channel::<()>(0);
-        let found = Arc::clone(&seen);
+        let (poller, ended) = mpsc::sync_channel::<()>(0);
+        let found = Arc::clone(&usage);
         thread::Builder::new()
             .name("space".to_owned())
             .spawn(move || {
-                while ended.recv_timeout(SPACE_LOOK) == Err(mpsc::RecvTimeoutError::Timeout) {
-                    let former = found.rooms().clone();
-                    found.set(rooms(&disks, reserve, &former));
+                while ended.recv_timeout(SPACE_CHECK_INTERVAL)
+                    == Err(mpsc::RecvTimeoutError::Timeout)
+                {
+                    let previous = found.filesystems().clone();
+                    found.set(filesystems(&disks, reserve, &previous));
                 }
             })?;
         Ok(Self {
-            seen,
-            _looking: Some(looking),
+            usage,
+            _poller: Some(poller),
         })
     }
 
@@ -130,11 +134,16 @@ impl Space {
     /// # Errors
     /// Returns [`RegistryError::Short`] with the state of the file system that is low on space.
     pub fn check(&self) -> Result<(), RegistryError> {
-        if !self.seen.is_short.load(Ordering::Relaxed) {
+        if !self.usage.is_low.load(Ordering::Relaxed) {
             return Ok(());
         }
-        match self.seen.rooms().iter().find(|room| room.is_short()) {
-            Some(room) => Err(RegistryError::Short(room.clone())),
+        match self
+            .usage
+            .filesystems()
+            .iter()
+            .find(|filesystem| filesystem.is_low())
+        {
+            Some(filesystem) => Err(RegistryError::Short(filesystem.clone())),
             None => Ok(()),
         }
     }
@@ -144,14 +153,14 @@ impl Space {
     ///
     /// # Errors
     /// See [`Self::check`].
-    pub fn set_aside(&self, bytes: u64) -> Result<CopyRoom, RegistryError> {
-        let (rooms, copying) = (self.seen.rooms(), &self.seen.copying);
+    pub fn set_aside(&self, bytes: u64) -> Result<CopyReservation, RegistryError> {
+        let (filesystems, copying) = (self.usage.filesystems(), &self.usage.copying);
         if bytes > 0 {
             let others = copying.load(Ordering::Relaxed);
-            check_blobs(&rooms, others.saturating_add(bytes))?;
+            check_blobs(&filesystems, others.saturating_add(bytes))?;
         }
         copying.fetch_add(bytes, Ordering::Relaxed);
-        Ok(CopyRoom {
+        Ok(CopyReservation {
             space: self.clone(),
             bytes,
         })
@@ -159,72 +168,77 @@ impl Space {
 
     /// Returns whether the disk of `folder` is below its reserve but still has at least `free_min`
     /// bytes free.
-    pub(crate) fn is_short_with(&self, folder: &Path, free_min: u64) -> bool {
-        let is_meant =
-            |room: &Room| room.is_short() && room.folder == folder && room.free >= free_min;
-        self.seen.rooms().iter().any(is_meant)
+    pub(crate) fn is_low_with(&self, directory: &Path, free_min: u64) -> bool {
+        let is_match = |filesystem: &FreeSpace| {
+            filesystem.is_low() && filesystem.directory == directory && filesystem.free >= free_min
+        };
+        self.usage.filesystems().iter().any(is_match)
     }
 }
 
-impl Seen {
-    fn rooms(&self) -> MutexGuard<'_, Vec<Room>> {
-        self.rooms.lock().unwrap_or_else(PoisonError::into_inner)
+impl Usage {
+    fn filesystems(&self) -> MutexGuard<'_, Vec<FreeSpace>> {
+        self.filesystems
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Stores new measurements, and logs when a shortage begins or ends.
-    fn set(&self, found: Vec<Room>) {
-        let mut rooms = self.rooms();
-        let short = found.iter().find(|room| room.is_short());
-        let was_short = self.is_short.swap(short.is_some(), Ordering::Relaxed);
-        match (short, was_short) {
-            (Some(room), false) => tracing::error!(
-                folder = %room.folder.display(),
-                "{room}; refusing pushes; {FREE_SPACE_HINT}, grow the filesystem or lower \
+    fn set(&self, found: Vec<FreeSpace>) {
+        let mut filesystems = self.filesystems();
+        let low = found.iter().find(|filesystem| filesystem.is_low());
+        let was_low = self.is_low.swap(low.is_some(), Ordering::Relaxed);
+        match (low, was_low) {
+            (Some(filesystem), false) => tracing::error!(
+                folder = %filesystem.directory.display(),
+                "{filesystem}; refusing pushes; {FREE_SPACE_HINT}, grow the filesystem or lower \
                  `storage.reserve`"
             ),
             (None, true) => tracing::info!("disk space recovered; accepting pushes"),
             (Some(_), true) | (None, false) => {}
         }
-        *rooms = found;
-        drop(rooms);
-        self.looked.notify_waiters();
+        *filesystems = found;
+        drop(filesystems);
+        self.updated.notify_waiters();
     }
 }
 
 /// Checks that there is space for `bytes` more bytes of blobs.
-fn check_blobs(rooms: &[Room], bytes: u64) -> Result<(), RegistryError> {
-    let is_too_small =
-        |room: &&Room| room.has_blobs && room.free < room.reserve.saturating_add(bytes);
-    match rooms.iter().find(is_too_small) {
-        Some(room) => Err(RegistryError::Short(room.clone())),
+fn check_blobs(filesystems: &[FreeSpace], bytes: u64) -> Result<(), RegistryError> {
+    let is_too_small = |filesystem: &&FreeSpace| {
+        filesystem.has_blobs && filesystem.free < filesystem.reserve.saturating_add(bytes)
+    };
+    match filesystems.iter().find(is_too_small) {
+        Some(filesystem) => Err(RegistryError::Short(filesystem.clone())),
         None => Ok(()),
     }
 }
 
-fn rooms(disks: &[Disk], reserve: Reserve, former: &[Room]) -> Vec<Room> {
-    let room = |disk: &Disk| {
-        let was_short = |room: &Room| room.folder == disk.folder && room.is_short();
-        room_of(disk, reserve, former.iter().any(was_short))
+fn filesystems(disks: &[Disk], reserve: Reserve, previous: &[FreeSpace]) -> Vec<FreeSpace> {
+    let filesystem = |disk: &Disk| {
+        let was_low =
+            |filesystem: &FreeSpace| filesystem.directory == disk.directory && filesystem.is_low();
+        measure(disk, reserve, previous.iter().any(was_low))
     };
-    disks.iter().filter_map(room).collect()
+    disks.iter().filter_map(filesystem).collect()
 }
 
 /// Measures one disk. Returns `None` if `statvfs` fails, which does not count as low space: a write
 /// will surface the actual error. A disk that was low must exceed the reserve by a margin, so that
 /// the state does not flap.
-fn room_of(disk: &Disk, reserve: Reserve, was_short: bool) -> Option<Room> {
-    let found = statvfs(&disk.folder).ok()?;
+fn measure(disk: &Disk, reserve: Reserve, was_low: bool) -> Option<FreeSpace> {
+    let found = statvfs(&disk.directory).ok()?;
     // Use the space available to this user, which excludes the blocks reserved for root.
     let free = found.f_bavail.saturating_mul(found.f_frsize);
     let reserve = reserve.of(found.f_blocks.saturating_mul(found.f_frsize));
     let reserve = reserve.saturating_add((disk.needed)());
-    let reserve = if was_short {
+    let reserve = if was_low {
         reserve.saturating_add(reserve / 16)
     } else {
         reserve
     };
-    Some(Room {
-        folder: disk.folder.clone(),
+    Some(FreeSpace {
+        directory: disk.directory.clone(),
         has_blobs: disk.has_blobs,
         free,
         reserve,
@@ -237,69 +251,77 @@ mod tests {
 
     use super::*;
 
-    fn disk(folder: &Path, needed: u64) -> Vec<Disk> {
+    fn disk(directory: &Path, needed: u64) -> Vec<Disk> {
         vec![Disk {
-            folder: folder.to_owned(),
+            directory: directory.to_owned(),
             has_blobs: true,
             needed: Box::new(move || needed),
         }]
     }
 
     #[test]
-    fn a_folder_with_less_than_the_reserve_is_short() {
-        let folder = tempfile::tempdir().unwrap();
+    fn reports_low_space_below_the_reserve() {
+        let directory = tempfile::tempdir().unwrap();
         for (reserve, needed) in [(u64::MAX, 0), (1, u64::MAX)] {
             let reserve = Reserve::Bytes(reserve);
-            let space = Space::watch(disk(folder.path(), needed), reserve).unwrap();
+            let space = Space::watch(disk(directory.path(), needed), reserve).unwrap();
             let error = space.check().unwrap_err().to_string();
             assert!(error.contains("low disk space"), "{error}");
-            assert!(space.is_short_with(folder.path(), 1));
-            assert!(!space.is_short_with(folder.path(), u64::MAX));
-            assert!(!space.is_short_with(Path::new("/another"), 1));
+            assert!(space.is_low_with(directory.path(), 1));
+            assert!(!space.is_low_with(directory.path(), u64::MAX));
+            assert!(!space.is_low_with(Path::new("/another"), 1));
             assert!(
-                !error.contains(&folder.path().display().to_string()),
+                !error.contains(&directory.path().display().to_string()),
                 "{error}"
             );
         }
         for reserve in [Reserve::Bytes(0), Reserve::Bytes(1), Reserve::Percent(0)] {
-            let space = Space::watch(disk(folder.path(), 0), reserve).unwrap();
+            let space = Space::watch(disk(directory.path(), 0), reserve).unwrap();
             space.check().unwrap();
         }
-        let space = Space::watch(disk(folder.path(), 0), Reserve::Bytes(1)).unwrap();
+        let space = Space::watch(disk(directory.path(), 0), Reserve::Bytes(1)).unwrap();
         drop(space.set_aside(1).unwrap());
         space.set_aside(u64::MAX).unwrap_err();
     }
 
     #[test]
-    fn only_what_was_short_needs_more_than_the_reserve() {
+    fn only_a_low_disk_needs_a_margin_to_recover() {
         let (metadata, blobs) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
         let mut disks = disk(metadata.path(), 0);
         disks.extend(disk(blobs.path(), 0));
         let reserve = Reserve::Bytes(1600);
-        let mut former = rooms(&disks, reserve, &[]);
-        former[0].free = 0;
-        let reserves = |rooms: &[Room]| rooms.iter().map(|room| room.reserve).collect::<Vec<_>>();
-        assert_eq!(reserves(&former), [1600, 1600]);
-        assert_eq!(reserves(&rooms(&disks, reserve, &former)), [1700, 1600]);
+        let mut previous = filesystems(&disks, reserve, &[]);
+        previous[0].free = 0;
+        let reserves = |filesystems: &[FreeSpace]| {
+            filesystems
+                .iter()
+                .map(|filesystem| filesystem.reserve)
+                .collect::<Vec<_>>()
+        };
+        assert_eq!(reserves(&previous), [1600, 1600]);
+        assert_eq!(
+            reserves(&filesystems(&disks, reserve, &previous)),
+            [1700, 1600]
+        );
     }
 
     #[tokio::test]
-    async fn copies_share_what_is_free_and_end_where_others_take_it() {
+    async fn copies_share_free_space_and_abort_when_it_runs_out() {
         let space = Space::default();
-        let room = |free| Room {
-            folder: PathBuf::new(),
+        let filesystem = |free| FreeSpace {
+            directory: PathBuf::new(),
             has_blobs: true,
             free,
             reserve: 10,
         };
-        space.seen.set(vec![room(100)]);
+        space.usage.set(vec![filesystem(100)]);
         let first = space.set_aside(60).unwrap();
         space.set_aside(60).unwrap_err();
         first.copy(future::ready(Ok(()))).await.unwrap();
         drop(first);
         let second = space.set_aside(60).unwrap();
         let copying = second.copy(future::pending::<Result<(), _>>());
-        let filling = async { space.seen.set(vec![room(9)]) };
+        let filling = async { space.usage.set(vec![filesystem(9)]) };
         let (error, ()) = tokio::join!(copying, filling);
         assert!(matches!(error, Err(RegistryError::Short(_))), "{error:?}");
         let nothing = space.set_aside(0).unwrap();
@@ -307,7 +329,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_looked_at_is_not_short() {
+    fn inaccessible_directory_does_not_count_as_low() {
         let missing = disk(Path::new("/nowhere/at/all"), 0);
         let space = Space::watch(missing, Reserve::Bytes(u64::MAX)).unwrap();
         space.check().unwrap();

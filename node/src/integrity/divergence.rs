@@ -19,10 +19,14 @@ use roadstead_storage::{BlobStore, Error as StoreError, Marker, ObjectKey, path}
 use tokio::time::timeout;
 use uuid::Uuid;
 
-use super::limits::{HEARTBEAT, HEARTBEAT_ARCHIVE_TIMEOUT, HEARTBEATS_DELETED_MAX, STORE_LOOK};
+use super::limits::{
+    HEARTBEAT, HEARTBEAT_ARCHIVE_TIMEOUT, HEARTBEATS_DELETED_MAX, STORE_CHECK_INTERVAL,
+};
 use super::marker::{GuardError, StoreGuard};
 use crate::error::{CollectionError, Source};
 use crate::runtime::leader::LeaderWorker;
+
+pub use crate::compat::renamed::divergence::{leave, of_life};
 
 /// Checks the store for heartbeats that are ahead of the metadata, and suspends GC until
 /// `roadstead verify` if there are any. Returns the resulting settings and the keys of all
@@ -33,10 +37,10 @@ use crate::runtime::leader::LeaderWorker;
 /// another cluster.
 pub async fn compare(guard: &StoreGuard) -> Result<(Settings, Vec<ObjectKey>), CollectionError> {
     let metadata = guard.metadata();
-    let found = all(guard.store()).await?;
+    let found = list_all(guard.store()).await?;
     // Read the settings after the listing. Earlier settings could miss a heartbeat written in
     // between.
-    let settings = guard.look().await?;
+    let settings = guard.recheck().await?;
     let prefix = prefix(&settings);
     let (mut keys, mut last) = (Vec::new(), 0);
     for key in found {
@@ -72,7 +76,7 @@ pub async fn compare(guard: &StoreGuard) -> Result<(Settings, Vec<ObjectKey>), C
 }
 
 /// Lists the heartbeats of all clusters and incarnations.
-async fn all(store: &dyn BlobStore) -> Result<Vec<ObjectKey>, StoreError> {
+async fn list_all(store: &dyn BlobStore) -> Result<Vec<ObjectKey>, StoreError> {
     let mut listed = store.list(path::HEARTBEATS_PREFIX);
     let mut found = Vec::new();
     while let Some(entry) = listed.next().await {
@@ -91,9 +95,12 @@ async fn all(store: &dyn BlobStore) -> Result<Vec<ObjectKey>, StoreError> {
 ///
 /// # Errors
 /// Fails if the store cannot be listed.
-pub async fn of_life(store: &dyn BlobStore, marker: &Marker) -> Result<Vec<ObjectKey>, StoreError> {
+pub async fn heartbeats_of(
+    store: &dyn BlobStore,
+    marker: &Marker,
+) -> Result<Vec<ObjectKey>, StoreError> {
     let prefix = path::heartbeats(&marker.cluster_id.to_string(), marker.incarnation);
-    let mut found = all(store).await?;
+    let mut found = list_all(store).await?;
     found.retain(|key| key.as_str().starts_with(&prefix));
     found.sort();
     Ok(found)
@@ -104,7 +111,7 @@ pub(crate) async fn last_heartbeat(
     store: &dyn BlobStore,
     marker: &Marker,
 ) -> Result<u64, StoreError> {
-    let keys = of_life(store, marker).await?;
+    let keys = heartbeats_of(store, marker).await?;
     let numbers = keys
         .iter()
         .filter_map(|key| key.as_str().rsplit('-').next()?.parse::<u32>().ok());
@@ -132,8 +139,8 @@ pub fn interval() -> Duration {
 ///
 /// # Errors
 /// See [`compare`]. The next heartbeat makes up for a failed one.
-pub async fn leave(guard: &StoreGuard) -> Result<(), CollectionError> {
-    let (settings, former) = compare(guard).await?;
+pub async fn write_heartbeat(guard: &StoreGuard) -> Result<(), CollectionError> {
+    let (settings, previous) = compare(guard).await?;
     // Use a random step. Two clusters that write at the same moment would not detect each other if
     // both added one.
     let number = settings.heartbeat + 1 + u64::from(Uuid::new_v4().as_bytes()[0] % 16);
@@ -152,8 +159,8 @@ pub async fn leave(guard: &StoreGuard) -> Result<(), CollectionError> {
     let key = ObjectKey::parse(&format!("{}{number}", prefix(&settings)))?;
     store.create(&key).await?.finish().await?;
     // Delete only a few at a time, because a failing store may take long for each.
-    let former = &former[..former.len().min(HEARTBEATS_DELETED_MAX)];
-    for removed in store.delete(former).await {
+    let previous = &previous[..previous.len().min(HEARTBEATS_DELETED_MAX)];
+    for removed in store.delete(previous).await {
         if let Err(error) = removed {
             tracing::debug!(%error, "cannot delete an old heartbeat object; will retry");
         }
@@ -191,10 +198,10 @@ pub(crate) struct Heartbeats(pub(crate) StoreGuard);
 
 impl LeaderWorker for Heartbeats {
     const NAME: &'static str = "divergence check";
-    const RETRY_MAX: Duration = STORE_LOOK;
+    const RETRY_MAX: Duration = STORE_CHECK_INTERVAL;
 
     async fn step(&mut self) -> Result<Duration, Source> {
-        leave(&self.0).await?;
+        write_heartbeat(&self.0).await?;
         Ok(interval())
     }
 }

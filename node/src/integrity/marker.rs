@@ -43,14 +43,14 @@ impl Alarm {
 
     /// Records the result of a check, unless a later check has already finished. Returns whether
     /// the alarm changed.
-    fn end(&mut self, look: u64, reason: Option<&str>) -> bool {
-        if look < self.ended {
+    fn end(&mut self, recheck: u64, reason: Option<&str>) -> bool {
+        if recheck < self.ended {
             return false;
         }
-        self.ended = look;
-        let is_news = self.reason.as_deref() != reason;
+        self.ended = recheck;
+        let has_changed = self.reason.as_deref() != reason;
         self.reason = reason.map(str::to_owned);
-        is_news
+        has_changed
     }
 }
 
@@ -94,10 +94,10 @@ impl StoreGuard {
     ///
     /// # Errors
     /// Returns [`GuardError`], in which case nothing may be deleted.
-    pub async fn look(&self) -> Result<Settings, GuardError> {
+    pub async fn recheck(&self) -> Result<Settings, GuardError> {
         let settings = self.metadata.settings().await?;
         let own = Uuid::try_parse(&settings.cluster_id).ok();
-        let look = self.known().begin();
+        let recheck = self.lock_alarm().begin();
         let was_superseded = self.metadata.check_owner().is_err();
         let found = match self.store.read_marker().await {
             Ok(found) => found,
@@ -106,7 +106,9 @@ impl StoreGuard {
             // unknown.
             Err(error) => {
                 let reason = with_causes(&error);
-                return Err(self.sound(look, format!("cannot read the store marker: {reason}")));
+                return Err(
+                    self.raise_alarm(recheck, format!("cannot read the store marker: {reason}"))
+                );
             }
         };
         if let Some(marker) = found {
@@ -117,7 +119,7 @@ impl StoreGuard {
                 cluster_id,
                 incarnation,
             }) if Some(cluster_id) == own && incarnation == settings.incarnation => {
-                if self.known().end(look, None) {
+                if self.lock_alarm().end(recheck, None) {
                     tracing::info!("store marker restored; accepting pushes");
                 }
                 // A later check may have found a different marker meanwhile.
@@ -127,8 +129,8 @@ impl StoreGuard {
                 }
                 alarm.map_or(Ok(settings), Err)
             }
-            Some(marker) => Err(self.sound(
-                look,
+            Some(marker) => Err(self.raise_alarm(
+                recheck,
                 format!(
                     "the object store now belongs to cluster {} (incarnation {}), not to {} \
                  (incarnation {})",
@@ -138,8 +140,8 @@ impl StoreGuard {
                     settings.incarnation
                 ),
             )),
-            None => Err(self.sound(
-                look,
+            None => Err(self.raise_alarm(
+                recheck,
                 format!(
                     "the marker of cluster {} is missing from the object store; the store was \
                      unmounted, emptied or swapped. If only the marker was lost, run `roadstead \
@@ -151,7 +153,7 @@ impl StoreGuard {
     }
 
     /// Checks only whether the cluster was restored elsewhere, which needs no quorum.
-    pub(crate) async fn look_without_quorum(&self) {
+    pub(crate) async fn recheck_without_quorum(&self) {
         if let Ok(Some(marker)) = self.store.read_marker().await {
             fence_if_superseded(&self.metadata, marker);
         }
@@ -180,10 +182,10 @@ impl StoreGuard {
 
     /// Returns the reason for the alarm, if it is raised.
     pub fn alarm(&self) -> Option<String> {
-        self.known().reason.clone()
+        self.lock_alarm().reason.clone()
     }
 
-    fn known(&self) -> MutexGuard<'_, Alarm> {
+    fn lock_alarm(&self) -> MutexGuard<'_, Alarm> {
         self.alarm.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -196,8 +198,8 @@ impl StoreGuard {
             .map_or(Ok(()), |_reason| Err(RegistryError::StoreChanged))
     }
 
-    fn sound(&self, look: u64, reason: String) -> GuardError {
-        if self.known().end(look, Some(&reason)) {
+    fn raise_alarm(&self, recheck: u64, reason: String) -> GuardError {
+        if self.lock_alarm().end(recheck, Some(&reason)) {
             tracing::error!(
                 "{reason}; pushes and garbage collection are suspended until the marker is \
                  restored"
@@ -235,7 +237,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_look_that_took_long_does_not_end_the_alarm_of_a_later_one() {
+    fn slow_check_does_not_clear_the_alarm_of_a_later_check() {
         let mut alarm = Alarm::default();
         let (slow, quick) = (alarm.begin(), alarm.begin());
         assert!(alarm.end(quick, Some("gone")));

@@ -45,7 +45,7 @@ impl Bound {
     }
 
     /// Duplicates the listener, for a temporary server that stops before the main one starts.
-    pub(crate) fn another(&self) -> io::Result<TcpListener> {
+    pub(crate) fn clone_listener(&self) -> io::Result<TcpListener> {
         self.listener.try_clone()
     }
 
@@ -112,7 +112,7 @@ pub(crate) struct Listener {
 impl Listener {
     /// Creates an unencrypted listener that shares the socket of `bound`.
     pub(crate) fn plain(bound: &Bound) -> io::Result<Self> {
-        let socket = ListenSocket::Tcp(Bound::new(bound.another()?)?);
+        let socket = ListenSocket::Tcp(Bound::new(bound.clone_listener()?)?);
         Ok(Self { socket, tls: None })
     }
 

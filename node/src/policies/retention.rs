@@ -109,14 +109,14 @@ impl Pass {
             pulled_ms: rule.keep_pulled_within_ms,
         };
         if windows.pushed_ms > 0 || windows.pulled_ms > 0 {
-            let asked: HashSet<_> = plan.expired.iter().map(|it| it.tag.tag.clone()).collect();
+            let result: HashSet<_> = plan.expired.iter().map(|it| it.tag.tag.clone()).collect();
             facts.used_elsewhere = replicator
                 .used_elsewhere(name, &plan.expired, windows)
                 .await;
             if !facts.used_elsewhere.is_empty() {
                 plan = self.plan(name, &facts).await?;
                 // Tags that expired in between wait for the next run.
-                plan.expired.retain(|it| asked.contains(&it.tag.tag));
+                plan.expired.retain(|it| result.contains(&it.tag.tag));
             }
         }
         Ok(plan)

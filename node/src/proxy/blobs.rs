@@ -16,10 +16,10 @@ use super::flights::Flight;
 use super::limits::{HOLDERS_MAX, RANGE_AHEAD_BYTES, RANGE_DELAY, READ_BYTES, WITHHELD_BYTES};
 use super::metrics::BLOB;
 use super::spool::Spool;
-use super::{CachedRepository, Failure};
+use super::{CacheError, CachedRepository};
 use crate::error::RegistryError;
 
-type Chunks = BoxStream<'static, Result<Bytes, Failure>>;
+type Chunks = BoxStream<'static, Result<Bytes, CacheError>>;
 
 #[derive(Clone, Default)]
 pub(super) enum Progress {
@@ -31,7 +31,7 @@ pub(super) enum Progress {
     Spooling(Arc<Spool>, u64),
     /// The blob matched its digest and is committed.
     Stored,
-    Failed(Failure),
+    Failed(CacheError),
 }
 
 impl Progress {
@@ -65,7 +65,7 @@ impl Incoming {
             // After a failure, the fetch of the whole blob can still provide the range.
             let part = Box::pin(client.blob_range(&name, &self.digest, range.clone()));
             if let Ok(Some(part)) = part.await {
-                return Ok(Some(part.chunks.map_err(Failure::from).boxed()));
+                return Ok(Some(part.chunks.map_err(CacheError::from).boxed()));
             }
         }
         let is_readable = |it: &Progress| it.is_final() || matches!(it, Progress::Spooling(..));
@@ -84,7 +84,7 @@ impl Incoming {
     }
 }
 
-fn error(digest: &Digest) -> impl Fn(Failure) -> RegistryError {
+fn error(digest: &Digest) -> impl Fn(CacheError) -> RegistryError {
     move |failure| failure.into_error(RegistryError::BlobUnknown(digest.clone()))
 }
 
@@ -94,7 +94,7 @@ impl CachedRepository {
         let (client, name) = self.origin()?;
         Box::pin(client.blob_size(&name, digest))
             .await
-            .map_err(Failure::from)
+            .map_err(CacheError::from)
             .inspect_err(|failure| self.report(failure))
             .map_err(error(digest))
     }
@@ -134,7 +134,7 @@ impl CachedRepository {
         }))
     }
 
-    fn join(&self, digest: &Digest) -> Result<Flight<Progress>, Failure> {
+    fn join(&self, digest: &Digest) -> Result<Flight<Progress>, CacheError> {
         let key = format!("{}@{digest}", self.name);
         let fetch = |progress| self.clone().fetch_and_settle(digest.clone(), progress);
         self.link().blobs.join(key, fetch)
@@ -161,7 +161,7 @@ impl CachedRepository {
         &self,
         digest: &Digest,
         progress: watch::Sender<Progress>,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), CacheError> {
         let transfers = &self.state.transfers;
         match transfers.registry.stat_blob(&self.name, digest).await {
             Err(RegistryError::BlobUnknown(_)) => transfers.registry.check_push()?,
@@ -172,7 +172,7 @@ impl CachedRepository {
         }
         let (client, name) = self.origin()?;
         let download = client.blob(&name, digest).await?;
-        let mut chunks = download.chunks.map_err(Failure::from).boxed();
+        let mut chunks = download.chunks.map_err(CacheError::from).boxed();
         let may_stream = self.check_quotas(digest, download.size)?;
         if download.size > WITHHELD_BYTES {
             let spool = if may_stream {
@@ -194,7 +194,7 @@ impl CachedRepository {
 
     /// Reuses the blob of another repository of the same upstream, if the upstream confirms that
     /// this repository has it too. Otherwise a digest would give access to any cached blob.
-    async fn mount(&self, digest: &Digest) -> Result<bool, Failure> {
+    async fn mount(&self, digest: &Digest) -> Result<bool, CacheError> {
         let transfers = &self.state.transfers;
         let holders = transfers
             .metadata()
@@ -225,7 +225,7 @@ fn spooled(chunks: Chunks, spool: Arc<Spool>, progress: watch::Sender<Progress>)
         async move {
             Arc::clone(&spool).write(offset, data.clone()).await?;
             progress.send_replace(Progress::Spooling(spool, end));
-            Ok::<_, Failure>(data)
+            Ok::<_, CacheError>(data)
         }
     };
     chunks.and_then(copy).boxed()
@@ -239,7 +239,7 @@ struct Reader {
 }
 
 impl Reader {
-    async fn next(mut self) -> Result<Option<(Bytes, Self)>, Failure> {
+    async fn next(mut self) -> Result<Option<(Bytes, Self)>, CacheError> {
         let (offset, size) = (self.left.start, self.spool.size);
         if self.left.is_empty() {
             return Ok(None);

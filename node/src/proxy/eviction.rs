@@ -53,7 +53,7 @@ impl Graph {
     /// Adds the manifests after `last`, and returns the last of them.
     fn read(&mut self, view: &dyn View, name: &str, last: &str) -> Result<Option<String>, Fault> {
         let prefix = keys::manifests(name);
-        let rows = view.rows(&prefix, &prefix.behind(last), SCAN_ROWS)?;
+        let rows = view.rows(&prefix, &prefix.start_after(last), SCAN_ROWS)?;
         for (key, row) in rows.iter().filter(|(_, row)| !row.deleting) {
             let digest = keys::last_part(key);
             let contents = view

@@ -8,7 +8,7 @@ use tokio::runtime::Handle;
 use tokio::sync::{Semaphore, watch};
 use tokio::time::Instant;
 
-use super::Failure;
+use super::CacheError;
 use super::limits::FLIGHTS_MAX;
 use crate::error::RegistryError;
 use crate::runtime::lock;
@@ -28,7 +28,7 @@ impl<T: Clone> Flight<T> {
     pub(super) async fn wait_for(
         &mut self,
         condition: impl FnMut(&T) -> bool,
-    ) -> Result<T, Failure> {
+    ) -> Result<T, CacheError> {
         match self.state.wait_for(condition).await {
             Ok(state) => Ok(state.clone()),
             Err(_) => Err(RegistryError::Draining.into()),
@@ -36,8 +36,8 @@ impl<T: Clone> Flight<T> {
     }
 }
 
-impl<T: Clone> Flight<Option<Result<T, Failure>>> {
-    pub(super) async fn result(mut self) -> Result<T, Failure> {
+impl<T: Clone> Flight<Option<Result<T, CacheError>>> {
+    pub(super) async fn result(mut self) -> Result<T, CacheError> {
         self.wait_for(Option::is_some)
             .await?
             .ok_or(RegistryError::Draining)?
@@ -67,7 +67,7 @@ impl<T: Clone + Default + Send + Sync + 'static> Flights<T> {
         &self,
         key: String,
         fetch: impl FnOnce(watch::Sender<T>) -> F,
-    ) -> Result<Flight<T>, Failure>
+    ) -> Result<Flight<T>, CacheError>
     where
         F: Future<Output = T> + Send + 'static,
     {

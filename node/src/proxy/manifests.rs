@@ -6,7 +6,7 @@ use tokio::time::timeout_at;
 
 use super::limits::STALE_AFTER;
 use super::metrics::MANIFEST;
-use super::{CachedRepository, Failure};
+use super::{CacheError, CachedRepository};
 use crate::error::RegistryError;
 use crate::registry::{Provenance, StoredManifest};
 
@@ -80,9 +80,9 @@ impl CachedRepository {
         key: String,
         has_fallback: bool,
         fetch: F,
-    ) -> impl Future<Output = Result<Resolution, Failure>> + use<F>
+    ) -> impl Future<Output = Result<Resolution, CacheError>> + use<F>
     where
-        F: Future<Output = Result<Resolution, Failure>> + Send + 'static,
+        F: Future<Output = Result<Resolution, CacheError>> + Send + 'static,
     {
         let (this, deadline) = (self.clone(), self.deadline);
         let flight = self.link().manifests.join(key, |_| async move {
@@ -106,7 +106,7 @@ impl CachedRepository {
         &self,
         reference: &Reference,
         digest: &str,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), CacheError> {
         let (client, name) = self.origin()?;
         let row = self
             .state
@@ -126,7 +126,7 @@ impl CachedRepository {
         &self,
         digest: &Digest,
         tags: &[Tag],
-    ) -> Result<Lookup, Failure> {
+    ) -> Result<Lookup, CacheError> {
         let reference = Reference::Digest(digest.clone());
         let stored = self.stored(&reference, u64::MAX).await?;
         if stored.is_some() && tags.is_empty() {

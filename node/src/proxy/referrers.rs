@@ -9,7 +9,7 @@ use roadstead_proto::{Algorithm, Digest, Reference};
 use tokio::task::spawn_blocking;
 
 use super::limits::{EMPTY_LISTS_MAX, REFERRERS_MAX};
-use super::{CachedRepository, Failure, Lookup, Resolution};
+use super::{CacheError, CachedRepository, Lookup, Resolution};
 use crate::error::RegistryError;
 
 const FILE_NAME: &str = "empty-referrers";
@@ -101,7 +101,7 @@ impl CachedRepository {
         &self,
         subject: &Digest,
         known: &[Digest],
-    ) -> Result<Resolution, Failure> {
+    ) -> Result<Resolution, CacheError> {
         let (client, name) = self.origin()?;
         let listed = client.referrers(&name, subject).await?;
         let key = self.referrers_key(subject);

@@ -15,7 +15,7 @@ use roadstead_proto::{Digest, Manifest, Reference, RepositoryName, Tag};
 use tokio::time::{Instant, timeout_at};
 
 use super::limits::{PENDING_TAGS_MAX, STALE_AFTER};
-use super::{CachedRepository, Failure, Lookup, Resolution};
+use super::{CacheError, CachedRepository, Lookup, Resolution};
 use crate::error::RegistryError;
 use crate::runtime::lock;
 
@@ -63,7 +63,7 @@ impl CachedRepository {
         &self,
         tag: &Tag,
         is_stored: bool,
-    ) -> Result<Resolution, Failure> {
+    ) -> Result<Resolution, CacheError> {
         let key = format!("{}:{tag}", self.name);
         // No response from the upstream can change an immutable tag.
         if is_stored && (self.is_fresh(&key) || self.is_immutable(tag)?) {
@@ -96,7 +96,7 @@ impl CachedRepository {
             .read_rows(|view| policy::is_immutable(view, self.name.as_str(), tag.as_str()))
     }
 
-    async fn revalidate(&self, tag: &Tag) -> Result<Resolution, Failure> {
+    async fn revalidate(&self, tag: &Tag) -> Result<Resolution, CacheError> {
         let (client, name) = self.origin()?;
         let (reference, tags) = (Reference::Tag(tag.clone()), &self.link().pending_tags);
         let head = client.resolve(&name, &reference).await;
@@ -140,7 +140,7 @@ impl CachedRepository {
     }
 
     /// Moves a pending tag, unless that would lose a complete platform. Returns whether it moved.
-    async fn settle(&self, tag: &Tag) -> Result<bool, Failure> {
+    async fn settle(&self, tag: &Tag) -> Result<bool, CacheError> {
         let Some(digest) = self.pending(tag) else {
             return Ok(false);
         };
@@ -170,7 +170,7 @@ impl CachedRepository {
         self.move_tag(tag, &digest).await
     }
 
-    async fn move_tag(&self, tag: &Tag, digest: &Digest) -> Result<bool, Failure> {
+    async fn move_tag(&self, tag: &Tag, digest: &Digest) -> Result<bool, CacheError> {
         let tags = &self.link().pending_tags;
         let _turn = tags.turn.lock().await;
         if self.pending(tag).as_ref() != Some(digest) {
@@ -188,7 +188,7 @@ impl CachedRepository {
         tag: &Tag,
         digest: Digest,
         lagging: Vec<Digest>,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), CacheError> {
         let key = format!("{}:{tag}@{digest}", self.name);
         let (this, tag) = (self.clone(), tag.clone());
         let complete = |_| -> BoxFuture<'static, ()> {
@@ -206,7 +206,7 @@ impl CachedRepository {
         tag: &Tag,
         digest: &Digest,
         lagging: &[Digest],
-    ) -> Result<bool, Failure> {
+    ) -> Result<bool, CacheError> {
         for child in lagging {
             self.fetch_manifest(child, &[]).await?;
             let Some((_, manifest)) = self.parsed(&Reference::Digest(child.clone())).await? else {
@@ -293,7 +293,7 @@ impl CachedRepository {
         let (this, (_, name)) = (self.clone(), self.origin()?);
         let fetch = |_| async move {
             let tags = this.link().client.tags(&name).await;
-            let tags = tags.map(Arc::new).map_err(Failure::from);
+            let tags = tags.map(Arc::new).map_err(CacheError::from);
             Some(tags.inspect_err(|failure| this.report(failure)))
         };
         let flight = self.link().tag_lists.join(self.name.to_string(), fetch);
@@ -306,7 +306,7 @@ impl CachedRepository {
             return Ok(tags.ok().and_then(Result::ok));
         }
         let error =
-            |failure: Failure| failure.into_error(RegistryError::NameUnknown(self.name.clone()));
+            |failure: CacheError| failure.into_error(RegistryError::NameUnknown(self.name.clone()));
         let tags = flight.map_err(error)?.result().await;
         tags.map(Some).map_err(error)
     }

@@ -26,9 +26,9 @@ impl Registry {
         digest: &Digest,
     ) -> Result<(Seen<LinkedBlob>, Option<u64>), RegistryError> {
         let (name, text) = (repository.as_str(), digest.as_str());
-        let look = |view: &dyn View| read::blob(view, name, text);
+        let query = |view: &dyn View| read::blob(view, name, text);
         let (seen, read_at_ms) = self
-            .read_usable(look, |found| found.as_ref().is_some_and(needs_no_write))
+            .read_usable(query, |found| found.as_ref().is_some_and(needs_no_write))
             .await?;
         self.confirm_lookup(repository, text, seen.found.is_some())
             .await?;
@@ -125,8 +125,11 @@ impl Push<'_> {
             Some(from) => vec![from.to_string()],
             None => {
                 let text = digest.as_str();
-                let look = |view: &dyn View| read::holders_of_blob(view, text, MOUNT_SOURCES_MAX);
-                metadata.read(look).await.map_err(RegistryError::metadata)?
+                let query = |view: &dyn View| read::holders_of_blob(view, text, MOUNT_SOURCES_MAX);
+                metadata
+                    .read(query)
+                    .await
+                    .map_err(RegistryError::metadata)?
             }
         };
         for from in sources {

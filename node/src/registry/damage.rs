@@ -13,14 +13,14 @@ use roadstead_storage::{Error as StorageError, ObjectKey};
 use tokio::time::timeout;
 
 use super::Registry;
-use super::limits::STORED_LOOK_TIME;
+use super::limits::STORED_CHECK_TIMEOUT;
 use crate::error::RegistryError;
 
 impl Registry {
     /// Handles a read whose result contradicts the metadata. Rechecks the object's size before
     /// marking the blob damaged, because the store can return a wrong response for an intact
     /// object.
-    pub(super) async fn wrong(
+    pub(super) async fn recheck_mismatch(
         &self,
         digest: &Digest,
         found: &LinkedBlob,
@@ -29,7 +29,7 @@ impl Registry {
     ) -> RegistryError {
         // Check the marker both before and after, because a store that was briefly unavailable has
         // lost nothing.
-        if let Err(error) = self.guard.look().await {
+        if let Err(error) = self.guard.recheck().await {
             return error.into();
         }
         match self.store.size(key).await {
@@ -38,7 +38,7 @@ impl Registry {
                 source,
             },
             Ok(_) | Err(StorageError::NotFound { .. } | StorageError::Corrupt { .. }) => {
-                self.damaged(digest, found, source).await
+                self.report_damaged(digest, found, source).await
             }
             Err(error) => RegistryError::store(error),
         }
@@ -46,7 +46,7 @@ impl Registry {
 
     /// Marks a blob as damaged. It then appears absent to clients that check before they push, and
     /// the next push of the digest repairs it.
-    async fn damaged(
+    async fn report_damaged(
         &self,
         digest: &Digest,
         found: &LinkedBlob,
@@ -65,7 +65,7 @@ impl Registry {
 
     async fn mark_damaged(&self, digest: &Digest, object_key: &str) -> Result<(), RegistryError> {
         // An unmounted store appears empty, which must not cause blobs to be marked.
-        self.guard.look().await?;
+        self.guard.recheck().await?;
         let mark = MarkDamaged {
             digest: digest.to_string(),
             object_key: object_key.to_owned(),
@@ -77,8 +77,8 @@ impl Registry {
 
     /// Checks the stored object of a digest before it is pushed again, because the new bytes are
     /// kept only if the blob is absent or marked damaged.
-    pub async fn look_before_push(&self, digest: &Digest) -> Result<(), RegistryError> {
-        self.look_at_stored(digest, STORED_LOOK_TIME).await
+    pub async fn check_before_push(&self, digest: &Digest) -> Result<(), RegistryError> {
+        self.check_stored(digest, STORED_CHECK_TIMEOUT).await
     }
 
     /// Checks that the stored object of a digest is still readable, and marks the blob damaged if
@@ -86,14 +86,14 @@ impl Registry {
     ///
     /// Local files are read to the end, for at most `limit`, because only reading reveals disk
     /// errors. The object must fail twice before it counts as damaged.
-    pub async fn look_at_stored(
+    pub async fn check_stored(
         &self,
         digest: &Digest,
         limit: Duration,
     ) -> Result<(), RegistryError> {
         let key = keys::blob(digest.as_str());
-        let look = |view: &dyn View| view.row(&key);
-        let stored = self.metadata.read(look).await;
+        let query = |view: &dyn View| view.row(&key);
+        let stored = self.metadata.read(query).await;
         let stored = stored.map_err(RegistryError::metadata)?;
         let Some(blob) = stored.filter(|blob| !blob.damaged) else {
             return Ok(());
@@ -109,7 +109,7 @@ impl Registry {
         }
         // Check again, with a different request if the store is remote, because it may have been
         // briefly unavailable.
-        self.guard.look().await?;
+        self.guard.recheck().await?;
         let reason = match self.read_through(&object, limit).await {
             Ok(size) if size == blob.size => return Ok(()),
             Ok(size) => format!("the object has {size} bytes, expected {}", blob.size),

@@ -17,7 +17,7 @@ use url::Url;
 
 use super::limits::{READING_DELAY, REDIRECT_VALID_MIN};
 use super::{Registry, found_or, object, outage};
-use crate::config::limits::REDIRECT_VALID;
+use crate::config::limits::REDIRECT_LIFETIME;
 use crate::error::RegistryError;
 
 /// The result of opening a blob for a client.
@@ -126,7 +126,7 @@ impl Registry {
             }
         };
         let key = object_key(&seen.found)?;
-        Err(Box::pin(self.wrong(digest, &seen.found, &key, error.into())).await)
+        Err(Box::pin(self.recheck_mismatch(digest, &seen.found, &key, error.into())).await)
     }
 
     /// Returns further ranges of a blob that was just opened. Each is opened when first polled.
@@ -173,14 +173,16 @@ impl Registry {
             return Ok((self.linked_blob(repository, digest).await?.0, None));
         }
         let (name, text) = (repository.as_str(), digest.as_str());
-        let look = |view: &dyn View| Ok((read::blob(view, name, text)?, read::settings(view)?));
+        let query = |view: &dyn View| Ok((read::blob(view, name, text)?, read::settings(view)?));
         let (
             Seen {
                 found: (found, settings),
                 is_local,
             },
             _,
-        ) = self.read_usable(look, |(found, _)| found.is_some()).await?;
+        ) = self
+            .read_usable(query, |(found, _)| found.is_some())
+            .await?;
         self.confirm_lookup(repository, text, found.is_some())
             .await?;
         let seen = Seen { found, is_local };
@@ -188,11 +190,11 @@ impl Registry {
         // GC must not delete the object while the URL is valid.
         let delay = read::reading_delay_ms(&settings.unwrap_or_default());
         let delay = delay.map_or(READING_DELAY, Duration::from_millis);
-        let valid_for = delay.min(REDIRECT_VALID);
+        let valid_for = delay.min(REDIRECT_LIFETIME);
         // Do not redirect without quorum. The store could report the object as missing, which may
         // be wrong during an outage.
-        let is_sent = valid_for >= REDIRECT_VALID_MIN && !seen.is_local;
-        Ok((seen, is_sent.then_some(valid_for)))
+        let should_redirect = valid_for >= REDIRECT_VALID_MIN && !seen.is_local;
+        Ok((seen, should_redirect.then_some(valid_for)))
     }
 
     /// Returns the URL at which the store serves an object to clients, if it does.

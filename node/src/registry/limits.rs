@@ -5,13 +5,13 @@ use std::time::Duration;
 /// Maximum time spent reading a stored blob before the same digest is pushed again. If the client
 /// waited longer, a proxy in front of the registry would time out. No test reaches it: that would
 /// take a large blob on a slow disk.
-pub const STORED_LOOK_TIME: Duration = Duration::from_secs(10);
+pub const STORED_CHECK_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Maximum number of source repositories tried for a mount without `from`.
 pub const MOUNT_SOURCES_MAX: usize = 10;
 
 /// Time that a manifest, an upload or a blob download waits for capacity.
-pub const ROOM_TIME: Duration = Duration::from_secs(10);
+pub const CAPACITY_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Time that an upload session can be idle before the node releases it. The upload remains, and the
 /// next request claims it.
@@ -56,7 +56,7 @@ pub const CLAIM_TRIES: usize = 5;
 pub const DELETIONS_RESUMED: usize = 100;
 
 /// Interval between scans for interrupted deletions.
-pub const DELETIONS_LOOK: Duration = Duration::from_secs(10);
+pub const DELETIONS_SCAN_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Default reading delay of a new cluster: how long a collected object stays in the store. It
 /// exceeds the lifetime of a redirect URL.
@@ -68,7 +68,7 @@ pub const REDIRECT_VALID_MIN: Duration = Duration::from_secs(60);
 
 /// Interval at which an upload that is receiving data checks that it still exists. It may have
 /// expired or been cancelled, and its data would then only waste disk space.
-pub const UPLOAD_KNOWN_LOOK: Duration = Duration::from_secs(2);
+pub const UPLOAD_CHECK_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Time that cancelling an upload waits for a request in progress on it.
 pub const CANCEL_WAIT: Duration = Duration::from_secs(2);

@@ -16,10 +16,10 @@ impl Registry {
         limit: usize,
     ) -> Result<Page<String>, RegistryError> {
         let name = repository.as_str();
-        let look = |view: &dyn View| read::tags(view, name, last, limit);
+        let query = |view: &dyn View| read::tags(view, name, last, limit);
         let found = self
             .metadata
-            .read(look)
+            .read(query)
             .await
             .map_err(RegistryError::metadata)?;
         self.confirm_listing(repository).await?;
@@ -32,8 +32,8 @@ impl Registry {
         last: Option<&str>,
         limit: usize,
     ) -> Result<Page<String>, RegistryError> {
-        let look = |view: &dyn View| read::repositories(view, last, limit);
-        let page = self.metadata.read(look).await;
+        let query = |view: &dyn View| read::repositories(view, last, limit);
+        let page = self.metadata.read(query).await;
         let page = page.map_err(RegistryError::metadata)?;
         let confirmed = self.metadata.confirm_registry().await;
         confirmed.map_err(RegistryError::metadata)?;
@@ -49,8 +49,8 @@ impl Registry {
         limit: usize,
     ) -> Result<Page<NamedManifest>, RegistryError> {
         let (name, subject) = (repository.as_str(), subject.as_str());
-        let look = |view: &dyn View| read::referrers(view, name, subject, last, limit);
-        let page = self.metadata.read(look).await;
+        let query = |view: &dyn View| read::referrers(view, name, subject, last, limit);
+        let page = self.metadata.read(query).await;
         let page = page.map_err(RegistryError::metadata)?;
         self.confirm_listing(repository).await?;
         Ok(page)

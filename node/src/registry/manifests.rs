@@ -64,7 +64,7 @@ impl Registry {
         body_max: u64,
     ) -> Result<StoredManifest, RegistryError> {
         let name = repository.as_str();
-        let look = |view: &dyn View| {
+        let query = |view: &dyn View| {
             let found = match reference {
                 Reference::Digest(digest) => {
                     let digest = digest.to_string();
@@ -102,10 +102,10 @@ impl Registry {
             // `HEAD` may have to renew an unreferenced manifest, which requires a leader.
             let is_usable =
                 |found: &StoredManifest| body_max > 0 || found.unheld_since_ms.is_none();
-            self.read_usable(look, |found| found.as_ref().is_some_and(is_usable))
+            self.read_usable(query, |found| found.as_ref().is_some_and(is_usable))
                 .await?
         } else {
-            let found = self.metadata.read(look).await;
+            let found = self.metadata.read(query).await;
             let found = found.map_err(RegistryError::metadata)?;
             let is_local = false;
             (Seen { found, is_local }, None)

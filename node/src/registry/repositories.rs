@@ -9,7 +9,7 @@ use roadstead_proto::rpc::metadata::refusal::Reason;
 use roadstead_proto::rpc::metadata::{self as command, ContinueDeletion, DeleteRepository};
 use roadstead_proto::rpc::state::Repository;
 
-use super::limits::{DELETIONS_LOOK, DELETIONS_RESUMED};
+use super::limits::{DELETIONS_RESUMED, DELETIONS_SCAN_INTERVAL};
 use super::{WriteAccess, finish_deletion};
 use crate::error::{RegistryError, Source};
 use crate::runtime::leader::LeaderWorker;
@@ -141,6 +141,6 @@ impl LeaderWorker for DeletionResumer {
             }
         }
         self.seen = Some(found);
-        Ok(DELETIONS_LOOK)
+        Ok(DELETIONS_SCAN_INTERVAL)
     }
 }

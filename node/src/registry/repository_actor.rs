@@ -53,7 +53,7 @@ struct DeleteTag(command::DeleteTag, RequestContext);
 #[rtype(result = "()")]
 struct Retire;
 
-type Answer = ResponseFuture<Result<Response, RegistryError>>;
+type WriteFuture = ResponseFuture<Result<Response, RegistryError>>;
 
 impl RepositoryActor {
     /// Runs `write` after the earlier writes that overlap `scope`, even if the client disconnects.
@@ -61,7 +61,7 @@ impl RepositoryActor {
         &mut self,
         scope: Scope,
         write: impl Future<Output = Result<Response, RegistryError>> + 'static,
-    ) -> Answer {
+    ) -> WriteFuture {
         self.used = Instant::now();
         if self.order.unfinished() >= REPOSITORY_MAILBOX {
             return Box::pin(async { Err(RegistryError::TooMany("writes to this repository")) });
@@ -73,7 +73,7 @@ impl RepositoryActor {
         })
     }
 
-    fn write(&mut self, scope: Scope, action: Action, request: RequestContext) -> Answer {
+    fn write(&mut self, scope: Scope, action: Action, request: RequestContext) -> WriteFuture {
         let metadata = self.metadata.clone();
         let proposed = request.scope(async move { propose(&metadata, action).await });
         self.in_order(scope, proposed)
@@ -118,25 +118,25 @@ impl Actor for RepositoryActor {
 }
 
 impl Handler<PutManifest> for RepositoryActor {
-    type Result = Answer;
+    type Result = WriteFuture;
 
     fn handle(
         &mut self,
         PutManifest(put, request): PutManifest,
         _context: &mut Context<Self>,
-    ) -> Answer {
+    ) -> WriteFuture {
         self.write(Scope::of_put(&put), Action::PutManifest(put), request)
     }
 }
 
 impl Handler<DeleteTag> for RepositoryActor {
-    type Result = Answer;
+    type Result = WriteFuture;
 
     fn handle(
         &mut self,
         DeleteTag(delete, request): DeleteTag,
         _context: &mut Context<Self>,
-    ) -> Answer {
+    ) -> WriteFuture {
         let scope = Scope::Tags(vec![delete.tag.clone()]);
         self.write(scope, Action::DeleteTag(delete), request)
     }
@@ -151,9 +151,9 @@ impl Handler<Retire> for RepositoryActor {
 }
 
 impl Handler<DeleteManifest> for RepositoryActor {
-    type Result = Answer;
+    type Result = WriteFuture;
 
-    fn handle(&mut self, message: DeleteManifest, _context: &mut Context<Self>) -> Answer {
+    fn handle(&mut self, message: DeleteManifest, _context: &mut Context<Self>) -> WriteFuture {
         let DeleteManifest(delete, request) = message;
         let metadata = self.metadata.clone();
         let deleted = async move {
@@ -239,11 +239,11 @@ impl Repositories {
     ) -> Result<Response, RegistryError>
     where
         M: Message<Result = Result<Response, RegistryError>> + Send + 'static,
-        RepositoryActor: Handler<M, Result = Answer>,
+        RepositoryActor: Handler<M, Result = WriteFuture>,
     {
         for _ in 0..REPOSITORY_TRIES {
             match self.mailbox(repository)?.ask(message()).await {
-                Ok(answer) => return answer,
+                Ok(response) => return response,
                 Err(Undelivered::Full) => break,
                 Err(Undelivered::Closed) => {}
             }

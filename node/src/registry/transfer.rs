@@ -74,7 +74,7 @@ impl Transfers {
         mut chunks: BoxStream<'_, Result<Bytes, E>>,
     ) -> Result<(), E> {
         let uploads = self.registry.push_copy()?.uploads().clone();
-        self.registry.look_before_push(digest).await?;
+        self.registry.check_before_push(digest).await?;
         let (pieces, body) = mpsc::channel(CHUNKS_WAITING);
         let committed = self.commit(
             uploads,
@@ -112,7 +112,7 @@ impl Transfers {
         let context = RequestContext::current();
         self.arbiters.pick().spawn_fn(move || {
             actix_rt::spawn(context.scope(async move {
-                let _ = done.send(uploads.commit_at_once(&name, &digest, chunk).await);
+                let _ = done.send(uploads.commit_monolithic(&name, &digest, chunk).await);
             }));
         });
         result

@@ -26,18 +26,20 @@ use tokio::time::Instant;
 use uuid::Uuid;
 
 pub use self::sessions::Uploads;
-use super::limits::UPLOAD_KNOWN_LOOK;
+use super::limits::UPLOAD_CHECK_INTERVAL;
 use crate::error::RegistryError;
 use crate::integrity::disk_space::Space;
 use crate::integrity::marker::StoreGuard;
 use crate::telemetry::Metrics;
 use crate::telemetry::metrics::UploadOpen;
 
+pub use crate::compat::renamed::upload::Failure;
+
 mod claim;
 mod claim_slots;
-mod leaving;
-mod moving;
 mod open_sessions;
+mod release;
+mod relocation;
 mod session;
 mod sessions;
 
@@ -111,7 +113,7 @@ struct Acknowledged {
 
 /// An upload error, and whether the upload can continue after it.
 #[derive(Debug)]
-pub struct Failure {
+pub struct UploadError {
     /// The error to return to the client.
     pub error: RegistryError,
     /// Whether the `Upload` is still usable. If not, it must be dropped, and the next request
@@ -119,7 +121,7 @@ pub struct Failure {
     pub is_usable: bool,
 }
 
-impl Failure {
+impl UploadError {
     fn usable(error: RegistryError) -> Self {
         Self {
             error,
@@ -182,12 +184,12 @@ impl Tools {
     ) -> Result<(), RegistryError> {
         let (upload, text) = (id.to_string(), digest.to_string());
         let name = repository.to_string();
-        let look = |view: &dyn View| {
+        let query = |view: &dyn View| {
             let blob = read::blob(view, &name, &text)?;
             let is_damaged = blob.is_some_and(|found| found.blob.damaged);
             Ok((read::is_committed(view, &upload, &text)?, is_damaged))
         };
-        let found = self.metadata.read(look).await;
+        let found = self.metadata.read(query).await;
         let (is_remembered, is_damaged) = found.map_err(RegistryError::metadata)?;
         if !is_remembered {
             return Err(RegistryError::UploadUnknown(upload));
@@ -261,30 +263,30 @@ impl Upload {
     }
 
     /// Appends the data of a chunk. If the body is interrupted, the bytes received so far are kept.
-    pub async fn append(&mut self, chunk: Chunk) -> Result<(), Failure> {
+    pub async fn append(&mut self, chunk: Chunk) -> Result<(), UploadError> {
         let Chunk {
             start,
             length,
             mut body,
         } = chunk;
         self.seek(start).await?;
-        let (begin, mut looked) = (self.offset, Instant::now());
+        let (begin, mut last_check) = (self.offset, Instant::now());
         loop {
             match body.recv().await {
                 Some(Piece::Data(data)) => self.write(data).await?,
                 Some(Piece::End) => break,
-                None => return Err(self.break_off(RegistryError::BodyBroken).await),
+                None => return Err(self.interrupt(RegistryError::BodyBroken).await),
             }
-            if looked.elapsed() >= UPLOAD_KNOWN_LOOK {
-                looked = Instant::now();
-                self.check_known().await?;
+            if last_check.elapsed() >= UPLOAD_CHECK_INTERVAL {
+                last_check = Instant::now();
+                self.check_owned().await?;
             }
         }
         let actual = self.offset - begin;
         match length {
             Some(expected) if expected != actual => {
                 self.rewind().await?;
-                Err(Failure::usable(RegistryError::SizeMismatch {
+                Err(UploadError::usable(RegistryError::SizeMismatch {
                     expected,
                     actual,
                 }))
@@ -295,26 +297,26 @@ impl Upload {
 
     /// Flushes the received part of an interrupted body to the store. More data may never arrive,
     /// and other uploads need the memory that the writer holds.
-    async fn break_off(&mut self, reason: RegistryError) -> Failure {
+    async fn interrupt(&mut self, reason: RegistryError) -> UploadError {
         let stored = match &mut self.writer {
             Some(writer) => writer.checkpoint().await.map(drop),
             None => Ok(()),
         };
         match stored {
-            Ok(()) => Failure::usable(reason),
-            Err(error) => self.lost(error).await,
+            Ok(()) => UploadError::usable(reason),
+            Err(error) => self.handle_write_error(error).await,
         }
     }
 
     /// Moves to the start of a chunk, which must be the current offset or the acknowledged one.
-    async fn seek(&mut self, start: Option<u64>) -> Result<(), Failure> {
+    async fn seek(&mut self, start: Option<u64>) -> Result<(), UploadError> {
         let acknowledged = self.acknowledged.offset;
         match start.unwrap_or(acknowledged) {
             start if start == self.offset => Ok(()),
             start if start == acknowledged => self.rewind().await,
             found => {
                 let offset = acknowledged;
-                Err(Failure::usable(RegistryError::RangeOutOfOrder {
+                Err(UploadError::usable(RegistryError::RangeOutOfOrder {
                     found,
                     offset,
                 }))
@@ -322,8 +324,8 @@ impl Upload {
         }
     }
 
-    async fn write(&mut self, data: Bytes) -> Result<(), Failure> {
-        let broken = |error| Failure::broken(RegistryError::store(error));
+    async fn write(&mut self, data: Bytes) -> Result<(), UploadError> {
+        let broken = |error| UploadError::broken(RegistryError::store(error));
         if self
             .writer
             .as_ref()
@@ -332,7 +334,7 @@ impl Upload {
             if data.is_empty() {
                 return Ok(());
             }
-            self.move_on().await?;
+            self.continue_after_seal().await?;
         }
         let writer = match &mut self.writer {
             Some(writer) => writer,
@@ -346,9 +348,9 @@ impl Upload {
         match writer.write(data.clone()).await {
             Ok(()) => {}
             Err(error @ roadstead_storage::Error::NoMemory { .. }) => {
-                return Err(self.break_off(RegistryError::store(error)).await);
+                return Err(self.interrupt(RegistryError::store(error)).await);
             }
-            Err(error) => return Err(self.lost(error).await),
+            Err(error) => return Err(self.handle_write_error(error).await),
         }
         if let Some(hasher) = &mut self.hasher {
             hasher.update(&data);
@@ -359,35 +361,35 @@ impl Upload {
     }
 
     /// Makes all received data durable, records it, and returns the offset to report to the client.
-    pub async fn acknowledge(&mut self) -> Result<u64, Failure> {
+    pub async fn acknowledge(&mut self) -> Result<u64, UploadError> {
         if self.offset != self.acknowledged.offset {
             self.checkpoint().await?;
         } else {
-            self.check_known().await?;
+            self.check_owned().await?;
         }
         Ok(self.offset)
     }
 
     /// Checks that this node still owns the upload, which may have expired, been cancelled or been
     /// claimed.
-    async fn check_known(&self) -> Result<(), Failure> {
-        let row = self.tools.row(self.id).await.map_err(Failure::broken)?;
+    async fn check_owned(&self) -> Result<(), UploadError> {
+        let row = self.tools.row(self.id).await.map_err(UploadError::broken)?;
         if row.epoch != self.epoch {
-            return Err(Failure::broken(RegistryError::UploadMoving));
+            return Err(UploadError::broken(RegistryError::UploadMoving));
         }
         Ok(())
     }
 
     /// Makes all received data durable under this upload's own key, and records the checkpoint.
-    async fn checkpoint(&mut self) -> Result<(), Failure> {
+    async fn checkpoint(&mut self) -> Result<(), UploadError> {
         let Some(writer) = &mut self.writer else {
-            return Err(Failure::broken(RegistryError::internal(
+            return Err(UploadError::broken(RegistryError::internal(
                 "the upload has data but no writer",
             )));
         };
         let checkpoint = match writer.checkpoint().await {
             Ok(checkpoint) => checkpoint,
-            Err(error) => return Err(self.lost(error).await),
+            Err(error) => return Err(self.handle_write_error(error).await),
         };
         let hash_state = self.hasher.as_ref().map(Hasher::save).unwrap_or_default();
         let at = CheckpointUpload {
@@ -401,7 +403,7 @@ impl Upload {
             .tools
             .propose(self.id, Action::CheckpointUpload(at))
             .await;
-        proposed.map_err(Failure::broken)?;
+        proposed.map_err(UploadError::broken)?;
         self.acknowledged = Acknowledged {
             offset: self.offset,
             hash_state,
@@ -410,7 +412,7 @@ impl Upload {
         // The same command reclaimed the former key.
         self.former_key = None;
         let applied = writer.checkpoint_applied().await;
-        applied.map_err(|error| Failure::broken(RegistryError::store(error)))
+        applied.map_err(|error| UploadError::broken(RegistryError::store(error)))
     }
 
     /// Switches to the algorithm of the expected digest, provided that no data has been received
@@ -433,8 +435,8 @@ impl Upload {
         {
             return self.refuse_content(digest, actual.clone()).await;
         }
-        if let Err(failure) = self.finish().await {
-            return Err(self.let_go(failure).await);
+        if let Err(upload_error) = self.finish().await {
+            return Err(self.release_after_error(upload_error).await);
         }
         if hashed.is_none() {
             let actual = self.read_back(digest.algorithm()).await?;
@@ -469,22 +471,22 @@ impl Upload {
         }
     }
 
-    async fn finish(&mut self) -> Result<(), Failure> {
+    async fn finish(&mut self) -> Result<(), UploadError> {
         let writer = match self.writer.take() {
             Some(writer) => writer,
             // An empty blob still needs an object.
             None => {
                 let created = self.tools.store.create(&self.object_key).await;
-                created.map_err(|error| Failure::broken(RegistryError::store(error)))?
+                created.map_err(|error| UploadError::broken(RegistryError::store(error)))?
             }
         };
         let size = match writer.finish().await {
             Ok(size) => size,
             Err(error) => {
-                let lost = self.lost(error).await;
+                let lost = self.handle_write_error(error).await;
                 // If the upload has expired meanwhile, that explains the missing data and is the
                 // error to report.
-                self.check_known().await?;
+                self.check_owned().await?;
                 return Err(lost);
             }
         };
@@ -492,7 +494,7 @@ impl Upload {
             Ok(())
         } else {
             let (id, offset) = (self.id, self.offset);
-            Err(Failure::broken(RegistryError::internal(format!(
+            Err(UploadError::broken(RegistryError::internal(format!(
                 "upload {id} has {size} bytes, not {offset}"
             ))))
         }

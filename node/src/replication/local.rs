@@ -39,7 +39,8 @@ pub(super) fn untagged(
 ) -> Result<(Vec<Digest>, Option<String>), Error> {
     let prefix = keys::manifests(pair.source.as_str());
     let metadata = rule.local.metadata();
-    let rows = metadata.read_local(|view| view.rows(&prefix, &prefix.behind(after), PAGE_ROWS))?;
+    let rows =
+        metadata.read_local(|view| view.rows(&prefix, &prefix.start_after(after), PAGE_ROWS))?;
     // Referrers are copied with their subject.
     let digests = rows
         .iter()

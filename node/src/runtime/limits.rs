@@ -53,7 +53,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_taken_on_fits_the_files() {
+    fn capacity_fits_the_file_descriptor_limit() {
         for files in [FILE_DESCRIPTORS_MIN, 4_096, 1 << 20] {
             let capacity = Capacity::of(Some(files));
             let files_of = capacity.uploads + capacity.in_chunks;

@@ -16,7 +16,7 @@ mod tests;
 #[derive(Debug)]
 pub(crate) struct Mailbox<A: Actor> {
     address: Addr<A>,
-    places: Arc<Semaphore>,
+    permits: Arc<Semaphore>,
     capacity: usize,
 }
 
@@ -33,7 +33,7 @@ impl<A: Actor> Clone for Mailbox<A> {
     fn clone(&self) -> Self {
         Self {
             address: self.address.clone(),
-            places: Arc::clone(&self.places),
+            permits: Arc::clone(&self.permits),
             capacity: self.capacity,
         }
     }
@@ -45,7 +45,7 @@ impl<A: Actor> Mailbox<A> {
     pub(crate) fn new(address: Addr<A>, capacity: usize) -> Self {
         Self {
             address,
-            places: Arc::new(Semaphore::new(capacity)),
+            permits: Arc::new(Semaphore::new(capacity)),
             capacity,
         }
     }
@@ -58,7 +58,7 @@ impl<A: Actor> Mailbox<A> {
         M: Message + Send + 'static,
         M::Result: MessageResponse<A, M> + Send,
     {
-        let Ok(_place) = self.places.try_acquire() else {
+        let Ok(_permit) = self.permits.try_acquire() else {
             return Err(Undelivered::Full);
         };
         self.address
@@ -80,7 +80,7 @@ impl<A: Actor> Mailbox<A> {
 
     /// Returns whether no message is queued or being processed.
     pub(crate) fn is_idle(&self) -> bool {
-        self.places.available_permits() == self.capacity
+        self.permits.available_permits() == self.capacity
     }
 
     /// Returns whether the actor is still running.

@@ -21,16 +21,18 @@ use crate::error::{Refused, outcome, with_causes};
 use crate::integrity::marker::marker_of;
 use crate::runtime::quorum::QuorumError;
 
+pub use crate::compat::renamed::bootstrap::{FoundingError, take_part};
+
 /// Returns the highest feature level that this node advertises: the level that its version
 /// supports, capped by `cluster.featurelevel`.
 pub fn feature_level(allowed: Option<u64>) -> u64 {
-    let able = bound("ROADSTEAD_FEATURE_LEVEL", FEATURE_LEVEL);
-    allowed.map_or(able, |allowed| allowed.min(able))
+    let supported = bound("ROADSTEAD_FEATURE_LEVEL", FEATURE_LEVEL);
+    allowed.map_or(supported, |allowed| allowed.min(supported))
 }
 
 /// The reason why a node must not serve with this store and metadata.
 #[derive(Debug, thiserror::Error)]
-pub enum FoundingError {
+pub enum BootstrapError {
     /// The node has no metadata, but the store belongs to a cluster.
     #[error(
         "the object store belongs to cluster {found}, but this node has no metadata; point \
@@ -93,7 +95,7 @@ pub enum FoundingError {
     Refused(&'static str),
 }
 
-impl QuorumError for FoundingError {
+impl QuorumError for BootstrapError {
     fn lacks_quorum(&self) -> bool {
         matches!(self, Self::Metadata(error) if error.lacks_quorum())
     }
@@ -103,9 +105,9 @@ impl QuorumError for FoundingError {
 /// removed again.
 ///
 /// # Errors
-/// Returns [`FoundingError::StoreInUse`] or [`FoundingError::StoreUnmarked`] if the store is not
+/// Returns [`BootstrapError::StoreInUse`] or [`BootstrapError::StoreUnmarked`] if the store is not
 /// empty.
-pub async fn check_fresh(store: &dyn BlobStore) -> Result<(), FoundingError> {
+pub async fn check_fresh(store: &dyn BlobStore) -> Result<(), BootstrapError> {
     check_unmarked(store).await?;
     // A registry that has only imported content or manifests has an archive, but no objects.
     let prefixes = [path::OBJECTS_PREFIX, path::ARCHIVE_LOG_PREFIX];
@@ -119,12 +121,12 @@ pub async fn check_fresh(store: &dyn BlobStore) -> Result<(), FoundingError> {
     // Another node may have bootstrapped the cluster and accepted a push since the marker was
     // checked.
     check_unmarked(store).await?;
-    Err(FoundingError::StoreUnmarked)
+    Err(BootstrapError::StoreUnmarked)
 }
 
-async fn check_unmarked(store: &dyn BlobStore) -> Result<(), FoundingError> {
+async fn check_unmarked(store: &dyn BlobStore) -> Result<(), BootstrapError> {
     match store.read_marker().await? {
-        Some(marker) => Err(FoundingError::StoreInUse {
+        Some(marker) => Err(BootstrapError::StoreInUse {
             found: marker.cluster_id,
         }),
         None => Ok(()),
@@ -135,19 +137,19 @@ async fn check_unmarked(store: &dyn BlobStore) -> Result<(), FoundingError> {
 /// and registers this run of the node.
 ///
 /// # Errors
-/// Returns a [`FoundingError`], after which the node must not serve.
-pub async fn take_part(
+/// Returns a [`BootstrapError`], after which the node must not serve.
+pub async fn join_or_bootstrap(
     metadata: &Metadata,
     store: &dyn BlobStore,
-) -> Result<Settings, FoundingError> {
+) -> Result<Settings, BootstrapError> {
     let settings = match metadata.read(|view| read::settings(view)).await? {
         Some(settings) => settings,
         None => {
             check_fresh(store).await?;
-            found(metadata).await?
+            bootstrap(metadata).await?
         }
     };
-    settle_marker(metadata, store, &settings).await?;
+    ensure_marker(metadata, store, &settings).await?;
     check_archive(metadata, store, &settings).await?;
     start_node(metadata, &settings).await?;
     Ok(settings)
@@ -159,7 +161,7 @@ pub(super) async fn check_archive(
     metadata: &Metadata,
     store: &dyn BlobStore,
     settings: &Settings,
-) -> Result<(), FoundingError> {
+) -> Result<(), BootstrapError> {
     let Some(marker) = marker_of(settings) else {
         return Ok(());
     };
@@ -184,8 +186,8 @@ pub(super) async fn check_archive(
 pub(super) async fn start_node(
     metadata: &Metadata,
     settings: &Settings,
-) -> Result<(), FoundingError> {
-    metadata.founded(&settings.cluster_id, settings.incarnation);
+) -> Result<(), BootstrapError> {
+    metadata.set_bootstrapped(&settings.cluster_id, settings.incarnation);
     let start = StartNode {
         node: metadata.identity().node,
         instance: metadata.identity().instance.to_string(),
@@ -200,7 +202,7 @@ pub(super) async fn start_node(
     Ok(())
 }
 
-async fn found(metadata: &Metadata) -> Result<Settings, FoundingError> {
+async fn bootstrap(metadata: &Metadata) -> Result<Settings, BootstrapError> {
     let found = FoundCluster {
         cluster_id: Uuid::new_v4().to_string(),
         grace_ms: milliseconds(GRACE),
@@ -211,13 +213,13 @@ async fn found(metadata: &Metadata) -> Result<Settings, FoundingError> {
 }
 
 /// Writes the marker the first time, and requires it from then on.
-pub(super) async fn settle_marker(
+pub(super) async fn ensure_marker(
     metadata: &Metadata,
     store: &dyn BlobStore,
     settings: &Settings,
-) -> Result<(), FoundingError> {
+) -> Result<(), BootstrapError> {
     let own = settings.cluster_id.clone();
-    let corrupt = || FoundingError::StoreEmptied { own: own.clone() };
+    let corrupt = || BootstrapError::StoreEmptied { own: own.clone() };
     let cluster_id = Uuid::try_parse(&settings.cluster_id).map_err(|_| corrupt())?;
     let expected = Marker {
         cluster_id,
@@ -226,7 +228,7 @@ pub(super) async fn settle_marker(
     match store.read_marker().await? {
         Some(marker) if marker == expected => {}
         Some(marker) => {
-            return Err(FoundingError::StoreOfAnother {
+            return Err(BootstrapError::StoreOfAnother {
                 found: marker.cluster_id,
                 found_incarnation: marker.incarnation,
                 own,
@@ -249,13 +251,13 @@ pub(super) async fn settle_marker(
     Ok(())
 }
 
-async fn propose(metadata: &Metadata, action: Action) -> Result<Outcome, FoundingError> {
+async fn propose(metadata: &Metadata, action: Action) -> Result<Outcome, BootstrapError> {
     outcome(metadata.propose(action).await?)
-        .map_err(|refused| FoundingError::Refused(why(&refused)))
+        .map_err(|refused| BootstrapError::Refused(refusal_advice(&refused)))
 }
 
 /// Returns advice for the operator on a rejected command.
-fn why(refused: &Refused) -> &'static str {
+fn refusal_advice(refused: &Refused) -> &'static str {
     match refused.reason {
         Reason::IdentityMismatch => {
             "it was removed, or `cluster.datadir` is not its original data directory; to rejoin, \
@@ -268,7 +270,7 @@ fn why(refused: &Refused) -> &'static str {
     }
 }
 
-fn unexpected(outcome: &Outcome) -> FoundingError {
+fn unexpected(outcome: &Outcome) -> BootstrapError {
     let source = format!("unexpected command outcome: {outcome:?}");
-    FoundingError::Metadata(roadstead_cluster::Error::Stopped(source.into()))
+    BootstrapError::Metadata(roadstead_cluster::Error::Stopped(source.into()))
 }

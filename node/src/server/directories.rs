@@ -9,11 +9,11 @@ use roadstead_storage::s3;
 
 use super::Stopped;
 use super::scratch::Scratch;
-use crate::config::{Config, DataFolder, Driver};
+use crate::config::{Config, DataDirectory, Driver};
 use crate::integrity::disk_space::Disk;
 
 /// The metadata directory and the blob location.
-pub(super) struct Folders {
+pub(super) struct Directories {
     pub(super) metadata: PathBuf,
     /// The blob location, for display.
     pub(super) data: String,
@@ -21,7 +21,7 @@ pub(super) struct Folders {
     _temporary: Option<Scratch>,
 }
 
-impl Folders {
+impl Directories {
     pub(super) fn of(config: &Config) -> Result<Self, Stopped> {
         let data = match &config.storage.driver {
             Driver::Filesystem { root } => absolute(root),
@@ -35,8 +35,8 @@ impl Folders {
             Driver::Swift(swift) => format!("swift://{}/{}", swift.container, swift.prefix),
         };
         let (metadata, temporary) = match &config.cluster.data {
-            DataFolder::At(path) => (path.clone(), None),
-            DataFolder::Temporary => {
+            DataDirectory::At(path) => (path.clone(), None),
+            DataDirectory::Temporary => {
                 let parent = std::env::temp_dir();
                 let scratch = Scratch::new(&parent).map_err(|error| {
                     Stopped::Start(format!(
@@ -61,15 +61,15 @@ impl Folders {
             Driver::Filesystem { root } => Some(root),
             _ => None,
         };
-        let device = |folder: &Path| fs::metadata(folder).ok().map(|found| found.dev());
+        let device = |directory: &Path| fs::metadata(directory).ok().map(|found| found.dev());
         let mut disks = vec![Disk {
-            folder: self.metadata.clone(),
+            directory: self.metadata.clone(),
             has_blobs: root.is_some_and(|root| device(root) == device(&self.metadata)),
-            needed: Box::new(metadata.merging_bytes()),
+            needed: Box::new(metadata.compaction_bytes()),
         }];
         if let Some(root) = root {
             disks.push(Disk {
-                folder: root.clone(),
+                directory: root.clone(),
                 has_blobs: true,
                 needed: Box::new(|| 0),
             });
@@ -81,11 +81,11 @@ impl Folders {
 /// Formats a bucket as an `s3://` URL with its endpoint or region.
 fn bucket(options: &s3::Options) -> String {
     let s3::Options { bucket, root, .. } = options;
-    let place = format!("s3://{bucket}/{root}");
+    let location = format!("s3://{bucket}/{root}");
     match (&options.endpoint, &options.region) {
-        (Some(endpoint), _) => format!("{place} at {endpoint}"),
-        (None, Some(region)) => format!("{place} in {region}"),
-        (None, None) => place,
+        (Some(endpoint), _) => format!("{location} at {endpoint}"),
+        (None, Some(region)) => format!("{location} in {region}"),
+        (None, None) => location,
     }
 }
 

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 /// How long a stopping node tries to release its uploads, in addition to the drain timeout.
-pub const RELEASE_TIME: Duration = Duration::from_secs(10);
+pub const RELEASE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Free bytes below which no snapshot is taken to free space. A snapshot first flushes up to 32 MiB
 /// that only the log holds, and a failed snapshot stops the node. No test reaches this limit,
@@ -16,7 +16,7 @@ pub const SNAPSHOT_AFTER_ENTRIES: u64 = 10_000;
 
 /// How often the size of the log is checked. No test waits for this interval, but the compaction
 /// itself is tested.
-pub const LOG_LOOK: Duration = Duration::from_secs(10);
+pub const LOG_CHECK_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Log entries kept after a snapshot, for followers and the archive to catch up from.
 pub const LOG_ENTRIES_KEPT: u64 = 10_000;

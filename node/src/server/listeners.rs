@@ -70,9 +70,9 @@ fn bind(key: &str, address: &Address) -> Result<Bound, Stopped> {
 
 /// Binds the admin API. If the address is the default and cannot be bound, the node logs a warning
 /// and runs without the listener.
-fn bind_administration(written: &Administration) -> Result<Option<Bound>, Stopped> {
-    match bind("cluster.admin.addr", &written.addr) {
-        Err(Stopped::Start(message)) if !written.is_given => {
+fn bind_administration(config: &Administration) -> Result<Option<Bound>, Stopped> {
+    match bind("cluster.admin.addr", &config.addr) {
+        Err(Stopped::Start(message)) if !config.is_given => {
             tracing::warn!(
                 "{message}; admin commands such as `roadstead gc` cannot reach this node"
             );

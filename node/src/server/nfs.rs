@@ -7,12 +7,12 @@ use std::path::Path;
 
 /// Warns if the mount caches negative lookups. Blobs that another node has just written would
 /// appear to be missing on this node for up to a minute.
-pub(super) fn warn_of_absent_names(root: &Path) {
+pub(super) fn warn_of_negative_lookup_cache(root: &Path) {
     let Ok(mounts) = fs::read_to_string("/proc/self/mountinfo") else {
         return;
     };
     let root = fs::canonicalize(root).unwrap_or_else(|_| root.to_owned());
-    if remembers_absent_names(&root, &mounts) {
+    if caches_negative_lookups(&root, &mounts) {
         tracing::warn!(
             "{} is on NFS with negative lookup caching; mount it with `lookupcache=positive`, or \
              blobs just pushed to other nodes may appear to be missing",
@@ -23,10 +23,10 @@ pub(super) fn warn_of_absent_names(root: &Path) {
 
 /// Returns whether `root` is on NFS with negative lookup caching, according to a mount table in the
 /// format of `proc_pid_mountinfo(5)`.
-fn remembers_absent_names(root: &Path, mounts: &str) -> bool {
+fn caches_negative_lookups(root: &Path, mounts: &str) -> bool {
     let mounts = mounts.lines().filter_map(|line| {
-        let (place, kind) = line.split_once(" - ")?;
-        let (point, mut kind) = (place.split(' ').nth(4)?, kind.split(' '));
+        let (mount_fields, kind) = line.split_once(" - ")?;
+        let (point, mut kind) = (mount_fields.split(' ').nth(4)?, kind.split(' '));
         let is_nfs = matches!(kind.next()?, "nfs" | "nfs4");
         Some((Path::new(point), is_nfs, kind.nth(1)?))
     });
@@ -42,7 +42,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn nfs_is_told_by_its_options() {
+    fn detects_negative_lookup_caching_from_mount_options() {
         let mounts = "\
 22 1 8:1 / / rw,relatime shared:1 - ext4 /dev/sda1 rw
 30 22 0:40 / /mnt rw shared:9 - nfs4 s:/a rw,vers=4.2,hard
@@ -58,7 +58,7 @@ mod tests {
             ("/mnt/hidden", false),
             ("/mntx", false),
         ] {
-            let found = remembers_absent_names(Path::new(root), mounts);
+            let found = caches_negative_lookups(Path::new(root), mounts);
             assert_eq!(found, expected, "{root}");
         }
     }

@@ -14,7 +14,7 @@ use super::recovery::{self, Owner, RecoveryError};
 use super::scratch::Scratch;
 use super::{bootstrap, open_store};
 use crate::archive::{Catalog, Recovery};
-use crate::config::{Config, DataFolder};
+use crate::config::{Config, DataDirectory};
 use crate::error::Source;
 
 /// Keeps a temporary copy of the metadata until it is dropped.
@@ -36,10 +36,10 @@ pub(crate) async fn prepare(config: &mut Config, is_dry_run: bool) -> Result<Pre
     let scratch = Scratch::new(&std::env::temp_dir())?;
     let copy = scratch.path().join("metadata");
     match &config.cluster.data {
-        DataFolder::At(datadir) => Metadata::copy_directory(datadir, &copy)?,
-        DataFolder::Temporary => Box::pin(read_archive(config, scratch.path(), &copy)).await?,
+        DataDirectory::At(datadir) => Metadata::copy_directory(datadir, &copy)?,
+        DataDirectory::Temporary => Box::pin(read_archive(config, scratch.path(), &copy)).await?,
     }
-    config.cluster.data = DataFolder::At(copy);
+    config.cluster.data = DataDirectory::At(copy);
     let archive = &mut config.archive;
     (archive.is_enabled, archive.is_synchronous) = (false, false);
     archive.is_only_copy = false;

@@ -61,7 +61,7 @@ pub(super) fn start(
         config,
         remotes,
         metrics,
-        folders,
+        directories,
         runtime,
         ..
     } = environment;
@@ -72,7 +72,7 @@ pub(super) fn start(
             config.proxy.clone(),
             remotes.upstreams.clone(),
             transfers,
-            folders.metadata.clone(),
+            directories.metadata.clone(),
             runtime.handle(),
         )
     });

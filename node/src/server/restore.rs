@@ -16,7 +16,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::Stream;
-use roadstead_cluster::{Metadata, OpenError, Options, Restore, create_folder};
+use roadstead_cluster::{Metadata, OpenError, Options, Restore, create_directory};
 use roadstead_proto::rpc::admin::{BackupHead, BackupPiece};
 use roadstead_proto::rpc::metadata::command::Action;
 use roadstead_proto::rpc::metadata::{ChangeSettings, ConfirmMarker, RestoreCluster};
@@ -30,14 +30,14 @@ use super::limits::{LOG_ENTRIES_KEPT, SNAPSHOT_AFTER_ENTRIES};
 use super::scratch::Scratch;
 use super::stateless;
 use crate::config::limits::PROPOSAL_TIMEOUT;
-use crate::config::{Config, DataFolder};
+use crate::config::{Config, DataDirectory};
 use crate::error::{Refused, outcome, with_causes};
 use crate::gc;
 use crate::integrity::divergence;
 use crate::integrity::marker::StoreGuard;
 use crate::integrity::ownership;
 use crate::replication::resume;
-use crate::verify::{Event, Report, Verifier, VerifyError, Wanted};
+use crate::verify::{Event, Report, Verifier, VerifyError, VerifyOptions};
 
 /// The reason why a restore failed.
 #[derive(Debug, thiserror::Error)]
@@ -172,14 +172,14 @@ pub(super) struct Destination {
 impl Destination {
     pub(super) fn of(config: &Config) -> Result<Self, RestoreError> {
         let (datadir, scratch) = match &config.cluster.data {
-            DataFolder::At(datadir) => (named(datadir)?.0, None),
-            DataFolder::Temporary if config.archive.is_only_copy => {
+            DataDirectory::At(datadir) => (resolve_paths(datadir)?.0, None),
+            DataDirectory::Temporary if config.archive.is_only_copy => {
                 let path = std::env::temp_dir();
                 let scratch =
                     Scratch::new(&path).map_err(|source| RestoreError::System { path, source })?;
                 (scratch.path().join("metadata"), Some(scratch))
             }
-            DataFolder::Temporary => return Err(RestoreError::NoFolder),
+            DataDirectory::Temporary => return Err(RestoreError::NoFolder),
         };
         if Metadata::discard_unused(&datadir).is_err() || !Metadata::is_fresh(&datadir) {
             return Err(RestoreError::NotEmpty(datadir));
@@ -259,9 +259,9 @@ pub(super) async fn install(
         events,
         ..
     } = *plan;
-    let (datadir, partial) = &named(plan.datadir)?;
-    let heard = divergence::of_life(store.as_ref(), &marker).await?;
-    let told = Instant::now() + divergence::interval().mul_f64(1.2);
+    let (datadir, partial) = &resolve_paths(plan.datadir)?;
+    let heartbeat_before = divergence::heartbeats_of(store.as_ref(), &marker).await?;
+    let deadline = Instant::now() + divergence::interval().mul_f64(1.2);
     let group = config.cluster.group.as_ref();
     let system = |path: &Path| {
         let path = path.to_owned();
@@ -270,7 +270,7 @@ pub(super) async fn install(
     // Without the lock, concurrent restores would each mistake the other's directory for the
     // remains of an interrupted restore.
     let parent = datadir.parent().unwrap_or(datadir);
-    create_folder(parent).map_err(system(parent))?;
+    create_directory(parent).map_err(system(parent))?;
     let locked = fs::File::open(parent).map_err(system(parent))?;
     locked.try_lock().map_err(|error| match error {
         TryLockError::WouldBlock => RestoreError::Underway(parent.to_owned()),
@@ -314,8 +314,8 @@ pub(super) async fn install(
         let waits = Event::Progress("for running nodes", Report::default());
         // The receiver may have been dropped.
         let _ = events.send(waits).await;
-        sleep_until(told).await;
-        if divergence::of_life(store.as_ref(), &marker).await? != heard {
+        sleep_until(deadline).await;
+        if divergence::heartbeats_of(store.as_ref(), &marker).await? != heartbeat_before {
             fs::remove_dir_all(partial).map_err(system(partial))?;
             return Err(RestoreError::StillAlive);
         }
@@ -347,13 +347,13 @@ async fn open_offline(config: &Config, datadir: &Path) -> Result<Metadata, OpenE
 
 /// Returns the absolute path of the data directory, and the sibling staging directory that is
 /// written first.
-fn named(datadir: &Path) -> Result<(PathBuf, PathBuf), RestoreError> {
+fn resolve_paths(datadir: &Path) -> Result<(PathBuf, PathBuf), RestoreError> {
     let in_the_way = |source| RestoreError::InTheWay {
         path: datadir.to_owned(),
         source,
     };
-    let whole = std::path::absolute(datadir).map_err(in_the_way)?;
-    let Some(name) = whole.file_name() else {
+    let absolute = std::path::absolute(datadir).map_err(in_the_way)?;
+    let Some(name) = absolute.file_name() else {
         let nameless = io::Error::new(
             io::ErrorKind::InvalidInput,
             "the path has no final component",
@@ -362,8 +362,8 @@ fn named(datadir: &Path) -> Result<(PathBuf, PathBuf), RestoreError> {
     };
     let mut partial = name.to_owned();
     partial.push(".restoring");
-    let partial = whole.with_file_name(partial);
-    Ok((whole, partial))
+    let partial = absolute.with_file_name(partial);
+    Ok((absolute, partial))
 }
 
 /// Starts the new incarnation in the restored metadata. Writes nothing to the store.
@@ -388,7 +388,7 @@ async fn begin(
         store: Arc::clone(store),
         guard: StoreGuard::new(metadata.clone(), Arc::clone(store)),
     };
-    let wanted = Wanted {
+    let wanted = VerifyOptions {
         hash: false,
         bytes_per_second: 0,
     };
@@ -437,19 +437,19 @@ mod tests {
 
     /// The staging directory is removed on failure, so it must never be an unrelated directory.
     #[test]
-    fn what_is_written_first_lies_beside_the_data_folder() {
+    fn staging_directory_is_a_sibling_of_the_data_directory() {
         let here = std::env::current_dir().unwrap();
         for (datadir, expected) in [
             ("/data/node.1", PathBuf::from("/data/node.1.restoring")),
             ("node1/", here.join("node1.restoring")),
             (".", here.with_extension("restoring")),
         ] {
-            let (whole, partial) = named(Path::new(datadir)).unwrap();
+            let (absolute, partial) = resolve_paths(Path::new(datadir)).unwrap();
             assert_eq!(partial, expected);
-            assert!(!partial.starts_with(&whole) && !whole.starts_with(&partial));
+            assert!(!partial.starts_with(&absolute) && !absolute.starts_with(&partial));
         }
         for nameless in ["/", "..", "a/.."] {
-            let refused = named(Path::new(nameless)).expect_err(nameless);
+            let refused = resolve_paths(Path::new(nameless)).expect_err(nameless);
             assert!(matches!(refused, RestoreError::InTheWay { .. }));
         }
     }

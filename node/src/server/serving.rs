@@ -8,8 +8,8 @@ use actix_rt::Arbiter;
 use roadstead_cluster::Metadata;
 use roadstead_storage::BlobStore;
 
-use super::directories::Folders;
-use super::limits::RELEASE_TIME;
+use super::directories::Directories;
+use super::limits::RELEASE_TIMEOUT;
 use super::listeners::Listeners;
 use super::maintenance::{shorten_log, watch_store};
 use super::{Environment, Stopped, system_error};
@@ -35,7 +35,7 @@ use crate::registry::upload::Uploads;
 use crate::registry::{Policy, Pulls, Registry, Transfers};
 use crate::runtime::Arbiters;
 use crate::runtime::leader;
-use crate::telemetry::limits::LOG_LAST_LINES_TIME;
+use crate::telemetry::limits::LOG_FLUSH_TIMEOUT;
 use crate::telemetry::metrics::RaftState;
 use crate::telemetry::{self, AccessLog, Metrics};
 use crate::verify::Verifier;
@@ -70,7 +70,7 @@ impl Serving {
             runtime,
             logs,
             metrics,
-            folders,
+            directories,
             ..
         } = environment;
         show_raft(metrics, metadata.clone());
@@ -78,7 +78,7 @@ impl Serving {
         let workers = std::thread::available_parallelism().map_or(1, usize::from);
         let arbiters = Arbiters::new((0..workers).map(|_| Arbiter::new().handle()).collect());
         let guard = StoreGuard::new(metadata.clone(), Arc::clone(&store));
-        let space = watch_space(config, folders, &metadata)?;
+        let space = watch_space(config, directories, &metadata)?;
         // Start the archiver before the workers that wait for it.
         let archiver = start_archiver(environment, &metadata, &store, &space);
         runtime.spawn(ownership::watch(guard.clone()));
@@ -126,7 +126,7 @@ impl Serving {
         runtime.spawn(shorten_log(
             metadata.clone(),
             space.clone(),
-            folders.metadata.clone(),
+            directories.metadata.clone(),
         ));
 
         let events = super::events::start(environment, &metadata, &listeners.http.socket);
@@ -246,7 +246,7 @@ impl Serving {
                 tokio::time::timeout(PULLS_FLUSH_INTERVAL, self.pulls.flush(&self.metadata)).await;
             // Released uploads can be resumed after the node restarts. Repositories need no
             // cleanup: a manifest write is either in the log or not.
-            let released = tokio::time::timeout(RELEASE_TIME, self.uploads.release_all());
+            let released = tokio::time::timeout(RELEASE_TIMEOUT, self.uploads.release_all());
             if released.await.is_err() {
                 tracing::warn!("timed out releasing uploads");
             }
@@ -273,7 +273,7 @@ impl Serving {
         if let Err(error) = self.metadata.shutdown().await {
             tracing::error!(%error, "metadata shutdown failed");
         }
-        self.access_log.flush(LOG_LAST_LINES_TIME);
+        self.access_log.flush(LOG_FLUSH_TIMEOUT);
     }
 }
 
@@ -315,22 +315,26 @@ fn collector_options(config: &Config) -> CollectorOptions {
     CollectorOptions {
         rate: config.collection.rate,
         sweep: config.collection.sweep,
-        untagged_look: untagged_look(config.collection.untagged.as_ref()),
+        untagged_look: untagged_scan_interval(config.collection.untagged.as_ref()),
         purging: config.storage.upload_purging.clone(),
         is_read_only: config.storage.is_read_only,
     }
 }
 
 /// Returns the interval between scans for untagged manifests. A short expiry age shortens it.
-fn untagged_look(untagged: Option<&Untagged>) -> Duration {
+fn untagged_scan_interval(untagged: Option<&Untagged>) -> Duration {
     match untagged {
         Some(Untagged::Expire { age, .. }) => (*age / 4).min(UNTAGGED_SCAN_INTERVAL),
         Some(Untagged::Keep) | None => UNTAGGED_SCAN_INTERVAL,
     }
 }
 
-fn watch_space(config: &Config, folders: &Folders, metadata: &Metadata) -> Result<Space, Stopped> {
-    let disks = folders.on_disk(config, metadata);
+fn watch_space(
+    config: &Config,
+    directories: &Directories,
+    metadata: &Metadata,
+) -> Result<Space, Stopped> {
+    let disks = directories.on_disk(config, metadata);
     Space::watch(disks, config.storage.reserve).map_err(system_error("monitor disk space"))
 }
 
@@ -365,7 +369,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn untagged_manifests_are_looked_for_as_often_as_their_age_wants() {
+    fn untagged_scan_interval_follows_the_expiry_age() {
         let expire = |seconds| Untagged::Expire {
             age: Duration::from_secs(seconds),
             repositories: Vec::new(),
@@ -377,7 +381,11 @@ mod tests {
             (Some(expire(30 * 24 * 60 * 60)), 60),
         ] {
             let expected = Duration::from_secs(seconds);
-            assert_eq!(untagged_look(untagged.as_ref()), expected, "{untagged:?}");
+            assert_eq!(
+                untagged_scan_interval(untagged.as_ref()),
+                expected,
+                "{untagged:?}"
+            );
         }
     }
 }

@@ -20,7 +20,7 @@ use crate::error::with_causes;
 use crate::integrity::disk_space::Space;
 use crate::integrity::marker::{StoreGuard, marker_of};
 use crate::telemetry::Metrics;
-use crate::verify::{Event, Kind, Verifier, Wanted};
+use crate::verify::{Event, Kind, Verifier, VerifyOptions};
 
 /// Restores the archive into `datadir`, if that loses no acknowledged write. Does nothing on an
 /// unused store.
@@ -124,7 +124,7 @@ pub(super) async fn verify(metadata: Metadata, verifier: Verifier, metrics: Arc<
     {
         let (sender, mut events) = mpsc::channel(1);
         let verifier = &verifier;
-        let running = async move { verifier.run(Wanted::default(), &sender).await };
+        let running = async move { verifier.run(VerifyOptions::default(), &sender).await };
         let reporting = async {
             while let Some(event) = events.recv().await {
                 match event {

@@ -10,7 +10,7 @@ use roadstead_proto::rpc::state::Settings;
 use roadstead_storage::{BlobStore, Deferred, Error};
 use tokio::time::{sleep, timeout};
 
-use super::bootstrap::{self, FoundingError};
+use super::bootstrap::{self, BootstrapError};
 use super::limits::{STORE_OPEN_RETRY, STORE_OPEN_TIMEOUT};
 use super::open_store;
 use crate::config::Driver;
@@ -50,15 +50,18 @@ pub(super) async fn wait(error: String) {
 }
 
 impl Outage {
-    /// Like [`bootstrap::take_part`], but connects the store in the background.
-    pub(super) async fn take_part(&self, metadata: &Metadata) -> Result<Settings, FoundingError> {
+    /// Like [`bootstrap::join_or_bootstrap`], but connects the store in the background.
+    pub(super) async fn join_or_bootstrap(
+        &self,
+        metadata: &Metadata,
+    ) -> Result<Settings, BootstrapError> {
         let node = metadata.identity().node;
         let member = metadata.read(|view| read::member(view, node)).await?;
         if member.is_none_or(|member| member.boot == 0) {
             // The node has never passed the marker check, and must not become a voter before it
             // has.
             let store = open_store(self.driver.clone()).await?;
-            let settings = bootstrap::take_part(metadata, store.as_ref()).await?;
+            let settings = bootstrap::join_or_bootstrap(metadata, store.as_ref()).await?;
             self.deferred.connect(store);
             return Ok(settings);
         }
@@ -67,7 +70,8 @@ impl Outage {
         let (outage, metadata, expected) = (self.clone(), metadata.clone(), settings.clone());
         tokio::spawn(async move {
             while let Err(error) = outage.connect(&metadata, &expected).await {
-                if let FoundingError::Metadata(roadstead_cluster::Error::Outdated(reason)) = error {
+                if let BootstrapError::Metadata(roadstead_cluster::Error::Outdated(reason)) = error
+                {
                     return metadata.halt(reason);
                 }
                 wait(with_causes(&error)).await;
@@ -77,12 +81,16 @@ impl Outage {
         Ok(settings)
     }
 
-    async fn connect(&self, metadata: &Metadata, settings: &Settings) -> Result<(), FoundingError> {
+    async fn connect(
+        &self,
+        metadata: &Metadata,
+        settings: &Settings,
+    ) -> Result<(), BootstrapError> {
         let store = open_store(self.driver.clone()).await?;
         if let Some(marker) = store.read_marker().await? {
             fence_if_superseded(metadata, marker);
         }
-        bootstrap::settle_marker(metadata, store.as_ref(), settings).await?;
+        bootstrap::ensure_marker(metadata, store.as_ref(), settings).await?;
         bootstrap::check_archive(metadata, store.as_ref(), settings).await?;
         self.deferred.connect(store);
         Ok(())

@@ -137,7 +137,7 @@ fn push_display(line: &mut String, value: &dyn std::fmt::Display) {
 fn push_escaped(line: &mut String, field: &[u8], end: u8) {
     let is_plain =
         |byte: u8| matches!(byte, b' '..=b'~') && byte != b'"' && byte != b'\\' && byte != end;
-    let (mut rest, is_cut) = match field.get(..ACCESS_LOG_FIELD_BYTES_MAX) {
+    let (mut rest, is_truncated) = match field.get(..ACCESS_LOG_FIELD_BYTES_MAX) {
         Some(shown) => (shown, field.len() > ACCESS_LOG_FIELD_BYTES_MAX),
         None => (field, false),
     };
@@ -150,7 +150,7 @@ fn push_escaped(line: &mut String, field: &[u8], end: u8) {
         }
         rest = after.get(1..).unwrap_or_default();
     }
-    if is_cut {
+    if is_truncated {
         line.push_str("...");
     }
 }
@@ -219,7 +219,7 @@ mod tests {
     }
 
     #[test]
-    fn fields_cannot_leave_their_place() {
+    fn escapes_delimiters_and_control_characters() {
         let table: [(&[u8], u8, &str); 10] = [
             (b"plain/1.0 (x; y)", b'"', "plain/1.0 (x; y)"),
             (b"a\" 200 0 \"b", b'"', "a\\\" 200 0 \\\"b"),
@@ -244,7 +244,7 @@ mod tests {
     }
 
     #[test]
-    fn long_fields_are_cut() {
+    fn long_fields_are_truncated() {
         let target = "/".repeat(100_000);
         let written = line(&Entry {
             target: &target,
@@ -259,7 +259,7 @@ mod tests {
     }
 
     #[test]
-    fn a_disabled_log_takes_everything_and_writes_nothing() {
+    fn disabled_log_discards_entries() {
         let log = AccessLog { spool: None };
         log.record(&entry());
         assert!(!log.is_enabled());

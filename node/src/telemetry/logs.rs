@@ -20,7 +20,7 @@ use tracing_subscriber::filter::ParseError;
 use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::reload;
 
-use super::limits::LOG_LAST_LINES_TIME;
+use super::limits::LOG_FLUSH_TIMEOUT;
 use super::spool::{Dropped, Notice, Spool};
 use crate::config;
 use record::{Fields, Record};
@@ -102,8 +102,8 @@ pub fn install(config: &config::Log) -> Result<Logs, Error> {
     let (layer, handle) = reload::Layer::new(filter);
     let subscriber = tracing_subscriber::registry().with(layer).with(lines);
     tracing::subscriber::set_global_default(subscriber).map_err(Error::Installed)?;
-    let last_words = Arc::clone(&spool);
-    panic::set_hook(Box::new(move |panic| abort(panic, &style, &last_words)));
+    let panic_spool = Arc::clone(&spool);
+    panic::set_hook(Box::new(move |panic| abort(panic, &style, &panic_spool)));
     let filter = Filter { handle };
     Ok(Logs { spool, filter })
 }
@@ -127,7 +127,7 @@ impl Logs {
 
 impl Drop for Logs {
     fn drop(&mut self) {
-        self.flush(LOG_LAST_LINES_TIME);
+        self.flush(LOG_FLUSH_TIMEOUT);
     }
 }
 
@@ -143,8 +143,8 @@ fn filter(level: config::Level, refinement: &str) -> Result<EnvFilter, Error> {
     parse(&format!("{level},{LIBRARIES},{refinement}"), refinement)
 }
 
-fn parse(whole: &str, text: &str) -> Result<EnvFilter, Error> {
-    let parsed = EnvFilter::builder().parse(whole);
+fn parse(directives: &str, text: &str) -> Result<EnvFilter, Error> {
+    let parsed = EnvFilter::builder().parse(directives);
     parsed.map_err(|source| Error::Filter {
         text: text.to_owned(),
         source,
@@ -162,7 +162,7 @@ fn spool(style: &Arc<Style>, stream: Box<dyn Write + Send>) -> io::Result<Arc<Sp
             message: "log lines dropped because standard error is too slow",
             fields: &fields,
             target: module_path!(),
-            place: None,
+            location: None,
         })
     });
     Ok(Arc::new(Spool::start("log", stream, Some(notice))?))
@@ -175,8 +175,8 @@ fn abort(panic: &PanicHookInfo<'_>, style: &Style, spool: &Spool) -> ! {
     let mut fields = Fields::default();
     let thread = thread::current();
     fields.set("thread", thread.name().unwrap_or("unnamed").into());
-    if let Some(place) = panic.location() {
-        fields.set("place", place.to_string().into());
+    if let Some(location) = panic.location() {
+        fields.set("place", location.to_string().into());
     }
     let backtrace = Backtrace::force_capture().to_string();
     fields.set(record::BACKTRACE, backtrace.into());
@@ -187,8 +187,8 @@ fn abort(panic: &PanicHookInfo<'_>, style: &Style, spool: &Spool) -> ! {
         message: &format!("panic: {reason}"),
         fields: &fields,
         target: module_path!(),
-        place: None,
+        location: None,
     }));
-    spool.flush(LOG_LAST_LINES_TIME);
+    spool.flush(LOG_FLUSH_TIMEOUT);
     process::abort()
 }

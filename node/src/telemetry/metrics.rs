@@ -164,37 +164,37 @@ impl Metrics {
         registry.register_collector(Box::new(Arc::clone(&sources)));
         Self {
             http,
-            storage_seconds: added(
+            storage_seconds: register_metric(
                 &mut registry,
                 "registry_storage_action_seconds",
                 "Duration of object store operations in seconds",
                 Family::new_with_constructor(|| Histogram::new(STORAGE_SECONDS)),
             ),
-            store_errors: added(
+            store_errors: register_metric(
                 &mut registry,
                 "roadstead_store_errors",
                 "Failed object store operations",
                 Family::default(),
             ),
-            uploads_open: added(
+            uploads_open: register_metric(
                 &mut registry,
                 "roadstead_uploads_open",
                 "Upload sessions open on this node",
                 Gauge::default(),
             ),
-            upload_bytes: added(
+            upload_bytes: register_metric(
                 &mut registry,
                 "roadstead_upload_received_bytes",
                 "Blob bytes received from clients",
                 Counter::default(),
             ),
-            damaged_reads: added(
+            damaged_reads: register_metric(
                 &mut registry,
                 "roadstead_damaged_reads",
                 "Pulls that failed because blob data is missing or damaged",
                 Counter::default(),
             ),
-            mailbox_full: added(
+            mailbox_full: register_metric(
                 &mut registry,
                 "roadstead_mailbox_full",
                 "Requests rejected because a queue or concurrency limit was full",
@@ -318,31 +318,31 @@ impl fmt::Debug for Metrics {
 impl Http {
     fn register(registry: &mut Registry) -> Self {
         Self {
-            in_flight: added(
+            in_flight: register_metric(
                 registry,
                 "registry_http_in_flight_requests",
                 "HTTP requests in flight",
                 Family::default(),
             ),
-            requests: added(
+            requests: register_metric(
                 registry,
                 "registry_http_requests",
                 "Completed HTTP requests",
                 Family::default(),
             ),
-            seconds: added(
+            seconds: register_metric(
                 registry,
                 "registry_http_request_duration_seconds",
                 "Duration of HTTP requests in seconds",
                 Family::new_with_constructor(|| Histogram::new(REQUEST_SECONDS)),
             ),
-            request_bytes: added(
+            request_bytes: register_metric(
                 registry,
                 "registry_http_request_size_bytes",
                 "Size of HTTP request bodies in bytes",
                 Family::new_with_constructor(sizes),
             ),
-            response_bytes: added(
+            response_bytes: register_metric(
                 registry,
                 "registry_http_response_size_bytes",
                 "Size of HTTP response bodies in bytes",
@@ -357,7 +357,12 @@ fn sizes() -> Histogram {
 }
 
 /// Registers a metric and returns it.
-fn added<M: Metric + Clone>(registry: &mut Registry, name: &str, help: &str, metric: M) -> M {
+fn register_metric<M: Metric + Clone>(
+    registry: &mut Registry,
+    name: &str,
+    help: &str,
+    metric: M,
+) -> M {
     registry.register(name, help, metric.clone());
     metric
 }
@@ -388,13 +393,13 @@ impl RequestInFlight {
             .observe(took.as_secs_f64());
         // Sample only requests without a body, because a client's upload speed is not the node's
         // latency.
-        let shows_speed = match completed.method {
+        let is_latency_sample = match completed.method {
             Method::Get | Method::Head => handler == Handler::Manifest.as_str(),
             // Unlike pulls, these requests wait for the disk of the Raft log.
             Method::Post => handler == Handler::BlobUpload.as_str() && completed.request_bytes == 0,
             _ => false,
         };
-        if shows_speed {
+        if is_latency_sample {
             self.metrics.note_latency(took);
         }
         let is_probe = [Handler::Base, Handler::Other]

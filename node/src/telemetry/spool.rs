@@ -10,7 +10,7 @@ use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::thread;
 use std::time::Duration;
 
-use super::limits::{LOG_GATHER_TIME, LOG_GATHERED_BYTES, LOG_PENDING_BYTES_MAX, LOG_STREAM_PAUSE};
+use super::limits::{LOG_BATCH_BYTES, LOG_BATCH_DELAY, LOG_PENDING_BYTES_MAX, LOG_STREAM_PAUSE};
 
 #[cfg(test)]
 pub(super) mod tests;
@@ -51,7 +51,7 @@ struct Shared {
 struct State {
     // Invariant: at most LOG_PENDING_BYTES_MAX bytes, and whole lines.
     pending: Vec<u8>,
-    dropped_untold: u64,
+    dropped_unreported: u64,
     /// The number of callers waiting in `flush`.
     flushes: usize,
     phase: Phase,
@@ -67,7 +67,7 @@ enum Phase {
     /// Writing a batch.
     Writing,
     /// Waiting for more lines to fill the next batch.
-    Gathering,
+    Batching,
 }
 
 impl Spool {
@@ -99,7 +99,7 @@ impl Spool {
     pub(super) fn push(&self, line: &[u8]) {
         let mut state = self.shared.lock();
         if state.pending.len() + line.len() > LOG_PENDING_BYTES_MAX {
-            state.dropped_untold += 1;
+            state.dropped_unreported += 1;
             self.shared.dropped.increment();
             return;
         }
@@ -109,7 +109,7 @@ impl Spool {
             Phase::Idle => before == 0,
             // The thread checks for more lines when it finishes writing.
             Phase::Writing => false,
-            Phase::Gathering => before < LOG_GATHERED_BYTES && state.is_worth_writing(),
+            Phase::Batching => before < LOG_BATCH_BYTES && state.is_worth_writing(),
         };
         if must_wake {
             self.shared.filled.notify_one();
@@ -155,7 +155,7 @@ impl fmt::Debug for Spool {
 
 impl State {
     fn is_worth_writing(&self) -> bool {
-        self.pending.len() >= LOG_GATHERED_BYTES || self.flushes > 0 || self.is_closed
+        self.pending.len() >= LOG_BATCH_BYTES || self.flushes > 0 || self.is_closed
     }
 }
 
@@ -187,11 +187,11 @@ impl Shared {
             if state.pending.is_empty() {
                 self.emptied.notify_all();
             }
-            state.phase = Phase::Gathering;
+            state.phase = Phase::Batching;
             let waits = |state: &mut State| !state.is_worth_writing();
             let gathered = self
                 .filled
-                .wait_timeout_while(state, LOG_GATHER_TIME, waits);
+                .wait_timeout_while(state, LOG_BATCH_DELAY, waits);
             state = gathered.unwrap_or_else(PoisonError::into_inner).0;
             state.phase = Phase::Idle;
         }
@@ -203,7 +203,7 @@ impl Shared {
         }
         std::mem::swap(&mut state.pending, batch);
         state.phase = Phase::Writing;
-        Some(std::mem::take(&mut state.dropped_untold))
+        Some(std::mem::take(&mut state.dropped_unreported))
     }
 }
 

@@ -5,7 +5,7 @@ pub const VERIFIED_PER_STEP: usize = 256;
 
 /// Number of blobs checked concurrently during a restore, when nothing else uses the store and
 /// startup waits for the result. No test reaches it: the effect is visible only on a slow store.
-pub const RESTORED_AT_ONCE: usize = 64;
+pub const RESTORE_CHECK_CONCURRENCY: usize = 64;
 
 /// Default rate at which `verify` reads blobs to hash them, in bytes per second. No test reaches
 /// it: the rate limit is tested with a lower value.

@@ -13,17 +13,17 @@ use sha2::{Digest, Sha256};
 const BLOCK_BYTES: usize = 64;
 
 /// Below this input size, converting the state to and from AWS-LC costs more than it saves.
-const LONG_BYTES: usize = 1024;
+const ACCELERATED_BYTES_MIN: usize = 1024;
 
 /// Hashes `content`, with the same result as [`Digest::update`].
 pub fn update(hasher: &mut Sha256, content: &[u8]) {
-    if content.len() < LONG_BYTES {
+    if content.len() < ACCELERATED_BYTES_MIN {
         return hasher.update(content);
     }
     // The serialized state of `sha2` consists of eight words, the number of processed blocks, the
     // length of the partial block, and that block. All numbers are little-endian.
-    let begun = usize::from(hasher.serialize()[40]);
-    let (head, rest) = content.split_at((BLOCK_BYTES - begun) % BLOCK_BYTES);
+    let buffered = usize::from(hasher.serialize()[40]);
+    let (head, rest) = content.split_at((BLOCK_BYTES - buffered) % BLOCK_BYTES);
     hasher.update(head);
     let (blocks, tail) = rest.as_chunks::<BLOCK_BYTES>();
 
@@ -68,11 +68,19 @@ mod tests {
 
     /// Covers every offset within a block, and the lengths around which the code path changes.
     #[test]
-    fn agrees_with_sha2_wherever_it_begins_and_ends() {
+    fn matches_sha2_at_every_offset_and_length() {
         let content: Vec<u8> = (0..8192u32).map(|n| (n * n / 7 % 251) as u8).collect();
-        for begun in 0..=2 * BLOCK_BYTES {
-            for length in [0, 1, LONG_BYTES - 1, LONG_BYTES, LONG_BYTES + 1, 4095, 8000] {
-                let (first, second) = content[..begun + length].split_at(begun);
+        for buffered in 0..=2 * BLOCK_BYTES {
+            for length in [
+                0,
+                1,
+                ACCELERATED_BYTES_MIN - 1,
+                ACCELERATED_BYTES_MIN,
+                ACCELERATED_BYTES_MIN + 1,
+                4095,
+                8000,
+            ] {
+                let (first, second) = content[..buffered + length].split_at(buffered);
                 let mut hasher = Sha256::new();
                 hasher.update(first);
                 update(&mut hasher, second);
@@ -82,7 +90,7 @@ mod tests {
                 assert_eq!(
                     hasher.serialize(),
                     expected.serialize(),
-                    "{begun} and then {length} bytes"
+                    "{buffered} and then {length} bytes"
                 );
                 assert_eq!(hasher.finalize(), expected.finalize());
             }
@@ -94,8 +102,8 @@ mod tests {
     #[test]
     fn hashes_a_million_times_a() {
         let mut hasher = Sha256::new();
-        for piece in [b'a'; 1_000_000].chunks(77_777) {
-            update(&mut hasher, piece);
+        for chunk in [b'a'; 1_000_000].chunks(77_777) {
+            update(&mut hasher, chunk);
         }
         let hex: String = hasher
             .finalize()

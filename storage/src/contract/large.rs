@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use super::{Differences, assert_holds, checkpoint_to_go_on, key, pattern, remove, write};
+use super::{Differences, appendable_checkpoint, assert_content, key, pattern, remove, write};
 use crate::store::{BlobStore, BlobWriter};
 
 const MIB: usize = 1 << 20;
@@ -18,14 +18,14 @@ pub async fn parts_after_the_checkpoint_are_dropped(store: &dyn BlobStore, _: &D
     let (mut key, whole) = (key("objects/a"), pattern(22 * MIB));
     let mut writer = store.create(&key).await.expect("create");
     stream(&mut writer, whole.slice(..11 * MIB)).await;
-    let checkpoint = checkpoint_to_go_on(store, &mut key, &mut writer).await;
+    let checkpoint = appendable_checkpoint(store, &mut key, &mut writer).await;
     stream(&mut writer, vec![0xff; 6 * MIB].into()).await;
     drop(writer);
     let mut writer = store.resume(&key, &checkpoint).await.expect("resume");
-    checkpoint_to_go_on(store, &mut key, &mut writer).await;
+    appendable_checkpoint(store, &mut key, &mut writer).await;
     stream(&mut writer, whole.slice(11 * MIB..)).await;
     writer.finish().await.expect("finish");
-    assert_holds(store, &key, &whole).await;
+    assert_content(store, &key, &whole).await;
     remove(store, &[key]).await;
 }
 
@@ -38,7 +38,7 @@ pub async fn parts_are_taken_over(store: &dyn BlobStore, _: &Differences) {
         let to = key(&format!("objects/to-{is_finished}"));
         let mut former = store.create(&from).await.expect("create");
         stream(&mut former, whole.slice(..11 * MIB)).await;
-        let checkpoint = checkpoint_to_go_on(store, &mut from, &mut former).await;
+        let checkpoint = appendable_checkpoint(store, &mut from, &mut former).await;
         stream(&mut former, vec![0xff; 6 * MIB].into()).await;
         if is_finished {
             former.finish().await.expect("finish");
@@ -58,7 +58,7 @@ pub async fn parts_are_taken_over(store: &dyn BlobStore, _: &Differences) {
         remove(store, &[from]).await;
         stream(&mut writer, whole.slice(11 * MIB..)).await;
         writer.finish().await.expect("finish");
-        assert_holds(store, &to, &whole).await;
+        assert_content(store, &to, &whole).await;
         remove(store, &[to]).await;
     }
 }

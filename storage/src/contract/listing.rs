@@ -3,7 +3,7 @@
 use futures::StreamExt;
 use futures::stream;
 
-use super::{Differences, checkpoint_to_go_on, entries, key, pattern, put, remove, write};
+use super::{Differences, appendable_checkpoint, entries, key, pattern, put, remove, write};
 use crate::store::{BlobStore, ObjectInfo};
 
 async fn keys_under(store: &dyn BlobStore, prefix: &str) -> Vec<String> {
@@ -24,7 +24,7 @@ pub async fn objects_and_unfinished_writes_are_listed(
     put(store, &finished, &pattern(10)).await;
     let mut writer = store.create(&unfinished).await.expect("create");
     write(&mut writer, &pattern(20)).await;
-    checkpoint_to_go_on(store, &mut unfinished, &mut writer).await;
+    appendable_checkpoint(store, &mut unfinished, &mut writer).await;
     drop(writer);
     let expected = [
         ObjectInfo {
@@ -86,7 +86,7 @@ pub async fn prefix_is_text(store: &dyn BlobStore, _: &Differences) {
 /// Large listings and deletions are complete. S3 limits both to 1,000 keys per request.
 pub async fn every_entry_of_many_is_listed(store: &dyn BlobStore, _: &Differences) {
     let keys: Vec<_> = (0..1_001)
-        .map(|place| key(&format!("objects/{}/{place:04}", place % 3)))
+        .map(|index| key(&format!("objects/{}/{index:04}", index % 3)))
         .collect();
     // Write concurrently, because each write waits for the disk.
     let empty = pattern(0);

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use super::{
-    Differences, assert_holds, assert_kind, checkpoint_to_go_on, key, pattern, remove, write,
+    Differences, appendable_checkpoint, assert_content, assert_kind, key, pattern, remove, write,
 };
 use crate::checkpoint::Checkpoint;
 use crate::path::ObjectKey;
@@ -26,12 +26,12 @@ async fn complete(store: &dyn BlobStore, key: &ObjectKey, from: &Checkpoint, who
     );
     let mut key = key.clone();
     if writer.is_sealed() {
-        checkpoint_to_go_on(store, &mut key, &mut writer).await;
+        appendable_checkpoint(store, &mut key, &mut writer).await;
     }
     let offset = usize::try_from(from.offset()).expect("small");
     write(&mut writer, &whole.slice(offset..)).await;
     assert_eq!(writer.finish().await.expect("finish"), whole.len() as u64);
-    assert_holds(store, &key, whole).await;
+    assert_content(store, &key, whole).await;
     remove(store, &[key]).await;
 }
 
@@ -49,7 +49,7 @@ pub async fn bytes_beyond_the_checkpoint_are_dropped(store: &dyn BlobStore, _: &
     let (mut key, whole) = (key("objects/a"), pattern(1_000));
     let mut writer = store.create(&key).await.expect("create");
     write(&mut writer, &whole.slice(..900)).await;
-    let checkpoint = checkpoint_to_go_on(store, &mut key, &mut writer).await;
+    let checkpoint = appendable_checkpoint(store, &mut key, &mut writer).await;
     write(&mut writer, &Bytes::from(vec![0xff; 4_000_000])).await;
     drop(writer);
     complete(store, &key, &checkpoint, &whole).await;
@@ -63,7 +63,7 @@ pub async fn earlier_checkpoint_serves_until_a_later_one_is_applied(
     let (mut key, whole) = (key("objects/a"), pattern(2_000_000));
     let mut writer = store.create(&key).await.expect("create");
     write(&mut writer, &whole.slice(..1_000_000)).await;
-    let earlier = checkpoint_to_go_on(store, &mut key, &mut writer).await;
+    let earlier = appendable_checkpoint(store, &mut key, &mut writer).await;
     writer
         .checkpoint_applied()
         .await
@@ -82,7 +82,7 @@ pub async fn checkpoint_serves_after_it_was_applied(store: &dyn BlobStore, _: &D
     for end in [500_000, 1_500_000] {
         let start = usize::try_from(writer.offset()).expect("small");
         write(&mut writer, &whole.slice(start..end)).await;
-        checkpoint_to_go_on(store, &mut key, &mut writer).await;
+        appendable_checkpoint(store, &mut key, &mut writer).await;
         writer
             .checkpoint_applied()
             .await
@@ -128,10 +128,10 @@ pub async fn resume_of_finished_object_is_refused(store: &dyn BlobStore, _: &Dif
     let (mut key, whole) = (key("objects/a"), pattern(10));
     let mut writer = store.create(&key).await.expect("create");
     write(&mut writer, &whole).await;
-    let checkpoint = checkpoint_to_go_on(store, &mut key, &mut writer).await;
+    let checkpoint = appendable_checkpoint(store, &mut key, &mut writer).await;
     writer.finish().await.expect("finish");
     assert_kind(store.resume(&key, &checkpoint).await, "already_exists");
-    assert_holds(store, &key, &whole).await;
+    assert_content(store, &key, &whole).await;
     remove(store, &[key]).await;
 }
 
@@ -170,7 +170,7 @@ pub async fn live_writer_keeps_its_key(store: &dyn BlobStore, differences: &Diff
     let of_source = begin(store, &source, &whole).await;
     let mut writer = store.create(&key).await.expect("create");
     write(&mut writer, &whole.slice(..500)).await;
-    let checkpoint = checkpoint_to_go_on(store, &mut key, &mut writer).await;
+    let checkpoint = appendable_checkpoint(store, &mut key, &mut writer).await;
     assert_kind(store.resume(&key, &checkpoint).await, "busy");
     assert_kind(store.take_over(&source, &of_source, &key).await, "busy");
     drop(writer);

@@ -4,7 +4,7 @@
 
 use super::resuming::begin;
 use super::taking_over::append_rest;
-use super::{Differences, assert_holds, assert_kind, entries, key, pattern, remove, write};
+use super::{Differences, assert_content, assert_kind, entries, key, pattern, remove, write};
 use crate::store::BlobStore;
 
 /// On a driver that seals, a checkpoint of a few bytes makes the object readable. On other drivers,
@@ -24,12 +24,12 @@ pub async fn small_checkpoint_seals_where_the_driver_does(
     assert_eq!(listed.len(), 1, "{listed:?}");
     assert_eq!(listed[0].unfinished, !writer.is_sealed());
     if writer.is_sealed() {
-        assert_holds(store, &key, &bytes).await;
+        assert_content(store, &key, &bytes).await;
     } else {
         assert_kind(store.size(&key).await, "not_found");
     }
     assert_eq!(writer.finish().await.expect("finish"), 10);
-    assert_holds(store, &key, &bytes).await;
+    assert_content(store, &key, &bytes).await;
     remove(store, &[key]).await;
 }
 
@@ -55,7 +55,7 @@ pub async fn sealed_writer_refuses_bytes_and_is_not_stopped(
         applied.expect("checkpoint_applied");
     }
     assert_eq!(writer.finish().await.expect("finish"), 10);
-    assert_holds(store, &key, &bytes).await;
+    assert_content(store, &key, &bytes).await;
     remove(store, &[key]).await;
 }
 
@@ -71,7 +71,7 @@ pub async fn sealed_upload_is_resumed_sealed(store: &dyn BlobStore, differences:
         assert_eq!((writer.offset(), writer.is_sealed()), (10, true));
         assert_kind(writer.write(pattern(3)).await, "sealed");
         assert_eq!(writer.finish().await.expect("finish"), 10);
-        assert_holds(store, &key, &bytes).await;
+        assert_content(store, &key, &bytes).await;
     }
     remove(store, &[key]).await;
 }
@@ -96,8 +96,8 @@ pub async fn sealed_object_stays_when_the_upload_moves_on(
     append_rest(&mut writer, &whole).await;
     assert_eq!(sealed.finish().await.expect("finish"), 10);
     assert_eq!(writer.finish().await.expect("finish"), 2_000);
-    assert_holds(store, &from, &bytes).await;
-    assert_holds(store, &to, &whole).await;
+    assert_content(store, &from, &bytes).await;
+    assert_content(store, &to, &whole).await;
     remove(store, &[from, to]).await;
 }
 
@@ -115,7 +115,7 @@ pub async fn sealed_object_is_no_unfinished_write(
     assert!(discarded.iter().all(Result::is_ok), "{discarded:?}");
     let writer = store.resume(&key, &checkpoint).await.expect("resume");
     assert_eq!(writer.finish().await.expect("finish"), 10);
-    assert_holds(store, &key, &bytes).await;
+    assert_content(store, &key, &bytes).await;
     remove(store, &[key]).await;
 }
 
@@ -140,6 +140,6 @@ pub async fn taken_over_upload_is_not_sealed(store: &dyn BlobStore, _: &Differen
     }
     append_rest(&mut writer, &whole).await;
     assert_eq!(writer.finish().await.expect("finish"), 40);
-    assert_holds(store, &to, &whole).await;
+    assert_content(store, &to, &whole).await;
     remove(store, &[from, to]).await;
 }

@@ -4,7 +4,8 @@ use bytes::Bytes;
 
 use super::resuming::begin;
 use super::{
-    Differences, assert_holds, assert_kind, checkpoint_to_go_on, key, pattern, put, remove, write,
+    Differences, appendable_checkpoint, assert_content, assert_kind, key, pattern, put, remove,
+    write,
 };
 use crate::checkpoint::Checkpoint;
 use crate::path::ObjectKey;
@@ -36,7 +37,7 @@ pub async fn taken_over_upload_is_finished_under_its_fresh_key(
     drop(writer);
     let writer = store.resume(&to, &checkpoint).await.expect("resume");
     assert_eq!(writer.finish().await.expect("finish"), whole.len() as u64);
-    assert_holds(store, &to, &whole).await;
+    assert_content(store, &to, &whole).await;
     remove(store, &[from, to]).await;
 }
 
@@ -60,7 +61,7 @@ pub async fn source_stays_and_take_over_is_repeated(store: &dyn BlobStore, _: &D
         assert_eq!(writer.offset(), 1_000);
         append_rest(&mut writer, &whole).await;
         writer.finish().await.expect("finish");
-        assert_holds(store, to, &whole).await;
+        assert_content(store, to, &whole).await;
     }
     remove(store, &[from, to, other]).await;
 }
@@ -70,7 +71,7 @@ pub async fn finished_source_is_taken_over(store: &dyn BlobStore, _: &Difference
     let ([mut from, to], whole) = (keys(), pattern(2_000));
     let mut writer = store.create(&from).await.expect("create");
     write(&mut writer, &whole.slice(..1_000)).await;
-    let checkpoint = checkpoint_to_go_on(store, &mut from, &mut writer).await;
+    let checkpoint = appendable_checkpoint(store, &mut from, &mut writer).await;
     let finished = Bytes::from([&whole[..1_000], &[0xff; 10]].concat());
     write(&mut writer, &finished.slice(1_000..)).await;
     writer.finish().await.expect("finish");
@@ -80,8 +81,8 @@ pub async fn finished_source_is_taken_over(store: &dyn BlobStore, _: &Difference
         .expect("take_over");
     append_rest(&mut writer, &whole).await;
     writer.finish().await.expect("finish");
-    assert_holds(store, &to, &whole).await;
-    assert_holds(store, &from, &finished).await;
+    assert_content(store, &to, &whole).await;
+    assert_content(store, &from, &finished).await;
     remove(store, &[from, to]).await;
 }
 
@@ -96,7 +97,7 @@ pub async fn take_over_without_bytes_begins_anew(store: &dyn BlobStore, _: &Diff
     assert_eq!(writer.offset(), 0);
     append_rest(&mut writer, &whole).await;
     writer.finish().await.expect("finish");
-    assert_holds(store, &to, &whole).await;
+    assert_content(store, &to, &whole).await;
     remove(store, &[from, to]).await;
 }
 
@@ -105,7 +106,7 @@ pub async fn former_writer_does_not_reach_the_fresh_key(store: &dyn BlobStore, _
     let ([mut from, to], whole) = (keys(), pattern(2_000_000));
     let mut former = store.create(&from).await.expect("create");
     write(&mut former, &whole.slice(..1_000_000)).await;
-    let checkpoint = checkpoint_to_go_on(store, &mut from, &mut former).await;
+    let checkpoint = appendable_checkpoint(store, &mut from, &mut former).await;
     let mut writer = store
         .take_over(&from, &checkpoint, &to)
         .await
@@ -116,7 +117,7 @@ pub async fn former_writer_does_not_reach_the_fresh_key(store: &dyn BlobStore, _
     let _ = former.finish().await;
     append_rest(&mut writer, &whole).await;
     writer.finish().await.expect("finish");
-    assert_holds(store, &to, &whole).await;
+    assert_content(store, &to, &whole).await;
     remove(store, &[from, to]).await;
 }
 
@@ -156,7 +157,7 @@ pub async fn take_over_onto_an_object_is_refused(store: &dyn BlobStore, differen
         store.take_over(&from, &checkpoint, &to).await,
         "already_exists",
     );
-    assert_holds(store, &to, &whole).await;
+    assert_content(store, &to, &whole).await;
     remove(store, &[from, to]).await;
 }
 
@@ -170,6 +171,6 @@ pub async fn upload_does_not_take_over_itself(store: &dyn BlobStore, _: &Differe
     );
     let writer = store.resume(&from, &checkpoint).await.expect("resume");
     writer.finish().await.expect("finish");
-    assert_holds(store, &from, &whole).await;
+    assert_content(store, &from, &whole).await;
     remove(store, &[from]).await;
 }

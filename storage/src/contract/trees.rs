@@ -2,7 +2,7 @@
 
 use futures::TryStreamExt;
 
-use super::{Differences, assert_holds, entries, key, pattern, remove, write};
+use super::{Differences, assert_content, entries, key, pattern, remove, write};
 use crate::store::BlobStore;
 
 /// `put` creates an object and replaces it, leaving nothing else behind.
@@ -10,7 +10,7 @@ pub async fn put_creates_and_replaces(store: &dyn BlobStore, _: &Differences) {
     let key = key("repositories/app/_manifests/tags/v1.0/current/link");
     for size in [71, 0, 300_000] {
         store.put(&key, pattern(size)).await.expect("put");
-        assert_holds(store, &key, &pattern(size)).await;
+        assert_content(store, &key, &pattern(size)).await;
         assert_eq!(entries(store, "").await.len(), 1);
     }
     remove(store, &[key]).await;
@@ -32,7 +32,7 @@ pub async fn streamed_object_is_one_entry(store: &dyn BlobStore, _: &Differences
         assert_eq!(listed, [(size as u64, false)]);
         let discarded = store.discard_unfinished(&keys).await;
         assert!(discarded.iter().all(Result::is_ok), "{discarded:?}");
-        assert_holds(store, &keys[0], &bytes).await;
+        assert_content(store, &keys[0], &bytes).await;
         remove(store, &keys).await;
     }
 }
@@ -62,7 +62,7 @@ pub async fn directories_are_listed(store: &dyn BlobStore, _: &Differences) {
 pub async fn special_characters_survive(store: &dyn BlobStore, _: &Differences) {
     let key = key("a b/c+d&e=f%20g?h#i/ü<'>");
     store.put(&key, pattern(5)).await.expect("put");
-    assert_holds(store, &key, &pattern(5)).await;
+    assert_content(store, &key, &pattern(5)).await;
     let listed = entries(store, "a b/c+d&").await;
     assert_eq!(listed.iter().map(|e| &e.key).collect::<Vec<_>>(), [&key]);
     remove(store, &[key]).await;

@@ -3,8 +3,8 @@
 use bytes::Bytes;
 
 use super::{
-    Differences, assert_holds, assert_kind, checkpoint_to_go_on, entries, get, key, pattern, put,
-    remove, write,
+    Differences, appendable_checkpoint, assert_content, assert_kind, entries, get, key, pattern,
+    put, remove, write,
 };
 use crate::store::BlobStore;
 
@@ -12,7 +12,7 @@ use crate::store::BlobStore;
 pub async fn finished_object_is_readable(store: &dyn BlobStore, _: &Differences) {
     let (key, bytes) = (key("objects/a"), pattern(300_000));
     put(store, &key, &bytes).await;
-    assert_holds(store, &key, &bytes).await;
+    assert_content(store, &key, &bytes).await;
     remove(store, &[key]).await;
 }
 
@@ -21,7 +21,7 @@ pub async fn empty_object_is_an_object(store: &dyn BlobStore, _: &Differences) {
     let key = key("objects/empty");
     let writer = store.create(&key).await.expect("create");
     assert_eq!(writer.finish().await.expect("finish"), 0);
-    assert_holds(store, &key, &Bytes::new()).await;
+    assert_content(store, &key, &Bytes::new()).await;
     assert_eq!(entries(store, "").await.len(), 1);
     remove(store, &[key]).await;
 }
@@ -38,7 +38,7 @@ pub async fn nothing_is_readable_before_checkpoint_or_finish(
     assert_kind(get(store, &key).await, "not_found");
     assert_kind(store.size(&key).await, "not_found");
     writer.finish().await.expect("finish");
-    assert_holds(store, &key, &bytes).await;
+    assert_content(store, &key, &bytes).await;
     remove(store, &[key]).await;
 }
 
@@ -57,12 +57,12 @@ pub async fn writes_of_any_size_keep_their_order(store: &dyn BlobStore, _: &Diff
     }
     // End with more small writes than a batch can hold.
     let tail = pattern(3_000);
-    for place in 0..tail.len() {
-        write(&mut writer, &tail.slice(place..=place)).await;
+    for index in 0..tail.len() {
+        write(&mut writer, &tail.slice(index..=index)).await;
     }
     writer.finish().await.expect("finish");
     let whole = Bytes::from([bytes, tail].concat());
-    assert_holds(store, &key, &whole).await;
+    assert_content(store, &key, &whole).await;
     remove(store, &[key]).await;
 }
 
@@ -73,7 +73,7 @@ pub async fn offset_counts_what_was_taken(store: &dyn BlobStore, _: &Differences
     assert_eq!(writer.offset(), 0);
     write(&mut writer, &pattern(10)).await;
     assert_eq!(writer.offset(), 10);
-    let checkpoint = checkpoint_to_go_on(store, &mut key, &mut writer).await;
+    let checkpoint = appendable_checkpoint(store, &mut key, &mut writer).await;
     assert_eq!((checkpoint.offset(), writer.offset()), (10, 10));
     write(&mut writer, &pattern(2_000_000)).await;
     assert_eq!(writer.offset(), 2_000_010);
@@ -116,7 +116,7 @@ pub async fn unfinished_write_is_deleted(store: &dyn BlobStore, _: &Differences)
         let checkpoint = if can_be_sealed {
             writer.checkpoint().await.expect("checkpoint")
         } else {
-            checkpoint_to_go_on(store, &mut key, &mut writer).await
+            appendable_checkpoint(store, &mut key, &mut writer).await
         };
         drop(writer);
         remove(store, std::slice::from_ref(&key)).await;
@@ -134,7 +134,7 @@ pub async fn only_unfinished_writes_are_discarded(store: &dyn BlobStore, _: &Dif
     for key in [&mut unfinished, &mut kept] {
         let mut writer = store.create(key).await.expect("create");
         write(&mut writer, &bytes).await;
-        checkpoints.push(checkpoint_to_go_on(store, key, &mut writer).await);
+        checkpoints.push(appendable_checkpoint(store, key, &mut writer).await);
     }
     assert!(store.discard_unfinished(&[]).await.is_empty());
     for _ in 0..2 {
@@ -144,7 +144,7 @@ pub async fn only_unfinished_writes_are_discarded(store: &dyn BlobStore, _: &Dif
         for (key, result) in keys.iter().zip(results) {
             result.unwrap_or_else(|error| panic!("discard {key}: {error}"));
         }
-        assert_holds(store, &finished, &bytes).await;
+        assert_content(store, &finished, &bytes).await;
         let left = entries(store, unfinished.as_str()).await;
         assert!(left.is_empty(), "{left:?} is left");
     }

@@ -11,7 +11,7 @@ use crate::error::Error;
 /// The error that an injected failure returns.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
-pub enum Failure {
+pub enum InjectedError {
     /// [`Error::Unavailable`]
     Unavailable,
     /// [`Error::NoSpace`]
@@ -24,7 +24,7 @@ pub enum Failure {
     Corrupt,
 }
 
-impl Failure {
+impl InjectedError {
     pub(super) fn error(self, action: Action) -> Error {
         let system = |kind: io::ErrorKind| {
             let injected = io::Error::new(kind, "an injected fault");
@@ -45,9 +45,9 @@ impl Failure {
 #[non_exhaustive]
 pub enum Fault {
     /// Returns an error without making the call.
-    Fail(Failure),
+    Fail(InjectedError),
     /// Makes the call and then returns an error, as if the response were lost.
-    FailAfter(Failure),
+    FailAfter(InjectedError),
     /// Makes the call after this delay.
     Delay(Duration),
 }
@@ -159,8 +159,8 @@ mod tests {
     use super::*;
 
     const FAULTS: [Fault; 2] = [
-        Fault::Fail(Failure::Unavailable),
-        Fault::FailAfter(Failure::Unavailable),
+        Fault::Fail(InjectedError::Unavailable),
+        Fault::FailAfter(InjectedError::Unavailable),
     ];
 
     fn drawn(plan: &Plan) -> Vec<Option<Fault>> {
@@ -177,7 +177,7 @@ mod tests {
     }
 
     #[test]
-    fn rate_is_about_what_was_asked_for_and_every_fault_occurs() {
+    fn seeded_plan_matches_its_rate_and_uses_every_fault() {
         let faults: Vec<_> = drawn(&Plan::seeded(7, 100, &FAULTS))
             .into_iter()
             .flatten()
@@ -214,13 +214,13 @@ mod tests {
     }
 
     #[test]
-    fn failures_answer_the_error_they_name() {
+    fn failures_map_to_the_matching_error_kind() {
         let table = [
-            (Failure::Unavailable, "unavailable"),
-            (Failure::NoSpace, "no_space"),
-            (Failure::PermissionDenied, "permission_denied"),
-            (Failure::NotFound, "not_found"),
-            (Failure::Corrupt, "corrupt"),
+            (InjectedError::Unavailable, "unavailable"),
+            (InjectedError::NoSpace, "no_space"),
+            (InjectedError::PermissionDenied, "permission_denied"),
+            (InjectedError::NotFound, "not_found"),
+            (InjectedError::Corrupt, "corrupt"),
         ];
         for (failure, expected) in table {
             assert_eq!(failure.error(Action::Read).kind(), expected);

@@ -19,8 +19,8 @@ async fn stored() -> Arc<dyn BlobStore> {
     Arc::new(memory)
 }
 
-const UNAVAILABLE: Fault = Fault::Fail(Failure::Unavailable);
-const ANSWER_LOST: Fault = Fault::FailAfter(Failure::Unavailable);
+const UNAVAILABLE: Fault = Fault::Fail(InjectedError::Unavailable);
+const RESPONSE_LOST: Fault = Fault::FailAfter(InjectedError::Unavailable);
 
 #[tokio::test]
 async fn store_without_faults_keeps_the_contract() {
@@ -52,13 +52,13 @@ async fn only_the_scripted_call_fails() {
 }
 
 #[tokio::test]
-async fn lost_answer_leaves_the_work_done() {
+async fn call_takes_effect_when_its_response_is_lost() {
     let inner = stored().await;
     let plan = Plan::none()
-        .on(Action::Delete, 1, ANSWER_LOST)
-        .on(Action::Finish, 1, ANSWER_LOST)
+        .on(Action::Delete, 1, RESPONSE_LOST)
+        .on(Action::Finish, 1, RESPONSE_LOST)
         .on(Action::DiscardUnfinished, 1, UNAVAILABLE)
-        .on(Action::DiscardUnfinished, 2, ANSWER_LOST);
+        .on(Action::DiscardUnfinished, 2, RESPONSE_LOST);
     let store = Faulty::new(Arc::clone(&inner), plan);
     let unfinished = ObjectKey::parse("b").unwrap();
     drop(store.create(&unfinished).await.unwrap());
@@ -94,10 +94,10 @@ async fn failed_chunk_ends_the_body() {
 }
 
 #[tokio::test]
-async fn failed_listing_is_never_a_clean_end() {
+async fn failed_listing_ends_with_an_error() {
     let plan = Plan::none()
         .on(Action::List, 1, UNAVAILABLE)
-        .on(Action::List, 2, ANSWER_LOST)
+        .on(Action::List, 2, RESPONSE_LOST)
         .on(Action::List, 3, Fault::Delay(Duration::ZERO));
     let store = Faulty::new(stored().await, plan);
     let mut listings = Vec::new();

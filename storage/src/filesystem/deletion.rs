@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use roadstead_crash::{Point, point};
 
-use super::folders;
+use super::directories;
 use super::layout::Paths;
 use super::watchdog::Call;
 use crate::error::{Error, Result};
@@ -40,27 +40,30 @@ pub(super) fn remove_each(
     let mut results = Vec::with_capacity(keys.len());
     for (index, paths) in keys.into_iter().enumerate() {
         let removed = paths.and_then(|paths| {
-            let folder = paths.folder();
-            call.enter(folder);
+            let directory = paths.directory();
+            call.enter(directory);
             point(Point::ObjectDelete);
             let removed = remove(&paths);
             point(Point::ObjectDeleted);
-            touched.entry(folder.to_path_buf()).or_default().push(index);
+            touched
+                .entry(directory.to_path_buf())
+                .or_default()
+                .push(index);
             removed
         });
         results.push(removed);
     }
     // Also fsync directories in which the file was already gone: the call that removed it may not
     // have reached its fsync.
-    for (folder, indexes) in touched {
-        call.enter(&folder);
-        if !folder.is_dir() {
+    for (directory, indexes) in touched {
+        call.enter(&directory);
+        if !directory.is_dir() {
             continue;
         }
         for index in indexes {
             // One successful fsync covers the directory. After a failure, repeat it so that each
             // key gets its own error value.
-            match folders::sync(&folder) {
+            match directories::sync(&directory) {
                 Ok(()) => break,
                 Err(error) => results[index] = Err(error),
             }

@@ -24,7 +24,7 @@ pub(super) struct Paths {
 
 impl Paths {
     /// Returns the directory that contains both files.
-    pub(super) fn folder(&self) -> &Path {
+    pub(super) fn directory(&self) -> &Path {
         self.object.parent().unwrap_or(&self.object)
     }
 }
@@ -55,7 +55,7 @@ impl Layout {
 }
 
 /// Parses a file path relative to the root. Returns its key and whether it is an unfinished write.
-pub(super) fn meaning(relative: &str) -> Result<(ObjectKey, bool)> {
+pub(super) fn parse_path(relative: &str) -> Result<(ObjectKey, bool)> {
     match relative.strip_suffix(PARTIAL_SUFFIX) {
         Some(key) => Ok((ObjectKey::parse(key)?, true)),
         None => Ok((ObjectKey::parse(relative)?, false)),
@@ -67,14 +67,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_mean_what_they_are_given_for() {
+    fn keys_and_paths_round_trip() {
         let layout = Layout::new(Path::new("/store"));
         let key = ObjectKey::parse("a/b.c").unwrap();
         let paths = layout.paths(&key).unwrap();
         assert_eq!(paths.object, Path::new("/store/a/b.c"));
         assert_eq!(paths.partial, Path::new("/store/a/b.c.partial"));
-        assert_eq!(meaning("a/b.c").unwrap(), (key.clone(), false));
-        assert_eq!(meaning("a/b.c.partial").unwrap(), (key, true));
+        assert_eq!(parse_path("a/b.c").unwrap(), (key.clone(), false));
+        assert_eq!(parse_path("a/b.c.partial").unwrap(), (key, true));
     }
 
     #[test]
@@ -85,8 +85,8 @@ mod tests {
     }
 
     #[test]
-    fn suffix_alone_is_no_key() {
-        assert_eq!(meaning(".partial").unwrap_err().kind(), "invalid_key");
-        assert_eq!(meaning("a/.partial").unwrap_err().kind(), "invalid_key");
+    fn bare_suffix_is_not_a_valid_key() {
+        assert_eq!(parse_path(".partial").unwrap_err().kind(), "invalid_key");
+        assert_eq!(parse_path("a/.partial").unwrap_err().kind(), "invalid_key");
     }
 }

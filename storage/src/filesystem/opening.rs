@@ -7,18 +7,18 @@ use std::sync::Arc;
 
 use roadstead_crash::{Point, point};
 
-use super::folders::{self, Folders};
+use super::directories::{self, Directories};
 use super::layout::Paths;
 use crate::error::{Error, Result};
-use crate::key_locks::Tenure;
+use crate::key_locks::Lease;
 use crate::limits::COPY_BYTES;
 
 /// The paths and shared state needed to open a writer.
 #[derive(Debug)]
 pub(super) struct Opening {
     pub(super) paths: Paths,
-    pub(super) folders: Arc<Folders>,
-    pub(super) tenure: Arc<Tenure>,
+    pub(super) directories: Arc<Directories>,
+    pub(super) lease: Arc<Lease>,
 }
 
 /// An open file, and the offset at which writing continues.
@@ -27,19 +27,19 @@ pub(super) struct Opened {
     pub(super) file: File,
     pub(super) offset: u64,
     /// Whether the file's directory entry is known to be durable.
-    pub(super) is_named: bool,
+    pub(super) is_name_durable: bool,
 }
 
 impl Opening {
     pub(super) fn create(&self) -> Result<Opened> {
         point(Point::ObjectCreate);
         self.expect_unfinished()?;
-        let file = self.folders.create_file(&self.paths.partial)?;
+        let file = self.directories.create_file(&self.paths.partial)?;
         point(Point::ObjectCreated);
         Ok(Opened {
             file,
             offset: 0,
-            is_named: false,
+            is_name_durable: false,
         })
     }
 
@@ -60,7 +60,7 @@ impl Opening {
         Ok(Opened {
             file,
             offset,
-            is_named: true,
+            is_name_durable: true,
         })
     }
 
@@ -82,7 +82,7 @@ impl Opening {
         }
         // Create a new file instead of truncating the old one, so that a writer that still has the
         // old file open cannot modify this one.
-        let file = self.folders.create_file(partial)?;
+        let file = self.directories.create_file(partial)?;
         let copied = self.copy(&source, source_path, &file, offset);
         if copied.is_err() {
             // The incomplete copy will not be resumed, and a full disk needs the space. If this
@@ -94,7 +94,7 @@ impl Opening {
         Ok(Opened {
             file,
             offset,
-            is_named: true,
+            is_name_durable: true,
         })
     }
 
@@ -103,7 +103,7 @@ impl Opening {
         let failed = |action, path| move |error| Error::from_io(action, path, error);
         let mut copied = 0;
         while copied < offset {
-            self.expect_wanted()?;
+            self.ensure_not_abandoned()?;
             let mut part = source.take(COPY_BYTES.min(offset - copied));
             let length = io::copy(&mut part, &mut file).map_err(failed("copy to", partial))?;
             if length == 0 {
@@ -114,17 +114,17 @@ impl Opening {
         }
         point(Point::ObjectCopied);
         file.sync_data().map_err(failed("fsync", partial))?;
-        if let Some(folder) = partial.parent() {
-            folders::sync(folder)?;
+        if let Some(directory) = partial.parent() {
+            directories::sync(directory)?;
         }
         // The fsync of a large file is slow. If the copy was abandoned meanwhile, fail so that its
         // space is freed for other uploads.
-        self.expect_wanted()
+        self.ensure_not_abandoned()
     }
 
     /// Fails with [`Error::Stopped`] if the caller no longer waits for the copy.
-    fn expect_wanted(&self) -> Result<()> {
-        if self.tenure.is_abandoned() {
+    fn ensure_not_abandoned(&self) -> Result<()> {
+        if self.lease.is_abandoned() {
             return Err(Error::Stopped {
                 subject: format!("copy to {}", self.paths.partial.display()),
             });

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use rustix::fs::Access;
 use uuid::Uuid;
 
-use super::folders;
+use super::directories;
 use crate::error::{Error, Result};
 
 /// Creates the root if it is missing, and tests every file operation that the driver needs.
@@ -16,7 +16,7 @@ pub(super) fn prepare(root: PathBuf) -> Result<PathBuf> {
     let root = std::path::absolute(&root)
         .map_err(|error| Error::from_io("resolve storage directory", &root, error))?;
     create(&root)?;
-    match try_out(&root) {
+    match probe_writes(&root) {
         // Existing objects can still be read, and deleted to free space.
         Err(error @ Error::NoSpace { .. }) => {
             tracing::warn!(%error, "storage is full; pushes will fail");
@@ -37,46 +37,46 @@ fn is_mounted_read_only(error: &Error) -> bool {
     error.is_some_and(|error| error.kind() == io::ErrorKind::ReadOnlyFilesystem)
 }
 
-fn create(folder: &Path) -> Result<()> {
-    match fs::metadata(folder) {
-        Ok(found) if found.is_dir() => return keep_name(folder),
+fn create(directory: &Path) -> Result<()> {
+    match fs::metadata(directory) {
+        Ok(found) if found.is_dir() => return sync_parent(directory),
         Ok(_) => {
             return Err(unsuitable(
-                folder,
+                directory,
                 "the storage root is a file, not a directory",
                 None,
             ));
         }
         Err(error) if error.kind() == io::ErrorKind::NotADirectory => {
             let reason = "a parent of the storage directory is a file";
-            return Err(unsuitable(folder, reason, Some(error)));
+            return Err(unsuitable(directory, reason, Some(error)));
         }
         Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-        Err(error) => return Err(Error::from_io("stat storage directory", folder, error)),
+        Err(error) => return Err(Error::from_io("stat storage directory", directory, error)),
     }
-    let Some(parent) = folder.parent() else {
-        return Err(unsuitable(folder, "no such directory", None));
+    let Some(parent) = directory.parent() else {
+        return Err(unsuitable(directory, "no such directory", None));
     };
     create(parent)?;
-    match fs::create_dir(folder) {
-        Ok(()) => folders::sync(parent),
+    match fs::create_dir(directory) {
+        Ok(()) => directories::sync(parent),
         // Another node created the directory first.
-        Err(error) if error.kind() == io::ErrorKind::AlreadyExists && folder.is_dir() => {
-            keep_name(folder)
+        Err(error) if error.kind() == io::ErrorKind::AlreadyExists && directory.is_dir() => {
+            sync_parent(directory)
         }
         Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {
             let reason = "the storage directory is a dangling symbolic link";
-            Err(unsuitable(folder, reason, Some(error)))
+            Err(unsuitable(directory, reason, Some(error)))
         }
-        Err(error) => Err(Error::from_io("create storage directory", folder, error)),
+        Err(error) => Err(Error::from_io("create storage directory", directory, error)),
     }
 }
 
 /// Fsyncs the parent of an existing directory, whose creator may not have reached that fsync. A
 /// parent that cannot be read or synced is not an error: it means that another program created the
 /// directory long ago.
-fn keep_name(folder: &Path) -> Result<()> {
-    let Some(parent) = folder.parent() else {
+fn sync_parent(directory: &Path) -> Result<()> {
+    let Some(parent) = directory.parent() else {
         return Ok(());
     };
     match File::open(parent).and_then(|parent| parent.sync_all()) {
@@ -97,11 +97,11 @@ fn keep_name(folder: &Path) -> Result<()> {
 
 /// Returns whether the disk accepts writes or is merely full. If so, a file that cannot be read is
 /// lost rather than temporarily unavailable.
-pub(super) fn is_in_use(root: &Path) -> bool {
-    matches!(try_out(root), Ok(()) | Err(Error::NoSpace { .. }))
+pub(super) fn is_operational(root: &Path) -> bool {
+    matches!(probe_writes(root), Ok(()) | Err(Error::NoSpace { .. }))
 }
 
-fn try_out(root: &Path) -> Result<()> {
+fn probe_writes(root: &Path) -> Result<()> {
     let name = format!(".roadstead-probe-{}", Uuid::new_v4().simple());
     let (first, second) = (root.join(format!("{name}.partial")), root.join(name));
     let tried = try_file(root, &first, &second);
@@ -120,7 +120,7 @@ fn try_file(root: &Path, first: &Path, second: &Path) -> Result<()> {
         .map_err(failed("write a file in"))?;
     file.sync_all().map_err(failed("fsync a file in"))?;
     fs::rename(first, second).map_err(failed("rename a file in"))?;
-    folders::sync(root)?;
+    directories::sync(root)?;
     fs::remove_file(second).map_err(failed("delete a file in"))
 }
 
@@ -145,9 +145,9 @@ pub(super) fn check(root: &Path) -> Result<()> {
         .map_err(|error| Error::from_io(action, root, error.into()))
 }
 
-fn unsuitable(folder: &Path, reason: &str, error: Option<io::Error>) -> Error {
+fn unsuitable(directory: &Path, reason: &str, error: Option<io::Error>) -> Error {
     Error::Unsuitable {
-        subject: folder.display().to_string(),
+        subject: directory.display().to_string(),
         reason: reason.to_owned(),
         source: error.map(Into::into),
     }
@@ -160,7 +160,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn missing_folders_are_created_and_the_probe_leaves_nothing() {
+    fn creates_missing_directories_and_leaves_no_probe_file() {
         let scratch = tempfile::tempdir().unwrap();
         let root = prepare(scratch.path().join("a/b")).unwrap();
         assert_eq!(fs::read_dir(&root).unwrap().count(), 0);
@@ -169,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_folder_is_named() {
+    fn error_names_a_root_that_is_not_a_directory() {
         let scratch = tempfile::tempdir().unwrap();
         let file = scratch.path().join("file");
         fs::write(&file, "x").unwrap();
@@ -192,7 +192,7 @@ mod tests {
     }
 
     #[test]
-    fn folder_that_may_not_be_written_is_named() {
+    fn error_names_an_unwritable_directory() {
         // sysfs rejects new directories even for root, so the test needs no unprivileged user.
         let root = Path::new("/sys/kernel/roadstead");
         let error = prepare(root.to_path_buf()).unwrap_err();

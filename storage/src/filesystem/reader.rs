@@ -34,7 +34,7 @@ pub(super) struct Object {
 
 /// Opens an object. Runs on the blocking pool.
 pub(super) fn open(path: PathBuf, root: Arc<Path>) -> Result<Object> {
-    let file = File::open(&path).map_err(|error| unread("open", &path, &root, error))?;
+    let file = File::open(&path).map_err(|error| read_error("open", &path, &root, error))?;
     // Access times are never used, and the kernel would update them for each page that is sent.
     // Errors are ignored, because the file may belong to another user.
     let _ = rustix::fs::fcntl_setfl(&file, OFlags::NOATIME);
@@ -56,7 +56,7 @@ pub(super) fn open(path: PathBuf, root: Arc<Path>) -> Result<Object> {
 
 /// Returns the size of an object. Runs on the blocking pool.
 pub(super) fn size(path: &Path, root: &Path) -> Result<u64> {
-    let found = fs::metadata(path).map_err(|error| unread("stat", path, root, error))?;
+    let found = fs::metadata(path).map_err(|error| read_error("stat", path, root, error))?;
     size_of(path, &found)
 }
 
@@ -69,7 +69,7 @@ fn size_of(path: &Path, found: &fs::Metadata) -> Result<u64> {
 }
 
 /// Converts an error from opening, statting or reading an object.
-fn unread(action: &str, path: &Path, root: &Path, error: io::Error) -> Error {
+fn read_error(action: &str, path: &Path, root: &Path, error: io::Error) -> Error {
     let subject = format!("{action} {}", path.display());
     match Errno::from_io_error(&error) {
         // The object cannot exist if a parent in its path is a file.
@@ -79,7 +79,7 @@ fn unread(action: &str, path: &Path, root: &Path, error: io::Error) -> Error {
         },
         // The disk works but cannot read this file, so the data is lost. Other errors may be
         // transient.
-        Some(Errno::IO | Errno::UCLEAN | Errno::BADMSG) if probe::is_in_use(root) => {
+        Some(Errno::IO | Errno::UCLEAN | Errno::BADMSG) if probe::is_operational(root) => {
             Error::corrupt(subject, error.to_string())
         }
         _ => Error::from_io(action, path, error),
@@ -115,7 +115,7 @@ impl Object {
                     return Err(Error::corrupt(self.path.display().to_string(), reason));
                 }
                 Ok(_) | Err(Errno::INTR) => {}
-                Err(error) => return Err(unread("read", &self.path, &self.root, error.into())),
+                Err(error) => return Err(read_error("read", &self.path, &self.root, error.into())),
             }
         }
         // The vector's capacity may exceed the requested length, so the read may have returned
@@ -136,10 +136,10 @@ struct Reading {
 
 impl Reading {
     async fn next(mut self) -> Option<(Result<Bytes>, Self)> {
-        let current = self.ahead.take().or_else(|| self.ask())?;
+        let current = self.ahead.take().or_else(|| self.start_next_read())?;
         let chunk = blocking::joined("read", current.await);
         if chunk.is_ok() {
-            self.ahead = self.ask();
+            self.ahead = self.start_next_read();
         } else {
             // An error is the last item.
             self.rest.start = self.rest.end;
@@ -147,7 +147,7 @@ impl Reading {
         Some((chunk, self))
     }
 
-    fn ask(&mut self) -> Option<JoinHandle<Result<Bytes>>> {
+    fn start_next_read(&mut self) -> Option<JoinHandle<Result<Bytes>>> {
         if self.rest.is_empty() {
             return None;
         }

@@ -13,17 +13,17 @@ use crate::contract::{self, Differences};
 use crate::limits::{BATCH_BYTES, BATCH_CHUNKS, BATCHES_MAX, COPY_BYTES, SMALL_BATCH_BYTES};
 
 async fn store() -> (TempDir, Filesystem) {
-    let folder = tempfile::tempdir().unwrap();
-    let store = Filesystem::open(folder.path()).await.unwrap();
-    (folder, store)
+    let directory = tempfile::tempdir().unwrap();
+    let store = Filesystem::open(directory.path()).await.unwrap();
+    (directory, store)
 }
 
 fn key(text: &str) -> ObjectKey {
     ObjectKey::parse(text).unwrap()
 }
 
-fn names(folder: &Path) -> Vec<String> {
-    let mut names: Vec<_> = fs::read_dir(folder)
+fn names(directory: &Path) -> Vec<String> {
+    let mut names: Vec<_> = fs::read_dir(directory)
         .unwrap()
         .map(|entry| entry.unwrap().file_name().into_string().unwrap())
         .collect();
@@ -39,8 +39,8 @@ async fn put(store: &Filesystem, key: &ObjectKey, bytes: Vec<u8>) {
 
 #[tokio::test]
 async fn filesystem_keeps_the_contract() {
-    let folder = tempfile::tempdir().unwrap();
-    let root = || folder.path().join(uuid::Uuid::new_v4().to_string());
+    let directory = tempfile::tempdir().unwrap();
+    let root = || directory.path().join(uuid::Uuid::new_v4().to_string());
     contract::run_all(
         || async { Arc::new(Filesystem::open(root()).await.unwrap()) as Arc<dyn BlobStore> },
         &Differences::NONE,
@@ -49,10 +49,10 @@ async fn filesystem_keeps_the_contract() {
 }
 
 #[tokio::test]
-async fn unfinished_write_lies_beside_its_final_name() {
-    let (folder, store) = store().await;
+async fn unfinished_write_is_a_partial_file_until_finished() {
+    let (directory, store) = store().await;
     let key = key("objects/ab/upload");
-    let below = folder.path().join("objects/ab");
+    let below = directory.path().join("objects/ab");
     let mut writer = store.create(&key).await.unwrap();
     assert_eq!(names(&below), ["upload.partial"]);
     writer.write(Bytes::from_static(b"bytes")).await.unwrap();
@@ -63,36 +63,36 @@ async fn unfinished_write_lies_beside_its_final_name() {
 
 #[tokio::test]
 async fn partial_survives_a_dropped_writer_and_another_process_resumes_it() {
-    let (folder, store) = store().await;
+    let (directory, store) = store().await;
     let key = key("upload");
     let mut writer = store.create(&key).await.unwrap();
     writer.write(Bytes::from_static(b"first ")).await.unwrap();
     let checkpoint = writer.checkpoint().await.unwrap();
     drop((writer, store));
     assert_eq!(
-        fs::read(folder.path().join("upload.partial")).unwrap(),
+        fs::read(directory.path().join("upload.partial")).unwrap(),
         b"first "
     );
-    let other = Filesystem::open(folder.path()).await.unwrap();
+    let other = Filesystem::open(directory.path()).await.unwrap();
     let mut writer = other.resume(&key, &checkpoint).await.unwrap();
     writer.write(Bytes::from_static(b"second")).await.unwrap();
     writer.finish().await.unwrap();
     assert_eq!(
-        fs::read(folder.path().join("upload")).unwrap(),
+        fs::read(directory.path().join("upload")).unwrap(),
         b"first second"
     );
 }
 
 #[tokio::test]
 async fn object_truncated_while_it_is_read_is_damaged() {
-    let (folder, store) = store().await;
+    let (directory, store) = store().await;
     let key = key("object");
     put(&store, &key, vec![7; 3_000_000]).await;
     let mut chunks = store.read(&key, None).await.unwrap().into_chunks();
     assert!(chunks.next().await.unwrap().is_ok());
     let file = fs::File::options()
         .write(true)
-        .open(folder.path().join("object"))
+        .open(directory.path().join("object"))
         .unwrap();
     file.set_len(1_000_000).unwrap();
     let rest: Vec<_> = chunks.collect().await;
@@ -102,8 +102,8 @@ async fn object_truncated_while_it_is_read_is_damaged() {
 }
 
 #[tokio::test]
-async fn deleted_object_is_read_to_its_end_by_who_has_it_open() {
-    let (_folder, store) = store().await;
+async fn open_reader_can_finish_reading_a_deleted_object() {
+    let (_directory, store) = store().await;
     let key = key("object");
     put(&store, &key, vec![7; 1_000_000]).await;
     let reader = store.read(&key, None).await.unwrap();
@@ -113,7 +113,7 @@ async fn deleted_object_is_read_to_its_end_by_who_has_it_open() {
 
 #[tokio::test]
 async fn reader_gives_the_file_and_the_range() {
-    let (_folder, store) = store().await;
+    let (_directory, store) = store().await;
     let key = key("object");
     put(&store, &key, (0..100).collect()).await;
     let region = store
@@ -129,13 +129,13 @@ async fn reader_gives_the_file_and_the_range() {
 
 #[tokio::test]
 async fn shortened_partial_is_not_resumed() {
-    let (folder, store) = store().await;
+    let (directory, store) = store().await;
     let (key, fresh) = (key("upload"), key("fresh"));
     let mut writer = store.create(&key).await.unwrap();
     writer.write(Bytes::from(vec![7; 100])).await.unwrap();
     let checkpoint = writer.checkpoint().await.unwrap();
     drop(writer);
-    let partial = folder.path().join("upload.partial");
+    let partial = directory.path().join("upload.partial");
     fs::File::options()
         .write(true)
         .open(partial)
@@ -146,12 +146,12 @@ async fn shortened_partial_is_not_resumed() {
     assert_eq!(resumed.unwrap_err().kind(), "invalid_checkpoint");
     let taken = store.take_over(&key, &checkpoint, &fresh).await;
     assert_eq!(taken.unwrap_err().kind(), "invalid_checkpoint");
-    assert_eq!(names(folder.path()), ["upload.partial"]);
+    assert_eq!(names(directory.path()), ["upload.partial"]);
 }
 
 #[tokio::test]
-async fn what_somebody_else_has_cut_short_is_not_finished() {
-    let (folder, store) = store().await;
+async fn finish_rejects_a_file_that_was_resized_externally() {
+    let (directory, store) = store().await;
     for is_synced in [false, true] {
         let key = key(&format!("upload-{is_synced}"));
         let mut writer = store.create(&key).await.unwrap();
@@ -160,7 +160,7 @@ async fn what_somebody_else_has_cut_short_is_not_finished() {
         if !is_synced {
             writer.write(Bytes::from_static(b"more")).await.unwrap();
         }
-        let partial = folder.path().join(format!("{key}.partial"));
+        let partial = directory.path().join(format!("{key}.partial"));
         let file = fs::File::options().write(true).open(partial).unwrap();
         file.set_len(4_000_000).unwrap();
         assert_eq!(writer.finish().await.unwrap_err().kind(), "corrupt");
@@ -170,12 +170,12 @@ async fn what_somebody_else_has_cut_short_is_not_finished() {
 
 #[tokio::test]
 async fn writer_stops_after_an_error() {
-    let (folder, store) = store().await;
+    let (directory, store) = store().await;
     let key = key("upload");
     let mut writer = store.create(&key).await.unwrap();
     writer.write(Bytes::from_static(b"bytes")).await.unwrap();
     // The first checkpoint fsyncs the directory, so it must fail if the directory is gone.
-    fs::remove_dir_all(folder.path()).unwrap();
+    fs::remove_dir_all(directory.path()).unwrap();
     assert_eq!(writer.checkpoint().await.unwrap_err().kind(), "unavailable");
     assert_eq!(
         writer
@@ -191,8 +191,8 @@ async fn writer_stops_after_an_error() {
 
 #[tokio::test]
 async fn lost_root_is_unavailable_and_never_an_empty_store() {
-    let (folder, store) = store().await;
-    fs::remove_dir_all(folder.path()).unwrap();
+    let (directory, store) = store().await;
+    fs::remove_dir_all(directory.path()).unwrap();
     let listed: Vec<_> = store.list("roadstead/").collect().await;
     assert_eq!(listed[0].as_ref().unwrap_err().kind(), "unavailable");
     assert_eq!(
@@ -203,8 +203,8 @@ async fn lost_root_is_unavailable_and_never_an_empty_store() {
 }
 
 #[tokio::test]
-async fn dropped_calls_do_not_reach_what_follows() {
-    let (_folder, store) = store().await;
+async fn cancelled_calls_do_not_affect_a_resumed_writer() {
+    let (_directory, store) = store().await;
     for round in 0..50 {
         let key = key(&format!("upload-{round}"));
         let mut writer = store.create(&key).await.unwrap();
@@ -231,8 +231,8 @@ async fn dropped_calls_do_not_reach_what_follows() {
 }
 
 #[tokio::test]
-async fn writer_goes_on_after_a_dropped_call() {
-    let (_folder, store) = store().await;
+async fn writer_stays_usable_after_a_cancelled_call() {
+    let (_directory, store) = store().await;
     let key = key("upload");
     let mut writer = store.create(&key).await.unwrap();
     let mut expected = Vec::new();
@@ -262,21 +262,21 @@ async fn writer_goes_on_after_a_dropped_call() {
 }
 
 #[test]
-fn dropped_writes_do_not_gather_without_bound() {
+fn cancelled_writes_buffer_a_bounded_amount() {
     // The limit is one batch in flight and one buffered. A batch ends at one oversized chunk, at
     // the chunk count limit, or at the byte limit.
-    check_gathered(1024 * 1024, BATCHES_MAX, 2 * 1024 * 1024);
-    check_gathered(1, BATCHES_MAX, 2 * BATCH_CHUNKS as u64);
-    check_gathered(16 * 1024, BATCHES_MAX, 2 * BATCH_BYTES as u64);
+    assert_buffered(1024 * 1024, BATCHES_MAX, 2 * 1024 * 1024);
+    assert_buffered(1, BATCHES_MAX, 2 * BATCH_CHUNKS as u64);
+    assert_buffered(16 * 1024, BATCHES_MAX, 2 * BATCH_BYTES as u64);
     // With no permit for large batches, both batches are small. With one permit, one is large.
-    check_gathered(16 * 1024, 0, 2 * SMALL_BATCH_BYTES as u64);
-    check_gathered(16 * 1024, 1, (BATCH_BYTES + SMALL_BATCH_BYTES) as u64);
+    assert_buffered(16 * 1024, 0, 2 * SMALL_BATCH_BYTES as u64);
+    assert_buffered(16 * 1024, 1, (BATCH_BYTES + SMALL_BATCH_BYTES) as u64);
 }
 
-/// Writes chunks of `chunk_bytes` to a writer whose disk is stalled, with `places` permits for
+/// Writes chunks of `chunk_bytes` to a writer whose disk is stalled, with `permits` permits for
 /// large batches, and asserts that the writer accepts exactly `taken` bytes.
 #[track_caller]
-fn check_gathered(chunk_bytes: usize, places: usize, taken: u64) {
+fn assert_buffered(chunk_bytes: usize, permits: usize, taken: u64) {
     let mut builder = tokio::runtime::Builder::new_multi_thread();
     let runtime = builder
         .worker_threads(1)
@@ -284,8 +284,8 @@ fn check_gathered(chunk_bytes: usize, places: usize, taken: u64) {
         .build()
         .unwrap();
     runtime.block_on(async {
-        let (_folder, store) = store().await;
-        store.batches.forget_permits(BATCHES_MAX - places);
+        let (_directory, store) = store().await;
+        store.batches.forget_permits(BATCHES_MAX - permits);
         let mut writer = store.create(&key("upload")).await.unwrap();
         // Occupy the pool's only thread, so that no task that the writer starts can finish.
         let (release, held) = std::sync::mpsc::channel::<()>();
@@ -303,18 +303,18 @@ fn check_gathered(chunk_bytes: usize, places: usize, taken: u64) {
 
 #[tokio::test]
 async fn delete_waits_for_a_dropped_create() {
-    let (folder, store) = store().await;
+    let (directory, store) = store().await;
     for round in 0..50 {
         let key = key(&format!("upload-{round}"));
         let _ = store.create(&key).now_or_never();
         assert!(store.delete(&[key]).await[0].is_ok());
-        assert!(names(folder.path()).is_empty(), "round {round}");
+        assert!(names(directory.path()).is_empty(), "round {round}");
     }
 }
 
 #[tokio::test]
 async fn dropped_take_over_is_repeated() {
-    let (_folder, store) = store().await;
+    let (_directory, store) = store().await;
     let (from, to) = (key("from"), key("to"));
     let mut writer = store.create(&from).await.unwrap();
     writer.write(Bytes::from(vec![7; 1_000_000])).await.unwrap();
@@ -328,40 +328,42 @@ async fn dropped_take_over_is_repeated() {
 
 /// An empty copy has no chunks, so only the check after the fsync can notice that it was abandoned.
 #[tokio::test]
-async fn copy_that_was_given_up_at_its_end_takes_no_room() {
-    let (folder, store) = store().await;
+async fn copy_abandoned_during_its_fsync_is_removed() {
+    let (directory, store) = store().await;
     let (from, to) = (key("from"), key("to"));
     let _writer = store.create(&from).await.unwrap();
     let lock = store.locks.take(&to).await.unwrap();
     let opening = opening::Opening {
         paths: store.layout.paths(&to).unwrap(),
-        folders: Arc::clone(&store.folders),
-        tenure: lock.tenure(),
+        directories: Arc::clone(&store.directories),
+        lease: lock.lease(),
     };
     drop(lock);
     let taken = opening.take_over(&store.layout.paths(&from).unwrap(), 0);
     assert!(matches!(taken, Err(Error::Stopped { .. })), "{taken:?}");
-    assert_eq!(names(folder.path()), ["from.partial"]);
+    assert_eq!(names(directory.path()), ["from.partial"]);
 }
 
 #[tokio::test]
 async fn large_upload_is_taken_over_in_parts() {
-    let (folder, store) = store().await;
+    let (directory, store) = store().await;
     let (from, to) = (key("from"), key("to"));
-    let piece = COPY_BYTES as usize / 4;
-    let whole: Vec<u8> = (0..5).flat_map(|number| vec![number; piece]).collect();
+    let chunk_bytes = COPY_BYTES as usize / 4;
+    let whole: Vec<u8> = (0..5)
+        .flat_map(|number| vec![number; chunk_bytes])
+        .collect();
     let mut writer = store.create(&from).await.unwrap();
     writer.write(Bytes::from(whole.clone())).await.unwrap();
     let checkpoint = writer.checkpoint().await.unwrap();
     let writer = store.take_over(&from, &checkpoint, &to).await.unwrap();
     assert_eq!(writer.finish().await.unwrap(), whole.len() as u64);
-    assert!(fs::read(folder.path().join("to")).unwrap() == whole);
+    assert!(fs::read(directory.path().join("to")).unwrap() == whole);
 }
 
 #[tokio::test]
-async fn what_has_no_key_is_told_and_the_listing_goes_on() {
-    let (folder, store) = store().await;
-    let root = folder.path();
+async fn listing_reports_invalid_names_and_continues() {
+    let (directory, store) = store().await;
+    let root = directory.path();
     put(&store, &key("objects/a"), vec![7]).await;
     fs::write(
         root.join("objects")
@@ -390,8 +392,8 @@ async fn what_has_no_key_is_told_and_the_listing_goes_on() {
 }
 
 #[tokio::test]
-async fn names_that_no_file_can_have_are_refused_as_keys() {
-    let (_folder, store) = store().await;
+async fn rejects_keys_that_cannot_be_file_names() {
+    let (_directory, store) = store().await;
     for text in ["a.partial".to_owned(), "n".repeat(300)] {
         let error = store.create(&key(&text)).await.unwrap_err();
         assert_eq!(error.kind(), "invalid_key", "{error}");
@@ -399,12 +401,12 @@ async fn names_that_no_file_can_have_are_refused_as_keys() {
 }
 
 #[tokio::test]
-async fn partial_beside_an_object_is_discarded_alone() {
-    let (folder, store) = store().await;
+async fn discard_removes_the_partial_file_but_keeps_the_object() {
+    let (directory, store) = store().await;
     let (live, unfinished) = (key("a"), key("b"));
     put(&store, &live, vec![7]).await;
     // The driver never leaves both files, but an external change can.
-    fs::write(folder.path().join("a.partial"), "left").unwrap();
+    fs::write(directory.path().join("a.partial"), "left").unwrap();
     drop(store.create(&unfinished).await.unwrap());
     let results = store
         .discard_unfinished(&[key("c.partial"), live, unfinished])
@@ -413,19 +415,19 @@ async fn partial_beside_an_object_is_discarded_alone() {
         results.iter().map(Result::is_ok).collect::<Vec<_>>(),
         [false, true, true]
     );
-    assert_eq!(names(folder.path()), ["a"]);
+    assert_eq!(names(directory.path()), ["a"]);
 }
 
 #[tokio::test]
-async fn marker_is_text_and_garbage_in_its_place_is_told() {
-    let (folder, store) = store().await;
+async fn marker_is_text_and_garbage_is_reported_as_corrupt() {
+    let (directory, store) = store().await;
     let marker = Marker {
         cluster_id: uuid::Uuid::from_u128(7),
         incarnation: 3,
     };
     store.write_marker(&marker).await.unwrap();
-    assert_eq!(names(&folder.path().join("roadstead/v1")), ["cluster"]);
-    let path = folder.path().join("roadstead/v1/cluster");
+    assert_eq!(names(&directory.path().join("roadstead/v1")), ["cluster"]);
+    let path = directory.path().join("roadstead/v1/cluster");
     assert!(
         fs::read_to_string(&path)
             .unwrap()
@@ -439,7 +441,7 @@ async fn marker_is_text_and_garbage_in_its_place_is_told() {
 
 #[tokio::test]
 async fn one_bad_key_does_not_keep_others_from_being_deleted() {
-    let (folder, store) = store().await;
+    let (directory, store) = store().await;
     put(&store, &key("a"), vec![7]).await;
     put(&store, &key("c"), vec![7]).await;
     let results = store.delete(&[key("a"), key("b.partial"), key("c")]).await;
@@ -447,17 +449,17 @@ async fn one_bad_key_does_not_keep_others_from_being_deleted() {
         results.iter().map(Result::is_ok).collect::<Vec<_>>(),
         [true, false, true]
     );
-    assert!(names(folder.path()).is_empty());
+    assert!(names(directory.path()).is_empty());
 }
 
 #[tokio::test(start_paused = true)]
-async fn delete_that_hangs_fails_and_holds_up_no_other_folder() {
+async fn stalled_delete_fails_without_blocking_other_directories() {
     static GATE: std::sync::Barrier = std::sync::Barrier::new(2);
-    let (_folder, store) = store().await;
+    let (_directory, store) = store().await;
     let keys = ["stuck/a", "other/b"].map(|key| ObjectKey::parse(key).unwrap());
-    let gone = |results: Vec<Result<()>>| results.iter().map(Result::is_ok).collect::<Vec<_>>();
+    let deleted = |results: Vec<Result<()>>| results.iter().map(Result::is_ok).collect::<Vec<_>>();
     let mut hanging = std::pin::pin!(store.remove(&keys, |paths| {
-        if paths.folder().ends_with("stuck") {
+        if paths.directory().ends_with("stuck") {
             // The first wait signals the test. The second blocks until the test releases it.
             GATE.wait();
             GATE.wait();
@@ -466,21 +468,21 @@ async fn delete_that_hangs_fails_and_holds_up_no_other_folder() {
     }));
     assert!(futures::poll!(&mut hanging).is_pending());
     GATE.wait();
-    tokio::time::advance(FOLDER_PATIENCE * 2).await;
-    let meanwhile = [gone(hanging.await), gone(store.delete(&keys).await)];
+    tokio::time::advance(DELETE_STALL_TIMEOUT * 2).await;
+    let meanwhile = [deleted(hanging.await), deleted(store.delete(&keys).await)];
     GATE.wait();
     assert_eq!(meanwhile, [[false, true]; 2]);
     let began = std::time::Instant::now();
-    while gone(store.delete(&keys).await) != [true, true] {
+    while deleted(store.delete(&keys).await) != [true, true] {
         assert!(began.elapsed().as_secs() < 30, "the folder stays closed");
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn write_that_hangs_fails_the_delete_of_its_key_alone() {
-    let (_folder, store) = store().await;
+async fn stalled_write_fails_only_the_delete_of_its_own_key() {
+    let (_directory, store) = store().await;
     let keys = ["a/stuck", "a/other"].map(|key| ObjectKey::parse(key).unwrap());
-    let _writing = store.locks.take(&keys[0]).await.unwrap().tenure();
+    let _writing = store.locks.take(&keys[0]).await.unwrap().lease();
     let results = store.delete(&keys).await;
     assert!(
         matches!(results[..], [Err(Error::Unavailable { .. }), Ok(())]),

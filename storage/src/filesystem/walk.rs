@@ -221,7 +221,7 @@ impl Walk {
 /// Handles a file that disappeared after its name was read. It was either deleted, or it was an
 /// unfinished write that has been finished since, and the walk may have missed its new name.
 fn moved(path: &Path, relative: &str) -> Result<Option<ObjectInfo>> {
-    let (key, unfinished) = layout::meaning(relative)?;
+    let (key, unfinished) = layout::parse_path(relative)?;
     if !unfinished {
         return Ok(None);
     }
@@ -238,7 +238,7 @@ fn moved(path: &Path, relative: &str) -> Result<Option<ObjectInfo>> {
 }
 
 fn info(relative: &str, size: u64) -> Result<Option<ObjectInfo>> {
-    let (key, unfinished) = layout::meaning(relative)?;
+    let (key, unfinished) = layout::parse_path(relative)?;
     Ok(Some(ObjectInfo {
         key,
         size,
@@ -271,7 +271,7 @@ mod tests {
     }
 
     #[test]
-    fn file_that_is_deleted_during_the_walk_is_not() {
+    fn file_deleted_during_the_walk_is_not_listed() {
         let root = tempfile::tempdir().unwrap();
         for name in ["gone", "gone.partial"] {
             assert_eq!(moved(&root.path().join(name), name).unwrap(), None);

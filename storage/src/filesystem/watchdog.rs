@@ -10,7 +10,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use tokio::time::{Instant, sleep_until};
 
 use crate::error::{Error, Result};
-use crate::limits::{FOLDER_PATIENCE, HANGING_DELETES_MAX};
+use crate::limits::{DELETE_STALL_TIMEOUT, HANGING_DELETES_MAX};
 
 /// The deletes in progress, including those whose callers have stopped waiting.
 #[derive(Debug, Default)]
@@ -25,14 +25,14 @@ pub(super) struct Call(Mutex<Position>);
 /// The directory that a call is working in, and the time after which the call counts as stalled.
 #[derive(Debug)]
 struct Position {
-    folder: PathBuf,
+    directory: PathBuf,
     deadline: Instant,
 }
 
 impl Watchdog {
     /// Watches a call that starts in `folder`, until the returned value is dropped.
-    pub(super) fn watch(&self, folder: &Path) -> Arc<Call> {
-        let call = Arc::new(Call(Mutex::new(entered(folder))));
+    pub(super) fn watch(&self, directory: &Path) -> Arc<Call> {
+        let call = Arc::new(Call(Mutex::new(entered(directory))));
         let mut calls = lock(&self.calls);
         calls.retain(|other| other.strong_count() > 0);
         calls.push(Arc::downgrade(&call));
@@ -45,12 +45,12 @@ impl Watchdog {
     ///
     /// [`Error::Unavailable`] while a delete is stalled in that directory, or too many are stalled
     /// elsewhere.
-    pub(super) fn admit(&self, folder: &Path) -> Result<()> {
+    pub(super) fn admit(&self, directory: &Path) -> Result<()> {
         let calls = lock(&self.calls);
         let hanging = calls.iter().filter_map(|call| call.upgrade()?.hangs_in());
         for (count, hangs_in) in (1..).zip(hanging) {
-            if hangs_in == folder || count >= HANGING_DELETES_MAX {
-                return Err(no_answer(&hangs_in));
+            if hangs_in == directory || count >= HANGING_DELETES_MAX {
+                return Err(timed_out(&hangs_in));
             }
         }
         Ok(())
@@ -59,8 +59,8 @@ impl Watchdog {
 
 impl Call {
     /// Records that the call has progressed to `folder`, and resets its deadline.
-    pub(super) fn enter(&self, folder: &Path) {
-        *lock(&self.0) = entered(folder);
+    pub(super) fn enter(&self, directory: &Path) {
+        *lock(&self.0) = entered(directory);
     }
 
     /// Waits until the call stalls, and returns an error that names the directory.
@@ -68,30 +68,33 @@ impl Call {
         loop {
             let deadline = lock(&self.0).deadline;
             sleep_until(deadline).await;
-            if let Some(folder) = self.hangs_in() {
-                return no_answer(&folder);
+            if let Some(directory) = self.hangs_in() {
+                return timed_out(&directory);
             }
         }
     }
 
     fn hangs_in(&self) -> Option<PathBuf> {
-        let Position { folder, deadline } = &*lock(&self.0);
-        (Instant::now() >= *deadline).then(|| folder.clone())
+        let Position {
+            directory,
+            deadline,
+        } = &*lock(&self.0);
+        (Instant::now() >= *deadline).then(|| directory.clone())
     }
 }
 
-fn entered(folder: &Path) -> Position {
+fn entered(directory: &Path) -> Position {
     Position {
-        folder: folder.to_owned(),
-        deadline: Instant::now() + FOLDER_PATIENCE,
+        directory: directory.to_owned(),
+        deadline: Instant::now() + DELETE_STALL_TIMEOUT,
     }
 }
 
 /// Returns the error for a delete in `folder` that timed out.
-pub(super) fn no_answer(folder: &Path) -> Error {
-    let seconds = FOLDER_PATIENCE.as_secs();
+pub(super) fn timed_out(directory: &Path) -> Error {
+    let seconds = DELETE_STALL_TIMEOUT.as_secs();
     Error::Unavailable {
-        subject: format!("delete in {}", folder.display()),
+        subject: format!("delete in {}", directory.display()),
         source: format!("timed out after {seconds} s; check the disk or mount").into(),
     }
 }
@@ -108,25 +111,25 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn call_that_gets_on_may_take_long() {
+    async fn call_that_makes_progress_does_not_time_out() {
         let call = Watchdog::default().watch(Path::new("a"));
         let mut hanging = std::pin::pin!(call.hanging());
         for _ in 0..5 {
             call.enter(Path::new("b"));
-            let waited = timeout(FOLDER_PATIENCE.mul_f64(0.9), &mut hanging).await;
+            let waited = timeout(DELETE_STALL_TIMEOUT.mul_f64(0.9), &mut hanging).await;
             assert!(waited.is_err());
         }
         assert!(hanging.await.to_string().contains("delete in b"));
     }
 
     #[tokio::test(start_paused = true)]
-    async fn calls_that_hang_close_their_folder_and_many_close_all() {
+    async fn stalled_call_blocks_its_directory_and_many_block_all() {
         let (watchdog, stuck, other) = (Watchdog::default(), Path::new("a"), Path::new("b"));
-        let admitted = || [stuck, other].map(|folder| watchdog.admit(folder).is_ok());
+        let admitted = || [stuck, other].map(|directory| watchdog.admit(directory).is_ok());
         let calls = (0..HANGING_DELETES_MAX).map(|_| watchdog.watch(stuck));
         let mut calls: Vec<_> = calls.collect();
         assert_eq!(admitted(), [true, true]);
-        advance(FOLDER_PATIENCE).await;
+        advance(DELETE_STALL_TIMEOUT).await;
         assert_eq!(admitted(), [false, false]);
         calls.pop();
         assert_eq!(admitted(), [false, true]);

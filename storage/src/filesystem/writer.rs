@@ -6,7 +6,7 @@
 //! except for the last batch of a call that syncs, and except when so many uploads are active that
 //! each may buffer only a little.
 //!
-//! Invariant: `offset` is `handed_over` plus the number of buffered bytes.
+//! Invariant: `offset` is `submitted` plus the number of buffered bytes.
 
 use std::collections::VecDeque;
 use std::fs::{self, File};
@@ -22,7 +22,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::JoinHandle;
 
 use super::blocking;
-use super::folders;
+use super::directories;
 use super::opening::{Opened, Opening};
 use crate::checkpoint::Checkpoint;
 use crate::error::{Error, Result};
@@ -42,7 +42,7 @@ pub(super) struct Target {
     file: File,
     opening: Opening,
     offset: u64,
-    is_named: AtomicBool,
+    is_name_durable: AtomicBool,
 }
 
 impl Target {
@@ -50,13 +50,13 @@ impl Target {
         let Opened {
             file,
             offset,
-            is_named,
+            is_name_durable,
         } = opened;
         Self {
             file,
             opening,
             offset,
-            is_named: AtomicBool::new(is_named),
+            is_name_durable: AtomicBool::new(is_name_durable),
         }
     }
 
@@ -82,9 +82,9 @@ impl Target {
         self.write(batch)?;
         self.sync_data()?;
         point(Point::ObjectSynced);
-        if !self.is_named.load(Ordering::Relaxed) {
-            self.sync_folder()?;
-            self.is_named.store(true, Ordering::Relaxed);
+        if !self.is_name_durable.load(Ordering::Relaxed) {
+            self.sync_directory()?;
+            self.is_name_durable.store(true, Ordering::Relaxed);
         }
         point(Point::ObjectCheckpointed);
         Ok(())
@@ -113,14 +113,14 @@ impl Target {
         fs::rename(self.partial(), &self.opening.paths.object)
             .map_err(|error| Error::from_io("finish", self.partial(), error))?;
         point(Point::ObjectRenamed);
-        self.sync_folder()?;
+        self.sync_directory()?;
         point(Point::ObjectFinished);
         Ok(())
     }
 
-    fn sync_folder(&self) -> Result<()> {
+    fn sync_directory(&self) -> Result<()> {
         match self.partial().parent() {
-            Some(folder) => folders::sync(folder),
+            Some(directory) => directories::sync(directory),
             None => Ok(()),
         }
     }
@@ -132,22 +132,22 @@ struct Batch {
     position: u64,
     chunks: VecDeque<Bytes>,
     // Released when the batch has been written.
-    _place: Option<OwnedSemaphorePermit>,
+    _permit: Option<OwnedSemaphorePermit>,
 }
 
 #[derive(Debug)]
 pub(super) struct Writer {
     target: Arc<Target>,
     // Permits for large batches, shared by all writers.
-    places: Arc<Semaphore>,
-    place: Option<OwnedSemaphorePermit>,
-    gathered: VecDeque<Bytes>,
+    permits: Arc<Semaphore>,
+    permit: Option<OwnedSemaphorePermit>,
+    buffered: VecDeque<Bytes>,
     offset: u64,
     // The file offset at which the next batch starts.
-    handed_over: u64,
+    submitted: u64,
     // The offset that this writer's latest checkpoint made durable, if there was one.
     durable: Option<u64>,
-    under_way: Option<JoinHandle<Result<()>>>,
+    in_flight: Option<JoinHandle<Result<()>>>,
     // A background fsync, and the offset at which the latest one started.
     writeback: Option<JoinHandle<Result<()>>>,
     writeback_offset: u64,
@@ -157,17 +157,17 @@ pub(super) struct Writer {
 }
 
 impl Writer {
-    pub(super) fn new(lock: KeyLock, target: Target, places: Arc<Semaphore>) -> Self {
+    pub(super) fn new(lock: KeyLock, target: Target, permits: Arc<Semaphore>) -> Self {
         let offset = target.offset;
         Self {
             target: Arc::new(target),
-            places,
-            place: None,
-            gathered: VecDeque::new(),
+            permits,
+            permit: None,
+            buffered: VecDeque::new(),
             offset,
-            handed_over: offset,
+            submitted: offset,
             durable: None,
-            under_way: None,
+            in_flight: None,
             writeback: None,
             writeback_offset: offset,
             is_stopped: false,
@@ -182,11 +182,11 @@ impl Writer {
             let subject = self.target.partial().display().to_string();
             return Err(Error::Stopped { subject });
         }
-        let Some(work) = &mut self.under_way else {
+        let Some(work) = &mut self.in_flight else {
             return Ok(());
         };
         let result = blocking::joined("write", work.await);
-        self.under_way = None;
+        self.in_flight = None;
         // After a failed write or fsync, the kernel may discard the data and mark its pages clean,
         // so no later success can be trusted.
         self.is_stopped = result.is_err();
@@ -198,7 +198,7 @@ impl Writer {
     /// later.
     async fn start_batch(&mut self) -> Result<()> {
         let aligned = self.offset - self.offset % BATCH_BYTES as u64;
-        let is_past = aligned > self.handed_over;
+        let is_past = aligned > self.submitted;
         let end = if is_past { aligned } else { self.offset };
         self.start_until(end, Target::write).await?;
         self.start_writeback().await
@@ -206,10 +206,10 @@ impl Writer {
 
     /// Flushes to disk while more data arrives, so that the final fsync has little left to do.
     async fn start_writeback(&mut self) -> Result<()> {
-        let is_due = self.handed_over - self.writeback_offset >= WRITEBACK_BYTES;
+        let is_due = self.submitted - self.writeback_offset >= WRITEBACK_BYTES;
         if is_due && self.writeback.as_ref().is_none_or(JoinHandle::is_finished) {
             self.join_writeback().await?;
-            self.writeback_offset = self.handed_over;
+            self.writeback_offset = self.submitted;
             let target = Arc::clone(&self.target);
             self.writeback = Some(tokio::task::spawn_blocking(move || target.sync_data()));
         }
@@ -243,26 +243,26 @@ impl Writer {
     {
         self.settle().await?;
         let batch = Batch {
-            position: self.handed_over,
+            position: self.submitted,
             chunks: self.take_until(end),
-            _place: self.place.take(),
+            _permit: self.permit.take(),
         };
-        self.handed_over = end;
+        self.submitted = end;
         let target = Arc::clone(&self.target);
-        self.under_way = Some(tokio::task::spawn_blocking(move || work(&target, batch)));
+        self.in_flight = Some(tokio::task::spawn_blocking(move || work(&target, batch)));
         Ok(())
     }
 
     /// Removes and returns the buffered bytes up to file offset `end`, splitting a chunk that
     /// crosses it.
     fn take_until(&mut self, end: u64) -> VecDeque<Bytes> {
-        let mut left = end - self.handed_over;
+        let mut left = end - self.submitted;
         let mut taken = VecDeque::new();
         while left > 0
-            && let Some(mut chunk) = self.gathered.pop_front()
+            && let Some(mut chunk) = self.buffered.pop_front()
         {
             if chunk.len() as u64 > left {
-                self.gathered.push_front(chunk.split_off(left as usize));
+                self.buffered.push_front(chunk.split_off(left as usize));
             }
             left -= chunk.len() as u64;
             taken.push_back(chunk);
@@ -270,27 +270,27 @@ impl Writer {
         taken
     }
 
-    fn gather(&mut self, bytes: Bytes) {
+    fn buffer(&mut self, bytes: Bytes) {
         self.offset += bytes.len() as u64;
         if bytes.len() < SMALL_CHUNK_BYTES {
-            self.gathered.push_back(Bytes::copy_from_slice(&bytes));
+            self.buffered.push_back(Bytes::copy_from_slice(&bytes));
         } else {
-            self.gathered.push_back(bytes);
+            self.buffered.push_back(bytes);
         }
     }
 
     /// Returns whether the buffered bytes must be written now. Tries to acquire a permit for a
     /// large batch once they fill a small one.
     fn is_batch_full(&mut self) -> bool {
-        let bytes = self.offset - self.handed_over;
-        if bytes >= BATCH_BYTES as u64 || self.gathered.len() >= BATCH_CHUNKS {
+        let bytes = self.offset - self.submitted;
+        if bytes >= BATCH_BYTES as u64 || self.buffered.len() >= BATCH_CHUNKS {
             return true;
         }
-        if bytes < SMALL_BATCH_BYTES as u64 || self.place.is_some() {
+        if bytes < SMALL_BATCH_BYTES as u64 || self.permit.is_some() {
             return false;
         }
-        self.place = Arc::clone(&self.places).try_acquire_owned().ok();
-        self.place.is_none()
+        self.permit = Arc::clone(&self.permits).try_acquire_owned().ok();
+        self.permit.is_none()
     }
 }
 
@@ -309,7 +309,7 @@ impl BlobWriter for Writer {
         if bytes.is_empty() {
             return Ok(());
         }
-        self.gather(bytes);
+        self.buffer(bytes);
         if self.is_batch_full() {
             self.start_batch().await?;
         }

@@ -4,7 +4,7 @@ use std::sync::Mutex;
 
 use super::*;
 use crate::contract::{self, Differences};
-use crate::faulty::{Failure, Fault, Faulty, Plan};
+use crate::faulty::{Fault, Faulty, InjectedError, Plan};
 use crate::memory::Memory;
 
 #[derive(Debug, Default)]
@@ -18,8 +18,8 @@ impl Observer for Recorder {
 
 impl Recorder {
     fn take(&self) -> Vec<(Action, Outcome)> {
-        let heard = std::mem::take(&mut *self.0.lock().unwrap());
-        heard
+        let observed = std::mem::take(&mut *self.0.lock().unwrap());
+        observed
             .into_iter()
             .map(|(_, action, outcome)| (action, outcome))
             .collect()
@@ -117,7 +117,7 @@ async fn failure_within_a_stream_is_observed() {
     let memory = Memory::new();
     let key = ObjectKey::parse("a").unwrap();
     put(&memory, &key).await;
-    let plan = Plan::none().on(Action::ReadBody, 1, Fault::Fail(Failure::Unavailable));
+    let plan = Plan::none().on(Action::ReadBody, 1, Fault::Fail(InjectedError::Unavailable));
     let (store, recorder) = measured(Faulty::new(Arc::new(memory), plan));
     store
         .read(&key, None)

@@ -22,7 +22,7 @@ impl Block {
         self.length
     }
 
-    fn room(&self) -> usize {
+    fn capacity(&self) -> usize {
         self.map.as_ref().map_or(0, |map| map.len())
     }
 
@@ -31,8 +31,8 @@ impl Block {
     /// # Errors
     ///
     /// Fails if the system is out of memory. The block is then unchanged.
-    pub(super) fn make_room(&mut self, bytes: usize) -> io::Result<()> {
-        if bytes > self.room() {
+    pub(super) fn ensure_capacity(&mut self, bytes: usize) -> io::Result<()> {
+        if bytes > self.capacity() {
             let mut map = MmapMut::map_anon(bytes)?;
             map[..self.length].copy_from_slice(self.as_ref());
             self.map = Some(map);
@@ -43,7 +43,7 @@ impl Block {
     /// Appends bytes, growing the capacity if necessary.
     pub(super) fn push(&mut self, bytes: &[u8]) -> io::Result<()> {
         let end = self.length + bytes.len();
-        self.make_room(end)?;
+        self.ensure_capacity(end)?;
         if let Some(map) = &mut self.map {
             map[self.length..end].copy_from_slice(bytes);
             self.length = end;
@@ -74,20 +74,20 @@ mod tests {
     use super::*;
 
     #[test]
-    fn bytes_stay_as_they_are_while_room_is_made() {
+    fn growing_preserves_the_contents() {
         let mut block = Block::default();
         let mut expected = Vec::new();
         for number in 0..40_u8 {
-            let piece = vec![number; usize::from(number) * 331];
-            block.push(&piece).unwrap();
-            expected.extend_from_slice(&piece);
+            let chunk = vec![number; usize::from(number) * 331];
+            block.push(&chunk).unwrap();
+            expected.extend_from_slice(&chunk);
             assert!(block.as_ref() == expected);
         }
         assert_eq!(block.len(), expected.len());
     }
 
     #[test]
-    fn readers_keep_what_they_read() {
+    fn reader_keeps_the_block_alive() {
         let mut block = Block::default();
         block.push(b"abc").unwrap();
         let block = Arc::new(block);
@@ -97,7 +97,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_is_nothing() {
+    fn empty_block_shares_empty_bytes() {
         let block = Arc::new(Block::default());
         assert_eq!(shared(&block), "");
     }

@@ -50,7 +50,7 @@ pub(super) struct Buffer {
 
 /// A cached tail that may be evicted when memory is short.
 #[derive(Debug)]
-pub(super) struct Kept(Arc<Mutex<Option<Buffer>>>);
+pub(super) struct CachedTail(Arc<Mutex<Option<Buffer>>>);
 
 impl Budget {
     /// Creates a budget of `bytes`, raised if necessary to the minimum that uploads need.
@@ -93,7 +93,7 @@ impl Budget {
     }
 
     /// Evicts the oldest cached tail. Returns `false` if there is none.
-    fn drop_kept(&self) -> bool {
+    fn evict_oldest_tail(&self) -> bool {
         let mut kept = self.kept.lock().unwrap_or_else(PoisonError::into_inner);
         while let Some(oldest) = kept.pop_front() {
             let slot = oldest.upgrade();
@@ -130,8 +130,8 @@ impl Buffer {
     pub(super) fn push(&mut self, bytes: &[u8]) -> Result<()> {
         let pushed = self.own().and_then(|()| {
             let counted = usize::try_from(self.counted).unwrap_or_default();
-            let room = counted.max(self.bytes.len() + bytes.len());
-            self.bytes.make_room(room)?;
+            let capacity = counted.max(self.bytes.len() + bytes.len());
+            self.bytes.ensure_capacity(capacity)?;
             self.bytes.push(bytes)
         });
         pushed.map_err(|_refused| no_memory())
@@ -170,7 +170,7 @@ impl Buffer {
         loop {
             // Try to double the reservation, so that growing is rare. Otherwise reserve only the
             // shortfall.
-            for missing in [self.missing_with_room(more), self.missing(more)] {
+            for missing in [self.missing_with_headroom(more), self.missing(more)] {
                 let Some(missing) = missing else {
                     return true;
                 };
@@ -181,7 +181,7 @@ impl Buffer {
                     return true;
                 }
             }
-            if !self.budget.drop_kept() {
+            if !self.budget.evict_oldest_tail() {
                 return false;
             }
         }
@@ -222,7 +222,7 @@ impl Buffer {
     }
 
     /// Like `missing`, with headroom for later writes.
-    fn missing_with_room(&self, more: u64) -> Option<u64> {
+    fn missing_with_headroom(&self, more: u64) -> Option<u64> {
         let missing = self.missing(more)?;
         let doubled = self.counted.saturating_mul(2).max(BUFFER_BYTES_FIRST);
         let doubled = doubled.min(self.budget.part_bytes_max());
@@ -238,10 +238,10 @@ impl Buffer {
     }
 
     /// Turns the buffer into a cached tail that may be evicted when memory is short.
-    pub(super) fn keep(mut self) -> Kept {
+    pub(super) fn keep(mut self) -> CachedTail {
         if self.spare.take().is_some() {
             // Only one upload can hold the spare reserve, so it is never cached.
-            return Kept(Arc::default());
+            return CachedTail(Arc::default());
         }
         let budget = Arc::clone(&self.budget);
         let slot = Arc::new(Mutex::new(Some(self)));
@@ -250,9 +250,9 @@ impl Buffer {
         kept.push_back(Arc::downgrade(&slot));
         drop(kept);
         if budget.waiting.load(Ordering::SeqCst) > 0 {
-            budget.drop_kept();
+            budget.evict_oldest_tail();
         }
-        Kept(slot)
+        CachedTail(slot)
     }
 }
 
@@ -278,7 +278,7 @@ impl Drop for Waiting {
     }
 }
 
-impl Kept {
+impl CachedTail {
     /// Returns the buffer, unless it was evicted.
     pub(super) fn take(self) -> Option<Buffer> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).take()
@@ -302,7 +302,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_taken_is_given_back() {
+    fn dropping_a_buffer_releases_its_reservation() {
         let budget = Budget::new(64 * MIB);
         for _ in 0..100 {
             let mut buffer = filled(&budget, 20 * MIB);
@@ -314,7 +314,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_is_used_that_is_not_counted() {
+    fn buffers_never_exceed_the_budget() {
         let budget = Budget::new(32 * MIB);
         let mut buffers: Vec<_> = (0..8).map(|_| budget.buffer()).collect();
         let mut held = 0;
@@ -331,7 +331,7 @@ mod tests {
     }
 
     #[test]
-    fn kept_tails_go_before_anybody_waits() {
+    fn cached_tails_are_evicted_before_an_upload_waits() {
         let budget = Budget::new(32 * MIB);
         let first = filled(&budget, 8 * MIB).keep();
         let second = filled(&budget, 8 * MIB).keep();
@@ -342,7 +342,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn one_at_a_time_goes_on_when_all_is_held() {
+    async fn one_upload_at_a_time_proceeds_when_the_budget_is_exhausted() {
         let budget = Budget::new(32 * MIB);
         let mut first = filled(&budget, 4 * MIB);
         let mut second = filled(&budget, 4 * MIB);
@@ -357,7 +357,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn tail_that_is_kept_goes_to_who_waits_already() {
+    async fn newly_cached_tail_is_evicted_for_a_waiting_upload() {
         let budget = Budget::new(32 * MIB);
         let mut first = filled(&budget, 4 * MIB);
         let mut second = filled(&budget, 4 * MIB);
@@ -367,12 +367,12 @@ mod tests {
         assert!(waiting.as_mut().now_or_never().is_none());
         let kept = others.pop().map(Buffer::keep);
         waiting.await.expect("what was kept");
-        assert!(kept.and_then(Kept::take).is_none());
+        assert!(kept.and_then(CachedTail::take).is_none());
         assert!(first.keep().take().is_none(), "the spare part is not kept");
     }
 
     #[test]
-    fn what_is_needed_is_taken_where_there_is_no_room_for_more() {
+    fn reserves_only_the_shortfall_when_doubling_does_not_fit() {
         let budget = Budget::new(32 * MIB);
         let mut buffer = filled(&budget, 8 * MIB);
         let others = filled(&budget, 15 * MIB);
@@ -381,7 +381,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn who_waits_too_long_is_told() {
+    async fn reservation_times_out_with_no_memory() {
         let budget = Budget::new(32 * MIB);
         let held = filled(&budget, 24 * MIB);
         let mut first = budget.buffer();
@@ -392,7 +392,7 @@ mod tests {
     }
 
     #[test]
-    fn least_budget_can_be_worked_with() {
+    fn minimum_budget_fits_a_minimum_size_part() {
         let budget = Budget::new(0);
         assert!(budget.part_bytes_max() >= PART_BYTES_MIN);
         assert!(!filled(&budget, PART_BYTES_MIN).is_empty());

@@ -12,11 +12,11 @@ use super::budget::{Budget, Buffer};
 use super::payload::{Part, Payload};
 use super::schedule::copies;
 use super::tail;
-use super::writer::{Means, Writer, joined};
+use super::writer::{Writer, WriterContext, joined};
 use crate::checkpoint::Checkpoint;
 use crate::error::{Error, Result};
 use crate::key_locks::{KeyLock, KeyLocks};
-use crate::limits::{BUFFER_WAIT_TIME, PARTS_AT_ONCE};
+use crate::limits::{BUFFER_WAIT_TIME, CONCURRENT_PARTS};
 use crate::path::ObjectKey;
 use crate::store::BlobWriter;
 
@@ -26,7 +26,7 @@ const RELAYED_PART_BYTES: u64 = 16 << 20;
 /// Opens the writers of one store.
 #[derive(Debug)]
 pub(crate) struct Opener {
-    means: Means,
+    context: WriterContext,
     locks: Arc<KeyLocks>,
 }
 
@@ -39,14 +39,14 @@ impl Opener {
         budget: Arc<Budget>,
         first_part_bytes: u64,
     ) -> Self {
-        let means = Means {
+        let context = WriterContext {
             store,
             runtime,
             budget,
             first_part_bytes,
         };
         Self {
-            means,
+            context,
             locks: Arc::default(),
         }
     }
@@ -66,7 +66,7 @@ impl Opener {
 
     pub(crate) async fn create(&self, key: &ObjectKey) -> Result<Box<dyn BlobWriter>> {
         let lock = self.take(key).await?;
-        Ok(Box::new(Writer::new(self.means.clone(), lock)))
+        Ok(Box::new(Writer::new(self.context.clone(), lock)))
     }
 
     pub(crate) async fn resume(
@@ -74,15 +74,15 @@ impl Opener {
         key: &ObjectKey,
         checkpoint: &Checkpoint,
     ) -> Result<Box<dyn BlobWriter>> {
-        let store = Arc::clone(&self.means.store);
+        let store = Arc::clone(&self.context.store);
         let payload = Payload::of(checkpoint, store.tag())?;
         let lock = self.take(key).await?;
         let name = key.to_string();
-        let looked = payload.clone();
-        let look = async move { next_number(&*store, &name, &looked).await };
-        let looked = self.means.runtime.spawn(look).await;
-        let next_number = joined("resume upload", looked)?;
-        let writer = Writer::resumed(self.means.clone(), lock, payload, next_number);
+        let checked = payload.clone();
+        let lookup = async move { next_number(&*store, &name, &checked).await };
+        let checked = self.context.runtime.spawn(lookup).await;
+        let next_number = joined("resume upload", checked)?;
+        let writer = Writer::resumed(self.context.clone(), lock, payload, next_number);
         Ok(Box::new(writer))
     }
 
@@ -98,23 +98,23 @@ impl Opener {
                 "the source and destination keys are the same",
             ));
         }
-        let payload = Payload::of(checkpoint, self.means.store.tag())?;
+        let payload = Payload::of(checkpoint, self.context.store.tag())?;
         let lock = self.take(to).await?;
         let taking = TakingOver {
-            store: Arc::clone(&self.means.store),
-            budget: Arc::clone(&self.means.budget),
+            store: Arc::clone(&self.context.store),
+            budget: Arc::clone(&self.context.budget),
             from: from.to_string(),
             to: to.to_string(),
             payload,
         };
-        let tenure = lock.tenure();
-        let moved = self.means.runtime.spawn(async move {
+        let lease = lock.lease();
+        let moved = self.context.runtime.spawn(async move {
             let moved = taking.run().await;
-            drop(tenure);
+            drop(lease);
             moved
         });
         let Moved { copied, rest } = joined("take over upload", moved.await)?;
-        let mut writer = Writer::taken_over(self.means.clone(), lock, copied, rest);
+        let mut writer = Writer::taken_over(self.context.clone(), lock, copied, rest);
         // The data must be durable under the fresh key before the takeover returns.
         writer.checkpoint().await?;
         Ok(Box::new(writer))
@@ -273,7 +273,7 @@ impl TakingOver {
             tag.map(|tag| Some(Part { number, tag: tag? }))
         });
         let requests = stream::iter(requests.collect::<Vec<_>>());
-        let parts: Vec<_> = requests.buffered(PARTS_AT_ONCE).try_collect().await?;
+        let parts: Vec<_> = requests.buffered(CONCURRENT_PARTS).try_collect().await?;
         Ok(parts.into_iter().collect())
     }
 

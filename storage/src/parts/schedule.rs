@@ -14,21 +14,23 @@ pub(super) fn smallest_part_bytes(number: u32) -> u64 {
 }
 
 /// Returns the preferred size of part `number`, counting from 1. `first` is the size of the first
-/// part, and `most` is the largest size that the memory budget allows.
-pub(super) fn part_bytes(number: u32, first: u64, most: u64) -> u64 {
+/// part, and `max_bytes` is the largest size that the memory budget allows.
+pub(super) fn part_bytes(number: u32, first: u64, max_bytes: u64) -> u64 {
     let doublings = (number.saturating_sub(1)) / PART_GROWTH_NUMBERS;
     let grown = first.saturating_mul(1_u64.checked_shl(doublings).unwrap_or(u64::MAX));
-    // Never go below the configured size, even if `most` is smaller.
-    grown.min(PART_BYTES_MAX.max(first)).min(most.max(first))
+    // Never go below the configured size, even if `max_bytes` is smaller.
+    grown
+        .min(PART_BYTES_MAX.max(first))
+        .min(max_bytes.max(first))
 }
 
-/// Splits `size` bytes into ranges of at most `most` bytes for copying. The ranges are nearly
+/// Splits `size` bytes into ranges of at most `max_bytes` bytes for copying. The ranges are nearly
 /// equal, so that the last one does not fall below the minimum part size.
-pub(super) fn copies(size: u64, most: u64) -> impl Iterator<Item = std::ops::Range<u64>> {
-    let count = size.div_ceil(most).max(1);
+pub(super) fn copies(size: u64, max_bytes: u64) -> impl Iterator<Item = std::ops::Range<u64>> {
+    let count = size.div_ceil(max_bytes).max(1);
     let each = size.div_ceil(count);
     (0..count)
-        .map(move |place| place * each..((place + 1) * each).min(size))
+        .map(move |index| index * each..((index + 1) * each).min(size))
         .filter(|range| !range.is_empty())
 }
 
@@ -37,14 +39,14 @@ mod tests {
     use super::*;
     use crate::limits::{OBJECT_BYTES_MAX, PART_NUMBER_MAX};
 
-    fn capacity(first: u64, most: u64) -> u64 {
+    fn capacity(first: u64, max_bytes: u64) -> u64 {
         (1..=PART_NUMBER_MAX)
-            .map(|number| part_bytes(number, first, most))
+            .map(|number| part_bytes(number, first, max_bytes))
             .sum()
     }
 
     #[test]
-    fn largest_object_fits_into_the_parts_that_a_store_takes() {
+    fn largest_object_fits_within_the_part_limit() {
         for first in [PART_BYTES_MIN, 10 << 20, 64 << 20] {
             assert!(
                 capacity(first, PART_BYTES_MAX) >= OBJECT_BYTES_MAX,
@@ -54,7 +56,7 @@ mod tests {
     }
 
     #[test]
-    fn memory_bounds_parts_and_with_them_objects() {
+    fn memory_budget_limits_part_and_object_sizes() {
         assert_eq!(part_bytes(PART_NUMBER_MAX, 10 << 20, 64 << 20), 64 << 20);
         let by_default = capacity(10 << 20, 124 << 20);
         assert!(by_default >= 900 << 30, "it is {} GiB", by_default >> 30);

@@ -52,7 +52,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn tails_lead_to_their_upload_and_are_no_keys() {
+    fn tail_names_map_to_their_key_and_are_reserved() {
         let key = ObjectKey::parse("objects/a").unwrap();
         let name = name_of_tail(key.as_str());
         assert_ne!(name, name_of_tail(key.as_str()));

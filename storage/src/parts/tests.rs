@@ -56,7 +56,7 @@ impl Strict {
         self.state().objects.get(name).cloned().expect("an object")
     }
 
-    async fn ask(&self, request: &str, writes: bool) -> Result<()> {
+    async fn record_request(&self, request: &str, writes: bool) -> Result<()> {
         if let Some(gate) = self.gate.as_ref().filter(|_| writes) {
             gate.acquire().await.expect("never closed").forget();
         }
@@ -96,7 +96,7 @@ impl PartStore for Strict {
         } else {
             "put"
         };
-        self.ask(what, true).await?;
+        self.record_request(what, true).await?;
         let before = self.state().objects.insert(name.to_owned(), bytes.clone());
         assert!(
             before.is_none_or(|before| before == bytes),
@@ -106,7 +106,7 @@ impl PartStore for Strict {
     }
 
     async fn get(&self, name: &str, range: Range<u64>) -> Result<Bytes> {
-        self.ask("get", false).await?;
+        self.record_request("get", false).await?;
         let state = self.state();
         let object = state
             .objects
@@ -116,7 +116,7 @@ impl PartStore for Strict {
     }
 
     async fn size(&self, name: &str) -> Result<u64> {
-        self.ask("size", false).await?;
+        self.record_request("size", false).await?;
         let state = self.state();
         let object = state
             .objects
@@ -126,7 +126,7 @@ impl PartStore for Strict {
     }
 
     async fn remove(&self, names: Vec<String>) -> Result<()> {
-        self.ask("remove", false).await?;
+        self.record_request("remove", false).await?;
         for name in names {
             self.state().objects.remove(&name);
         }
@@ -134,7 +134,7 @@ impl PartStore for Strict {
     }
 
     async fn begin(&self, name: &str) -> Result<String> {
-        self.ask("begin", true).await?;
+        self.record_request("begin", true).await?;
         let mut state = self.state();
         let id = uuid::Uuid::new_v4().to_string();
         let (name, parts) = (name.to_owned(), BTreeMap::new());
@@ -143,7 +143,7 @@ impl PartStore for Strict {
     }
 
     async fn highest_part(&self, name: &str, upload: &str, after: u32) -> Result<Option<u32>> {
-        self.ask("highest_part", false).await?;
+        self.record_request("highest_part", false).await?;
         let state = self.state();
         let upload = state
             .uploads
@@ -164,7 +164,7 @@ impl PartStore for Strict {
         number: u32,
         bytes: Bytes,
     ) -> Result<String> {
-        self.ask("put_part", true).await?;
+        self.record_request("put_part", true).await?;
         let mut state = self.state();
         let upload = state
             .uploads
@@ -192,17 +192,17 @@ impl PartStore for Strict {
     }
 
     async fn complete(&self, name: &str, upload: &str, parts: &[Part], size: u64) -> Result<()> {
-        self.ask("complete", true).await?;
+        self.record_request("complete", true).await?;
         let mut state = self.state();
         let stored = state
             .uploads
             .remove(upload)
             .ok_or_else(|| Error::not_found(name))?;
         let mut whole = Vec::new();
-        for (place, part) in parts.iter().enumerate() {
+        for (index, part) in parts.iter().enumerate() {
             let bytes = &stored.parts[&part.number];
             assert_eq!(tag_of(bytes), part.tag, "part {} has changed", part.number);
-            let is_last = place + 1 == parts.len();
+            let is_last = index + 1 == parts.len();
             assert!(
                 is_last || bytes.len() as u64 >= PART_BYTES_MIN,
                 "a part is too small"
@@ -218,8 +218,8 @@ impl PartStore for Strict {
         Ok(())
     }
 
-    async fn end_others(&self, name: &str, kept: Option<&str>) -> Result<()> {
-        self.ask("end_others", false).await?;
+    async fn abort_others(&self, name: &str, kept: Option<&str>) -> Result<()> {
+        self.record_request("end_others", false).await?;
         let is_kept = |id: &str, upload: &Upload| upload.name != name || Some(id) == kept;
         let mut state = self.state();
         state.uploads.retain(|id, upload| is_kept(id, upload));
@@ -227,12 +227,12 @@ impl PartStore for Strict {
     }
 }
 
-struct Bench {
+struct Fixture {
     store: Arc<Strict>,
     opener: Opener,
 }
 
-fn bench_with(store: Strict, budget: u64) -> Bench {
+fn fixture_with(store: Strict, budget: u64) -> Fixture {
     let store = Arc::new(store);
     let shared: Arc<dyn PartStore> = Arc::<Strict>::clone(&store);
     let opener = Opener::new(
@@ -241,11 +241,11 @@ fn bench_with(store: Strict, budget: u64) -> Bench {
         Budget::new(budget),
         PART_BYTES_MIN,
     );
-    Bench { store, opener }
+    Fixture { store, opener }
 }
 
-fn bench() -> Bench {
-    bench_with(Strict::default(), 64 << 20)
+fn fixture() -> Fixture {
+    fixture_with(Strict::default(), 64 << 20)
 }
 
 fn key(text: &str) -> ObjectKey {
@@ -254,7 +254,7 @@ fn key(text: &str) -> ObjectKey {
 
 fn pattern(length: usize) -> Bytes {
     (0..length)
-        .map(|place| (place ^ (place >> 8) ^ (place >> 16)) as u8)
+        .map(|index| (index ^ (index >> 8) ^ (index >> 16)) as u8)
         .collect()
 }
 
@@ -275,36 +275,36 @@ async fn applied(writer: &mut Box<dyn BlobWriter>) -> Checkpoint {
 }
 
 #[tokio::test]
-async fn small_blob_is_one_request_with_a_checkpoint_and_without() {
-    let bench = bench();
+async fn small_blob_takes_one_request_with_or_without_a_checkpoint() {
+    let fixture = fixture();
     let whole = pattern(3 * MIB);
-    let mut writer = bench.opener.create(&key("a")).await.unwrap();
+    let mut writer = fixture.opener.create(&key("a")).await.unwrap();
     write(&mut writer, whole.clone()).await;
     applied(&mut writer).await;
     assert!(writer.is_sealed());
     assert_eq!(writer.finish().await.unwrap(), whole.len() as u64);
-    assert_eq!(bench.store.requests(), ["put"]);
-    assert_eq!(bench.store.object("a"), whole);
+    assert_eq!(fixture.store.requests(), ["put"]);
+    assert_eq!(fixture.store.object("a"), whole);
 
-    let mut writer = bench.opener.create(&key("b")).await.unwrap();
+    let mut writer = fixture.opener.create(&key("b")).await.unwrap();
     write(&mut writer, whole.clone()).await;
     writer.finish().await.unwrap();
-    assert_eq!(bench.store.requests(), ["put"]);
-    let writer = bench.opener.create(&key("empty")).await.unwrap();
+    assert_eq!(fixture.store.requests(), ["put"]);
+    let writer = fixture.opener.create(&key("empty")).await.unwrap();
     assert_eq!(writer.finish().await.unwrap(), 0);
-    assert_eq!(bench.store.object("empty"), Bytes::new());
+    assert_eq!(fixture.store.object("empty"), Bytes::new());
 }
 
 #[tokio::test]
-async fn large_blob_costs_its_parts_and_three() {
-    let bench = bench();
+async fn large_blob_takes_one_request_per_part_plus_three() {
+    let fixture = fixture();
     let whole = pattern(17 * MIB);
-    let mut writer = bench.opener.create(&key("a")).await.unwrap();
+    let mut writer = fixture.opener.create(&key("a")).await.unwrap();
     write(&mut writer, whole.clone()).await;
     applied(&mut writer).await;
     writer.finish().await.unwrap();
-    assert_eq!(bench.store.object("a"), whole);
-    let mut requests = bench.store.requests();
+    assert_eq!(fixture.store.object("a"), whole);
+    let mut requests = fixture.store.requests();
     requests.retain(|request| request != "remove");
     let parts = requests
         .iter()
@@ -315,17 +315,17 @@ async fn large_blob_costs_its_parts_and_three() {
 }
 
 #[tokio::test]
-async fn sealed_writer_takes_no_more_and_its_bytes_move_on() {
-    let bench = bench();
+async fn sealed_writer_rejects_writes_and_can_be_taken_over() {
+    let fixture = fixture();
     let whole = pattern(2 * MIB);
-    let mut writer = bench.opener.create(&key("a")).await.unwrap();
+    let mut writer = fixture.opener.create(&key("a")).await.unwrap();
     write(&mut writer, whole.slice(..MIB)).await;
     let checkpoint = applied(&mut writer).await;
     let error = writer.write(whole.slice(MIB..)).await.unwrap_err();
     assert_eq!(error.kind(), "sealed");
     drop(writer);
 
-    let mut writer = bench
+    let mut writer = fixture
         .opener
         .take_over(&key("a"), &checkpoint, &key("b"))
         .await
@@ -334,15 +334,15 @@ async fn sealed_writer_takes_no_more_and_its_bytes_move_on() {
     applied(&mut writer).await;
     assert!(!writer.is_sealed());
     writer.finish().await.unwrap();
-    assert_eq!(bench.store.object("b"), whole);
-    assert_eq!(bench.store.object("a"), whole.slice(..MIB));
+    assert_eq!(fixture.store.object("b"), whole);
+    assert_eq!(fixture.store.object("a"), whole.slice(..MIB));
 }
 
 #[tokio::test]
-async fn upload_goes_on_from_every_checkpoint_under_its_key() {
-    let bench = bench();
+async fn upload_resumes_from_every_checkpoint_under_the_same_key() {
+    let fixture = fixture();
     let whole = pattern(30 * MIB + 5);
-    let mut writer = bench.opener.create(&key("a")).await.unwrap();
+    let mut writer = fixture.opener.create(&key("a")).await.unwrap();
     let mut checkpoint = None;
     for end in [
         7 * MIB,
@@ -358,31 +358,31 @@ async fn upload_goes_on_from_every_checkpoint_under_its_key() {
         // Bytes after the checkpoint are lost when the writer is dropped.
         write(&mut writer, Bytes::from(vec![0xff; 6 * MIB])).await;
         drop(writer);
-        writer = bench.opener.resume(&key("a"), &at).await.unwrap();
+        writer = fixture.opener.resume(&key("a"), &at).await.unwrap();
         assert_eq!(writer.offset(), end as u64);
         checkpoint = Some(at);
     }
     drop(writer);
     let checkpoint = checkpoint.expect("six of them");
-    let writer = bench.opener.resume(&key("a"), &checkpoint).await.unwrap();
+    let writer = fixture.opener.resume(&key("a"), &checkpoint).await.unwrap();
     writer.finish().await.unwrap();
-    assert!(bench.store.object("a") == whole);
-    let again = bench.opener.resume(&key("a"), &checkpoint).await;
+    assert!(fixture.store.object("a") == whole);
+    let again = fixture.opener.resume(&key("a"), &checkpoint).await;
     assert_eq!(again.unwrap_err().kind(), "already_exists");
 }
 
 /// Waits accumulate until the writer sends a part.
 #[tokio::test(start_paused = true)]
-async fn writer_waits_for_memory_so_long_in_all_and_can_be_gone_on_with() {
-    let bench = bench_with(Strict::default(), 24 << 20);
+async fn total_memory_wait_is_bounded_and_the_writer_stays_usable() {
+    let fixture = fixture_with(Strict::default(), 24 << 20);
     let mut holders = Vec::new();
     for name in ["a", "b", "c", "d", "e"] {
-        let mut writer = bench.opener.create(&key(name)).await.unwrap();
+        let mut writer = fixture.opener.create(&key(name)).await.unwrap();
         if writer.write(pattern(4 * MIB)).await.is_ok() {
             holders.push(writer);
         }
     }
-    let mut writer = bench.opener.create(&key("z")).await.unwrap();
+    let mut writer = fixture.opener.create(&key("z")).await.unwrap();
     let began = tokio::time::Instant::now();
     let mut refused = None;
     for _ in 0..3 {
@@ -396,59 +396,62 @@ async fn writer_waits_for_memory_so_long_in_all_and_can_be_gone_on_with() {
     assert!(offset == 0, "nothing was taken in");
     write(&mut writer, pattern(3 * MIB)).await;
     writer.finish().await.unwrap();
-    assert!(bench.store.object("z") == pattern(3 * MIB));
+    assert!(fixture.store.object("z") == pattern(3 * MIB));
 }
 
 /// Models a client that resends data from the last checkpoint, which has no multipart upload ID
 /// yet.
 #[tokio::test]
-async fn what_a_former_writer_has_begun_ends_with_the_upload() {
-    let bench = bench();
+async fn finish_aborts_multipart_uploads_of_previous_writers() {
+    let fixture = fixture();
     let whole = pattern(13 * MIB);
-    let mut writer = bench.opener.create(&key("a")).await.unwrap();
+    let mut writer = fixture.opener.create(&key("a")).await.unwrap();
     write(&mut writer, whole.slice(..MIB)).await;
     let sealed = applied(&mut writer).await;
     drop(writer);
-    let moved = bench.opener.take_over(&key("a"), &sealed, &key("b")).await;
+    let moved = fixture
+        .opener
+        .take_over(&key("a"), &sealed, &key("b"))
+        .await;
     let mut writer = moved.unwrap();
     let checkpoint = applied(&mut writer).await;
     for _ in 0..2 {
         write(&mut writer, whole.slice(MIB..)).await;
         writer.checkpoint().await.unwrap();
         drop(writer);
-        writer = bench.opener.resume(&key("b"), &checkpoint).await.unwrap();
+        writer = fixture.opener.resume(&key("b"), &checkpoint).await.unwrap();
     }
-    assert_eq!(bench.store.state().uploads.len(), 2);
+    assert_eq!(fixture.store.state().uploads.len(), 2);
     write(&mut writer, whole.slice(MIB..)).await;
     writer.finish().await.unwrap();
-    bench.opener.settled(&key("b")).await;
-    assert_eq!(bench.store.state().uploads.len(), 0);
-    assert!(bench.store.object("b") == whole);
+    fixture.opener.settled(&key("b")).await;
+    assert_eq!(fixture.store.state().uploads.len(), 0);
+    assert!(fixture.store.object("b") == whole);
 }
 
 #[tokio::test]
-async fn nothing_goes_on_from_a_tail_that_is_gone() {
-    let bench = bench();
-    let mut writer = bench.opener.create(&key("a")).await.unwrap();
+async fn resume_fails_if_the_tail_is_missing() {
+    let fixture = fixture();
+    let mut writer = fixture.opener.create(&key("a")).await.unwrap();
     write(&mut writer, pattern(18 * MIB)).await;
     applied(&mut writer).await;
     write(&mut writer, pattern(7)).await;
     let checkpoint = applied(&mut writer).await;
     drop(writer);
-    bench.store.state().objects.clear();
-    let refused = bench.opener.resume(&key("a"), &checkpoint).await;
+    fixture.store.state().objects.clear();
+    let refused = fixture.opener.resume(&key("a"), &checkpoint).await;
     assert_eq!(refused.unwrap_err().kind(), "not_found");
 }
 
 #[tokio::test]
-async fn taken_over_upload_is_out_of_reach_of_its_former_writer() {
-    let bench = bench();
+async fn previous_writer_cannot_modify_a_taken_over_upload() {
+    let fixture = fixture();
     let whole = pattern(23 * MIB);
-    let mut former = bench.opener.create(&key("a")).await.unwrap();
+    let mut former = fixture.opener.create(&key("a")).await.unwrap();
     write(&mut former, whole.slice(..18 * MIB)).await;
     let checkpoint = applied(&mut former).await;
     for to in ["b", "c"] {
-        let mut writer = bench
+        let mut writer = fixture
             .opener
             .take_over(&key("a"), &checkpoint, &key(to))
             .await
@@ -457,7 +460,7 @@ async fn taken_over_upload_is_out_of_reach_of_its_former_writer() {
         write(&mut writer, whole.slice(18 * MIB..)).await;
         applied(&mut writer).await;
         writer.finish().await.unwrap();
-        assert!(bench.store.object(to) == whole, "{to}");
+        assert!(fixture.store.object(to) == whole, "{to}");
     }
     assert!(
         former.finish().await.is_err(),
@@ -466,15 +469,15 @@ async fn taken_over_upload_is_out_of_reach_of_its_former_writer() {
 }
 
 #[tokio::test]
-async fn finished_source_is_taken_over_after_its_tail_went() {
-    let bench = bench();
+async fn finished_source_is_taken_over_after_its_tail_is_deleted() {
+    let fixture = fixture();
     let whole = pattern(12 * MIB);
-    let mut former = bench.opener.create(&key("a")).await.unwrap();
+    let mut former = fixture.opener.create(&key("a")).await.unwrap();
     write(&mut former, whole.slice(..11 * MIB)).await;
     let checkpoint = applied(&mut former).await;
     write(&mut former, Bytes::from(vec![0xff; MIB])).await;
     former.finish().await.unwrap();
-    bench.opener.settled(&key("a")).await;
+    fixture.opener.settled(&key("a")).await;
     let tails = |state: &State| {
         state
             .objects
@@ -482,21 +485,21 @@ async fn finished_source_is_taken_over_after_its_tail_went() {
             .filter(|name| name.contains("tail"))
             .count()
     };
-    assert_eq!(tails(&bench.store.state()), 0);
-    let mut writer = bench
+    assert_eq!(tails(&fixture.store.state()), 0);
+    let mut writer = fixture
         .opener
         .take_over(&key("a"), &checkpoint, &key("b"))
         .await
         .unwrap();
     write(&mut writer, whole.slice(11 * MIB..)).await;
     writer.finish().await.unwrap();
-    assert!(bench.store.object("b") == whole);
+    assert!(fixture.store.object("b") == whole);
 }
 
 #[tokio::test]
 async fn dropped_calls_lose_nothing() {
     let gate = Some(Semaphore::new(0));
-    let bench = bench_with(
+    let fixture = fixture_with(
         Strict {
             gate,
             ..Strict::default()
@@ -504,9 +507,9 @@ async fn dropped_calls_lose_nothing() {
         64 << 20,
     );
     let whole = pattern(14 * MIB);
-    let mut writer = bench.opener.create(&key("a")).await.unwrap();
+    let mut writer = fixture.opener.create(&key("a")).await.unwrap();
     let mut rest = whole.clone();
-    let gate = bench.store.gate.as_ref().expect("it has one");
+    let gate = fixture.store.gate.as_ref().expect("it has one");
     while !rest.is_empty() {
         let chunk = rest.slice(..rest.len().min(MIB));
         let before = writer.offset();
@@ -531,17 +534,17 @@ async fn dropped_calls_lose_nothing() {
     }
     gate.add_permits(100);
     assert_eq!(writer.finish().await.unwrap(), whole.len() as u64);
-    assert!(bench.store.object("a") == whole);
+    assert!(fixture.store.object("a") == whole);
 }
 
 #[tokio::test]
-async fn failed_part_stops_the_writer_and_the_checkpoint_before_serves() {
-    let bench = bench();
+async fn failed_part_stops_the_writer_but_the_checkpoint_stays_valid() {
+    let fixture = fixture();
     let whole = pattern(20 * MIB);
-    let mut writer = bench.opener.create(&key("a")).await.unwrap();
+    let mut writer = fixture.opener.create(&key("a")).await.unwrap();
     write(&mut writer, whole.slice(..6 * MIB)).await;
     let checkpoint = applied(&mut writer).await;
-    bench.store.state().failing = Some("put_part");
+    fixture.store.state().failing = Some("put_part");
     let mut failed = None;
     for _ in 0..20 {
         failed = failed.or(writer.write(whole.slice(..MIB)).await.err());
@@ -553,22 +556,22 @@ async fn failed_part_stops_the_writer_and_the_checkpoint_before_serves() {
     );
     assert_eq!(writer.checkpoint().await.unwrap_err().kind(), "stopped");
     drop(writer);
-    bench.store.state().failing = None;
-    let mut writer = bench.opener.resume(&key("a"), &checkpoint).await.unwrap();
+    fixture.store.state().failing = None;
+    let mut writer = fixture.opener.resume(&key("a"), &checkpoint).await.unwrap();
     write(&mut writer, whole.slice(6 * MIB..)).await;
     writer.finish().await.unwrap();
-    assert!(bench.store.object("a") == whole);
+    assert!(fixture.store.object("a") == whole);
 }
 
 #[tokio::test(start_paused = true)]
 async fn many_uploads_share_little_memory() {
-    let bench = Arc::new(bench_with(Strict::default(), 24 << 20));
+    let fixture = Arc::new(fixture_with(Strict::default(), 24 << 20));
     let whole = pattern(9 * MIB);
     let uploads = (0..16).map(|number| {
-        let (bench, whole) = (Arc::clone(&bench), whole.clone());
+        let (fixture, whole) = (Arc::clone(&fixture), whole.clone());
         tokio::spawn(async move {
             let name = key(&format!("a{number}"));
-            let mut writer = bench.opener.create(&name).await.unwrap();
+            let mut writer = fixture.opener.create(&name).await.unwrap();
             write(&mut writer, whole.slice(..4 * MIB)).await;
             write(&mut writer, whole.slice(4 * MIB..)).await;
             applied(&mut writer).await;
@@ -580,7 +583,7 @@ async fn many_uploads_share_little_memory() {
     }
     for number in 0..16 {
         assert!(
-            bench.store.object(&format!("a{number}")) == whole,
+            fixture.store.object(&format!("a{number}")) == whole,
             "{number}"
         );
     }
@@ -592,19 +595,19 @@ async fn uploads_to_a_slow_store_succeed_while_they_make_progress() {
         gate: Some(Semaphore::new(0)),
         ..Strict::default()
     };
-    let bench = &bench_with(store, 24 << 20);
-    let piece = &Bytes::from(vec![7; MIB]);
+    let fixture = &fixture_with(store, 24 << 20);
+    let chunk = &Bytes::from(vec![7; MIB]);
     let uploads = ["a", "b", "c"].map(|name| async move {
-        let mut writer = bench.opener.create(&key(name)).await.unwrap();
+        let mut writer = fixture.opener.create(&key(name)).await.unwrap();
         for _ in 0..60 {
-            writer.write(piece.clone()).await.unwrap();
+            writer.write(chunk.clone()).await.unwrap();
         }
         writer.finish().await.unwrap()
     });
     let slow_store = async {
         for _ in 0..1000 {
             tokio::time::sleep(BUFFER_WAIT_TIME / 10).await;
-            bench.store.gate.as_ref().unwrap().add_permits(1);
+            fixture.store.gate.as_ref().unwrap().add_permits(1);
         }
     };
     let (sizes, ()) = tokio::join!(futures::future::join_all(uploads), slow_store);

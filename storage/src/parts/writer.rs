@@ -18,19 +18,19 @@ use tokio::task::{JoinHandle, JoinSet};
 use tokio::time::Instant;
 
 use super::PartStore;
-use super::budget::{Budget, Buffer, Kept};
+use super::budget::{Budget, Buffer, CachedTail};
 use super::payload::{Part, Payload, Tail};
 use super::schedule::{part_bytes, smallest_part_bytes};
 use super::tail::name_of_tail;
 use crate::checkpoint::Checkpoint;
 use crate::error::{Error, Result};
 use crate::key_locks::KeyLock;
-use crate::limits::{BUFFER_WAIT_TIME, PART_NUMBER_MAX, PARTS_AT_ONCE};
+use crate::limits::{BUFFER_WAIT_TIME, CONCURRENT_PARTS, PART_NUMBER_MAX};
 use crate::store::BlobWriter;
 
 /// The state that all writers of a store share.
 #[derive(Clone, Debug)]
-pub(super) struct Means {
+pub(super) struct WriterContext {
     pub(super) store: Arc<dyn PartStore>,
     pub(super) runtime: Handle,
     pub(super) budget: Arc<Budget>,
@@ -46,20 +46,20 @@ struct Multipart {
 
 #[derive(Debug)]
 pub(super) struct Writer {
-    means: Means,
+    context: WriterContext,
     offset: u64,
     // Bytes in submitted parts, whether or not the store has acknowledged them.
     sent: u64,
     // The buffered bytes after the submitted parts.
-    gathered: Buffer,
+    buffered: Buffer,
     // Caches the buffered bytes once they are also stored as a tail.
-    kept: Option<Kept>,
+    kept: Option<CachedTail>,
     multipart: Option<Multipart>,
     // Requests that a cancelled call may have left in flight. The next call waits for them.
     beginning: Option<JoinHandle<Result<String>>>,
     storing_tail: Option<(Tail, JoinHandle<Result<()>>)>,
     next_number: u32,
-    under_way: JoinSet<Result<(u32, String)>>,
+    in_flight: JoinSet<Result<(u32, String)>>,
     sealing: Sealing,
     tail: Option<Tail>,
     // Tails that become obsolete once the latest checkpoint is applied.
@@ -82,7 +82,7 @@ enum Sealing {
     /// The upload cannot be sealed, because parts or a tail were written for it.
     Never,
     /// The sealing request is in flight. No more bytes may follow, whatever its result.
-    UnderWay(JoinHandle<Result<()>>),
+    InFlight(JoinHandle<Result<()>>),
     Sealed,
     /// The upload is not sealed, but unwanted parts follow the checkpoint and the service cannot
     /// skip them. More bytes need a fresh key, as after sealing.
@@ -91,17 +91,17 @@ enum Sealing {
 
 impl Writer {
     /// Creates a writer for an unused key.
-    pub(super) fn new(means: Means, lock: KeyLock) -> Self {
+    pub(super) fn new(context: WriterContext, lock: KeyLock) -> Self {
         Self {
             offset: 0,
             sent: 0,
-            gathered: means.budget.buffer(),
+            buffered: context.budget.buffer(),
             kept: None,
             multipart: None,
             beginning: None,
             storing_tail: None,
             next_number: 1,
-            under_way: JoinSet::new(),
+            in_flight: JoinSet::new(),
             sealing: Sealing::Open,
             tail: None,
             replaced: Vec::new(),
@@ -109,19 +109,24 @@ impl Writer {
             has_others: false,
             is_stopped: false,
             waited: Duration::ZERO,
-            means,
+            context,
             lock,
         }
     }
 
     /// Creates a writer that resumes from a checkpoint whose data is in the store. `next_number`
     /// must be higher than the number of every part that was ever sent.
-    pub(super) fn resumed(means: Means, lock: KeyLock, payload: Payload, next_number: u32) -> Self {
-        let mut writer = Self::new(means, lock);
+    pub(super) fn resumed(
+        context: WriterContext,
+        lock: KeyLock,
+        payload: Payload,
+        next_number: u32,
+    ) -> Self {
+        let mut writer = Self::new(context, lock);
         writer.offset = payload.bytes + payload.tail_bytes();
         writer.sent = payload.bytes;
         writer.next_number = next_number;
-        let rules = writer.means.store.rules();
+        let rules = writer.context.store.rules();
         writer.sealing = if payload.is_sealed {
             Sealing::Sealed
         } else if rules.needs_all_parts && next_number > payload.next_number + rules.number_gap {
@@ -145,12 +150,12 @@ impl Writer {
     /// Creates a writer for a fresh key that starts with the data of another upload: the parts that
     /// were copied, and the bytes that follow them.
     pub(super) fn taken_over(
-        means: Means,
+        context: WriterContext,
         lock: KeyLock,
         copied: Option<(String, Vec<Part>, u64)>,
         rest: Buffer,
     ) -> Self {
-        let mut writer = Self::new(means, lock);
+        let mut writer = Self::new(context, lock);
         if let Some((upload, parts, bytes)) = copied {
             writer.sent = bytes;
             writer.next_number = parts.last().map_or(1, |part| part.number + 1);
@@ -161,7 +166,7 @@ impl Writer {
             });
         }
         writer.offset = writer.sent + rest.len();
-        writer.gathered = rest;
+        writer.buffered = rest;
         writer.sealing = Sealing::Never;
         writer
     }
@@ -189,37 +194,37 @@ impl Writer {
         &self,
         request: impl Future<Output = Result<T>> + Send + 'static,
     ) -> JoinHandle<Result<T>> {
-        let tenure = self.lock.tenure();
-        self.means.runtime.spawn(async move {
+        let lease = self.lock.lease();
+        self.context.runtime.spawn(async move {
             let result = request.await;
-            drop(tenure);
+            drop(lease);
             result
         })
     }
 
     /// Returns the minimum and the preferred size of the next part.
     fn part_bytes(&self) -> (u64, u64) {
-        if let Some(bytes) = self.means.store.rules().equal_bytes {
+        if let Some(bytes) = self.context.store.rules().equal_bytes {
             return (bytes, bytes);
         }
         // Use the part count, because part numbers have a gap for each change of owner.
         let stored = self.multipart.as_ref().map_or(0, |found| found.parts.len());
-        let count = u32::try_from(stored + self.under_way.len() + 1).unwrap_or(PART_NUMBER_MAX);
+        let count = u32::try_from(stored + self.in_flight.len() + 1).unwrap_or(PART_NUMBER_MAX);
         let smallest = smallest_part_bytes(count);
-        if self.gathered.has_spare() {
+        if self.buffered.has_spare() {
             return (smallest, smallest);
         }
-        let most = self.means.budget.part_bytes_max();
-        let preferred = part_bytes(count, self.means.first_part_bytes, most);
+        let most = self.context.budget.part_bytes_max();
+        let preferred = part_bytes(count, self.context.first_part_bytes, most);
         (smallest, preferred.max(smallest))
     }
 
     /// Records the result of one part upload.
     fn record(
         &mut self,
-        answer: Result<Result<(u32, String)>, tokio::task::JoinError>,
+        response: Result<Result<(u32, String)>, tokio::task::JoinError>,
     ) -> Result<()> {
-        let result = joined("upload part", answer).map(|(number, tag)| {
+        let result = joined("upload part", response).map(|(number, tag)| {
             if let Some(multipart) = &mut self.multipart {
                 multipart.parts.insert(number, tag);
             }
@@ -230,51 +235,51 @@ impl Writer {
     /// Waits until all parts are stored. If this call is cancelled, the next one waits for the same
     /// parts.
     async fn settle(&mut self) -> Result<()> {
-        while let Some(answer) = self.under_way.join_next().await {
-            self.record(answer)?;
+        while let Some(response) = self.in_flight.join_next().await {
+            self.record(response)?;
         }
         Ok(())
     }
 
     /// Restores the tail to the buffer, from the cache or else from the store.
-    async fn recall(&mut self) -> Result<()> {
-        if let Some(buffer) = self.kept.take().and_then(Kept::take) {
-            self.gathered = buffer;
+    async fn restore_tail(&mut self) -> Result<()> {
+        if let Some(buffer) = self.kept.take().and_then(CachedTail::take) {
+            self.buffered = buffer;
         }
-        let missing = self.offset - self.sent - self.gathered.len();
+        let missing = self.offset - self.sent - self.buffered.len();
         if missing == 0 {
             return Ok(());
         }
         let Some(tail) = self.tail.clone() else {
             return Ok(());
         };
-        let mut buffer = self.means.budget.buffer();
+        let mut buffer = self.context.budget.buffer();
         let began = Instant::now();
-        let reserved = buffer.reserve(tail.bytes, self.patience()).await;
+        let reserved = buffer.reserve(tail.bytes, self.remaining_wait()).await;
         self.waited += began.elapsed();
         reserved?;
-        let store = Arc::clone(&self.means.store);
+        let store = Arc::clone(&self.context.store);
         let reading = self.start(async move { store.get(&tail.name, 0..tail.bytes).await });
         let read = joined("read upload tail", reading.await);
         let bytes = self.stop(read)?;
         buffer.push(&bytes)?;
-        self.gathered = buffer;
+        self.buffered = buffer;
         Ok(())
     }
 
     /// Returns how much longer this writer may wait for memory. Once the total wait exceeds the
     /// limit, the call fails, but no data is lost.
-    fn patience(&self) -> Duration {
+    fn remaining_wait(&self) -> Duration {
         BUFFER_WAIT_TIME.saturating_sub(self.waited)
     }
 
     /// Sends the buffered bytes as the next part. Waits while the maximum number of parts is in
     /// flight.
     async fn send_part(&mut self) -> Result<()> {
-        while self.under_way.len() >= PARTS_AT_ONCE
-            && let Some(answer) = self.under_way.join_next().await
+        while self.in_flight.len() >= CONCURRENT_PARTS
+            && let Some(response) = self.in_flight.join_next().await
         {
-            self.record(answer)?;
+            self.record(response)?;
         }
         if self.next_number > PART_NUMBER_MAX {
             let source = format!(
@@ -288,23 +293,23 @@ impl Writer {
         let upload = self.begin().await?;
         // There is no await from here on, so a cancelled call has done either all of this or none
         // of it.
-        let (store, key) = (Arc::clone(&self.means.store), self.key().to_owned());
+        let (store, key) = (Arc::clone(&self.context.store), self.key().to_owned());
         let number = self.next_number;
-        let mut fresh = self.means.budget.buffer();
-        let (mut bytes, tenure) = (self.gathered.share(), self.lock.tenure());
+        let mut fresh = self.context.budget.buffer();
+        let (mut bytes, lease) = (self.buffered.share(), self.lock.lease());
         if let Some(equal) = store.rules().equal_bytes {
             fresh.push(&bytes.split_off(bytes.len().min(equal as usize)))?;
         }
-        let buffer = std::mem::replace(&mut self.gathered, fresh);
+        let buffer = std::mem::replace(&mut self.buffered, fresh);
         self.waited = Duration::ZERO;
         self.next_number += 1;
         self.sent += bytes.len() as u64;
         let request = async move {
             let tag = store.put_part(&key, &upload, number, bytes).await;
-            drop((buffer, tenure));
+            drop((buffer, lease));
             Ok((number, tag?))
         };
-        self.under_way.spawn_on(request, &self.means.runtime);
+        self.in_flight.spawn_on(request, &self.context.runtime);
         Ok(())
     }
 
@@ -315,7 +320,7 @@ impl Writer {
         }
         self.sealing = Sealing::Never;
         if self.beginning.is_none() {
-            let (store, key) = (Arc::clone(&self.means.store), self.key().to_owned());
+            let (store, key) = (Arc::clone(&self.context.store), self.key().to_owned());
             self.beginning = Some(self.start(async move { store.begin(&key).await }));
         }
         let begun = match &mut self.beginning {
@@ -336,7 +341,7 @@ impl Writer {
 
     /// Waits for the sealing request, if one is in flight.
     async fn settle_sealing(&mut self) -> Result<()> {
-        if let Sealing::UnderWay(request) = &mut self.sealing {
+        if let Sealing::InFlight(request) = &mut self.sealing {
             let result = joined("write object", request.await);
             self.sealing = Sealing::Sealed;
             self.stop(result)?;
@@ -346,16 +351,16 @@ impl Writer {
 
     /// Stores the buffered bytes as the final object.
     async fn seal(&mut self) -> Result<()> {
-        let (store, key) = (Arc::clone(&self.means.store), self.key().to_owned());
-        let fresh = self.means.budget.buffer();
-        let mut buffer = std::mem::replace(&mut self.gathered, fresh);
+        let (store, key) = (Arc::clone(&self.context.store), self.key().to_owned());
+        let fresh = self.context.budget.buffer();
+        let mut buffer = std::mem::replace(&mut self.buffered, fresh);
         let request = async move {
             let stored = store.put(&key, buffer.share()).await;
             drop(buffer);
             stored
         };
         self.sent = self.offset;
-        self.sealing = Sealing::UnderWay(self.start(request));
+        self.sealing = Sealing::InFlight(self.start(request));
         self.settle_sealing().await
     }
 
@@ -363,18 +368,18 @@ impl Writer {
     /// and meet the minimum size, and are otherwise stored as a tail.
     async fn store_rest(&mut self) -> Result<()> {
         let (smallest, preferred) = self.part_bytes();
-        while self.gathered.len() >= smallest.max(preferred / 2) {
+        while self.buffered.len() >= smallest.max(preferred / 2) {
             self.send_part().await?;
         }
         self.settle().await?;
         self.tail = None;
-        if self.gathered.is_empty() {
+        if self.buffered.is_empty() {
             return Ok(());
         }
         if self.storing_tail.is_none() {
             let name = name_of_tail(self.key());
-            let (bytes, size) = (self.gathered.share(), self.gathered.len());
-            let (store, to) = (Arc::clone(&self.means.store), name.clone());
+            let (bytes, size) = (self.buffered.share(), self.buffered.len());
+            let (store, to) = (Arc::clone(&self.context.store), name.clone());
             let storing = self.start(async move { store.put(&to, bytes).await });
             self.storing_tail = Some((Tail { name, bytes: size }, storing));
         }
@@ -421,7 +426,7 @@ impl Writer {
         if names.is_empty() {
             return;
         }
-        let store = Arc::clone(&self.means.store);
+        let store = Arc::clone(&self.context.store);
         self.start(async move {
             if let Err(error) = store.remove(names).await {
                 tracing::debug!(%error, "failed to delete obsolete upload tails");
@@ -433,11 +438,11 @@ impl Writer {
     /// Aborts, in the background, the multipart uploads that previous writers started on this key.
     /// Call this only once the object exists. The object's own upload is excluded by ID, because
     /// nothing else reliably identifies it.
-    fn end_others(&self) {
-        let (store, key) = (Arc::clone(&self.means.store), self.key().to_owned());
+    fn abort_others(&self) {
+        let (store, key) = (Arc::clone(&self.context.store), self.key().to_owned());
         let kept = self.multipart.as_ref().map(|kept| kept.upload.clone());
         self.start(async move {
-            if let Err(error) = store.end_others(&key, kept.as_deref()).await {
+            if let Err(error) = store.abort_others(&key, kept.as_deref()).await {
                 tracing::debug!(%error, key, "failed to abort stale multipart uploads");
             }
             Ok(())
@@ -461,9 +466,9 @@ impl Multipart {
 /// is reported as [`Error::Unavailable`].
 pub(crate) fn joined<T>(
     action: &str,
-    answer: Result<Result<T>, tokio::task::JoinError>,
+    response: Result<Result<T>, tokio::task::JoinError>,
 ) -> Result<T> {
-    answer.unwrap_or_else(|error| {
+    response.unwrap_or_else(|error| {
         Err(Error::Unavailable {
             subject: action.to_owned(),
             source: error.into(),
@@ -474,7 +479,7 @@ pub(crate) fn joined<T>(
 impl Drop for Writer {
     fn drop(&mut self) {
         // Let the requests finish, because an aborted request may or may not take effect.
-        self.under_way.detach_all();
+        self.in_flight.detach_all();
     }
 }
 
@@ -498,23 +503,23 @@ impl BlobWriter for Writer {
             return Err(Error::Sealed { key });
         }
         self.forget_tail().await?;
-        self.recall().await?;
+        self.restore_tail().await?;
         let (smallest, preferred) = self.part_bytes();
-        while self.gathered.len() >= preferred {
+        while self.buffered.len() >= preferred {
             self.send_part().await?;
         }
         let more = bytes.len() as u64;
-        if !self.gathered.try_reserve(more) {
+        if !self.buffered.try_reserve(more) {
             // Free memory by sending the buffered bytes, if they are enough for a part.
-            if self.gathered.len() >= smallest {
+            if self.buffered.len() >= smallest {
                 self.send_part().await?;
             }
-            let (began, patience) = (Instant::now(), self.patience());
-            let reserved = self.gathered.reserve(more, patience).await;
+            let (began, remaining_wait) = (Instant::now(), self.remaining_wait());
+            let reserved = self.buffered.reserve(more, remaining_wait).await;
             self.waited += began.elapsed();
             reserved?;
         }
-        self.gathered.push(&bytes)?;
+        self.buffered.push(&bytes)?;
         self.offset += more;
         Ok(())
     }
@@ -522,7 +527,7 @@ impl BlobWriter for Writer {
     async fn checkpoint(&mut self) -> Result<Checkpoint> {
         self.check()?;
         if let (Sealing::Blocked, Some(durable)) = (&self.sealing, &self.durable) {
-            return durable.checkpoint(self.means.store.tag());
+            return durable.checkpoint(self.context.store.tag());
         }
         self.settle_sealing().await?;
         self.settle().await?;
@@ -532,21 +537,21 @@ impl BlobWriter for Writer {
         let is_durable = durable
             .is_some_and(|at| at.bytes == self.sent && at.bytes + at.tail_bytes() == self.offset);
         if !is_durable && self.offset > 0 && !matches!(self.sealing, Sealing::Sealed) {
-            self.recall().await?;
+            self.restore_tail().await?;
             if matches!(self.sealing, Sealing::Open) {
                 self.seal().await?;
             } else {
                 self.store_rest().await?;
             }
         }
-        if !self.gathered.is_empty() {
+        if !self.buffered.is_empty() {
             // The store has these bytes, so let other uploads evict them.
-            let fresh = self.means.budget.buffer();
-            self.kept = Some(std::mem::replace(&mut self.gathered, fresh).keep());
+            let fresh = self.context.budget.buffer();
+            self.kept = Some(std::mem::replace(&mut self.buffered, fresh).keep());
         }
         self.waited = Duration::ZERO;
         let payload = self.payload();
-        let checkpoint = payload.checkpoint(self.means.store.tag())?;
+        let checkpoint = payload.checkpoint(self.context.store.tag())?;
         // The previous tail becomes obsolete only now, and may be deleted only after this
         // checkpoint is applied.
         let former = self.durable.take().and_then(|durable| durable.tail);
@@ -569,11 +574,11 @@ impl BlobWriter for Writer {
             return Ok(self.offset);
         }
         self.forget_tail().await?;
-        self.recall().await?;
+        self.restore_tail().await?;
         if self.multipart.is_none() {
             self.seal().await?;
         } else {
-            while !self.gathered.is_empty() {
+            while !self.buffered.is_empty() {
                 self.send_part().await?;
             }
             self.settle().await?;
@@ -583,7 +588,7 @@ impl BlobWriter for Writer {
                 .map(Multipart::parts)
                 .unwrap_or_default();
             let upload = self.begin().await?;
-            let (store, key) = (Arc::clone(&self.means.store), self.key().to_owned());
+            let (store, key) = (Arc::clone(&self.context.store), self.key().to_owned());
             let size = self.offset;
             let completing =
                 self.start(async move { store.complete(&key, &upload, &parts, size).await });
@@ -591,7 +596,7 @@ impl BlobWriter for Writer {
             self.stop(completed)?;
         }
         if self.has_others {
-            self.end_others();
+            self.abort_others();
         }
         let mut leftovers = std::mem::take(&mut self.replaced);
         leftovers.extend(self.tail.take().map(|tail| tail.name));

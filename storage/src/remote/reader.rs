@@ -138,11 +138,11 @@ impl Reading {
             tracing::debug!(%key, at, broken, "resuming interrupted download");
             let (backend, key, range) = (Arc::clone(&self.backend), key.clone(), self.rest.clone());
             let wait = Backoff::new(STORE_BACKOFF_FIRST, STORE_BACKOFF_MAX).delay(self.rereads - 1);
-            let asking = self.runtime.spawn(async move {
+            let request = self.runtime.spawn(async move {
                 tokio::time::sleep(wait).await;
                 backend.download(key.as_str(), Some(&range)).await
             });
-            match AbortOnDrop(asking).await {
+            match AbortOnDrop(request).await {
                 Ok(Ok(Some(Download { size, body, .. }))) if size == self.size => {
                     self.body = body;
                     return Ok(());

@@ -12,11 +12,11 @@ use url::Url;
 use super::client::Body;
 use super::{ListQuery, Service, found, list_page, paths_under};
 use crate::error::{Error, Result};
-use crate::limits::STORE_DELETES_AT_ONCE;
+use crate::limits::STORE_CONCURRENT_DELETES;
 use crate::parts::{PartStore, parse, segment_owner};
 use crate::path::distribution::AZURE_V2_ROOT;
 use crate::path::{MARKER_KEY, ObjectKey};
-use crate::remote::{Backend, Cursor, Download, Page, Wanted, http_range};
+use crate::remote::{Backend, Cursor, DeleteScope, Download, Page, http_range};
 use crate::store::ObjectInfo;
 
 pub(super) struct Bucket<S> {
@@ -96,18 +96,18 @@ impl<S: Service> Bucket<S> {
             |path: String| async move { found(self.service.delete(&path).await).map(drop) };
         let deletes = stream::iter(paths).map(delete);
         deletes
-            .buffer_unordered(STORE_DELETES_AT_ONCE)
+            .buffer_unordered(STORE_CONCURRENT_DELETES)
             .try_collect()
             .await
     }
 
-    async fn delete_key(&self, key: ObjectKey, wanted: Wanted) -> Result<()> {
+    async fn delete_key(&self, key: ObjectKey, scope: DeleteScope) -> Result<()> {
         let path = self.path(key.as_str());
-        if wanted == Wanted::Everything {
+        if scope == DeleteScope::Everything {
             // Delete the object first, so that it never exists without its parts.
             found(self.service.delete(&path).await)?;
         }
-        let with_parts = wanted == Wanted::Everything || !S::PROFILE.keeps_parts;
+        let with_parts = scope == DeleteScope::Everything || !S::PROFILE.keeps_parts;
         let mut paths = in_bucket(paths_under(&self.service, &format!("{path}.")).await)?;
         paths.retain(|other| match segment_owner(other) {
             Some(owner) => with_parts && owner == path,
@@ -198,9 +198,9 @@ impl<S: Service> Backend for Bucket<S> {
         Ok(Page::of_prefixes(&prefix, prefixes, listing.token))
     }
 
-    async fn delete(&self, keys: Vec<ObjectKey>, wanted: Wanted) -> Vec<Result<()>> {
-        let deletes = stream::iter(keys).map(|key| self.delete_key(key, wanted));
-        deletes.buffered(STORE_DELETES_AT_ONCE).collect().await
+    async fn delete(&self, keys: Vec<ObjectKey>, scope: DeleteScope) -> Vec<Result<()>> {
+        let deletes = stream::iter(keys).map(|key| self.delete_key(key, scope));
+        deletes.buffered(STORE_CONCURRENT_DELETES).collect().await
     }
 
     async fn signed_url(&self, name: &str, valid_for: Duration) -> Result<Option<Url>> {

@@ -17,7 +17,7 @@ use super::bucket::{Bucket, in_bucket};
 use super::client::Body;
 use super::{Service, found, paths_under};
 use crate::error::{Error, Result};
-use crate::limits::PARTS_AT_ONCE;
+use crate::limits::CONCURRENT_PARTS;
 use crate::parts::{Part, PartRules, PartStore, name_of_segment, name_of_tail, segment_owner};
 use crate::remote::{Backend, http_range};
 
@@ -38,7 +38,7 @@ impl<S: Service> Bucket<S> {
             let groups = level.chunks(self.service.parts_max());
             let merges: Vec<_> = groups.map(|group| self.merge(path, group)).collect();
             level = stream::iter(merges)
-                .buffered(PARTS_AT_ONCE)
+                .buffered(CONCURRENT_PARTS)
                 .try_collect()
                 .await?;
             used.extend_from_slice(&level);
@@ -190,7 +190,7 @@ impl<S: Service> PartStore for Bucket<S> {
         self.complete(name, upload, parts, size).await
     }
 
-    async fn end_others(&self, _: &str, _: Option<&str>) -> Result<()> {
+    async fn abort_others(&self, _: &str, _: Option<&str>) -> Result<()> {
         // The markers of other uploads are listed as unfinished writes, which the sweep discards.
         Ok(())
     }

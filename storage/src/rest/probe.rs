@@ -10,7 +10,7 @@ use super::{Profile, Service};
 use crate::error::{Error, Result, with_sources};
 use crate::parts::{Part, PartStore};
 use crate::path::{MARKER_KEY, ObjectKey, PROBE_PREFIX};
-use crate::remote::{Backend, Wanted};
+use crate::remote::{Backend, DeleteScope};
 
 const CONTENT: &[u8] = b"roadstead storage probe";
 
@@ -22,7 +22,7 @@ pub(super) async fn run<S: Service>(bucket: &mut Bucket<S>) -> Result<()> {
     if tested.is_ok() {
         bucket.redirects = can_redirect(bucket, key.as_str()).await;
     }
-    let deleted = bucket.delete(vec![key], Wanted::Everything).await;
+    let deleted = bucket.delete(vec![key], DeleteScope::Everything).await;
     match tested {
         // The node must run for garbage collection to free space.
         Err(error @ Error::NoSpace { .. }) => {

@@ -12,7 +12,7 @@ use super::failure::status;
 use super::{deletion, listing};
 use crate::error::{Error, Result};
 use crate::path::ObjectKey;
-use crate::remote::{Backend, Cursor, Download, Page, Wanted, http_range};
+use crate::remote::{Backend, Cursor, DeleteScope, Download, Page, http_range};
 use crate::store::ObjectInfo;
 
 #[async_trait]
@@ -73,8 +73,8 @@ impl Backend for Bucket {
         listing::directories(self, prefix, cursor.into_token()).await
     }
 
-    async fn delete(&self, keys: Vec<ObjectKey>, wanted: Wanted) -> Vec<Result<()>> {
-        deletion::remove(self, keys, wanted).await
+    async fn delete(&self, keys: Vec<ObjectKey>, scope: DeleteScope) -> Vec<Result<()>> {
+        deletion::remove(self, keys, scope).await
     }
 
     async fn signed_url(&self, name: &str, valid_for: Duration) -> Result<Option<Url>> {

@@ -3,7 +3,7 @@
 use aws_sdk_s3::Client;
 
 use super::checksum::Checksums;
-use super::failure::{Failure, mapped};
+use super::failure::{RequestError, mapped};
 use super::options::Options;
 use super::presigner::Presigner;
 use super::quirks::Quirks;
@@ -62,7 +62,7 @@ impl Bucket {
         format!("{action} s3://{}/{}{name}", self.options.bucket, self.root)
     }
 
-    pub(super) fn failed<E>(&self, action: &str, name: &str, error: Failure<E>) -> Error
+    pub(super) fn failed<E>(&self, action: &str, name: &str, error: RequestError<E>) -> Error
     where
         E: aws_sdk_s3::error::ProvideErrorMetadata + std::error::Error + Send + Sync + 'static,
     {

@@ -13,7 +13,7 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use md5::{Digest, Md5};
 
-use super::failure::{Failure, status};
+use super::failure::{RequestError, status};
 use crate::error::{Error, Result};
 
 #[derive(Debug, Default)]
@@ -27,11 +27,11 @@ impl Checksums {
     pub(super) async fn send<T, E: ProvideErrorMetadata>(
         &self,
         body: &Bytes,
-        request: impl Fn(Option<String>) -> BoxFuture<'static, Result<T, Failure<E>>>,
-    ) -> Result<Result<T, Failure<E>>> {
+        request: impl Fn(Option<String>) -> BoxFuture<'static, Result<T, RequestError<E>>>,
+    ) -> Result<Result<T, RequestError<E>>> {
         if !self.are_required.load(Ordering::Relaxed) {
             match request(None).await {
-                Err(error) if asks_for_checksum(&error) => {}
+                Err(error) if requires_checksum(&error) => {}
                 response => return Ok(response),
             }
             if !self.are_required.swap(true, Ordering::Relaxed) {
@@ -46,7 +46,7 @@ impl Checksums {
 }
 
 /// Amazon S3 uses the generic code `InvalidRequest`, and names the header only in the message.
-fn asks_for_checksum<E: ProvideErrorMetadata>(error: &Failure<E>) -> bool {
+fn requires_checksum<E: ProvideErrorMetadata>(error: &RequestError<E>) -> bool {
     let Some(refusal) = error.as_service_error() else {
         return false;
     };

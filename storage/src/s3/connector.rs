@@ -53,9 +53,9 @@ impl HttpConnector for Connector {
             }
             let (method, uri) = (request.method().to_owned(), request.uri().to_owned());
             let began = Instant::now();
-            let answer = connector.send(request).await;
-            log(&method, &uri, began.elapsed(), &answer);
-            answer
+            let outcome = connector.send(request).await;
+            log(&method, &uri, began.elapsed(), &outcome);
+            outcome
         })
     }
 }
@@ -75,12 +75,12 @@ impl Connector {
 }
 
 /// Logs a request without its query, which may contain a signature.
-fn log(method: &str, uri: &str, took: Duration, answer: &Result<HttpResponse, ConnectorError>) {
+fn log(method: &str, uri: &str, took: Duration, outcome: &Result<HttpResponse, ConnectorError>) {
     let path = uri.split('?').next().unwrap_or_default();
     let milliseconds = took.as_millis();
-    match answer {
-        Ok(answer) => {
-            let status = answer.status().as_u16();
+    match outcome {
+        Ok(outcome) => {
+            let status = outcome.status().as_u16();
             tracing::info!(method, path, status, milliseconds, "S3 request");
         }
         Err(error) => tracing::info!(method, path, %error, milliseconds, "S3 request failed"),

@@ -16,63 +16,63 @@ use super::bucket::Bucket;
 use super::failure::{code, status};
 use super::listing::{names_of, uploads_of};
 use crate::error::{Error, Result};
-use crate::limits::{STORE_DELETED_AT_ONCE, STORE_DELETES_AT_ONCE};
+use crate::limits::{STORE_CONCURRENT_DELETES, STORE_DELETE_BATCH_MAX};
 use crate::parts::PartStore;
 use crate::path::ObjectKey;
-use crate::remote::Wanted;
+use crate::remote::DeleteScope;
 
 /// Deletes the data of the keys, and returns one result for each key.
 pub(super) async fn remove(
     bucket: &Bucket,
     keys: Vec<ObjectKey>,
-    wanted: Wanted,
+    scope: DeleteScope,
 ) -> Vec<Result<()>> {
-    let looks = keys
+    let lookups = keys
         .iter()
-        .map(|key| end_uploads(bucket, key.as_str(), wanted));
-    let looks: Vec<_> = looks.collect();
-    let found: Vec<Result<Vec<String>>> = stream::iter(looks)
-        .buffered(STORE_DELETES_AT_ONCE)
+        .map(|key| abort_uploads(bucket, key.as_str(), scope));
+    let lookups: Vec<_> = lookups.collect();
+    let found: Vec<Result<Vec<String>>> = stream::iter(lookups)
+        .buffered(STORE_CONCURRENT_DELETES)
         .collect()
         .await;
     let names: Vec<String> = found.iter().flatten().flatten().cloned().collect();
     let mut removed = remove_objects(bucket, &names).await;
-    let answer = |names: Result<Vec<String>>| {
-        let mut answer = Ok(());
+    let result = |names: Result<Vec<String>>| {
+        let mut result = Ok(());
         for name in names? {
             // Report the first error; later ones add nothing.
-            answer = answer.and(removed.remove(&name).unwrap_or(Ok(())));
+            result = result.and(removed.remove(&name).unwrap_or(Ok(())));
         }
-        answer
+        result
     };
-    found.into_iter().map(answer).collect()
+    found.into_iter().map(result).collect()
 }
 
 /// Aborts the multipart uploads of a key, and returns the names of the objects to delete. If the
 /// object is kept, only uploads without parts are aborted.
-async fn end_uploads(bucket: &Bucket, name: &str, wanted: Wanted) -> Result<Vec<String>> {
+async fn abort_uploads(bucket: &Bucket, name: &str, scope: DeleteScope) -> Result<Vec<String>> {
     for upload in uploads_of(bucket, name).await? {
-        if wanted == Wanted::Everything || is_empty(bucket, name, &upload).await? {
-            end(bucket, name, &upload).await?;
+        if scope == DeleteScope::Everything || is_empty(bucket, name, &upload).await? {
+            abort(bucket, name, &upload).await?;
         }
     }
-    names_of(bucket, name, wanted == Wanted::Everything).await
+    names_of(bucket, name, scope == DeleteScope::Everything).await
 }
 
 /// Aborts the multipart uploads of a key, except `kept`.
-pub(super) async fn end_others(bucket: &Bucket, name: &str, kept: Option<&str>) -> Result<()> {
+pub(super) async fn abort_others(bucket: &Bucket, name: &str, kept: Option<&str>) -> Result<()> {
     for upload in uploads_of(bucket, name).await? {
         if Some(upload.as_str()) != kept {
-            end(bucket, name, &upload).await?;
+            abort(bucket, name, &upload).await?;
         }
     }
     Ok(())
 }
 
-async fn end(bucket: &Bucket, name: &str, upload: &str) -> Result<()> {
-    let end = bucket.client.abort_multipart_upload().bucket(bucket.name());
-    let ended = end.key(bucket.key(name)).upload_id(upload).send().await;
-    match ended.map_err(|error| bucket.failed("abort", name, error)) {
+async fn abort(bucket: &Bucket, name: &str, upload: &str) -> Result<()> {
+    let abort = bucket.client.abort_multipart_upload().bucket(bucket.name());
+    let aborted = abort.key(bucket.key(name)).upload_id(upload).send().await;
+    match aborted.map_err(|error| bucket.failed("abort", name, error)) {
         Ok(_) | Err(Error::NotFound { .. }) => Ok(()),
         Err(error) => Err(error),
     }
@@ -92,22 +92,22 @@ pub(super) async fn remove_objects(
     bucket: &Bucket,
     names: &[String],
 ) -> BTreeMap<String, Result<()>> {
-    let mut answers = BTreeMap::new();
-    for names in names.chunks(STORE_DELETED_AT_ONCE) {
+    let mut results = BTreeMap::new();
+    for names in names.chunks(STORE_DELETE_BATCH_MAX) {
         match names {
             [name] => {
-                answers.insert(name.clone(), remove_one(bucket, name).await);
+                results.insert(name.clone(), remove_one(bucket, name).await);
             }
-            names => remove_many(bucket, names, &mut answers).await,
+            names => remove_many(bucket, names, &mut results).await,
         }
     }
-    answers
+    results
 }
 
 async fn remove_one(bucket: &Bucket, name: &str) -> Result<()> {
     let delete = bucket.client.delete_object().bucket(bucket.name());
-    let answer = delete.key(bucket.key(name)).send().await;
-    match answer.map_err(|error| bucket.failed("delete", name, error)) {
+    let result = delete.key(bucket.key(name)).send().await;
+    match result.map_err(|error| bucket.failed("delete", name, error)) {
         Ok(_) | Err(Error::NotFound { .. }) => Ok(()),
         Err(error) => Err(error),
     }
@@ -116,7 +116,7 @@ async fn remove_one(bucket: &Bucket, name: &str) -> Result<()> {
 async fn remove_many(
     bucket: &Bucket,
     names: &[String],
-    answers: &mut BTreeMap<String, Result<()>>,
+    results: &mut BTreeMap<String, Result<()>>,
 ) {
     let objects = names.iter().map(|name| {
         let object = ObjectIdentifier::builder().key(bucket.key(name));
@@ -131,7 +131,7 @@ async fn remove_many(
     });
     let delete = match delete {
         Ok(delete) => delete,
-        Err(error) => return fail_all(bucket, names, &error.to_string(), answers),
+        Err(error) => return fail_all(bucket, names, &error.to_string(), results),
     };
     let request = bucket
         .client
@@ -139,21 +139,21 @@ async fn remove_many(
         .bucket(bucket.name())
         .delete(delete);
     match request.send().await {
-        Ok(answer) => {
+        Ok(result) => {
             for name in names {
-                answers.insert(name.clone(), Ok(()));
+                results.insert(name.clone(), Ok(()));
             }
-            for failed in answer.errors() {
+            for failed in result.errors() {
                 if failed.code() == Some("NoSuchKey") {
                     continue;
                 }
-                let said = [failed.code(), failed.message()];
-                let said = said.into_iter().flatten().collect::<Vec<_>>().join(": ");
+                let reason = [failed.code(), failed.message()];
+                let reason = reason.into_iter().flatten().collect::<Vec<_>>().join(": ");
                 let Some(name) = failed.key().and_then(|key| bucket.name_of(key)) else {
                     // The error does not identify its key, so it may apply to any of them.
-                    return fail_all(bucket, names, &said, answers);
+                    return fail_all(bucket, names, &reason, results);
                 };
-                answers.insert(name.to_owned(), Err(refused(bucket, name, &said)));
+                results.insert(name.to_owned(), Err(refused(bucket, name, &reason)));
             }
         }
         // Some servers do not support batch deletes, or require a different checksum for them.
@@ -164,9 +164,9 @@ async fn remove_many(
                 .iter()
                 .map(|name| async move { (name.clone(), remove_one(bucket, name).await) });
             let deletes: Vec<_> = deletes.collect();
-            let mut deleted = stream::iter(deletes).buffer_unordered(STORE_DELETES_AT_ONCE);
-            while let Some((name, answer)) = deleted.next().await {
-                answers.insert(name, answer);
+            let mut deleted = stream::iter(deletes).buffer_unordered(STORE_CONCURRENT_DELETES);
+            while let Some((name, result)) = deleted.next().await {
+                results.insert(name, result);
             }
         }
         Err(error) => {
@@ -176,7 +176,7 @@ async fn remove_many(
                 bucket,
                 names,
                 &source.unwrap_or_else(|| error.to_string()),
-                answers,
+                results,
             );
         }
     }
@@ -195,9 +195,9 @@ fn fail_all(
     bucket: &Bucket,
     names: &[String],
     reason: &str,
-    answers: &mut BTreeMap<String, Result<()>>,
+    results: &mut BTreeMap<String, Result<()>>,
 ) {
     for name in names {
-        answers.insert(name.clone(), Err(refused(bucket, name, reason)));
+        results.insert(name.clone(), Err(refused(bucket, name, reason)));
     }
 }

@@ -6,17 +6,17 @@ use aws_smithy_runtime_api::client::orchestrator::HttpResponse;
 use crate::error::{Cause, Error};
 
 /// The error of a failed SDK request.
-pub(super) type Failure<E> = SdkError<E, HttpResponse>;
+pub(super) type RequestError<E> = SdkError<E, HttpResponse>;
 
 /// Returns the S3 error code, if the response has one.
-pub(super) fn code<E: ProvideErrorMetadata>(error: &Failure<E>) -> Option<&str> {
+pub(super) fn code<E: ProvideErrorMetadata>(error: &RequestError<E>) -> Option<&str> {
     error
         .as_service_error()
         .and_then(ProvideErrorMetadata::code)
 }
 
 /// Returns the HTTP status, if there was a response.
-pub(super) fn status<E>(error: &Failure<E>) -> Option<u16> {
+pub(super) fn status<E>(error: &RequestError<E>) -> Option<u16> {
     error
         .raw_response()
         .map(|response| response.status().as_u16())
@@ -24,7 +24,7 @@ pub(super) fn status<E>(error: &Failure<E>) -> Option<u16> {
 
 /// Converts an S3 error. Errors without a definite meaning become [`Error::Unavailable`]: a
 /// needless retry does less harm than mistaking an outage for a missing object.
-pub(super) fn mapped<E>(subject: String, error: Failure<E>) -> Error
+pub(super) fn mapped<E>(subject: String, error: RequestError<E>) -> Error
 where
     E: ProvideErrorMetadata + std::error::Error + Send + Sync + 'static,
 {
@@ -57,11 +57,11 @@ where
 }
 
 /// Returns a cause with the store's error code and message, which the SDK's own message omits.
-fn cause<E>(error: Failure<E>) -> Cause
+fn cause<E>(error: RequestError<E>) -> Cause
 where
     E: ProvideErrorMetadata + std::error::Error + Send + Sync + 'static,
 {
-    let said = error.as_service_error().map(|service| {
+    let detail = error.as_service_error().map(|service| {
         let (code, message) = (service.code(), service.message());
         [code, message]
             .into_iter()
@@ -69,9 +69,9 @@ where
             .collect::<Vec<_>>()
             .join(": ")
     });
-    match (said, status(&error)) {
-        (Some(said), Some(status)) if said.is_empty() => format!("status {status}").into(),
-        (Some(said), Some(status)) => format!("{said} (status {status})").into(),
+    match (detail, status(&error)) {
+        (Some(detail), Some(status)) if detail.is_empty() => format!("status {status}").into(),
+        (Some(detail), Some(status)) => format!("{detail} (status {status})").into(),
         _ => error.into(),
     }
 }

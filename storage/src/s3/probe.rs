@@ -7,7 +7,7 @@ use tokio::time::timeout;
 use uuid::Uuid;
 
 use super::bucket::Bucket;
-use super::failure::{Failure, code, status};
+use super::failure::{RequestError, code, status};
 use super::{listing, presigner, quirks};
 use crate::error::{Error, Result};
 use crate::limits::STORE_READ_TIME;
@@ -57,13 +57,13 @@ async fn exercise(bucket: &mut Bucket) -> Result<()> {
         .key(&key)
         .send()
         .await;
-    let head = head.map_err(|error| asked(bucket, "s3:GetObject", error))?;
+    let head = head.map_err(|error| explain_sdk_error(bucket, "s3:GetObject", error))?;
     if head.content_length() != i64::try_from(CONTENT.len()).ok() {
         return Err(not_a_store(bucket, "the test object has the wrong size"));
     }
     let get = client.get_object().bucket(bucket.name()).key(&key);
     let get = get.range(http_range(&(1..5))).send().await;
-    let get = get.map_err(|error| asked(bucket, "s3:GetObject", error))?;
+    let get = get.map_err(|error| explain_sdk_error(bucket, "s3:GetObject", error))?;
     let failed = |source| Error::Unavailable {
         subject: bucket.subject("read", &name),
         source,
@@ -101,7 +101,7 @@ async fn exercise(bucket: &mut Bucket) -> Result<()> {
         .key(&key)
         .upload_id(&upload);
     let parts = parts.send().await;
-    parts.map_err(|error| asked(bucket, "s3:ListMultipartUploadParts", error))?;
+    parts.map_err(|error| explain_sdk_error(bucket, "s3:ListMultipartUploadParts", error))?;
     match remove(bucket, &key, &upload).await {
         // An existing registry can still serve pulls. Objects that cannot be deleted stay until
         // later.
@@ -118,12 +118,12 @@ async fn exercise(bucket: &mut Bucket) -> Result<()> {
 }
 
 async fn remove(bucket: &Bucket, key: &str, upload: &str) -> Result<()> {
-    let end = bucket.client.abort_multipart_upload().bucket(bucket.name());
-    let end = end.key(key).upload_id(upload).send().await;
-    end.map_err(|error| asked(bucket, "s3:AbortMultipartUpload", error))?;
+    let abort = bucket.client.abort_multipart_upload().bucket(bucket.name());
+    let abort = abort.key(key).upload_id(upload).send().await;
+    abort.map_err(|error| explain_sdk_error(bucket, "s3:AbortMultipartUpload", error))?;
     let delete = bucket.client.delete_object().bucket(bucket.name());
     let delete = delete.key(key).send().await;
-    delete.map_err(|error| asked(bucket, "s3:DeleteObject", error))?;
+    delete.map_err(|error| explain_sdk_error(bucket, "s3:DeleteObject", error))?;
     Ok(())
 }
 
@@ -135,7 +135,7 @@ fn not_a_store(bucket: &Bucket, reason: &str) -> Error {
     }
 }
 
-fn asked<E>(bucket: &Bucket, permission: &str, error: Failure<E>) -> Error
+fn explain_sdk_error<E>(bucket: &Bucket, permission: &str, error: RequestError<E>) -> Error
 where
     E: ProvideErrorMetadata + std::error::Error + Send + Sync + 'static,
 {
@@ -155,8 +155,8 @@ where
 
 /// Adds advice to a store error, if its text identifies the cause.
 fn explained(bucket: &Bucket, permission: &str, error: Error) -> Error {
-    let said = crate::error::with_sources(&error);
-    let named = |names: &[&'static str]| names.iter().copied().find(|name| said.contains(name));
+    let message = crate::error::with_sources(&error);
+    let named = |names: &[&'static str]| names.iter().copied().find(|name| message.contains(name));
     let code = named(&[
         "InvalidAccessKeyId",
         "XAdminUserNotFound",
@@ -173,7 +173,9 @@ fn explained(bucket: &Bucket, permission: &str, error: Error) -> Error {
     ]);
     let reason = if let Some(code) = code {
         hint(bucket, permission, code, None)
-    } else if said.contains("certificate") || said.contains("TLS") || said.contains("UnknownIssuer")
+    } else if message.contains("certificate")
+        || message.contains("TLS")
+        || message.contains("UnknownIssuer")
     {
         Some(
             "cannot verify the server certificate; install its CA, point AWS_CA_BUNDLE at it, or \
@@ -182,13 +184,13 @@ fn explained(bucket: &Bucket, permission: &str, error: Error) -> Error {
         )
     } else if matches!(error, Error::PermissionDenied { .. }) {
         hint(bucket, permission, "AccessDenied", None)
-    } else if said.contains("corrupt message") || said.contains("InvalidContentType") {
+    } else if message.contains("corrupt message") || message.contains("InvalidContentType") {
         Some("the endpoint does not use TLS; use http:// in storage.s3.regionendpoint".to_owned())
     } else if matches!(error, Error::Unavailable { .. }) {
         let endpoint = bucket.options.endpoint.as_ref();
-        let place = endpoint.map_or("AWS", |endpoint| endpoint.as_str().trim_end_matches('/'));
+        let target = endpoint.map_or("AWS", |endpoint| endpoint.as_str().trim_end_matches('/'));
         Some(format!(
-            "no valid S3 response from {place}; check storage.s3.regionendpoint, and that \
+            "no valid S3 response from {target}; check storage.s3.regionendpoint, and that \
              the service is running and reachable"
         ))
     } else {

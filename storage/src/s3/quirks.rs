@@ -103,7 +103,7 @@ pub(super) async fn needs_all_parts(bucket: &Bucket, name: &str) -> Result<bool>
         Ok(()) => Ok(false),
         Err(Error::NotFound { .. }) => {
             // Best effort: the probe reports a store that rejects deletes.
-            let _ = bucket.end_others(name, None).await;
+            let _ = bucket.abort_others(name, None).await;
             Ok(true)
         }
         Err(error) => Err(error),

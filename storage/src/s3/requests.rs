@@ -27,8 +27,9 @@ use super::listing::next_position;
 use super::{deletion, quirks};
 use crate::error::{Cause, Error, Result};
 use crate::limits::{
-    STORE_ASSEMBLY_TIME, STORE_ATTEMPT_TIME, STORE_BYTES_PER_SECOND_MIN, STORE_COMPLETION_LOOK,
-    STORE_COPIED_PER_SECOND_MIN, STORE_OPERATION_TIME, STORE_READ_TIME,
+    STORE_ASSEMBLY_TIME, STORE_ATTEMPT_TIME, STORE_BYTES_PER_SECOND_MIN,
+    STORE_COMPLETION_POLL_INTERVAL, STORE_COPIED_PER_SECOND_MIN, STORE_OPERATION_TIME,
+    STORE_READ_TIME,
 };
 use crate::parts::{Part, PartRules, PartStore};
 use crate::remote::http_range;
@@ -87,7 +88,7 @@ impl Bucket {
     }
 
     /// Returns the timeouts for a request that sends `bytes` bytes.
-    fn in_time_to_send(bytes: usize) -> Builder {
+    fn send_timeouts(bytes: usize) -> Builder {
         let sending = Duration::from_secs(bytes as u64 / STORE_BYTES_PER_SECOND_MIN);
         limited(
             STORE_ATTEMPT_TIME + sending,
@@ -96,7 +97,7 @@ impl Bucket {
     }
 
     /// Returns the timeouts for a request that makes the store rewrite `bytes` bytes.
-    fn in_time_to_copy(bytes: u64) -> Builder {
+    fn copy_timeouts(bytes: u64) -> Builder {
         let limit = copying_time(bytes);
         limited(limit, 2 * limit)
     }
@@ -116,7 +117,7 @@ impl Bucket {
                 .content_length(length(&bytes))
                 .body(ByteStream::from(bytes.clone()))
                 .customize()
-                .config_override(Self::in_time_to_send(bytes.len()));
+                .config_override(Self::send_timeouts(bytes.len()));
             let put = if self.is_encrypted() {
                 put.disable_payload_signing()
             } else {
@@ -124,13 +125,13 @@ impl Bucket {
             };
             put.send().boxed()
         };
-        let answer = self.checksums.send(&bytes, put).await?;
-        let answer = answer.map_err(|error| self.failed("write", name, error))?;
+        let response = self.checksums.send(&bytes, put).await?;
+        let response = response.map_err(|error| self.failed("write", name, error))?;
         // The status alone could come from a gateway's maintenance page.
-        answer
+        response
             .e_tag
             .map(drop)
-            .ok_or_else(|| self.cut_short("write", name))
+            .ok_or_else(|| self.incomplete("write", name))
     }
 
     pub(super) async fn size_of(&self, name: &str) -> Result<u64> {
@@ -139,8 +140,8 @@ impl Bucket {
             .head_object()
             .bucket(self.name())
             .key(self.key(name));
-        let answer = match head.send().await {
-            Ok(answer) => answer,
+        let response = match head.send().await {
+            Ok(response) => response,
             // A HEAD response has no body, so use GET to tell a missing object from a missing
             // bucket.
             Err(error) if status(&error) == Some(404) => {
@@ -149,19 +150,19 @@ impl Bucket {
                     .get_object()
                     .bucket(self.name())
                     .key(self.key(name));
-                let answer = get.range("bytes=0-0").send().await;
-                let answer = answer.map_err(|error| self.failed("stat", name, error))?;
+                let response = get.range("bytes=0-0").send().await;
+                let response = response.map_err(|error| self.failed("stat", name, error))?;
                 let subject = self.subject("stat", name);
-                let found = answer.content_length;
+                let found = response.content_length;
                 let source = format!("HEAD returned 404, but GET returned {found:?} bytes").into();
                 return Err(Error::Unavailable { subject, source });
             }
             Err(error) => return Err(self.failed("stat", name, error)),
         };
-        let size = answer
+        let size = response
             .content_length()
             .and_then(|length| u64::try_from(length).ok());
-        size.ok_or_else(|| self.cut_short("stat", name))
+        size.ok_or_else(|| self.incomplete("stat", name))
     }
 
     /// Returns every part of an upload with its size, in order.
@@ -194,7 +195,7 @@ impl Bucket {
         }
     }
 
-    async fn ask_to_complete(
+    async fn send_complete(
         &self,
         name: &str,
         upload: &str,
@@ -216,15 +217,15 @@ impl Bucket {
             .multipart_upload(completed.build())
             .customize()
             .interceptor(attempts.clone())
-            .config_override(Self::in_time_to_copy(size));
-        let answer = complete.send().await;
-        answer
+            .config_override(Self::copy_timeouts(size));
+        let response = complete.send().await;
+        response
             .map(drop)
             .map_err(|error| self.failed("complete", name, error))
     }
 
     /// Returns the error for a response that lacks a required field.
-    fn cut_short(&self, action: &str, name: &str) -> Error {
+    fn incomplete(&self, action: &str, name: &str) -> Error {
         let subject = self.subject(action, name);
         let source = "incomplete response from S3".into();
         Error::Unavailable { subject, source }
@@ -271,26 +272,26 @@ impl PartStore for Bucket {
     async fn get(&self, name: &str, range: Range<u64>) -> Result<Bytes> {
         let subject = self.subject("read", name);
         let wanted = range.end - range.start;
-        let cut_short = || Error::corrupt(&subject, format!("shorter than {} bytes", range.end));
+        let incomplete = || Error::corrupt(&subject, format!("shorter than {} bytes", range.end));
         let get = self
             .client
             .get_object()
             .bucket(self.name())
             .key(self.key(name));
-        let answer = get.range(http_range(&range)).send().await;
-        let answer = answer.map_err(|error| match status(&error) {
-            Some(416) => cut_short(),
+        let response = get.range(http_range(&range)).send().await;
+        let response = response.map_err(|error| match status(&error) {
+            Some(416) => incomplete(),
             _ => self.failed("read", name, error),
         })?;
-        if answer
+        if response
             .content_length()
             .and_then(|length| u64::try_from(length).ok())
             != Some(wanted)
         {
-            return Err(cut_short());
+            return Err(incomplete());
         }
         let limit = STORE_READ_TIME + Duration::from_secs(wanted / STORE_BYTES_PER_SECOND_MIN);
-        let body = timeout(limit, answer.body.collect()).await;
+        let body = timeout(limit, response.body.collect()).await;
         let failed = |source: Cause| Error::Unavailable {
             subject: subject.clone(),
             source,
@@ -325,12 +326,12 @@ impl PartStore for Bucket {
             .set_ssekms_key_id(self.key_id())
             .set_storage_class(self.storage_class())
             .set_acl(self.acl());
-        let answer = begin.send().await;
-        let answer =
-            answer.map_err(|error| self.failed("start multipart upload of", name, error))?;
-        answer
+        let response = begin.send().await;
+        let response =
+            response.map_err(|error| self.failed("start multipart upload of", name, error))?;
+        response
             .upload_id
-            .ok_or_else(|| self.cut_short("start multipart upload of", name))
+            .ok_or_else(|| self.incomplete("start multipart upload of", name))
     }
 
     async fn highest_part(&self, name: &str, upload: &str, after: u32) -> Result<Option<u32>> {
@@ -358,7 +359,7 @@ impl PartStore for Bucket {
                 .content_length(length(&bytes))
                 .body(ByteStream::from(bytes.clone()))
                 .customize()
-                .config_override(Self::in_time_to_send(bytes.len()));
+                .config_override(Self::send_timeouts(bytes.len()));
             let put = if self.is_encrypted() {
                 put.disable_payload_signing()
             } else {
@@ -366,11 +367,11 @@ impl PartStore for Bucket {
             };
             put.send().boxed()
         };
-        let answer = self.checksums.send(&bytes, put).await?;
-        let answer = answer.map_err(|error| self.failed("upload part of", name, error))?;
-        answer
+        let response = self.checksums.send(&bytes, put).await?;
+        let response = response.map_err(|error| self.failed("upload part of", name, error))?;
+        response
             .e_tag
-            .ok_or_else(|| self.cut_short("upload part of", name))
+            .ok_or_else(|| self.incomplete("upload part of", name))
     }
 
     async fn copy_part(
@@ -393,18 +394,19 @@ impl PartStore for Bucket {
             .copy_source(source)
             .copy_source_range(http_range(&range))
             .customize()
-            .config_override(Self::in_time_to_copy(range.end - range.start));
-        let answer = copy.send().await;
-        let answer = answer.map_err(|error| self.failed("copy to", name, error))?;
-        let tag = answer.copy_part_result.and_then(|result| result.e_tag);
-        tag.map(Some).ok_or_else(|| self.cut_short("copy to", name))
+            .config_override(Self::copy_timeouts(range.end - range.start));
+        let response = copy.send().await;
+        let response = response.map_err(|error| self.failed("copy to", name, error))?;
+        let tag = response.copy_part_result.and_then(|result| result.e_tag);
+        tag.map(Some)
+            .ok_or_else(|| self.incomplete("copy to", name))
     }
 
     async fn complete(&self, name: &str, upload: &str, parts: &[Part], size: u64) -> Result<()> {
         let (attempts, began) = (Attempts::default(), Instant::now());
         loop {
-            let asked = self.ask_to_complete(name, upload, parts, size, &attempts);
-            let refused = match asked.await {
+            let request_result = self.send_complete(name, upload, parts, size, &attempts);
+            let refused = match request_result.await {
                 Ok(()) if attempts.0.load(Ordering::Relaxed) == 1 => return Ok(()),
                 // versitygw reports success for a retry while an earlier attempt is still running,
                 // and that attempt may yet fail.
@@ -428,7 +430,7 @@ impl PartStore for Bucket {
             }
             // Stores do not signal completion, so poll until the object exists or the deadline
             // passes.
-            sleep(STORE_COMPLETION_LOOK).await;
+            sleep(STORE_COMPLETION_POLL_INTERVAL).await;
         }
     }
 
@@ -439,8 +441,8 @@ impl PartStore for Bucket {
         self.complete(name, upload, parts, size).await
     }
 
-    async fn end_others(&self, name: &str, kept: Option<&str>) -> Result<()> {
-        deletion::end_others(self, name, kept).await
+    async fn abort_others(&self, name: &str, kept: Option<&str>) -> Result<()> {
+        deletion::abort_others(self, name, kept).await
     }
 }
 
@@ -449,7 +451,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn stores_have_longer_to_write_more_bytes_anew() {
+    fn copy_timeout_grows_with_the_size() {
         assert_eq!(copying_time(0).as_secs(), 60);
         assert_eq!(copying_time(5 << 30).as_secs(), 60 + 160);
     }

@@ -154,28 +154,28 @@ mod armed {
     use super::Point;
 
     /// The selected point, and the number of times to pass it before crashing.
-    static AIM: LazyLock<Option<(Point, AtomicU64)>> = LazyLock::new(|| {
+    static TARGET: LazyLock<Option<(Point, AtomicU64)>> = LazyLock::new(|| {
         let text = env::var("ROADSTEAD_CRASH")
             .ok()
             .filter(|text| !text.is_empty())?;
-        let aim = parse(&text);
-        assert!(aim.is_some(), "ROADSTEAD_CRASH={text}: no such point");
-        aim.map(|(point, passages)| (point, AtomicU64::new(passages)))
+        let target = parse(&text);
+        assert!(target.is_some(), "ROADSTEAD_CRASH={text}: no such point");
+        target.map(|(point, skips)| (point, AtomicU64::new(skips)))
     });
 
     pub(super) fn parse(text: &str) -> Option<(Point, u64)> {
-        let (name, passages) = match text.split_once(':') {
+        let (name, skips) = match text.split_once(':') {
             Some((name, number)) => (name, number.parse::<u64>().ok()?.checked_sub(1)?),
             None => (text, 0),
         };
         let point = Point::ALL.iter().find(|point| point.name() == name)?;
-        Some((*point, passages))
+        Some((*point, skips))
     }
 
     /// Kills the process if a test has selected this point.
     pub fn point(point: Point) {
-        if let Some((aim, left)) = &*AIM
-            && *aim == point
+        if let Some((target, left)) = &*TARGET
+            && *target == point
             && left.fetch_sub(1, Ordering::AcqRel) == 0
         {
             thread::sleep(Duration::from_millis(bound("ROADSTEAD_CRASH_AFTER_MS", 0)));
@@ -208,7 +208,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn aims_are_read() {
+    fn parses_crash_targets() {
         for (text, expected) in [
             ("answer", Some((Point::Answer, 0))),
             ("log-flush:3", Some((Point::LogFlush, 2))),
@@ -221,7 +221,7 @@ mod tests {
     }
 
     #[test]
-    fn names_are_given_once() {
+    fn point_names_are_unique() {
         let mut names: Vec<_> = Point::ALL.iter().map(|point| point.name()).collect();
         names.sort_unstable();
         names.dedup();

@@ -4,11 +4,17 @@ use std::collections::BTreeSet;
 
 use serde_json::Value;
 
-use super::{Bucket, HTTP, Object, Told, element, elements, quoted, variable};
+use super::{Bucket, HTTP, Object, StoreResponse, element, elements, percent_encoded, variable};
 
-pub(super) fn send(bucket: &Bucket, method: &str, key: &str, query: &str, body: &[u8]) -> Told {
+pub(super) fn send(
+    bucket: &Bucket,
+    method: &str,
+    key: &str,
+    query: &str,
+    body: &[u8],
+) -> StoreResponse {
     let (name, token) = (&bucket.name, variable("TOKEN"));
-    let (path, segment) = (quoted(key, "/"), quoted(key, ""));
+    let (path, segment) = (percent_encoded(key, "/"), percent_encoded(key, ""));
     let (method, target) = match (bucket.driver(), method) {
         ("gcs", "PUT") => (
             "POST",
@@ -29,7 +35,7 @@ pub(super) fn send(bucket: &Bucket, method: &str, key: &str, query: &str, body: 
         .body(body.to_vec())
         .send()
         .expect("the store responds");
-    Told {
+    StoreResponse {
         status: response.status().as_u16(),
         body: response.bytes().expect("a complete response").to_vec(),
     }
@@ -40,7 +46,7 @@ pub(super) fn send(bucket: &Bucket, method: &str, key: &str, query: &str, body: 
 pub(super) fn objects(bucket: &Bucket, prefix: &str) -> Vec<Object> {
     let list = |first, second| {
         bucket
-            .ask("GET", "", &[("prefix", prefix), first, second], b"")
+            .request("GET", "", &[("prefix", prefix), first, second], b"")
             .xml(200)
     };
     let object = |key: &str, size: &str| Object {

@@ -35,7 +35,7 @@ enum Next {
 
 /// The portion of a body to forward.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Share {
+enum Portion {
     All,
     Half,
 }
@@ -49,8 +49,8 @@ impl Client {
 
     pub(super) async fn serve(mut self, shared: &Shared) -> io::Result<()> {
         while let Some(head) = Head::read(&mut self.link).await? {
-            let (fault, place) = shared.see(&head);
-            match self.exchange(shared, &head, fault, place).await? {
+            let (fault, index) = shared.record(&head);
+            match self.exchange(shared, &head, fault, index).await? {
                 Next::Request if !head.wants_close() => {}
                 Next::Request | Next::End => break,
                 Next::Reset => return self.reset(),
@@ -68,19 +68,19 @@ impl Client {
         shared: &Shared,
         head: &Head,
         fault: Option<Fault>,
-        place: usize,
+        index: usize,
     ) -> io::Result<Next> {
         match fault {
-            Some(Fault::Error) => return self.refuse(head, INTERNAL).await,
-            Some(Fault::SlowDown) => return self.refuse(head, SLOW_DOWN).await,
-            Some(Fault::Conflict) => return self.refuse(head, CONFLICT).await,
-            Some(Fault::ErrorIn200) => return self.refuse(head, IN_200).await,
+            Some(Fault::Error) => return self.respond_with(head, INTERNAL).await,
+            Some(Fault::SlowDown) => return self.respond_with(head, SLOW_DOWN).await,
+            Some(Fault::Conflict) => return self.respond_with(head, CONFLICT).await,
+            Some(Fault::ErrorIn200) => return self.respond_with(head, IN_200).await,
             Some(Fault::DoneIn200 | Fault::MaintenancePage) => {
-                return self.refuse(head, DONE).await;
+                return self.respond_with(head, DONE).await;
             }
-            Some(Fault::InvalidPart) => return self.refuse(head, INVALID_PART).await,
-            Some(Fault::NotFound) => return self.refuse(head, NOT_FOUND).await,
-            Some(Fault::Full) => return self.refuse(head, FULL).await,
+            Some(Fault::InvalidPart) => return self.respond_with(head, INVALID_PART).await,
+            Some(Fault::NotFound) => return self.respond_with(head, NOT_FOUND).await,
+            Some(Fault::Full) => return self.respond_with(head, FULL).await,
             Some(Fault::Reset) => return Ok(Next::Reset),
             Some(Fault::Hang) => return self.hang().await,
             Some(Fault::Stall(limit)) => pause(limit).await,
@@ -92,88 +92,94 @@ impl Client {
             let early = Head::read(&mut store).await?;
             let early = early.ok_or(io::ErrorKind::UnexpectedEof)?;
             if early.status() != 100 {
-                shared.answered(place, early.status());
-                self.answer(&mut store, head, &early, None).await?;
+                shared.record_status(index, early.status());
+                self.response(&mut store, head, &early, None).await?;
                 return Ok(Next::End);
             }
             self.link.write_all(&early.bytes).await?;
         }
-        let share = if fault == Some(Fault::ResetInBody) {
-            Share::Half
+        let portion = if fault == Some(Fault::ResetInBody) {
+            Portion::Half
         } else {
-            Share::All
+            Portion::All
         };
-        let sent = pass(&mut self.link, &mut store, head.of_request(), share).await;
-        if share == Share::Half {
+        let sent = forward_body(&mut self.link, &mut store, head.request_framing(), portion).await;
+        if portion == Portion::Half {
             store.into_inner().set_zero_linger()?;
             return Ok(Next::Reset);
         }
         // A store may reject a request without reading all of it, so read its response even if
         // sending failed.
-        let Some(answer) = Head::read(&mut store).await? else {
+        let Some(response) = Head::read(&mut store).await? else {
             return Ok(Next::Reset);
         };
-        shared.answered(place, answer.status());
-        let next = self.answer(&mut store, head, &answer, fault).await?;
+        shared.record_status(index, response.status());
+        let next = self.response(&mut store, head, &response, fault).await?;
         Ok(if sent.is_ok() { next } else { Next::End })
     }
 
     /// Forwards a response, applying the fault if there is one.
-    async fn answer(
+    async fn response(
         &mut self,
         store: &mut Link,
         request: &Head,
-        answer: &Head,
+        response: &Head,
         fault: Option<Fault>,
     ) -> io::Result<Next> {
-        let framing = answer.of_answer(request.method());
+        let framing = response.response_framing(request.method());
         match (fault, framing) {
-            (Some(Fault::AnswerLost), _) => {
-                pass(store, &mut sink(), framing, Share::All).await?;
+            (Some(Fault::ResponseLost), _) => {
+                forward_body(store, &mut sink(), framing, Portion::All).await?;
                 return Ok(Next::Reset);
             }
-            (Some(Fault::AnswerError), _) => {
-                pass(store, &mut sink(), framing, Share::All).await?;
+            (Some(Fault::ResponseError), _) => {
+                forward_body(store, &mut sink(), framing, Portion::All).await?;
                 let is_head = request.method() == "HEAD";
                 self.link
                     .write_all(INTERNAL.text(is_head).as_bytes())
                     .await?;
                 return Ok(Next::Request);
             }
-            (Some(Fault::AnswerShort), Framing::Length(length)) if length > 1 => {
+            (Some(Fault::ResponseShort), Framing::Length(length)) if length > 1 => {
                 let half = length / 2;
-                self.link.write_all(&answer.with_length(half)).await?;
+                self.link.write_all(&response.with_length(half)).await?;
                 copy(store, &mut self.link, half).await?;
                 return Ok(Next::Request);
             }
-            (Some(Fault::AnswerHangs), _) => {
-                self.link.write_all(&answer.bytes).await?;
-                pass(store, &mut self.link, framing, Share::Half).await?;
+            (Some(Fault::ResponseHangs), _) => {
+                self.link.write_all(&response.bytes).await?;
+                forward_body(store, &mut self.link, framing, Portion::Half).await?;
                 return self.hang().await;
             }
-            (Some(Fault::AnswerTruncated | Fault::AnswerShort), _) => {
-                self.link.write_all(&answer.bytes).await?;
-                pass(store, &mut self.link, framing, Share::Half).await?;
+            (Some(Fault::ResponseTruncated | Fault::ResponseShort), _) => {
+                self.link.write_all(&response.bytes).await?;
+                forward_body(store, &mut self.link, framing, Portion::Half).await?;
                 return Ok(Next::End);
             }
             _ => {}
         }
-        self.link.write_all(&answer.bytes).await?;
-        pass(store, &mut self.link, framing, Share::All).await?;
-        let is_last = framing == Framing::UntilClose || answer.wants_close();
+        self.link.write_all(&response.bytes).await?;
+        forward_body(store, &mut self.link, framing, Portion::All).await?;
+        let is_last = framing == Framing::UntilClose || response.wants_close();
         Ok(if is_last { Next::End } else { Next::Request })
     }
 
     /// Responds instead of the store. Drains the request body first, so that the client gets to
     /// read the response.
-    async fn refuse(&mut self, head: &Head, refusal: Refusal) -> io::Result<Next> {
+    async fn respond_with(&mut self, head: &Head, canned: CannedResponse) -> io::Result<Next> {
         if head.wants_continue() {
             self.link
                 .write_all(b"HTTP/1.1 100 Continue\r\n\r\n")
                 .await?;
         }
-        pass(&mut self.link, &mut sink(), head.of_request(), Share::All).await?;
-        let text = refusal.text(head.method() == "HEAD");
+        forward_body(
+            &mut self.link,
+            &mut sink(),
+            head.request_framing(),
+            Portion::All,
+        )
+        .await?;
+        let text = canned.text(head.method() == "HEAD");
         self.link.write_all(text.as_bytes()).await?;
         Ok(Next::Request)
     }
@@ -197,22 +203,22 @@ async fn pause(limit: Duration) {
 }
 
 /// Forwards a body with its framing.
-async fn pass<W: AsyncWrite + Unpin>(
+async fn forward_body<W: AsyncWrite + Unpin>(
     from: &mut Link,
     to: &mut W,
     framing: Framing,
-    share: Share,
+    portion: Portion,
 ) -> io::Result<()> {
-    match (framing, share) {
-        (Framing::Length(length), Share::All) => copy(from, to, length).await,
-        (Framing::Length(length), Share::Half) => copy(from, to, length / 2).await,
-        (Framing::UntilClose, Share::All) => {
+    match (framing, portion) {
+        (Framing::Length(length), Portion::All) => copy(from, to, length).await,
+        (Framing::Length(length), Portion::Half) => copy(from, to, length / 2).await,
+        (Framing::UntilClose, Portion::All) => {
             copy_buf(from, to).await?;
             to.flush().await
         }
         // The length is unknown, so forward nothing.
-        (Framing::UntilClose, Share::Half) => Ok(()),
-        (Framing::Chunked, _) => chunks(from, to, share).await,
+        (Framing::UntilClose, Portion::Half) => Ok(()),
+        (Framing::Chunked, _) => chunks(from, to, portion).await,
     }
 }
 
@@ -227,7 +233,7 @@ async fn copy<W: AsyncWrite + Unpin>(from: &mut Link, to: &mut W, length: u64) -
 async fn chunks<W: AsyncWrite + Unpin>(
     from: &mut Link,
     to: &mut W,
-    share: Share,
+    portion: Portion,
 ) -> io::Result<()> {
     loop {
         let mut line = Vec::new();
@@ -239,7 +245,7 @@ async fn chunks<W: AsyncWrite + Unpin>(
         let size = text.split(';').next().unwrap_or_default().trim();
         let size = u64::from_str_radix(size, 16).map_err(io::Error::other)?;
         to.write_all(&line).await?;
-        if share == Share::Half {
+        if portion == Portion::Half {
             return copy(from, to, size / 2).await;
         }
         if size > 0 {
@@ -265,56 +271,56 @@ async fn trailers<W: AsyncWrite + Unpin>(from: &mut Link, to: &mut W) -> io::Res
 
 /// A response that the proxy generates itself.
 #[derive(Debug, Clone, Copy)]
-struct Refusal {
+struct CannedResponse {
     status: &'static str,
     // The S3 error code, or empty for a success.
     code: &'static str,
 }
 
-const INTERNAL: Refusal = Refusal {
+const INTERNAL: CannedResponse = CannedResponse {
     status: "500 Internal Server Error",
     code: "InternalError",
 };
-const SLOW_DOWN: Refusal = Refusal {
+const SLOW_DOWN: CannedResponse = CannedResponse {
     status: "503 Service Unavailable",
     code: "SlowDown",
 };
-const FULL: Refusal = Refusal {
+const FULL: CannedResponse = CannedResponse {
     status: "507 Insufficient Storage",
     code: "XMinioStorageFull",
 };
-const CONFLICT: Refusal = Refusal {
+const CONFLICT: CannedResponse = CannedResponse {
     status: "409 Conflict",
     code: "ExistingObjectIsDirectory",
 };
-const INVALID_PART: Refusal = Refusal {
+const INVALID_PART: CannedResponse = CannedResponse {
     status: "400 Bad Request",
     code: "InvalidPart",
 };
-const NOT_FOUND: Refusal = Refusal {
+const NOT_FOUND: CannedResponse = CannedResponse {
     status: "404 Not Found",
     code: "NoSuchBucket",
 };
-const IN_200: Refusal = Refusal {
+const IN_200: CannedResponse = CannedResponse {
     status: "200 OK",
     code: "InternalError",
 };
-const DONE: Refusal = Refusal {
+const DONE: CannedResponse = CannedResponse {
     status: "200 OK",
     code: "",
 };
 
-impl Refusal {
+impl CannedResponse {
     fn text(self, is_head: bool) -> String {
         let Self { status, code } = self;
-        let told = match code {
+        let xml = match code {
             "" => "<CompleteMultipartUploadResult></CompleteMultipartUploadResult>".to_owned(),
             code => format!(
                 "<Error><Code>{code}</Code><Message>spoiled by the test</Message>\
                  <RequestId>0</RequestId></Error>"
             ),
         };
-        let body = format!("<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n{told}");
+        let body = format!("<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n{xml}");
         let length = body.len();
         let shown = if is_head { "" } else { &body };
         format!(
@@ -329,7 +335,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn refusal_of_a_head_has_no_body() {
+    fn canned_response_to_head_has_no_body() {
         assert!(SLOW_DOWN.text(true).ends_with("\r\n\r\n"));
         assert!(SLOW_DOWN.text(false).contains("<Code>SlowDown</Code>"));
     }

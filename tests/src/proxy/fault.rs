@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use super::Seen;
+use super::RecordedRequest;
 use super::head::Kind;
-use crate::Chance;
+use crate::Rng;
 
 /// A fault injected into one request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -26,15 +26,15 @@ pub enum Fault {
     /// The proxy never responds, until the client disconnects or the proxy is dropped.
     Hang,
     /// The store executes the request, but the proxy resets the connection instead of responding.
-    AnswerLost,
+    ResponseLost,
     /// The store executes the request, but the proxy returns 500.
-    AnswerError,
+    ResponseError,
     /// The proxy forwards half of the response body, then hangs.
-    AnswerHangs,
+    ResponseHangs,
     /// The proxy forwards half of the response body, then closes the connection cleanly.
-    AnswerTruncated,
+    ResponseTruncated,
     /// The proxy forwards half of the response body, with a `Content-Length` to match.
-    AnswerShort,
+    ResponseShort,
     /// The proxy returns 200 with an error body, as S3 does when a long operation fails. The
     /// request is not executed.
     ErrorIn200,
@@ -53,16 +53,18 @@ pub enum Fault {
 
 impl Fault {
     /// Returns whether the fault is possible and realistic for this request.
-    pub(super) fn fits(self, seen: &Seen) -> bool {
-        let has_answer = !matches!(seen.method.as_str(), "HEAD" | "DELETE");
+    pub(super) fn applies_to(self, request: &RecordedRequest) -> bool {
+        let has_response_body = !matches!(request.method.as_str(), "HEAD" | "DELETE");
         match self {
-            Self::ResetInBody => seen.length.is_some_and(|length| length > 1),
-            Self::AnswerHangs | Self::AnswerTruncated | Self::AnswerShort => {
-                has_answer && !matches!(seen.kind, Kind::Put | Kind::UploadPart)
+            Self::ResetInBody => request.length.is_some_and(|length| length > 1),
+            Self::ResponseHangs | Self::ResponseTruncated | Self::ResponseShort => {
+                has_response_body && !matches!(request.kind, Kind::Put | Kind::UploadPart)
             }
-            Self::DoneIn200 | Self::InvalidPart => seen.kind == Kind::Complete,
-            Self::ErrorIn200 => matches!(seen.kind, Kind::Complete | Kind::Copy | Kind::CopyPart),
-            Self::Full => matches!(seen.kind, Kind::Put | Kind::Create | Kind::UploadPart),
+            Self::DoneIn200 | Self::InvalidPart => request.kind == Kind::Complete,
+            Self::ErrorIn200 => {
+                matches!(request.kind, Kind::Complete | Kind::Copy | Kind::CopyPart)
+            }
+            Self::Full => matches!(request.kind, Kind::Put | Kind::Create | Kind::UploadPart),
             Self::Error
             | Self::SlowDown
             | Self::Conflict
@@ -71,23 +73,23 @@ impl Fault {
             | Self::Hang
             | Self::NotFound
             | Self::MaintenancePage
-            | Self::AnswerLost
-            | Self::AnswerError => true,
+            | Self::ResponseLost
+            | Self::ResponseError => true,
         }
     }
 }
 
 /// A seeded plan that injects one of its faults into a percentage of requests.
 #[derive(Debug, Clone)]
-pub struct Planned {
-    chance: Chance,
+pub struct FaultPlan {
+    rng: Rng,
     percent: usize,
     faults: Vec<Fault>,
 }
 
-impl Planned {
+impl FaultPlan {
     /// Creates a plan with a mix of transient faults. `stall` must be shorter than every timeout.
-    pub fn anything(chance: Chance, percent: usize, stall: Duration) -> Self {
+    pub fn transient(rng: Rng, percent: usize, stall: Duration) -> Self {
         let faults = vec![
             Fault::Error,
             Fault::SlowDown,
@@ -95,34 +97,34 @@ impl Planned {
             Fault::Reset,
             Fault::ResetInBody,
             Fault::Stall(stall),
-            Fault::AnswerLost,
-            Fault::AnswerError,
-            Fault::AnswerTruncated,
-            Fault::AnswerShort,
+            Fault::ResponseLost,
+            Fault::ResponseError,
+            Fault::ResponseTruncated,
+            Fault::ResponseShort,
             Fault::ErrorIn200,
         ];
-        Self::of(chance, percent, faults)
+        Self::of(rng, percent, faults)
     }
 
     /// Creates a plan with the given faults.
-    pub fn of(chance: Chance, percent: usize, faults: Vec<Fault>) -> Self {
+    pub fn of(rng: Rng, percent: usize, faults: Vec<Fault>) -> Self {
         Self {
-            chance,
+            rng,
             percent,
             faults,
         }
     }
 
     /// Selects the fault for a request, if any, among those that apply to it.
-    pub fn choose(&mut self, seen: &Seen) -> Option<Fault> {
-        if !self.chance.percent(self.percent) {
+    pub fn choose(&mut self, request: &RecordedRequest) -> Option<Fault> {
+        if !self.rng.percent(self.percent) {
             return None;
         }
-        let fitting: Vec<_> = self
+        let applicable: Vec<_> = self
             .faults
             .iter()
-            .filter(|fault| fault.fits(seen))
+            .filter(|fault| fault.applies_to(request))
             .collect();
-        self.chance.pick(&fitting).map(|fault| **fault)
+        self.rng.pick(&applicable).map(|fault| **fault)
     }
 }

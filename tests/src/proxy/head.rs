@@ -4,7 +4,7 @@ use std::io;
 
 use tokio::io::{AsyncBufRead, AsyncBufReadExt};
 
-use super::Seen;
+use super::RecordedRequest;
 
 /// The maximum size of a head.
 const HEAD_BYTES_MAX: usize = 64 << 10;
@@ -92,8 +92,8 @@ impl Head {
         found.map(|(_, value)| value.as_str())
     }
 
-    fn word(&self, place: usize) -> &str {
-        self.first.split(' ').nth(place).unwrap_or_default()
+    fn word(&self, index: usize) -> &str {
+        self.first.split(' ').nth(index).unwrap_or_default()
     }
 
     pub(super) fn method(&self) -> &str {
@@ -104,7 +104,7 @@ impl Head {
         self.word(1).parse().unwrap_or_default()
     }
 
-    fn given(&self) -> Option<Framing> {
+    fn declared_framing(&self) -> Option<Framing> {
         if let Some(coding) = self.header("transfer-encoding")
             && coding.eq_ignore_ascii_case("chunked")
         {
@@ -115,16 +115,16 @@ impl Head {
     }
 
     /// Returns the framing of the request body.
-    pub(super) fn of_request(&self) -> Framing {
-        self.given().unwrap_or(Framing::Length(0))
+    pub(super) fn request_framing(&self) -> Framing {
+        self.declared_framing().unwrap_or(Framing::Length(0))
     }
 
     /// Returns the framing of the response body, given the request's method.
-    pub(super) fn of_answer(&self, method: &str) -> Framing {
+    pub(super) fn response_framing(&self, method: &str) -> Framing {
         if method == "HEAD" || matches!(self.status(), 100..200 | 204 | 304) {
             return Framing::Length(0);
         }
-        self.given().unwrap_or(Framing::UntilClose)
+        self.declared_framing().unwrap_or(Framing::UntilClose)
     }
 
     pub(super) fn wants_continue(&self) -> bool {
@@ -153,14 +153,14 @@ impl Head {
     }
 
     /// Converts the head to a record for the request log.
-    pub(super) fn seen(&self) -> Seen {
+    pub(super) fn to_record(&self) -> RecordedRequest {
         let target = self.word(1);
         let (path, query) = target.split_once('?').unwrap_or((target, ""));
-        let length = match self.of_request() {
+        let length = match self.request_framing() {
             Framing::Length(length) => Some(length),
             Framing::Chunked | Framing::UntilClose => None,
         };
-        Seen {
+        RecordedRequest {
             method: self.method().to_owned(),
             path: path.to_owned(),
             query: query.to_owned(),

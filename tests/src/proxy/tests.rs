@@ -8,24 +8,24 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use super::{Fault, Kind, Planned, Proxy, Seen};
-use crate::raw::{Raw, RawAnswer};
-use crate::{Chance, wait};
+use super::{Fault, FaultPlan, Kind, Proxy, RecordedRequest};
+use crate::raw::{Raw, RawResponse};
+use crate::{Rng, wait};
 
 const BODY: usize = 1000;
 
 /// A stub store that counts the requests that it has read completely.
 struct Stub {
     address: String,
-    heard: Arc<AtomicUsize>,
+    received: Arc<AtomicUsize>,
 }
 
 impl Stub {
     fn start() -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let address = listener.local_addr().unwrap().to_string();
-        let heard = Arc::new(AtomicUsize::new(0));
-        let counter = Arc::clone(&heard);
+        let received = Arc::new(AtomicUsize::new(0));
+        let counter = Arc::clone(&received);
         // The thread runs until the process exits.
         thread::spawn(move || {
             for stream in listener.incoming().flatten() {
@@ -33,15 +33,15 @@ impl Stub {
                 thread::spawn(move || serve(stream, &counter));
             }
         });
-        Self { address, heard }
+        Self { address, received }
     }
 
-    fn heard(&self) -> usize {
-        self.heard.load(Ordering::Acquire)
+    fn received(&self) -> usize {
+        self.received.load(Ordering::Acquire)
     }
 }
 
-fn serve(stream: TcpStream, heard: &AtomicUsize) -> Option<()> {
+fn serve(stream: TcpStream, received: &AtomicUsize) -> Option<()> {
     let mut stream = BufReader::new(stream);
     let (mut length, mut is_get) = (0, false);
     loop {
@@ -57,7 +57,7 @@ fn serve(stream: TcpStream, heard: &AtomicUsize) -> Option<()> {
         }
     }
     stream.read_exact(&mut vec![0; length]).ok()?;
-    heard.fetch_add(1, Ordering::AcqRel);
+    received.fetch_add(1, Ordering::AcqRel);
     let body = if is_get { vec![b'x'; BODY] } else { Vec::new() };
     let head = format!("HTTP/1.1 200 OK\r\nContent-Length: {}\r\n\r\n", body.len());
     stream.get_mut().write_all(head.as_bytes()).ok()?;
@@ -77,36 +77,36 @@ fn get(raw: &mut Raw) {
 
 /// Sends a `PUT` or `GET` with a fault injected. Returns the response, if any, and the number of
 /// requests that reached the store.
-fn ask(fault: Fault, is_get: bool) -> (Option<RawAnswer>, usize) {
+fn send_with_fault(fault: Fault, is_get: bool) -> (Option<RawResponse>, usize) {
     let stub = Stub::start();
-    let proxy = Proxy::before(&stub.address);
-    proxy.spoil(move |_| Some(fault));
+    let proxy = Proxy::in_front_of(&stub.address);
+    proxy.inject(move |_| Some(fault));
     let mut raw = Raw::connect(&proxy.address());
-    raw.set_limit(Duration::from_millis(500));
+    raw.set_read_timeout(Duration::from_millis(500));
     if is_get {
         get(&mut raw)
     } else {
         put(&mut raw, 100_000)
     };
-    let answer = raw.try_answer().ok().flatten();
-    (answer, stub.heard())
+    let response = raw.try_response().ok().flatten();
+    (response, stub.received())
 }
 
 #[test]
-fn requests_are_passed_on_and_written_down() {
+fn forwards_and_records_requests() {
     let stub = Stub::start();
-    let proxy = Proxy::before(&stub.address);
+    let proxy = Proxy::in_front_of(&stub.address);
     let mut raw = Raw::connect(&proxy.address());
     for _ in 0..3 {
         put(&mut raw, 100_000);
-        assert_eq!(raw.answer().status, 200);
+        assert_eq!(raw.response().status, 200);
         get(&mut raw);
-        assert_eq!(raw.answer().body.len(), BODY);
+        assert_eq!(raw.response().body.len(), BODY);
     }
-    let seen = proxy.seen();
+    let seen = proxy.requests();
     assert_eq!(seen.len(), 6);
     assert_eq!(proxy.count(|one| one.kind == Kind::Put), 3);
-    let Seen {
+    let RecordedRequest {
         method,
         path,
         length,
@@ -115,73 +115,76 @@ fn requests_are_passed_on_and_written_down() {
     } = &seen[0];
     assert_eq!((method.as_str(), path.as_str()), ("PUT", "/b/key"));
     assert_eq!((*length, *status), (Some(100_000), Some(200)));
-    proxy.forget();
-    assert_eq!(proxy.seen(), []);
+    proxy.clear_requests();
+    assert_eq!(proxy.requests(), []);
     // A chunked body.
     let body = "5\r\nhello\r\n0\r\n\r\n";
     let head = "PUT /b/key HTTP/1.1\r\nHost: h\r\nTransfer-Encoding: chunked\r\n\r\n";
     raw.send(format!("{head}{body}"));
     // The stub does not parse chunks, so it responds immediately.
-    assert_eq!(raw.answer().status, 200);
+    assert_eq!(raw.response().status, 200);
 }
 
 #[test]
-fn each_fault_is_what_it_says() {
+fn each_fault_has_its_documented_effect() {
     let status = |fault, is_get| {
-        let (answer, heard) = ask(fault, is_get);
-        (answer.map(|answer| answer.status), heard)
+        let (response, received) = send_with_fault(fault, is_get);
+        (response.map(|response| response.status), received)
     };
     assert_eq!(status(Fault::Error, false), (Some(500), 0));
     assert_eq!(status(Fault::SlowDown, false), (Some(503), 0));
     assert_eq!(status(Fault::Reset, false), (None, 0));
     assert_eq!(status(Fault::ResetInBody, false), (None, 0));
     assert_eq!(status(Fault::Hang, false), (None, 0));
-    assert_eq!(status(Fault::AnswerLost, false), (None, 1));
-    assert_eq!(status(Fault::AnswerError, false), (Some(500), 1));
-    assert_eq!(status(Fault::AnswerTruncated, true), (None, 1));
-    assert_eq!(status(Fault::AnswerHangs, true), (None, 1));
-    let (answer, _) = ask(Fault::AnswerShort, true);
-    assert_eq!(answer.map(|answer| answer.body.len()), Some(BODY / 2));
+    assert_eq!(status(Fault::ResponseLost, false), (None, 1));
+    assert_eq!(status(Fault::ResponseError, false), (Some(500), 1));
+    assert_eq!(status(Fault::ResponseTruncated, true), (None, 1));
+    assert_eq!(status(Fault::ResponseHangs, true), (None, 1));
+    let (response, _) = send_with_fault(Fault::ResponseShort, true);
+    assert_eq!(response.map(|response| response.body.len()), Some(BODY / 2));
 }
 
 #[test]
-fn stall_ends_by_itself() {
+fn stalled_request_completes_after_the_delay() {
     let stall = Duration::from_millis(100);
     let began = Instant::now();
-    let (answer, heard) = ask(Fault::Stall(stall), false);
-    assert_eq!((answer.map(|answer| answer.status), heard), (Some(200), 1));
+    let (response, received) = send_with_fault(Fault::Stall(stall), false);
+    assert_eq!(
+        (response.map(|response| response.status), received),
+        (Some(200), 1)
+    );
     assert!(began.elapsed() >= stall);
 }
 
 #[test]
-fn healed_proxy_spoils_nothing() {
+fn healed_proxy_injects_no_faults() {
     let stub = Stub::start();
-    let proxy = Proxy::before(&stub.address);
-    proxy.spoil(|_| Some(Fault::Error));
+    let proxy = Proxy::in_front_of(&stub.address);
+    proxy.inject(|_| Some(Fault::Error));
     let mut raw = Raw::connect(&proxy.address());
     get(&mut raw);
-    assert_eq!(raw.answer().status, 500);
+    assert_eq!(raw.response().status, 500);
     proxy.heal();
     get(&mut raw);
-    assert_eq!(raw.answer().status, 200);
+    assert_eq!(raw.response().status, 200);
 }
 
 #[test]
-fn proxy_that_goes_ends_its_connections() {
+fn dropping_the_proxy_closes_its_connections() {
     let stub = Stub::start();
-    let proxy = Proxy::before(&stub.address);
-    proxy.spoil(|_| Some(Fault::Hang));
+    let proxy = Proxy::in_front_of(&stub.address);
+    proxy.inject(|_| Some(Fault::Hang));
     let mut raw = Raw::connect(&proxy.address());
     get(&mut raw);
-    let seen = wait::poll(wait::LONG, || (proxy.seen().len() == 1).then_some(()));
+    let seen = wait::poll(wait::LONG, || (proxy.requests().len() == 1).then_some(()));
     assert!(seen.is_some());
     drop(proxy);
-    assert!(!matches!(raw.try_answer(), Ok(Some(_))));
+    assert!(!matches!(raw.try_response(), Ok(Some(_))));
 }
 
 #[test]
-fn plan_follows_its_seed_and_its_share() {
-    let one = Seen {
+fn plan_respects_its_seed_and_percentage() {
+    let one = RecordedRequest {
         method: "PUT".to_owned(),
         path: "/b/key".to_owned(),
         query: String::new(),
@@ -191,12 +194,12 @@ fn plan_follows_its_seed_and_its_share() {
         status: None,
     };
     let choices = |seed| -> Vec<_> {
-        let mut plan = Planned::anything(Chance::new(seed), 30, Duration::ZERO);
+        let mut plan = FaultPlan::transient(Rng::new(seed), 30, Duration::ZERO);
         (0..1000).map(|_| plan.choose(&one)).collect()
     };
     assert_eq!(choices(1), choices(1));
     assert_ne!(choices(1), choices(2));
-    let spoiled = choices(1).iter().flatten().count();
-    assert!((200..400).contains(&spoiled), "{spoiled}");
-    assert!(!choices(1).contains(&Some(Fault::AnswerShort)));
+    let injected = choices(1).iter().flatten().count();
+    assert!((200..400).contains(&injected), "{injected}");
+    assert!(!choices(1).contains(&Some(Fault::ResponseShort)));
 }

@@ -4,7 +4,7 @@ use std::process::Stdio;
 
 use roadstead_tests::{Registry, Setup, process};
 
-use roadstead_tests::asked::{Asked, ask, ask_events, ask_json};
+use roadstead_tests::cli::{CliOutput, run_cli, run_cli_events, run_cli_json};
 
 #[test]
 fn help_names_the_exit_codes() {
@@ -16,20 +16,20 @@ fn help_names_the_exit_codes() {
         &["upload", "list", "--help"],
     ] {
         let output = process::command().args(arguments).output();
-        let asked = Asked::from(output.expect("it can be started")).ended(0);
+        let ran = CliOutput::from(output.expect("it can be started")).expect_exit(0);
         for words in [
             "Exit codes",
             "--address",
             "ROADSTEAD_ADMIN_ADDR",
             "--output",
         ] {
-            assert!(asked.out.contains(words), "{words}: {asked:?}");
+            assert!(ran.stdout.contains(words), "{words}: {ran:?}");
         }
     }
 }
 
 #[test]
-fn wrong_command_lines_ask_no_node() {
+fn invalid_command_lines_fail_without_contacting_a_node() {
     for arguments in [
         &["gc"][..],
         &["gc", "stop"],
@@ -40,14 +40,14 @@ fn wrong_command_lines_ask_no_node() {
         &["upload", "cancel"],
     ] {
         let output = process::command().args(arguments).output();
-        Asked::from(output.expect("it can be started")).ended(2);
+        CliOutput::from(output.expect("it can be started")).expect_exit(2);
     }
 }
 
 #[test]
-fn a_closed_pipe_is_no_panic() {
+fn closed_pipe_does_not_cause_a_panic() {
     let registry = Registry::start(Setup::default());
-    let address = registry.administration();
+    let address = registry.admin_address();
     for arguments in [
         &["gc", "status"][..],
         &["gc", "run", "--output", "json"],
@@ -60,14 +60,14 @@ fn a_closed_pipe_is_no_panic() {
         let mut child = command.spawn().expect("it can be started");
         drop(child.stdout.take());
         let output = child.wait_with_output().expect("it ends");
-        let asked = Asked::from(output);
-        assert!(asked.code.is_some(), "{asked:?}");
-        assert_eq!(asked.error, "", "{arguments:?}");
+        let ran = CliOutput::from(output);
+        assert!(ran.code.is_some(), "{ran:?}");
+        assert_eq!(ran.stderr, "", "{arguments:?}");
     }
 }
 
 #[test]
-fn a_read_only_registry_refuses_what_changes_it() {
+fn read_only_registry_rejects_mutating_commands() {
     let mut registry = Registry::start(Setup::default());
     let repository = registry.repository("kept/here");
     repository.push_image("latest", 1);
@@ -77,17 +77,17 @@ fn a_read_only_registry_refuses_what_changes_it() {
     registry.variable("REGISTRY_STORAGE_MAINTENANCE_READONLY", "{enabled: true}");
     registry.run();
     let words = &["read-only", "storage.maintenance.readonly"];
-    ask(&registry, &["repository", "delete", "kept/here", "--yes"]).failed(7, words);
-    let listed = ask_json(&registry, &["upload", "list"]);
+    run_cli(&registry, &["repository", "delete", "kept/here", "--yes"]).expect_failure(7, words);
+    let listed = run_cli_json(&registry, &["upload", "list"]);
     let id = listed["uploads"][0]["id"]
         .as_str()
         .expect("an id")
         .to_owned();
-    ask(&registry, &["upload", "cancel", &id]).failed(7, words);
-    ask(&registry, &["gc", "run"]).failed(7, words);
-    let events = ask_events(&registry, &["gc", "run", "--dry-run"]);
+    run_cli(&registry, &["upload", "cancel", &id]).expect_failure(7, words);
+    run_cli(&registry, &["gc", "run"]).expect_failure(7, words);
+    let events = run_cli_events(&registry, &["gc", "run", "--dry-run"]);
     assert_eq!(events.last().expect("an event")["is_finished"], true);
-    let status = ask_json(&registry, &["gc", "status"]);
+    let status = run_cli_json(&registry, &["gc", "status"]);
     assert_eq!(status["is_read_only"], true);
     repository.get_manifest("latest").expect(200);
 }

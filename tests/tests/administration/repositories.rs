@@ -6,12 +6,12 @@ use std::thread;
 use std::time::Duration;
 
 use roadstead_proto::rpc::admin::DeleteRepositoryRequest;
-use roadstead_tests::wait::{self, LONG, Over};
+use roadstead_tests::wait::{self, LONG, SetOnDrop};
 use roadstead_tests::{Registry, Repository, Setup};
 use serde_json::json;
 
-use super::asked::{client, wait as on_runtime};
-use roadstead_tests::asked::{ask, ask_events, ask_json};
+use super::grpc::{client, wait as on_runtime};
+use roadstead_tests::cli::{run_cli, run_cli_events, run_cli_json};
 
 /// Several times as long as it would take to finish an interrupted deletion.
 const READ_ONLY: Duration = Duration::from_secs(3);
@@ -35,38 +35,38 @@ fn fill(repository: &Repository, tags: usize) {
 #[test]
 fn repositories_are_listed_page_by_page() {
     let registry = Registry::start(Setup::default());
-    let empty = ask_json(&registry, &["repository", "list"]);
+    let empty = run_cli_json(&registry, &["repository", "list"]);
     assert_eq!(empty, json!({ "repositories": [], "has_more": false }));
     for name in ["c", "a/b", "a"] {
         registry.repository(name).push_image("latest", 1);
     }
-    let page = ask_json(&registry, &["repository", "list", "--limit", "2"]);
+    let page = run_cli_json(&registry, &["repository", "list", "--limit", "2"]);
     assert_eq!(page["has_more"], true);
     assert_eq!(page["repositories"][0]["name"], "a");
     assert_eq!(page["repositories"][0]["tags"], 1);
     assert_eq!(page["repositories"][0]["manifests"], 1);
-    let rest = ask_json(&registry, &["repository", "list", "--last", "a/b"]);
+    let rest = run_cli_json(&registry, &["repository", "list", "--last", "a/b"]);
     assert_eq!(rest["has_more"], false);
     assert_eq!(rest["repositories"][0]["name"], "c");
-    let asked = ask(&registry, &["repository", "list", "--limit", "1"]).ended(0);
-    assert!(asked.out.starts_with("NAME"), "{asked:?}");
-    assert!(asked.error.contains("--last a"), "{asked:?}");
+    let output = run_cli(&registry, &["repository", "list", "--limit", "1"]).expect_exit(0);
+    assert!(output.stdout.starts_with("NAME"), "{output:?}");
+    assert!(output.stderr.contains("--last a"), "{output:?}");
 }
 
 #[test]
-fn a_deletion_is_not_begun_without_a_word() {
+fn deletion_requires_confirmation() {
     let registry = Registry::start(Setup::default());
     let repository = registry.repository("dear/one");
     repository.push_image("latest", 1);
-    ask(&registry, &["repository", "delete", "dear/one"]).failed(2, &["--yes"]);
+    run_cli(&registry, &["repository", "delete", "dear/one"]).expect_failure(2, &["--yes"]);
     repository.get_manifest("latest").expect(200);
     let words = &["not found", "none", "repository list"];
-    ask(&registry, &["repository", "delete", "none", "--yes"]).failed(5, words);
-    ask(&registry, &["repository", "delete", "NONE", "--yes"]).ended(2);
+    run_cli(&registry, &["repository", "delete", "none", "--yes"]).expect_failure(5, words);
+    run_cli(&registry, &["repository", "delete", "NONE", "--yes"]).expect_exit(2);
 }
 
 #[test]
-fn a_deletion_that_a_crash_interrupts_is_finished_by_the_next_life() {
+fn deletion_interrupted_by_a_crash_resumes_after_restart() {
     let mut registry = Registry::start(Setup::default());
     fill(&registry.repository("going/away"), 1_600);
     registry.stop();
@@ -74,14 +74,18 @@ fn a_deletion_that_a_crash_interrupts_is_finished_by_the_next_life() {
     // that.
     registry.variable("ROADSTEAD_CRASH", "proposed:6");
     registry.run();
-    let asked = ask(&registry, &["repository", "delete", "going/away", "--yes"]);
-    assert_ne!(asked.code, Some(0), "{asked:?}");
-    assert_eq!(registry.ended().signal(), Some(9), "by the crash point");
+    let output = run_cli(&registry, &["repository", "delete", "going/away", "--yes"]);
+    assert_ne!(output.code, Some(0), "{output:?}");
+    assert_eq!(
+        registry.wait_for_exit().signal(),
+        Some(9),
+        "by the crash point"
+    );
     registry.variable("ROADSTEAD_CRASH", "");
     registry.variable("REGISTRY_STORAGE_MAINTENANCE_READONLY_ENABLED", "true");
     registry.run();
     let is_listed = || {
-        let page = ask_json(&registry, &["repository", "list"]);
+        let page = run_cli_json(&registry, &["repository", "list"]);
         page["repositories"][0]["is_deleting"] == true
     };
     let gone = wait::poll(READ_ONLY, || (!is_listed()).then_some(()));
@@ -91,7 +95,7 @@ fn a_deletion_that_a_crash_interrupts_is_finished_by_the_next_life() {
     registry.run();
     let repository = registry.repository("going/away");
     repository.get_manifest("tag-1599").expect(404);
-    registry.says(&["resuming interrupted deletion", "going/away"]);
+    registry.wait_for_log(&["resuming interrupted deletion", "going/away"]);
     // Pushes to the repository are rejected until the deletion finishes.
     wait::until("the name is free", LONG, || {
         let begun = repository.request("POST", "blobs/uploads/").send();
@@ -113,19 +117,19 @@ fn a_repository_of_many_tags_is_deleted_while_others_push() {
     let other = registry.repository("staying/here");
     let is_over = AtomicBool::new(false);
     thread::scope(|scope| {
-        let _over = Over(&is_over);
+        let _over = SetOnDrop(&is_over);
         let pushing = scope.spawn(|| {
             let mut pushed = 0;
             while !is_over.load(Ordering::Acquire) {
                 let tag = format!("tag-{pushed}");
                 let image = other.push_image(&tag, 1_000 + pushed);
-                let answer = other.get_manifest(&tag).expect(200);
-                assert_eq!(answer.body, image.manifest.bytes());
+                let response = other.get_manifest(&tag).expect(200);
+                assert_eq!(response.body, image.manifest.bytes());
                 pushed += 1;
             }
             pushed
         });
-        let events = ask_events(&registry, &["repository", "delete", "going/away", "--yes"]);
+        let events = run_cli_events(&registry, &["repository", "delete", "going/away", "--yes"]);
         assert_eq!(events[0]["tags"], 600, "{events:?}");
         let last = events.last().expect("an event");
         assert_eq!(last["is_finished"], true);
@@ -139,7 +143,7 @@ fn a_repository_of_many_tags_is_deleted_while_others_push() {
         is_over.store(true, Ordering::Release);
         assert!(pushing.join().expect("no push failed") > 0);
     });
-    let listed = ask_json(&registry, &["repository", "list"]);
+    let listed = run_cli_json(&registry, &["repository", "list"]);
     assert_eq!(
         listed["repositories"].as_array().unwrap().len(),
         1,
@@ -147,16 +151,17 @@ fn a_repository_of_many_tags_is_deleted_while_others_push() {
     );
     // The name can be reused.
     let image = repository.push_image("new", 5);
-    let answer = repository.get_manifest("new").expect(200);
-    assert_eq!(answer.body, image.manifest.bytes());
+    let response = repository.get_manifest("new").expect(200);
+    assert_eq!(response.body, image.manifest.bytes());
     let tags = repository.tags("").expect(200).json();
     assert_eq!(tags["tags"], json!(["new"]));
-    let asked = ask(&registry, &["repository", "delete", "going/away", "--yes"]).ended(0);
-    assert_eq!(asked.out, "deleted going/away\n");
+    let output =
+        run_cli(&registry, &["repository", "delete", "going/away", "--yes"]).expect_exit(0);
+    assert_eq!(output.stdout, "deleted going/away\n");
 }
 
 #[test]
-fn what_is_being_deleted_is_gone_for_pulls_and_closed_for_pushes() {
+fn repository_being_deleted_rejects_pulls_and_pushes() {
     let registry = Registry::start(Setup::default());
     let repository = registry.repository("closing/down");
     fill(&repository, 400);

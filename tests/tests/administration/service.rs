@@ -18,25 +18,25 @@ use tonic_reflection::pb::v1::server_reflection_client::ServerReflectionClient;
 use tonic_reflection::pb::v1::server_reflection_request::MessageRequest;
 use tonic_reflection::pb::v1::server_reflection_response::MessageResponse;
 
-use super::asked::{channel, client, wait};
-use roadstead_tests::asked::ask;
+use super::grpc::{channel, client, wait};
+use roadstead_tests::cli::run_cli;
 
 const SERVICE: &str = "roadstead.admin.v1.Administration";
 
 #[test]
-fn health_of_the_service_can_be_asked() {
+fn health_service_reports_serving() {
     let registry = Registry::start(Setup::default());
     wait(async {
         let mut health = HealthClient::new(channel(&registry).await);
         for service in ["", SERVICE] {
             let service = service.to_owned();
-            let answer = health.check(HealthCheckRequest { service }).await;
-            let status = answer.expect("an answer").into_inner().status();
+            let response = health.check(HealthCheckRequest { service }).await;
+            let status = response.expect("an answer").into_inner().status();
             assert_eq!(status, ServingStatus::Serving);
         }
         let service = "nothing".to_owned();
-        let answer = health.check(HealthCheckRequest { service }).await;
-        assert_eq!(answer.expect_err("unknown").code(), Code::NotFound);
+        let response = health.check(HealthCheckRequest { service }).await;
+        assert_eq!(response.expect_err("unknown").code(), Code::NotFound);
     });
 }
 
@@ -44,9 +44,9 @@ fn health_of_the_service_can_be_asked() {
 const CONNECTIONS: usize = 64;
 
 #[test]
-fn silent_connections_take_no_more_than_their_places() {
+fn idle_connections_are_limited_and_do_not_affect_pushes() {
     let registry = Registry::start(Setup::default());
-    let address = registry.administration();
+    let address = registry.admin_address();
     let connect = || TcpStream::connect(&address).expect("a connection");
     let silent: Vec<TcpStream> = (0..CONNECTIONS).map(|_| connect()).collect();
     // Excess connections are closed immediately and use no resources.
@@ -63,7 +63,7 @@ fn silent_connections_take_no_more_than_their_places() {
     // Their slots become available again.
     let deadline = Instant::now() + Duration::from_secs(20);
     loop {
-        let status = ask(&registry, &["gc", "status"]);
+        let status = run_cli(&registry, &["gc", "status"]);
         if status.code == Some(0) {
             break;
         }
@@ -76,7 +76,7 @@ fn is_closed(error: &std::io::Error) -> bool {
 }
 
 #[test]
-fn the_service_describes_itself() {
+fn reflection_describes_every_service() {
     let registry = Registry::start(Setup::default());
     wait(async {
         let mut reflection = ServerReflectionClient::new(channel(&registry).await);
@@ -103,11 +103,11 @@ fn the_service_describes_itself() {
                 host: String::new(),
                 message_request: Some(question),
             });
-        let asked = reflection.server_reflection_info(futures::stream::iter(requests));
-        let mut answers = asked.await.expect("an answer").into_inner();
+        let result = reflection.server_reflection_info(futures::stream::iter(requests));
+        let mut responses = result.await.expect("an answer").into_inner();
         let (mut found, mut described) = (Vec::new(), 0);
-        while let Some(answer) = answers.message().await.expect("an answer") {
-            match answer.message_response {
+        while let Some(response) = responses.message().await.expect("an answer") {
+            match response.message_response {
                 Some(MessageResponse::ListServicesResponse(list)) => {
                     found.extend(list.service.into_iter().map(|service| service.name));
                 }
@@ -127,12 +127,12 @@ fn the_service_describes_itself() {
 /// Tests `ADMINISTRATION_CALLS`, as advertised in the HTTP/2 `SETTINGS` frame (RFC 9113, section
 /// 6.5).
 #[test]
-fn clients_are_told_how_many_calls_one_connection_takes() {
+fn server_advertises_its_concurrent_stream_limit() {
     const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
     const SETTINGS: u8 = 4;
     const MAX_CONCURRENT_STREAMS: [u8; 2] = [0, 3];
     let registry = Registry::start(Setup::default());
-    let mut stream = TcpStream::connect(registry.administration()).expect("a connection");
+    let mut stream = TcpStream::connect(registry.admin_address()).expect("a connection");
     let nothing = [0, 0, 0, SETTINGS, 0, 0, 0, 0, 0];
     let begin = [PREFACE, &nothing].concat();
     stream.write_all(&begin).expect("it is taken");
@@ -147,7 +147,7 @@ fn clients_are_told_how_many_calls_one_connection_takes() {
 }
 
 #[test]
-fn errors_have_codes_and_say_what_to_do() {
+fn errors_have_status_codes_and_advice() {
     let registry = Registry::start(Setup::default());
     wait(async {
         let mut client = client(&registry).await;
@@ -178,7 +178,7 @@ fn errors_have_codes_and_say_what_to_do() {
 }
 
 #[test]
-fn a_client_that_listens_for_ever_does_not_keep_a_node_from_stopping() {
+fn open_streams_do_not_block_shutdown() {
     let mut registry = Registry::start(Setup::default());
     wait(async {
         let mut health = HealthClient::new(channel(&registry).await);

@@ -5,94 +5,94 @@ use std::time::{Duration, Instant};
 
 use roadstead_tests::{Registry, Setup, process};
 
-use roadstead_tests::asked::{Asked, ask, ask_json};
+use roadstead_tests::cli::{CliOutput, run_cli, run_cli_json};
 
 const DEFAULT: (&str, u16) = ("127.0.0.1", 5055);
 
 #[test]
-fn node_serves_where_the_default_port_is_taken() {
+fn node_serves_if_the_default_admin_port_is_in_use() {
     // If the bind fails, another process has the port, which works just as well.
     let _taken = TcpListener::bind(DEFAULT);
-    let mut registry = Registry::start(Setup::default().default_administration());
-    registry.says(&["127.0.0.1:5055", "another `cluster.admin.addr`", "gc"]);
-    registry.serves();
+    let mut registry = Registry::start(Setup::default().default_admin_address());
+    registry.wait_for_log(&["127.0.0.1:5055", "another `cluster.admin.addr`", "gc"]);
+    registry.assert_serving();
     assert!(registry.stop().success());
 }
 
 #[test]
-fn node_does_not_start_where_the_written_port_is_taken() {
+fn node_fails_to_start_if_the_configured_admin_port_is_in_use() {
     let taken = TcpListener::bind(("127.0.0.1", 0)).unwrap();
     let address = taken.local_addr().unwrap().to_string();
     let setup = Setup::default().variable("REGISTRY_CLUSTER_ADMIN_ADDR", &address);
-    let ended = Registry::prepare(setup).run_to_end();
+    let ended = Registry::prepare(setup).run_until_exit();
     assert_eq!(ended.status.code(), Some(4));
-    ended.failed_saying(&[&address, "process that uses the port", "cluster.admin.addr"]);
+    ended.expect_failure(&[&address, "process that uses the port", "cluster.admin.addr"]);
 }
 
 #[test]
-fn node_is_not_administered_from_elsewhere() {
+fn non_loopback_admin_address_is_rejected() {
     let setup = Setup::default().variable("REGISTRY_CLUSTER_ADMIN_ADDR", "0.0.0.0:0");
-    let ended = Registry::prepare(setup).run_to_end();
+    let ended = Registry::prepare(setup).run_until_exit();
     assert_eq!(ended.status.code(), Some(3));
-    ended.failed_saying(&["CLUSTER_ADMIN_ADDR", "unauthenticated"]);
+    ended.expect_failure(&["CLUSTER_ADMIN_ADDR", "unauthenticated"]);
 }
 
 #[test]
-fn address_is_taken_from_the_environment_and_from_the_command_line_first() {
+fn address_flag_overrides_the_environment() {
     let registry = Registry::start(Setup::default());
-    let run = |variable: &str, arguments: &[&str]| -> Asked {
+    let run = |variable: &str, arguments: &[&str]| -> CliOutput {
         let mut command = process::command();
         command.args(["gc", "status"]).args(arguments);
         let output = command.env("ROADSTEAD_ADMIN_ADDR", variable).output();
         output.expect("the binary can be started").into()
     };
-    let address = registry.administration();
-    run(&address, &[]).ended(0);
-    run("127.0.0.1:1", &["--address", &address]).ended(0);
-    run("nonsense", &[]).failed(2, &["a host and port"]);
-    ask_json(&registry, &["gc", "status"]);
+    let address = registry.admin_address();
+    run(&address, &[]).expect_exit(0);
+    run("127.0.0.1:1", &["--address", &address]).expect_exit(0);
+    run("nonsense", &[]).expect_failure(2, &["a host and port"]);
+    run_cli_json(&registry, &["gc", "status"]);
 }
 
 /// Runs `gc status` against an address.
-fn run(address: &str) -> Asked {
+fn run(address: &str) -> CliOutput {
     let mut command = process::command();
     command.args(["gc", "status", "--address", address]);
     command.output().expect("the binary can be started").into()
 }
 
 #[test]
-fn what_is_no_node_is_told_from_one() {
+fn wrong_addresses_get_specific_errors() {
     let registry = Registry::start(Setup::default());
-    let nobody = format!("127.0.0.1:{}", process::free_port());
-    run(&nobody).failed(6, &["cannot connect", &nobody, "--address"]);
-    run("nowhere.invalid:5055").failed(6, &["cannot connect"]);
-    run(&registry.address()).failed(6, &["cluster.admin.addr"]);
-    run("http://localhost:5055").failed(2, &["a host and port"]);
-    ask(&registry, &["gc", "status"]).ended(0);
+    let target = format!("127.0.0.1:{}", process::free_port());
+    run(&target).expect_failure(6, &["cannot connect", &target, "--address"]);
+    run("nowhere.invalid:5055").expect_failure(6, &["cannot connect"]);
+    run(&registry.address()).expect_failure(6, &["cluster.admin.addr"]);
+    run("http://localhost:5055").expect_failure(2, &["a host and port"]);
+    run_cli(&registry, &["gc", "status"]).expect_exit(0);
 }
 
 #[track_caller]
-fn is_given_up(nobody: &TcpListener, least: u64, most: u64) {
-    let address = nobody.local_addr().expect("its address").to_string();
+fn assert_times_out(target: &TcpListener, least: u64, most: u64) {
+    let address = target.local_addr().expect("its address").to_string();
     let began = Instant::now();
-    run(&address).failed(6, &[&address]);
+    run(&address).expect_failure(6, &[&address]);
     let taken = began.elapsed();
     let expected = Duration::from_secs(least)..Duration::from_secs(most);
     assert!(expected.contains(&taken), "{taken:?}");
 }
 
-/// Tests `SIGN_OF_LIFE`: the kernel accepts the connection, but a hung process never responds.
+/// Tests `KEEPALIVE`: the kernel accepts the connection, but a hung process never responds.
 #[test]
-fn node_that_stands_still_is_given_up() {
+fn cli_times_out_on_a_hung_node() {
     let silent = TcpListener::bind(("127.0.0.1", 0)).unwrap();
-    is_given_up(&silent, 19, 30);
+    assert_times_out(&silent, 19, 30);
 }
 
 /// Tests `CONNECT_TIME`.
 #[test]
-fn node_that_takes_no_connection_is_given_up() {
+fn cli_times_out_if_the_connection_is_not_accepted() {
     let full = TcpListener::bind(("127.0.0.1", 0)).unwrap();
     rustix::net::listen(&full, 0).unwrap();
     let _only = TcpStream::connect(full.local_addr().unwrap()).unwrap();
-    is_given_up(&full, 4, 10);
+    assert_times_out(&full, 4, 10);
 }

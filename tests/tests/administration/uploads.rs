@@ -7,7 +7,7 @@ use roadstead_tests::wait::poll;
 use roadstead_tests::{Registry, Setup, Upload, fixture};
 use serde_json::json;
 
-use roadstead_tests::asked::{ask, ask_json};
+use roadstead_tests::cli::{run_cli, run_cli_json};
 
 fn id_of(upload: &Upload) -> String {
     let path = upload.path();
@@ -22,7 +22,7 @@ fn uploads_are_listed_and_cancelled_while_they_are_open() {
     let mut upload = repository.start_upload();
     upload.patch(&fixture::random(1, 70_000)).expect(202);
     let kept = repository.start_upload();
-    let listed = ask_json(&registry, &["upload", "list"]);
+    let listed = run_cli_json(&registry, &["upload", "list"]);
     let uploads = listed["uploads"].as_array().expect("a list");
     assert_eq!(uploads.len(), 2, "{listed}");
     let row = uploads
@@ -31,17 +31,21 @@ fn uploads_are_listed_and_cancelled_while_they_are_open() {
     let row = row.expect("the upload");
     assert_eq!(row["repository"], "up/here");
     assert_eq!(row["offset"], 70_000);
-    let table = ask(&registry, &["upload", "list"]).ended(0).out;
+    let table = run_cli(&registry, &["upload", "list"])
+        .expect_exit(0)
+        .stdout;
     assert!(table.contains("68.36 KiB"), "{table}");
 
-    let cancelled = ask_json(&registry, &["upload", "cancel", &id_of(&upload)]);
+    let cancelled = run_cli_json(&registry, &["upload", "cancel", &id_of(&upload)]);
     assert_eq!(cancelled["is_cancelled"], true);
-    upload.patch(b"more").refused(404, "BLOB_UPLOAD_UNKNOWN");
-    registry.holds_objects(0);
+    upload
+        .patch(b"more")
+        .expect_error(404, "BLOB_UPLOAD_UNKNOWN");
+    registry.wait_for_objects(0);
     let words = &["not found", "upload list"];
-    ask(&registry, &["upload", "cancel", &id_of(&upload)]).failed(5, words);
-    ask(&registry, &["upload", "cancel", "nonsense"]).failed(5, words);
-    let listed = ask_json(&registry, &["upload", "list"]);
+    run_cli(&registry, &["upload", "cancel", &id_of(&upload)]).expect_failure(5, words);
+    run_cli(&registry, &["upload", "cancel", "nonsense"]).expect_failure(5, words);
+    let listed = run_cli_json(&registry, &["upload", "list"]);
     assert_eq!(listed["uploads"][0]["id"], id_of(&kept).as_str());
     assert_eq!(listed["has_more"], false);
 }
@@ -54,14 +58,16 @@ fn an_upload_without_a_session_is_cancelled_too() {
     upload.patch(b"some bytes").expect(202);
     registry.kill();
     registry.run();
-    ask(&registry, &["upload", "cancel", &id_of(&upload)]).ended(0);
-    upload.patch(b"more").refused(404, "BLOB_UPLOAD_UNKNOWN");
-    let listed = ask_json(&registry, &["upload", "list"]);
+    run_cli(&registry, &["upload", "cancel", &id_of(&upload)]).expect_exit(0);
+    upload
+        .patch(b"more")
+        .expect_error(404, "BLOB_UPLOAD_UNKNOWN");
+    let listed = run_cli_json(&registry, &["upload", "list"]);
     assert_eq!(listed, json!({ "uploads": [], "has_more": false }));
 }
 
 #[test]
-fn an_upload_whose_client_stands_still_is_cancelled_too() {
+fn upload_with_a_stalled_client_can_be_canceled() {
     let registry = Registry::start(Setup::default());
     let repository = registry.repository("up/slow");
     let upload = repository.start_upload();
@@ -74,18 +80,18 @@ fn an_upload_whose_client_stands_still_is_cancelled_too() {
     );
     assert!(connection.send(head));
     let begun = Instant::now();
-    ask(&registry, &["upload", "cancel", &id_of(&upload)]).ended(0);
+    run_cli(&registry, &["upload", "cancel", &id_of(&upload)]).expect_exit(0);
     assert!(
         begun.elapsed() < Duration::from_secs(20),
         "{:?}",
         begun.elapsed()
     );
-    let listed = ask_json(&registry, &["upload", "list"]);
+    let listed = run_cli_json(&registry, &["upload", "list"]);
     assert_eq!(listed, json!({ "uploads": [], "has_more": false }));
     // The rest of the body arrives after the cancellation.
     connection.send(vec![b'x'; 990]);
-    let answer = connection.answer();
-    assert_eq!(answer.status, 404);
+    let response = connection.response();
+    assert_eq!(response.status, 404);
 }
 
 /// With `uploadpurging.dryrun`, each purge logs the uploads that it would delete, and deletes
@@ -96,7 +102,7 @@ fn uploads_that_would_expire_are_listed_once_and_not_during_a_pause() {
     let purging = format!("maintenance:\n  uploadpurging: {PURGING}");
     let mut registry = Registry::start(Setup::default().with("storage", &purging));
     let mut upload = registry.repository("up/dry").start_upload();
-    ask(&registry, &["gc", "pause"]).ended(0);
+    run_cli(&registry, &["gc", "pause"]).expect_exit(0);
     registry.restart();
     let listed = |registry: &Registry| {
         let logs = registry.stderr() + &registry.stdout();
@@ -109,8 +115,8 @@ fn uploads_that_would_expire_are_listed_once_and_not_during_a_pause() {
         (listed(&registry) > 0).then_some(())
     });
     assert!(early.is_none(), "{}", registry.logs());
-    ask(&registry, &["gc", "resume"]).ended(0);
-    registry.says(&["would purge abandoned upload", &id_of(&upload)]);
+    run_cli(&registry, &["gc", "resume"]).expect_exit(0);
+    registry.wait_for_log(&["would purge abandoned upload", &id_of(&upload)]);
     let again = poll(Duration::from_secs(3), || {
         (listed(&registry) > 1).then_some(())
     });

@@ -4,13 +4,13 @@
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 
-use roadstead_tests::asked::{ask, ask_events};
+use roadstead_tests::cli::{run_cli, run_cli_events};
 use roadstead_tests::{Registry, Setup, fixture};
 use serde_json::Value;
 
 /// Returns the path of the object with this content.
 #[track_caller]
-fn place(registry: &Registry, content: &[u8]) -> String {
+fn object_path(registry: &Registry, content: &[u8]) -> String {
     let digest = fixture::digest(content);
     let mut found = registry.digests().into_iter();
     let found = found.find(|(_, of)| *of == digest);
@@ -19,17 +19,17 @@ fn place(registry: &Registry, content: &[u8]) -> String {
 
 /// Pushing a lost blob repairs it, even if the loss has not been detected yet.
 #[test]
-fn a_push_over_what_is_lost_keeps_its_bytes() {
+fn push_repairs_a_missing_or_truncated_object() {
     let registry = Registry::start(Setup::default());
     let repository = registry.repository("dear/blobs");
     let content = fixture::random(5, 5_000);
     let digest = fixture::digest(&content);
     repository.push_blob(&content);
-    fs::remove_file(place(&registry, &content)).expect("an object can be removed");
+    fs::remove_file(object_path(&registry, &content)).expect("an object can be removed");
     repository.push_blob(&content);
     assert!(repository.get_blob(&digest).expect(200).body == content);
 
-    fs::write(place(&registry, &content), b"short").expect("an object can be written");
+    fs::write(object_path(&registry, &content), b"short").expect("an object can be written");
     let target = format!("blobs/uploads/?digest={digest}");
     let push = repository.request("POST", &target).body(content.clone());
     push.send().expect(201);
@@ -38,24 +38,24 @@ fn a_push_over_what_is_lost_keeps_its_bytes() {
 
 /// This happens when another user has restored the files.
 #[test]
-fn a_push_over_what_may_not_be_read_keeps_its_bytes() {
+fn push_repairs_an_unreadable_object() {
     let registry = Registry::start_unprivileged(Setup::default());
     let repository = registry.repository("dear/blobs");
     let content = fixture::random(6, 5_000);
     let digest = repository.push_blob(&content);
-    let nobody = fs::Permissions::from_mode(0o000);
-    fs::set_permissions(place(&registry, &content), nobody).expect("root may change it");
-    repository.get_blob(&digest).refused_somehow(503);
+    let no_access = fs::Permissions::from_mode(0o000);
+    fs::set_permissions(object_path(&registry, &content), no_access).expect("root may change it");
+    repository.get_blob(&digest).expect_any_error(503);
     repository.push_blob(&content);
     assert!(repository.get_blob(&digest).expect(200).body == content);
 }
 
 #[test]
-fn damage_is_named_and_the_next_push_heals_it() {
+fn damage_is_reported_and_the_next_push_repairs_it() {
     let registry = Registry::start(Setup::default());
     let repository = registry.repository("dear/image");
     let image = repository.push_image("latest", 1);
-    let clean = ask_events(&registry, &["verify", "--hash"]);
+    let clean = run_cli_events(&registry, &["verify", "--hash"]);
     let report = &clean.last().expect("a report")["report"];
     assert_eq!(report["is_clean"], true, "{report}");
 
@@ -66,18 +66,21 @@ fn damage_is_named_and_the_next_push_heals_it() {
         other.request("POST", &mount).send().expect(201);
     }
     let changed = repository.push_content(2).layers.remove(0);
-    let (lost_at, changed_at) = (place(&registry, lost), place(&registry, &changed));
+    let (lost_at, changed_at) = (
+        object_path(&registry, lost),
+        object_path(&registry, &changed),
+    );
     fs::remove_file(lost_at).expect("an object can be removed");
     fs::write(changed_at, vec![0; changed.len()]).expect("an object can be written");
 
-    let found = ask(&registry, &["verify"]).ended(8);
+    let found = run_cli(&registry, &["verify"]).expect_exit(8);
     let words = format!("missing: {} in dear/image", fixture::digest(lost));
-    assert!(found.out.contains(&words), "{found:?}");
+    assert!(found.stdout.contains(&words), "{found:?}");
     // Only `VERIFY_REPOSITORIES_NAMED` of the six repositories are listed.
-    assert_eq!(found.out.matches("other/holder").count(), 4, "{found:?}");
-    let found = ask(&registry, &["verify", "--hash", "--output", "json"]).ended(8);
+    assert_eq!(found.stdout.matches("other/holder").count(), 4, "{found:?}");
+    let found = run_cli(&registry, &["verify", "--hash", "--output", "json"]).expect_exit(8);
     let events: Vec<Value> = found
-        .out
+        .stdout
         .lines()
         .map(|line| serde_json::from_str(line).expect("one document on a line"))
         .collect();
@@ -96,7 +99,7 @@ fn damage_is_named_and_the_next_push_heals_it() {
         repository.push_blob(content);
         assert!(repository.get_blob(&digest).expect(200).body == *content);
     }
-    ask(&registry, &["verify", "--hash"]).ended(0);
+    run_cli(&registry, &["verify", "--hash"]).expect_exit(0);
 }
 
 #[test]
@@ -104,7 +107,7 @@ fn incomplete_images_are_listed_by_tag_and_fail_only_on_request() {
     let registry = Registry::start(Setup::default().with("validation", "disabled: true"));
     let (app, other) = (registry.repository("app"), registry.repository("other"));
     let whole = app.push_image("whole", 1).manifest;
-    ask(&registry, &["verify", "--require-complete"]).ended(0);
+    run_cli(&registry, &["verify", "--require-complete"]).expect_exit(0);
     // Its blobs exist, but not in this repository.
     let hollow = other.push_image("whole", 2).manifest;
     app.put_manifest("hollow", &hollow).expect(201);
@@ -114,15 +117,15 @@ fn incomplete_images_are_listed_by_tag_and_fail_only_on_request() {
         app.put_manifest(tag, &index).expect(201);
     }
 
-    let events = ask_events(&registry, &["verify"]);
+    let events = run_cli_events(&registry, &["verify"]);
     let found = events.iter().filter(|it| it["finding"] == "incomplete");
     let tags: Vec<_> = found.map(|it| it["tag"].as_str().unwrap()).collect();
     assert_eq!(tags, ["hollow", "nested", "sparse"]);
     assert_eq!(events.last().unwrap()["report"]["incomplete"], 3);
-    let strict = ask(&registry, &["verify", "--require-complete"]).ended(8);
+    let strict = run_cli(&registry, &["verify", "--require-complete"]).expect_exit(8);
     let line = format!(
         "incomplete: app:sparse (manifest {} is absent)",
         absent.digest()
     );
-    assert!(strict.out.contains(&line), "{strict:?}");
+    assert!(strict.stdout.contains(&line), "{strict:?}");
 }

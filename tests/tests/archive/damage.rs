@@ -4,9 +4,9 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use roadstead_tests::archive::{assert_pulls, restore};
-use roadstead_tests::asked::ask;
+use roadstead_tests::cli::run_cli;
 use roadstead_tests::wait::{LONG, until};
-use roadstead_tests::{Registry, Setup, folder};
+use roadstead_tests::{Registry, Setup, directory};
 
 use super::fixture::{bases, offered_time, segments, synchronous, wipe};
 
@@ -29,20 +29,20 @@ fn corrupt_or_missing_segments_are_never_skipped() {
     let later = segments(&registry).split_off(intact);
 
     corrupt(&later[0]);
-    let store = folder::snapshot(&registry.data());
+    let store = directory::snapshot(&registry.data());
     let time = offered_time(restore(&registry, &[]), "checksum mismatch");
     assert_eq!(
         offered_time(restore(&registry, &["--at", "0s"]), "checksum mismatch"),
         time
     );
-    assert_eq!(folder::snapshot(&registry.data()), store);
+    assert_eq!(directory::snapshot(&registry.data()), store);
     // First a hole, and finally a missing tail.
     for segment in later {
         fs::remove_file(segment).unwrap();
         assert_eq!(offered_time(restore(&registry, &[]), "are missing"), time);
     }
 
-    restore(&registry, &["--at", &time]).ended(0);
+    restore(&registry, &["--at", &time]).expect_exit(0);
     registry.run();
     assert_pulls(&app, "before", &image);
     app.get_manifest("after").expect(404);
@@ -61,9 +61,14 @@ fn corrupt_base_is_replaced_by_an_older_one_and_its_segments() {
     let bases = bases(&registry);
     let first = fs::read(&bases[0]).unwrap();
     bases.iter().for_each(|base| corrupt(base));
-    restore(&registry, &[]).failed(1, &["no restorable point", "is corrupt"]);
+    restore(&registry, &[]).expect_failure(1, &["no restorable point", "is corrupt"]);
     fs::write(&bases[0], first).unwrap();
-    assert!(restore(&registry, &[]).ended(0).out.contains("is corrupt"));
+    assert!(
+        restore(&registry, &[])
+            .expect_exit(0)
+            .stdout
+            .contains("is corrupt")
+    );
     registry.run();
     assert_pulls(&app, "v1", &image);
 }
@@ -78,7 +83,7 @@ fn running_node_repairs_a_gap() {
         (bases(&registry).len() > 1).then_some(())
     });
     wipe(&mut registry);
-    restore(&registry, &["--take-over"]).ended(0);
+    restore(&registry, &["--take-over"]).expect_exit(0);
     registry.run();
     assert_pulls(&registry.repository("app"), "v1", &image);
 }
@@ -89,16 +94,16 @@ fn outdated_archive_is_not_taken_for_the_latest_state() {
     let image = registry.repository("app").push_image("v1", 1);
     registry.stop();
     let heartbeats = registry.data().join("roadstead/v1/heartbeats");
-    let archived = folder::files(&heartbeats);
+    let archived = directory::files(&heartbeats);
     registry.variable("REGISTRY_ARCHIVE_ENABLED", "false");
     registry.run();
     until("the node writes a heartbeat", LONG, || {
-        let mut files = folder::files(&heartbeats).into_iter();
+        let mut files = directory::files(&heartbeats).into_iter();
         files.find(|file| !archived.contains(file))
     });
     wipe(&mut registry);
     let time = offered_time(restore(&registry, &[]), "without archiving");
-    restore(&registry, &["--at", &time, "--take-over"]).ended(0);
+    restore(&registry, &["--at", &time, "--take-over"]).expect_exit(0);
     registry.run();
     assert_pulls(&registry.repository("app"), "v1", &image);
 }
@@ -123,7 +128,7 @@ fn survives_damage(setup: impl Fn() -> Setup, repair: impl Fn(&mut Registry)) {
             base.with_file_name(name + ".head").exists().then_some(())
         });
         wipe(&mut registry);
-        restore(&registry, &["--take-over"]).ended(0);
+        restore(&registry, &["--take-over"]).expect_exit(0);
         registry.run();
         for (tag, image) in &images {
             assert_pulls(&app, tag, image);
@@ -145,10 +150,10 @@ fn synchronous_node_repairs_its_archive_before_it_stops() {
 #[test]
 fn verify_reports_a_damaged_archive_and_has_it_repaired() {
     survives_damage(synchronous, |registry| {
-        let found = ask(registry, &["verify"]).ended(8);
-        assert!(found.out.contains("archive: "), "{found:?}");
+        let found = run_cli(registry, &["verify"]).expect_exit(8);
+        assert!(found.stdout.contains("archive: "), "{found:?}");
         until("the archive is intact", LONG, || {
-            (ask(registry, &["verify"]).code == Some(0)).then_some(())
+            (run_cli(registry, &["verify"]).code == Some(0)).then_some(())
         });
     });
 }

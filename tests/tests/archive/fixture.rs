@@ -3,8 +3,8 @@
 use std::fs;
 use std::path::PathBuf;
 
-use roadstead_tests::asked::Asked;
-use roadstead_tests::{Registry, Setup, folder};
+use roadstead_tests::cli::CliOutput;
+use roadstead_tests::{Registry, Setup, directory};
 
 /// Every push gets segments of its own.
 pub(super) fn synchronous() -> Setup {
@@ -16,7 +16,7 @@ pub(super) fn directory(registry: &Registry) -> PathBuf {
 }
 
 fn objects(registry: &Registry, pattern: &str) -> Vec<PathBuf> {
-    let mut files = folder::files(&directory(registry));
+    let mut files = directory::files(&directory(registry));
     files.retain(|file| {
         let path = file.to_string_lossy();
         path.contains(pattern) && !path.ends_with(".partial")
@@ -43,9 +43,9 @@ pub(super) fn wipe(registry: &mut Registry) {
 
 /// The time that a refusal offers for `--at`.
 #[track_caller]
-pub(super) fn offered_time(refused: Asked, reason: &str) -> String {
-    let time = refused.error.rsplit("--at ").next().expect("a message");
+pub(super) fn offered_time(refused: CliOutput, reason: &str) -> String {
+    let time = refused.stderr.rsplit("--at ").next().expect("a message");
     let time = time.trim_end().trim_end_matches('`').to_owned();
-    refused.failed(1, &[reason, "last restorable point"]);
+    refused.expect_failure(1, &[reason, "last restorable point"]);
     time
 }

@@ -4,7 +4,7 @@ use std::fs;
 use std::time::{Duration, Instant};
 
 use roadstead_tests::archive::{Workload, churn, restore};
-use roadstead_tests::asked::ask;
+use roadstead_tests::cli::run_cli;
 use roadstead_tests::wait::{self, LONG, until};
 use roadstead_tests::{Group, Registry, Setup};
 
@@ -19,24 +19,26 @@ fn lose_cluster_after(disturb: impl FnOnce(&mut Group, &Workload)) {
         churn(node);
         node.spawn();
     }
-    group.are_ready();
+    group.wait_until_ready();
     let workload = Workload::default();
     let killed = workload.during(&[0, 1, 2].map(|node| group.client(node)), || {
         workload.advance(10);
         disturb(&mut group, &workload);
-        wait::last(LAG_MAX, || false);
+        wait::sleep_unless(LAG_MAX, || false);
         let killed = Instant::now();
         group.nodes.iter_mut().for_each(Registry::kill);
         killed
     });
     for node in &group.nodes {
-        fs::remove_dir_all(node.folder().join("metadata")).expect("it exists");
+        fs::remove_dir_all(node.directory().join("metadata")).expect("it exists");
     }
     // Exit code 0 means that no blob is missing.
-    restore(&group.nodes[0], &[]).ended(0);
+    restore(&group.nodes[0], &[]).expect_exit(0);
     group.nodes.iter_mut().for_each(Registry::run);
     workload.check(&group.client(2), killed - LAG_MAX);
-    group.have_one_state(LONG).expect("state hashes are equal");
+    group
+        .check_convergence(LONG)
+        .expect("state hashes are equal");
 }
 
 #[test]
@@ -56,7 +58,7 @@ fn leader_changes_leave_no_gap() {
             group.nodes[victim].variable("ROADSTEAD_CRASH", point);
             group.nodes[victim].spawn();
             until("the node leads and crashes", LONG, || {
-                ask(&group.nodes[other], &["cluster", "transfer", &id]);
+                run_cli(&group.nodes[other], &["cluster", "transfer", &id]);
                 wait::poll(Duration::from_secs(2), || group.nodes[victim].try_wait())
             });
             group.nodes[victim].kill();
@@ -80,10 +82,10 @@ fn synchronous_node_loses_nothing() {
     let workload = Workload::default();
     workload.during(&[(); 3].map(|()| registry.client()), || {
         workload.advance(10);
-        wait::last(LAG_MAX, || false);
+        wait::sleep_unless(LAG_MAX, || false);
         wipe(&mut registry);
     });
-    restore(&registry, &["--take-over"]).ended(0);
+    restore(&registry, &["--take-over"]).expect_exit(0);
     registry.run();
     workload.check(&registry.client(), Instant::now());
 }

@@ -4,10 +4,10 @@ use std::fs;
 
 use roadstead_storage::path::MARKER_KEY;
 use roadstead_tests::archive::{assert_pulls, restore, wait_until_archived};
-use roadstead_tests::asked::{Asked, ask};
+use roadstead_tests::cli::{CliOutput, run_cli};
 use roadstead_tests::client::Image;
 use roadstead_tests::wait::{LONG, until};
-use roadstead_tests::{Group, Registry, Setup, fixture, folder, process};
+use roadstead_tests::{Group, Registry, Setup, directory, fixture, process};
 
 use super::fixture::{directory, wipe};
 
@@ -21,10 +21,13 @@ const REFUSAL: [&str; 4] = [
 /// A stopped node whose data directory has the tag `old`, but not the returned image `newer`.
 fn rolled_back(setup: Setup) -> (Registry, Image) {
     let mut registry = Registry::start(setup);
-    let (app, copy) = (registry.repository("app"), registry.folder().join("copy"));
+    let (app, copy) = (
+        registry.repository("app"),
+        registry.directory().join("copy"),
+    );
     app.push_image("old", 1);
     registry.stop();
-    folder::copy(&registry.metadata(), &copy);
+    directory::copy(&registry.metadata(), &copy);
     registry.run();
     let image = app.push_image("newer", 2);
     registry.stop();
@@ -34,9 +37,9 @@ fn rolled_back(setup: Setup) -> (Registry, Image) {
 }
 
 /// Runs a `cluster` command that takes the node's configuration.
-fn offline(registry: &Registry, arguments: &[&str]) -> Asked {
+fn offline(registry: &Registry, arguments: &[&str]) -> CliOutput {
     let mut command = process::command();
-    command.current_dir(registry.folder()).arg("cluster");
+    command.current_dir(registry.directory()).arg("cluster");
     command
         .args(arguments)
         .arg("--config")
@@ -47,17 +50,17 @@ fn offline(registry: &Registry, arguments: &[&str]) -> Asked {
 #[test]
 fn old_data_directory_is_refused_and_the_newer_state_recovered() {
     let (mut registry, image) = rolled_back(Setup::default());
-    let store = folder::snapshot(&registry.data().join("roadstead/v1"));
+    let store = directory::snapshot(&registry.data().join("roadstead/v1"));
     // Each attempt appends to the log, until it is longer than the archive.
     for _ in 0..15 {
-        registry.run_to_end().failed_saying(&REFUSAL);
+        registry.run_until_exit().expect_failure(&REFUSAL);
     }
     assert_eq!(
-        folder::snapshot(&registry.data().join("roadstead/v1")),
+        directory::snapshot(&registry.data().join("roadstead/v1")),
         store
     );
     wipe(&mut registry);
-    restore(&registry, &[]).ended(0);
+    restore(&registry, &[]).expect_exit(0);
     registry.run();
     assert_pulls(&registry.repository("app"), "newer", &image);
 }
@@ -65,10 +68,10 @@ fn old_data_directory_is_refused_and_the_newer_state_recovered() {
 #[test]
 fn old_data_directory_can_be_kept_on_purpose() {
     let (mut registry, _) = rolled_back(Setup::default());
-    registry.run_to_end().failed_saying(&REFUSAL);
-    offline(&registry, &["backup", "old.backup"]).ended(0);
+    registry.run_until_exit().expect_failure(&REFUSAL);
+    offline(&registry, &["backup", "old.backup"]).expect_exit(0);
     wipe(&mut registry);
-    offline(&registry, &["restore", "old.backup", "--take-over"]).ended(0);
+    offline(&registry, &["restore", "old.backup", "--take-over"]).expect_exit(0);
     registry.run();
     registry.repository("app").get_manifest("old").expect(200);
     registry.repository("app").get_manifest("newer").expect(404);
@@ -78,19 +81,19 @@ fn old_data_directory_can_be_kept_on_purpose() {
 fn unreadable_archive_postpones_the_comparison_and_deletes() {
     let (mut registry, _) = rolled_back(Setup::default());
     let index = directory(&registry).join("index");
-    let aside = registry.folder().join("aside");
+    let aside = registry.directory().join("aside");
     fs::rename(&index, &aside).unwrap();
     std::os::unix::fs::symlink(&index, &index).unwrap();
     registry.run();
-    registry.says(&["cannot compare the metadata with its archive"]);
+    registry.wait_for_log(&["cannot compare the metadata with its archive"]);
     registry.repository("app").get_manifest("old").expect(200);
-    assert_ne!(ask(&registry, &["gc", "run", "--sweep"]).code, Some(0));
+    assert_ne!(run_cli(&registry, &["gc", "run", "--sweep"]).code, Some(0));
     assert_eq!(registry.objects().finished, 4);
     // Replaces the link in one step, so that the archive never appears empty.
-    let link = registry.folder().join("link");
+    let link = registry.directory().join("link");
     std::os::unix::fs::symlink(&aside, &link).unwrap();
     fs::rename(link, index).unwrap();
-    assert_eq!(registry.ended().code(), Some(1));
+    assert_eq!(registry.wait_for_exit().code(), Some(1));
     assert!(
         registry.stderr().contains(REFUSAL[0]),
         "{}",
@@ -104,16 +107,23 @@ fn rolled_back_cluster_is_refused() {
     group.client(0).repository("app").push_image("old", 1);
     for node in &mut group.nodes {
         node.kill();
-        folder::copy(&node.folder().join("metadata"), &node.folder().join("copy"));
+        directory::copy(
+            &node.directory().join("metadata"),
+            &node.directory().join("copy"),
+        );
     }
     group.nodes.iter_mut().for_each(Registry::spawn);
-    group.are_ready();
+    group.wait_until_ready();
     group.client(0).repository("app").push_image("newer", 2);
     wait_until_archived(&group.nodes[group.leader()]);
     group.nodes.iter_mut().for_each(Registry::kill);
     for node in &mut group.nodes {
-        fs::remove_dir_all(node.folder().join("metadata")).unwrap();
-        fs::rename(node.folder().join("copy"), node.folder().join("metadata")).unwrap();
+        fs::remove_dir_all(node.directory().join("metadata")).unwrap();
+        fs::rename(
+            node.directory().join("copy"),
+            node.directory().join("metadata"),
+        )
+        .unwrap();
         node.spawn();
     }
     // The last node may be left without a quorum.
@@ -130,31 +140,31 @@ fn superseded_node_serves_nothing_but_a_missing_marker_allows_pulls() {
     let mut group = Group::prepare(1);
     group.nodes[0].variable("REGISTRY_STORAGE_DELETE_ENABLED", "true");
     group.nodes[0].run();
-    let successor = group.add_untold();
+    let successor = group.add_without_join();
     let (old, client) = (&group.nodes[0], group.client(0));
     let app = client.repository("app");
     let image = app.push_image("v1", 1);
     wait_until_archived(old);
 
-    let mut files = folder::files(&group.blobs()).into_iter();
+    let mut files = directory::files(&group.blobs()).into_iter();
     let marker = files.find(|file| file.ends_with(MARKER_KEY)).unwrap();
     let content = fs::read(&marker).unwrap();
     fs::write(&marker, "garbage").unwrap();
-    old.says(&["cannot read the store marker"]);
+    old.wait_for_log(&["cannot read the store marker"]);
     assert_pulls(&app, "v1", &image);
     fs::remove_file(&marker).unwrap();
-    old.says(&["is missing from the object store"]);
+    old.wait_for_log(&["is missing from the object store"]);
     assert_pulls(&app, "v1", &image);
     assert!(client.is_ready());
     fs::write(&marker, content).unwrap();
 
-    let file = group.folder().join("backup").display().to_string();
-    ask(old, &["cluster", "backup", &file]).ended(0);
-    offline(&group.nodes[successor], &["restore", &file, "--take-over"]).ended(0);
-    old.says(&["restored elsewhere"]);
+    let file = group.directory().join("backup").display().to_string();
+    run_cli(old, &["cluster", "backup", &file]).expect_exit(0);
+    offline(&group.nodes[successor], &["restore", &file, "--take-over"]).expect_exit(0);
+    old.wait_for_log(&["restored elsewhere"]);
     assert!(!client.is_ready());
     let layer = fixture::digest(&image.layers[0]);
-    for answer in [
+    for response in [
         client.get("/v2/"),
         client.get("/v2/_catalog"),
         client.get("/api/v1/repositories"),
@@ -166,13 +176,13 @@ fn superseded_node_serves_nothing_but_a_missing_marker_allows_pulls() {
         app.delete_blob(&layer),
         app.put_manifest("v2", &image.manifest),
     ] {
-        answer.expect(503);
+        response.expect(503);
     }
     client.get("/livez").expect(200);
-    let deleted = ask(old, &["repository", "delete", "app", "--yes"]);
-    assert!(deleted.error.contains("restored elsewhere"), "{deleted:?}");
+    let deleted = run_cli(old, &["repository", "delete", "app", "--yes"]);
+    assert!(deleted.stderr.contains("restored elsewhere"), "{deleted:?}");
     // Its last writes can still be rescued.
-    ask(old, &["cluster", "backup", &format!("{file}.last")]).ended(0);
+    run_cli(old, &["cluster", "backup", &format!("{file}.last")]).expect_exit(0);
 }
 
 #[test]
@@ -181,15 +191,15 @@ fn superseded_node_without_a_quorum_stops_its_local_reads() {
         "reads:\n  local_after: 100ms\n  stale_tags: during-outage".to_owned()
     });
     group.nodes.iter_mut().for_each(Registry::spawn);
-    group.are_ready();
+    group.wait_until_ready();
     let app = group.client(2).repository("app");
     app.push_image("v1", 1);
-    let file = group.folder().join("backup").display().to_string();
-    ask(&group.nodes[2], &["cluster", "backup", &file]).ended(0);
+    let file = group.directory().join("backup").display().to_string();
+    run_cli(&group.nodes[2], &["cluster", "backup", &file]).expect_exit(0);
     group.nodes[..2].iter_mut().for_each(Registry::kill);
     app.get_manifest("v1").expect(200);
-    fs::remove_dir_all(group.nodes[0].folder().join("metadata")).unwrap();
-    offline(&group.nodes[0], &["restore", &file, "--take-over"]).ended(0);
-    group.nodes[2].says(&["restored elsewhere"]);
+    fs::remove_dir_all(group.nodes[0].directory().join("metadata")).unwrap();
+    offline(&group.nodes[0], &["restore", &file, "--take-over"]).expect_exit(0);
+    group.nodes[2].wait_for_log(&["restored elsewhere"]);
     app.get_manifest("v1").expect(503);
 }

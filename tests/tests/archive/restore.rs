@@ -4,9 +4,9 @@ use std::fs;
 use std::time::SystemTime;
 
 use roadstead_tests::archive::{assert_pulls, restore, wait_until_archived};
-use roadstead_tests::asked::{Asked, ask};
+use roadstead_tests::cli::{CliOutput, run_cli};
 use roadstead_tests::wait::{LONG, until};
-use roadstead_tests::{Group, Registry, Setup, folder, process, release};
+use roadstead_tests::{Group, Registry, Setup, directory, process, release};
 
 use super::fixture::{bases, synchronous, wipe};
 
@@ -33,20 +33,20 @@ fn shutdown_flushes_and_the_store_alone_restores() {
         1,
         "a restart continues the timeline"
     );
-    restore(&registry, &[]).failed(1, &["already contains metadata"]);
+    restore(&registry, &[]).expect_failure(1, &["already contains metadata"]);
     wipe(&mut registry);
     registry
-        .run_to_end()
-        .failed_saying(&["cluster restore --from-store"]);
+        .run_until_exit()
+        .expect_failure(&["cluster restore --from-store"]);
     assert!(!registry.metadata().exists());
     // The second restore follows one whose node never started.
-    restore(&registry, &[]).ended(0);
+    restore(&registry, &[]).expect_exit(0);
     wipe(&mut registry);
-    restore(&registry, &["--take-over"]).ended(0);
+    restore(&registry, &["--take-over"]).expect_exit(0);
     registry.run();
     assert_pulls(&app, "v1", &first);
     assert_pulls(&app, "v2", &second);
-    ask(&registry, &["verify"]).ended(0);
+    run_cli(&registry, &["verify"]).expect_exit(0);
 }
 
 #[test]
@@ -55,7 +55,7 @@ fn data_of_the_last_release_is_archived_at_its_feature_level() {
     registry.run();
     wait_until_archived(&registry);
     wipe(&mut registry);
-    restore(&registry, &["--take-over"]).ended(0);
+    restore(&registry, &["--take-over"]).expect_exit(0);
     registry.run();
     release::check(&registry);
     assert_eq!(release::levels(&registry)[0], 1);
@@ -77,7 +77,7 @@ fn mistaken_delete_is_undone_and_so_is_the_restore() {
     ] {
         registry.stop();
         wipe(&mut registry);
-        restore(&registry, &["--at", &time]).ended(0);
+        restore(&registry, &["--at", &time]).expect_exit(0);
         registry.run();
         assert_pulls(present, "v1", &image);
         absent.get_manifest("v1").expect(404);
@@ -89,11 +89,11 @@ fn point_whose_blobs_are_gone_needs_consent() {
     let mut registry = Registry::start(synchronous().with("gc", "readingdelay: 0s"));
     registry.repository("app").push_image("v1", 1);
     let before = now();
-    ask(&registry, &["repository", "delete", "app", "--yes"]).ended(0);
-    registry.holds_objects(0);
+    run_cli(&registry, &["repository", "delete", "app", "--yes"]).expect_exit(0);
+    registry.wait_for_objects(0);
     registry.stop();
     wipe(&mut registry);
-    let store = folder::snapshot(&registry.data());
+    let store = directory::snapshot(&registry.data());
     for (arguments, code, message) in [
         (vec!["--at", &before], 1, "2 blobs"),
         (vec!["--at", "2001-01-01"], 1, "earliest restorable point"),
@@ -102,15 +102,15 @@ fn point_whose_blobs_are_gone_needs_consent() {
         (vec!["--allow-missing"], 2, "--at"),
         (vec!["file.backup"], 2, "cannot be used with"),
     ] {
-        restore(&registry, &arguments).failed(code, &[message]);
+        restore(&registry, &arguments).expect_failure(code, &[message]);
     }
     let mut command = process::command();
     command.args(["cluster", "restore", "--at", &before, "--config"]);
     let output = command.arg(registry.config()).output().unwrap();
-    Asked::from(output).failed(2, &["not provided", "--from-store"]);
-    assert_eq!(folder::snapshot(&registry.data()), store);
-    let restored = restore(&registry, &["--at", &before, "--allow-missing"]).ended(8);
-    assert_eq!(restored.out.matches("missing: sha256:").count(), 2);
+    CliOutput::from(output).expect_failure(2, &["not provided", "--from-store"]);
+    assert_eq!(directory::snapshot(&registry.data()), store);
+    let restored = restore(&registry, &["--at", &before, "--allow-missing"]).expect_exit(8);
+    assert_eq!(restored.stdout.matches("missing: sha256:").count(), 2);
 }
 
 #[test]
@@ -120,7 +120,7 @@ fn running_registry_is_not_taken_over() {
         let registry =
             Registry::start(setup.variable("REGISTRY_CLUSTER_DATADIR", "{folder}/running"));
         wait_until_archived(&registry);
-        restore(&registry, &[]).failed(1, &["still running"]);
+        restore(&registry, &[]).expect_failure(1, &["still running"]);
         assert!(!registry.metadata().exists());
         registry.repository("app").push_image("v1", 1);
     }
@@ -133,18 +133,18 @@ fn members_that_started_without_metadata_can_still_be_restored() {
     wait_until_archived(&group.nodes[1 - group.leader()]);
     for node in &mut group.nodes {
         node.kill();
-        fs::remove_dir_all(node.folder().join("metadata")).unwrap();
+        fs::remove_dir_all(node.directory().join("metadata")).unwrap();
     }
     // The member with the lower address tries to bootstrap, and the other waits for it.
     let waiting = usize::from(group.address(0) < group.address(1));
     group.nodes[waiting].spawn();
     let refused = &mut group.nodes[1 - waiting];
     refused
-        .run_to_end()
-        .failed_saying(&["cluster restore --from-store"]);
-    assert!(!refused.folder().join("metadata").exists());
+        .run_until_exit()
+        .expect_failure(&["cluster restore --from-store"]);
+    assert!(!refused.directory().join("metadata").exists());
     group.nodes[waiting].kill();
-    restore(&group.nodes[waiting], &["--take-over"]).ended(0);
+    restore(&group.nodes[waiting], &["--take-over"]).expect_exit(0);
     for node in [waiting, 1 - waiting] {
         group.nodes[node].run();
         assert_pulls(&group.client(node).repository("app"), "v1", &image);

@@ -3,10 +3,10 @@
 use std::fs;
 
 use roadstead_tests::archive::{assert_pulls, churn, restore, wait_until_archived};
-use roadstead_tests::asked::{ask, ask_json};
+use roadstead_tests::cli::{run_cli, run_cli_json};
 use roadstead_tests::receiver::Receiver;
 use roadstead_tests::wait::{LONG, until};
-use roadstead_tests::{Registry, Setup, fixture, folder};
+use roadstead_tests::{Registry, Setup, directory, fixture};
 
 use super::fixture::{bases, directory, segments, synchronous, wipe};
 
@@ -14,12 +14,12 @@ use super::fixture::{bases, directory, segments, synchronous, wipe};
 fn while_unwritable<T>(registry: &Registry, scenario: impl FnOnce() -> T) -> T {
     // The first heartbeat is the last write of startup.
     until("startup is archived", LONG, || {
-        folder::files(&registry.data().join("roadstead/v1/heartbeats")).pop()
+        directory::files(&registry.data().join("roadstead/v1/heartbeats")).pop()
     });
     wait_until_archived(registry);
     let (log, aside) = (
         directory(registry).join("log"),
-        registry.folder().join("aside"),
+        registry.directory().join("aside"),
     );
     fs::rename(&log, &aside).expect("it exists");
     fs::write(&log, "").expect("the name is free");
@@ -27,7 +27,7 @@ fn while_unwritable<T>(registry: &Registry, scenario: impl FnOnce() -> T) -> T {
     // The node may create the directory again as soon as the file is gone.
     fs::remove_file(&log).expect("it exists");
     fs::create_dir_all(&log).expect("the name is free");
-    for file in folder::files(&aside) {
+    for file in directory::files(&aside) {
         fs::rename(&file, log.join(file.file_name().expect("a name"))).expect("it exists");
     }
     result
@@ -47,26 +47,26 @@ fn failing_archive_shows_lag_and_holds_deletes_but_not_pushes() {
         Registry::start(Setup::default().with_debug().with("gc", "readingdelay: 0s"));
     registry.repository("old").push_image("v1", 1);
     let image = while_unwritable(&registry, || {
-        ask(&registry, &["repository", "delete", "old", "--yes"]).ended(0);
-        let run = ask(&registry, &["gc", "run"]);
-        assert!(run.error.contains("metadata archive"), "{run:?}");
+        run_cli(&registry, &["repository", "delete", "old", "--yes"]).expect_exit(0);
+        let run = run_cli(&registry, &["gc", "run"]);
+        assert!(run.stderr.contains("metadata archive"), "{run:?}");
         assert_eq!(registry.objects().finished, 2);
         until("the lag grows", LONG, || {
             (lag(&registry) > 1.0).then_some(())
         });
-        let status = &ask_json(&registry, &["cluster", "status"])["archive"];
+        let status = &run_cli_json(&registry, &["cluster", "status"])["archive"];
         assert!(
             status["lag_ms"].as_u64() > Some(1000) && status["error"].is_string(),
             "{status}"
         );
         registry.repository("app").push_image("v1", 2)
     });
-    registry.holds_objects(2);
+    registry.wait_for_objects(2);
     until("the lag is gone", LONG, || {
         (lag(&registry) == 0.0).then_some(())
     });
     wipe(&mut registry);
-    restore(&registry, &["--take-over"]).ended(0);
+    restore(&registry, &["--take-over"]).expect_exit(0);
     registry.run();
     assert_pulls(&registry.repository("app"), "v1", &image);
 }
@@ -96,7 +96,7 @@ fn purged_log_is_bridged_by_a_new_base() {
         for tag in 0..300 {
             app.put_manifest(tag, &image.manifest).expect(201);
         }
-        ask(&registry, &["cluster", "snapshot"]).ended(0);
+        run_cli(&registry, &["cluster", "snapshot"]).expect_exit(0);
         until("a new base is written", LONG, || {
             (bases(&registry).len() > 1).then_some(())
         });
@@ -104,7 +104,7 @@ fn purged_log_is_bridged_by_a_new_base() {
     wait_until_archived(&registry);
     assert_eq!(bases(&registry).len(), 2);
     wipe(&mut registry);
-    restore(&registry, &["--take-over"]).ended(0);
+    restore(&registry, &["--take-over"]).expect_exit(0);
     registry.run();
     assert_pulls(&app, "299", &image);
 }
@@ -122,7 +122,7 @@ fn expired_bases_and_segments_are_pruned() {
         old.iter().all(|file| !file.exists()).then_some(())
     });
     wipe(&mut registry);
-    restore(&registry, &["--take-over"]).ended(0);
+    restore(&registry, &["--take-over"]).expect_exit(0);
     registry.run();
     assert_pulls(&app, "v1", &image);
 }
@@ -148,7 +148,7 @@ fn synchronous_node_reveals_no_unarchived_push() {
             registry.client().get("/v2/_catalog"),
             registry.client().get("/api/v1/repositories"),
         ]
-        .map(|answer| answer.status)
+        .map(|response| response.status)
     };
     while_unwritable(&registry, || {
         app.put_manifest("new", &new.manifest).expect(503);
@@ -184,7 +184,7 @@ fn synchronous_node_reveals_no_unarchived_delete() {
             blobs.head_blob(&blob),
             whole.tags(""),
         ]
-        .map(|answer| answer.status)
+        .map(|response| response.status)
     };
     while_unwritable(&registry, || {
         // The second round must not report that they are gone already.
@@ -192,8 +192,8 @@ fn synchronous_node_reveals_no_unarchived_delete() {
             tags.delete_manifest("v1").expect(503);
             manifests.delete_manifest(&digest).expect(503);
             blobs.delete_blob(&blob).expect(503);
-            let deleted = ask(&registry, &["repository", "delete", "whole", "--yes"]);
-            assert!(deleted.error.contains("archive"), "{deleted:?}");
+            let deleted = run_cli(&registry, &["repository", "delete", "whole", "--yes"]);
+            assert!(deleted.stderr.contains("archive"), "{deleted:?}");
         }
         assert_eq!(reads(), [503; 5]);
     });
@@ -212,7 +212,7 @@ fn synchronous_node_announces_no_unarchived_push() {
     receiver.wait_for(2);
     while_unwritable(&registry, || {
         app.put_manifest("v1", &image.manifest).expect(503);
-        registry.says(&["background worker failed", "notifications"]);
+        registry.wait_for_log(&["background worker failed", "notifications"]);
         assert_eq!(receiver.events().len(), 2);
     });
     assert_eq!(receiver.wait_for(3)[2]["target"]["tag"], "v1");

@@ -1,6 +1,6 @@
 //! What the audit log records about credentials, and whose entries a full log keeps.
 
-use roadstead_tests::asked::{ask, ask_json};
+use roadstead_tests::cli::{run_cli, run_cli_json};
 use roadstead_tests::fixture::index;
 use roadstead_tests::receiver::Receiver;
 use roadstead_tests::visitor::{Visitor, text};
@@ -15,7 +15,7 @@ use super::fixture::{
 use super::provider::Provider;
 
 fn entries(registry: &Registry, command: &str) -> Vec<Value> {
-    let page = ask_json(registry, &words(command));
+    let page = run_cli_json(registry, &words(command));
     page["entries"].as_array().expect("a list").clone()
 }
 
@@ -48,7 +48,7 @@ fn entries_name_the_credential_and_what_was_granted() {
         .strip_prefix("root password admin.SignIn user=root session=")
         .expect(&sign_in);
     let personal = client(&registry, &basic("token", &root.create_token("3600")));
-    let shown = ask_json(&registry, &words("user show root"));
+    let shown = run_cli_json(&registry, &words("user show root"));
     let id = shown["tokens"][0]["id"].as_str().unwrap();
     let details = format!("user=root token={id} lifetime=3600s description=<i>laptop");
     assert_eq!(
@@ -78,7 +78,7 @@ fn entries_name_the_credential_and_what_was_granted() {
         push(client, "app", 1);
         assert!(newest(&registry).starts_with(&expected), "{expected}");
     }
-    ask(&registry, &["user", "revoke", "root", "--token", id]).ended(0);
+    run_cli(&registry, &["user", "revoke", "root", "--token", id]).expect_exit(0);
     assert!(newest(&registry).ends_with(&format!("user=root token={id}")));
 }
 
@@ -97,7 +97,7 @@ fn sign_in_with_openid_connect_is_recorded() {
 #[test]
 fn policy_changes_list_the_rules_that_differ() {
     let registry = with_rules();
-    let file = registry.folder().join("policy.yml");
+    let file = registry.directory().join("policy.yml");
     let [a, b, c] =
         ["a", "b", "c"].map(|name| format!("{{repositories: [{name}], keep: {{last: 1}}}}"));
     let shown = |name| json!({ "repositories": [name], "keep": { "last": 1 } });
@@ -113,7 +113,7 @@ fn policy_changes_list_the_rules_that_differ() {
         ),
     ] {
         write(&registry, "policy.yml", &format!("retention: [{rules}]"));
-        ask(&registry, &["policy", "apply", file.to_str().unwrap()]).ended(0);
+        run_cli(&registry, &["policy", "apply", file.to_str().unwrap()]).expect_exit(0);
         let entry = newest(&registry);
         assert!(
             entry.ends_with(&format!("dry_run=false {expected}")),
@@ -138,7 +138,7 @@ fn a_flood_evicts_only_its_own_entries_and_undelivered_events() {
         });
     };
     let dropped = |registry: &Registry| {
-        ask_json(registry, &words("notifications status"))["endpoints"][0]["dropped"].clone()
+        run_cli_json(registry, &words("notifications status"))["endpoints"][0]["dropped"].clone()
     };
     push(&user(&registry, "writer"), "team/app", 8);
     push(&user(&registry, "root"), "other", 9);

@@ -21,7 +21,7 @@ fn assert_invalid(registry: &Registry, token: &str, reason: &str) {
             .header("www-authenticate")
             .ends_with(",error=\"invalid_token\"")
     );
-    response.refused(401, "UNAUTHORIZED").names(reason);
+    response.expect_error(401, "UNAUTHORIZED").mentions(reason);
 }
 
 #[test]
@@ -69,7 +69,7 @@ fn claims_and_algorithms_are_checked() {
     ] {
         assert_invalid(&registry, &token, reason);
     }
-    registry.says(&["access denied", "wrong signature"]);
+    registry.wait_for_log(&["access denied", "wrong signature"]);
     assert!(!registry.logs().contains("eyJ"));
 }
 
@@ -149,10 +149,10 @@ fn replacing_a_jwks_key_invalidates_its_tokens() {
     });
     let registry = trusting("jwks", &old_keys, "");
     write(&registry, "keys", "{");
-    registry.says(&["reload failed", "keys: invalid JSON Web Key Set"]);
+    registry.wait_for_log(&["reload failed", "keys: invalid JSON Web Key Set"]);
     client(&registry, &old).get("/v2/").expect(200);
     write(&registry, "keys", &new_keys);
-    registry.says(&["reloaded", "auth.token"]);
+    registry.wait_for_log(&["reloaded", "auth.token"]);
     client(&registry, &new).get("/v2/").expect(200);
     assert_invalid(&registry, &old, "not trusted");
 }

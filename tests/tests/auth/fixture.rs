@@ -5,7 +5,7 @@ use std::fs;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use reqwest::header::{AUTHORIZATION, HeaderMap};
-use roadstead_tests::asked::ask_json;
+use roadstead_tests::cli::run_cli_json;
 use roadstead_tests::tls::Authority;
 use roadstead_tests::visitor::Visitor;
 use roadstead_tests::{Client, Registry, Setup};
@@ -31,7 +31,7 @@ pub(super) fn entry(user: &str, password: &str) -> String {
 }
 
 pub(super) fn write(registry: &Registry, file: &str, contents: &str) {
-    fs::write(registry.folder().join(file), contents).expect("a writable directory");
+    fs::write(registry.directory().join(file), contents).expect("a writable directory");
 }
 
 pub(super) fn write_users(registry: &Registry) {
@@ -125,7 +125,7 @@ pub(super) fn bearer(client: &Client, scopes: &str) -> String {
 
 /// Runs `roadstead robot` and returns the `Authorization` header for the printed secret.
 pub(super) fn robot(registry: &Registry, command: &str) -> String {
-    let printed = ask_json(registry, &words(&format!("robot {command}")));
+    let printed = run_cli_json(registry, &words(&format!("robot {command}")));
     let field = |name| printed[name].as_str().expect("a string");
     basic(field("username"), field("secret"))
 }

@@ -1,9 +1,9 @@
 //! Credentials end with their source, and with the rules that admitted them.
 
-use roadstead_tests::asked::{ask, ask_json};
+use roadstead_tests::cli::{run_cli, run_cli_json};
 use roadstead_tests::visitor::{Visitor, attribute, exchange, push_status, text};
 use roadstead_tests::wait::{LONG, until};
-use roadstead_tests::{Answer, Registry, Setup};
+use roadstead_tests::{Registry, Response, Setup};
 use serde_json::json;
 
 use super::fixture::{
@@ -24,7 +24,7 @@ fn with_provider(provider: &Provider, setup: Setup) -> Registry {
 }
 
 /// Submits a form with an `Authorization` header and a valid CSRF token.
-fn submit(registry: &Registry, header: &str, path: &str, fields: &[(&str, &str)]) -> Answer {
+fn submit(registry: &Registry, header: &str, path: &str, fields: &[(&str, &str)]) -> Response {
     let mut visitor = Visitor::of(registry);
     visitor.client = client(registry, header);
     visitor.submit(path, fields)
@@ -61,7 +61,7 @@ fn tokens_can_read_pages_but_not_submit_forms() {
         }
     }
     assert_eq!(
-        ask_json(&registry, &words("robot list"))["robots"],
+        run_cli_json(&registry, &words("robot list"))["robots"],
         json!([])
     );
     admin
@@ -97,14 +97,16 @@ fn revoking_a_user_lists_the_robots_whose_secret_they_received() {
         &confirmed,
     )
     .expect(200);
-    let listed = ask_json(&registry, &words("robot list"));
+    let listed = run_cli_json(&registry, &words("robot list"));
     assert_eq!(listed["robots"][0]["created_by"], "root");
-    let revoked = ask_json(&registry, &words("user revoke root"));
+    let revoked = run_cli_json(&registry, &words("user revoke root"));
     assert_eq!(revoked["robots"], json!(["created", "rotated"]));
     signed_in(&registry, "root");
-    let forgotten = ask(&registry, &words("user forget root")).ended(0).out;
+    let forgotten = run_cli(&registry, &words("user forget root"))
+        .expect_exit(0)
+        .stdout;
     assert!(forgotten.contains("created, rotated"), "{forgotten}");
-    ask(&registry, &words("user revoke reader")).failed(5, &["user not found"]);
+    run_cli(&registry, &words("user revoke reader")).expect_failure(5, &["user not found"]);
 }
 
 #[test]
@@ -150,18 +152,20 @@ fn accounts_from_feature_level_2_keep_working_until_the_rules_are_tightened() {
     visitor
         .submit("/ui/admin/robots", &robot_form("a"))
         .expect(200);
-    let recorded = ask(&registry, &words("audit list")).ended(0).out;
+    let recorded = run_cli(&registry, &words("audit list"))
+        .expect_exit(0)
+        .stdout;
     assert!(
         !recorded.contains("SignIn") && !recorded.contains("credential="),
         "{recorded}"
     );
-    assert!(ask_json(&registry, &words("robot list"))["robots"][0]["created_by"].is_null());
+    assert!(run_cli_json(&registry, &words("robot list"))["robots"][0]["created_by"].is_null());
 
     registry.variable("ROADSTEAD_FEATURE_LEVEL", "3");
     provider.configure(&mut registry, &json!({ "hd": ["a", "b"] }));
     registry.restart();
-    ask(&registry, &words("cluster raise-feature-level 3")).ended(0);
-    registry.says(&["accounts adopted"]);
+    run_cli(&registry, &words("cluster raise-feature-level 3")).expect_exit(0);
+    registry.wait_for_log(&["accounts adopted"]);
     exchange(&registry, "token", &token).expect(200);
     provider.configure(&mut registry, &json!({ "hd": ["a"] }));
     registry.restart();
@@ -182,7 +186,7 @@ fn many_users_are_revoked_with_one_command() {
         (" --prefix r", 0, [false, false, true]),
         (" --all", 0, [false, false, false]),
     ] {
-        ask(&registry, &words(&format!("user revoke{arguments}"))).ended(code);
+        run_cli(&registry, &words(&format!("user revoke{arguments}"))).expect_exit(code);
         for ((token, visitor), expected) in users.iter_mut().zip(expected) {
             assert_eq!(exchange(&registry, "token", token).status == 200, expected);
             assert_eq!(visitor.is_signed_in(), expected, "{arguments}");
@@ -208,7 +212,7 @@ fn password_change_ends_sessions_and_registry_tokens_of_that_user() {
         "htpasswd",
         &(entry("root", "second") + &unchanged),
     );
-    registry.says(&["reloaded", "auth.htpasswd"]);
+    registry.wait_for_log(&["reloaded", "auth.htpasswd"]);
     assert!(!root.is_signed_in());
     issued.get("/v2/").expect(401);
     personal.get("/v2/").expect(200);
@@ -230,7 +234,7 @@ fn password_change_on_one_node_ends_its_sessions_on_all() {
     // Each node has its own hashes of the same passwords.
     let mut group = cluster(2, "");
     group.nodes.iter_mut().for_each(|node| node.spawn());
-    group.are_ready();
+    group.wait_until_ready();
     let mut visitor = signed_in(&group.nodes[0], "root");
     visitor.client = group.client(1);
     assert!(visitor.is_signed_in());

@@ -4,14 +4,14 @@ use std::io::{Read, Write};
 use std::net::TcpStream;
 
 use roadstead_tests::wait::{LONG, until};
-use roadstead_tests::{Answer, Client, Registry, Setup};
+use roadstead_tests::{Client, Registry, Response, Setup};
 
 use super::fixture::{RULES, basic, client, start, user};
 
 const PROXY: &str = "trustedproxies: [127.0.0.0/8]";
 const LIMIT: &str = "ratelimit: {rate: 1, burst: 3}";
 
-fn forwarded(client: &Client, hops: &str) -> Answer {
+fn forwarded(client: &Client, hops: &str) -> Response {
     client
         .request("GET", "/v2/")
         .header("x-forwarded-for", hops)
@@ -20,7 +20,7 @@ fn forwarded(client: &Client, hops: &str) -> Answer {
 
 /// Sends requests until one gets 429, and returns how many came before it.
 #[track_caller]
-fn exhaust(send: impl Fn(u8) -> Answer) -> usize {
+fn exhaust(send: impl Fn(u8) -> Response) -> usize {
     let (count, response) = (0..200)
         .map(send)
         .enumerate()
@@ -32,7 +32,7 @@ fn exhaust(send: impl Fn(u8) -> Answer) -> usize {
             .parse::<u64>()
             .is_ok_and(|seconds| seconds > 0)
     );
-    response.refused(429, "TOOMANYREQUESTS");
+    response.expect_error(429, "TOOMANYREQUESTS");
     count
 }
 
@@ -121,7 +121,7 @@ fn forwarded_addresses_count_only_from_trusted_proxies() {
         )
     });
     forwarded(&client, "203.0.113.2:4711").expect(200);
-    proxied.says(&["203.0.113.2 - - ["]);
+    proxied.wait_for_log(&["203.0.113.2 - - ["]);
     exhaust(|number| forwarded(&client, &format!("2001:db8::{number}")));
 }
 

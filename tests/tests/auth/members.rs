@@ -1,6 +1,6 @@
 //! Nodes that run without authentication.
 
-use roadstead_tests::asked::{ask, ask_json};
+use roadstead_tests::cli::{run_cli, run_cli_json};
 use roadstead_tests::wait::{LONG, until};
 use roadstead_tests::{Group, Registry, Setup};
 use serde_json::json;
@@ -9,14 +9,14 @@ use super::fixture::{HTPASSWD, user, with_rules, words, write_users};
 
 fn enable(node: &mut Registry) {
     write_users(node);
-    node.variable("REGISTRY_AUTH", &node.fill_in(HTPASSWD));
+    node.variable("REGISTRY_AUTH", &node.expand_placeholders(HTPASSWD));
 }
 
 #[track_caller]
 fn serves_nothing(node: &Registry) {
-    node.says(&["the cluster requires authentication"]);
+    node.wait_for_log(&["the cluster requires authentication"]);
     let client = node.client();
-    node.says(&["listening on"]);
+    node.wait_for_log(&["listening on"]);
     for path in [
         "/readyz",
         "/v2/",
@@ -24,7 +24,7 @@ fn serves_nothing(node: &Registry) {
         "/ui/",
         "/api/v1/search?q=a",
     ] {
-        let refusal = client.get(path).refused(503, "UNAVAILABLE");
+        let refusal = client.get(path).expect_error(503, "UNAVAILABLE");
         assert!(refusal.message.contains("authentication"), "{path}");
     }
     client
@@ -46,7 +46,9 @@ fn member_without_authentication_serves_nothing_unless_that_is_explicit() {
         .repository("app")
         .push_image("v1", 1);
     serves_nothing(&group.nodes[2]);
-    let status = ask(&group.nodes[0], &words("cluster status")).ended(0).out;
+    let status = run_cli(&group.nodes[0], &words("cluster status"))
+        .expect_exit(0)
+        .stdout;
     assert!(
         status.contains("serves nothing") && status.contains("not serving"),
         "{status}"
@@ -58,7 +60,9 @@ fn member_without_authentication_serves_nothing_unless_that_is_explicit() {
         .repository("app")
         .get_manifest("v1")
         .expect(200);
-    let status = ask(&group.nodes[2], &words("cluster status")).ended(0).out;
+    let status = run_cli(&group.nodes[2], &words("cluster status"))
+        .expect_exit(0)
+        .stdout;
     assert!(
         status.contains("members authenticate differently"),
         "{status}"
@@ -71,7 +75,7 @@ fn authentication_is_enabled_node_by_node_and_not_lost_by_accident() {
     for enabled in 0..3 {
         enable(&mut group.nodes[enabled]);
         group.nodes[enabled].restart();
-        group.are_ready();
+        group.wait_until_ready();
         for (index, node) in group.nodes.iter().enumerate() {
             node.client()
                 .get("/v2/")
@@ -79,7 +83,7 @@ fn authentication_is_enabled_node_by_node_and_not_lost_by_accident() {
         }
     }
     assert_eq!(
-        ask_json(&group.nodes[0], &words("cluster status"))["warnings"],
+        run_cli_json(&group.nodes[0], &words("cluster status"))["warnings"],
         json!([])
     );
 
@@ -98,8 +102,12 @@ fn robot_commands_warn_if_robots_have_no_effect() {
         (with_rules(), false),
     ] {
         for command in ["robot create ci --grant a:pull", "robot rotate ci"] {
-            let asked = ask(&registry, &words(command)).ended(0);
-            assert_eq!(asked.error.contains("have no effect"), warns, "{asked:?}");
+            let result = run_cli(&registry, &words(command)).expect_exit(0);
+            assert_eq!(
+                result.stderr.contains("have no effect"),
+                warns,
+                "{result:?}"
+            );
         }
         assert!(!registry.logs().contains("beyond loopback"));
     }

@@ -1,6 +1,6 @@
 //! `auth.htpasswd`: loading, reloading and logs.
 
-use roadstead_tests::asked::Asked;
+use roadstead_tests::cli::CliOutput;
 use roadstead_tests::{Registry, Setup, process};
 
 use super::fixture::{
@@ -11,18 +11,18 @@ use super::fixture::{
 fn missing_or_invalid_file_prevents_startup() {
     let mut registry = Registry::prepare(Setup::default().with("auth", HTPASSWD));
     registry
-        .run_to_end()
-        .failed_saying(&["cannot read", "/htpasswd"]);
+        .run_until_exit()
+        .expect_failure(&["cannot read", "/htpasswd"]);
     write(&registry, "htpasswd", "# users\nalice:hunter2\n");
     registry
-        .run_to_end()
-        .failed_saying(&["/htpasswd:2:", "htpasswd -B"]);
+        .run_until_exit()
+        .expect_failure(&["/htpasswd:2:", "htpasswd -B"]);
     assert!(!registry.logs().contains("hunter2"));
     let checked = process::command()
         .args(["config", "check"])
         .arg(registry.config())
         .output();
-    Asked::from(checked.unwrap()).failed(3, &["/htpasswd:2:"]);
+    CliOutput::from(checked.unwrap()).expect_failure(3, &["/htpasswd:2:"]);
 }
 
 #[test]
@@ -35,10 +35,10 @@ fn reload_discards_cached_results_and_tokens_of_removed_users() {
     ];
     let statuses = || clients.each_ref().map(|client| client.get("/v2/").status);
     write(&registry, "htpasswd", "root");
-    registry.says(&["reload failed", "/htpasswd:1:"]);
+    registry.wait_for_log(&["reload failed", "/htpasswd:1:"]);
     assert_eq!(statuses(), [200, 401, 200]);
     write(&registry, "htpasswd", &entry("root", "new"));
-    registry.says(&["reloaded", "auth.htpasswd"]);
+    registry.wait_for_log(&["reloaded", "auth.htpasswd"]);
     assert_eq!(statuses(), [401, 200, 401]);
 }
 
@@ -49,8 +49,8 @@ fn logs_and_metrics_name_users_but_no_secrets() {
     assert_eq!(wrong.header("www-authenticate"), "Basic realm=\"test\"");
     assert_eq!(wrong.body, user(&registry, "nobody").get("/v2/").body);
     user(&registry, "root").get("/v2/").expect(200);
-    registry.says(&["access denied", "reader", "127.0.0.1"]);
-    registry.says(&["127.0.0.1 - root [", " 200 "]);
+    registry.wait_for_log(&["access denied", "reader", "127.0.0.1"]);
+    registry.wait_for_log(&["127.0.0.1 - root [", " 200 "]);
     let metrics = registry.debug_client().get("/metrics").body;
     let output = registry.logs() + str::from_utf8(&metrics).unwrap();
     assert!(output.contains("roadstead_auth_refusals_total{reason=\"invalid_credentials\"} 2"));
@@ -79,7 +79,7 @@ fn password_typed_as_the_user_name_or_put_in_a_url_is_not_logged() {
         .header("referer", "https://example.com/?code=hunter2")
         .send()
         .expect(404);
-    registry.says(&["access denied", "/v2/token?REDACTED&service=roadstead"]);
-    registry.says(&["&REDACTED&n=7 HTTP", "https://example.com/?REDACTED"]);
+    registry.wait_for_log(&["access denied", "/v2/token?REDACTED&service=roadstead"]);
+    registry.wait_for_log(&["&REDACTED&n=7 HTTP", "https://example.com/?REDACTED"]);
     assert!(!registry.logs().contains("hunter2"));
 }

@@ -7,7 +7,7 @@ use std::thread;
 use jsonwebtoken::get_current_timestamp;
 use reqwest::Url;
 use roadstead_tests::visitor::Visitor;
-use roadstead_tests::{Answer, Registry};
+use roadstead_tests::{Registry, Response};
 use serde_json::{Value, json};
 
 use super::token_server::Signer;
@@ -64,7 +64,7 @@ impl Provider {
         signed.replace("Bearer ", "")
     }
 
-    pub(super) fn sign_in(&self, visitor: &mut Visitor, email: &str) -> Answer {
+    pub(super) fn sign_in(&self, visitor: &mut Visitor, email: &str) -> Response {
         let redirect = visitor.get("/ui/login/oidc").expect(303);
         let url = redirect.header("location");
         let code = self.id_token(email, &parameter(url, "nonce"));

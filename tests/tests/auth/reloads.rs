@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::Path;
 
-use roadstead_tests::asked::{Asked, ask};
+use roadstead_tests::cli::{CliOutput, run_cli};
 use roadstead_tests::tls::Authority;
 use roadstead_tests::wait::{LONG, until};
 use roadstead_tests::{Group, Registry, process};
@@ -19,7 +19,9 @@ fn check(observer: &Registry, setting: &str, file: &Path, also: impl Fn(bool)) {
     for (contents, has_failed) in [(&b"["[..], true), (&original, false)] {
         fs::write(file, contents).expect("a writable file");
         until(&format!("{setting} has failed: {has_failed}"), LONG, || {
-            let status = ask(observer, &words("cluster status")).ended(0).out;
+            let status = run_cli(observer, &words("cluster status"))
+                .expect_exit(0)
+                .stdout;
             let is_shown = status.contains(&format!("failed to reload {setting} "));
             (is_shown == has_failed).then_some(())
         });
@@ -56,10 +58,10 @@ workloads: [{name: a, issuer: 'https://localhost', audience: a, jwks: '{folder}/
         registry.settled_metrics().contains(&sample)
     };
     for (setting, file) in [
-        ("auth.htpasswd", registry.folder().join("htpasswd")),
-        ("auth.workloads", registry.folder().join("keys")),
+        ("auth.htpasswd", registry.directory().join("htpasswd")),
+        ("auth.workloads", registry.directory().join("keys")),
         ("access", registry.config()),
-        ("policy.file", registry.folder().join("policy.yml")),
+        ("policy.file", registry.directory().join("policy.yml")),
         ("http.tls.certificate", ca.file("tls.key")),
         ("http.tls.clientcas", ca.path()),
     ] {
@@ -67,7 +69,7 @@ workloads: [{name: a, issuer: 'https://localhost', audience: a, jwks: '{folder}/
             assert!(metric(setting, has_failed), "{setting}")
         });
     }
-    fs::remove_file(registry.folder().join("secret")).unwrap();
+    fs::remove_file(registry.directory().join("secret")).unwrap();
     until("the missing file is reported", LONG, || {
         metric("auth.oidc.clientsecret", true).then_some(())
     });
@@ -76,7 +78,7 @@ workloads: [{name: a, issuer: 'https://localhost', audience: a, jwks: '{folder}/
     check(
         &registry,
         "auth.token",
-        &registry.folder().join("keys"),
+        &registry.directory().join("keys"),
         |_| (),
     );
 }
@@ -88,7 +90,7 @@ fn failures_of_a_follower_are_reported_by_the_leader() {
         command
             .args(["cluster", "certs", "127.0.0.1", "--folder"])
             .arg(directory.join("certs"));
-        Asked::from(command.output().unwrap()).ended(0);
+        CliOutput::from(command.output().unwrap()).expect_exit(0);
         let at = directory.join("certs").display().to_string();
         format!(
             "tls: {{ca: {at}/ca.pem, certificate: {at}/127.0.0.1.pem, key: {at}/127.0.0.1.key}}"
@@ -96,22 +98,25 @@ fn failures_of_a_follower_are_reported_by_the_leader() {
     });
     for node in &mut group.nodes {
         write(node, "policy.yml", "quotas: [{prefix: a, size: 1GiB}]");
-        node.variable("REGISTRY_POLICY_FILE", &node.fill_in("{folder}/policy.yml"));
+        node.variable(
+            "REGISTRY_POLICY_FILE",
+            &node.expand_placeholders("{folder}/policy.yml"),
+        );
         node.spawn();
     }
-    group.are_ready();
+    group.wait_until_ready();
     let leader = group.leader();
     let (leader, follower) = (&group.nodes[leader], &group.nodes[1 - leader]);
     check(
         leader,
         "policy.file",
-        &follower.folder().join("policy.yml"),
+        &follower.directory().join("policy.yml"),
         |_| (),
     );
     check(
         leader,
         "cluster.tls",
-        &group.folder().join("certs/127.0.0.1.key"),
+        &group.directory().join("certs/127.0.0.1.key"),
         |_| (),
     );
 }

@@ -1,7 +1,7 @@
 //! Robot accounts, and credentials across a cluster.
 
 use roadstead_tests::Group;
-use roadstead_tests::asked::{Asked, ask, ask_json};
+use roadstead_tests::cli::{CliOutput, run_cli, run_cli_json};
 use roadstead_tests::process;
 use roadstead_tests::wait::{LONG, until};
 use serde_json::json;
@@ -14,7 +14,7 @@ pub(super) fn cluster(size: usize, settings: &str) -> Group {
     let mut group = Group::prepare_with(size, |_| format!("drain: {{notice: 0s}}\n{settings}"));
     for node in &mut group.nodes {
         write_users(node);
-        node.variable("REGISTRY_AUTH", &node.fill_in(HTPASSWD));
+        node.variable("REGISTRY_AUTH", &node.expand_placeholders(HTPASSWD));
         node.variable("REGISTRY_ACCESS", RULES);
     }
     group
@@ -23,7 +23,7 @@ pub(super) fn cluster(size: usize, settings: &str) -> Group {
 #[test]
 fn secret_is_shown_once_and_grants_only_what_was_requested() {
     let mut registry = with_rules();
-    let created = ask_json(
+    let created = run_cli_json(
         &registry,
         &words("robot create ci --grant team/*:pull,push --description builds"),
     );
@@ -31,8 +31,8 @@ fn secret_is_shown_once_and_grants_only_what_was_requested() {
     client(&registry, &basic(secret, "robot+ci"))
         .get("/v2/")
         .expect(401);
-    registry.says(&["access denied"]);
-    let listed = &ask_json(&registry, &["robot", "list"])["robots"][0];
+    registry.wait_for_log(&["access denied"]);
+    let listed = &run_cli_json(&registry, &["robot", "list"])["robots"][0];
     assert!(!format!("{listed}{}", registry.logs()).contains(secret));
     assert_eq!(
         listed["grants"],
@@ -48,7 +48,8 @@ fn secret_is_shown_once_and_grants_only_what_was_requested() {
     let ci = client(&registry, &basic("robot+ci", secret));
     ci.repository("team/app").push_image("v1", 1);
     ci.get("/v2/public/app/tags/list").expect(404);
-    ci.get("/v2/shared/app/tags/list").refused(403, "DENIED");
+    ci.get("/v2/shared/app/tags/list")
+        .expect_error(403, "DENIED");
 }
 
 #[test]
@@ -67,9 +68,9 @@ fn invalid_commands_change_nothing() {
         ("rotate cd", 5, "not found"),
         ("revoke cd", 5, "not found"),
     ] {
-        ask(&registry, &words(&format!("robot {command}"))).failed(code, &[message]);
+        run_cli(&registry, &words(&format!("robot {command}"))).expect_failure(code, &[message]);
     }
-    let table = ask(&registry, &["robot", "list"]).ended(0).out;
+    let table = run_cli(&registry, &["robot", "list"]).expect_exit(0).stdout;
     assert!(
         table.lines().count() == 3 && table.contains("never") && table.contains("(expired)"),
         "{table}"
@@ -87,7 +88,7 @@ fn invalid_commands_change_nothing() {
 fn credentials_and_revocations_apply_on_every_node() {
     let mut group = cluster(3, "reads: {local_after: 2s}");
     group.nodes.iter_mut().for_each(|node| node.spawn());
-    group.are_ready();
+    group.wait_until_ready();
     let nodes = &group.nodes;
     let everywhere = |credentials: &[String], status| {
         for node in nodes {
@@ -113,7 +114,7 @@ fn credentials_and_revocations_apply_on_every_node() {
     let revoked = process::command()
         .args(["robot", "revoke", "ci", "--address", group.address(2)])
         .output();
-    Asked::from(revoked.unwrap()).ended(0);
+    CliOutput::from(revoked.unwrap()).expect_exit(0);
     everywhere(&second, 401);
     let third = issue("create ci --grant a:pull");
     everywhere(&second, 401);
@@ -143,6 +144,6 @@ fn credentials_and_revocations_apply_on_every_node() {
 #[test]
 fn clustered_access_rules_require_feature_level_2() {
     cluster(1, "featurelevel: 1").nodes[0]
-        .run_to_end()
-        .failed_saying(&["access", "feature level 2"]);
+        .run_until_exit()
+        .expect_failure(&["access", "feature level 2"]);
 }

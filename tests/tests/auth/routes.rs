@@ -2,10 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use roadstead_tests::asked::ask;
+use roadstead_tests::cli::run_cli;
 use roadstead_tests::fixture::{digest, random};
 use roadstead_tests::tls::Authority;
-use roadstead_tests::{Answer, Client, Registry, Setup};
+use roadstead_tests::{Client, Registry, Response, Setup};
 use serde_json::json;
 
 use super::fixture::{PASSWORD, basic, bearer, client, headers, mutual_tls, robot, start, user};
@@ -78,7 +78,7 @@ fn check(owner: &Client, has_token_service: bool, rows: &[Row<'_>]) {
     }
 }
 
-fn check_headers(response: &Answer) {
+fn check_headers(response: &Response) {
     assert_eq!(
         response.has("www-authenticate"),
         response.status == 401,
@@ -152,7 +152,7 @@ fn access_rules() {
     ));
     let revoked = with(&robot(&registry, "create revoked --grant **:admin"));
     let revoked_token = token(&revoked);
-    ask(&registry, &["robot", "revoke", "revoked"]).ended(0);
+    run_cli(&registry, &["robot", "revoke", "revoked"]).expect_exit(0);
     let foreign = bearer(
         &super::fixture::user(&super::fixture::with_rules(), "root"),
         "repository:team/app:*",

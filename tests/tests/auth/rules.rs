@@ -3,7 +3,7 @@
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 
-use roadstead_tests::asked::ask;
+use roadstead_tests::cli::run_cli;
 use roadstead_tests::fixture::unknown;
 use roadstead_tests::tls::Authority;
 use roadstead_tests::{Client, Setup};
@@ -158,11 +158,11 @@ fn reloaded_rules_apply_to_issued_tokens() {
         ("version: 0.1".to_owned(), "access.rules is missing"),
     ] {
         registry.write_config(&broken);
-        registry.says(&["reload failed", error]);
+        registry.wait_for_log(&["reload failed", error]);
         assert_eq!(statuses(), [200, 403, 403]);
     }
     registry.write_config(&config.replace("[reader,", "[outsider,"));
-    registry.says(&["reloaded", "access"]);
+    registry.wait_for_log(&["reloaded", "access"]);
     assert_eq!(statuses(), [403, 200, 403]);
 }
 
@@ -190,7 +190,7 @@ fn tokens_work_under_a_prefix_and_survive_a_restart() {
         registry.client().get("/r/v2/").header("www-authenticate"),
         expected
     );
-    let token = bearer(&user(&registry, "root").below("/r"), "");
+    let token = bearer(&user(&registry, "root").with_prefix("/r"), "");
     registry.restart();
     client(&registry, &token).get("/r/v2/").expect(200);
     let key = fs::metadata(registry.metadata().join("token.key")).unwrap();
@@ -253,8 +253,8 @@ fn access_test_explains_decisions() {
         ("robot+cd pull public/a", 8, "does not exist"),
     ] {
         let arguments = [vec!["access", "test", "--config", &config], words(question)].concat();
-        let output = ask(&registry, &arguments).ended(code).out;
+        let output = run_cli(&registry, &arguments).expect_exit(code).stdout;
         assert!(output.contains(expected), "{question}: {output}");
     }
-    ask(&registry, &words("access test a pull b")).failed(3, &["--config"]);
+    run_cli(&registry, &words("access test a pull b")).expect_failure(3, &["--config"]);
 }

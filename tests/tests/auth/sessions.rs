@@ -1,10 +1,10 @@
 //! Browser sessions, CSRF protection and personal tokens.
 
-use roadstead_tests::asked::{ask, ask_json};
+use roadstead_tests::cli::{run_cli, run_cli_json};
 use roadstead_tests::tls::Authority;
 use roadstead_tests::visitor::{Visitor, attribute, exchange, push_status, text};
 use roadstead_tests::wait::{LONG, until};
-use roadstead_tests::{Answer, Setup, release};
+use roadstead_tests::{Response, Setup, release};
 
 use super::fixture::{
     HTPASSWD, PASSWORD, basic, client, entry, signed_in, start, with_rules, words, write,
@@ -16,7 +16,7 @@ use super::robots::cluster;
 fn sessions_and_tokens_work_and_end_on_every_node() {
     let mut group = cluster(3, "");
     group.nodes.iter_mut().for_each(|node| node.spawn());
-    group.are_ready();
+    group.wait_until_ready();
     let nodes = &group.nodes;
     let mut visitor = signed_in(&nodes[0], "writer");
     let mut copy = visitor.clone();
@@ -34,7 +34,7 @@ fn sessions_and_tokens_work_and_end_on_every_node() {
     visitor.submit("/ui/logout", &[]).expect(303);
     check(false, 202);
     visitor.sign_in("writer", PASSWORD).expect(303);
-    ask(&nodes[0], &words("user revoke writer")).ended(0);
+    run_cli(&nodes[0], &words("user revoke writer")).expect_exit(0);
     check(false, 401);
     assert!(!visitor.is_signed_in());
 }
@@ -59,21 +59,26 @@ fn only_the_owner_or_an_administrator_revokes_a_token() {
     assert_eq!(statuses(), [200, 200]);
     owner.submit("/ui/tokens/revoke", &fields).expect(303);
     assert_eq!(statuses(), [200, 401]);
-    let shown = ask_json(&registry, &words("user show reader"));
-    assert_eq!(ask_json(&registry, &words("user list"))["users"][0], shown);
+    let shown = run_cli_json(&registry, &words("user show reader"));
+    assert_eq!(
+        run_cli_json(&registry, &words("user list"))["users"][0],
+        shown
+    );
     let revoke = format!(
         "user revoke reader --token {}",
         shown["tokens"][0]["id"].as_str().unwrap()
     );
-    ask(&registry, &words(&revoke)).ended(0);
+    run_cli(&registry, &words(&revoke)).expect_exit(0);
     assert_eq!(statuses(), [401, 401]);
     assert!(
-        ask(&registry, &words(&revoke))
-            .error
+        run_cli(&registry, &words(&revoke))
+            .stderr
             .contains("token not found")
     );
     assert!(owner.is_signed_in());
-    let audit = ask(&registry, &words("audit list")).ended(0).out;
+    let audit = run_cli(&registry, &words("audit list"))
+        .expect_exit(0)
+        .stdout;
     assert!(audit.contains("CreatePersonalToken") && audit.contains("RevokePersonalToken"));
 }
 
@@ -104,7 +109,7 @@ fn secrets_serve_one_purpose_and_are_neither_stored_nor_logged() {
         .send()
         .expect(303);
     release::back_up(&registry);
-    let backup = std::fs::read(registry.folder().join("backup")).unwrap();
+    let backup = std::fs::read(registry.directory().join("backup")).unwrap();
     let stored = registry.logs() + &*String::from_utf8_lossy(&backup);
     assert!(stored.contains("laptop"));
     assert!(!stored.contains(&token[4..20]) && !stored.contains(&session[4..20]));
@@ -156,7 +161,7 @@ fn forms_need_the_visitors_own_csrf_token() {
             } else {
                 (303, Some("/ui/login"))
             };
-            let check = |response: Answer| {
+            let check = |response: Response| {
                 let location = response
                     .has("location")
                     .then(|| response.header("location"));
@@ -180,7 +185,7 @@ fn sign_in_sets_a_protected_cookie_and_stays_below_the_prefix() {
             .with("http", "prefix: /p/"),
     );
     let mut visitor = Visitor::of(&registry);
-    visitor.client = visitor.client.below("/p");
+    visitor.client = visitor.client.with_prefix("/p");
     assert_eq!(
         visitor.get("/p/ui/tokens").header("location"),
         "/p/ui/login?next=tokens"
@@ -208,7 +213,7 @@ fn sign_in_sets_a_protected_cookie_and_stays_below_the_prefix() {
 fn sign_in_at_feature_level_1_explains_the_upgrade() {
     let mut registry = release::unpack();
     write_users(&registry);
-    registry.variable("REGISTRY_AUTH", &registry.fill_in(HTPASSWD));
+    registry.variable("REGISTRY_AUTH", &registry.expand_placeholders(HTPASSWD));
     registry.run();
     let response = Visitor::of(&registry).sign_in("root", PASSWORD).expect(403);
     assert!(text(&response).contains("raise-feature-level 2"));

@@ -2,7 +2,7 @@
 
 use jsonwebtoken::{EncodingKey, Header, get_current_timestamp};
 use roadstead_tests::visitor::{exchange, push_status};
-use roadstead_tests::{Answer, Registry, Setup};
+use roadstead_tests::{Registry, Response, Setup};
 use serde_json::{Value, json};
 
 use super::fixture::write;
@@ -37,7 +37,7 @@ fn start(prod: &Signer, test: &Signer) -> Registry {
     registry
 }
 
-fn log_in(registry: &Registry, signed: &str) -> Answer {
+fn log_in(registry: &Registry, signed: &str) -> Response {
     exchange(registry, "token", signed.trim_start_matches("Bearer "))
 }
 
@@ -65,7 +65,7 @@ fn workload_has_only_the_groups_of_its_own_issuer() {
         let issued = log_in(&registry, &signer.sign(&claims(namespace)));
         assert_eq!(push_status(&registry, &issued), status, "{namespace}");
     }
-    registry.says(&[
+    registry.wait_for_log(&[
         "access denied",
         "workload:test:system:serviceaccount:ci:default",
     ]);
@@ -102,7 +102,7 @@ fn invalid_workload_tokens_are_refused_with_the_reason() {
             "not trusted",
         ),
     ] {
-        let refusal = log_in(&registry, &token).refused(401, "UNAUTHORIZED");
+        let refusal = log_in(&registry, &token).expect_error(401, "UNAUTHORIZED");
         assert!(
             refusal.message.contains(reason),
             "{reason}: {}",

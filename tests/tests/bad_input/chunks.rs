@@ -36,13 +36,13 @@ fn check_misplaced(registry: &Registry, starts: &[usize]) {
     let digest = fixture::digest(&content);
     let mut upload = half(&repository, &content);
     for start in starts {
-        let piece = &content[*start..*start + 10];
-        let answer = upload.chunk(*start, piece);
-        let refusal = answer.clone().refused_somehow(416);
-        refusal.names("50000");
-        assert_eq!(answer.header("range"), "0-49999", "{answer}");
-        let answer = upload.put_chunk(digest.as_str(), *start, piece);
-        answer.refused_somehow(416).names("50000");
+        let chunk = &content[*start..*start + 10];
+        let response = upload.chunk(*start, chunk);
+        let refusal = response.clone().expect_any_error(416);
+        refusal.mentions("50000");
+        assert_eq!(response.header("range"), "0-49999", "{response}");
+        let response = upload.put_chunk(digest.as_str(), *start, chunk);
+        response.expect_any_error(416).mentions("50000");
         assert_eq!(upload.offset(), LENGTH / 2, "after a chunk at {start}");
     }
     finish(&repository, &mut upload, &content);
@@ -67,18 +67,18 @@ fn first_chunk_out_of_order() {
     let registry = Registry::start(Setup::default());
     let repository = registry.repository("chunks/first");
     let mut upload = repository.start_upload();
-    upload.chunk(5, b"bytes").refused_somehow(416);
+    upload.chunk(5, b"bytes").expect_any_error(416);
     assert_eq!(upload.offset(), 0);
     let digest = fixture::digest(b"bytes");
     upload
         .put_chunk(digest.as_str(), 5, b"bytes")
-        .refused_somehow(416);
+        .expect_any_error(416);
     upload.put_chunk(digest.as_str(), 0, b"bytes").expect(201);
     check_stored(&registry, 1);
 }
 
 #[test]
-fn range_of_a_chunk_that_is_none() {
+fn chunk_with_an_invalid_range() {
     let registry = Registry::start(Setup::default());
     let repository = registry.repository("chunks/range");
     let mut upload = repository.start_upload();
@@ -94,8 +94,8 @@ fn range_of_a_chunk_that_is_none() {
         "0,4",
     ] {
         let request = upload.request("PATCH").header("content-range", range);
-        let answer = request.body(*b"bytes").send();
-        answer.refused_somehow(400).names("Content-Range");
+        let response = request.body(*b"bytes").send();
+        response.expect_any_error(400).mentions("Content-Range");
         assert_eq!(upload.offset(), 0, "{range:?}");
     }
     upload.cancel().expect(204);
@@ -114,7 +114,7 @@ fn check_length(range: &str, is_streamed: bool) {
         let request = if method == "PATCH" {
             upload.request("PATCH")
         } else {
-            upload.closing(fixture::digest(&content).as_str())
+            upload.final_put(fixture::digest(&content).as_str())
         };
         let request = request.header("content-range", range);
         let request = if is_streamed {
@@ -122,7 +122,10 @@ fn check_length(range: &str, is_streamed: bool) {
         } else {
             request.body(body)
         };
-        request.send().refused(400, "SIZE_INVALID").names("100");
+        request
+            .send()
+            .expect_error(400, "SIZE_INVALID")
+            .mentions("100");
         assert_eq!(upload.offset(), LENGTH / 2, "{method} {range}");
     }
     finish(&repository, &mut upload, &content);
@@ -163,9 +166,9 @@ fn body_larger_than_its_length() {
     let mut upload = repository.start_upload();
     let mut raw = Raw::connect(&registry.address());
     raw.send(head(&registry, "PATCH", &upload.path(), 5) + "bytes and more than that\r\n\r\n");
-    assert_eq!(raw.answer().status, 202);
+    assert_eq!(raw.response().status, 202);
     // The excess is not a valid request, so the connection is closed.
-    let (rest, _) = raw.rest();
+    let (rest, _) = raw.read_to_end();
     let rest = String::from_utf8_lossy(&rest);
     assert!(
         rest.is_empty() || rest.starts_with("HTTP/1.1 400"),
@@ -178,7 +181,7 @@ fn body_larger_than_its_length() {
 
 /// Checks that the received bytes are kept, and that the upload resumes at the offset from `GET`.
 #[track_caller]
-fn check_broken_off(method: &str) {
+fn check_interrupted(method: &str) {
     let registry = Registry::start(Setup::default());
     let repository = registry.repository("chunks/broken");
     let content = fixture::random(3, LENGTH);
@@ -191,7 +194,7 @@ fn check_broken_off(method: &str) {
     let mut raw = Raw::connect(&registry.address());
     raw.send(head(&registry, method, &target, LENGTH / 2));
     raw.send(&content[50_000..80_000]);
-    raw.break_off();
+    raw.close();
     wait::until("the bytes that came are acknowledged", LONG, || {
         (upload.offset() == 80_000).then_some(())
     });
@@ -201,13 +204,13 @@ fn check_broken_off(method: &str) {
 }
 
 #[test]
-fn chunk_broken_off() {
-    check_broken_off("PATCH");
+fn chunk_interrupted() {
+    check_interrupted("PATCH");
 }
 
 #[test]
-fn closing_put_broken_off() {
-    check_broken_off("PUT");
+fn final_put_interrupted() {
+    check_interrupted("PUT");
 }
 
 /// A client that half-closes the connection mid-body, and can still read, gets an error response.
@@ -220,9 +223,9 @@ fn body_that_ends_too_early() {
     let mut raw = Raw::connect(&registry.address());
     raw.send(head(&registry, "PATCH", &upload.path(), LENGTH / 2));
     raw.send(&content[50_000..50_010]);
-    raw.end();
-    if let Ok(Some(answer)) = raw.try_answer() {
-        answer.refused(400);
+    raw.shutdown_write();
+    if let Ok(Some(response)) = raw.try_response() {
+        response.expect_error(400);
     }
     wait::until("the bytes that came are acknowledged", LONG, || {
         (upload.offset() == 50_010).then_some(())
@@ -247,8 +250,8 @@ fn stream_with_a_broken_encoding() {
     raw.send("a\r\n");
     raw.send(&content[50_000..50_010]);
     raw.send("\r\nnot a length\r\n");
-    if let Ok(Some(answer)) = raw.try_answer() {
-        answer.refused(400);
+    if let Ok(Some(response)) = raw.try_response() {
+        response.expect_error(400);
     }
     let offset = wait::until("the upload goes on", LONG, || {
         Some(upload.offset()).filter(|offset| *offset == 50_000 || *offset == 50_010)
@@ -282,8 +285,8 @@ fn check_single_post(length: &str, before: &str, end: impl FnOnce(Raw)) {
 }
 
 #[test]
-fn single_post_broken_off() {
-    check_single_post(&format!("Content-Length: {LENGTH}"), "", Raw::break_off);
+fn single_post_interrupted() {
+    check_single_post(&format!("Content-Length: {LENGTH}"), "", Raw::close);
 }
 
 #[test]
@@ -292,7 +295,7 @@ fn single_post_reset() {
 }
 
 #[test]
-fn single_post_with_a_chunk_of_no_size() {
+fn single_post_with_an_invalid_chunk_size() {
     let first = format!("{:x}\r\n", LENGTH / 2);
     check_single_post("Transfer-Encoding: chunked", &first, |mut raw| {
         raw.send("\r\nno size\r\n");

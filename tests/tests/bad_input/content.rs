@@ -13,12 +13,12 @@ fn digest_of_an_upload_does_not_match() {
         for sent in [0, 6000, 10_000] {
             let mut upload = repository.start_upload();
             upload.patch(&content[..sent]).expect(202);
-            let answer = upload.put(digest.as_str(), &content[sent..]);
-            let refusal = answer.refused(400, "DIGEST_INVALID");
-            refusal.names(digest.as_str());
+            let response = upload.put(digest.as_str(), &content[sent..]);
+            let refusal = response.expect_error(400, "DIGEST_INVALID");
+            refusal.mentions(digest.as_str());
             repository.get_blob(&digest).expect(404);
             repository.get_blob(&fixture::digest(&content)).expect(404);
-            upload.status().refused(404, "BLOB_UPLOAD_UNKNOWN");
+            upload.status().expect_error(404, "BLOB_UPLOAD_UNKNOWN");
         }
     }
     check_nothing_stored(&registry);
@@ -30,21 +30,25 @@ fn digest_of_a_single_post_does_not_match() {
     let repository = registry.repository("content/post");
     let digest = fixture::unknown(2);
     let request = repository.request("POST", &format!("blobs/uploads/?digest={digest}"));
-    let answer = request.body(fixture::random(2, 5000)).send();
-    answer.refused(400, "DIGEST_INVALID").names(digest.as_str());
+    let response = request.body(fixture::random(2, 5000)).send();
+    response
+        .expect_error(400, "DIGEST_INVALID")
+        .mentions(digest.as_str());
     repository.get_blob(&digest).expect(404);
     check_nothing_stored(&registry);
 }
 
 /// Pushing other content under an existing blob's digest does not damage that blob.
 #[test]
-fn digest_of_other_content_that_is_there() {
+fn digest_belongs_to_another_existing_blob() {
     let registry = Registry::start(Setup::default());
     let repository = registry.repository("content/other");
     let content = fixture::random(3, 5000);
     let digest = repository.push_blob(&content);
-    let answer = repository.start_upload().put(digest.as_str(), b"not that");
-    answer.refused(400, "DIGEST_INVALID").names(digest.as_str());
+    let response = repository.start_upload().put(digest.as_str(), b"not that");
+    response
+        .expect_error(400, "DIGEST_INVALID")
+        .mentions(digest.as_str());
     assert_eq!(repository.get_blob(&digest).expect(200).body, content);
     check_stored(&registry, 1);
 }
@@ -55,15 +59,17 @@ fn digest_of_a_manifest_does_not_match() {
     let repository = registry.repository("content/manifest");
     let index = fixture::index(&[]);
     for digest in [fixture::unknown(3), fixture::sha512(b"something else")] {
-        let answer = repository.put_manifest(&digest, &index);
-        answer.refused(400, "DIGEST_INVALID").names(digest.as_str());
+        let response = repository.put_manifest(&digest, &index);
+        response
+            .expect_error(400, "DIGEST_INVALID")
+            .mentions(digest.as_str());
         let path = format!("manifests/{digest}?tag=latest");
         let request = repository.request("PUT", &path);
         let request = request.header("content-type", &index.media_type);
         request
             .body(index.bytes())
             .send()
-            .refused(400, "DIGEST_INVALID");
+            .expect_error(400, "DIGEST_INVALID");
         repository.get_manifest(&digest).expect(404);
     }
     repository.get_manifest("latest").expect(404);

@@ -6,7 +6,7 @@ use std::time::Duration;
 use roadstead_proto::media_type::{DOCKER_MANIFEST, OCI_IMAGE_INDEX, OCI_IMAGE_MANIFEST};
 use roadstead_tests::fixture::{self, CONFIG, LAYER};
 use roadstead_tests::raw::Raw;
-use roadstead_tests::{Answer, Registry, Repository, Setup};
+use roadstead_tests::{Registry, Repository, Response, Setup};
 use serde_json::{Value, json};
 
 use super::refusal::check_stored;
@@ -23,7 +23,7 @@ fn with_content(name: &str) -> (Registry, Repository, fixture::Document) {
 }
 
 #[track_caller]
-fn push(repository: &Repository, media_type: &str, body: impl Into<Vec<u8>>) -> Answer {
+fn push(repository: &Repository, media_type: &str, body: impl Into<Vec<u8>>) -> Response {
     let request = repository.request("PUT", "manifests/latest");
     request.header("content-type", media_type).body(body).send()
 }
@@ -59,7 +59,9 @@ fn manifest_that_is_not_json() {
     ] {
         for media_type in [OCI_IMAGE_MANIFEST, OCI_IMAGE_INDEX, DOCKER_MANIFEST] {
             let refusal = push(&repository, media_type, body);
-            refusal.refused(400, "MANIFEST_INVALID").names("manifest");
+            refusal
+                .expect_error(400, "MANIFEST_INVALID")
+                .mentions("manifest");
         }
     }
     check_refused(&registry, &repository);
@@ -69,31 +71,35 @@ fn manifest_that_is_not_json() {
 fn manifest_whose_media_type_contradicts_its_content_type() {
     let (registry, repository, image) = with_content("manifests/contradiction");
     let index = fixture::index(&[]);
-    for (outside, document) in [
+    for (content_type, document) in [
         (DOCKER_MANIFEST, &image),
         (OCI_IMAGE_INDEX, &image),
         (OCI_IMAGE_MANIFEST, &index),
     ] {
-        let refusal = push(&repository, outside, document.bytes());
-        let refusal = refusal.refused(400, "MANIFEST_INVALID");
-        refusal.names(outside).names(&document.media_type);
+        let refusal = push(&repository, content_type, document.bytes());
+        let refusal = refusal.expect_error(400, "MANIFEST_INVALID");
+        refusal
+            .mentions(content_type)
+            .mentions(&document.media_type);
     }
     // The fields must not contradict the type either, or clients could interpret the manifest in
     // two ways.
     let both = image.with("manifests", json!([]));
-    push(&repository, OCI_IMAGE_MANIFEST, both.bytes()).refused(400, "MANIFEST_INVALID");
+    push(&repository, OCI_IMAGE_MANIFEST, both.bytes()).expect_error(400, "MANIFEST_INVALID");
     let layered = index.with("layers", json!([]));
-    push(&repository, OCI_IMAGE_INDEX, layered.bytes()).refused(400, "MANIFEST_INVALID");
+    push(&repository, OCI_IMAGE_INDEX, layered.bytes()).expect_error(400, "MANIFEST_INVALID");
     check_refused(&registry, &repository);
 }
 
 #[test]
-fn manifest_of_a_type_that_is_none() {
+fn manifest_with_an_unknown_media_type() {
     let (registry, repository, image) = with_content("manifests/type");
     for media_type in ["text/plain", "application/json", "nonsense", CONFIG] {
         let untyped = image.clone().without("mediaType");
         let refusal = push(&repository, media_type, untyped.bytes());
-        refusal.refused(400, "MANIFEST_INVALID").names(media_type);
+        refusal
+            .expect_error(400, "MANIFEST_INVALID")
+            .mentions(media_type);
     }
     check_refused(&registry, &repository);
 }
@@ -108,13 +114,13 @@ fn manifest_over_4_mebibytes() {
     let smallest = padded(BYTES_MAX + 1 - padded(0).len());
     assert_eq!(smallest.len(), BYTES_MAX + 1);
     for body in [smallest, padded(5 << 20), padded(40 << 20)] {
-        let answer = push(&repository, OCI_IMAGE_MANIFEST, body.clone());
-        answer.refused_somehow(413).names("4194304");
+        let response = push(&repository, OCI_IMAGE_MANIFEST, body.clone());
+        response.expect_any_error(413).mentions("4194304");
         let request = repository.request("PUT", "manifests/latest");
         let request = request.header("content-type", OCI_IMAGE_MANIFEST);
         // The connection may be closed while the client is still sending.
-        if let Ok(answer) = request.stream(body).try_send() {
-            answer.refused_somehow(413).names("4194304");
+        if let Ok(response) = request.stream(body).try_send() {
+            response.expect_any_error(413).mentions("4194304");
         }
     }
     check_refused(&registry, &repository);
@@ -126,12 +132,12 @@ fn manifest_that_announces_a_terabyte() {
     let (registry, repository, _) = with_content("manifests/terabyte");
     let host = registry.address();
     let mut raw = Raw::connect(&host);
-    raw.set_limit(Duration::from_secs(25));
+    raw.set_read_timeout(Duration::from_secs(25));
     raw.send(format!(
         "PUT /v2/manifests/terabyte/manifests/latest HTTP/1.1\r\nHost: {host}\r\n\
          Content-Type: {OCI_IMAGE_MANIFEST}\r\nContent-Length: 1099511627776\r\n\r\n"
     ));
-    let (_, text) = raw.answer().refused(413);
+    let (_, text) = raw.response().expect_error(413);
     assert!(text.contains("4194304"), "{text}");
     check_refused(&registry, &repository);
 }
@@ -147,7 +153,9 @@ fn manifest_nested_ten_thousand_deep() {
         let inside = good.replacen('{', &format!(r#"{{"x":{deep},"#), 1);
         for body in [deep, inside] {
             let refusal = push(&repository, OCI_IMAGE_MANIFEST, body);
-            refusal.refused(400, "MANIFEST_INVALID").names("nested");
+            refusal
+                .expect_error(400, "MANIFEST_INVALID")
+                .mentions("nested");
         }
     }
     check_refused(&registry, &repository);
@@ -163,36 +171,40 @@ fn manifest_with_a_hundred_thousand_descriptors() {
     let many = with_layers(vec![layer.clone(); 20_000]);
     assert!(many.len() < BYTES_MAX);
     let refusal = push(&repository, OCI_IMAGE_MANIFEST, many);
-    refusal.refused(400, "MANIFEST_INVALID").names("20000");
+    refusal
+        .expect_error(400, "MANIFEST_INVALID")
+        .mentions("20000");
     let all = with_layers(vec![layer.clone(); 100_000]);
     push(&repository, OCI_IMAGE_MANIFEST, all)
-        .refused_somehow(413)
-        .names("4194304");
+        .expect_any_error(413)
+        .mentions("4194304");
     let empty = with_layers(vec![json!({}); 100_000]);
-    push(&repository, OCI_IMAGE_MANIFEST, empty).refused(400, "MANIFEST_INVALID");
+    push(&repository, OCI_IMAGE_MANIFEST, empty).expect_error(400, "MANIFEST_INVALID");
     let child = json!({ "mediaType": "a/b", "digest": fixture::EMPTY, "size": 0 });
     let index = fixture::index(&vec![child; 20_000]);
     let refusal = push(&repository, OCI_IMAGE_INDEX, index.bytes());
-    refusal.refused(400, "MANIFEST_INVALID").names("20000");
+    refusal
+        .expect_error(400, "MANIFEST_INVALID")
+        .mentions("20000");
     check_refused(&registry, &repository);
 }
 
 #[test]
-fn manifest_naming_absent_blobs() {
+fn manifest_referencing_missing_blobs() {
     let (registry, repository, image) = with_content("manifests/absent");
     let digest = fixture::unknown(1);
     let layers = json!([fixture::describe(LAYER, &digest, 10)]);
     let broken = image.with("layers", layers);
     let refusal = push(&repository, OCI_IMAGE_MANIFEST, broken.bytes());
     refusal
-        .refused(404, "MANIFEST_BLOB_UNKNOWN")
-        .names(digest.as_str());
+        .expect_error(404, "MANIFEST_BLOB_UNKNOWN")
+        .mentions(digest.as_str());
     repository.get_manifest(broken.digest()).expect(404);
     check_refused(&registry, &repository);
 }
 
 #[test]
-fn manifest_with_sizes_that_are_none() {
+fn manifest_with_invalid_sizes() {
     let (registry, repository, image) = with_content("manifests/sizes");
     let good = image.value.to_string();
     let size = format!(r#""size":{}"#, image.value["layers"][0]["size"]);
@@ -200,14 +212,16 @@ fn manifest_with_sizes_that_are_none() {
     for wrong in ["-2", "-9223372036854775808", "1.5", "1e400", "\"5\"", "[]"] {
         let body = good.replacen(&size, &format!(r#""size":{wrong}"#), 1);
         let refusal = push(&repository, OCI_IMAGE_MANIFEST, body);
-        refusal.refused(400, "MANIFEST_INVALID").names("manifest");
+        refusal
+            .expect_error(400, "MANIFEST_INVALID")
+            .mentions("manifest");
     }
     check_refused(&registry, &repository);
 }
 
 /// Digests in a manifest must follow the same grammar as those in URLs.
 #[test]
-fn manifest_with_digests_that_are_none() {
+fn manifest_with_invalid_digests() {
     let (registry, repository, image) = with_content("manifests/digests");
     for (wrong, named) in [
         ("", "digest"),
@@ -219,9 +233,11 @@ fn manifest_with_digests_that_are_none() {
         layer["digest"] = json!(wrong);
         let broken = image.clone().with("layers", json!([layer]));
         let refusal = push(&repository, OCI_IMAGE_MANIFEST, broken.bytes());
-        refusal.refused(400, "MANIFEST_INVALID").names(named);
+        refusal
+            .expect_error(400, "MANIFEST_INVALID")
+            .mentions(named);
         let broken = image.clone().with("subject", json!({ "digest": wrong }));
-        push(&repository, OCI_IMAGE_MANIFEST, broken.bytes()).refused(400, "MANIFEST_INVALID");
+        push(&repository, OCI_IMAGE_MANIFEST, broken.bytes()).expect_error(400, "MANIFEST_INVALID");
     }
     check_refused(&registry, &repository);
 }
@@ -239,8 +255,8 @@ fn more_tags_than_one_push_may_set() {
         request.body(image.bytes()).send()
     };
     for count in [TAGS_MAX + 1, 300] {
-        let refused = push(count).refused_somehow(414);
-        refused.names("at most 64").names(&count.to_string());
+        let refused = push(count).expect_any_error(414);
+        refused.mentions("at most 64").mentions(&count.to_string());
     }
     repository.get_manifest(image.digest()).expect(404);
     check_refused(&registry, &repository);

@@ -3,7 +3,7 @@
 use roadstead_tests::fixture::{self, EMPTY};
 use roadstead_tests::{Registry, Setup};
 
-use super::refusal::{ask, check_nothing_stored, check_refused};
+use super::refusal::{check_nothing_stored, check_refused, raw_request};
 
 /// Returns invalid repository names as they appear in a URL, with the text that each error must
 /// contain.
@@ -52,8 +52,8 @@ fn repository_names_outside_the_grammar_or_too_long() {
             ("POST", format!("blobs/uploads/?digest={EMPTY}")),
             ("GET", format!("referrers/{EMPTY}")),
         ] {
-            let answer = ask(&registry, method, &format!("/v2/{name}/{path}"));
-            check_refused(&answer, 400, "NAME_INVALID", &named);
+            let response = raw_request(&registry, method, &format!("/v2/{name}/{path}"));
+            check_refused(&response, 400, "NAME_INVALID", &named);
         }
     }
     let catalog = registry.client().get("/v2/_catalog").expect(200).json();
@@ -62,7 +62,7 @@ fn repository_names_outside_the_grammar_or_too_long() {
 }
 
 #[test]
-fn longest_name_is_none_too_many() {
+fn name_of_the_maximum_length_is_accepted() {
     let registry = Registry::start(Setup::default());
     let repository = registry.repository(&"a".repeat(255));
     let image = repository.push_image("latest", 1).manifest;
@@ -87,19 +87,19 @@ fn tags_outside_the_grammar_or_too_long() {
         ("%C3%BC", "\u{fc}"),
         (too_long.as_str(), "128"),
     ] {
-        let answer = repository.put_manifest(tag, &index);
-        answer.refused(400, "TAG_INVALID").names(named);
+        let response = repository.put_manifest(tag, &index);
+        response.expect_error(400, "TAG_INVALID").mentions(named);
         repository
             .get_manifest(tag)
-            .refused(400, "TAG_INVALID")
-            .names(named);
+            .expect_error(400, "TAG_INVALID")
+            .mentions(named);
         repository.head_manifest(tag).expect(400);
         repository
             .delete_manifest(tag)
-            .refused(400, "TAG_INVALID")
-            .names(named);
+            .expect_error(400, "TAG_INVALID")
+            .mentions(named);
     }
-    repository.tags("").refused(404, "NAME_UNKNOWN");
+    repository.tags("").expect_error(404, "NAME_UNKNOWN");
     repository.put_manifest("t".repeat(128), &index).expect(201);
     check_nothing_stored(&registry);
 }
@@ -133,22 +133,22 @@ fn check_digests(registry: &Registry, digests: &[(String, String)]) {
             ("GET", format!("referrers/{digest}")),
             ("POST", format!("blobs/uploads/?digest={digest}")),
         ] {
-            let answer = repository.request(method, &path).send();
-            answer.refused(400, "DIGEST_INVALID").names(named);
+            let response = repository.request(method, &path).send();
+            response.expect_error(400, "DIGEST_INVALID").mentions(named);
         }
         repository
             .request("HEAD", &format!("blobs/{digest}"))
             .send()
             .expect(400);
-        let answer = repository.put_manifest(digest, &index);
-        answer.refused(400, "DIGEST_INVALID").names(named);
+        let response = repository.put_manifest(digest, &index);
+        response.expect_error(400, "DIGEST_INVALID").mentions(named);
         // A malformed digest does not discard the upload.
         let mut upload = repository.start_upload();
         upload.patch(b"bytes").expect(202);
         upload
             .put(digest, b"more")
-            .refused(400, "DIGEST_INVALID")
-            .names(named);
+            .expect_error(400, "DIGEST_INVALID")
+            .mentions(named);
         assert_eq!(upload.offset(), 5, "{digest}");
         upload.cancel().expect(204);
     }
@@ -175,23 +175,25 @@ fn digest_algorithms_that_are_unknown() {
     ];
     for algorithm in ["md5", "SHA256", "blake3", "", "sha256,sha512"] {
         let path = format!("blobs/uploads/?digest-algorithm={algorithm}");
-        let answer = repository.request("POST", &path).send();
-        answer
-            .refused(400, "DIGEST_INVALID")
-            .names(algorithm)
-            .names("sha512");
+        let response = repository.request("POST", &path).send();
+        response
+            .expect_error(400, "DIGEST_INVALID")
+            .mentions(algorithm)
+            .mentions("sha512");
     }
     check_digests(&registry, &digests);
 }
 
 #[test]
-fn closing_put_without_a_digest() {
+fn final_put_without_a_digest() {
     let registry = Registry::start(Setup::default());
     let repository = registry.repository("names/no-digest");
     let mut upload = repository.start_upload();
     upload.patch(b"bytes").expect(202);
-    let answer = upload.request("PUT").body(*b"more").send();
-    answer.refused(400, "DIGEST_INVALID").names("digest");
+    let response = upload.request("PUT").body(*b"more").send();
+    response
+        .expect_error(400, "DIGEST_INVALID")
+        .mentions("digest");
     assert_eq!(upload.offset(), 5);
     upload.cancel().expect(204);
     check_nothing_stored(&registry);

@@ -3,7 +3,7 @@
 use roadstead_tests::raw::Raw;
 use roadstead_tests::{Registry, Repository, Setup, fixture};
 
-use super::refusal::{ask, check_nothing_stored, check_refused, check_stored};
+use super::refusal::{check_nothing_stored, check_refused, check_stored, raw_request};
 
 /// Starts a registry with one blob of 1,000 bytes.
 fn with_blob() -> (Registry, Repository, roadstead_proto::Digest, Vec<u8>) {
@@ -19,9 +19,13 @@ fn check_unsatisfiable(ranges: &[&str]) {
     let (registry, repository, digest, content) = with_blob();
     for range in ranges {
         let request = repository.request("GET", &format!("blobs/{digest}"));
-        let answer = request.header("range", range).send().expect(416);
-        assert_eq!(answer.header("content-range"), "bytes */1000", "{answer}");
-        answer.refused_somehow(416).names("1000");
+        let response = request.header("range", range).send().expect(416);
+        assert_eq!(
+            response.header("content-range"),
+            "bytes */1000",
+            "{response}"
+        );
+        response.expect_any_error(416).mentions("1000");
     }
     assert_eq!(repository.get_blob(&digest).expect(200).body, content);
     check_stored(&registry, 1);
@@ -49,9 +53,9 @@ fn range_overlapping() {
     let (registry, repository, digest, content) = with_blob();
     for range in ["bytes=0-,-1", "bytes=0-,0-,0-,0-,0-,0-,0-,0-"] {
         let request = repository.request("GET", &format!("blobs/{digest}"));
-        let answer = request.header("range", range).send().expect(200);
-        assert_eq!(answer.body, content, "{range}");
-        assert!(!answer.has("content-range"), "{answer}");
+        let response = request.header("range", range).send().expect(200);
+        assert_eq!(response.body, content, "{range}");
+        assert!(!response.has("content-range"), "{response}");
     }
     check_stored(&registry, 1);
 }
@@ -82,9 +86,9 @@ fn method_unknown() {
         (format!("referrers/{digest}"), vec!["GET"]),
     ] {
         for method in ["BREW", "TRACE", "PROPFIND", "get"] {
-            let answer = repository.request(method, &path).send();
-            let listed = answer.list("allow");
-            answer.refused(405, "UNSUPPORTED").names(method);
+            let response = repository.request(method, &path).send();
+            let listed = response.list("allow");
+            response.expect_error(405, "UNSUPPORTED").mentions(method);
             for method in &allowed {
                 assert!(
                     listed.iter().any(|found| found == method),
@@ -98,8 +102,8 @@ fn method_unknown() {
         ("PUT", "/v2/_catalog"),
         ("DELETE", "/v2/_catalog"),
     ] {
-        let answer = registry.client().request(method, path).send();
-        answer.refused(405, "UNSUPPORTED").names(method);
+        let response = registry.client().request(method, path).send();
+        response.expect_error(405, "UNSUPPORTED").mentions(method);
     }
     repository.get_manifest("latest").expect(200);
     upload.cancel().expect(204);
@@ -120,20 +124,25 @@ fn headers_too_long() {
             "GET /v2/ HTTP/1.1\r\nHost: {host}\r\n{headers}\r\n"
         ));
         // actix sends this response before any handler runs, so it has no OCI error body.
-        assert_eq!(raw.answer().status, 431);
+        assert_eq!(raw.response().status, 431);
     }
     check_nothing_stored(&registry);
 }
 
 #[test]
-fn address_too_long() {
+fn url_too_long() {
     let registry = Registry::start(Setup::default());
     let path = format!("/v2/{}/tags/list", "a".repeat(20_000));
-    check_refused(&ask(&registry, "GET", &path), 400, "NAME_INVALID", "255");
+    check_refused(
+        &raw_request(&registry, "GET", &path),
+        400,
+        "NAME_INVALID",
+        "255",
+    );
     let query = format!("/v2/a/tags/list?last={}", "a".repeat(20_000));
-    let answer = ask(&registry, "GET", &query);
-    assert!(matches!(answer.status, 400 | 404 | 414), "{answer:?}");
-    answer.refused(answer.status);
+    let response = raw_request(&registry, "GET", &query);
+    assert!(matches!(response.status, 400 | 404 | 414), "{response:?}");
+    response.expect_error(response.status);
     check_nothing_stored(&registry);
 }
 
@@ -146,9 +155,9 @@ fn path_with_broken_encoding() {
         "/v2/%ff/tags/list",
         "/v2/a%00b/tags/list",
     ] {
-        let answer = ask(&registry, "GET", path);
-        assert!(matches!(answer.status, 400 | 404), "{path}: {answer:?}");
-        answer.refused(answer.status);
+        let response = raw_request(&registry, "GET", path);
+        assert!(matches!(response.status, 400 | 404), "{path}: {response:?}");
+        response.expect_error(response.status);
     }
     check_nothing_stored(&registry);
 }
@@ -172,9 +181,9 @@ fn noise() {
     ] {
         let mut raw = Raw::connect(&registry.address());
         raw.send(noise);
-        raw.end();
-        let (answer, _) = raw.rest();
-        let text = String::from_utf8_lossy(&answer);
+        raw.shutdown_write();
+        let (response, _) = raw.read_to_end();
+        let text = String::from_utf8_lossy(&response);
         assert!(!text.starts_with("HTTP/1.1 5"), "{text}");
     }
     check_nothing_stored(&registry);

@@ -24,7 +24,7 @@ fn check_unknown(repository: &Repository, id: &str, named: &str) {
             "PATCH" | "PUT" => request.body(*b"bytes"),
             _ => request,
         };
-        request.send().refused(404, CODE).names(named);
+        request.send().expect_error(404, CODE).mentions(named);
     }
     repository.get_blob(&digest).expect(404);
 }
@@ -33,12 +33,12 @@ fn check_unknown(repository: &Repository, id: &str, named: &str) {
 fn upload_id_unknown() {
     let registry = Registry::start(Setup::default());
     let repository = registry.repository("sessions/unknown");
-    let never_given = "0b9a1c58-3a3e-4b9f-9a52-6f6f0e3f5e11";
+    let never_issued = "0b9a1c58-3a3e-4b9f-9a52-6f6f0e3f5e11";
     let long = "x".repeat(3000);
     for (id, named) in [
-        (never_given, never_given),
-        (&never_given.to_uppercase(), "0B9A1C58"),
-        (&never_given.replace('-', ""), "0b9a1c58"),
+        (never_issued, never_issued),
+        (&never_issued.to_uppercase(), "0B9A1C58"),
+        (&never_issued.replace('-', ""), "0b9a1c58"),
         ("nonsense", "nonsense"),
         (&long, "xxx"),
     ] {
@@ -65,7 +65,7 @@ fn upload_id_of_another_repository() {
 }
 
 #[test]
-fn upload_id_committed_before() {
+fn upload_id_already_committed() {
     let registry = Registry::start(Setup::default());
     let repository = registry.repository("sessions/committed");
     let content = fixture::random(1, 1000);
@@ -73,11 +73,11 @@ fn upload_id_committed_before() {
     let mut upload = repository.start_upload();
     upload.patch(&content).expect(202);
     upload.put(digest.as_str(), b"").expect(201);
-    upload.status().refused(404, CODE);
-    upload.patch(b"more").refused(404, CODE);
+    upload.status().expect_error(404, CODE);
+    upload.patch(b"more").expect_error(404, CODE);
     let other = fixture::digest(b"more");
-    upload.put(other.as_str(), b"more").refused(404, CODE);
-    upload.cancel().refused(404, CODE);
+    upload.put(other.as_str(), b"more").expect_error(404, CODE);
+    upload.cancel().expect_error(404, CODE);
     assert_eq!(repository.get_blob(&digest).expect(200).body, content);
     repository.get_blob(&other).expect(404);
     check_stored(&registry, 1);
@@ -86,7 +86,7 @@ fn upload_id_committed_before() {
 /// Concurrent requests for one upload are serialized or rejected, so the content matches one
 /// sequential order.
 #[test]
-fn upload_id_used_twice_at_once() {
+fn upload_id_used_concurrently() {
     let registry = Registry::start(Setup::default());
     let repository = registry.repository("sessions/twice");
     let content = fixture::random(2, 200_000);
@@ -96,8 +96,11 @@ fn upload_id_used_twice_at_once() {
         for _ in 0..4 {
             let (mut upload, content) = (upload.clone(), &content);
             scope.spawn(move || {
-                let answer = upload.chunk(0, content);
-                assert!(matches!(answer.status, 202 | 416 | 503 | 429), "{answer}");
+                let response = upload.chunk(0, content);
+                assert!(
+                    matches!(response.status, 202 | 416 | 503 | 429),
+                    "{response}"
+                );
             });
         }
     });
@@ -109,29 +112,29 @@ fn upload_id_used_twice_at_once() {
 /// A client that sends a large body to an unknown upload gets the error response, not a connection
 /// reset.
 #[test]
-fn refusal_is_heard_over_a_large_body() {
+fn error_reaches_a_client_that_sends_a_large_body() {
     let registry = Registry::start(Setup::default());
     let repository = registry.repository("sessions/large");
-    let never_given = "0b9a1c58-3a3e-4b9f-9a52-6f6f0e3f5e11";
+    let never_issued = "0b9a1c58-3a3e-4b9f-9a52-6f6f0e3f5e11";
     let body = fixture::random(3, 600_000);
     let digest = fixture::digest(&body);
-    let path = format!("blobs/uploads/{never_given}");
+    let path = format!("blobs/uploads/{never_issued}");
     let other = registry.repository("Not/A/Name");
     for _ in 0..10 {
         let request = repository.request("PATCH", &path).body(body.clone());
-        request.send().refused(404, CODE);
+        request.send().expect_error(404, CODE);
         let closing = format!("{path}?digest={digest}");
         let request = repository.request("PUT", &closing).body(body.clone());
-        request.send().refused(404, CODE);
+        request.send().expect_error(404, CODE);
         let closing = format!("{path}?digest=nonsense");
         let request = repository.request("PUT", &closing).body(body.clone());
-        request.send().refused(400, "DIGEST_INVALID");
+        request.send().expect_error(400, "DIGEST_INVALID");
         let request = other.request("PATCH", &path).body(body.clone());
-        request.send().refused(400, "NAME_INVALID");
+        request.send().expect_error(400, "NAME_INVALID");
         let request = repository.request("PUT", "manifests/-x").body(body.clone());
-        request.send().refused(400, "TAG_INVALID");
+        request.send().expect_error(400, "TAG_INVALID");
         let request = repository.request("PUT", "tags/list").body(body.clone());
-        request.send().refused(405, "UNSUPPORTED");
+        request.send().expect_error(405, "UNSUPPORTED");
     }
     check_nothing_stored(&registry);
 }
@@ -139,7 +142,7 @@ fn refusal_is_heard_over_a_large_body() {
 /// After a rejected request, the connection is either closed or still in sync: the unread body is
 /// never parsed as a request.
 #[test]
-fn connection_is_in_step_after_a_refusal() {
+fn connection_stays_in_sync_after_an_error() {
     let registry = Registry::start(Setup::default());
     let host = registry.address();
     let body = "GET /v2/smuggled HTTP/1.1\r\n\r\n".repeat(100);
@@ -156,9 +159,9 @@ fn connection_is_in_step_after_a_refusal() {
             "{target} HTTP/1.1\r\nHost: {host}\r\nContent-Length: {length}\r\n\r\n"
         ));
         raw.send(&body);
-        let first = raw.answer();
+        let first = raw.response();
         raw.send(format!("GET /v2/_catalog HTTP/1.1\r\nHost: {host}\r\n\r\n"));
-        if let Ok(Some(second)) = raw.try_answer() {
+        if let Ok(Some(second)) = raw.try_response() {
             assert_eq!(
                 second.status, 200,
                 "after {target}: {first:?} then {second:?}"

@@ -21,7 +21,7 @@ fn client_that_sends_a_byte_a_minute() {
     let began = Instant::now();
     let connect = |bytes: String| {
         let mut raw = Raw::connect(&host);
-        raw.set_limit(ENDED_WITHIN);
+        raw.set_read_timeout(ENDED_WITHIN);
         raw.send(bytes);
         raw
     };
@@ -56,13 +56,13 @@ fn client_that_sends_a_byte_a_minute() {
     );
 
     for mut raw in heads {
-        if let Some(answer) = raw.try_answer().expect("the request ends in time") {
-            assert_eq!(answer.status, 408, "{answer:?}");
+        if let Some(response) = raw.try_response().expect("the request ends in time") {
+            assert_eq!(response.status, 408, "{response:?}");
         }
     }
     for (mut upload, mut raw) in uploads {
-        if let Some(answer) = raw.try_answer().expect("the request ends in time") {
-            answer.refused(408);
+        if let Some(response) = raw.try_response().expect("the request ends in time") {
+            response.expect_error(408);
         }
         // The received bytes are kept, and the upload can be resumed.
         assert_eq!(upload.offset(), 2);
@@ -78,21 +78,21 @@ fn client_that_sends_a_byte_a_minute() {
 /// An earlier response does not exempt a client from timeouts, whether it stalls in the head of its
 /// next request or in the rest of a rejected body.
 #[test]
-fn client_that_was_answered_and_stands_still() {
+fn client_that_stalls_after_a_response() {
     let registry = Registry::start(Setup::default().variable("ROADSTEAD_IDLE_MS", "1000"));
     let host = registry.address();
     let mut next = Raw::connect(&host);
     next.send(format!("GET /v2/ HTTP/1.1\r\nHost: {host}\r\n\r\n"));
-    assert_eq!(next.answer().status, 200);
+    assert_eq!(next.response().status, 200);
     next.send("GET /v2/ HT");
     let mut refused = Raw::connect(&host);
     let upload = "/v2/slow/still/blobs/uploads/6c1a1ad2-1c6c-4a5c-8d0b-1f4c1c1c1c1c";
     refused.send(format!(
         "PATCH {upload} HTTP/1.1\r\nHost: {host}\r\nTransfer-Encoding: chunked\r\n\r\n3\r\nabc\r\n"
     ));
-    assert_eq!(refused.answer().status, 404);
+    assert_eq!(refused.response().status, 404);
     for mut raw in [next, refused] {
-        let ended = raw.try_answer().expect("the connection ends");
+        let ended = raw.try_response().expect("the connection ends");
         assert_eq!(ended, None);
     }
 }

@@ -7,8 +7,8 @@ use roadstead_tests::{Registry, Setup};
 #[track_caller]
 fn check_refused(setup: Setup, words: &[&str]) {
     let mut registry = Registry::prepare(setup);
-    let ended = registry.run_to_end();
-    ended.failed_saying(words);
+    let ended = registry.run_until_exit();
+    ended.expect_failure(words);
     assert_eq!(ended.status.code(), Some(3), "{}", ended.stderr);
     assert!(!registry.data().exists(), "the data folder was made");
 }
@@ -53,7 +53,7 @@ fn configuration_with_two_storage_drivers() {
 }
 
 #[test]
-fn configuration_with_everything_wrong_is_told_at_once() {
+fn all_configuration_errors_are_reported_together() {
     let setup = Setup::plain()
         .with("http", "adr: x\ndraintimeout: soon")
         .with("tags", "maxtags: many");
@@ -64,11 +64,11 @@ fn configuration_with_everything_wrong_is_told_at_once() {
 #[test]
 fn configuration_that_cannot_be_read() {
     let registry = Registry::prepare(Setup::without_file());
-    let path = registry.folder().join("absent.yml");
+    let path = registry.directory().join("absent.yml");
     let serve = |path: &std::path::Path| {
         let output = roadstead_tests::process::command()
             .args(["serve".as_ref(), path.as_os_str()])
-            .current_dir(registry.folder())
+            .current_dir(registry.directory())
             .output()
             .expect("it can be started");
         let stderr = String::from_utf8_lossy(&output.stderr).into_owned();
@@ -93,7 +93,7 @@ fn configuration_that_cannot_be_read() {
 
 /// An unsupported setting that would affect behavior or security must not be ignored.
 #[test]
-fn configuration_with_a_protection_that_is_not_there() {
+fn configuration_with_an_unsupported_protection() {
     let setup = Setup::plain().with("middleware", "registry: [{name: x}]");
     check_refused(
         setup,

@@ -2,16 +2,16 @@
 
 use std::fs;
 
-use roadstead_tests::folder::{MARKER, snapshot};
+use roadstead_tests::directory::{MARKER, snapshot};
 use roadstead_tests::{Registry, Setup};
 
 /// Returns a setup with the metadata outside the store's directory.
-fn apart() -> Setup {
+fn separate_metadata() -> Setup {
     Setup::default().with("cluster", "datadir: {folder}/metadata")
 }
 
 fn stopped() -> Registry {
-    let mut registry = Registry::start(apart());
+    let mut registry = Registry::start(separate_metadata());
     registry.repository("start/image").push_image("latest", 1);
     registry.stop();
     registry
@@ -24,8 +24,8 @@ fn marker(registry: &Registry) -> std::path::PathBuf {
 #[track_caller]
 fn check_refused(registry: &mut Registry, words: &[&str]) {
     let before = snapshot(&registry.data());
-    let ended = registry.run_to_end();
-    ended.failed_saying(words);
+    let ended = registry.run_until_exit();
+    ended.expect_failure(words);
     assert_eq!(ended.status.code(), Some(4), "{}", ended.stderr);
     assert!(
         snapshot(&registry.data()) == before,
@@ -76,7 +76,7 @@ fn store_with_a_marker_of_another_incarnation() {
 #[test]
 fn store_with_a_marker_and_no_metadata() {
     let mut registry = stopped();
-    fs::remove_dir_all(registry.folder().join("metadata")).expect("it can be removed");
+    fs::remove_dir_all(registry.directory().join("metadata")).expect("it can be removed");
     check_refused(
         &mut registry,
         &["belongs to", "has no metadata", "restore", "join"],
@@ -100,7 +100,7 @@ fn store_that_lost_its_marker() {
 }
 
 #[test]
-fn store_with_a_marker_that_is_none() {
+fn store_with_an_invalid_marker() {
     let mut registry = stopped();
     for text in [
         &b""[..],

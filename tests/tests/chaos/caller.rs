@@ -6,14 +6,14 @@ use std::time::{Duration, Instant};
 
 use roadstead_tests::client::Request;
 use roadstead_tests::wait::{self, LONG};
-use roadstead_tests::{Answer, Client};
+use roadstead_tests::{Client, Response};
 
 use super::journal::{Event, Journal};
 
 /// The delay before a retry on the next node.
-const PAUSE: Duration = Duration::from_millis(50);
+const RETRY_DELAY: Duration = Duration::from_millis(50);
 /// How long a load-balanced client avoids a node that failed to respond.
-const AVOIDED: Duration = Duration::from_millis(1_500);
+const AVOID_DURATION: Duration = Duration::from_millis(1_500);
 
 /// State shared by all clients.
 #[derive(Debug)]
@@ -45,14 +45,14 @@ pub(super) struct Counts {
 
 /// A correctness violation, with the history of the affected resource.
 #[derive(Debug)]
-pub(super) struct Wrong(pub(super) String);
+pub(super) struct Violation(pub(super) String);
 
 /// The final response to a request, after any retries.
 #[derive(Debug)]
-pub(super) struct Settled {
-    pub(super) answer: Answer,
+pub(super) struct FinalResponse {
+    pub(super) response: Response,
     /// Whether the first attempt got this response. If not, earlier attempts may still take effect.
-    pub(super) is_sure: bool,
+    pub(super) is_first_attempt: bool,
     /// When the attempt that got this response was sent.
     pub(super) sent: Instant,
 }
@@ -97,11 +97,11 @@ impl Common {
         let missed = self.missed[node]
             .lock()
             .unwrap_or_else(PoisonError::into_inner);
-        missed.is_some_and(|at| at.elapsed() < AVOIDED)
+        missed.is_some_and(|at| at.elapsed() < AVOID_DURATION)
     }
 
-    pub(super) fn wrong(&self, about: &str, complaint: &str) -> Wrong {
-        Wrong(format!("{complaint}\n{}", self.journal.of(about)))
+    pub(super) fn violation(&self, subject: &str, message: &str) -> Violation {
+        Violation(format!("{message}\n{}", self.journal.history(subject)))
     }
 }
 
@@ -127,81 +127,83 @@ impl<'a> Caller<'a> {
     }
 
     /// Makes one attempt. Returns `None` if the outcome is unknown.
-    pub(super) fn once(
+    pub(super) fn send_once(
         &self,
         node: usize,
-        about: &str,
+        subject: &str,
         make: impl FnOnce(&Client) -> (String, Request),
-    ) -> Option<Answer> {
+    ) -> Option<Response> {
         let (what, request) = make(&self.common.clients[node]);
         let sent = Instant::now();
-        let came = request.try_send();
-        let told = match &came {
-            Ok(answer) => answer.status.to_string(),
+        let result = request.try_send();
+        let outcome = match &result {
+            Ok(response) => response.status.to_string(),
             Err(reason) if reason.contains("TimedOut") => "no answer in time".to_owned(),
             Err(_) => "broken".to_owned(),
         };
-        self.common.journal.note(Event {
+        self.common.journal.record(Event {
             sent,
             answered: Instant::now(),
             node,
-            about: about.to_owned(),
+            subject: subject.to_owned(),
             what,
-            came: told,
+            outcome,
         });
-        let answer = came
+        let response = result
             .ok()
-            .filter(|answer| !matches!(answer.status, 502..=504));
+            .filter(|response| !matches!(response.status, 502..=504));
         let counts = &self.common.counts;
-        if answer.is_some() {
+        if response.is_some() {
             count(&counts.answered);
         } else {
             count(&counts.unknown);
             self.common.missed(node);
         }
-        answer
+        response
     }
 
     /// Retries on successive nodes until one responds, and fails if the response is unexpected.
     /// `is_expected` receives the status and whether this was the first attempt.
-    pub(super) fn persist(
+    pub(super) fn send_with_retries(
         &mut self,
-        about: &str,
+        subject: &str,
         what: &str,
         make: impl Fn(&Client) -> Request,
         is_expected: impl Fn(u16, bool) -> bool,
-    ) -> Result<Settled, Wrong> {
-        let mut is_sure = true;
+    ) -> Result<FinalResponse, Violation> {
+        let mut is_first_attempt = true;
         let settled = wait::poll(LONG, || {
             let (node, sent) = (self.next(), Instant::now());
-            let answer = self.once(node, about, |client| (what.to_owned(), make(client)));
-            if let Some(answer) = answer {
-                return Some(Ok(Settled {
-                    answer,
-                    is_sure,
+            let response = self.send_once(node, subject, |client| (what.to_owned(), make(client)));
+            if let Some(response) = response {
+                return Some(Ok(FinalResponse {
+                    response,
+                    is_first_attempt,
                     sent,
                 }));
             }
-            is_sure = false;
+            is_first_attempt = false;
             let has_failed = || self.common.has_failed.load(Ordering::Acquire);
-            if !wait::last(PAUSE, has_failed) {
-                return Some(Err(Wrong("somebody else has found something".to_owned())));
+            if !wait::sleep_unless(RETRY_DELAY, has_failed) {
+                return Some(Err(Violation(
+                    "somebody else has found something".to_owned(),
+                )));
             }
             None
         });
         let Some(settled) = settled else {
-            let complaint = format!("{what}: nobody has answered for {LONG:?}");
-            return Err(self.common.wrong(about, &complaint));
+            let message = format!("{what}: nobody has answered for {LONG:?}");
+            return Err(self.common.violation(subject, &message));
         };
         let settled = settled?;
-        if !is_expected(settled.answer.status, settled.is_sure) {
-            let complaint = format!("{what}: not expected: {}", settled.answer);
-            return Err(self.common.wrong(about, &complaint));
+        if !is_expected(settled.response.status, settled.is_first_attempt) {
+            let message = format!("{what}: not expected: {}", settled.response);
+            return Err(self.common.violation(subject, &message));
         }
         Ok(settled)
     }
 
-    pub(super) fn wrong(&self, about: &str, complaint: &str) -> Wrong {
-        self.common.wrong(about, complaint)
+    pub(super) fn violation(&self, subject: &str, message: &str) -> Violation {
+        self.common.violation(subject, message)
     }
 }

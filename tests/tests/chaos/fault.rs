@@ -2,11 +2,11 @@
 
 use std::time::{Duration, Instant};
 
-use roadstead_tests::{Chance, fixture, wait};
+use roadstead_tests::{Rng, fixture, wait};
 use rustix::process::Signal;
 use serde_json::json;
 
-use super::stage::{PADDING, Stage};
+use super::stage::{PADDING, TestCluster};
 
 /// The size of a padding manifest.
 const PADDING_BYTES: usize = 1 << 20;
@@ -26,7 +26,7 @@ pub(super) enum Role {
 
 /// The direction in which a node's traffic is blocked.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub(super) enum Way {
+pub(super) enum Direction {
     Both,
     /// The node receives nothing from its peers.
     In,
@@ -45,9 +45,9 @@ pub(super) enum Fault {
     Pause(Role),
     /// Partitions the node from all peers. Clients can still reach it. Ending one partition heals
     /// all.
-    Cut(Role, Way),
+    Cut(Role, Direction),
     /// Partitions the node from one peer. The other nodes can reach both.
-    CutPair(Role, Way),
+    CutPair(Role, Direction),
     /// Fills the node's metadata disk.
     Fill(Role),
     /// Blocks all writes to the node's metadata disk.
@@ -63,23 +63,23 @@ pub(super) enum Fault {
 pub(super) struct Step {
     pub(super) fault: Fault,
     /// A concurrent fault on another node, during the middle third of this one.
-    pub(super) beside: Option<Fault>,
-    pub(super) lasting: Duration,
-    pub(super) calm: Duration,
+    pub(super) concurrent: Option<Fault>,
+    pub(super) duration: Duration,
+    pub(super) recovery: Duration,
 }
 
 const ROLES: [Role; 2] = [Role::Leader, Role::Follower];
-const WAYS: [Way; 3] = [Way::Both, Way::In, Way::Out];
+const DIRECTIONS: [Direction; 3] = [Direction::Both, Direction::In, Direction::Out];
 
-fn draw(chance: &mut Chance) -> Fault {
-    let role = ROLES[chance.below(ROLES.len())];
-    let way = WAYS[chance.below(WAYS.len())];
-    match chance.below(100) {
+fn random_fault(rng: &mut Rng) -> Fault {
+    let role = ROLES[rng.below(ROLES.len())];
+    let direction = DIRECTIONS[rng.below(DIRECTIONS.len())];
+    match rng.below(100) {
         0..25 => Fault::Kill(role),
         25..32 => Fault::KillAll,
         32..52 => Fault::Pause(role),
-        52..75 => Fault::Cut(role, way),
-        75..83 => Fault::CutPair(role, way),
+        52..75 => Fault::Cut(role, direction),
+        75..83 => Fault::CutPair(role, direction),
         83..90 => Fault::Fill(role),
         90..95 => Fault::Stall(role),
         _ => Fault::Slow(role),
@@ -87,69 +87,70 @@ fn draw(chance: &mut Chance) -> Fault {
 }
 
 /// Generates a random schedule that lasts at least `length`.
-pub(super) fn schedule(chance: &mut Chance, length: Duration) -> Vec<Step> {
+pub(super) fn schedule(rng: &mut Rng, length: Duration) -> Vec<Step> {
     let mut steps = Vec::new();
     let mut taken = Duration::ZERO;
     while taken < length {
-        let fault = draw(chance);
+        let fault = random_fault(rng);
         // Covers both faults that are too short to be noticed and ones that cause an election.
-        let mut lasting = Duration::from_millis(200 + chance.below(5_800) as u64);
+        let mut duration = Duration::from_millis(200 + rng.below(5_800) as u64);
         // The excluded faults do their own waiting, so they cannot have a concurrent fault.
-        let is_of_one = !matches!(fault, Fault::KillAll | Fault::Fill(_) | Fault::Slow(_));
-        let beside = (is_of_one && chance.percent(30)).then(|| draw_beside(chance));
-        if beside.is_some() {
+        let allows_concurrent = !matches!(fault, Fault::KillAll | Fault::Fill(_) | Fault::Slow(_));
+        let concurrent =
+            (allows_concurrent && rng.percent(30)).then(|| random_concurrent_fault(rng));
+        if concurrent.is_some() {
             // Allow for one election before the concurrent fault and another during it.
-            lasting += Duration::from_secs(6);
+            duration += Duration::from_secs(6);
         }
-        let calm = Duration::from_millis(chance.below(2_500) as u64);
-        taken += lasting + calm;
+        let recovery = Duration::from_millis(rng.below(2_500) as u64);
+        taken += duration + recovery;
         steps.push(Step {
             fault,
-            beside,
-            lasting,
-            calm,
+            concurrent,
+            duration,
+            recovery,
         });
     }
     steps
 }
 
-fn draw_beside(chance: &mut Chance) -> Fault {
-    let way = WAYS[chance.below(WAYS.len())];
-    match chance.below(3) {
+fn random_concurrent_fault(rng: &mut Rng) -> Fault {
+    let direction = DIRECTIONS[rng.below(DIRECTIONS.len())];
+    match rng.below(3) {
         0 => Fault::Kill(Role::Follower),
         1 => Fault::Pause(Role::Follower),
-        _ => Fault::Cut(Role::Follower, way),
+        _ => Fault::Cut(Role::Follower, direction),
     }
 }
 
-impl Stage<'_> {
-    fn whom(&self, role: Role, chance: &mut Chance) -> usize {
+impl TestCluster<'_> {
+    fn target(&self, role: Role, rng: &mut Rng) -> usize {
         let leader = self.group.leader();
         match role {
             Role::Leader => leader,
             Role::Follower => {
                 let followers = self.others(leader);
-                followers[chance.below(followers.len())]
+                followers[rng.below(followers.len())]
             }
         }
     }
 
-    fn cut(&self, node: usize, others: &[usize], way: Way) {
+    fn cut(&self, node: usize, others: &[usize], direction: Direction) {
         for other in others {
-            if way != Way::Out {
+            if direction != Direction::Out {
                 self.network.cut(*other, node);
             }
-            if way != Way::In {
+            if direction != Direction::In {
                 self.network.cut(node, *other);
             }
         }
     }
 
-    /// Pushes a large manifest through a node other than `than`, which forces every node to write
+    /// Pushes a large manifest through a node other than `excluded`, which forces every node to write
     /// it.
-    fn pad(&mut self, than: usize) {
+    fn pad(&mut self, excluded: usize) {
         self.padding += 1;
-        let others = self.others(than);
+        let others = self.others(excluded);
         let client = self.group.client(others[self.padding % others.len()]);
         let padding = fixture::index(&[])
             .with(
@@ -164,32 +165,32 @@ impl Stage<'_> {
         let _ = request.body(padding.bytes()).try_send();
     }
 
-    /// Injects a fault, waits for its duration and heals it. Reports its start and end to `tell`.
-    pub(super) fn suffer(
+    /// Injects a fault, waits for its duration and heals it. Reports its start and end to `report`.
+    pub(super) fn inject(
         &mut self,
         step: &Step,
-        chance: &mut Chance,
+        rng: &mut Rng,
         is_over: &dyn Fn() -> bool,
-        tell: &dyn Fn(String),
+        report: &dyn Fn(String),
     ) {
-        self.suffer_beside(None, step, chance, is_over, tell);
+        self.inject_avoiding(None, step, rng, is_over, report);
     }
 
-    /// Like `suffer`, but avoids the node in `suffering`, which already has a fault.
-    fn suffer_beside(
+    /// Like `inject`, but avoids the node in `faulty_node`, which already has a fault.
+    fn inject_avoiding(
         &mut self,
-        suffering: Option<usize>,
+        faulty_node: Option<usize>,
         step: &Step,
-        chance: &mut Chance,
+        rng: &mut Rng,
         is_over: &dyn Fn() -> bool,
-        tell: &dyn Fn(String),
+        report: &dyn Fn(String),
     ) {
         let fault = step.fault;
-        let node = match (suffering, fault) {
+        let node = match (faulty_node, fault) {
             // Pick at random, because finding the current leader may take a long time.
-            (Some(suffering), _) => {
-                let left = self.others(suffering);
-                left[chance.below(left.len())]
+            (Some(faulty_node), _) => {
+                let left = self.others(faulty_node);
+                left[rng.below(left.len())]
             }
             (None, Fault::KillAll) => 0,
             (
@@ -202,116 +203,116 @@ impl Stage<'_> {
                 | Fault::Stall(role)
                 | Fault::Slow(role)
                 | Fault::CutTwo(role),
-            ) => self.whom(role, chance),
+            ) => self.target(role, rng),
         };
-        tell(format!("{fault:?} on node {node} for {:?}", step.lasting));
+        report(format!("{fault:?} on node {node} for {:?}", step.duration));
         self.faults += 1;
         match fault {
             Fault::Kill(_) => {
                 self.group.nodes[node].kill();
-                self.last(node, step, chance, is_over, tell);
-                self.revive(node);
+                self.sustain(node, step, rng, is_over, report);
+                self.restart(node);
             }
             Fault::KillAll => {
                 for node in &mut self.group.nodes {
                     node.kill();
                 }
-                wait::last(step.lasting, is_over);
+                wait::sleep_unless(step.duration, is_over);
                 for node in &mut self.group.nodes {
                     node.spawn();
                 }
             }
             Fault::Pause(_) => {
                 self.group.nodes[node].signal(Signal::STOP);
-                self.last(node, step, chance, is_over, tell);
+                self.sustain(node, step, rng, is_over, report);
                 self.group.nodes[node].signal(Signal::CONT);
             }
-            Fault::Cut(_, way) => {
-                self.cut(node, &self.others(node), way);
-                self.last(node, step, chance, is_over, tell);
+            Fault::Cut(_, direction) => {
+                self.cut(node, &self.others(node), direction);
+                self.sustain(node, step, rng, is_over, report);
                 self.network.heal();
             }
-            Fault::CutPair(_, way) => {
+            Fault::CutPair(_, direction) => {
                 let others = self.others(node);
-                let other = others[chance.below(others.len())];
-                self.cut(node, &[other], way);
-                self.last(node, step, chance, is_over, tell);
+                let other = others[rng.below(others.len())];
+                self.cut(node, &[other], direction);
+                self.sustain(node, step, rng, is_over, report);
                 self.network.heal();
             }
             Fault::Fill(_) => {
                 self.disks[node].fill();
                 // Existing files can still absorb some writes, so write a lot of data.
-                let has_ended = wait::poll(step.lasting, || {
+                let has_ended = wait::poll(step.duration, || {
                     self.pad(node);
                     let ended = self.group.nodes[node].try_wait();
                     (ended.is_some() || is_over()).then_some(ended.is_some())
                 });
-                self.empty(node);
+                self.free_disk(node);
                 if has_ended == Some(true) {
-                    tell(format!("node {node} has ended on its full disk"));
-                    self.ended_full += 1;
-                    self.revive(node);
+                    report(format!("node {node} has ended on its full disk"));
+                    self.disk_full_exits += 1;
+                    self.restart(node);
                 }
             }
             Fault::Stall(_) => {
                 let frozen = self.disks[node].freeze();
-                self.last(node, step, chance, is_over, tell);
+                self.sustain(node, step, rng, is_over, report);
                 frozen.thaw();
             }
             Fault::Slow(_) => {
                 let began = Instant::now();
-                while began.elapsed() < step.lasting && !is_over() {
+                while began.elapsed() < step.duration && !is_over() {
                     let frozen = self.disks[node].freeze();
-                    wait::last(SLOW, is_over);
+                    wait::sleep_unless(SLOW, is_over);
                     frozen.thaw();
-                    wait::last(SLOW / 10, is_over);
+                    wait::sleep_unless(SLOW / 10, is_over);
                 }
             }
             Fault::CutTwo(_) => {
                 let mut rest = self.others(node);
-                let other = rest.swap_remove(chance.below(rest.len()));
+                let other = rest.swap_remove(rng.below(rest.len()));
                 for one in [node, other] {
-                    self.cut(one, &rest, Way::Both);
+                    self.cut(one, &rest, Direction::Both);
                 }
-                self.last(node, step, chance, is_over, tell);
+                self.sustain(node, step, rng, is_over, report);
                 self.network.heal();
             }
         }
-        tell(format!("{fault:?} on node {node} is over"));
+        report(format!("{fault:?} on node {node} is over"));
     }
 
     /// Waits for the step's duration, and injects its concurrent fault if it has one.
-    fn last(
+    fn sustain(
         &mut self,
         node: usize,
         step: &Step,
-        chance: &mut Chance,
+        rng: &mut Rng,
         is_over: &dyn Fn() -> bool,
-        tell: &dyn Fn(String),
+        report: &dyn Fn(String),
     ) {
-        let Some(fault) = step.beside else {
-            wait::last(step.lasting, is_over);
+        let Some(fault) = step.concurrent else {
+            wait::sleep_unless(step.duration, is_over);
             return;
         };
-        let part = step.lasting / 3;
+        let part = step.duration / 3;
         let inner = Step {
             fault,
-            beside: None,
-            lasting: part,
-            calm: Duration::ZERO,
+            concurrent: None,
+            duration: part,
+            recovery: Duration::ZERO,
         };
-        wait::last(part, is_over);
-        self.suffer_beside(Some(node), &inner, chance, is_over, tell);
-        wait::last(part, is_over);
+        wait::sleep_unless(part, is_over);
+        self.inject_avoiding(Some(node), &inner, rng, is_over, report);
+        wait::sleep_unless(part, is_over);
     }
 }
 
 #[test]
-fn schedules_depend_on_the_seed_alone() {
+fn same_seed_gives_the_same_schedule() {
     let text = |seed| {
         let length = Duration::from_secs(300);
-        let steps = schedule(&mut Chance::new(seed), length);
-        let taken: Duration = steps.iter().map(|step| step.lasting + step.calm).sum();
+        let steps = schedule(&mut Rng::new(seed), length);
+        let taken: Duration = steps.iter().map(|step| step.duration + step.recovery).sum();
         assert!(taken >= length, "{taken:?}");
         format!("{steps:?}")
     };

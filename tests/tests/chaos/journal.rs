@@ -18,10 +18,10 @@ pub(super) struct Event {
     pub(super) answered: Instant,
     pub(super) node: usize,
     /// The repository, tag, upload or blob that the request concerns.
-    pub(super) about: String,
+    pub(super) subject: String,
     pub(super) what: String,
     /// The status code, or the reason why there was no response.
-    pub(super) came: String,
+    pub(super) outcome: String,
 }
 
 /// The recent events of all clients, and the faults injected between them.
@@ -43,8 +43,8 @@ impl Journal {
         self.events.began()
     }
 
-    pub(super) fn note(&self, event: Event) {
-        self.events.note(event);
+    pub(super) fn record(&self, event: Event) {
+        self.events.record(event);
     }
 
     pub(super) fn fault(&self, text: String) {
@@ -53,24 +53,27 @@ impl Journal {
     }
 
     /// Formats a subject's recent events, interleaved with the faults.
-    pub(super) fn of(&self, about: &str) -> String {
+    pub(super) fn history(&self, subject: &str) -> String {
         let after = |at: &Instant| self.events.milliseconds(*at);
         let mut lines = self.events.last(SHOWN, |event| {
-            if event.about != about {
+            if event.subject != subject {
                 return None;
             }
             let Event {
-                node, what, came, ..
+                node,
+                what,
+                outcome,
+                ..
             } = event;
             let answered = after(&event.answered);
-            let line = format!("to {answered:>7} node {node} {what}: {came}");
+            let line = format!("to {answered:>7} node {node} {what}: {outcome}");
             Some((event.sent, line))
         });
         let faults = self.faults.lock().unwrap_or_else(PoisonError::into_inner);
         let faults = faults.iter();
         lines.extend(faults.map(|(at, fault)| (*at, format!("--- {fault}"))));
         lines.sort();
-        let mut text = format!("what happened to {about}, in milliseconds:\n");
+        let mut text = format!("what happened to {subject}, in milliseconds:\n");
         for (at, line) in &lines {
             let _ = writeln!(text, "{:>7} {line}", after(at));
         }

@@ -5,38 +5,38 @@ use roadstead_tests::client::Request;
 use roadstead_tests::fixture::{self, CONFIG, LAYER};
 use roadstead_tests::raw::Raw;
 use roadstead_tests::wait::{LONG, until};
-use roadstead_tests::{Answer, folder};
+use roadstead_tests::{Response, directory};
 use rustix::process::Signal;
 
-use super::stage::{Stage, Staging, with_nodes};
+use super::stage::{ClusterOptions, TestCluster, with_nodes};
 
 const CHUNK: usize = 1_000_000;
 
 /// Retries a request until its outcome is definite, as real clients do.
-fn asked(what: &str, make: impl Fn() -> Request) -> Answer {
+fn retry(what: &str, make: impl Fn() -> Request) -> Response {
     until(what, LONG, || {
-        let answer = make().try_send().ok();
-        answer.filter(|answer| !matches!(answer.status, 502..=504))
+        let response = make().try_send().ok();
+        response.filter(|response| !matches!(response.status, 502..=504))
     })
 }
 
-fn stored(stage: &Stage<'_>) -> u64 {
-    let files = folder::files(&stage.group.blobs().join("roadstead/v1/objects"));
+fn stored(stage: &TestCluster<'_>) -> u64 {
+    let files = directory::files(&stage.group.blobs().join("roadstead/v1/objects"));
     let sizes = files.iter().filter_map(|file| file.metadata().ok());
     sizes.map(|data| data.len()).sum()
 }
 
-fn wakes_up_late(stage: &Stage<'_>, owner: usize, seed: u64) {
+fn resume_after_takeover(stage: &TestCluster<'_>, owner: usize, seed: u64) {
     let clients = stage.clients();
     let others = stage.others(owner);
     let [second, third] = [others[0], others[1]].map(|node| &clients[node]);
-    let given_up = fixture::random(seed, 3 * CHUNK);
-    let mut committed = given_up[..CHUNK].to_vec();
+    let abandoned = fixture::random(seed, 3 * CHUNK);
+    let mut committed = abandoned[..CHUNK].to_vec();
     committed.extend(fixture::random(seed + 1, CHUNK));
     let before = stored(stage);
 
     let mut upload = clients[owner].repository("a/b").start_upload();
-    upload.patch(&given_up[..CHUNK]).expect(202);
+    upload.patch(&abandoned[..CHUNK]).expect(202);
     let mut late = Raw::connect(&stage.group.nodes[owner].address());
     late.send(format!(
         "PATCH {} HTTP/1.1\r\nHost: registry\r\nContent-Length: {}\r\n\
@@ -45,14 +45,14 @@ fn wakes_up_late(stage: &Stage<'_>, owner: usize, seed: u64) {
         2 * CHUNK,
         3 * CHUNK - 1
     ));
-    late.send(&given_up[CHUNK..2 * CHUNK]);
+    late.send(&abandoned[CHUNK..2 * CHUNK]);
     until("the owner has written a part of the chunk", LONG, || {
         (stored(stage) > before + CHUNK as u64).then_some(())
     });
     stage.group.nodes[owner].signal(Signal::STOP);
 
     let taken = upload.through(second);
-    let offset = asked("the upload is known to another node", || {
+    let offset = retry("the upload is known to another node", || {
         taken.request("GET")
     });
     let offset = offset.expect(204);
@@ -62,19 +62,19 @@ fn wakes_up_late(stage: &Stage<'_>, owner: usize, seed: u64) {
         "{offset}"
     );
     let range = format!("{CHUNK}-{}", 2 * CHUNK - 1);
-    asked("other bytes are taken", || {
+    retry("other bytes are taken", || {
         let request = taken.request("PATCH").header("content-range", &range);
         request.body(&committed[CHUNK..])
     })
     .expect(202);
     let digest = fixture::digest(&committed);
     let closing = upload.through(third);
-    asked("it is committed", || closing.closing(digest.as_str())).expect(201);
+    retry("it is committed", || closing.final_put(digest.as_str())).expect(201);
     // Reference the blob from a manifest, because its hold is short in this suite.
     let layers = [fixture::descriptor(LAYER, &committed)];
     let manifest = fixture::image(&fixture::descriptor(CONFIG, &committed), &layers);
     let path = format!("manifests/t{seed}");
-    asked("a manifest names it", || {
+    retry("a manifest names it", || {
         let request = third.repository("a/b").request("PUT", &path);
         let request = request.header("content-type", &manifest.media_type);
         request.body(manifest.bytes())
@@ -82,18 +82,18 @@ fn wakes_up_late(stage: &Stage<'_>, owner: usize, seed: u64) {
     .expect(201);
 
     stage.group.nodes[owner].signal(Signal::CONT);
-    late.send(&given_up[2 * CHUNK..]);
-    if let Ok(Some(answer)) = late.try_answer() {
-        assert!(answer.status >= 400, "{answer:?}");
+    late.send(&abandoned[2 * CHUNK..]);
+    if let Ok(Some(response)) = late.try_response() {
+        assert!(response.status >= 400, "{response:?}");
     }
     for client in &clients {
         let repository = client.repository("a/b");
         let get = |digest: &roadstead_proto::Digest| {
             let path = format!("blobs/{digest}");
-            asked("a blob is asked for", || repository.request("GET", &path))
+            retry("a blob is asked for", || repository.request("GET", &path))
         };
         assert!(get(&digest).expect(200).body == committed, "other bytes");
-        get(&fixture::digest(&given_up)).expect(404);
+        get(&fixture::digest(&abandoned)).expect(404);
     }
     until("what the owner has written is deleted", LONG, || {
         (stored(stage) == before + committed.len() as u64).then_some(())
@@ -101,12 +101,12 @@ fn wakes_up_late(stage: &Stage<'_>, owner: usize, seed: u64) {
 }
 
 #[test]
-fn owner_of_an_upload_wakes_up_after_others_have_committed_it() {
-    with_nodes(&Staging::of(3), |stage| {
+fn paused_upload_owner_cannot_corrupt_the_committed_blob() {
+    with_nodes(&ClusterOptions::of(3), |stage| {
         for seed in [10, 20] {
             let follower = stage.others(stage.group.leader())[0];
-            wakes_up_late(&stage, follower, seed);
-            wakes_up_late(&stage, stage.group.leader(), seed + 5);
+            resume_after_takeover(&stage, follower, seed);
+            resume_after_takeover(&stage, stage.group.leader(), seed + 5);
         }
     });
 }

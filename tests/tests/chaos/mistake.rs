@@ -7,26 +7,26 @@ use std::panic::{self, AssertUnwindSafe};
 use std::time::Duration;
 
 use roadstead_tests::wait::{LONG, until};
-use roadstead_tests::{Chance, folder, told};
+use roadstead_tests::{Rng, directory, panic_message};
 
-use super::caller::{Caller, Common, Wrong};
-use super::fault::{Fault, Role, Step, Way};
+use super::caller::{Caller, Common, Violation};
+use super::fault::{Direction, Fault, Role, Step};
 use super::finish;
 use super::mover::Series;
 use super::owner::Owner;
 use super::register::{Call, History, Verdict};
-use super::run::{Crew, attempt, seed};
-use super::stage::{Stage, Staging, UPLOAD_AGE, with_nodes};
+use super::run::{ClientMix, seed, try_run_scenario};
+use super::stage::{ClusterOptions, TestCluster, UPLOAD_AGE, with_nodes};
 
 const MISTAKE: (&str, &str) = ("ROADSTEAD_MISTAKE", "reads-without-barrier");
 
 /// Moves a tag while a node is partitioned, then reads it from that node. Returns whether the read
 /// got a response, and the checker's verdict.
-fn moved_behind_its_back(variables: &[(&str, &str)]) -> (bool, Verdict) {
+fn read_from_partitioned_node(variables: &[(&str, &str)]) -> (bool, Verdict) {
     with_nodes(
-        &Staging {
+        &ClusterOptions {
             variables,
-            ..Staging::of(3)
+            ..ClusterOptions::of(3)
         },
         |stage| {
             let common = Common::new(stage.clients());
@@ -54,7 +54,7 @@ fn moved_behind_its_back(variables: &[(&str, &str)]) -> (bool, Verdict) {
             answered("it is moved", 0, leader, Call::Put(series.fresh()));
             let is_read = call(1, alone, Call::Get);
             stage.network.heal();
-            (is_read, history.judge())
+            (is_read, history.check())
         },
     )
 }
@@ -62,99 +62,99 @@ fn moved_behind_its_back(variables: &[(&str, &str)]) -> (bool, Verdict) {
 #[test]
 fn checker_finds_a_read_without_a_barrier() {
     let expected = (true, Verdict::NotLinearizable);
-    assert_eq!(moved_behind_its_back(&[MISTAKE]), expected);
+    assert_eq!(read_from_partitioned_node(&[MISTAKE]), expected);
     let expected = (false, Verdict::Linearizable);
-    assert_eq!(moved_behind_its_back(&[]), expected);
+    assert_eq!(read_from_partitioned_node(&[]), expected);
 }
 
 #[test]
-fn ordinary_clients_see_what_the_checker_finds() {
-    let steps = [Way::Both, Way::In].map(|way| Step {
+fn normal_workload_exposes_reads_without_a_barrier() {
+    let steps = [Direction::Both, Direction::In].map(|way| Step {
         fault: Fault::Cut(Role::Follower, way),
-        beside: None,
-        lasting: Duration::from_secs(3),
-        calm: Duration::ZERO,
+        concurrent: None,
+        duration: Duration::from_secs(3),
+        recovery: Duration::ZERO,
     });
     let seed = seed();
-    let staging = Staging {
+    let staging = ClusterOptions {
         variables: &[MISTAKE],
-        ..Staging::of(3)
+        ..ClusterOptions::of(3)
     };
-    let judged = attempt(&Crew::MOVERS, &staging, &seed, |mut scene| {
-        scene.suffer(&steps);
+    let result = try_run_scenario(&ClientMix::MOVERS, &staging, &seed, |mut scene| {
+        scene.inject(&steps);
     });
-    let complaint = judged.expect_err("reads passed no barrier").0;
-    assert!(complaint.starts_with("NotLinearizable"), "{complaint}");
+    let message = result.expect_err("reads passed no barrier").0;
+    assert!(message.starts_with("NotLinearizable"), "{message}");
 }
 
 /// Pushes an image, applies `tamper`, and returns the violation that the final checks report, or an
 /// empty string.
-fn found_after(
+fn violation_after(
     variables: &[(&str, &str)],
-    tamper: impl Fn(&Stage<'_>, &Owner<'_>) + Sync,
+    tamper: impl Fn(&TestCluster<'_>, &Owner<'_>) + Sync,
 ) -> String {
-    let staging = Staging {
+    let staging = ClusterOptions {
         variables,
-        ..Staging::of(3)
+        ..ClusterOptions::of(3)
     };
     with_nodes(&staging, |mut stage| {
-        stage.quiet = UPLOAD_AGE * 2;
+        stage.settle_timeout = UPLOAD_AGE * 2;
         let common = Common::new(stage.clients());
-        let mut owner = Owner::new(&common, 0, Chance::new(1));
+        let mut owner = Owner::new(&common, 0, Rng::new(1));
         owner
             .push_image()
             .expect("a cluster that is whole takes a push");
         tamper(&stage, &owner);
-        let judged = panic::catch_unwind(AssertUnwindSafe(|| {
+        let result = panic::catch_unwind(AssertUnwindSafe(|| {
             finish::check(&stage, &common, &[], &[owner])
         }));
-        let judged = judged.unwrap_or_else(|panic| Err(Wrong(told(&*panic))));
-        judged.map_or_else(|Wrong(complaint)| complaint, |_| String::new())
+        let result = result.unwrap_or_else(|panic| Err(Violation(panic_message(&*panic))));
+        result.map_or_else(|Violation(message)| message, |_| String::new())
     })
 }
 
 #[test]
-fn end_finds_nothing_where_nothing_is_wrong() {
-    assert_eq!(found_after(&[], |_, _| ()), "");
+fn final_checks_pass_on_a_healthy_cluster() {
+    assert_eq!(violation_after(&[], |_, _| ()), "");
 }
 
 #[test]
-fn end_finds_a_manifest_that_is_lost() {
-    let complaint = found_after(&[], |stage, owner| {
+fn final_checks_detect_a_lost_manifest() {
+    let message = violation_after(&[], |stage, owner| {
         let repository = stage.group.client(1).repository(&owner.repository);
         repository
             .delete_manifest(&owner.images[0].digest)
             .expect(202);
     });
-    assert!(complaint.contains("is not as acknowledged"), "{complaint}");
+    assert!(message.contains("is not as acknowledged"), "{message}");
 }
 
 #[test]
-fn end_finds_a_blob_that_is_lost() {
-    let complaint = found_after(&[], |stage, _| {
-        for file in folder::files(&stage.group.blobs().join("roadstead/v1/objects")) {
+fn final_checks_detect_a_lost_blob() {
+    let message = violation_after(&[], |stage, _| {
+        for file in directory::files(&stage.group.blobs().join("roadstead/v1/objects")) {
             fs::remove_file(file).expect("an object can be removed");
         }
     });
-    assert!(complaint.contains("missing or damaged"), "{complaint}");
+    assert!(message.contains("missing or damaged"), "{message}");
 }
 
 #[test]
-fn end_finds_what_is_left_over() {
+fn final_checks_detect_leaked_objects() {
     let purging = "REGISTRY_STORAGE_MAINTENANCE_UPLOADPURGING_ENABLED";
-    let complaint = found_after(&[(purging, "false")], |stage, owner| {
+    let message = violation_after(&[(purging, "false")], |stage, owner| {
         let repository = stage.group.client(1).repository(&owner.repository);
         repository
             .start_upload()
             .patch(b"nobody goes on")
             .expect(202);
     });
-    assert!(complaint.contains("that nothing needs"), "{complaint}");
+    assert!(message.contains("that nothing needs"), "{message}");
 }
 
 #[test]
-fn end_finds_states_that_differ() {
+fn final_checks_detect_diverged_states() {
     let mistake = ("ROADSTEAD_MISTAKE", "applies-at-its-own-time");
-    let complaint = found_after(&[mistake], |_, _| ());
-    assert!(complaint.starts_with("states differ"), "{complaint}");
+    let message = violation_after(&[mistake], |_, _| ());
+    assert!(message.starts_with("states differ"), "{message}");
 }

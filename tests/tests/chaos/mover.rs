@@ -5,11 +5,11 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use roadstead_tests::fixture::{self, CONFIG, Document, LAYER};
-use roadstead_tests::{Answer, Chance, wait};
+use roadstead_tests::{Response, Rng, wait};
 use serde_json::json;
 
-use super::caller::{Caller, Common, Wrong, count};
-use super::register::{Call, History, Told};
+use super::caller::{Caller, Common, Violation, count};
+use super::register::{Call, History, Outcome};
 
 /// The numbers of calls, and of calls with an unknown outcome, after which clients switch to a new
 /// tag. The linearizability search is exponential in both.
@@ -34,7 +34,7 @@ pub(super) struct Mover<'a> {
     caller: Caller<'a>,
     series: &'a Series,
     client: usize,
-    chance: Chance,
+    rng: Rng,
 }
 
 impl Series {
@@ -48,13 +48,13 @@ impl Series {
     }
 
     /// Pushes the blobs that all manifests share, and one manifest that keeps them referenced.
-    pub(super) fn begin(&self, common: &Common) -> Result<(), Wrong> {
+    pub(super) fn begin(&self, common: &Common) -> Result<(), Violation> {
         let mut caller = Caller::new(common, 0);
         for content in self.blobs() {
             caller.push(&self.repository, &content)?;
         }
         let first = self.document(0);
-        caller.persist(
+        caller.send_with_retries(
             &self.repository,
             "PUT of the first manifest",
             |client| self.put(client, "first", &first),
@@ -117,15 +117,15 @@ impl Series {
 
     /// Decodes the register value from a manifest response. Returns `None` if the manifest is not
     /// intact.
-    fn value(&self, answer: &Answer) -> Option<u32> {
-        let value = answer.json()["annotations"]["value"]
+    fn value(&self, response: &Response) -> Option<u32> {
+        let value = response.json()["annotations"]["value"]
             .as_str()?
             .parse()
             .ok()?;
         let document = self.document(value);
-        let is_it = answer.body == document.bytes()
-            && answer.header("docker-content-digest") == document.digest().as_str();
-        is_it.then_some(value)
+        let is_intact = response.body == document.bytes()
+            && response.header("docker-content-digest") == document.digest().as_str();
+        is_intact.then_some(value)
     }
 
     /// Makes one call and returns whether its outcome is known.
@@ -136,11 +136,11 @@ impl Series {
         client: usize,
         node: usize,
         call: Call,
-    ) -> Result<bool, Wrong> {
+    ) -> Result<bool, Violation> {
         let common = caller.common;
         let tag = &history.tag;
         let number = history.start(client, node, call);
-        let answer = caller.once(node, &self.repository, |client| {
+        let response = caller.send_once(node, &self.repository, |client| {
             let path = format!("manifests/{tag}");
             let repository = client.repository(&self.repository);
             match call {
@@ -152,23 +152,25 @@ impl Series {
                 Call::Get => (format!("GET {tag}"), repository.request("GET", &path)),
             }
         });
-        let Some(answer) = answer else {
+        let Some(response) = response else {
             return Ok(false);
         };
-        let told = match (call, answer.status) {
-            (Call::Put(_), 201) => Some(Told::Taken),
-            (Call::Delete, 202) => Some(Told::Deleted(true)),
-            (Call::Delete, 404) => Some(Told::Deleted(false)),
-            (Call::Get, 200) => self.value(&answer).map(|value| Told::Found(Some(value))),
-            (Call::Get, 404) => Some(Told::Found(None)),
+        let outcome = match (call, response.status) {
+            (Call::Put(_), 201) => Some(Outcome::Written),
+            (Call::Delete, 202) => Some(Outcome::Deleted(true)),
+            (Call::Delete, 404) => Some(Outcome::Deleted(false)),
+            (Call::Get, 200) => self
+                .value(&response)
+                .map(|value| Outcome::Found(Some(value))),
+            (Call::Get, 404) => Some(Outcome::Found(None)),
             _ => None,
         };
-        let Some(told) = told else {
+        let Some(outcome) = outcome else {
             let history = history.text(common.journal.began());
-            let complaint = format!("a wrong answer: {answer}\n{history}");
-            return Err(caller.wrong(&self.repository, &complaint));
+            let message = format!("a wrong answer: {response}\n{history}");
+            return Err(caller.violation(&self.repository, &message));
         };
-        history.end(number, told);
+        history.end(number, outcome);
         count(&common.counts.moves);
         Ok(true)
     }
@@ -180,27 +182,22 @@ impl Series {
 }
 
 impl<'a> Mover<'a> {
-    pub(super) fn new(
-        common: &'a Common,
-        series: &'a Series,
-        client: usize,
-        chance: Chance,
-    ) -> Self {
+    pub(super) fn new(common: &'a Common, series: &'a Series, client: usize, rng: Rng) -> Self {
         Self {
             caller: Caller::new(common, client),
             series,
             client,
-            chance,
+            rng,
         }
     }
 
     /// Runs until the faults end or a violation is found.
-    pub(super) fn work(&mut self) -> Result<(), Wrong> {
+    pub(super) fn work(&mut self) -> Result<(), Violation> {
         let common = self.caller.common;
         let is_over = || common.is_over() || common.has_failed.load(Ordering::Acquire);
         while !is_over() {
             let history = self.series.current();
-            let call = match self.chance.below(100) {
+            let call = match self.rng.below(100) {
                 0..45 => Call::Get,
                 45..88 => Call::Put(self.series.fresh()),
                 _ => Call::Delete,
@@ -208,8 +205,8 @@ impl<'a> Mover<'a> {
             let node = self.caller.next();
             let (series, client) = (self.series, self.client);
             series.call(&self.caller, &history, client, node, call)?;
-            let pause = self.chance.below(PAUSE_MS) as u64;
-            wait::last(Duration::from_millis(pause), is_over);
+            let pause = self.rng.below(PAUSE_MS) as u64;
+            wait::sleep_unless(Duration::from_millis(pause), is_over);
         }
         Ok(())
     }

@@ -2,137 +2,137 @@
 
 use std::time::Duration;
 
-use super::fault::{Fault, Role, Step, Way};
-use super::run::{endure, play, seed};
-use super::stage::Staging;
+use super::fault::{Direction, Fault, Role, Step};
+use super::run::{run_scenario, run_schedule, seed};
+use super::stage::ClusterOptions;
 
 const NODES: usize = 3;
 
-fn step(fault: Fault, lasting_ms: u64, calm_ms: u64) -> Step {
+fn step(fault: Fault, duration_ms: u64, recovery_ms: u64) -> Step {
     Step {
         fault,
-        beside: None,
-        lasting: Duration::from_millis(lasting_ms),
-        calm: Duration::from_millis(calm_ms),
+        concurrent: None,
+        duration: Duration::from_millis(duration_ms),
+        recovery: Duration::from_millis(recovery_ms),
     }
 }
 
 #[test]
-fn leader_is_killed_again_and_again() {
+fn leader_is_killed_repeatedly() {
     let kill = Fault::Kill(Role::Leader);
     let steps = [(100, 1_500), (3_000, 500), (500, 0), (1_500, 1_000)];
-    let steps = steps.map(|(lasting, calm)| step(kill, lasting, calm));
-    endure("leader killed", NODES, &seed(), |_| steps.to_vec());
+    let steps = steps.map(|(duration, recovery)| step(kill, duration, recovery));
+    run_schedule("leader killed", NODES, &seed(), |_| steps.to_vec());
 }
 
 #[test]
-fn leader_is_paused_and_wakes_up_among_others() {
+fn leader_is_paused_and_resumed() {
     let pause = Fault::Pause(Role::Leader);
     // Pauses both shorter and longer than the election timeout.
     let steps = [(600, 500), (4_000, 1_000), (5_000, 1_000)];
-    let steps = steps.map(|(lasting, calm)| step(pause, lasting, calm));
-    endure("leader paused", NODES, &seed(), |_| steps.to_vec());
+    let steps = steps.map(|(duration, recovery)| step(pause, duration, recovery));
+    run_schedule("leader paused", NODES, &seed(), |_| steps.to_vec());
 }
 
 #[test]
-fn minority_is_cut_off() {
-    let cut = |way| Fault::Cut(Role::Follower, way);
+fn minority_is_partitioned() {
+    let cut = |direction| Fault::Cut(Role::Follower, direction);
     let steps = [
-        step(cut(Way::Both), 4_000, 500),
-        step(cut(Way::In), 4_000, 500),
-        step(cut(Way::Out), 4_000, 1_000),
+        step(cut(Direction::Both), 4_000, 500),
+        step(cut(Direction::In), 4_000, 500),
+        step(cut(Direction::Out), 4_000, 1_000),
     ];
-    endure("minority cut off", NODES, &seed(), |_| steps.to_vec());
+    run_schedule("minority cut off", NODES, &seed(), |_| steps.to_vec());
 }
 
 #[test]
-fn leader_is_cut_off() {
-    let cut = |way| Fault::Cut(Role::Leader, way);
+fn leader_is_partitioned() {
+    let cut = |direction| Fault::Cut(Role::Leader, direction);
     let steps = [
-        step(cut(Way::Both), 5_000, 500),
-        step(cut(Way::In), 5_000, 500),
-        step(cut(Way::Out), 5_000, 1_000),
+        step(cut(Direction::Both), 5_000, 500),
+        step(cut(Direction::In), 5_000, 500),
+        step(cut(Direction::Out), 5_000, 1_000),
     ];
-    endure("leader cut off", NODES, &seed(), |_| steps.to_vec());
+    run_schedule("leader cut off", NODES, &seed(), |_| steps.to_vec());
 }
 
 /// The leader's clock is an hour ahead and a follower's an hour behind during a leader change.
 /// Correcting the clocks then causes another jump.
 #[test]
-fn clocks_are_an_hour_off() {
-    let staging = Staging {
+fn clocks_are_skewed_by_an_hour() {
+    let staging = ClusterOptions {
         has_clocks: true,
-        ..Staging::of(3)
+        ..ClusterOptions::of(3)
     };
-    play("clocks", &staging, &seed(), |mut scene| {
+    run_scenario("clocks", &staging, &seed(), |mut scene| {
         let kill = [step(Fault::Kill(Role::Leader), 1_500, 1_500)];
         let leader = scene.stage.group.leader();
         let follower = scene.stage.others(leader)[0];
-        scene.tell("two clocks are an hour off");
+        scene.report("two clocks are an hour off");
         scene.stage.set_clock(leader, "+1h");
         scene.stage.set_clock(follower, "-1h");
-        scene.last(Duration::from_secs(3));
-        let told = [leader, follower].map(|node| {
-            let answer = scene.stage.group.client(node).get("/livez");
-            let hour = answer.header("date").split(' ').nth(4);
+        scene.wait(Duration::from_secs(3));
+        let hours = [leader, follower].map(|node| {
+            let response = scene.stage.group.client(node).get("/livez");
+            let hour = response.header("date").split(' ').nth(4);
             hour.and_then(|time| time.split(':').next())
                 .map(str::to_owned)
         });
-        assert_ne!(told[0], told[1], "they go by the same clock");
-        scene.suffer(&kill);
-        scene.tell("all clocks are right");
+        assert_ne!(hours[0], hours[1], "they go by the same clock");
+        scene.inject(&kill);
+        scene.report("all clocks are right");
         for node in [leader, follower] {
             scene.stage.set_clock(node, "+0");
         }
-        scene.last(Duration::from_secs(1));
-        scene.suffer(&kill);
+        scene.wait(Duration::from_secs(1));
+        scene.inject(&kill);
     });
 }
 
 /// Two of three nodes fail, so there is no quorum until one returns.
 #[test]
-fn two_are_lost_at_once() {
-    let with = |fault, beside| Step {
-        beside: Some(beside),
+fn two_of_three_nodes_fail_concurrently() {
+    let with = |fault, concurrent| Step {
+        concurrent: Some(concurrent),
         ..step(fault, 7_500, 500)
     };
     let steps = [
         with(Fault::Pause(Role::Leader), Fault::Kill(Role::Follower)),
         with(
-            Fault::Cut(Role::Leader, Way::Both),
+            Fault::Cut(Role::Leader, Direction::Both),
             Fault::Pause(Role::Follower),
         ),
         with(
             Fault::Kill(Role::Leader),
-            Fault::Cut(Role::Follower, Way::In),
+            Fault::Cut(Role::Follower, Direction::In),
         ),
     ];
-    endure("two lost", NODES, &seed(), |_| steps.to_vec());
+    run_schedule("two lost", NODES, &seed(), |_| steps.to_vec());
 }
 
 /// The other three nodes keep the quorum. In the last step, one more node is killed as well.
 #[test]
-fn two_of_five_are_cut_off() {
+fn two_of_five_nodes_are_partitioned() {
     let steps = [
         step(Fault::CutTwo(Role::Leader), 5_000, 500),
         step(Fault::CutTwo(Role::Follower), 4_000, 500),
         Step {
-            beside: Some(Fault::Kill(Role::Follower)),
+            concurrent: Some(Fault::Kill(Role::Follower)),
             ..step(Fault::CutTwo(Role::Leader), 6_000, 500)
         },
     ];
-    endure("two of five cut off", 5, &seed(), |_| steps.to_vec());
+    run_schedule("two of five cut off", 5, &seed(), |_| steps.to_vec());
 }
 
 #[test]
-fn all_are_killed_at_once() {
+fn all_nodes_are_killed_simultaneously() {
     let steps = [(200, 2_500), (1_000, 1_000), (0, 500), (500, 2_000)];
-    let steps = steps.map(|(lasting, calm)| step(Fault::KillAll, lasting, calm));
-    endure("all killed", NODES, &seed(), |_| steps.to_vec());
+    let steps = steps.map(|(duration, recovery)| step(Fault::KillAll, duration, recovery));
+    run_schedule("all killed", NODES, &seed(), |_| steps.to_vec());
 }
 
 #[test]
-fn disks_are_full_stand_still_and_are_slow() {
+fn disks_fill_up_stall_and_slow_down() {
     let steps = [
         step(Fault::Fill(Role::Follower), 2_000, 500),
         step(Fault::Stall(Role::Leader), 4_000, 500),
@@ -141,5 +141,5 @@ fn disks_are_full_stand_still_and_are_slow() {
         step(Fault::Slow(Role::Leader), 4_000, 500),
         step(Fault::Slow(Role::Follower), 4_000, 500),
     ];
-    endure("disks", NODES, &seed(), |_| steps.to_vec());
+    run_schedule("disks", NODES, &seed(), |_| steps.to_vec());
 }

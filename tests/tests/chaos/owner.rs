@@ -7,11 +7,11 @@ use std::sync::atomic::Ordering;
 
 use roadstead_proto::Digest;
 use roadstead_tests::fixture::{self, CONFIG, Document, LAYER};
-use roadstead_tests::{Answer, Chance};
+use roadstead_tests::{Response, Rng};
 use serde_json::json;
 
-use super::caller::{Caller, Common, Wrong, count};
-use super::transfer::Promise;
+use super::caller::{Caller, Common, Violation, count};
+use super::transfer::Guarantee;
 
 /// The number of layers that many images share across all repositories.
 const SHARED: usize = 4;
@@ -30,7 +30,7 @@ pub(super) struct Image {
     pub(super) tag: Option<String>,
     pub(super) blobs: Vec<Vec<u8>>,
     // Whether no earlier attempt of the push can still take effect.
-    is_sure: bool,
+    is_settled: bool,
 }
 
 /// A client that pushes, pulls and deletes images in its own repository.
@@ -40,27 +40,27 @@ pub(super) struct Owner<'a> {
     pub(super) repository: String,
     pub(super) images: Vec<Image>,
     /// Digests of deleted manifests that must not reappear.
-    pub(super) gone: Vec<Digest>,
+    pub(super) deleted: Vec<Digest>,
     number: u64,
     pushed: u64,
-    chance: Chance,
+    rng: Rng,
 }
 
 impl<'a> Owner<'a> {
-    pub(super) fn new(common: &'a Common, number: usize, chance: Chance) -> Self {
+    pub(super) fn new(common: &'a Common, number: usize, rng: Rng) -> Self {
         Self {
             caller: Caller::new(common, number),
             repository: format!("owned/{number}"),
             images: Vec::new(),
-            gone: Vec::new(),
+            deleted: Vec::new(),
             number: number as u64,
             pushed: 0,
-            chance,
+            rng,
         }
     }
 
     /// Runs until the faults end or a violation is found.
-    pub(super) fn work(&mut self) -> Result<(), Wrong> {
+    pub(super) fn work(&mut self) -> Result<(), Violation> {
         let common = self.caller.common;
         while !common.is_over() && !common.has_failed.load(Ordering::Acquire) {
             self.step()?;
@@ -68,14 +68,14 @@ impl<'a> Owner<'a> {
         Ok(())
     }
 
-    fn step(&mut self) -> Result<(), Wrong> {
+    fn step(&mut self) -> Result<(), Violation> {
         let images = self.images.len();
         let pushing = if images < IMAGES { 45 } else { 15 };
-        let choice = self.chance.below(100);
+        let choice = self.rng.below(100);
         if images == 0 || choice < pushing {
             return self.push_image();
         }
-        let which = self.chance.below(images);
+        let which = self.rng.below(images);
         if choice < 80 {
             count(&self.caller.common.counts.pulled);
             return self.pull(which);
@@ -88,14 +88,14 @@ impl<'a> Owner<'a> {
         }
     }
 
-    pub(super) fn push_image(&mut self) -> Result<(), Wrong> {
+    pub(super) fn push_image(&mut self) -> Result<(), Violation> {
         self.pushed += 1;
         let seed = (self.number << 32) + self.pushed;
         let config = format!(r#"{{"architecture":"amd64","os":"linux","seed":{seed}}}"#);
-        let layer = match self.chance.below(10) {
-            0..4 => fixture::random(self.chance.below(SHARED) as u64, 3_000),
+        let layer = match self.rng.below(10) {
+            0..4 => fixture::random(self.rng.below(SHARED) as u64, 3_000),
             4..7 => fixture::random(seed, 2_000),
-            _ => fixture::random(seed, 60_000 + self.chance.below(150_000)),
+            _ => fixture::random(seed, 60_000 + self.rng.below(150_000)),
         };
         let blobs = vec![config.into_bytes(), layer];
         let document = fixture::image(
@@ -105,30 +105,35 @@ impl<'a> Owner<'a> {
         // The layer may be shared, so also make the manifest unique to its owner.
         .with("annotations", json!({ "owner": self.repository }));
         let tag = format!("t{}", self.pushed);
-        let is_sure = self.put(&tag, &document, &blobs)?;
+        let is_settled = self.put(&tag, &document, &blobs)?;
         count(&self.caller.common.counts.pushed);
         self.images.push(Image {
             digest: document.digest(),
             document,
             tag: Some(tag),
             blobs,
-            is_sure,
+            is_settled,
         });
         Ok(())
     }
 
     /// Pushes the blobs and the manifest. Returns whether every manifest `PUT` got a response on
     /// its first attempt.
-    fn put(&mut self, tag: &str, document: &Document, blobs: &[Vec<u8>]) -> Result<bool, Wrong> {
+    fn put(
+        &mut self,
+        tag: &str,
+        document: &Document,
+        blobs: &[Vec<u8>],
+    ) -> Result<bool, Violation> {
         let repository = self.repository.clone();
-        let mut is_sure = true;
+        let mut is_settled = true;
         for _ in 0..ATTEMPTS_MAX {
             let mut promises = Vec::new();
             for content in blobs {
                 promises.push(self.caller.push(&repository, content)?);
             }
             let path = format!("manifests/{tag}");
-            let put = self.caller.persist(
+            let put = self.caller.send_with_retries(
                 &repository,
                 &format!("PUT {path}"),
                 |client| {
@@ -138,23 +143,23 @@ impl<'a> Owner<'a> {
                 },
                 |status, _| matches!(status, 201 | 404),
             )?;
-            is_sure &= put.is_sure;
-            if put.answer.status == 201 {
-                return Ok(is_sure);
+            is_settled &= put.is_first_attempt;
+            if put.response.status == 201 {
+                return Ok(is_settled);
             }
-            if promises.iter().all(Promise::holds) {
-                let complaint = format!("a blob went before its grace was over: {}", put.answer);
-                return Err(self.caller.wrong(&repository, &complaint));
+            if promises.iter().all(Guarantee::holds) {
+                let message = format!("a blob went before its grace was over: {}", put.response);
+                return Err(self.caller.violation(&repository, &message));
             }
         }
-        let complaint = format!("{tag} cannot be pushed in {ATTEMPTS_MAX} attempts");
-        Err(self.caller.wrong(&repository, &complaint))
+        let message = format!("{tag} cannot be pushed in {ATTEMPTS_MAX} attempts");
+        Err(self.caller.violation(&repository, &message))
     }
 
     /// Pulls an image, by tag or by digest.
-    fn pull(&mut self, which: usize) -> Result<(), Wrong> {
+    fn pull(&mut self, which: usize) -> Result<(), Violation> {
         let image = &self.images[which];
-        let by_tag = image.tag.clone().filter(|_| self.chance.percent(50));
+        let by_tag = image.tag.clone().filter(|_| self.rng.percent(50));
         let reference = by_tag.unwrap_or_else(|| image.digest.to_string());
         let (expected, blobs) = (image.document.bytes(), image.blobs.clone());
         self.get(&format!("manifests/{reference}"), &expected)?;
@@ -164,64 +169,64 @@ impl<'a> Owner<'a> {
         Ok(())
     }
 
-    fn get(&mut self, path: &str, expected: &[u8]) -> Result<(), Wrong> {
+    fn get(&mut self, path: &str, expected: &[u8]) -> Result<(), Violation> {
         let repository = &self.repository;
-        let got = self.caller.persist(
+        let got = self.caller.send_with_retries(
             repository,
             &format!("GET {path}"),
             |client| client.repository(repository).request("GET", path),
             |status, _| status == 200,
         )?;
-        if got.answer.body == expected {
+        if got.response.body == expected {
             return Ok(());
         }
-        let complaint = format!("{path} has other bytes: {}", got.answer);
-        Err(self.caller.wrong(repository, &complaint))
+        let message = format!("{path} has other bytes: {}", got.response);
+        Err(self.caller.violation(repository, &message))
     }
 
-    fn ask(
+    fn request_manifest(
         &mut self,
         method: &str,
         reference: &str,
         is_expected: impl Fn(u16, bool) -> bool,
-    ) -> Result<Answer, Wrong> {
+    ) -> Result<Response, Violation> {
         let repository = &self.repository;
         let path = format!("manifests/{reference}");
-        let asked = self.caller.persist(
+        let result = self.caller.send_with_retries(
             repository,
             &format!("{method} {path}"),
             |client| client.repository(repository).request(method, &path),
             is_expected,
         )?;
-        Ok(asked.answer)
+        Ok(result.response)
     }
 
-    fn delete_tag(&mut self, which: usize) -> Result<(), Wrong> {
+    fn delete_tag(&mut self, which: usize) -> Result<(), Violation> {
         let Some(tag) = self.images[which].tag.take() else {
             return Ok(());
         };
-        let is_sure = self.images[which].is_sure;
-        self.ask("DELETE", &tag, |status, is_first| {
+        let is_settled = self.images[which].is_settled;
+        self.request_manifest("DELETE", &tag, |status, is_first| {
             status == 202 || status == 404 && !is_first
         })?;
-        self.ask("GET", &tag, |status, _| {
-            status == 404 || status == 200 && !is_sure
+        self.request_manifest("GET", &tag, |status, _| {
+            status == 404 || status == 200 && !is_settled
         })?;
         Ok(())
     }
 
-    fn delete(&mut self, which: usize) -> Result<(), Wrong> {
+    fn delete(&mut self, which: usize) -> Result<(), Violation> {
         let Image {
-            digest, is_sure, ..
+            digest, is_settled, ..
         } = self.images.swap_remove(which);
-        self.ask("DELETE", digest.as_str(), |status, is_first| {
+        self.request_manifest("DELETE", digest.as_str(), |status, is_first| {
             status == 202 || status == 404 && !is_first
         })?;
-        self.ask("GET", digest.as_str(), |status, _| {
-            status == 404 || status == 200 && !is_sure
+        self.request_manifest("GET", digest.as_str(), |status, _| {
+            status == 404 || status == 200 && !is_settled
         })?;
-        if is_sure {
-            self.gone.push(digest);
+        if is_settled {
+            self.deleted.push(digest);
         }
         Ok(())
     }

@@ -5,20 +5,22 @@ use std::time::Duration;
 use roadstead_tests::seed::number;
 
 use super::fault::schedule;
-use super::run::{endure, seed};
+use super::run::{run_schedule, seed};
 
 const SECONDS: &str = "ROADSTEAD_CHAOS_SECONDS";
-const SECONDS_SHORT: u64 = 30;
+const SECONDS_DEFAULT: u64 = 30;
 
 const NODES: &str = "ROADSTEAD_CHAOS_NODES";
-const NODES_FEW: u64 = 3;
+const NODES_DEFAULT: u64 = 3;
 
 #[test]
 fn random_faults_lose_nothing() {
-    let seconds = number(SECONDS).unwrap_or(SECONDS_SHORT);
-    let nodes = number(NODES).unwrap_or(NODES_FEW);
-    let seed = seed().beside(SECONDS, seconds).beside(NODES, nodes);
+    let seconds = number(SECONDS).unwrap_or(SECONDS_DEFAULT);
+    let nodes = number(NODES).unwrap_or(NODES_DEFAULT);
+    let seed = seed()
+        .extra_variables(SECONDS, seconds)
+        .extra_variables(NODES, nodes);
     let nodes = usize::try_from(nodes).expect("a handful of nodes");
     let length = Duration::from_secs(seconds);
-    endure("random", nodes, &seed, |chance| schedule(chance, length));
+    run_schedule("random", nodes, &seed, |rng| schedule(rng, length));
 }

@@ -32,8 +32,8 @@ pub(super) enum Call {
 
 /// The result of an operation.
 #[derive(Clone, Copy, Debug, Eq, Hash, PartialEq)]
-pub(super) enum Told {
-    Taken,
+pub(super) enum Outcome {
+    Written,
     /// Whether the tag existed.
     Deleted(bool),
     Found(Option<u32>),
@@ -58,18 +58,18 @@ pub(super) struct History {
 
 #[derive(Debug, Default)]
 struct Record {
-    calls: Vec<Made>,
+    calls: Vec<Invocation>,
     // Call starts and ends in real-time order.
     moments: Vec<Moment>,
 }
 
 #[derive(Debug)]
-struct Made {
+struct Invocation {
     client: usize,
     node: usize,
     call: Call,
     began: Instant,
-    told: Option<(Instant, Told)>,
+    outcome: Option<(Instant, Outcome)>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -80,23 +80,23 @@ enum Moment {
 
 impl SequentialSpec for Tag {
     type Op = Call;
-    type Ret = Told;
+    type Ret = Outcome;
 
-    fn invoke(&mut self, call: &Call) -> Told {
+    fn invoke(&mut self, call: &Call) -> Outcome {
         match *call {
             Call::Put(value) => {
                 self.0 = Some(value);
-                Told::Taken
+                Outcome::Written
             }
-            Call::Delete => Told::Deleted(self.0.take().is_some()),
-            Call::Get => Told::Found(self.0),
+            Call::Delete => Outcome::Deleted(self.0.take().is_some()),
+            Call::Get => Outcome::Found(self.0),
         }
     }
 }
 
 impl Record {
-    fn is_unanswered_write(made: &Made) -> bool {
-        made.told.is_none() && made.call != Call::Get
+    fn is_unanswered_write(invocation: &Invocation) -> bool {
+        invocation.outcome.is_none() && invocation.call != Call::Get
     }
 
     fn tester(&self) -> LinearizabilityTester<usize, Tag> {
@@ -105,19 +105,21 @@ impl Record {
         for moment in &self.moments {
             match *moment {
                 Moment::Start(number) => {
-                    let made = &self.calls[number];
-                    let thread = match made.told {
-                        Some(_) => made.client,
+                    let invocation = &self.calls[number];
+                    let thread = match invocation.outcome {
+                        Some(_) => invocation.client,
                         // A read without a response does not constrain the history.
-                        None if made.call == Call::Get => continue,
+                        None if invocation.call == Call::Get => continue,
                         None => IN_FLIGHT + number,
                     };
-                    tester.on_invoke(thread, made.call).expect(EACH_ONCE);
+                    tester.on_invoke(thread, invocation.call).expect(EACH_ONCE);
                 }
                 Moment::End(number) => {
-                    let made = &self.calls[number];
-                    if let Some((_, told)) = made.told {
-                        tester.on_return(made.client, told).expect(EACH_ONCE);
+                    let invocation = &self.calls[number];
+                    if let Some((_, outcome)) = invocation.outcome {
+                        tester
+                            .on_return(invocation.client, outcome)
+                            .expect(EACH_ONCE);
                     }
                 }
             }
@@ -142,21 +144,21 @@ impl History {
     pub(super) fn start(&self, client: usize, node: usize, call: Call) -> usize {
         let mut record = self.record();
         let number = record.calls.len();
-        record.calls.push(Made {
+        record.calls.push(Invocation {
             client,
             node,
             call,
             began: Instant::now(),
-            told: None,
+            outcome: None,
         });
         record.moments.push(Moment::Start(number));
         number
     }
 
     /// Records the result of a call.
-    pub(super) fn end(&self, number: usize, told: Told) {
+    pub(super) fn end(&self, number: usize, outcome: Outcome) {
         let mut record = self.record();
-        record.calls[number].told = Some((Instant::now(), told));
+        record.calls[number].outcome = Some((Instant::now(), outcome));
         record.moments.push(Moment::End(number));
     }
 
@@ -165,12 +167,12 @@ impl History {
     pub(super) fn size(&self) -> (usize, usize) {
         let record = self.record();
         let open = record.calls.iter();
-        let open = open.filter(|made| Record::is_unanswered_write(made));
+        let open = open.filter(|invocation| Record::is_unanswered_write(invocation));
         (record.calls.len(), open.count())
     }
 
     /// Searches for a linearization.
-    pub(super) fn judge(&self) -> Verdict {
+    pub(super) fn check(&self) -> Verdict {
         let tester = self.record().tester();
         let (sender, found) = mpsc::channel();
         // The search cannot be canceled. On timeout the test fails, and the thread ends with the
@@ -190,15 +192,15 @@ impl History {
         let record = self.record();
         let after = |at: Instant| at.saturating_duration_since(since).as_millis();
         let mut text = format!("the history of the tag {}:\n", self.tag);
-        for made in &record.calls {
-            let Made {
+        for invocation in &record.calls {
+            let Invocation {
                 client, node, call, ..
-            } = made;
-            let _ = write!(text, "{:>7} ", after(made.began));
-            let _ = match made.told {
-                Some((at, told)) => writeln!(
+            } = invocation;
+            let _ = write!(text, "{:>7} ", after(invocation.began));
+            let _ = match invocation.outcome {
+                Some((at, outcome)) => writeln!(
                     text,
-                    "to {:>7} client {client} node {node} {call:?}: {told:?}",
+                    "to {:>7} client {client} node {node} {call:?}: {outcome:?}",
                     after(at)
                 ),
                 None => writeln!(
@@ -212,7 +214,7 @@ impl History {
 }
 
 /// Checks a history given as clients' call starts (`Ok(call)`) and results (`Err(result)`).
-fn of(moments: &[(usize, Result<Call, Told>)]) -> Verdict {
+fn verdict_for(moments: &[(usize, Result<Call, Outcome>)]) -> Verdict {
     let history = History::new("t".to_owned());
     let mut open = std::collections::BTreeMap::new();
     for (client, moment) in moments {
@@ -220,28 +222,28 @@ fn of(moments: &[(usize, Result<Call, Told>)]) -> Verdict {
             Ok(call) => {
                 open.insert(*client, history.start(*client, 0, *call));
             }
-            Err(told) => {
+            Err(outcome) => {
                 let number = open.remove(client).expect("it has asked");
-                history.end(number, *told);
+                history.end(number, *outcome);
             }
         }
     }
-    history.judge()
+    history.check()
 }
 
 #[test]
-fn histories_are_judged() {
+fn checker_classifies_known_histories() {
     use Verdict::{Linearizable, NotLinearizable};
     let put = |value| Ok(Call::Put(value));
-    let found = |value| Err(Told::Found(value));
-    let (get, taken) = (Ok(Call::Get), Err(Told::Taken));
+    let found = |value| Err(Outcome::Found(value));
+    let (get, written) = (Ok(Call::Get), Err(Outcome::Written));
     let delete = Ok(Call::Delete);
-    let deleted = |was| Err(Told::Deleted(was));
+    let deleted = |was| Err(Outcome::Deleted(was));
     let stale = [
         (0, put(1)),
-        (0, taken),
+        (0, written),
         (0, put(2)),
-        (0, taken),
+        (0, written),
         (1, get),
         (1, found(Some(1))),
     ];
@@ -249,29 +251,29 @@ fn histories_are_judged() {
     // new.
     let meanwhile = [
         (0, put(1)),
-        (0, taken),
+        (0, written),
         (0, put(2)),
         (1, get),
         (1, found(Some(1))),
         (1, get),
         (1, found(Some(2))),
-        (0, taken),
+        (0, written),
     ];
     let back = [
         (0, put(1)),
-        (0, taken),
+        (0, written),
         (0, put(2)),
         (1, get),
         (1, found(Some(2))),
         (1, get),
         (1, found(Some(1))),
-        (0, taken),
+        (0, written),
     ];
     // A write without a response may take effect late or never, but not twice.
     let late = [
         (0, put(1)),
         (1, put(2)),
-        (1, taken),
+        (1, written),
         (1, get),
         (1, found(Some(2))),
         (1, get),
@@ -282,13 +284,13 @@ fn histories_are_judged() {
         (1, get),
         (1, found(Some(1))),
         (1, put(2)),
-        (1, taken),
+        (1, written),
         (1, get),
         (1, found(Some(1))),
     ];
     let gone = [
         (0, put(1)),
-        (0, taken),
+        (0, written),
         (0, delete),
         (0, deleted(true)),
         (1, get),
@@ -296,8 +298,8 @@ fn histories_are_judged() {
         (1, delete),
         (1, deleted(false)),
     ];
-    let lost = [(0, put(1)), (0, taken), (1, get), (1, found(None))];
-    let not_there = [(0, put(1)), (0, taken), (1, delete), (1, deleted(false))];
+    let lost = [(0, put(1)), (0, written), (1, get), (1, found(None))];
+    let not_there = [(0, put(1)), (0, written), (1, delete), (1, deleted(false))];
     for (name, moments, expected) in [
         ("stale", stale.as_slice(), NotLinearizable),
         ("meanwhile", &meanwhile, Linearizable),
@@ -308,6 +310,6 @@ fn histories_are_judged() {
         ("lost", &lost, NotLinearizable),
         ("not there", &not_there, NotLinearizable),
     ] {
-        assert_eq!(of(moments), expected, "{name}");
+        assert_eq!(verdict_for(moments), expected, "{name}");
     }
 }

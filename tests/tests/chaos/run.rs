@@ -5,28 +5,28 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use roadstead_tests::wait::{self, Over};
-use roadstead_tests::{Chance, seed::Seed, told};
+use roadstead_tests::wait::{self, SetOnDrop};
+use roadstead_tests::{Rng, panic_message, seed::Seed};
 
-use super::caller::{Common, Counts, Wrong};
+use super::caller::{Common, Counts, Violation};
 use super::fault::Step;
-use super::finish::{self, Judged};
+use super::finish::{self, Summary};
 use super::mover::{Mover, Series};
 use super::owner::Owner;
-use super::stage::{Stage, Staging, with_nodes};
+use super::stage::{ClusterOptions, TestCluster, with_nodes};
 
 /// The number of clients that share each tag of a repository.
 const MOVERS: usize = 3;
 
 /// The mix of clients in a run.
 #[derive(Debug)]
-pub(super) struct Crew {
+pub(super) struct ClientMix {
     /// The number of repositories whose tags are moved.
     series: usize,
     owners: usize,
 }
 
-impl Crew {
+impl ClientMix {
     const ALL: Self = Self {
         series: 3,
         owners: 6,
@@ -41,47 +41,46 @@ impl Crew {
 
 /// Returns the seed from the environment, or a new one.
 pub(super) fn seed() -> Seed {
-    Seed::take("ROADSTEAD_CHAOS_SEED", "chaos")
+    Seed::from_env("ROADSTEAD_CHAOS_SEED", "chaos")
 }
 
 /// A scenario's handle to the cluster, while clients are running against it.
 #[derive(Debug)]
-pub(super) struct Scene<'s, 'n> {
-    pub(super) stage: &'s mut Stage<'n>,
+pub(super) struct Scenario<'s, 'n> {
+    pub(super) stage: &'s mut TestCluster<'n>,
     common: &'s Common,
-    chance: Chance,
+    rng: Rng,
 }
 
-impl Scene<'_, '_> {
+impl Scenario<'_, '_> {
     /// Returns whether any thread has found a violation, in which case the run can stop.
     fn has_failed(&self) -> bool {
         self.common.has_failed.load(Ordering::Acquire)
     }
 
     /// Waits for `time`, or until a violation is found.
-    pub(super) fn last(&self, time: Duration) {
-        wait::last(time, || self.has_failed());
+    pub(super) fn wait(&self, time: Duration) {
+        wait::sleep_unless(time, || self.has_failed());
     }
 
     /// Counts an event as a fault and records it in the journal, which is printed on failure.
-    pub(super) fn tell(&mut self, text: &str) {
+    pub(super) fn report(&mut self, text: &str) {
         self.stage.faults += 1;
         self.common.journal.fault(text.to_owned());
     }
 
     /// Injects the steps in order.
-    pub(super) fn suffer(&mut self, steps: &[Step]) {
+    pub(super) fn inject(&mut self, steps: &[Step]) {
         let common = self.common;
         let has_failed = || common.has_failed.load(Ordering::Acquire);
         for step in steps {
             if has_failed() {
                 return;
             }
-            self.stage.tend();
-            let tell = |text| common.journal.fault(text);
-            self.stage
-                .suffer(step, &mut self.chance, &has_failed, &tell);
-            wait::last(step.calm, has_failed);
+            self.stage.restart_exited_nodes();
+            let report = |text| common.journal.fault(text);
+            self.stage.inject(step, &mut self.rng, &has_failed, &report);
+            wait::sleep_unless(step.recovery, has_failed);
         }
     }
 }
@@ -89,49 +88,49 @@ impl Scene<'_, '_> {
 /// Starts a cluster, runs clients while the faults from `draw` are injected, and runs the final
 /// checks.
 #[track_caller]
-pub(super) fn endure(
+pub(super) fn run_schedule(
     name: &str,
     nodes: usize,
     seed: &Seed,
-    draw: impl Fn(&mut Chance) -> Vec<Step> + Sync,
+    draw: impl Fn(&mut Rng) -> Vec<Step> + Sync,
 ) {
-    play(name, &Staging::of(nodes), seed, |mut scene| {
+    run_scenario(name, &ClusterOptions::of(nodes), seed, |mut scenario| {
         // Use a separate generator, so that a shorter schedule is a prefix of a longer one.
-        let steps = draw(&mut Chance::new(scene.chance.number()));
-        scene.suffer(&steps);
+        let steps = draw(&mut Rng::new(scenario.rng.number()));
+        scenario.inject(&steps);
     });
 }
 
-/// Like `endure`, with an arbitrary scenario, which must undo its own faults.
+/// Like `run_schedule`, with an arbitrary scenario, which must undo its own faults.
 #[track_caller]
-pub(super) fn play(
+pub(super) fn run_scenario(
     name: &str,
-    staging: &Staging<'_>,
+    options: &ClusterOptions<'_>,
     seed: &Seed,
-    plot: impl Fn(Scene<'_, '_>) + Sync,
+    script: impl Fn(Scenario<'_, '_>) + Sync,
 ) {
-    match attempt(&Crew::ALL, staging, seed, plot) {
-        Ok(text) => tell(name, &text),
-        Err(Wrong(complaint)) => panic!("{complaint}"),
+    match try_run_scenario(&ClientMix::ALL, options, seed, script) {
+        Ok(text) => report(name, &text),
+        Err(Violation(message)) => panic!("{message}"),
     }
 }
 
-/// Like `play`, but returns a violation instead of panicking. On success, returns a summary of the
+/// Like `run_scenario`, but returns a violation instead of panicking. On success, returns a summary of the
 /// run.
-pub(super) fn attempt(
-    crew: &Crew,
-    staging: &Staging<'_>,
+pub(super) fn try_run_scenario(
+    mix: &ClientMix,
+    options: &ClusterOptions<'_>,
     seed: &Seed,
-    plot: impl Fn(Scene<'_, '_>) + Sync,
-) -> Result<String, Wrong> {
-    with_nodes(staging, |mut stage| {
-        let mut chance = seed.chance();
-        let drawn = Chance::new(chance.number());
+    script: impl Fn(Scenario<'_, '_>) + Sync,
+) -> Result<String, Violation> {
+    with_nodes(options, |mut stage| {
+        let mut rng = seed.rng();
+        let drawn = Rng::new(rng.number());
         let common = Common::new(stage.clients());
         let began = Instant::now();
-        let series: Vec<_> = (0..crew.series).map(Series::new).collect();
-        let mut owners: Vec<_> = (0..crew.owners)
-            .map(|number| Owner::new(&common, number, Chance::new(chance.number())))
+        let series: Vec<_> = (0..mix.series).map(Series::new).collect();
+        let mut owners: Vec<_> = (0..mix.owners)
+            .map(|number| Owner::new(&common, number, Rng::new(rng.number())))
             .collect();
         let begun = series.iter().try_for_each(|series| series.begin(&common));
         let worked = begun.and_then(|()| {
@@ -140,78 +139,74 @@ pub(super) fn attempt(
                 &common,
                 &series,
                 &mut owners,
-                &mut chance,
+                &mut rng,
                 |stage, common| {
-                    plot(Scene {
+                    script(Scenario {
                         stage,
                         common,
-                        chance: drawn.clone(),
+                        rng: drawn.clone(),
                     });
                 },
             )
         });
         let took = began.elapsed();
         let judged = worked.and_then(|()| finish::check(&stage, &common, &series, &owners));
-        let judged = judged.map_err(|Wrong(complaint)| Wrong(complaint + "\n" + &stage.logs()))?;
-        Ok(described(&common.counts, &judged, took, &stage))
+        let judged =
+            judged.map_err(|Violation(message)| Violation(message + "\n" + &stage.logs()))?;
+        Ok(format_summary(&common.counts, &judged, took, &stage))
     })
 }
 
 /// Runs the clients until the scenario has finished and the cluster is healed.
 fn work(
-    stage: &mut Stage<'_>,
+    stage: &mut TestCluster<'_>,
     common: &Common,
     series: &[Series],
     owners: &mut [Owner<'_>],
-    chance: &mut Chance,
-    plot: impl FnOnce(&mut Stage<'_>, &Common),
-) -> Result<(), Wrong> {
+    rng: &mut Rng,
+    script: impl FnOnce(&mut TestCluster<'_>, &Common),
+) -> Result<(), Violation> {
     let mut movers = Vec::new();
     for (number, series) in series.iter().enumerate() {
         for client in 0..MOVERS {
             let client = number * MOVERS + client;
-            movers.push(Mover::new(
-                common,
-                series,
-                client,
-                Chance::new(chance.number()),
-            ));
+            movers.push(Mover::new(common, series, client, Rng::new(rng.number())));
         }
     }
     thread::scope(|scope| {
-        let mut at_work = Vec::new();
+        let mut threads = Vec::new();
         for mover in &mut movers {
-            at_work.push(scope.spawn(move || watched(common, || mover.work())));
+            threads.push(scope.spawn(move || stop_all_on_failure(common, || mover.work())));
         }
         for owner in owners {
-            at_work.push(scope.spawn(move || watched(common, || owner.work())));
+            threads.push(scope.spawn(move || stop_all_on_failure(common, || owner.work())));
         }
         // A panic here, such as a node failing to start, must not hide the clients' violations.
         let passed = panic::catch_unwind(AssertUnwindSafe(|| {
-            watched(common, || pass(stage, common, plot))
+            stop_all_on_failure(common, || run_and_heal(stage, common, script))
         }));
-        let passed = passed.unwrap_or_else(|panic| Err(Wrong(told(&*panic))));
-        let joined = at_work.into_iter().map(|client| {
+        let passed = passed.unwrap_or_else(|panic| Err(Violation(panic_message(&*panic))));
+        let joined = threads.into_iter().map(|client| {
             let joined = client.join();
-            joined.unwrap_or_else(|panic| Err(Wrong(told(&*panic))))
+            joined.unwrap_or_else(|panic| Err(Violation(panic_message(&*panic))))
         });
-        let complaints = joined.filter_map(Result::err).chain(passed.err());
-        let complaints: Vec<_> = complaints.map(|wrong| wrong.0).collect();
-        if complaints.is_empty() {
+        let messages = joined.filter_map(Result::err).chain(passed.err());
+        let messages: Vec<_> = messages.map(|violation| violation.0).collect();
+        if messages.is_empty() {
             Ok(())
         } else {
-            Err(Wrong(complaints.join("\n\n")))
+            Err(Violation(messages.join("\n\n")))
         }
     })
 }
 
 /// Runs the scenario, then heals the cluster unless a violation has been found.
-fn pass(
-    stage: &mut Stage<'_>,
+fn run_and_heal(
+    stage: &mut TestCluster<'_>,
     common: &Common,
-    plot: impl FnOnce(&mut Stage<'_>, &Common),
-) -> Result<(), Wrong> {
-    plot(stage, common);
+    script: impl FnOnce(&mut TestCluster<'_>, &Common),
+) -> Result<(), Violation> {
+    script(stage, common);
     if !common.has_failed.load(Ordering::Acquire) {
         stage.heal();
         common.journal.fault("everything is healed".to_owned());
@@ -221,8 +216,11 @@ fn pass(
 }
 
 /// Runs `work`, and tells the other threads to stop if it fails or panics.
-fn watched(common: &Common, work: impl FnOnce() -> Result<(), Wrong>) -> Result<(), Wrong> {
-    let failed = Over(&common.has_failed);
+fn stop_all_on_failure(
+    common: &Common,
+    work: impl FnOnce() -> Result<(), Violation>,
+) -> Result<(), Violation> {
+    let failed = SetOnDrop(&common.has_failed);
     let worked = work();
     if worked.is_ok() {
         std::mem::forget(failed);
@@ -234,11 +232,16 @@ fn watched(common: &Common, work: impl FnOnce() -> Result<(), Wrong>) -> Result<
     clippy::print_stderr,
     reason = "a run says how much it has tried: `make chaos` shows it"
 )]
-fn tell(name: &str, text: &str) {
+fn report(name: &str, text: &str) {
     eprintln!("chaos: {name}: {text}");
 }
 
-fn described(counts: &Counts, judged: &Judged, took: Duration, stage: &Stage<'_>) -> String {
+fn format_summary(
+    counts: &Counts,
+    judged: &Summary,
+    took: Duration,
+    stage: &TestCluster<'_>,
+) -> String {
     let read = |counter: &AtomicU64| counter.load(Ordering::Acquire);
     let Counts {
         answered,
@@ -249,7 +252,7 @@ fn described(counts: &Counts, judged: &Judged, took: Duration, stage: &Stage<'_>
         chunks,
         moves,
     } = counts;
-    let Judged {
+    let Summary {
         tags,
         open,
         searched,
@@ -263,8 +266,8 @@ fn described(counts: &Counts, judged: &Judged, took: Duration, stage: &Stage<'_>
          search); {manifests} images there in the end, and no object {emptied:.1?} after all was \
          deleted",
         stage.faults,
-        stage.given_up,
-        stage.ended_full,
+        stage.failed_starts,
+        stage.disk_full_exits,
         read(answered),
         read(unknown),
         read(pushed),

@@ -4,14 +4,14 @@ use std::fs;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use roadstead_tests::asked::ask;
+use roadstead_tests::cli::run_cli;
 use roadstead_tests::wait::{self, LONG};
 use roadstead_tests::{Client, Group, Mount, Network, Setup};
 use serde_json::Value;
 
 /// The client timeout, which normally exceeds the time a node takes to report that it is
 /// unavailable.
-const PATIENCE: Duration = Duration::from_secs(6);
+const CLIENT_TIMEOUT: Duration = Duration::from_secs(6);
 /// The size of each node's disk: enough for the metadata, and small enough to fill quickly.
 const DISK_BYTES: u64 = 192 << 20;
 
@@ -20,14 +20,14 @@ pub(super) const GRACE: Duration = Duration::from_secs(1);
 /// The idle time after which an upload may be purged.
 pub(super) const UPLOAD_AGE: Duration = Duration::from_secs(10);
 
-/// The default for `Stage::quiet`, far longer than necessary.
-const QUIET: Duration = Duration::from_secs(60);
+/// The default for `TestCluster::settle_timeout`, far longer than necessary.
+const SETTLE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The repository for padding manifests, which exist only to use disk space.
 pub(super) const PADDING: &str = "padding";
 
 /// Messages with which a node exits because of a transient condition.
-const GIVING_UP: [&str; 2] = [
+const TRANSIENT_EXITS: [&str; 2] = [
     "roadstead: the cluster did not respond within",
     "roadstead: the cluster has no leader or no quorum",
 ];
@@ -42,7 +42,7 @@ readingdelay: 0s
 rate: 100000
 sweep: 2s";
 
-const RIGHT: &str = "+0";
+const NO_OFFSET: &str = "+0";
 
 const STORAGE: &str = "\
 maintenance:
@@ -53,21 +53,21 @@ maintenance:
 
 /// The options for starting a cluster.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Staging<'v> {
+pub(super) struct ClusterOptions<'v> {
     pub(super) nodes: usize,
     /// The number of nodes that bootstrap the cluster. The others join later.
-    pub(super) founders: usize,
+    pub(super) bootstrap_nodes: usize,
     /// Environment variables for every node.
     pub(super) variables: &'v [(&'v str, &'v str)],
     /// Whether each node's clock can be set.
     pub(super) has_clocks: bool,
 }
 
-impl Staging<'_> {
+impl ClusterOptions<'_> {
     pub(super) const fn of(nodes: usize) -> Self {
         Self {
             nodes,
-            founders: nodes,
+            bootstrap_nodes: nodes,
             variables: &[],
             has_clocks: false,
         }
@@ -76,38 +76,38 @@ impl Staging<'_> {
 
 /// A running cluster.
 #[derive(Debug)]
-pub(super) struct Stage<'n> {
+pub(super) struct TestCluster<'n> {
     pub(super) network: &'n Network,
     pub(super) group: Group,
     // Dropped after the nodes, which write to the disks until they exit.
     pub(super) disks: Vec<Mount>,
     /// How long to wait for the cluster to settle. It exceeds the lifetime of an abandoned upload
     /// and a full GC cycle.
-    pub(super) quiet: Duration,
+    pub(super) settle_timeout: Duration,
     /// The number of faults and other changes so far.
     pub(super) faults: usize,
     /// The number of starts that failed transiently and were retried.
-    pub(super) given_up: usize,
+    pub(super) failed_starts: usize,
     /// The number of times that a node exited because its disk was full.
-    pub(super) ended_full: usize,
+    pub(super) disk_full_exits: usize,
     /// The number of padding manifests sent.
     pub(super) padding: usize,
 }
 
 /// Starts the bootstrap nodes and runs `test` against the cluster.
 pub(super) fn with_nodes<T: Send>(
-    staging: &Staging<'_>,
-    test: impl FnOnce(Stage<'_>) -> T + Send,
+    options: &ClusterOptions<'_>,
+    test: impl FnOnce(TestCluster<'_>) -> T + Send,
 ) -> T {
-    let Staging {
+    let ClusterOptions {
         nodes,
-        founders,
+        bootstrap_nodes,
         variables,
         has_clocks,
-    } = *staging;
-    Network::with(nodes, PATIENCE, |network| {
+    } = *options;
+    Network::with(nodes, CLIENT_TIMEOUT, |network| {
         let disks: Vec<_> = (0..nodes).map(|_| Mount::ext4(DISK_BYTES)).collect();
-        let mut group = Group::on(network, nodes, founders, |node| {
+        let mut group = Group::on(network, nodes, bootstrap_nodes, |node| {
             let data = data(&disks[node]);
             let setup = Setup::empty()
                 .with("cluster", CLUSTER)
@@ -117,24 +117,24 @@ pub(super) fn with_nodes<T: Send>(
             let with = |setup: Setup, (name, value): &(&str, &str)| setup.variable(name, value);
             let setup = variables.iter().fold(setup, with);
             if has_clocks {
-                set_clock(&disks[node], RIGHT);
+                set_clock(&disks[node], NO_OFFSET);
                 setup.with_clock(&clock(&disks[node]))
             } else {
                 setup
             }
         });
-        for node in &mut group.nodes[..founders] {
+        for node in &mut group.nodes[..bootstrap_nodes] {
             node.spawn();
         }
-        group.are_ready();
-        test(Stage {
+        group.wait_until_ready();
+        test(TestCluster {
             network,
             group,
             disks,
-            quiet: QUIET,
+            settle_timeout: SETTLE_TIMEOUT,
             faults: 0,
-            given_up: 0,
-            ended_full: 0,
+            failed_starts: 0,
+            disk_full_exits: 0,
             padding: 0,
         })
     })
@@ -157,14 +157,14 @@ fn set_clock(disk: &Mount, offset: &str) {
     fs::rename(&fresh, clock(disk)).expect("a clock can be set");
 }
 
-impl Stage<'_> {
+impl TestCluster<'_> {
     pub(super) fn nodes(&self) -> usize {
         self.group.nodes.len()
     }
 
     /// Returns all nodes except one.
-    pub(super) fn others(&self, than: usize) -> Vec<usize> {
-        (0..self.nodes()).filter(|node| *node != than).collect()
+    pub(super) fn others(&self, excluded: usize) -> Vec<usize> {
+        (0..self.nodes()).filter(|node| *node != excluded).collect()
     }
 
     pub(super) fn clients(&self) -> Vec<Client> {
@@ -200,16 +200,16 @@ impl Stage<'_> {
         self.group.nodes[node].spawn();
     }
 
-    /// Waits until node `asked` reports `count` voters.
+    /// Waits until node `via` reports `count` voters.
     #[track_caller]
-    pub(super) fn has_voters(&mut self, count: usize, asked: usize) {
+    pub(super) fn wait_for_voters(&mut self, count: usize, via: usize) {
         let voting = wait::poll(LONG, || {
-            self.tend();
-            let told = ask(
-                &self.group.nodes[asked],
+            self.restart_exited_nodes();
+            let output = run_cli(
+                &self.group.nodes[via],
                 &["cluster", "status", "--output", "json"],
             );
-            let status: Value = serde_json::from_str(&told.out).unwrap_or_default();
+            let status: Value = serde_json::from_str(&output.stdout).unwrap_or_default();
             let members = status["members"].as_array().into_iter().flatten();
             let voters = members.filter(|member| member["is_voter"] == true).count();
             (voters == count).then_some(())
@@ -219,7 +219,7 @@ impl Stage<'_> {
     }
 
     /// Restarts a node that was killed or has exited.
-    pub(super) fn revive(&mut self, node: usize) {
+    pub(super) fn restart(&mut self, node: usize) {
         self.group.nodes[node].kill();
         self.group.nodes[node].spawn();
     }
@@ -227,23 +227,23 @@ impl Stage<'_> {
     /// Restarts nodes that exited for lack of a quorum at startup or of disk space, as a service
     /// manager would. Any other exit fails the test.
     #[track_caller]
-    pub(super) fn tend(&mut self) {
+    pub(super) fn restart_exited_nodes(&mut self) {
         for node in 0..self.nodes() {
             let registry = &mut self.group.nodes[node];
             if !registry.is_started() {
                 continue;
             }
             if let Some(status) = registry.try_wait() {
-                let said = registry.stderr();
-                if said.contains(FULL) {
-                    self.ended_full += 1;
+                let stderr = registry.stderr();
+                if stderr.contains(FULL) {
+                    self.disk_full_exits += 1;
                 } else {
-                    let has_given_up = GIVING_UP.iter().any(|words| said.contains(words));
+                    let has_given_up = TRANSIENT_EXITS.iter().any(|words| stderr.contains(words));
                     let logs = registry.logs();
                     assert!(has_given_up, "node {node} has ended with {status}\n{logs}");
-                    self.given_up += 1;
+                    self.failed_starts += 1;
                 }
-                self.revive(node);
+                self.restart(node);
             }
         }
     }
@@ -254,7 +254,7 @@ impl Stage<'_> {
         self.network.heal();
         let clients = self.clients();
         let are_ready = wait::poll(LONG, || {
-            self.tend();
+            self.restart_exited_nodes();
             clients.iter().all(Client::is_ready).then_some(())
         });
         assert!(
@@ -273,7 +273,7 @@ impl Stage<'_> {
     }
 
     /// Deletes the file that fills a node's disk.
-    pub(super) fn empty(&self, node: usize) {
+    pub(super) fn free_disk(&self, node: usize) {
         let filler = self.disks[node].path().join("filler");
         fs::remove_file(filler).expect("the filler can be removed");
     }

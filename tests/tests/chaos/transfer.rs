@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use roadstead_tests::{Upload, fixture};
 
-use super::caller::{Caller, Wrong, count};
+use super::caller::{Caller, Violation, count};
 use super::stage::{GRACE, UPLOAD_AGE};
 
 /// Allows for the registry truncating times to milliseconds.
@@ -15,12 +15,12 @@ const ROUNDS_MAX: usize = 200;
 
 /// The registry's guarantee that a blob stays in a repository for at least the grace period.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Promise {
+pub(super) struct Guarantee {
     // When the successful request was sent, which is the earliest that the grace period can start.
     since: Instant,
 }
 
-impl Promise {
+impl Guarantee {
     /// Returns whether the blob is still guaranteed to exist, for a response received now.
     pub(super) fn holds(&self) -> bool {
         self.since.elapsed() + MARGIN < GRACE
@@ -28,38 +28,42 @@ impl Promise {
 }
 
 /// The outcome of an upload.
-enum Sent {
-    Taken(Promise),
+enum UploadOutcome {
+    Committed(Guarantee),
     /// The upload no longer exists and must be restarted.
     Expired,
 }
 
 impl Caller<'_> {
     /// Pushes a blob unless it already exists, as real clients do.
-    pub(super) fn push(&mut self, repository: &str, content: &[u8]) -> Result<Promise, Wrong> {
+    pub(super) fn push(
+        &mut self,
+        repository: &str,
+        content: &[u8],
+    ) -> Result<Guarantee, Violation> {
         let digest = fixture::digest(content);
-        let about = repository;
+        let subject = repository;
         for _ in 0..ROUNDS_MAX {
             let path = format!("blobs/{digest}");
-            let looked = self.persist(
-                about,
+            let head = self.send_with_retries(
+                subject,
                 &format!("HEAD {path}"),
                 |client| client.repository(repository).request("HEAD", &path),
                 |status, _| matches!(status, 200 | 404),
             )?;
-            if looked.answer.status == 200 {
-                return Ok(Promise { since: looked.sent });
+            if head.response.status == 200 {
+                return Ok(Guarantee { since: head.sent });
             }
-            if let Sent::Taken(promise) = self.upload(repository, content)? {
-                return Ok(promise);
+            if let UploadOutcome::Committed(guarantee) = self.upload(repository, content)? {
+                return Ok(guarantee);
             }
         }
-        let complaint = format!("{digest} cannot be pushed in {ROUNDS_MAX} attempts");
-        Err(self.wrong(about, &complaint))
+        let message = format!("{digest} cannot be pushed in {ROUNDS_MAX} attempts");
+        Err(self.violation(subject, &message))
     }
 
-    fn upload(&mut self, repository: &str, content: &[u8]) -> Result<Sent, Wrong> {
-        let begun = self.persist(
+    fn upload(&mut self, repository: &str, content: &[u8]) -> Result<UploadOutcome, Violation> {
+        let begun = self.send_with_retries(
             repository,
             "POST",
             |client| {
@@ -70,38 +74,39 @@ impl Caller<'_> {
             |status, _| status == 202,
         )?;
         let client = self.common.clients[0].repository(repository);
-        let mut upload = client.upload(&begun.answer);
-        let about = upload.path();
-        let mut heard = begun.sent;
+        let mut upload = client.upload(&begun.response);
+        let subject = upload.path();
+        let mut last_activity = begun.sent;
         let digest = fixture::digest(content);
         let in_chunks = content.len() > CHUNK;
-        if in_chunks && !self.chunks(&about, &mut upload, content, &mut heard)? {
-            return Ok(Sent::Expired);
+        if in_chunks && !self.chunks(&subject, &mut upload, content, &mut last_activity)? {
+            return Ok(UploadOutcome::Expired);
         }
         let rest = if in_chunks { &[] } else { content };
-        let closed = self.persist(
-            &about,
+        let closed = self.send_with_retries(
+            &subject,
             &format!("PUT {digest}"),
-            |client| upload.through(client).closing(digest.as_str()).body(rest),
+            |client| upload.through(client).final_put(digest.as_str()).body(rest),
             // An earlier attempt may have committed the blob, which may since have been collected.
             |status, is_first| {
-                status == 201 || status == 404 && (!is_first || heard.elapsed() > UPLOAD_AGE)
+                status == 201
+                    || status == 404 && (!is_first || last_activity.elapsed() > UPLOAD_AGE)
             },
         )?;
-        Ok(match closed.answer.status {
-            201 => Sent::Taken(Promise { since: closed.sent }),
-            _ => Sent::Expired,
+        Ok(match closed.response.status {
+            201 => UploadOutcome::Committed(Guarantee { since: closed.sent }),
+            _ => UploadOutcome::Expired,
         })
     }
 
     /// Sends the content in chunks. Returns `false` if the upload expired.
     fn chunks(
         &mut self,
-        about: &str,
+        subject: &str,
         upload: &mut Upload,
         content: &[u8],
-        heard: &mut Instant,
-    ) -> Result<bool, Wrong> {
+        last_activity: &mut Instant,
+    ) -> Result<bool, Violation> {
         let mut offset = 0;
         for _ in 0..ROUNDS_MAX {
             if offset == content.len() {
@@ -109,65 +114,65 @@ impl Caller<'_> {
             }
             let end = content.len().min(offset + CHUNK);
             let (node, sent) = (self.next(), Instant::now());
-            let answer = self.once(node, about, |client| {
+            let response = self.send_once(node, subject, |client| {
                 let request = upload.through(client).request("PATCH");
                 let request = request.header("content-range", &format!("{offset}-{}", end - 1));
                 let what = format!("PATCH from {offset} to {end}");
                 (what, request.body(&content[offset..end]))
             });
             count(&self.common.counts.chunks);
-            match answer.as_ref().map(|answer| answer.status) {
+            match response.as_ref().map(|response| response.status) {
                 Some(202) => {
                     offset = end;
-                    *heard = sent;
+                    *last_activity = sent;
                     continue;
                 }
-                Some(404) if heard.elapsed() > UPLOAD_AGE => return Ok(false),
+                Some(404) if last_activity.elapsed() > UPLOAD_AGE => return Ok(false),
                 // An earlier attempt at this chunk may have progressed further than was
                 // acknowledged.
                 None | Some(416) => {}
                 Some(_) => {
-                    let answer = answer.map(|answer| answer.to_string());
-                    let complaint = format!("not expected: {}", answer.unwrap_or_default());
-                    return Err(self.wrong(about, &complaint));
+                    let response = response.map(|response| response.to_string());
+                    let message = format!("not expected: {}", response.unwrap_or_default());
+                    return Err(self.violation(subject, &message));
                 }
             }
-            let Some(told) = self.offset(about, upload, heard)? else {
+            let Some(reported) = self.offset(subject, upload, last_activity)? else {
                 return Ok(false);
             };
             // `0-0` is ambiguous: it means zero bytes or one byte.
-            let told = if told == 0 { 0 } else { told + 1 };
-            if told < offset || told > end {
-                let complaint =
-                    format!("it is at {told}; {offset} were acknowledged, {end} were sent");
-                return Err(self.wrong(about, &complaint));
+            let reported = if reported == 0 { 0 } else { reported + 1 };
+            if reported < offset || reported > end {
+                let message =
+                    format!("it is at {reported}; {offset} were acknowledged, {end} were sent");
+                return Err(self.violation(subject, &message));
             }
-            offset = told;
+            offset = reported;
         }
-        let complaint = format!("it does not come to its end in {ROUNDS_MAX} requests");
-        Err(self.wrong(about, &complaint))
+        let message = format!("it does not come to its end in {ROUNDS_MAX} requests");
+        Err(self.violation(subject, &message))
     }
 
     /// Returns the offset of the last byte that the registry has received, or `None` if the upload
     /// expired.
     fn offset(
         &mut self,
-        about: &str,
+        subject: &str,
         upload: &Upload,
-        heard: &mut Instant,
-    ) -> Result<Option<usize>, Wrong> {
-        let asked = self.persist(
-            about,
+        last_activity: &mut Instant,
+    ) -> Result<Option<usize>, Violation> {
+        let query = self.send_with_retries(
+            subject,
             "GET of the offset",
             |client| upload.through(client).request("GET"),
-            |status, _| status == 204 || status == 404 && heard.elapsed() > UPLOAD_AGE,
+            |status, _| status == 204 || status == 404 && last_activity.elapsed() > UPLOAD_AGE,
         )?;
-        if asked.answer.status == 404 {
+        if query.response.status == 404 {
             return Ok(None);
         }
-        let range = asked.answer.header("range");
+        let range = query.response.header("range");
         let last = range.strip_prefix("0-").and_then(|last| last.parse().ok());
-        let complaint = || self.wrong(about, &format!("no offset: {}", asked.answer));
-        last.map(Some).ok_or_else(complaint)
+        let message = || self.violation(subject, &format!("no offset: {}", query.response));
+        last.map(Some).ok_or_else(message)
     }
 }

@@ -4,28 +4,28 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use roadstead_tests::asked::{Asked, ask, ask_json};
-use roadstead_tests::wait::{LONG, Over, until};
-use roadstead_tests::{Group, fixture, folder, process};
+use roadstead_tests::cli::{CliOutput, run_cli, run_cli_json};
+use roadstead_tests::wait::{LONG, SetOnDrop, until};
+use roadstead_tests::{Group, directory, fixture, process};
 
 /// The divergence check interval in milliseconds. A restore watches that long for running nodes.
 const HEARTBEAT: &str = "ROADSTEAD_HEARTBEAT_MS";
 
 fn back_up(group: &Group, node: usize) -> PathBuf {
-    let file = group.folder().join("backup");
+    let file = group.directory().join("backup");
     let path = file.display().to_string();
-    let taken = ask(&group.nodes[node], &["cluster", "backup", &path]).ended(0);
+    let taken = run_cli(&group.nodes[node], &["cluster", "backup", &path]).expect_exit(0);
     let source = "the longer of `gc.readingdelay` and `gc.backupretention`";
-    assert!(taken.out.contains(source), "{}", taken.out);
+    assert!(taken.stdout.contains(source), "{}", taken.stdout);
     file
 }
 
 /// Runs `cluster restore` with a node's configuration, as an operator would.
-fn restore(group: &Group, node: usize, file: &Path) -> Asked {
+fn restore(group: &Group, node: usize, file: &Path) -> CliOutput {
     restore_with(group, node, file, &[])
 }
 
-fn restore_with(group: &Group, node: usize, file: &Path, arguments: &[&str]) -> Asked {
+fn restore_with(group: &Group, node: usize, file: &Path, arguments: &[&str]) -> CliOutput {
     restore_within(group, node, file, "2000", arguments)
 }
 
@@ -35,7 +35,7 @@ fn restore_within(
     file: &Path,
     heartbeat_ms: &str,
     arguments: &[&str],
-) -> Asked {
+) -> CliOutput {
     let mut command = process::command();
     command
         .args(["cluster", "restore"])
@@ -51,12 +51,12 @@ fn restore_within(
 fn lose_all(group: &mut Group) {
     for node in &mut group.nodes {
         node.kill();
-        fs::remove_dir_all(node.folder().join("metadata")).expect("it is there");
+        fs::remove_dir_all(node.directory().join("metadata")).expect("it is there");
     }
 }
 
 #[test]
-fn cluster_is_begun_anew_from_a_backup_that_was_taken_under_load() {
+fn restores_a_backup_taken_under_load() {
     let mut group = Group::start(3);
     let image = group.client(0).repository("a/b").push_image("before", 1);
     let is_over = AtomicBool::new(false);
@@ -69,7 +69,7 @@ fn cluster_is_begun_anew_from_a_backup_that_was_taken_under_load() {
                 count += 1;
             }
         });
-        let over = Over(&is_over);
+        let over = SetOnDrop(&is_over);
         until("some are pushed", LONG, || {
             let tags = group.client(1).repository("a/b").get_manifest("t5");
             (tags.status == 200).then_some(())
@@ -80,16 +80,20 @@ fn cluster_is_begun_anew_from_a_backup_that_was_taken_under_load() {
         file
     });
     let refused = restore(&group, 0, &file);
-    refused.failed(1, &["already contains metadata"]);
-    let device = ask(&group.nodes[0], &["cluster", "backup", "/dev/null"]);
-    device.failed(2, &["not a regular file"]);
+    refused.expect_failure(1, &["already contains metadata"]);
+    let device = run_cli(&group.nodes[0], &["cluster", "backup", "/dev/null"]);
+    device.expect_failure(2, &["not a regular file"]);
     lose_all(&mut group);
-    let restored = restore(&group, 0, &file).ended(0);
-    assert!(restored.out.contains("0 are missing"), "{}", restored.out);
+    let restored = restore(&group, 0, &file).expect_exit(0);
+    assert!(
+        restored.stdout.contains("0 are missing"),
+        "{}",
+        restored.stdout
+    );
     group.nodes[0].run();
     // The others join: one is empty and keeps its original configuration, and one has `join`.
     group.nodes[1].run();
-    group.renew(2).run();
+    group.replace(2).run();
     for node in 0..3 {
         let there = group.client(node).repository("a/b");
         let manifest = there.get_manifest("before").expect(200);
@@ -100,7 +104,7 @@ fn cluster_is_begun_anew_from_a_backup_that_was_taken_under_load() {
             assert!(there.get_blob(&digest).expect(200).body == *layer);
         }
     }
-    let status = ask_json(&group.nodes[1], &["cluster", "status"]);
+    let status = run_cli_json(&group.nodes[1], &["cluster", "status"]);
     assert!(status["incarnation"].as_u64() > Some(1), "{status}");
     let ids = status["members"].as_array().expect("members");
     let ids: Vec<_> = ids
@@ -111,42 +115,42 @@ fn cluster_is_begun_anew_from_a_backup_that_was_taken_under_load() {
     // Pushes work, but deletion is suspended until an operator runs `verify`.
     group.client(2).repository("a/b").push_image("after", 2);
     let leader = group.leader();
-    let waits = ask_json(&group.nodes[leader], &["gc", "status"]);
-    let alarm = waits["alarm"].to_string();
+    let suspended = run_cli_json(&group.nodes[leader], &["gc", "status"]);
+    let alarm = suspended["alarm"].to_string();
     assert!(alarm.contains("restored from a backup"), "{alarm}");
-    let verified = ask(&group.nodes[0], &["verify"]);
+    let verified = run_cli(&group.nodes[0], &["verify"]);
     // Blobs pushed after the backup are orphans in the store.
     assert!(matches!(verified.code, Some(0 | 8)), "{verified:?}");
-    let goes_on = ask_json(&group.nodes[leader], &["gc", "status"]);
-    assert!(goes_on["alarm"].is_null(), "{goes_on}");
+    let resumed = run_cli_json(&group.nodes[leader], &["gc", "status"]);
+    assert!(resumed["alarm"].is_null(), "{resumed}");
 }
 
 /// A failed restore leaves the running cluster untouched. A successful one makes it reject pushes.
 #[test]
-fn former_life_of_a_restored_cluster_takes_no_pushes() {
+fn replaced_cluster_rejects_pushes_after_a_restore() {
     let mut group = Group::start(1);
-    let other = group.add_untold();
+    let other = group.add_without_join();
     group.client(0).repository("a/b").push_image("t", 1);
     let file = back_up(&group, 0);
-    let folder = group.nodes[other].folder().join("metadata");
-    let in_the_way = folder.join("lost+found");
+    let directory = group.nodes[other].directory().join("metadata");
+    let in_the_way = directory.join("lost+found");
     fs::create_dir_all(&in_the_way).expect("it can be made");
     let refused = restore(&group, other, &file);
-    refused.failed(1, &["is a mount point or not empty"]);
+    refused.expect_failure(1, &["is a mount point or not empty"]);
     group.nodes[0].variable(HEARTBEAT, "100");
     group.nodes[0].restart();
     fs::remove_dir(&in_the_way).expect("it is there");
     let refused = restore(&group, other, &file);
-    refused.failed(1, &["still run", "--take-over"]);
+    refused.expect_failure(1, &["still run", "--take-over"]);
     group.client(0).repository("a/b").push_image("u", 2);
-    restore_with(&group, other, &file, &["--take-over"]).ended(0);
-    group.nodes[0].says(&["pushes and garbage collection are suspended"]);
+    restore_with(&group, other, &file, &["--take-over"]).expect_exit(0);
+    group.nodes[0].wait_for_log(&["pushes and garbage collection are suspended"]);
     let there = group.client(0).repository("a/b");
     let refused = there.request("POST", "blobs/uploads/").send();
     assert_eq!(refused.status, 503, "{refused}");
     there.get_manifest("t").expect(503);
     group.nodes[0].stop();
-    let ended = group.nodes[0].run_to_end();
+    let ended = group.nodes[0].run_until_exit();
     let words = "the cluster was restored";
     assert!(ended.stderr.contains(words), "{}", ended.stderr);
     group.nodes[other].run();
@@ -156,24 +160,24 @@ fn former_life_of_a_restored_cluster_takes_no_pushes() {
 
 /// Otherwise two independent clusters would continue from the same backup.
 #[test]
-fn of_two_restores_one_is_refused() {
+fn only_one_of_two_concurrent_restores_succeeds() {
     let mut group = Group::start(1);
-    let other = group.add_untold();
+    let other = group.add_without_join();
     group.client(0).repository("a/b").push_image("t", 1);
     let file = back_up(&group, 0);
     group.nodes[0].kill();
-    fs::remove_dir_all(group.nodes[0].folder().join("metadata")).expect("it is there");
+    fs::remove_dir_all(group.nodes[0].directory().join("metadata")).expect("it is there");
     std::thread::scope(|scope| {
         let (group, file) = (&group, &file);
         // This restore watches for running nodes, so it finishes after the other one.
         let first = scope.spawn(|| restore_within(group, other, file, "20000", &[]));
-        let partial = group.nodes[other].folder().join("metadata.restoring");
+        let partial = group.nodes[other].directory().join("metadata.restoring");
         until("it has begun", LONG, || partial.exists().then_some(()));
         let impatient = restore_with(group, other, file, &["--take-over"]);
-        impatient.failed(1, &["another `roadstead cluster restore`", "is running in"]);
-        restore_with(group, 0, file, &["--take-over"]).ended(0);
+        impatient.expect_failure(1, &["another `roadstead cluster restore`", "is running in"]);
+        restore_with(group, 0, file, &["--take-over"]).expect_exit(0);
         let refused = first.join().expect("it can be started");
-        refused.failed(1, &["another `roadstead cluster restore`", "cluster.join"]);
+        refused.expect_failure(1, &["another `roadstead cluster restore`", "cluster.join"]);
         assert!(!partial.exists());
     });
     group.nodes[0].run();
@@ -186,30 +190,31 @@ fn of_two_restores_one_is_refused() {
 
 /// The quorum is lost, but the surviving node has applied every write.
 #[test]
-fn cluster_is_begun_anew_from_the_last_node_of_it() {
+fn restores_a_cluster_from_its_last_surviving_node() {
     let mut group = Group::start(3);
     let last = (group.leader() + 1) % 3;
     for number in 0..20 {
         let there = group.client(number % 3).repository("a/b");
         there.push_image(&format!("t{number}"), number as u64);
     }
-    group.have_one_state(LONG).expect("they agree");
+    group.check_convergence(LONG).expect("they agree");
     for node in 0..3 {
         group.nodes[node].kill();
         if node != last {
-            fs::remove_dir_all(group.nodes[node].folder().join("metadata")).expect("it is there");
+            fs::remove_dir_all(group.nodes[node].directory().join("metadata"))
+                .expect("it is there");
         }
     }
-    let file = group.folder().join("backup");
-    let salvage = |group: &Group| -> Asked {
+    let file = group.directory().join("backup");
+    let salvage = |group: &Group| -> CliOutput {
         let mut command = process::command();
         command.args(["cluster", "backup"]).arg(&file);
         command.arg("--config").arg(group.nodes[last].config());
         command.output().expect("the binary can be started").into()
     };
-    salvage(&group).ended(0);
+    salvage(&group).expect_exit(0);
     let fresh = (last + 1) % 3;
-    restore(&group, fresh, &file).ended(0);
+    restore(&group, fresh, &file).expect_exit(0);
     group.nodes[fresh].run();
     let there = group.client(fresh).repository("a/b");
     for number in 0..20 {
@@ -219,18 +224,22 @@ fn cluster_is_begun_anew_from_the_last_node_of_it() {
 }
 
 #[test]
-fn restore_says_what_the_store_lacks() {
+fn restore_reports_missing_blobs() {
     let mut group = Group::start(1);
     let image = group.client(0).repository("a/b").push_image("t", 1);
     let file = back_up(&group, 0);
     let lost = fixture::digest(&image.layers[0]);
-    let explained = ask_json(&group.nodes[0], &["gc", "explain", lost.as_str()]);
+    let explained = run_cli_json(&group.nodes[0], &["gc", "explain", lost.as_str()]);
     let key = explained["blob"]["object_key"].as_str().expect("a key");
     lose_all(&mut group);
-    fs::remove_file(group.folder().join("blobs").join(key)).expect("the object is there");
-    let restored = restore(&group, 0, &file).ended(8);
+    fs::remove_file(group.directory().join("blobs").join(key)).expect("the object is there");
+    let restored = restore(&group, 0, &file).expect_exit(8);
     for words in [lost.as_str(), "1 are missing"] {
-        assert!(restored.out.contains(words), "{words}: {}", restored.out);
+        assert!(
+            restored.stdout.contains(words),
+            "{words}: {}",
+            restored.stdout
+        );
     }
     group.nodes[0].run();
     let there = group.client(0).repository("a/b");
@@ -243,33 +252,33 @@ fn restore_says_what_the_store_lacks() {
 
 /// The report counts all missing blobs, but lists only the first twenty.
 #[test]
-fn restore_names_twenty_of_what_the_store_lacks() {
+fn restore_lists_at_most_twenty_missing_blobs() {
     let mut group = Group::start(1);
     let repository = group.client(0).repository("a/b");
     let many = (0..21).map(|seed| repository.push_blob(&fixture::random(seed, 100)));
     let many: Vec<_> = many.collect();
     let file = back_up(&group, 0);
     lose_all(&mut group);
-    for (path, _) in folder::digests(&group.blobs()) {
+    for (path, _) in directory::digests(&group.blobs()) {
         fs::remove_file(path).expect("an object can be removed");
     }
-    let restored = restore(&group, 0, &file).ended(8).out;
+    let restored = restore(&group, 0, &file).expect_exit(8).stdout;
     let words = format!("of which {} are missing", many.len());
     assert!(restored.contains(&words), "{restored}");
     assert_eq!(restored.matches("missing: sha256").count(), 20);
 }
 
 #[test]
-fn what_is_no_backup_or_not_of_this_store_changes_nothing() {
+fn invalid_or_foreign_backup_changes_nothing() {
     let mut group = Group::start(1);
     group.client(0).repository("a/b").push_image("t", 1);
     let file = back_up(&group, 0);
     let bytes = fs::read(&file).expect("it was written");
-    let folder = group.nodes[0].folder().join("metadata");
-    let aside = group.nodes[0].folder().join("aside");
+    let directory = group.nodes[0].directory().join("metadata");
+    let aside = group.nodes[0].directory().join("aside");
     group.nodes[0].kill();
-    fs::rename(&folder, &aside).expect("it can be moved");
-    let damaged = group.folder().join("damaged");
+    fs::rename(&directory, &aside).expect("it can be moved");
+    let damaged = group.directory().join("damaged");
     let mut changed = bytes.clone();
     let middle = changed.len() / 2;
     changed[middle] ^= 1;
@@ -283,13 +292,13 @@ fn what_is_no_backup_or_not_of_this_store_changes_nothing() {
         fs::write(&damaged, bytes).expect("it can be written");
         let refused = restore(&group, 0, &damaged);
         assert_eq!(refused.code, Some(1), "{words}: {refused:?}");
-        assert!(!folder.exists(), "{words}");
+        assert!(!directory.exists(), "{words}");
     }
     let mut other = Group::start(1);
     lose_all(&mut other);
     let refused = restore(&other, 0, &file);
-    refused.failed(1, &["belongs to cluster"]);
-    fs::rename(&aside, &folder).expect("it can be moved back");
+    refused.expect_failure(1, &["belongs to cluster"]);
+    fs::rename(&aside, &directory).expect("it can be moved back");
     group.nodes[0].run();
     let there = group.client(0).repository("a/b");
     there.get_manifest("t").expect(200);

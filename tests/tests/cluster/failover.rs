@@ -2,7 +2,7 @@
 
 use std::os::unix::process::ExitStatusExt;
 
-use roadstead_tests::asked::{ask, ask_json};
+use roadstead_tests::cli::{run_cli, run_cli_json};
 use roadstead_tests::wait::{LONG, until};
 use roadstead_tests::{Client, Group, fixture};
 
@@ -21,15 +21,17 @@ fn is_pushed(client: &Client, tag: &str, seed: u64) -> bool {
     let config = format!(r#"{{"seed":{seed}}}"#).into_bytes();
     let layer = fixture::random(seed, 2_000);
     let blobs = [&config, &layer].into_iter().all(|content| {
-        let answer = repository.request("POST", "blobs/uploads/").try_send();
-        let Ok(answer) = answer.map(|answer| only(answer, 202)) else {
+        let response = repository.request("POST", "blobs/uploads/").try_send();
+        let Ok(response) = response.map(|response| expect_or_unavailable(response, 202)) else {
             return false;
         };
-        let Some(answer) = answer else { return false };
-        let upload = repository.upload(&answer);
-        let closing = upload.closing(fixture::digest(content).as_str());
+        let Some(response) = response else {
+            return false;
+        };
+        let upload = repository.upload(&response);
+        let closing = upload.final_put(fixture::digest(content).as_str());
         let closed = closing.body(content.clone()).try_send();
-        closed.is_ok_and(|answer| only(answer, 201).is_some())
+        closed.is_ok_and(|response| expect_or_unavailable(response, 201).is_some())
     });
     let layers = [fixture::descriptor(fixture::LAYER, &layer)];
     let manifest = fixture::image(&fixture::descriptor(fixture::CONFIG, &config), &layers);
@@ -39,21 +41,24 @@ fn is_pushed(client: &Client, tag: &str, seed: u64) -> bool {
         && put
             .body(manifest.bytes())
             .try_send()
-            .is_ok_and(|answer| only(answer, 201).is_some())
+            .is_ok_and(|response| expect_or_unavailable(response, 201).is_some())
 }
 
 /// Returns the response if it has the expected status, or `None` if the cluster is temporarily
 /// unavailable. Panics on any other status.
 #[track_caller]
-fn only(answer: roadstead_tests::Answer, status: u16) -> Option<roadstead_tests::Answer> {
-    if answer.status == status {
-        return Some(answer);
+fn expect_or_unavailable(
+    response: roadstead_tests::Response,
+    status: u16,
+) -> Option<roadstead_tests::Response> {
+    if response.status == status {
+        return Some(response);
     }
-    assert!(matches!(answer.status, 502..=504), "{answer}");
+    assert!(matches!(response.status, 502..=504), "{response}");
     None
 }
 
-fn has_all(client: &Client, tags: usize) {
+fn assert_has_images(client: &Client, tags: usize) {
     for number in 0..tags {
         let repository = client.repository("a/b");
         repository.get_manifest(format!("t{number}")).expect(200);
@@ -64,7 +69,7 @@ fn has_all(client: &Client, tags: usize) {
 }
 
 #[test]
-fn two_go_on_when_the_leader_is_killed_and_it_comes_back() {
+fn cluster_survives_a_killed_leader_which_then_catches_up() {
     let mut group = Group::start(3);
     let mut tags = 0;
     for _round in 0..2 {
@@ -77,12 +82,12 @@ fn two_go_on_when_the_leader_is_killed_and_it_comes_back() {
             tags += 1;
         }
         group.nodes[lost].run();
-        has_all(&group.client(lost), tags);
+        assert_has_images(&group.client(lost), tags);
     }
 }
 
 #[test]
-fn all_are_killed_at_once_and_nothing_is_lost() {
+fn killing_all_nodes_loses_nothing() {
     let mut group = Group::start(3);
     let clients: Vec<_> = (0..3).map(|node| group.client(node)).collect();
     for number in 0..6 {
@@ -98,51 +103,51 @@ fn all_are_killed_at_once_and_nothing_is_lost() {
     for node in &mut group.nodes {
         node.spawn();
     }
-    group.are_ready();
+    group.wait_until_ready();
     for client in &clients {
-        has_all(client, 6);
+        assert_has_images(client, 6);
     }
 }
 
 /// Without a quorum, only pulls of known content by digest are served. See "Behavior during
 /// failures" in `docs/cluster.md`.
 #[test]
-fn minority_refuses_writes_and_never_says_that_something_is_not_there() {
+fn minority_rejects_writes_and_never_returns_404() {
     let mut group = Group::start(3);
     group.client(0).repository("a/b").push_image("t", 1);
     group.nodes[1].kill();
     group.nodes[2].kill();
     let alone = group.client(0).repository("a/b");
-    let answers = [
+    let responses = [
         alone.get_manifest("t"),
         alone.get_manifest("other"),
         alone.request("POST", "blobs/uploads/").send(),
     ];
-    for answer in answers {
-        assert_eq!(answer.status, 503, "{answer}");
-        assert!(answer.has("retry-after"), "{answer}");
+    for response in responses {
+        assert_eq!(response.status, 503, "{response}");
+        assert!(response.has("retry-after"), "{response}");
     }
     group.nodes[1].spawn();
     let client = group.client(0);
     until("there is a quorum again", LONG, || {
         let manifest = client.repository("a/b").get_manifest("t");
-        only(manifest, 200)
+        expect_or_unavailable(manifest, 200)
     });
 }
 
 /// An upload resumes on another node after the node that received its data is killed.
 #[test]
-fn upload_outlives_the_node_that_took_it() {
+fn upload_survives_the_loss_of_its_owner() {
     let mut group = Group::start(3);
     let content = fixture::random(3, 3_000_000);
     let mut upload = group.client(1).repository("a/b").start_upload();
     upload.patch(&content[..2_000_000]).expect(202);
     // Resume from the last acknowledged state.
-    let unheard = upload.clone();
+    let saved = upload.clone();
     group.nodes[1].kill();
-    let mut upload = unheard.through(&group.client(0));
+    let mut upload = saved.through(&group.client(0));
     let offset = until("somebody leads", LONG, || {
-        only(upload.status(), 204).map(|_| upload.offset())
+        expect_or_unavailable(upload.status(), 204).map(|_| upload.offset())
     });
     assert_eq!(offset, 2_000_000, "what was acknowledged is there");
     upload.patch(&content[offset..]).expect(202);
@@ -153,9 +158,9 @@ fn upload_outlives_the_node_that_took_it() {
     assert!(blob.expect(200).body == content);
 }
 
-/// Tests the interval `DELETIONS_LOOK`.
+/// Tests the interval `DELETIONS_SCAN_INTERVAL`.
 #[test]
-fn deletion_whose_node_is_lost_is_finished_by_another() {
+fn another_node_finishes_an_interrupted_repository_deletion() {
     let mut group = Group::start(3);
     let repository = group.client(0).repository("going/away");
     let manifest = repository.push_image("t0", 1).manifest;
@@ -170,12 +175,12 @@ fn deletion_whose_node_is_lost_is_finished_by_another() {
     // Crash midway: the deletion takes eight steps, each proposed by the leader.
     node.variable("ROADSTEAD_CRASH", "proposed:4");
     node.run();
-    ask(node, &["cluster", "transfer", &id]).ended(0);
-    let asked = ask(node, &["repository", "delete", "going/away", "--yes"]);
-    assert_ne!(asked.code, Some(0), "{asked:?}");
-    assert_eq!(node.ended().signal(), Some(9), "by the crash point");
+    run_cli(node, &["cluster", "transfer", &id]).expect_exit(0);
+    let result = run_cli(node, &["repository", "delete", "going/away", "--yes"]);
+    assert_ne!(result.code, Some(0), "{result:?}");
+    assert_eq!(node.wait_for_exit().signal(), Some(9), "by the crash point");
     let other = (lost + 1) % 3;
-    let page = ask_json(&group.nodes[other], &["repository", "list"]);
+    let page = run_cli_json(&group.nodes[other], &["repository", "list"]);
     assert_eq!(page["repositories"][0]["is_deleting"], true, "{page}");
     let repository = group.client(other).repository("going/away");
     until("the name is free", LONG, || {

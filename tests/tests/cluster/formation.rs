@@ -12,7 +12,7 @@ fn nodes_that_start_one_after_the_other_form_one_cluster() {
         assert!(!group.client(node).is_ready());
         group.nodes[node].spawn();
     }
-    group.are_ready();
+    group.wait_until_ready();
     group.client(2).repository("a/b").push_image("t", 1);
     group
         .client(0)
@@ -22,25 +22,25 @@ fn nodes_that_start_one_after_the_other_form_one_cluster() {
 }
 
 #[test]
-fn node_that_waits_for_the_others_says_so_and_ends_when_told() {
+fn node_waiting_for_peers_reports_it_and_stops_on_sigterm() {
     let mut group = Group::prepare(3);
     let silent = group.address(1).to_owned();
     let _never_answers = TcpListener::bind(&silent).expect("its port is free");
     let node = &mut group.nodes[0];
     node.spawn();
-    node.says(&["waiting for the cluster", &silent, "cannot be reached"]);
+    node.wait_for_log(&["waiting for the cluster", &silent, "cannot be reached"]);
     for client in [node.client(), node.debug_client()] {
         client.get("/livez").expect(200);
         let waiting = client.get("/readyz").expect(503);
         assert!(waiting.has("retry-after"), "{waiting}");
-        let refusal = client.get("/v2/").refused(503, "UNAVAILABLE");
-        refusal.names("waiting for its cluster");
+        let refusal = client.get("/v2/").expect_error(503, "UNAVAILABLE");
+        refusal.mentions("waiting for its cluster");
     }
     assert!(node.stop().success());
 }
 
 #[test]
-fn node_added_later_has_everything_and_takes_part() {
+fn added_node_serves_existing_content_and_accepts_writes() {
     let mut group = Group::start(1);
     group.client(0).repository("a/b").push_image("before", 1);
     group.add().run();
@@ -62,16 +62,16 @@ fn node_added_later_has_everything_and_takes_part() {
 }
 
 #[test]
-fn node_whose_folder_was_wiped_is_told_what_to_do() {
+fn wiped_node_exits_with_recovery_instructions() {
     let mut group = Group::start(3);
     group.client(0).repository("a/b").push_image("t", 1);
     for wiped in [0, 2] {
         let node = &mut group.nodes[wiped];
         node.kill();
-        let folder = node.folder().join("metadata");
-        let aside = node.folder().join("aside");
-        fs::rename(&folder, &aside).expect("its folder can be moved");
-        let ended = node.run_to_end();
+        let directory = node.directory().join("metadata");
+        let aside = node.directory().join("aside");
+        fs::rename(&directory, &aside).expect("its folder can be moved");
+        let ended = node.run_until_exit();
         assert!(!ended.status.success());
         assert!(
             ended.stderr.contains("roadstead cluster remove"),
@@ -85,8 +85,8 @@ fn node_whose_folder_was_wiped_is_told_what_to_do() {
             .get_manifest("t")
             .expect(200);
         let node = &mut group.nodes[wiped];
-        assert!(!folder.exists(), "a refused start leaves nothing behind");
-        fs::rename(&aside, &folder).expect("its folder can be moved back");
+        assert!(!directory.exists(), "a refused start leaves nothing behind");
+        fs::rename(&aside, &directory).expect("its folder can be moved back");
         node.run();
     }
 }

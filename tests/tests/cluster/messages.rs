@@ -1,6 +1,6 @@
 //! Operator-facing messages at startup, during a drain and after quorum loss.
 
-use roadstead_tests::asked::ask;
+use roadstead_tests::cli::run_cli;
 use roadstead_tests::wait::{LONG, until};
 use roadstead_tests::{Group, Registry, Setup};
 
@@ -10,14 +10,14 @@ fn commands_without_quorum_name_the_recovery_steps() {
     let lost = group.id(2);
     group.nodes[0].kill();
     group.nodes[2].kill();
-    let file = group.folder().join("backup").display().to_string();
+    let file = group.directory().join("backup").display().to_string();
     let expected = [
         "no quorum: 1 of 3",
         "roadstead cluster backup FILE --config",
         "roadstead cluster restore",
     ];
     for command in [["cluster", "backup", &file], ["cluster", "remove", &lost]] {
-        ask(&group.nodes[1], &command).failed(1, &expected);
+        run_cli(&group.nodes[1], &command).expect_failure(1, &expected);
     }
 }
 
@@ -27,11 +27,11 @@ fn readiness_probe_during_a_drain_is_not_logged_as_an_error() {
     group.nodes[0].variable("REGISTRY_CLUSTER_DRAIN_NOTICE", "10m");
     group.nodes[0].run();
     let node = &group.nodes[0];
-    ask(node, &["cluster", "drain", "--no-wait", &group.id(0)]).ended(0);
+    run_cli(node, &["cluster", "drain", "--no-wait", &group.id(0)]).expect_exit(0);
     until("the node to drain", LONG, || {
         (node.client().get("/readyz").status == 503).then_some(())
     });
-    let line = node.says(&["the node is stopping"]);
+    let line = node.wait_for_log(&["the node is stopping"]);
     assert!(line.contains("INFO"), "{line}");
     group.nodes[0].kill();
 }
@@ -39,7 +39,7 @@ fn readiness_probe_during_a_drain_is_not_logged_as_an_error() {
 #[test]
 fn first_start_does_not_log_the_initial_settings() {
     let registry = Registry::start(Setup::plain());
-    registry.says(&["storage opened"]);
+    registry.wait_for_log(&["storage opened"]);
     let log = registry.stderr();
     assert!(!log.contains("ChangeSettings"), "{log}");
 }

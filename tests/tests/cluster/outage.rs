@@ -7,12 +7,12 @@ use roadstead_tests::wait::{LONG, until};
 use roadstead_tests::{Group, fixture};
 
 /// Starts three nodes, pushes an image, and kills all but the last node.
-fn cut_off(lines: &str) -> (Group, Image) {
+fn lose_quorum(lines: &str) -> (Group, Image) {
     let mut group = Group::prepare_with(3, |_| lines.to_owned());
     for node in &mut group.nodes {
         node.spawn();
     }
-    group.are_ready();
+    group.wait_until_ready();
     let image = group.client(0).repository("a/b").push_image("t", 1);
     // Make sure that the surviving node has applied the push.
     let there = group.client(2).repository("a/b");
@@ -23,8 +23,8 @@ fn cut_off(lines: &str) -> (Group, Image) {
 }
 
 #[test]
-fn pulls_by_digest_go_on_without_a_majority() {
-    let (mut group, image) = cut_off("reads:\n  local_after: 1s");
+fn pulls_by_digest_succeed_without_a_quorum() {
+    let (mut group, image) = lose_quorum("reads:\n  local_after: 1s");
     let alone = group.client(2).repository("a/b");
     let digest = image.manifest.digest();
     let manifest = alone.get_manifest(digest.as_str()).expect(200);
@@ -42,26 +42,26 @@ fn pulls_by_digest_go_on_without_a_majority() {
     assert!(took.as_millis() < 900, "{took:?}");
     // The content may exist, which this node cannot rule out without a quorum.
     let unknown = fixture::digest(b"never pushed");
-    let answers = [
+    let responses = [
         alone.get_blob(&unknown),
         alone.get_manifest(unknown.as_str()),
         alone.get_manifest("t"),
     ];
-    for answer in answers {
-        assert_eq!(answer.status, 503, "{answer}");
-        assert!(answer.has("retry-after"), "{answer}");
+    for response in responses {
+        assert_eq!(response.status, 503, "{response}");
+        assert!(response.has("retry-after"), "{response}");
     }
     group.nodes[0].spawn();
     until("there is a majority again", LONG, || {
         (alone.get_manifest("t").status == 200).then_some(())
     });
-    alone.get_blob(&unknown).refused(404, "BLOB_UNKNOWN");
+    alone.get_blob(&unknown).expect_error(404, "BLOB_UNKNOWN");
 }
 
 #[test]
-fn tags_are_served_with_a_warning_where_that_is_allowed() {
+fn stale_tags_are_served_with_a_warning_if_enabled() {
     let lines = "reads:\n  local_after: 1s\n  stale_tags: during-outage";
-    let (group, image) = cut_off(lines);
+    let (group, image) = lose_quorum(lines);
     let alone = group.client(2).repository("a/b");
     let manifest = alone.get_manifest("t").expect(200);
     assert_eq!(manifest.body, image.manifest.bytes());
@@ -77,7 +77,7 @@ fn a_short_local_after_does_not_fail_other_reads_during_an_election() {
     for node in &mut group.nodes {
         node.spawn();
     }
-    group.are_ready();
+    group.wait_until_ready();
     let leader = group.leader();
     let follower = group.client((leader + 1) % 3).repository("a/b");
     let image = follower.push_image("t", 1);
@@ -87,5 +87,7 @@ fn a_short_local_after_does_not_fail_other_reads_during_an_election() {
     let manifest = follower.get_manifest(image.manifest.digest().as_str());
     assert_eq!(manifest.expect(200).body, image.manifest.bytes());
     let unknown = fixture::digest(b"never pushed");
-    follower.get_blob(&unknown).refused(404, "BLOB_UNKNOWN");
+    follower
+        .get_blob(&unknown)
+        .expect_error(404, "BLOB_UNKNOWN");
 }

@@ -4,7 +4,7 @@ use std::fs;
 
 use base64::prelude::{BASE64_STANDARD, Engine};
 use roadstead_tests::archive;
-use roadstead_tests::asked::ask;
+use roadstead_tests::cli::run_cli;
 use roadstead_tests::release::{self, CURRENT_LEVEL, RELEASES};
 
 #[test]
@@ -14,15 +14,15 @@ fn the_data_directory_opens_and_its_raised_level_survives_a_restore() {
         registry.run();
         release.check(&registry);
         assert_eq!(release::levels(&registry), [release.level, CURRENT_LEVEL]);
-        let status = ask(&registry, &["cluster", "status"]).ended(0);
-        assert!(status.out.contains("raise-feature-level"), "{status:?}");
+        let status = run_cli(&registry, &["cluster", "status"]).expect_exit(0);
+        assert!(status.stdout.contains("raise-feature-level"), "{status:?}");
 
         let level = CURRENT_LEVEL.to_string();
-        ask(&registry, &["cluster", "raise-feature-level", &level]).ended(0);
+        run_cli(&registry, &["cluster", "raise-feature-level", &level]).expect_exit(0);
         release::finish_upload(&registry);
         release::back_up(&registry);
         registry.stop();
-        release::restore(&registry).ended(0);
+        release::restore(&registry).expect_exit(0);
         registry.run();
         assert_eq!(release::levels(&registry), [CURRENT_LEVEL; 2]);
         release.check(&registry);
@@ -33,7 +33,7 @@ fn the_data_directory_opens_and_its_raised_level_survives_a_restore() {
 fn the_backup_restores_at_its_level() {
     for release in RELEASES {
         let mut registry = release.unpack();
-        release::restore(&registry).ended(0);
+        release::restore(&registry).expect_exit(0);
         registry.run();
         assert_eq!(release::levels(&registry), [release.level, CURRENT_LEVEL]);
         release.check(&registry);
@@ -46,7 +46,7 @@ fn the_archive_restores_at_its_level() {
     for release in RELEASES.into_iter().filter(|it| it.has_archive()) {
         let mut registry = release.unpack();
         fs::remove_dir_all(registry.metadata()).unwrap();
-        archive::restore(&registry, &["--take-over"]).ended(0);
+        archive::restore(&registry, &["--take-over"]).expect_exit(0);
         registry.run();
         assert_eq!(release::levels(&registry), [release.level, CURRENT_LEVEL]);
         release.check(&registry);
@@ -59,9 +59,9 @@ fn a_robot_keeps_its_secret_and_its_grants() {
     for release in RELEASES.into_iter().filter(|it| it.level >= 2) {
         let mut registry = release.unpack();
         let auth = "htpasswd: {realm: test, path: '{folder}/htpasswd'}";
-        registry.variable("REGISTRY_AUTH", &registry.fill_in(auth));
+        registry.variable("REGISTRY_AUTH", &registry.expand_placeholders(auth));
         registry.run();
-        let secret = fs::read_to_string(registry.folder().join("secret")).unwrap();
+        let secret = fs::read_to_string(registry.directory().join("secret")).unwrap();
         let credentials = BASE64_STANDARD.encode(format!("robot+ci:{secret}"));
         let list_tags = |repository| {
             let request = registry.repository(repository).request("GET", "tags/list");
@@ -70,6 +70,6 @@ fn a_robot_keeps_its_secret_and_its_grants() {
                 .send()
         };
         list_tags("team/app").expect(200);
-        list_tags("other").refused(403, "DENIED");
+        list_tags("other").expect_error(403, "DENIED");
     }
 }

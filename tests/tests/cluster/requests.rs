@@ -4,7 +4,7 @@ use roadstead_tests::{Client, Group, fixture};
 
 /// A push through one node is visible to the next request on any other.
 #[test]
-fn what_one_node_took_every_node_has_at_once() {
+fn writes_are_immediately_visible_on_every_node() {
     let group = Group::start(3);
     for node in 0..3 {
         let tag = format!("t{node}");
@@ -21,7 +21,8 @@ fn what_one_node_took_every_node_has_at_once() {
         let next = group.client((node + 1) % 3).repository("a/b");
         next.delete_manifest(&tag).expect(202);
         let here = group.client(node).repository("a/b");
-        here.get_manifest(&tag).refused(404, "MANIFEST_UNKNOWN");
+        here.get_manifest(&tag)
+            .expect_error(404, "MANIFEST_UNKNOWN");
     }
 }
 

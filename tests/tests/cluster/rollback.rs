@@ -3,8 +3,8 @@
 use std::fs;
 
 use roadstead_tests::Group;
-use roadstead_tests::asked::ask;
-use roadstead_tests::folder::copy;
+use roadstead_tests::cli::run_cli;
+use roadstead_tests::directory::copy;
 use roadstead_tests::wait::LONG;
 
 /// Lets a follower acknowledge a push, kills it, and restores its directory from before the push.
@@ -13,7 +13,7 @@ fn roll_back_a_follower(group: &mut Group) -> (usize, String) {
     let follower = (group.leader() + 1) % 3;
     let id = group.id(follower);
     let [current, former] =
-        ["metadata", "former"].map(|name| group.nodes[follower].folder().join(name));
+        ["metadata", "former"].map(|name| group.nodes[follower].directory().join(name));
     assert!(group.nodes[follower].stop().success());
     copy(&current, &former);
     group.nodes[follower].run();
@@ -22,7 +22,7 @@ fn roll_back_a_follower(group: &mut Group) -> (usize, String) {
         .repository("a")
         .push_image("latest", 1);
     group
-        .have_one_state(LONG)
+        .check_convergence(LONG)
         .expect("the follower has the push");
     group.nodes[follower].kill();
     fs::remove_dir_all(&current).expect("a removable directory");
@@ -37,18 +37,20 @@ fn the_leader_excludes_it_until_it_rejoins() {
         "drain: {notice: 0s}\nelection: {min: 5s, max: 6s}".to_owned()
     });
     group.nodes.iter_mut().for_each(|node| node.spawn());
-    group.are_ready();
+    group.wait_until_ready();
     let (follower, id) = roll_back_a_follower(&mut group);
     let advice = ["went backwards", &format!("cluster remove {id}")];
     for _ in 0..2 {
-        group.nodes[follower].run_to_end().failed_saying(&advice);
+        group.nodes[follower]
+            .run_until_exit()
+            .expect_failure(&advice);
     }
     let leader = &group.nodes[group.leader()];
-    leader.says(&advice);
-    let status = ask(leader, &["cluster", "status", "--output", "json"]);
-    assert!(status.out.contains(advice[0]), "{status:?}");
-    ask(leader, &["cluster", "remove", &id]).ended(0);
-    group.renew(follower).run();
+    leader.wait_for_log(&advice);
+    let status = run_cli(leader, &["cluster", "status", "--output", "json"]);
+    assert!(status.stdout.contains(advice[0]), "{status:?}");
+    run_cli(leader, &["cluster", "remove", &id]).expect_exit(0);
+    group.replace(follower).run();
     group
         .client(follower)
         .repository("a")
@@ -64,8 +66,8 @@ fn it_is_detected_after_the_others_have_restarted() {
         group.nodes[other].kill();
         group.nodes[other].spawn();
     }
-    group.are_ready();
+    group.wait_until_ready();
     group.nodes[follower]
-        .run_to_end()
-        .failed_saying(&["went backwards"]);
+        .run_until_exit()
+        .expect_failure(&["went backwards"]);
 }

@@ -6,28 +6,32 @@ use std::path::Path;
 use std::time::{Duration, SystemTime};
 
 use rcgen::{CertificateParams, Issuer, KeyPair};
-use roadstead_tests::asked::Asked;
+use roadstead_tests::cli::CliOutput;
 use roadstead_tests::wait::{LONG, until};
 use roadstead_tests::{Client, Group, process};
 
 /// Generates certificates with `cluster certs`, as an operator would.
-fn certs(folder: &Path, hosts: &[&str]) -> String {
+fn certs(directory: &Path, hosts: &[&str]) -> String {
     let made = process::command()
         .args(["cluster", "certs", "--folder"])
-        .arg(folder)
+        .arg(directory)
         .args(hosts)
         .output();
-    let made: Asked = made.expect("the binary can be started").into();
-    made.ended(0).out
+    let made: CliOutput = made.expect("the binary can be started").into();
+    made.expect_exit(0).stdout
 }
 
 /// Prepares nodes that use mutual TLS. Their certificates are in `certs` in the shared directory.
 fn group(count: usize) -> Group {
-    Group::prepare_with(count, |folder| {
-        let folder = folder.join("certs");
-        let said = certs(&folder, &["127.0.0.1", "operator"]);
-        assert_eq!(said.lines().count(), 3, "a CA and two certificates: {said}");
-        let file = |name: &str| folder.join(name).display().to_string();
+    Group::prepare_with(count, |directory| {
+        let directory = directory.join("certs");
+        let output = certs(&directory, &["127.0.0.1", "operator"]);
+        assert_eq!(
+            output.lines().count(),
+            3,
+            "a CA and two certificates: {output}"
+        );
+        let file = |name: &str| directory.join(name).display().to_string();
         format!(
             "tls:\n  ca: {}\n  certificate: {}\n  key: {}",
             file("ca.pem"),
@@ -38,14 +42,14 @@ fn group(count: usize) -> Group {
 }
 
 /// Runs a CLI command against the first node's peer port, with the given certificate files or none.
-fn ask(group: &Group, files: Option<(&Path, &str)>, arguments: &[&str]) -> Asked {
+fn run_cli(group: &Group, files: Option<(&Path, &str)>, arguments: &[&str]) -> CliOutput {
     let mut command = process::command();
     command
         .args(arguments)
         .args(["--address", group.address(0)]);
-    if let Some((folder, name)) = files {
-        command.arg("--ca").arg(folder.join("ca.pem"));
-        let own = |ending| folder.join(format!("{name}.{ending}"));
+    if let Some((directory, name)) = files {
+        command.arg("--ca").arg(directory.join("ca.pem"));
+        let own = |extension| directory.join(format!("{name}.{extension}"));
         command.arg("--certificate").arg(own("pem"));
         command.arg("--key").arg(own("key"));
     }
@@ -68,75 +72,76 @@ fn nodes_with_certificates_form_a_cluster_and_are_administered() {
     for node in &mut group.nodes {
         node.spawn();
     }
-    group.are_ready();
+    group.wait_until_ready();
     group.client(0).repository("a/b").push_image("t", 1);
     let there = group.client(2).repository("a/b");
     there.get_manifest("t").expect(200);
-    let folder = group.folder().join("certs");
-    let operator = Some((folder.as_path(), "operator"));
-    let shown = ask(&group, operator, &["cluster", "status"]).ended(0);
+    let directory = group.directory().join("certs");
+    let operator = Some((directory.as_path(), "operator"));
+    let shown = run_cli(&group, operator, &["cluster", "status"]).expect_exit(0);
     assert!(
-        shown.out.contains("3 of 3 voters reachable"),
+        shown.stdout.contains("3 of 3 voters reachable"),
         "{}",
-        shown.out
+        shown.stdout
     );
 }
 
 #[test]
-fn who_has_no_certificate_of_the_ca_is_refused_and_said_in_the_log() {
+fn client_without_a_valid_certificate_is_rejected_and_logged() {
     let mut group = group(1);
     group.nodes[0].run();
-    let folder = group.folder().join("certs");
+    let directory = group.directory().join("certs");
     // No certificate: a plaintext connection fails the handshake.
-    ask(&group, None, &["cluster", "status"]).failed(6, &["pass --ca, --certificate and --key"]);
-    group.nodes[0].says(&["connection to `cluster.listen` rejected"]);
+    run_cli(&group, None, &["cluster", "status"])
+        .expect_failure(6, &["pass --ca, --certificate and --key"]);
+    group.nodes[0].wait_for_log(&["connection to `cluster.listen` rejected"]);
     // A certificate from another CA, from a client that trusts the node's CA.
-    let foreign = group.folder().join("foreign");
+    let foreign = group.directory().join("foreign");
     certs(&foreign, &["operator"]);
-    fs::copy(folder.join("ca.pem"), foreign.join("ca.pem")).expect("a copy");
-    let refused = ask(&group, Some((&foreign, "operator")), &["cluster", "status"]);
-    refused.ended(6);
-    group.nodes[0].says(&["rejected", "UnknownIssuer"]);
+    fs::copy(directory.join("ca.pem"), foreign.join("ca.pem")).expect("a copy");
+    let refused = run_cli(&group, Some((&foreign, "operator")), &["cluster", "status"]);
+    refused.expect_exit(6);
+    group.nodes[0].wait_for_log(&["rejected", "UnknownIssuer"]);
     // An expired certificate.
-    expired(&folder, "late");
-    let refused = ask(&group, Some((&folder, "late")), &["cluster", "status"]);
-    refused.ended(6);
-    group.nodes[0].says(&["rejected", "certificate expired"]);
+    expired(&directory, "late");
+    let refused = run_cli(&group, Some((&directory, "late")), &["cluster", "status"]);
+    refused.expect_exit(6);
+    group.nodes[0].wait_for_log(&["rejected", "certificate expired"]);
     // The client also rejects a node whose CA it does not trust.
-    let unbelieved = group.folder().join("unbelieved");
-    certs(&unbelieved, &["operator"]);
-    let refused = ask(
+    let untrusted = group.directory().join("unbelieved");
+    certs(&untrusted, &["operator"]);
+    let refused = run_cli(
         &group,
-        Some((&unbelieved, "operator")),
+        Some((&untrusted, "operator")),
         &["cluster", "status"],
     );
-    refused.ended(6);
-    group.nodes[0].serves();
+    refused.expect_exit(6);
+    group.nodes[0].assert_serving();
 }
 
 /// More than the limit on concurrent handshakes.
-const SILENT: usize = 300;
+const IDLE_CONNECTIONS: usize = 300;
 /// Long enough for several rounds of handshake timeouts.
-const SECONDS: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 #[test]
-fn who_connects_and_proves_nothing_keeps_others_out_for_seconds_at_most() {
+fn idle_handshakes_block_other_clients_only_briefly() {
     let mut group = group(1);
     group.nodes[0].run();
     let connect = |_| TcpStream::connect(group.address(0)).expect("it is accepted");
-    let silent: Vec<TcpStream> = (0..SILENT).map(connect).collect();
-    let folder = group.folder().join("certs");
-    let operator = Some((folder.as_path(), "operator"));
-    until("an operator is heard beside them", SECONDS, || {
-        let asked = ask(&group, operator, &["cluster", "status"]);
-        (asked.code == Some(0)).then_some(())
+    let silent: Vec<TcpStream> = (0..IDLE_CONNECTIONS).map(connect).collect();
+    let directory = group.directory().join("certs");
+    let operator = Some((directory.as_path(), "operator"));
+    until("an operator is heard beside them", TIMEOUT, || {
+        let output = run_cli(&group, operator, &["cluster", "status"]);
+        (output.code == Some(0)).then_some(())
     });
     drop(silent);
 }
 
-/// Writes a certificate that expired an hour ago, signed by the CA in `folder`.
-fn expired(folder: &Path, name: &str) {
-    let read = |name: &str| fs::read_to_string(folder.join(name)).expect("it is there");
+/// Writes a certificate that expired an hour ago, signed by the CA in `directory`.
+fn expired(directory: &Path, name: &str) {
+    let read = |name: &str| fs::read_to_string(directory.join(name)).expect("it is there");
     let key = KeyPair::from_pem(&read("ca.key")).expect("a key");
     let issuer = Issuer::from_ca_cert_pem(&read("ca.pem"), key).expect("a CA");
     let mut params = CertificateParams::new(vec![name.to_owned()]).expect("a name");
@@ -145,8 +150,8 @@ fn expired(folder: &Path, name: &str) {
     params.not_after = (SystemTime::now() - hour).into();
     let key = KeyPair::generate().expect("a key");
     let certificate = params.signed_by(&key, &issuer).expect("a certificate");
-    let write = |ending: &str, text: String| {
-        fs::write(folder.join(format!("{name}.{ending}")), text).expect("it can be written");
+    let write = |extension: &str, text: String| {
+        fs::write(directory.join(format!("{name}.{extension}")), text).expect("it can be written");
     };
     write("pem", certificate.pem());
     write("key", key.serialize_pem());
@@ -157,31 +162,31 @@ fn renewed_certificate_is_used_without_a_restart() {
     let mut group = group(1);
     group.nodes[0].run();
     let before = expiry(&group);
-    let folder = group.folder().join("certs");
+    let directory = group.directory().join("certs");
     let renewed = process::command()
         .args(["cluster", "certs", "--days", "100", "--folder"])
-        .arg(&folder)
+        .arg(&directory)
         .arg("127.0.0.1")
         .output();
-    let renewed: Asked = renewed.expect("the binary can be started").into();
-    renewed.ended(0);
+    let renewed: CliOutput = renewed.expect("the binary can be started").into();
+    renewed.expect_exit(0);
     until("the metric is another", LONG, || {
         (expiry(&group) != before).then_some(())
     });
-    let operator = Some((folder.as_path(), "operator"));
-    ask(&group, operator, &["cluster", "status"]).ended(0);
+    let operator = Some((directory.as_path(), "operator"));
+    run_cli(&group, operator, &["cluster", "status"]).expect_exit(0);
     // A partially written file is ignored, and the previous certificate stays in use.
-    fs::write(folder.join("127.0.0.1.pem"), "half").expect("it can be written");
-    ask(&group, operator, &["cluster", "status"]).ended(0);
-    group.nodes[0].says(&["reload failed", "cluster.tls"]);
+    fs::write(directory.join("127.0.0.1.pem"), "half").expect("it can be written");
+    run_cli(&group, operator, &["cluster", "status"]).expect_exit(0);
+    group.nodes[0].wait_for_log(&["reload failed", "cluster.tls"]);
 }
 
 #[test]
-fn files_that_cannot_be_used_are_said_with_what_is_wrong() {
+fn invalid_certificate_file_is_reported_with_the_reason() {
     let mut group = group(1);
-    let file = group.folder().join("certs/127.0.0.1.pem");
+    let file = group.directory().join("certs/127.0.0.1.pem");
     fs::write(&file, "nothing").expect("it can be written");
-    let ended = group.nodes[0].run_to_end();
+    let ended = group.nodes[0].run_until_exit();
     assert_eq!(ended.status.code(), Some(4));
     for words in ["127.0.0.1.pem", "no PEM certificate", "cluster certs"] {
         assert!(ended.stderr.contains(words), "{words}: {}", ended.stderr);
@@ -189,15 +194,15 @@ fn files_that_cannot_be_used_are_said_with_what_is_wrong() {
 }
 
 #[test]
-fn certificate_for_another_host_is_refused_at_the_start() {
+fn certificate_for_another_host_is_rejected_at_startup() {
     let mut group = group(1);
-    let folder = group.folder().join("certs");
-    certs(&folder, &["elsewhere.example"]);
-    for ending in ["pem", "key"] {
-        let file = |name: &str| folder.join(format!("{name}.{ending}"));
+    let directory = group.directory().join("certs");
+    certs(&directory, &["elsewhere.example"]);
+    for extension in ["pem", "key"] {
+        let file = |name: &str| directory.join(format!("{name}.{extension}"));
         fs::copy(file("elsewhere.example"), file("127.0.0.1")).expect("a copy");
     }
-    let ended = group.nodes[0].run_to_end();
+    let ended = group.nodes[0].run_until_exit();
     assert_eq!(ended.status.code(), Some(4));
     let words = "not valid for 127.0.0.1";
     assert!(ended.stderr.contains(words), "{}", ended.stderr);
@@ -206,9 +211,9 @@ fn certificate_for_another_host_is_refused_at_the_start() {
 /// Tests the limit `CA_DAYS`: a certificate that outlived its CA would stop working without
 /// warning.
 #[test]
-fn certificates_are_not_made_for_longer_than_their_ca() {
+fn certificates_cannot_outlive_their_ca() {
     let mut command = process::command();
     command.args(["cluster", "certs", "--days", "3651", "here"]);
-    let asked: Asked = command.output().expect("the binary can be started").into();
-    asked.failed(2, &["3651", "--days"]);
+    let output: CliOutput = command.output().expect("the binary can be started").into();
+    output.expect_failure(2, &["3651", "--days"]);
 }

@@ -3,9 +3,9 @@
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::thread;
 
-use roadstead_tests::asked::{ask, ask_json};
 use roadstead_tests::balancer::Balancer;
-use roadstead_tests::wait::{LONG, Over, until};
+use roadstead_tests::cli::{run_cli, run_cli_json};
+use roadstead_tests::wait::{LONG, SetOnDrop, until};
 use roadstead_tests::{Client, Group, fixture};
 
 const LEVEL: &str = "ROADSTEAD_FEATURE_LEVEL";
@@ -34,13 +34,13 @@ fn rolling_restart_behind_a_load_balancer_fails_no_request() {
     for node in &mut group.nodes {
         node.spawn();
     }
-    group.are_ready();
+    group.wait_until_ready();
     let addresses: Vec<_> = group.nodes.iter().map(|node| node.address()).collect();
     let balancer = Balancer::start(&addresses);
     let (is_over, done) = (AtomicBool::new(false), AtomicUsize::new(0));
     let client = balancer.client();
     thread::scope(|scope| {
-        let over = Over(&is_over);
+        let over = SetOnDrop(&is_over);
         let workers: Vec<_> = (0..4)
             .map(|worker| {
                 scope.spawn({
@@ -53,7 +53,7 @@ fn rolling_restart_behind_a_load_balancer_fails_no_request() {
             let before = done.load(Ordering::Acquire);
             // Wait as an operator would. Continuing before the load balancer sees the previous node
             // as up would leave two nodes out of rotation.
-            balancer.sees_all();
+            balancer.wait_until_all_up();
             group.nodes[node].restart();
             until("clients go on", LONG, || {
                 let is_stopped = workers.iter().any(thread::ScopedJoinHandle::is_finished);
@@ -69,13 +69,13 @@ fn rolling_restart_behind_a_load_balancer_fails_no_request() {
 }
 
 #[test]
-fn versions_differ_up_and_down_until_the_level_is_raised() {
+fn nodes_can_upgrade_and_downgrade_until_the_level_is_raised() {
     let mut group = Group::prepare(3);
     for node in &mut group.nodes {
         node.variable(LEVEL, "1");
         node.spawn();
     }
-    group.are_ready();
+    group.wait_until_ready();
     let push = |group: &Group, tag: &str| {
         for node in 0..3 {
             group.client(node).repository("a/b").push_image(tag, 1);
@@ -87,8 +87,8 @@ fn versions_differ_up_and_down_until_the_level_is_raised() {
         group.nodes[node].restart();
         push(&group, &format!("up{node}"));
         if node < 2 {
-            let early = ask(&group.nodes[node], &["cluster", "raise-feature-level", "2"]);
-            early.failed(7, &["not every member", "upgrade"]);
+            let early = run_cli(&group.nodes[node], &["cluster", "raise-feature-level", "2"]);
+            early.expect_failure(7, &["not every member", "upgrade"]);
         }
     }
     // Downgrade one node, then upgrade it again.
@@ -97,13 +97,13 @@ fn versions_differ_up_and_down_until_the_level_is_raised() {
         group.nodes[1].restart();
         push(&group, &format!("down{level}"));
     }
-    ask(&group.nodes[0], &["cluster", "raise-feature-level", "2"]).ended(0);
-    let status = ask_json(&group.nodes[2], &["cluster", "status"]);
+    run_cli(&group.nodes[0], &["cluster", "raise-feature-level", "2"]).expect_exit(0);
+    let status = run_cli_json(&group.nodes[2], &["cluster", "status"]);
     assert_eq!(status["feature_level"], 2);
     // Once the level is raised, a downgrade is impossible.
     group.nodes[1].variable(LEVEL, "1");
     group.nodes[1].stop();
-    let refused = group.nodes[1].run_to_end();
+    let refused = group.nodes[1].run_until_exit();
     assert_eq!(refused.status.code(), Some(4));
     let words = "feature level 2, but this node supports only level 1; upgrade roadstead";
     assert!(refused.stderr.contains(words), "{}", refused.stderr);
@@ -122,8 +122,8 @@ fn a_new_cluster_starts_at_the_highest_level_that_all_members_support() {
         for node in &mut group.nodes {
             node.spawn();
         }
-        group.are_ready();
-        let status = ask_json(&group.nodes[0], &["cluster", "status"]);
+        group.wait_until_ready();
+        let status = run_cli_json(&group.nodes[0], &["cluster", "status"]);
         assert_eq!(status["feature_level"], level);
     }
 }

@@ -29,14 +29,14 @@ maintenance:
 
 /// Unreferenced content that is kept only until its hold or age expires.
 #[derive(Debug)]
-struct Left {
+struct Unreferenced {
     since: Instant,
     blob: Digest,
     manifest: Document,
     upload: Upload,
 }
 
-fn leave(registry: &Registry, seed: u64) -> Left {
+fn push_unreferenced(registry: &Registry, seed: u64) -> Unreferenced {
     let repository = registry.repository("clock/left");
     let named = fixture::random(seed + 1000, 3000);
     let config = fixture::descriptor(CONFIG, &named);
@@ -50,7 +50,7 @@ fn leave(registry: &Registry, seed: u64) -> Left {
     upload
         .patch(&fixture::random(seed + 2000, 3000))
         .expect(202);
-    Left {
+    Unreferenced {
         since,
         blob,
         manifest,
@@ -61,40 +61,44 @@ fn leave(registry: &Registry, seed: u64) -> Left {
 /// Asserts that the content exists until `HOLD` has elapsed. None of these reads extends its
 /// lifetime.
 #[track_caller]
-fn stays(registry: &Registry, left: &Left) {
+fn assert_retained(registry: &Registry, unreferenced: &Unreferenced) {
     let repository = registry.repository("clock/left");
-    let mut looks = 0;
-    let failed = poll(HOLD.saturating_sub(left.since.elapsed()), || {
+    let mut checks = 0;
+    let failed = poll(HOLD.saturating_sub(unreferenced.since.elapsed()), || {
         let found = [
-            repository.get_blob(&left.blob).status,
-            status_without_pull(&repository, left.manifest.digest().as_str()),
-            left.upload.request("GET").send().status,
+            repository.get_blob(&unreferenced.blob).status,
+            status_without_pull(&repository, unreferenced.manifest.digest().as_str()),
+            unreferenced.upload.request("GET").send().status,
         ];
         // Ignore responses received after the hold expired.
-        let counts = left.since.elapsed() < HOLD;
-        looks += usize::from(counts);
+        let counts = unreferenced.since.elapsed() < HOLD;
+        checks += usize::from(counts);
         (counts && found != [200, 200, 204]).then_some(found)
     });
     assert!(
         failed.is_none(),
         "{failed:?} after {:?}",
-        left.since.elapsed()
+        unreferenced.since.elapsed()
     );
-    assert!(looks > 10, "only {looks} looks");
+    assert!(checks > 10, "only {checks} looks");
 }
 
 #[track_caller]
-fn goes(registry: &Registry, left: &Left) {
+fn wait_until_collected(registry: &Registry, unreferenced: &Unreferenced) {
     let repository = registry.repository("clock/left");
     until("it is collected when its time is over", LONG, || {
-        let is_gone = repository.get_blob(&left.blob).status == 404
-            && status_without_pull(&repository, left.manifest.digest().as_str()) == 404
+        let is_gone = repository.get_blob(&unreferenced.blob).status == 404
+            && status_without_pull(&repository, unreferenced.manifest.digest().as_str()) == 404
             && registry.objects().partial == 0;
         is_gone.then_some(())
     });
-    let more = left.upload.request("PATCH").body(b"more".to_vec()).send();
+    let more = unreferenced
+        .upload
+        .request("PATCH")
+        .body(b"more".to_vec())
+        .send();
     more.expect(404);
-    registry.holds_objects(0);
+    registry.wait_for_objects(0);
 }
 
 #[test]
@@ -111,36 +115,36 @@ fn a_clock_that_jumps_a_day_collects_nothing_early() {
     let day = |registry: &Registry| registry.client().get("/v2/").header("date")[..16].to_owned();
     for (number, offset) in ["+1d", "+0", "-1d", "+30d"].into_iter().enumerate() {
         let before = day(&registry);
-        let left = leave(&registry, number as u64);
+        let unreferenced = push_unreferenced(&registry, number as u64);
         set(offset);
         until("the clock is set", LONG, || {
             (day(&registry) != before).then_some(())
         });
-        stays(&registry, &left);
-        goes(&registry, &left);
+        assert_retained(&registry, &unreferenced);
+        wait_until_collected(&registry, &unreferenced);
     }
     // Change the clock while the process is down, so that its log has timestamps from another day
     // or month.
     for (number, offset) in ["-1d", "+1d"].into_iter().enumerate() {
-        let left = leave(&registry, 10 + number as u64);
+        let unreferenced = push_unreferenced(&registry, 10 + number as u64);
         registry.kill();
         set(offset);
         registry.run();
-        stays(&registry, &left);
-        goes(&registry, &left);
+        assert_retained(&registry, &unreferenced);
+        wait_until_collected(&registry, &unreferenced);
     }
 }
 
 /// Each process run is shorter than a hold, and there are no writes in between.
 #[test]
-fn time_between_restarts_counts() {
-    const LIFE: Duration = Duration::from_secs(2);
+fn hold_time_accumulates_across_restarts() {
+    const RUN_TIME: Duration = Duration::from_secs(2);
     let mut registry = Registry::start(Setup::default().with("gc", COLLECTION));
     let repository = registry.repository("clock/restarts");
     let digest = repository.push_blob(&fixture::random(1, 3000));
     let is_gone = (0..5).any(|_| {
         let is_there = |registry: &Registry| registry.digests().iter().any(|(_, of)| *of == digest);
-        let gone = poll(LIFE, || (!is_there(&registry)).then_some(()));
+        let gone = poll(RUN_TIME, || (!is_there(&registry)).then_some(()));
         registry.stop();
         registry.run();
         gone.is_some()

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use roadstead_proto::Digest;
 use roadstead_tests::fixture::{self, CONFIG, Document, LAYER};
-use roadstead_tests::{Chance, fixture::digest};
+use roadstead_tests::{Rng, fixture::digest};
 use serde_json::json;
 
 /// The number of distinct layers.
@@ -14,9 +14,9 @@ const LAYERS: usize = 240;
 /// The number of distinct configs.
 const CONFIGS: usize = 60;
 /// The number of layers that are popular at any time.
-const FASHION: usize = 8;
+const POPULAR: usize = 8;
 /// The number of client steps after which the set of popular layers changes.
-const FASHION_STEPS: usize = 60;
+const POPULAR_STEPS: usize = 60;
 /// The size of the largest layer in bytes.
 const LARGEST: usize = 64 << 10;
 
@@ -69,17 +69,17 @@ impl Contents {
     }
 
     /// Picks a layer. Half of the time it is one of the currently popular layers.
-    pub(super) fn layer(&self, chance: &mut Chance, steps: usize) -> Digest {
-        let which = if chance.percent(50) {
-            (steps / FASHION_STEPS * FASHION + chance.below(FASHION)) % LAYERS
+    pub(super) fn layer(&self, rng: &mut Rng, steps: usize) -> Digest {
+        let which = if rng.percent(50) {
+            (steps / POPULAR_STEPS * POPULAR + rng.below(POPULAR)) % LAYERS
         } else {
-            chance.below(LAYERS)
+            rng.below(LAYERS)
         };
         self.layers[which].clone()
     }
 
-    pub(super) fn config(&self, chance: &mut Chance) -> Digest {
-        self.configs[chance.below(CONFIGS)].clone()
+    pub(super) fn config(&self, rng: &mut Rng) -> Digest {
+        self.configs[rng.below(CONFIGS)].clone()
     }
 
     /// Builds an image manifest from these blobs, the first of which is the config.
@@ -124,7 +124,7 @@ impl Contents {
 
 impl Manifest {
     /// Returns every digest that the manifest references.
-    pub(super) fn about(&self) -> Vec<Digest> {
+    pub(super) fn references(&self) -> Vec<Digest> {
         let all = self.blobs.iter().chain(&self.children).chain(&self.subject);
         all.cloned().collect()
     }

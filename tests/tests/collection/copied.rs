@@ -5,11 +5,11 @@ use std::fs;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use roadstead_tests::asked::ask;
+use roadstead_tests::cli::run_cli;
 use roadstead_tests::client::Image;
-use roadstead_tests::folder::copy;
+use roadstead_tests::directory::copy;
 use roadstead_tests::wait::{LONG, poll, until};
-use roadstead_tests::{Registry, Setup, folder};
+use roadstead_tests::{Registry, Setup, directory};
 
 /// Several times as long as the collector would need to delete something.
 const WAIT: Duration = Duration::from_secs(6);
@@ -26,7 +26,7 @@ fn prepare(setup: Setup) -> Registry {
 
 /// Returns the divergence check's heartbeat files in the store.
 pub(super) fn heartbeats(registry: &Registry) -> Vec<PathBuf> {
-    folder::files(&registry.data().join("roadstead/v1/heartbeats"))
+    directory::files(&registry.data().join("roadstead/v1/heartbeats"))
 }
 
 /// Waits until a new heartbeat file has replaced those in `last`.
@@ -46,14 +46,14 @@ fn push(registry: &Registry, tag: &str, seed: u64) -> Image {
 }
 
 #[track_caller]
-fn nothing_is_deleted(registry: &Registry) {
+fn assert_nothing_is_deleted(registry: &Registry) {
     let stored = registry.objects();
     let changed = poll(WAIT, || (registry.objects() != stored).then_some(()));
     assert!(changed.is_none(), "something was deleted");
 }
 
 #[test]
-fn what_was_pushed_after_a_rollback_point_waits_for_a_person() {
+fn orphans_after_a_rollback_are_kept_until_an_operator_verifies() {
     let mut registry = prepare(Setup::default());
     registry.run();
     let before = push(&registry, "before", 1);
@@ -67,7 +67,7 @@ fn what_was_pushed_after_a_rollback_point_waits_for_a_person() {
     fs::rename(&kept, &metadata).expect("the copy can be put there");
 
     registry.run();
-    registry.says(&[
+    registry.wait_for_log(&[
         "metadata diverged",
         "restore --from-store",
         "`roadstead verify`",
@@ -75,17 +75,17 @@ fn what_was_pushed_after_a_rollback_point_waits_for_a_person() {
     let repository = registry.repository("copied/app");
     let pulled = repository.get_manifest("before").expect(200);
     assert_eq!(pulled.body, before.manifest.bytes());
-    nothing_is_deleted(&registry);
+    assert_nothing_is_deleted(&registry);
     // An operator who has reviewed the orphans with `verify` can have them deleted.
-    ask(&registry, &["verify"]).ended(8);
-    ask(&registry, &["gc", "run", "--sweep"]).ended(0);
+    run_cli(&registry, &["verify"]).expect_exit(8);
+    run_cli(&registry, &["gc", "run", "--sweep"]).expect_exit(0);
     until("it is collected", LONG, || {
         (registry.objects().finished == 2).then_some(())
     });
 }
 
 #[test]
-fn nothing_is_deleted_while_a_copy_runs_beside_the_original() {
+fn nothing_is_deleted_while_a_copy_and_the_original_both_run() {
     let mut original = prepare(Setup::default());
     original.run();
     push(&original, "before", 1);
@@ -97,28 +97,28 @@ fn nothing_is_deleted_while_a_copy_runs_beside_the_original() {
         .with("http", "addr: 127.0.0.1:{port}")
         .with("cluster", "datadir: {folder}/metadata");
     let mut copied = prepare(setup);
-    copy(&original.metadata(), &copied.folder().join("metadata"));
+    copy(&original.metadata(), &copied.directory().join("metadata"));
     original.run();
     push(&original, "original", 2);
     copied.run();
-    copied.says(&["metadata diverged"]);
+    copied.wait_for_log(&["metadata diverged"]);
     // Until the original detects the divergence, it would collect the copy's pushes as orphans.
-    original.says(&["metadata diverged"]);
+    original.wait_for_log(&["metadata diverged"]);
     let image = copied.repository("copied/app").push_image("copy", 3);
 
-    nothing_is_deleted(&original);
+    assert_nothing_is_deleted(&original);
     for registry in [&original, &copied] {
         let words = ["another node uses the object store", "stop one of the two"];
-        ask(registry, &["verify"]).failed(7, &words);
+        run_cli(registry, &["verify"]).expect_failure(7, &words);
     }
-    nothing_is_deleted(&original);
+    assert_nothing_is_deleted(&original);
 
     // Keep the copy. The original's pushes since the divergence are now garbage.
     assert!(original.stop().success());
     until("the copy is alone", LONG, || {
-        (ask(&copied, &["verify"]).code == Some(8)).then_some(())
+        (run_cli(&copied, &["verify"]).code == Some(8)).then_some(())
     });
-    ask(&copied, &["gc", "run", "--sweep"]).ended(0);
+    run_cli(&copied, &["gc", "run", "--sweep"]).expect_exit(0);
     until("it is collected", LONG, || {
         (original.objects().finished == 4).then_some(())
     });

@@ -3,15 +3,15 @@
 use roadstead_tests::process;
 
 /// The CLI exit code for an unknown repository, which has had no push since its last deletion.
-const NOT_THERE: i32 = 5;
+const EXIT_NOT_FOUND: i32 = 5;
 
 /// The outcome of a deletion.
 #[derive(Debug)]
 pub(super) enum Deletion {
     Done,
     /// The command failed, presumably because the registry was down.
-    Unanswered(String),
-    Refused(String),
+    Failed(String),
+    SpawnFailed(String),
 }
 
 /// Runs `roadstead repository delete`.
@@ -28,11 +28,11 @@ impl Deleter {
         command.args(["--address", &self.address]);
         let output = match command.output() {
             Ok(output) => output,
-            Err(error) => return Deletion::Refused(error.to_string()),
+            Err(error) => return Deletion::SpawnFailed(error.to_string()),
         };
         match output.status.code() {
-            Some(0 | NOT_THERE) => Deletion::Done,
-            _ => Deletion::Unanswered(String::from_utf8_lossy(&output.stderr).into_owned()),
+            Some(0 | EXIT_NOT_FOUND) => Deletion::Done,
+            _ => Deletion::Failed(String::from_utf8_lossy(&output.stderr).into_owned()),
         }
     }
 }

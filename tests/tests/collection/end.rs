@@ -7,14 +7,14 @@ use roadstead_proto::Digest;
 use roadstead_tests::{Registry, wait};
 
 use super::measured::{WAITING, collected, waiting};
-use super::worker::{Cut, Worker};
+use super::worker::{StepError, Worker};
 
 /// Longer than the lifetime of an abandoned upload plus a full GC cycle.
-const QUIET: Duration = Duration::from_secs(90);
+const SETTLE_TIMEOUT: Duration = Duration::from_secs(90);
 
 /// Statistics from the final check.
 #[derive(Debug)]
-pub(super) struct Counted {
+pub(super) struct Summary {
     pub(super) objects: usize,
     pub(super) manifests: usize,
     /// Objects that the last process deleted when they became due.
@@ -25,17 +25,17 @@ pub(super) struct Counted {
 }
 
 /// Waits until GC has nothing left to do, then checks every object.
-pub(super) fn check(registry: &Registry, workers: &mut [Worker<'_>]) -> Result<Counted, String> {
+pub(super) fn check(registry: &Registry, workers: &mut [Worker<'_>]) -> Result<Summary, String> {
     let began = Instant::now();
-    let settled = wait::poll(QUIET, || match settle(workers) {
+    let settled = wait::poll(SETTLE_TIMEOUT, || match settle(workers) {
         Ok(true) => Some(Ok(())),
         Ok(false) => None,
-        Err(complaint) => Some(Err(complaint)),
+        Err(message) => Some(Err(message)),
     });
     settled.unwrap_or_else(|| Err("manifests that nothing holds are still there".to_owned()))?;
     let expected = expected(workers);
     // Poll the cheap object count until it matches, and only then read each object.
-    let is_quiet = wait::poll(QUIET, || {
+    let is_quiet = wait::poll(SETTLE_TIMEOUT, || {
         let objects = registry.objects();
         let is_right = objects.finished == expected.len() && objects.partial == 0;
         let has_none = || {
@@ -63,9 +63,9 @@ pub(super) fn check(registry: &Registry, workers: &mut [Worker<'_>]) -> Result<C
     }
     let mut manifests = 0;
     for worker in workers.iter_mut() {
-        manifests += worker.pull_all().map_err(told)?;
+        manifests += worker.pull_all().map_err(describe)?;
     }
-    Ok(Counted {
+    Ok(Summary {
         objects: expected.len(),
         manifests,
         deleted,
@@ -74,10 +74,10 @@ pub(super) fn check(registry: &Registry, workers: &mut [Worker<'_>]) -> Result<C
     })
 }
 
-fn told(cut: Cut) -> String {
-    match cut {
-        Cut::Gone(reason) => format!("no answer in the end: {reason}"),
-        Cut::Wrong(complaint) => complaint,
+fn describe(error: StepError) -> String {
+    match error {
+        StepError::NoResponse(reason) => format!("no answer in the end: {reason}"),
+        StepError::Violation(message) => message,
     }
 }
 
@@ -85,7 +85,7 @@ fn told(cut: Cut) -> String {
 fn settle(workers: &mut [Worker<'_>]) -> Result<bool, String> {
     let mut is_settled = true;
     for worker in workers {
-        is_settled &= worker.settle_manifests().map_err(told)?;
+        is_settled &= worker.settle_manifests().map_err(describe)?;
     }
     Ok(is_settled)
 }
@@ -106,30 +106,30 @@ fn compare(
     workers: &[Worker<'_>],
 ) -> Result<(), String> {
     let mut found: BTreeMap<Digest, Vec<String>> = BTreeMap::new();
-    for (place, digest) in registry.digests() {
-        found.entry(digest).or_default().push(place);
+    for (location, digest) in registry.digests() {
+        found.entry(digest).or_default().push(location);
     }
-    let mut complaints = Vec::new();
-    let mut about = Vec::new();
+    let mut problems = Vec::new();
+    let mut digests = Vec::new();
     for digest in expected.iter().filter(|digest| !found.contains_key(digest)) {
-        complaints.push(format!("{digest} is needed, and not in the store"));
-        about.push(digest.clone());
+        problems.push(format!("{digest} is needed, and not in the store"));
+        digests.push(digest.clone());
     }
     for (digest, paths) in &found {
         if !expected.contains(digest) {
-            complaints.push(format!("nothing needs {digest}, which is left: {paths:?}"));
-            about.push(digest.clone());
+            problems.push(format!("nothing needs {digest}, which is left: {paths:?}"));
+            digests.push(digest.clone());
         } else if paths.len() > 1 {
-            complaints.push(format!("{digest} is there more than once: {paths:?}"));
-            about.push(digest.clone());
+            problems.push(format!("{digest} is there more than once: {paths:?}"));
+            digests.push(digest.clone());
         }
     }
-    if complaints.is_empty() {
+    if problems.is_empty() {
         return Ok(());
     }
     let history = workers
         .first()
-        .map(|worker| worker.common.history.of(&about));
+        .map(|worker| worker.common.history.of(&digests));
     let history = history.unwrap_or_default();
-    Err(format!("{}\n{history}", complaints.join("\n")))
+    Err(format!("{}\n{history}", problems.join("\n")))
 }

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use roadstead_proto::Digest;
 use roadstead_tests::fixture::{self, CONFIG, Document};
-use roadstead_tests::{Registry, Repository, Setup, folder, wait};
+use roadstead_tests::{Registry, Repository, Setup, directory, wait};
 
 const GRACE: Duration = Duration::from_secs(3);
 const HOLD: Duration = Duration::from_secs(6);
@@ -41,29 +41,30 @@ fn attempt(repository: &Repository, seed: u64, age: Duration) -> Option<()> {
     let pushed = Instant::now();
     let digest = repository.push_blob(&content);
     wait_until(pushed + age);
-    let asked = Instant::now();
-    let answer = repository.head_blob(&digest);
+    let sent = Instant::now();
+    let response = repository.head_blob(&digest);
     let answered = Instant::now();
     if answered >= pushed + HOLD {
         // The hold has expired, so 404 is valid. If the blob still exists, it must be usable.
-        if answer.status == 404 {
+        if response.status == 404 {
             return Some(());
         }
     }
-    answer.expect(200);
-    wait_until(asked + GRACE - SPARE);
-    let answer = repository.put_manifest(format!("seed-{seed}"), &document(&digest, content.len()));
-    let is_late = Instant::now() >= asked + GRACE;
-    if is_late && answer.status != 201 {
+    response.expect(200);
+    wait_until(sent + GRACE - SPARE);
+    let response =
+        repository.put_manifest(format!("seed-{seed}"), &document(&digest, content.len()));
+    let is_late = Instant::now() >= sent + GRACE;
+    if is_late && response.status != 201 {
         return None;
     }
-    answer.expect(201);
+    response.expect(201);
     assert_eq!(repository.get_blob(&digest).expect(200).body, content);
     Some(())
 }
 
 #[test]
-fn a_blob_seen_by_head_can_be_used_for_a_grace() {
+fn head_keeps_a_blob_usable_for_one_grace_period() {
     let registry = Registry::start(setup());
     let ages = [
         0, 1000, 2500, 2950, 3050, 4000, 5000, 5700, 5990, 6500, 7100,
@@ -84,15 +85,15 @@ fn a_blob_seen_by_head_can_be_used_for_a_grace() {
 }
 
 #[test]
-fn a_blob_that_is_asked_for_stays_and_goes_when_nobody_asks() {
+fn blob_is_kept_by_repeated_heads_and_collected_afterwards() {
     let registry = Registry::start(setup());
     let repository = registry.repository("head/kept");
-    let (asked_for, forgotten) = (fixture::random(1, 3000), fixture::random(2, 3000));
+    let (renewed, forgotten) = (fixture::random(1, 3000), fixture::random(2, 3000));
     let pushed = Instant::now();
-    let kept = repository.push_blob(&asked_for);
-    let alone = repository.push_blob(&forgotten);
+    let kept = repository.push_blob(&renewed);
+    let unused = repository.push_blob(&forgotten);
     let is_stored = |digest: &Digest| {
-        let mut objects = folder::digests(&registry.data()).into_iter();
+        let mut objects = directory::digests(&registry.data()).into_iter();
         objects.any(|(_, found)| found == *digest)
     };
     // Each `HEAD` keeps the blob for at least another grace period.
@@ -100,21 +101,21 @@ fn a_blob_that_is_asked_for_stays_and_goes_when_nobody_asks() {
     for _ in 0..6 {
         wait_until(last + GRACE - SPARE);
         last = Instant::now();
-        let answer = repository.head_blob(&kept);
+        let response = repository.head_blob(&kept);
         if Instant::now() < last + GRACE {
-            answer.expect(200);
+            response.expect(200);
         }
         if Instant::now() < pushed + HOLD {
-            assert!(is_stored(&alone), "it was collected early");
+            assert!(is_stored(&unused), "it was collected early");
         }
     }
     // The other blob was never requested.
     assert!(
-        !is_stored(&alone),
+        !is_stored(&unused),
         "it is still there after {:?}",
         pushed.elapsed()
     );
-    repository.get_blob(&alone).expect(404);
+    repository.get_blob(&unused).expect(404);
     let gone = wait::poll(HOLD + SOON, || (!is_stored(&kept)).then(Instant::now));
     let gone = gone.expect("it goes when nobody asks any more");
     assert!(
@@ -123,5 +124,5 @@ fn a_blob_that_is_asked_for_stays_and_goes_when_nobody_asks() {
         gone - last
     );
     repository.head_blob(&kept).expect(404);
-    registry.holds_objects(0);
+    registry.wait_for_objects(0);
 }

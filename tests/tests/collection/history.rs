@@ -21,7 +21,7 @@ pub(super) struct Event {
     pub(super) what: &'static str,
     pub(super) digest: Digest,
     /// Other digests involved, such as the blobs of a manifest.
-    pub(super) about: Vec<Digest>,
+    pub(super) related: Vec<Digest>,
     /// The status code, or 0 if there was no response.
     pub(super) status: u16,
 }
@@ -39,8 +39,8 @@ impl History {
         self.0.began()
     }
 
-    pub(super) fn note(&self, event: Event) {
-        self.0.note(event);
+    pub(super) fn record(&self, event: Event) {
+        self.0.record(event);
     }
 
     /// Formats the recent events for the digests that appear in `text`.
@@ -56,7 +56,7 @@ impl History {
     /// Formats the recent events for these digests, in all repositories.
     pub(super) fn of(&self, digests: &[Digest]) -> String {
         let is_about = |event: &Event| {
-            digests.contains(&event.digest) || event.about.iter().any(|of| digests.contains(of))
+            digests.contains(&event.digest) || event.related.iter().any(|of| digests.contains(of))
         };
         let lines = self.0.last(SHOWN, |event| {
             if !is_about(event) {
@@ -64,10 +64,10 @@ impl History {
             }
             let [sent, answered] = [event.sent, event.answered].map(|at| self.0.milliseconds(at));
             let (repository, what, digest) = (&event.repository, event.what, short(&event.digest));
-            let about: Vec<_> = event.about.iter().map(short).collect();
+            let related: Vec<_> = event.related.iter().map(short).collect();
             Some(format!(
                 "{sent:>8} to {answered:>8} {repository} {what} {digest} {}: {}\n",
-                about.join(" "),
+                related.join(" "),
                 event.status
             ))
         });

@@ -6,10 +6,10 @@ use std::os::unix::fs::PermissionsExt;
 use std::time::Duration;
 
 use roadstead_tests::wait::{LONG, poll, until};
-use roadstead_tests::{Registry, Setup, fixture, folder};
+use roadstead_tests::{Registry, Setup, directory, fixture};
 
 use super::copied::{heartbeats, next_heartbeat};
-use super::measured::alarm_is;
+use super::measured::wait_for_alarm;
 
 /// Several times as long as the collector would need to delete something.
 const WAIT: Duration = Duration::from_secs(6);
@@ -33,7 +33,7 @@ fn setup() -> Setup {
 }
 
 fn change(registry: &Registry, change: Change) -> String {
-    let path = registry.data().join(folder::MARKER);
+    let path = registry.data().join(directory::MARKER);
     let text = fs::read_to_string(&path).expect("the marker can be read");
     let write = |text: &str| fs::write(&path, text).expect("the marker can be written");
     match change {
@@ -50,8 +50,8 @@ fn change(registry: &Registry, change: Change) -> String {
         }
         Change::Broken => write("nonsense"),
         Change::Unreadable => {
-            let nobody = fs::Permissions::from_mode(0o000);
-            fs::set_permissions(&path, nobody).expect("the marker can be closed");
+            let no_access = fs::Permissions::from_mode(0o000);
+            fs::set_permissions(&path, no_access).expect("the marker can be closed");
         }
         Change::Gone => fs::remove_file(&path).expect("the marker can be removed"),
     }
@@ -67,14 +67,14 @@ fn shift(id: &str) -> String {
 }
 
 fn restore(registry: &Registry, text: &str) {
-    let path = registry.data().join(folder::MARKER);
+    let path = registry.data().join(directory::MARKER);
     // The marker may have been deleted.
     let _ = fs::remove_file(&path);
     fs::write(path, text).expect("the marker can be written");
 }
 
 /// Runs the scenario with garbage pending, so that the marker is checked before a deletion.
-fn collection_stops_and_goes_on(kind: Change) {
+fn assert_gc_stops_and_resumes(kind: Change) {
     let registry = Registry::start_unprivileged(setup());
     let repository = registry.repository("marker/app");
     let image = repository.push_image("kept", 1);
@@ -82,23 +82,23 @@ fn collection_stops_and_goes_on(kind: Change) {
     let mut upload = repository.start_upload();
     upload.patch(b"half of it").expect(202);
     let marker = change(&registry, kind);
-    let before = folder::digests(&registry.data());
+    let before = directory::digests(&registry.data());
     assert_eq!(before.len(), 3);
-    alarm_is(&registry, true);
-    registry.says(&["pushes and garbage collection are suspended"]);
+    wait_for_alarm(&registry, true);
+    registry.wait_for_log(&["pushes and garbage collection are suspended"]);
 
     // Pushes are rejected with the reason.
     let begun = repository.request("POST", "blobs/uploads/").send();
-    let refusal = begun.refused_somehow(503);
+    let refusal = begun.expect_any_error(503);
     assert!(refusal.message.contains("store"), "{refusal}");
     upload
         .request("PATCH")
         .body(b"more".to_vec())
         .send()
-        .refused_somehow(503);
+        .expect_any_error(503);
     repository
         .put_manifest("other", &image.manifest)
-        .refused_somehow(503);
+        .expect_any_error(503);
     // Pulls still work.
     assert_eq!(
         repository.get_manifest("kept").expect(200).body,
@@ -111,13 +111,13 @@ fn collection_stops_and_goes_on(kind: Change) {
     );
     // Nothing is deleted, although the hold has expired.
     let changed = poll(WAIT, || {
-        let found = folder::digests(&registry.data());
+        let found = directory::digests(&registry.data());
         (found != before).then_some(found)
     });
     assert!(changed.is_none(), "{before:?} became {changed:?}");
 
     restore(&registry, &marker);
-    alarm_is(&registry, false);
+    wait_for_alarm(&registry, false);
     until("what was due is collected", LONG, || {
         (registry.objects().finished == 2).then_some(())
     });
@@ -128,45 +128,45 @@ fn collection_stops_and_goes_on(kind: Change) {
 
 #[test]
 fn a_foreign_marker_stops_collection() {
-    collection_stops_and_goes_on(Change::Foreign);
+    assert_gc_stops_and_resumes(Change::Foreign);
 }
 
 #[test]
 fn a_broken_marker_stops_collection() {
-    collection_stops_and_goes_on(Change::Broken);
+    assert_gc_stops_and_resumes(Change::Broken);
 }
 
 #[test]
 fn a_marker_that_cannot_be_read_stops_collection() {
-    collection_stops_and_goes_on(Change::Unreadable);
+    assert_gc_stops_and_resumes(Change::Unreadable);
 }
 
 #[test]
-fn a_marker_that_is_gone_stops_collection() {
-    collection_stops_and_goes_on(Change::Gone);
+fn a_missing_marker_stops_collection() {
+    assert_gc_stops_and_resumes(Change::Gone);
 }
 
 /// The marker is also checked periodically when there is nothing to delete.
 #[test]
-fn a_marker_is_missed_where_nothing_is_collected() {
+fn a_missing_marker_is_detected_while_gc_is_idle() {
     let gc = "grace: 1h\nsweep: 24h";
     let registry = Registry::start(Setup::default().with_debug().with("gc", gc));
     let marker = change(&registry, Change::Gone);
-    alarm_is(&registry, true);
+    wait_for_alarm(&registry, true);
     let repository = registry.repository("marker/quiet");
     repository
         .request("POST", "blobs/uploads/")
         .send()
-        .refused_somehow(503);
+        .expect_any_error(503);
     restore(&registry, &marker);
-    alarm_is(&registry, false);
+    wait_for_alarm(&registry, false);
     repository.push_image("latest", 1);
 }
 
 /// An unmounted store reports every object as missing, which must not count as a successful
 /// deletion. No sweep runs here that could clean up the data instead.
 #[test]
-fn bytes_of_an_upload_that_ends_while_the_store_is_away_are_deleted_when_it_is_back() {
+fn upload_canceled_during_a_store_outage_is_deleted_afterwards() {
     let gc = "grace: 1s\nreadingdelay: 0s\nsweep: 24h";
     let registry = Registry::start(Setup::default().with("gc", gc));
     // Wait for the first heartbeat, which would otherwise recreate the directory after it is moved.
@@ -175,11 +175,11 @@ fn bytes_of_an_upload_that_ends_while_the_store_is_away_are_deleted_when_it_is_b
     let mut upload = repository.start_upload();
     upload.patch(b"half of it").expect(202);
     assert_eq!(registry.objects().partial, 1);
-    let place = registry.data().join("roadstead/v1");
+    let root = registry.data().join("roadstead/v1");
     let away = registry.data().join("away");
-    fs::rename(&place, &away).expect("the store can be moved");
+    fs::rename(&root, &away).expect("the store can be moved");
     upload.cancel().expect(204);
-    fs::rename(&away, &place).expect("the store can be moved back");
+    fs::rename(&away, &root).expect("the store can be moved back");
     until("its bytes are gone", LONG, || {
         (registry.objects().partial == 0).then_some(())
     });
@@ -188,7 +188,7 @@ fn bytes_of_an_upload_that_ends_while_the_store_is_away_are_deleted_when_it_is_b
 /// The same applies when a client resumes an upload that has no active session. Querying the offset
 /// does not need the store.
 #[test]
-fn an_upload_that_is_gone_on_with_while_the_store_is_away_goes_on_when_it_is_back() {
+fn upload_resumed_during_a_store_outage_continues_afterwards() {
     let mut registry = Registry::start(Setup::default().with_debug());
     let repository = registry.repository("marker/asked");
     let mut upload = repository.start_upload();
@@ -197,12 +197,12 @@ fn an_upload_that_is_gone_on_with_while_the_store_is_away_goes_on_when_it_is_bac
     let last = heartbeats(&registry);
     registry.restart();
     next_heartbeat(&registry, &last);
-    let place = registry.data().join("roadstead/v1");
+    let root = registry.data().join("roadstead/v1");
     let away = registry.data().join("away");
-    fs::rename(&place, &away).expect("the store can be moved");
+    fs::rename(&root, &away).expect("the store can be moved");
     assert_eq!(upload.offset(), 10);
-    upload.patch(b" and more").refused_somehow(503);
-    fs::rename(&away, &place).expect("the store can be moved back");
-    alarm_is(&registry, false);
+    upload.patch(b" and more").expect_any_error(503);
+    fs::rename(&away, &root).expect("the store can be moved back");
+    wait_for_alarm(&registry, false);
     upload.patch(b" and more").expect(202);
 }

@@ -9,8 +9,8 @@ pub(super) const WAITING: [&str; 3] = ["links", "objects", "manifests"];
 /// Returns the value of a metric by name and labels, or `None` if it is not available.
 pub(super) fn metric(registry: &Registry, name: &str) -> Option<f64> {
     let client = Client::new(&registry.debug_address());
-    let answer = client.request("GET", "/metrics").try_send().ok()?;
-    let text = String::from_utf8(answer.body.to_vec()).ok()?;
+    let response = client.request("GET", "/metrics").try_send().ok()?;
+    let text = String::from_utf8(response.body.to_vec()).ok()?;
     let value = text
         .lines()
         .find_map(|line| line.strip_prefix(name)?.strip_prefix(' '));
@@ -33,8 +33,8 @@ pub(super) fn collected(registry: &Registry, kind: &str) -> f64 {
 
 /// Waits until the store alarm is raised or cleared.
 #[track_caller]
-pub(super) fn alarm_is(registry: &Registry, sounds: bool) {
-    let expected = if sounds { 1.0 } else { 0.0 };
+pub(super) fn wait_for_alarm(registry: &Registry, is_raised: bool) {
+    let expected = if is_raised { 1.0 } else { 0.0 };
     wait::until("the alarm", LONG, || {
         let alarm = metric(registry, "roadstead_gc_store_alarm");
         (alarm == Some(expected)).then_some(())

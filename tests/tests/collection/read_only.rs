@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use roadstead_tests::fixture;
 use roadstead_tests::wait::{LONG, poll, until};
-use roadstead_tests::{Registry, Setup, folder};
+use roadstead_tests::{Registry, Setup, directory};
 
 use super::measured::{collected, metric};
 
@@ -36,7 +36,7 @@ gc:
 #[test]
 fn read_only_collects_nothing() {
     let mut registry = Registry::prepare(Setup::plain());
-    registry.write_config(&registry.fill_in(&text(false)));
+    registry.write_config(&registry.expand_placeholders(&text(false)));
     registry.run();
     let repository = registry.repository("read/only");
     let tagged = repository.push_image("kept", 1);
@@ -54,11 +54,11 @@ fn read_only_collects_nothing() {
     let orphan = orphan.join("00000000-0000-4000-8000-000000000000");
     std::fs::write(&orphan, "nothing names it").expect("a file can be written");
 
-    registry.write_config(&registry.fill_in(&text(true)));
+    registry.write_config(&registry.expand_placeholders(&text(true)));
     registry.run();
-    let before = folder::digests(&registry.data());
+    let before = directory::digests(&registry.data());
     let changed = poll(WAIT, || {
-        let found = folder::digests(&registry.data());
+        let found = directory::digests(&registry.data());
         (found != before).then_some(found)
     });
     assert!(changed.is_none(), "{before:?} became {changed:?}");
@@ -75,12 +75,12 @@ fn read_only_collects_nothing() {
 
     // Once the registry is writable, all of it is collected. Cluster time did not advance in
     // read-only mode, because nothing was written.
-    registry.write_config(&registry.fill_in(&text(false)));
+    registry.write_config(&registry.expand_placeholders(&text(false)));
     registry.restart();
     until("what nothing holds is collected", LONG, || {
         (registry.objects().finished <= 2 && registry.objects().partial == 0).then_some(())
     });
-    registry.holds_objects(tagged.layers.len() + 1);
+    registry.wait_for_objects(tagged.layers.len() + 1);
     let repository = registry.repository("read/only");
     repository.get_blob(&alone).expect(404);
     repository.get_manifest("kept").expect(200);

@@ -23,7 +23,7 @@ pub(super) const AGE: Duration = Duration::from_secs(2);
 pub(super) const MARGIN: Duration = Duration::from_millis(5);
 
 /// Longer than any run.
-const FOR_EVER: Duration = Duration::from_secs(30 * 24 * 60 * 60);
+const FOREVER: Duration = Duration::from_secs(30 * 24 * 60 * 60);
 /// The number of deleted manifests that are remembered so that they can be pushed again.
 const GONE_MAX: usize = 24;
 /// How long a blob is remembered after its deadline, so that it can be requested around expiry.
@@ -41,7 +41,7 @@ struct Held {
 #[derive(Debug)]
 pub(super) struct Record {
     pub(super) name: String,
-    for_ever: Instant,
+    forever: Instant,
     pub(super) tags: BTreeMap<String, Digest>,
     /// Tags in an unknown state, because a request got no response.
     pub(super) unsure_tags: BTreeSet<String>,
@@ -53,21 +53,21 @@ pub(super) struct Record {
     pub(super) signed: BTreeSet<Digest>,
     pub(super) gone: VecDeque<Arc<Manifest>>,
     // The deadline until which each blob is kept even if no manifest references it.
-    promised: BTreeMap<Digest, Instant>,
+    guaranteed: BTreeMap<Digest, Instant>,
 }
 
 impl Record {
     pub(super) fn new(name: String, began: Instant) -> Self {
         Self {
             name,
-            for_ever: began + FOR_EVER,
+            forever: began + FOREVER,
             tags: BTreeMap::new(),
             unsure_tags: BTreeSet::new(),
             manifests: BTreeMap::new(),
             unsure: BTreeMap::new(),
             signed: BTreeSet::new(),
             gone: VecDeque::new(),
-            promised: BTreeMap::new(),
+            guaranteed: BTreeMap::new(),
         }
     }
 
@@ -75,10 +75,10 @@ impl Record {
     /// guarantee.
     pub(super) fn lives_until(&self, digest: &Digest) -> Instant {
         let Some(held) = self.manifests.get(digest) else {
-            return self.for_ever - FOR_EVER;
+            return self.forever - FOREVER;
         };
         if self.signed.contains(digest) || self.tags.values().any(|tagged| tagged == digest) {
-            return self.for_ever;
+            return self.forever;
         }
         let mut until = held.since + AGE;
         for (parent, other) in &self.manifests {
@@ -98,45 +98,49 @@ impl Record {
 
     /// Returns the time until which the blob must exist, or a past time if there is no guarantee.
     pub(super) fn blob_until(&self, digest: &Digest) -> Instant {
-        let promised = self.promised.get(digest).copied();
-        let naming = self.naming(digest).map(|of| self.lives_until(of) + HOLD);
-        let known = naming.chain(promised).max();
-        known.unwrap_or(self.for_ever - FOR_EVER)
+        let guaranteed = self.guaranteed.get(digest).copied();
+        let referencing = self
+            .referencing(digest)
+            .map(|of| self.lives_until(of) + HOLD);
+        let known = referencing.chain(guaranteed).max();
+        known.unwrap_or(self.forever - FOREVER)
     }
 
-    fn naming<'a>(&'a self, blob: &'a Digest) -> impl Iterator<Item = &'a Digest> {
+    fn referencing<'a>(&'a self, blob: &'a Digest) -> impl Iterator<Item = &'a Digest> {
         let names = self.manifests.iter();
-        let naming = names.filter(move |(_, held)| held.manifest.blobs.contains(blob));
-        naming.map(|(digest, _)| digest)
+        let referencing = names.filter(move |(_, held)| held.manifest.blobs.contains(blob));
+        referencing.map(|(digest, _)| digest)
     }
 
     /// Returns whether a manifest that exists until `until` references the blob, or `None` if that
     /// is unknown.
     pub(super) fn is_referenced(&self, blob: &Digest, until: Instant) -> Option<bool> {
-        let mut naming = self.naming(blob).map(|digest| self.lives_until(digest));
-        if naming.any(|lives| lives > until) {
+        let mut referencing = self
+            .referencing(blob)
+            .map(|digest| self.lives_until(digest));
+        if referencing.any(|lives| lives > until) {
             return Some(true);
         }
         let mut unsure = self.unsure.values();
-        let is_named = self.naming(blob).next().is_some()
+        let is_named = self.referencing(blob).next().is_some()
             || unsure.any(|manifest| manifest.blobs.contains(blob));
         (!is_named).then_some(false)
     }
 
     /// Records that the blob is guaranteed to exist until `until`.
-    pub(super) fn promise(&mut self, blob: &Digest, until: Instant) {
-        let known = self.promised.entry(blob.clone()).or_insert(until);
+    pub(super) fn guarantee(&mut self, blob: &Digest, until: Instant) {
+        let known = self.guaranteed.entry(blob.clone()).or_insert(until);
         *known = until.max(*known);
     }
 
     /// Drops the blob's guarantee, because it is gone or about to be deleted.
-    pub(super) fn take_back(&mut self, blob: &Digest) {
-        self.promised.remove(blob);
+    pub(super) fn drop_guarantee(&mut self, blob: &Digest) {
+        self.guaranteed.remove(blob);
     }
 
     /// Returns the remembered blobs and their deadlines.
-    pub(super) fn promised(&self) -> impl Iterator<Item = (&Digest, &Instant)> {
-        self.promised.iter()
+    pub(super) fn guaranteed(&self) -> impl Iterator<Item = (&Digest, &Instant)> {
+        self.guaranteed.iter()
     }
 
     /// Returns the manifests that must exist at least until `until`.
@@ -171,9 +175,9 @@ impl Record {
     }
 
     /// Records that the manifest exists and that its age is counted from `since` or later.
-    pub(super) fn found(&mut self, manifest: &Arc<Manifest>, since: Instant) {
+    pub(super) fn mark_present(&mut self, manifest: &Arc<Manifest>, since: Instant) {
         // Expire first: the new manifest does not retain content that may already be gone.
-        self.lapse(Instant::now());
+        self.expire(Instant::now());
         self.unsure.remove(&manifest.digest);
         self.gone.retain(|gone| gone.digest != manifest.digest);
         let held = self.manifests.entry(manifest.digest.clone());
@@ -185,7 +189,7 @@ impl Record {
     }
 
     /// Marks the manifest as possibly existing, unless it is already known to exist.
-    pub(super) fn may_come(&mut self, manifest: &Arc<Manifest>) {
+    pub(super) fn mark_maybe_present(&mut self, manifest: &Arc<Manifest>) {
         if !self.manifests.contains_key(&manifest.digest) {
             let unsure = self.unsure.entry(manifest.digest.clone());
             unsure.or_insert_with(|| Arc::clone(manifest));
@@ -194,7 +198,7 @@ impl Record {
 
     /// Marks a tag as unknown while a request to move or delete it is pending. Returns its former
     /// target.
-    pub(super) fn loosen(&mut self, tag: &str, sent: Instant) -> Option<Digest> {
+    pub(super) fn unsettle_tag(&mut self, tag: &str, sent: Instant) -> Option<Digest> {
         let former = self.tags.remove(tag);
         if let Some(held) = former.as_ref().and_then(|of| self.manifests.get_mut(of)) {
             held.since = sent.max(held.since);
@@ -204,7 +208,7 @@ impl Record {
     }
 
     /// Records the tag's confirmed target, or its absence.
-    pub(super) fn fasten(&mut self, tag: &str, target: Option<Digest>) {
+    pub(super) fn settle_tag(&mut self, tag: &str, target: Option<Digest>) {
         self.unsure_tags.remove(tag);
         match target {
             Some(digest) => self.tags.insert(tag.to_owned(), digest),
@@ -214,16 +218,16 @@ impl Record {
 
     /// Records that the manifest is guaranteed only until `at`, and is in an unknown state
     /// afterwards.
-    pub(super) fn may_go(&mut self, digest: &Digest, at: Instant) {
+    pub(super) fn mark_maybe_gone(&mut self, digest: &Digest, at: Instant) {
         let tags: Vec<_> = self.tags_of(digest).collect();
         for tag in tags {
-            self.loosen(&tag, at);
+            self.unsettle_tag(&tag, at);
         }
         let Some(Held { manifest, .. }) = self.manifests.remove(digest) else {
             return;
         };
         for blob in &manifest.blobs {
-            self.promise(blob, at + HOLD);
+            self.guarantee(blob, at + HOLD);
         }
         for (other, held) in &mut self.manifests {
             let is_referrer = held.manifest.subject.as_ref() == Some(digest);
@@ -235,7 +239,7 @@ impl Record {
     }
 
     /// Records that the manifest does not exist.
-    pub(super) fn went(&mut self, digest: &Digest) {
+    pub(super) fn mark_gone(&mut self, digest: &Digest) {
         if let Some(manifest) = self.unsure.remove(digest) {
             self.gone.push_back(manifest);
         }
@@ -253,29 +257,29 @@ impl Record {
     }
 
     /// Marks everything whose deadline has passed as unknown.
-    pub(super) fn lapse(&mut self, now: Instant) {
+    pub(super) fn expire(&mut self, now: Instant) {
         let times = self.manifests.keys();
         let times: Vec<_> = times
             .map(|digest| (self.lives_until(digest), digest.clone()))
             .filter(|(until, _)| *until <= now)
             .collect();
         for (until, digest) in times {
-            self.may_go(&digest, until);
+            self.mark_maybe_gone(&digest, until);
         }
-        self.promised.retain(|_, until| *until + REMEMBERED > now);
+        self.guaranteed.retain(|_, until| *until + REMEMBERED > now);
     }
 
     /// Marks everything as unknown, because the repository is about to be deleted.
-    pub(super) fn may_vanish(&mut self, sent: Instant) {
+    pub(super) fn begin_deletion(&mut self, sent: Instant) {
         let all: Vec<_> = self.manifests.keys().cloned().collect();
         for digest in all {
-            self.may_go(&digest, sent);
+            self.mark_maybe_gone(&digest, sent);
         }
-        self.promised.clear();
+        self.guaranteed.clear();
     }
 
     /// Records that the repository has been deleted.
-    pub(super) fn vanished(&mut self) {
-        *self = Self::new(std::mem::take(&mut self.name), self.for_ever - FOR_EVER);
+    pub(super) fn finish_deletion(&mut self) {
+        *self = Self::new(std::mem::take(&mut self.name), self.forever - FOREVER);
     }
 }

@@ -5,12 +5,12 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use roadstead_tests::wait::{self, Over};
-use roadstead_tests::{Chance, Registry, Setup, process, told};
+use roadstead_tests::wait::{self, SetOnDrop};
+use roadstead_tests::{Registry, Rng, Setup, panic_message, process};
 
 use super::content::Contents;
 use super::deleter::Deleter;
-use super::end::{self, Counted};
+use super::end::{self, Summary};
 use super::history::History;
 use super::seed::{self, kills, operations};
 use super::verifier::verify;
@@ -23,9 +23,9 @@ const REPOSITORIES: usize = 2;
 /// A timeout longer than any run. Reaching it indicates a hang.
 const RUN_MAX: Duration = Duration::from_secs(6 * 60 * 60);
 /// The maximum delay between the operation at which a kill is due and the kill.
-const DELAY: Duration = Duration::from_millis(300);
+const KILL_DELAY: Duration = Duration::from_millis(300);
 /// The maximum delay before a starting process is killed.
-const BIRTH: Duration = Duration::from_millis(200);
+const STARTUP_KILL_DELAY: Duration = Duration::from_millis(200);
 
 const COLLECTION: &str = "\
 grace: 1s
@@ -45,27 +45,27 @@ maintenance:
     age: 20s
     interval: 2s";
 
-fn setup(administration: &str) -> Setup {
+fn setup(admin_address: &str) -> Setup {
     Setup::empty()
         .with_data_in("{folder}/data")
         .with("storage", STORAGE)
         .with("http", "addr: 127.0.0.1:{port}")
         .with_debug()
         .with("gc", COLLECTION)
-        .variable("REGISTRY_CLUSTER_ADMIN_ADDR", administration)
+        .variable("REGISTRY_CLUSTER_ADMIN_ADDR", admin_address)
         .variable("REGISTRY_GC_DUTYCYCLE", "100")
 }
 
-fn common(registry: &Registry, administration: &str) -> Common {
+fn common(registry: &Registry, admin_address: &str) -> Common {
     let names = (0..CLIENTS)
         .flat_map(|client| (0..REPOSITORIES).map(move |number| name(client, number)))
         .collect();
     Common {
         contents: Contents::new(),
         history: History::new(),
-        client: registry.client().keeping_connections(),
+        client: registry.client().with_keep_alive(),
         deleter: Deleter {
-            address: administration.to_owned(),
+            address: admin_address.to_owned(),
         },
         names,
         operations: AtomicU64::new(0),
@@ -82,22 +82,22 @@ fn name(client: usize, number: usize) -> String {
 }
 
 #[test]
-fn stress_leaves_exactly_what_manifests_need() {
-    let seed = seed::take();
-    let mut chance = seed.chance();
-    let administration = format!("127.0.0.1:{}", process::free_port());
-    let mut registry = Registry::start(setup(&administration));
-    let common = common(&registry, &administration);
+fn stress_leaves_exactly_the_referenced_blobs() {
+    let seed = seed::from_env();
+    let mut rng = seed.rng();
+    let admin_address = format!("127.0.0.1:{}", process::free_port());
+    let mut registry = Registry::start(setup(&admin_address));
+    let common = common(&registry, &admin_address);
     let mut workers: Vec<_> = (0..CLIENTS)
         .map(|client| {
             let names: Vec<_> = (0..REPOSITORIES)
                 .map(|number| name(client, number))
                 .collect();
-            Worker::new(&common, &names, Chance::new(chance.number()))
+            Worker::new(&common, &names, Rng::new(rng.number()))
         })
         .collect();
     let began = Instant::now();
-    let ended = run(&mut registry, &common, &mut workers, &mut chance)
+    let ended = run(&mut registry, &common, &mut workers, &mut rng)
         .and_then(|()| settle(&mut workers))
         .and_then(|()| {
             let took = began.elapsed();
@@ -107,10 +107,10 @@ fn stress_leaves_exactly_what_manifests_need() {
         });
     match ended {
         Ok((took, requests, counted)) => {
-            tell(&common, took, requests, &counted);
-            common.counts.have_all(common.operations_max);
+            report(&common, took, requests, &counted);
+            common.counts.assert_coverage(common.operations_max);
         }
-        Err(complaint) => panic!("{complaint}\n{}", registry.logs()),
+        Err(message) => panic!("{message}\n{}", registry.logs()),
     }
 }
 
@@ -119,14 +119,14 @@ fn run(
     registry: &mut Registry,
     common: &Common,
     workers: &mut [Worker<'_>],
-    chance: &mut Chance,
+    rng: &mut Rng,
 ) -> Result<(), String> {
     thread::scope(|scope| {
-        let at_work: Vec<_> = workers
+        let threads: Vec<_> = workers
             .iter_mut()
             .map(|worker| {
                 scope.spawn(|| {
-                    let over = Over(&common.is_over);
+                    let over = SetOnDrop(&common.is_over);
                     let worked = worker.work();
                     if worked.is_ok() {
                         // Let the other workers continue.
@@ -136,7 +136,7 @@ fn run(
                 })
             })
             .collect();
-        let verifier = Chance::new(chance.number());
+        let verifier = Rng::new(rng.number());
         let verifying = scope.spawn(|| {
             let verified = verify(common, verifier);
             if verified.is_err() {
@@ -144,55 +144,55 @@ fn run(
             }
             verified
         });
-        let killed = kill_now_and_then(registry, common, chance);
+        let killed = kill_periodically(registry, common, rng);
         if killed.is_err() {
             common.is_over.store(true, Ordering::Release);
         }
-        let worked = at_work.into_iter().map(|worker| {
+        let worked = threads.into_iter().map(|worker| {
             let joined = worker.join();
             joined.unwrap_or_else(|panic| {
-                let text = told(&*panic);
+                let text = panic_message(&*panic);
                 let history = common.history.of_text(&text);
                 Err(format!("{text}\n{history}"))
             })
         });
-        let mut complaints: Vec<_> = worked.filter_map(Result::err).chain(killed.err()).collect();
+        let mut problems: Vec<_> = worked.filter_map(Result::err).chain(killed.err()).collect();
         let verified = verifying.join();
-        let verified = verified.unwrap_or_else(|panic| Err(told(&*panic)));
-        complaints.extend(verified.err());
-        if complaints.is_empty() {
+        let verified = verified.unwrap_or_else(|panic| Err(panic_message(&*panic)));
+        problems.extend(verified.err());
+        if problems.is_empty() {
             Ok(())
         } else {
-            Err(complaints.join("\n\n"))
+            Err(problems.join("\n\n"))
         }
     })
 }
 
-fn kill_now_and_then(
+fn kill_periodically(
     registry: &mut Registry,
     common: &Common,
-    chance: &mut Chance,
+    rng: &mut Rng,
 ) -> Result<(), String> {
     let (kills, most) = (kills(), common.operations_max);
     for kill in 1..=kills {
         let due = most * kill / (kills + 1);
-        let come = wait::poll(RUN_MAX, || {
+        let outcome = wait::poll(RUN_MAX, || {
             let is_over = common.is_over.load(Ordering::Acquire);
             let is_due = common.operations.load(Ordering::Acquire) >= due;
             (is_over || is_due).then_some(is_over)
         });
-        match come {
+        match outcome {
             Some(false) => {}
             // A client has found a violation and reports it itself.
             Some(true) => return Ok(()),
             None => return Err(format!("after {RUN_MAX:?} there were not {due} operations")),
         }
-        wait::some_time(chance, DELAY);
+        wait::sleep_random(rng, KILL_DELAY);
         common.downs.fetch_add(1, Ordering::AcqRel);
         registry.kill();
-        if chance.percent(30) {
+        if rng.percent(30) {
             registry.spawn();
-            wait::some_time(chance, BIRTH);
+            wait::sleep_random(rng, STARTUP_KILL_DELAY);
             registry.kill();
         }
         registry.try_run()?;
@@ -203,21 +203,21 @@ fn kill_now_and_then(
 
 /// Resolves all unknown outcomes after the last kill.
 fn settle(workers: &mut [Worker<'_>]) -> Result<(), String> {
-    workers.iter_mut().try_for_each(Worker::come_back)
+    workers.iter_mut().try_for_each(Worker::recover)
 }
 
 #[expect(
     clippy::print_stderr,
     reason = "a run says how much it has tried: `make collect` shows it"
 )]
-fn tell(common: &Common, took: Duration, requests: u64, counted: &Counted) {
+fn report(common: &Common, took: Duration, requests: u64, counted: &Summary) {
     let read = |counter: &AtomicU64| counter.load(Ordering::Acquire);
     let Counts {
         pushed,
         found,
         found_late,
         missed_late,
-        met,
+        raced: met,
         mounted,
         manifests,
         expired,

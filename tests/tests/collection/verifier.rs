@@ -2,19 +2,19 @@
 
 use std::time::Duration;
 
-use roadstead_tests::{Chance, process, wait};
+use roadstead_tests::{Rng, process, wait};
 use serde_json::Value;
 
 use super::worker::{Common, count};
 
 /// The maximum delay between two runs.
-const REST: Duration = Duration::from_millis(500);
+const DELAY_MAX: Duration = Duration::from_millis(500);
 
 /// Verifies until the clients finish. Concurrent pushes and collection must not be reported as
 /// damage.
-pub(super) fn verify(common: &Common, mut chance: Chance) -> Result<(), String> {
-    while common.is_under_way() {
-        wait::some_time(&mut chance, REST);
+pub(super) fn verify(common: &Common, mut rng: Rng) -> Result<(), String> {
+    while common.is_running() {
+        wait::sleep_random(&mut rng, DELAY_MAX);
         let mut command = process::command();
         command.args(["verify", "--hash", "--output", "json"]);
         command.args(["--address", &common.deleter.address]);

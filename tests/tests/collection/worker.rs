@@ -1,7 +1,7 @@
 //! A stress test client. It operates on its own repositories and tracks what they must contain.
 
+mod checks;
 mod deletes;
-mod looks;
 mod pushes;
 
 use std::cell::Cell;
@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use roadstead_proto::Digest;
 use roadstead_tests::client::Request;
 use roadstead_tests::wait::{self, LONG};
-use roadstead_tests::{Answer, Chance, Client, Repository};
+use roadstead_tests::{Client, Repository, Response, Rng};
 
 use super::content::{Contents, Manifest};
 use super::deleter::Deleter;
@@ -19,7 +19,7 @@ use super::history::{Event, History};
 use super::record::{MARGIN, Record};
 
 /// How many times a client's recovery check after a kill may be interrupted by another kill.
-const RETURNS_MAX: usize = 50;
+const RECOVERY_ATTEMPTS_MAX: usize = 50;
 /// The average number of client steps between two repository deletions.
 const STEPS_PER_REPOSITORY: usize = 400;
 
@@ -44,7 +44,7 @@ pub(super) struct Common {
 
 impl Common {
     /// Returns whether the clients have more work to do.
-    pub(super) fn is_under_way(&self) -> bool {
+    pub(super) fn is_running(&self) -> bool {
         !self.is_over.load(Ordering::Acquire)
             && self.operations.load(Ordering::Acquire) < self.operations_max
     }
@@ -62,7 +62,7 @@ pub(super) struct Counts {
     /// Blobs that were gone at that point.
     pub(super) missed_late: AtomicU64,
     /// Manifests accepted just as the hold of a referenced blob expired.
-    pub(super) met: AtomicU64,
+    pub(super) raced: AtomicU64,
     pub(super) mounted: AtomicU64,
     pub(super) manifests: AtomicU64,
     pub(super) expired: AtomicU64,
@@ -74,14 +74,14 @@ pub(super) struct Counts {
 
 impl Counts {
     /// Asserts that a sufficiently long run has covered every kind of operation.
-    pub(super) fn have_all(&self, operations: u64) {
+    pub(super) fn assert_coverage(&self, operations: u64) {
         const ENOUGH: u64 = 10_000;
         let tried = [
             &self.pushed,
             &self.found,
             &self.found_late,
             &self.missed_late,
-            &self.met,
+            &self.raced,
             &self.mounted,
             &self.manifests,
             &self.expired,
@@ -99,24 +99,24 @@ impl Counts {
 
 /// The reason why a step did not complete.
 #[derive(Debug)]
-pub(super) enum Cut {
+pub(super) enum StepError {
     /// The registry did not respond.
-    Gone(String),
+    NoResponse(String),
     /// The registry returned an incorrect response.
-    Wrong(String),
+    Violation(String),
 }
 
 /// A response, with the times at which the request was sent and the response arrived.
 #[derive(Debug)]
-pub(super) struct Seen {
-    answer: Answer,
+pub(super) struct TimedResponse {
+    response: Response,
     sent: Instant,
     answered: Instant,
 }
 
-impl Seen {
+impl TimedResponse {
     fn status(&self) -> u16 {
-        self.answer.status
+        self.response.status
     }
 
     /// Returns whether the response arrived before the deadline `until`.
@@ -130,10 +130,10 @@ impl Seen {
 pub(super) struct Worker<'a> {
     pub(super) common: &'a Common,
     pub(super) records: Vec<Record>,
-    pub(super) chance: Chance,
+    pub(super) rng: Rng,
     steps: usize,
     // Whether the current step has sent a request.
-    has_asked: Cell<bool>,
+    has_sent: Cell<bool>,
 }
 
 pub(super) fn count(counter: &AtomicU64) {
@@ -141,47 +141,47 @@ pub(super) fn count(counter: &AtomicU64) {
 }
 
 impl<'a> Worker<'a> {
-    pub(super) fn new(common: &'a Common, names: &[String], chance: Chance) -> Self {
+    pub(super) fn new(common: &'a Common, names: &[String], rng: Rng) -> Self {
         let began = common.history.began();
         let records = names.iter().map(|name| Record::new(name.clone(), began));
         Self {
             common,
             records: records.collect(),
-            chance,
+            rng,
             steps: 0,
-            has_asked: Cell::new(false),
+            has_sent: Cell::new(false),
         }
     }
 
     /// Runs until the clients have reached the total number of operations.
     pub(super) fn work(&mut self) -> Result<(), String> {
         let common = self.common;
-        while common.is_under_way() {
+        while common.is_running() {
             let downs = common.downs.load(Ordering::Acquire);
-            self.has_asked.set(false);
+            self.has_sent.set(false);
             let ended = self.step();
-            if self.has_asked.get() {
+            if self.has_sent.get() {
                 common.operations.fetch_add(1, Ordering::AcqRel);
             }
             match ended {
                 Ok(()) => {}
-                Err(Cut::Gone(reason)) => {
+                Err(StepError::NoResponse(reason)) => {
                     let was_up = downs.is_multiple_of(2);
                     if was_up && common.downs.load(Ordering::Acquire) == downs {
                         return Err(format!("nobody has killed it: {reason}"));
                     }
-                    self.come_back()?;
+                    self.recover()?;
                 }
-                Err(Cut::Wrong(complaint)) => return Err(complaint),
+                Err(StepError::Violation(message)) => return Err(message),
             }
         }
         Ok(())
     }
 
     /// Waits until the registry is ready again, then checks all of this client's repositories.
-    pub(super) fn come_back(&mut self) -> Result<(), String> {
+    pub(super) fn recover(&mut self) -> Result<(), String> {
         let common = self.common;
-        for _ in 0..RETURNS_MAX {
+        for _ in 0..RECOVERY_ATTEMPTS_MAX {
             let ready = wait::poll(LONG, || {
                 let is_over = common.is_over.load(Ordering::Acquire);
                 (is_over || common.client.is_ready()).then_some(is_over)
@@ -192,27 +192,27 @@ impl<'a> Worker<'a> {
                 Some(false) => {}
                 None => return Err(format!("not ready after {LONG:?}")),
             }
-            match self.look_at_all() {
+            match self.check_all() {
                 Ok(()) => return Ok(()),
-                Err(Cut::Gone(_)) => {}
-                Err(Cut::Wrong(complaint)) => return Err(complaint),
+                Err(StepError::NoResponse(_)) => {}
+                Err(StepError::Violation(message)) => return Err(message),
             }
         }
         Err("it was never there for long enough to look at it".to_owned())
     }
 
     /// Performs one random operation.
-    fn step(&mut self) -> Result<(), Cut> {
+    fn step(&mut self) -> Result<(), StepError> {
         self.steps += 1;
         let now = Instant::now();
         for record in &mut self.records {
-            record.lapse(now);
+            record.expire(now);
         }
-        let which = self.chance.below(self.records.len());
-        if self.chance.below(STEPS_PER_REPOSITORY) == 0 {
+        let which = self.rng.below(self.records.len());
+        if self.rng.below(STEPS_PER_REPOSITORY) == 0 {
             return self.delete_repository(which);
         }
-        match self.chance.below(100) {
+        match self.rng.below(100) {
             0..21 => self.push_image(which),
             21..33 => self.head_then_manifest(which, false),
             33..34 => self.head_then_manifest(which, true),
@@ -225,9 +225,9 @@ impl<'a> Worker<'a> {
             73..75 => self.abandon(which),
             75..78 => self.push_index(which),
             78..82 => self.push_referrer(which),
-            82..86 => self.look_at_promised(which),
-            86..90 => self.look_at_unsure(which),
-            90..93 => self.use_at_the_end(which),
+            82..86 => self.check_guaranteed_blob(which),
+            86..90 => self.check_unsure_manifest(which),
+            90..93 => self.race_with_collector(which),
             _ => self.pull_any(which),
         }
     }
@@ -242,40 +242,46 @@ impl<'a> Worker<'a> {
     }
 
     /// Sends a request and records it in the history.
-    fn ask(
+    fn send(
         &self,
         which: usize,
         what: &'static str,
-        (digest, about): (&Digest, Vec<Digest>),
+        (digest, related): (&Digest, Vec<Digest>),
         request: Request,
-    ) -> Result<Seen, Cut> {
+    ) -> Result<TimedResponse, StepError> {
         let sent = Instant::now();
-        let answer = request.try_send();
+        let response = request.try_send();
         let answered = Instant::now();
         count(&self.common.requests);
-        self.has_asked.set(true);
-        self.common.history.note(Event {
+        self.has_sent.set(true);
+        self.common.history.record(Event {
             sent,
             answered,
             repository: self.records[which].name.clone(),
             what,
             digest: digest.clone(),
-            about,
-            status: answer.as_ref().map_or(0, |answer| answer.status),
+            related,
+            status: response.as_ref().map_or(0, |response| response.status),
         });
-        let answer = answer.map_err(Cut::Gone)?;
-        Ok(Seen {
-            answer,
+        let response = response.map_err(StepError::NoResponse)?;
+        Ok(TimedResponse {
+            response,
             sent,
             answered,
         })
     }
 
     /// Builds a violation that includes the deadlines and history of the digests involved.
-    fn wrong(&self, which: usize, what: &str, seen: &Seen, about: &[Digest]) -> Cut {
+    fn violation(
+        &self,
+        which: usize,
+        what: &str,
+        timed: &TimedResponse,
+        related: &[Digest],
+    ) -> StepError {
         let record = &self.records[which];
-        let now = seen.answered;
-        let times: String = about
+        let now = timed.answered;
+        let times: String = related
             .iter()
             .map(|digest| {
                 let until = record.lives_until(digest).max(record.blob_until(digest));
@@ -285,21 +291,21 @@ impl<'a> Worker<'a> {
             })
             .collect();
         let at = now.duration_since(self.common.history.began()).as_millis();
-        let history = self.common.history.of(about);
-        Cut::Wrong(format!(
+        let history = self.common.history.of(related);
+        StepError::Violation(format!(
             "{what}, in {} at {at} ms: {}\n{times}{history}",
-            record.name, seen.answer
+            record.name, timed.response
         ))
     }
 
-    fn unexpected(&self, which: usize, seen: &Seen, about: &[Digest]) -> Cut {
-        self.wrong(which, "an answer that nobody expects", seen, about)
+    fn unexpected(&self, which: usize, timed: &TimedResponse, related: &[Digest]) -> StepError {
+        self.violation(which, "an answer that nobody expects", timed, related)
     }
 
     /// Picks a manifest that must exist for at least another half second.
     fn some_manifest(&mut self, which: usize) -> Option<std::sync::Arc<Manifest>> {
         const ENOUGH: Duration = Duration::from_millis(500);
         let present = self.records[which].present(Instant::now() + ENOUGH);
-        self.chance.pick(&present).cloned()
+        self.rng.pick(&present).cloned()
     }
 }

@@ -76,8 +76,9 @@ impl Files {
         adjust(&mut params);
         let key = KeyPair::generate().expect("a key");
         let certificate = params.self_signed(&key).expect("a certificate");
-        for (ending, pem) in [("crt", certificate.pem()), ("key", key.serialize_pem())] {
-            fs::write(self.path(&format!("{name}.{ending}")), pem).expect("a writable directory");
+        for (extension, pem) in [("crt", certificate.pem()), ("key", key.serialize_pem())] {
+            fs::write(self.path(&format!("{name}.{extension}")), pem)
+                .expect("a writable directory");
         }
         self.path(&format!("{name}.crt"))
     }
@@ -193,7 +194,7 @@ fn nodes_can_share_a_self_signed_certificate() {
     let tls = json!({"ca": ca, "certificate": ca, "key": files.path("node.key")});
     let mut group = Group::prepare_with(2, |_: &Path| format!("tls: {tls}"));
     group.nodes.iter_mut().for_each(Registry::spawn);
-    group.are_ready();
+    group.wait_until_ready();
     group.client(0).repository("app").push_image("v1", 1);
     group
         .client(1)
@@ -250,7 +251,7 @@ fn a_trusted_certificate_must_match_and_be_valid() {
     registry.repository("app").push_image("v1", 1);
     wait_for_request(&servers[0].0, "the common name is accepted");
     for ((name, _, error), (server, _)) in cases.iter().zip(&servers).skip(1) {
-        registry.says(&[name, error]);
+        registry.wait_for_log(&[name, error]);
         assert!(server.deliveries().is_empty(), "{name}");
     }
 }
@@ -331,7 +332,7 @@ fn version_1_and_self_signed_client_certificates_identify_users() {
             );
         }
     }
-    registry.says(&["TLS handshake failed", "version 1"]);
+    registry.wait_for_log(&["TLS handshake failed", "version 1"]);
 }
 
 #[test]
@@ -361,7 +362,7 @@ fn a_version_1_certificate_signs_tokens() {
     request(&["alice"]).expect(200);
     for chain in [["mallory", "impostor"], ["eve", "alice"]] {
         request(&chain)
-            .refused(401, "UNAUTHORIZED")
-            .names("version 1");
+            .expect_error(401, "UNAUTHORIZED")
+            .mentions("version 1");
     }
 }

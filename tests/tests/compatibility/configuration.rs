@@ -1,12 +1,12 @@
 //! The kinds of configuration that Distribution accepts.
 
-use roadstead_tests::asked::Asked;
+use roadstead_tests::cli::CliOutput;
 use roadstead_tests::tls::Authority;
 use roadstead_tests::{Registry, Setup, process};
 
 const SMALLEST: &str = "version: 0.1\nstorage:\n  filesystem:\n";
 
-fn check(text: &str, variables: &[(&str, &str)]) -> Asked {
+fn check(text: &str, variables: &[(&str, &str)]) -> CliOutput {
     let file = tempfile::NamedTempFile::new().expect("a temporary file");
     std::fs::write(&file, text).expect("a writable file");
     let mut command = process::command();
@@ -44,9 +44,9 @@ fn tolerated_files_pass_with_warnings() {
             ],
         ),
     ] {
-        let checked = check(text, &[]).ended(0);
+        let checked = check(text, &[]).expect_exit(0);
         for warning in warnings {
-            assert!(checked.error.contains(warning), "{warning}: {checked:?}");
+            assert!(checked.stderr.contains(warning), "{warning}: {checked:?}");
         }
     }
 }
@@ -103,7 +103,7 @@ fn typos_and_lost_protections_are_errors() {
         ),
         ("    rootdirectory: ''", "rootdirectory"),
     ] {
-        check(&format!("{SMALLEST}{lines}\n"), &[]).failed(3, &[error]);
+        check(&format!("{SMALLEST}{lines}\n"), &[]).expect_failure(3, &[error]);
     }
 }
 
@@ -123,8 +123,8 @@ fn an_empty_variable_is_never_silent() {
         ("HTTP_PREFIX", "unsets http.prefix"),
         ("HTTP_TLS_CERTIFICATE", "serves plain HTTP"),
     ] {
-        let checked = check(&text, &[(&format!("REGISTRY_{name}"), "")]).ended(0);
-        assert!(checked.error.contains(warning), "{name}: {checked:?}");
+        let checked = check(&text, &[(&format!("REGISTRY_{name}"), "")]).expect_exit(0);
+        assert!(checked.stderr.contains(warning), "{name}: {checked:?}");
     }
 }
 
@@ -136,8 +136,8 @@ fn empty_variables_leave_tls_on() {
         .variable("REGISTRY_HTTP_TLS_CERTIFICATE", "")
         .variable("REGISTRY_HTTP_TLS_KEY", "\"\"");
     let registry = Registry::start(setup);
-    registry.says(&["REGISTRY_HTTP_TLS:", "ignored"]);
-    registry.serves();
+    registry.wait_for_log(&["REGISTRY_HTTP_TLS:", "ignored"]);
+    registry.assert_serving();
 }
 
 #[test]
@@ -150,5 +150,5 @@ fn the_last_repeated_key_applies_and_a_misplaced_key_does_not() {
     repository
         .delete_blob(&repository.push_blob(b"content"))
         .expect(405);
-    assert!(registry.folder().join("last").exists() && !registry.data().exists());
+    assert!(registry.directory().join("last").exists() && !registry.data().exists());
 }

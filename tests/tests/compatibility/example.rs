@@ -16,7 +16,7 @@ pub(super) fn registry(heading: &str, issuer: &str) -> Registry {
     let (auth, access) = sections.split_once("access:\n").expect("an access section");
     let mut registry =
         Registry::prepare(Setup::default().with("auth", auth).with("access", access));
-    let secret = registry.folder().join("secret");
+    let secret = registry.directory().join("secret");
     fs::write(&secret, "secret").expect("a writable directory");
     registry.variable(
         "REGISTRY_AUTH_OIDC_CLIENTSECRETFILE",

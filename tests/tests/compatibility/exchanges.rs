@@ -4,7 +4,7 @@
 
 use roadstead_proto::media_type::{DOCKER_MANIFEST, DOCKER_MANIFEST_LIST};
 use roadstead_tests::fixture::{self, Document, digest};
-use roadstead_tests::raw::{Raw, RawAnswer};
+use roadstead_tests::raw::{Raw, RawResponse};
 use serde_json::json;
 
 /// `http.prefix` of the registry under test.
@@ -45,7 +45,7 @@ fn image() -> Document {
 
 impl Session<'_> {
     /// Sends `METHOD target`. A relative target is below `v2/`.
-    fn send(&self, line: &str, headers: &[&str], body: &[u8]) -> RawAnswer {
+    fn send(&self, line: &str, headers: &[&str], body: &[u8]) -> RawResponse {
         let (method, target) = line.split_once(' ').expect("a method and a target");
         let base = if target.starts_with('/') {
             String::new()
@@ -61,7 +61,7 @@ impl Session<'_> {
         ));
         connection.send(body);
         let mut response = connection.head().expect(line).expect(line);
-        response.body = connection.rest().0;
+        response.body = connection.read_to_end().0;
         response
     }
 
@@ -181,7 +181,7 @@ impl Session<'_> {
         let request = format!(
             "POST {PREFIX}v2/a/blobs/uploads/ HTTP/1.0\r\nHost: r.test\r\nConnection: keep-alive\r\n\r\n"
         );
-        let response = Raw::ask(self.address, request);
+        let response = Raw::round_trip(self.address, request);
         self.record(
             "HTTP/1.0 POST without a length",
             "202",
@@ -443,7 +443,7 @@ impl Session<'_> {
         connection.send(format!("GET {PREFIX}v2/a/tags/list HTTP/1.0\r\n\r\n"));
         let head = connection.head().expect("a response").expect("a response");
         let list: serde_json::Value =
-            serde_json::from_slice(&connection.rest().0).unwrap_or_default();
+            serde_json::from_slice(&connection.read_to_end().0).unwrap_or_default();
         self.record(
             "HTTP/1.0 tag list",
             r#"None "a""#,

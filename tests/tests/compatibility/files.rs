@@ -4,11 +4,11 @@ use std::fs;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use roadstead_tests::asked::Asked;
+use roadstead_tests::cli::CliOutput;
 use roadstead_tests::wait::{LONG, until};
 use roadstead_tests::{Registry, Setup, process};
 
-fn run(registry: &Registry, arguments: &[&str]) -> Asked {
+fn run(registry: &Registry, arguments: &[&str]) -> CliOutput {
     let mut command = process::command();
     command.args(arguments).arg(registry.config());
     command.output().expect("the binary runs").into()
@@ -74,7 +74,7 @@ fn string_variables_are_literal_unless_quoted() {
             .get_manifest("v1");
         assert_eq!(response.status, 200, "{value:?}");
     }
-    cache.says(&["REGISTRY_LOG_FIELDS_SITE", "not a comment"]);
+    cache.wait_for_log(&["REGISTRY_LOG_FIELDS_SITE", "not a comment"]);
 }
 
 #[test]
@@ -86,10 +86,10 @@ fn harmless_unknown_keys_warn_but_fail_the_check() {
     let registry = Registry::start(setup);
     for key in ["registry", "http.cors", "log.output"] {
         let unknown = format!("{key} is not a known key");
-        registry.says(&[&unknown, "ignored"]);
-        run(&registry, &["config", "check"]).failed(3, &[&unknown]);
+        registry.wait_for_log(&[&unknown, "ignored"]);
+        run(&registry, &["config", "check"]).expect_failure(3, &[&unknown]);
     }
-    run(&registry, &["health"]).ended(0);
+    run(&registry, &["health"]).expect_exit(0);
 }
 
 #[test]
@@ -134,9 +134,9 @@ fn an_md5_entry_disables_only_its_user() {
     )
     .unwrap();
     let registry = Registry::start(Setup::default().with("auth", &htpasswd(&file)));
-    registry.says(&["cannot log in", "bob (line 2), carol (line 3)"]);
-    let checked = run(&registry, &["config", "check"]).ended(0);
-    assert!(checked.error.contains("bob (line 2)"), "{checked:?}");
+    registry.wait_for_log(&["cannot log in", "bob (line 2), carol (line 3)"]);
+    let checked = run(&registry, &["config", "check"]).expect_exit(0);
+    assert!(checked.stderr.contains("bob (line 2)"), "{checked:?}");
     assert!(!registry.logs().contains(md5));
     for (user, password, status) in [
         ("alice", "secret", 200),
@@ -178,6 +178,6 @@ fn only_ldap_names_ignore_case_in_access_test() {
                 "access", "test", user, "pull", "app", "--group", group, "--config",
             ],
         )
-        .ended(code);
+        .expect_exit(code);
     }
 }

@@ -1,6 +1,6 @@
 //! `roadstead gc run`: what is waiting, and `--older-than`.
 
-use roadstead_tests::asked::{ask, ask_events};
+use roadstead_tests::cli::{run_cli, run_cli_events};
 use roadstead_tests::wait::{LONG, until};
 use roadstead_tests::{Registry, Setup, fixture};
 use serde_json::Value;
@@ -10,7 +10,7 @@ fn gc_run(registry: &Registry, flags: &str) -> Value {
         .into_iter()
         .chain(flags.split_whitespace())
         .collect();
-    ask_events(registry, &arguments)
+    run_cli_events(registry, &arguments)
         .pop()
         .expect("a last event")
 }
@@ -46,7 +46,7 @@ fn a_run_reports_what_is_waiting_and_a_forced_run_frees_it() {
             hours
         );
     }
-    let table = ask(&registry, &["gc", "run"]).ended(0).out;
+    let table = run_cli(&registry, &["gc", "run"]).expect_exit(0).stdout;
     for words in [
         "1000 B in 1 unreferenced blob",
         "gc.grace",
@@ -56,8 +56,8 @@ fn a_run_reports_what_is_waiting_and_a_forced_run_frees_it() {
         assert!(table.contains(words), "{table}");
     }
 
-    ask(&registry, &["gc", "run", "--older-than", "0s"])
-        .failed(2, &["pulls", "restore points", "--yes"]);
+    run_cli(&registry, &["gc", "run", "--older-than", "0s"])
+        .expect_failure(2, &["pulls", "restore points", "--yes"]);
     assert_eq!(
         gc_run(&registry, "--older-than 1h --yes")["collected"]["links"],
         0
@@ -70,7 +70,7 @@ fn a_run_reports_what_is_waiting_and_a_forced_run_frees_it() {
     upload
         .put(fixture::digest(&[3; 30]).as_str(), &[])
         .expect(201);
-    registry.holds_objects(3);
+    registry.wait_for_objects(3);
     assert_eq!(a.get_blob(&layer).expect(200).body, kept.layers[0]);
 }
 
@@ -83,7 +83,7 @@ fn the_age_of_a_hold_does_not_depend_on_the_grace_period() {
     until("the blob is old enough", LONG, || {
         (gc_run(&registry, "--older-than 1s --yes")["collected"]["objects"] == 1).then_some(())
     });
-    registry.holds_objects(0);
+    registry.wait_for_objects(0);
 }
 
 #[test]
@@ -94,7 +94,7 @@ fn a_raced_push_fails_and_succeeds_on_retry() {
     gc_run(&registry, "--older-than 0s --yes");
     repository
         .put_manifest("latest", &image.manifest)
-        .refused(404, "MANIFEST_BLOB_UNKNOWN");
+        .expect_error(404, "MANIFEST_BLOB_UNKNOWN");
     repository
         .head_blob(&fixture::digest(&image.config))
         .expect(404);
@@ -113,18 +113,18 @@ fn a_raced_push_fails_and_succeeds_on_retry() {
 fn pauses_read_only_mode_and_feature_level_1_are_not_overridden() {
     let force = ["gc", "run", "--older-than", "0s", "--yes"];
     let mut registry = Registry::start(Setup::default());
-    ask(&registry, &["gc", "pause"]).ended(0);
-    ask(&registry, &force).failed(7, &["gc resume"]);
+    run_cli(&registry, &["gc", "pause"]).expect_exit(0);
+    run_cli(&registry, &force).expect_failure(7, &["gc resume"]);
     registry.variable("REGISTRY_STORAGE_MAINTENANCE_READONLY_ENABLED", "true");
     registry.restart();
-    ask(&registry, &force).failed(7, &["read-only"]);
+    run_cli(&registry, &force).expect_failure(7, &["read-only"]);
 
     let mut old = Registry::start(Setup::default().variable("ROADSTEAD_FEATURE_LEVEL", "1"));
     old.repository("a").push_blob(b"held at level 1");
-    ask(&old, &force).failed(7, &["raise-feature-level 2"]);
+    run_cli(&old, &force).expect_failure(7, &["raise-feature-level 2"]);
     old.variable("ROADSTEAD_FEATURE_LEVEL", "2");
     old.restart();
-    ask(&old, &["cluster", "raise-feature-level", "2"]).ended(0);
-    ask(&old, &force).ended(0);
-    old.holds_objects(0);
+    run_cli(&old, &["cluster", "raise-feature-level", "2"]).expect_exit(0);
+    run_cli(&old, &force).expect_exit(0);
+    old.wait_for_objects(0);
 }

@@ -2,13 +2,13 @@
 
 use std::os::unix::fs::MetadataExt;
 
-use roadstead_tests::asked::{Asked, ask, ask_events};
+use roadstead_tests::cli::{CliOutput, run_cli, run_cli_events};
 use roadstead_tests::receiver::Receiver;
 use roadstead_tests::wait::{LONG, until};
-use roadstead_tests::{Group, Registry, Setup, fixture, folder, process};
+use roadstead_tests::{Group, Registry, Setup, directory, fixture, process};
 
 /// Runs the command with the node's configuration. `admin` is its `cluster.admin.addr`.
-fn collect(registry: &Registry, admin: &str, flags: &[&str]) -> Asked {
+fn collect(registry: &Registry, admin: &str, flags: &[&str]) -> CliOutput {
     let mut command = process::command();
     command
         .arg("garbage-collect")
@@ -47,12 +47,12 @@ fn check_flags(registry: &Registry, admin: &str) {
         (&["--delete-untagged=false"], 8, "2 objects"),
         (&["-q", "--delete-untagged=true"], 4, ""),
     ] {
-        let ran = collect(registry, admin, flags).ended(0);
+        let ran = collect(registry, admin, flags).expect_exit(0);
         assert!(
-            ran.out.contains(output) && ran.out.is_empty() == output.is_empty(),
+            ran.stdout.contains(output) && ran.stdout.is_empty() == output.is_empty(),
             "{ran:?}"
         );
-        assert_eq!(ran.error, "");
+        assert_eq!(ran.stderr, "");
         assert_eq!(registry.objects().finished, left, "{flags:?}");
     }
 }
@@ -63,7 +63,7 @@ fn on_a_running_read_only_node() {
     populate(&registry);
     registry.variable("REGISTRY_STORAGE_MAINTENANCE_READONLY_ENABLED", "true");
     registry.restart();
-    check_flags(&registry, &registry.administration());
+    check_flags(&registry, &registry.admin_address());
 }
 
 #[test]
@@ -73,11 +73,11 @@ fn on_a_stopped_node_whose_admin_address_another_registry_has() {
     other
         .repository("a")
         .push_blob(b"garbage of another registry");
-    let unreachable = collect(&registry, &other.administration(), &[]);
-    unreachable.failed(1, &["does not respond", "in use by another process"]);
+    let unreachable = collect(&registry, &other.admin_address(), &[]);
+    unreachable.expect_failure(1, &["does not respond", "in use by another process"]);
     registry.kill();
-    check_flags(&registry, &other.administration());
-    other.holds_objects(1);
+    check_flags(&registry, &other.admin_address());
+    other.wait_for_objects(1);
     registry.run();
     for seed in [20, 21] {
         let layer = fixture::digest(&fixture::random(seed, 2000));
@@ -91,16 +91,16 @@ fn a_stopped_node_keeps_the_owner_of_its_files() {
     registry.repository("a").push_blob(b"garbage");
     assert!(registry.stop().success());
     // As root, the node runs from a copy that its user can execute.
-    let copy = Some(registry.folder().join("roadstead")).filter(|copy| copy.exists());
+    let copy = Some(registry.directory().join("roadstead")).filter(|copy| copy.exists());
     let mut command = std::process::Command::new(copy.unwrap_or_else(process::binary));
     command.arg("garbage-collect").arg(registry.config());
     command
-        .env("LD_LIBRARY_PATH", registry.folder())
+        .env("LD_LIBRARY_PATH", registry.directory())
         .env("REGISTRY_CLUSTER_ADMIN_ADDR", "127.0.0.1:0");
-    Asked::from(command.output().unwrap()).ended(0);
-    registry.holds_objects(0);
+    CliOutput::from(command.output().unwrap()).expect_exit(0);
+    registry.wait_for_objects(0);
     let owner = registry.metadata().metadata().unwrap().uid();
-    for file in folder::files(&registry.data()) {
+    for file in directory::files(&registry.data()) {
         assert_eq!(file.metadata().unwrap().uid(), owner, "{file:?}");
     }
 }
@@ -108,15 +108,15 @@ fn a_stopped_node_keeps_the_owner_of_its_files() {
 #[test]
 fn backup_retention_is_respected_and_an_unused_store_stays_unused() {
     let mut registry = Registry::prepare(Setup::default().with("gc", "backupretention: 24h"));
-    let ran = collect(&registry, "127.0.0.1:0", &[]).ended(0);
+    let ran = collect(&registry, "127.0.0.1:0", &[]).expect_exit(0);
     assert!(
-        ran.out.contains("nothing to collect") && !registry.metadata().exists(),
+        ran.stdout.contains("nothing to collect") && !registry.metadata().exists(),
         "{ran:?}"
     );
     registry.run();
     registry.repository("a").push_blob(b"garbage");
-    collect(&registry, &registry.administration(), &[]).ended(0);
-    registry.holds_objects(1);
+    collect(&registry, &registry.admin_address(), &[]).expect_exit(0);
+    registry.wait_for_objects(1);
 }
 
 #[test]
@@ -125,11 +125,11 @@ fn on_a_running_or_stopped_follower() {
     let follower = (group.leader() + 1) % 3;
     let repository = group.client((follower + 1) % 3).repository("a");
     for admin in [
-        group.nodes[follower].administration(),
+        group.nodes[follower].admin_address(),
         "127.0.0.1:0".to_owned(),
     ] {
         repository.push_blob(b"garbage");
-        collect(&group.nodes[follower], &admin, &[]).ended(0);
+        collect(&group.nodes[follower], &admin, &[]).expect_exit(0);
         assert_eq!(group.objects().finished, 0);
         group.nodes[follower].kill();
     }
@@ -140,10 +140,10 @@ fn dry_run_on_a_stopped_node_writes_nothing() {
     let mut registry = Registry::start(Setup::default());
     populate(&registry);
     registry.kill();
-    let before = folder::snapshot(&registry.data());
-    let ran = collect(&registry, "127.0.0.1:0", &["--dry-run"]).ended(0);
-    assert!(ran.out.contains("2 objects"), "{ran:?}");
-    assert_eq!(folder::snapshot(&registry.data()), before);
+    let before = directory::snapshot(&registry.data());
+    let ran = collect(&registry, "127.0.0.1:0", &["--dry-run"]).expect_exit(0);
+    assert!(ran.stdout.contains("2 objects"), "{ran:?}");
+    assert_eq!(directory::snapshot(&registry.data()), before);
 }
 
 #[test]
@@ -158,7 +158,7 @@ fn job_neither_changes_settings_nor_sends_webhooks() {
     registry.repository("a").push_blob(b"garbage");
     registry.stop();
     let sent = receiver.deliveries().len();
-    collect(&registry, "127.0.0.1:0", &[]).ended(0);
+    collect(&registry, "127.0.0.1:0", &[]).expect_exit(0);
     assert_eq!(registry.objects().finished, 1);
     assert_eq!(receiver.deliveries().len(), sent);
 }
@@ -167,22 +167,22 @@ fn job_neither_changes_settings_nor_sends_webhooks() {
 fn old_link_elsewhere_does_not_cut_backup_retention_short() {
     // The job reads only the configuration file, which does not set the retention.
     let registry = Registry::start(Setup::default().variable("REGISTRY_GC_BACKUPRETENTION", "6s"));
-    let admin = registry.administration();
+    let admin = registry.admin_address();
     let image = registry.repository("app").push_image("v1", 1);
     registry.repository("other").push_blob(&image.layers[0]);
     until("the other link is old", LONG, || {
-        let preview = ask_events(&registry, &["gc", "run", "--dry-run", "--older-than", "6s"]);
+        let preview = run_cli_events(&registry, &["gc", "run", "--dry-run", "--older-than", "6s"]);
         preview
             .last()?
             .to_string()
             .contains(r#""links":1"#)
             .then_some(())
     });
-    ask(&registry, &["repository", "delete", "app", "--yes"]).ended(0);
-    collect(&registry, &admin, &[]).ended(0);
+    run_cli(&registry, &["repository", "delete", "app", "--yes"]).expect_exit(0);
+    collect(&registry, &admin, &[]).expect_exit(0);
     assert_eq!(registry.objects().finished, 2);
     until("the retention ends", LONG, || {
-        collect(&registry, &admin, &[]).ended(0);
+        collect(&registry, &admin, &[]).expect_exit(0);
         (registry.objects().finished == 0).then_some(())
     });
 }

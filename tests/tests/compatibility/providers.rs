@@ -10,9 +10,9 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use jsonwebtoken::{Algorithm, EncodingKey, Header, get_current_timestamp};
 use rcgen::KeyPair;
 use reqwest::Url;
-use roadstead_tests::asked::ask_json;
+use roadstead_tests::cli::run_cli_json;
 use roadstead_tests::visitor::{Visitor, exchange, push_status, text};
-use roadstead_tests::{Answer, Registry};
+use roadstead_tests::{Registry, Response};
 use serde_json::{Value, json};
 
 use super::example;
@@ -91,7 +91,7 @@ impl Provider {
         }
     }
 
-    fn sign_in(&self, mut claims: Value, status: u16, mut user_info: Value) -> (Visitor, Answer) {
+    fn sign_in(&self, mut claims: Value, status: u16, mut user_info: Value) -> (Visitor, Response) {
         let mut visitor = Visitor::of(&self.registry);
         let redirect = visitor.get("/ui/login/oidc").expect(303);
         let url = Url::parse(redirect.header("location")).expect("a URL");
@@ -156,7 +156,7 @@ fn okta_sends_groups_in_user_info_and_its_outage_changes_nothing() {
     let info = json!({"email": EMAIL, "email_verified": true, "groups": ["developers"]});
     let token = provider.accepts(thin, info);
     let account = || {
-        ask_json(
+        run_cli_json(
             &provider.registry,
             &["user", "show", "oidc:alice@example.com"],
         )

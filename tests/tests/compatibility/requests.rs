@@ -56,8 +56,8 @@ fn repository_classes_restrict_pushes() {
         let other = fixture::docker_manifest(&fixture::descriptor(config, &image.config), &[]);
         repository
             .put_manifest("other", &other)
-            .refused(403, "DENIED")
-            .names("policy.repository.classes");
+            .expect_error(403, "DENIED")
+            .mentions("policy.repository.classes");
     }
 }
 

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use roadstead_proto::Digest;
 use roadstead_tests::client::Request;
 use roadstead_tests::fixture::{self, CONFIG, LAYER};
-use roadstead_tests::{Answer, Chance, Repository};
+use roadstead_tests::{Repository, Response, Rng};
 use serde_json::Value;
 
 use super::record::{Ending, Manifest, OpenUpload, Possible, Record};
@@ -25,11 +25,11 @@ const PARTS: usize = 3;
 
 /// The reason why a client stopped.
 #[derive(Debug)]
-pub(super) enum Cut {
+pub(super) enum StepError {
     /// The registry did not respond.
-    Gone,
+    NoResponse,
     /// The registry returned an incorrect response.
-    Wrong(String),
+    Violation(String),
 }
 
 /// The state of one client.
@@ -37,15 +37,15 @@ pub(super) enum Cut {
 pub(super) struct Worker<'a> {
     pub(super) repository: Repository,
     pub(super) record: &'a mut Record,
-    pub(super) chance: Chance,
+    pub(super) rng: Rng,
 }
 
-fn send(request: Request, expected: u16) -> Result<Answer, Cut> {
-    let answer = request.try_send().map_err(|_| Cut::Gone)?;
-    if answer.status == expected {
-        Ok(answer)
+fn send(request: Request, expected: u16) -> Result<Response, StepError> {
+    let response = request.try_send().map_err(|_| StepError::NoResponse)?;
+    if response.status == expected {
+        Ok(response)
     } else {
-        Err(Cut::Wrong(answer.to_string()))
+        Err(StepError::Violation(response.to_string()))
     }
 }
 
@@ -55,18 +55,18 @@ impl Worker<'_> {
         while !is_over.load(Ordering::Acquire) {
             match self.step() {
                 Ok(()) => {}
-                Err(Cut::Gone) => return Ok(()),
-                Err(Cut::Wrong(answer)) => return Err(answer),
+                Err(StepError::NoResponse) => return Ok(()),
+                Err(StepError::Violation(response)) => return Err(response),
             }
         }
         Ok(())
     }
 
-    fn step(&mut self) -> Result<(), Cut> {
-        if self.record.present().len() >= MANIFESTS_MAX && self.chance.percent(50) {
+    fn step(&mut self) -> Result<(), StepError> {
+        if self.record.present().len() >= MANIFESTS_MAX && self.rng.percent(50) {
             return self.delete_manifest();
         }
-        match self.chance.below(100) {
+        match self.rng.below(100) {
             0..35 => self.push_image(),
             35..50 => self.retag(),
             50..58 => self.delete_tag(),
@@ -77,11 +77,11 @@ impl Worker<'_> {
     }
 
     fn layer(&mut self) -> Vec<u8> {
-        if self.chance.percent(30) {
-            let which = self.chance.below(SHARED_LAYERS) as u64;
+        if self.rng.percent(30) {
+            let which = self.rng.below(SHARED_LAYERS) as u64;
             return fixture::random(which, 3_000 * (which as usize + 1));
         }
-        let length = match self.chance.below(20) {
+        let length = match self.rng.below(20) {
             0 => 300_000,
             1..6 => 20_000,
             _ => 1_500,
@@ -89,9 +89,9 @@ impl Worker<'_> {
         fixture::random(self.record.serial(), length)
     }
 
-    fn push_image(&mut self) -> Result<(), Cut> {
+    fn push_image(&mut self) -> Result<(), StepError> {
         let config = format!(r#"{{"serial":{}}}"#, self.record.serial()).into_bytes();
-        let layers: Vec<_> = (0..=self.chance.below(2)).map(|_| self.layer()).collect();
+        let layers: Vec<_> = (0..=self.rng.below(2)).map(|_| self.layer()).collect();
         for content in layers.iter().chain([&config]) {
             self.push_blob(content)?;
         }
@@ -110,7 +110,7 @@ impl Worker<'_> {
             document,
             blobs: blobs.map(|content| fixture::digest(content)).collect(),
             subject: subject.map(|(digest, _)| digest),
-            is_there: Possible::known(false),
+            exists: Possible::known(false),
         };
         self.record.manifests.insert(digest.clone(), manifest);
         self.put_manifest(&digest)
@@ -118,20 +118,20 @@ impl Worker<'_> {
 
     /// Occasionally picks an existing manifest as the subject of a new one.
     fn some_subject(&mut self) -> Option<(Digest, Value)> {
-        if !self.chance.percent(30) {
+        if !self.rng.percent(30) {
             return None;
         }
-        let digest = self.chance.pick(&self.record.present())?.clone();
+        let digest = self.rng.pick(&self.record.present())?.clone();
         let descriptor = self.record.manifests[&digest].document.descriptor();
         Some((digest, descriptor))
     }
 
-    fn push_blob(&mut self, content: &[u8]) -> Result<(), Cut> {
+    fn push_blob(&mut self, content: &[u8]) -> Result<(), StepError> {
         let digest = fixture::digest(content);
-        if self.record.blob(&digest, content).is(&true) && self.chance.percent(50) {
+        if self.record.blob(&digest, content).is(&true) && self.rng.percent(50) {
             return Ok(());
         }
-        let style = self.chance.below(3);
+        let style = self.rng.below(3);
         self.record.blob(&digest, content).or(true);
         if style == 0 {
             let path = format!("blobs/uploads/?digest={digest}");
@@ -148,7 +148,7 @@ impl Worker<'_> {
                 let taken = send(upload.request("PATCH").body(first), 202)?;
                 upload = self.repository.upload(&taken);
             }
-            send(upload.closing(digest.as_str()).body(last), 201)?;
+            send(upload.final_put(digest.as_str()).body(last), 201)?;
         }
         self.record.blob(&digest, content).settle(true);
         self.record.acknowledged += 1;
@@ -156,37 +156,37 @@ impl Worker<'_> {
     }
 
     fn any_tag(&mut self) -> String {
-        format!("tag-{}", self.chance.below(TAGS))
+        format!("tag-{}", self.rng.below(TAGS))
     }
 
     /// Pushes a manifest from the model under a random tag.
-    fn put_manifest(&mut self, digest: &Digest) -> Result<(), Cut> {
+    fn put_manifest(&mut self, digest: &Digest) -> Result<(), StepError> {
         let tag = self.any_tag();
         self.record.tag(&tag).or(Some(digest.clone()));
         let Some(manifest) = self.record.manifests.get_mut(digest) else {
             return Ok(());
         };
-        manifest.is_there.or(true);
+        manifest.exists.or(true);
         let request = self.repository.request("PUT", &format!("manifests/{tag}"));
         let request = request.header("content-type", &manifest.document.media_type);
         send(request.body(manifest.document.bytes()), 201)?;
-        manifest.is_there.settle(true);
+        manifest.exists.settle(true);
         self.record.tag(&tag).settle(Some(digest.clone()));
         self.record.acknowledged += 1;
         Ok(())
     }
 
-    fn retag(&mut self) -> Result<(), Cut> {
+    fn retag(&mut self) -> Result<(), StepError> {
         let present = self.record.present();
-        match self.chance.pick(&present) {
+        match self.rng.pick(&present) {
             Some(digest) => self.put_manifest(digest),
             None => Ok(()),
         }
     }
 
-    fn delete_tag(&mut self) -> Result<(), Cut> {
-        let set = self.record.set_tags();
-        let Some((tag, _)) = self.chance.pick(&set) else {
+    fn delete_tag(&mut self) -> Result<(), StepError> {
+        let set = self.record.known_tags();
+        let Some((tag, _)) = self.rng.pick(&set) else {
             return Ok(());
         };
         self.record.tag(tag).or(None);
@@ -197,18 +197,18 @@ impl Worker<'_> {
         Ok(())
     }
 
-    fn delete_manifest(&mut self) -> Result<(), Cut> {
+    fn delete_manifest(&mut self) -> Result<(), StepError> {
         let present = self.record.present();
-        let Some(digest) = self.chance.pick(&present) else {
+        let Some(digest) = self.rng.pick(&present) else {
             return Ok(());
         };
-        let tags: Vec<_> = self.record.set_tags();
+        let tags: Vec<_> = self.record.known_tags();
         let tags = tags.iter().filter(|(_, target)| target == digest);
         for (tag, _) in tags.clone() {
             self.record.tag(tag).or(None);
         }
         if let Some(manifest) = self.record.manifests.get_mut(digest) {
-            manifest.is_there.or(false);
+            manifest.exists.or(false);
         }
         let path = format!("manifests/{digest}");
         send(self.repository.request("DELETE", &path), 202)?;
@@ -216,34 +216,34 @@ impl Worker<'_> {
             self.record.tag(tag).settle(None);
         }
         if let Some(manifest) = self.record.manifests.get_mut(digest) {
-            manifest.is_there.settle(false);
+            manifest.exists.settle(false);
         }
         self.record.acknowledged += 1;
         Ok(())
     }
 
-    fn delete_blob(&mut self) -> Result<(), Cut> {
+    fn delete_blob(&mut self) -> Result<(), StepError> {
         let free = self.record.unreferenced();
-        let Some(digest) = self.chance.pick(&free) else {
+        let Some(digest) = self.rng.pick(&free) else {
             return Ok(());
         };
         let Some(blob) = self.record.blobs.get_mut(digest) else {
             return Ok(());
         };
-        blob.is_there.or(false);
+        blob.exists.or(false);
         let path = format!("blobs/{digest}");
         send(self.repository.request("DELETE", &path), 202)?;
-        blob.is_there.settle(false);
+        blob.exists.settle(false);
         self.record.acknowledged += 1;
         Ok(())
     }
 
     /// Starts, continues or cancels an upload.
-    fn upload(&mut self) -> Result<(), Cut> {
+    fn upload(&mut self) -> Result<(), StepError> {
         if self.record.uploads.len() < UPLOADS_MAX {
             let begun = send(self.repository.request("POST", "blobs/uploads/"), 202)?;
             let upload = self.repository.upload(&begun);
-            let length = 4_000 + self.chance.below(200_000);
+            let length = 4_000 + self.rng.below(200_000);
             let content = fixture::random(self.record.serial(), length);
             self.record.uploads.push(OpenUpload {
                 upload,
@@ -255,15 +255,15 @@ impl Worker<'_> {
             self.record.acknowledged += 1;
             return Ok(());
         }
-        let which = self.chance.below(self.record.uploads.len());
-        if self.chance.percent(10) {
+        let which = self.rng.below(self.record.uploads.len());
+        if self.rng.percent(10) {
             self.cancel(which)
         } else {
-            self.go_on(which)
+            self.continue_upload(which)
         }
     }
 
-    fn cancel(&mut self, which: usize) -> Result<(), Cut> {
+    fn cancel(&mut self, which: usize) -> Result<(), StepError> {
         let open = &mut self.record.uploads[which];
         open.ending = Some(Ending::Cancel);
         send(open.upload.request("DELETE"), 204)?;
@@ -274,11 +274,11 @@ impl Worker<'_> {
     }
 
     /// Sends the next chunk, or completes the upload.
-    fn go_on(&mut self, which: usize) -> Result<(), Cut> {
+    fn continue_upload(&mut self, which: usize) -> Result<(), StepError> {
         let open = &mut self.record.uploads[which];
-        let (begin, whole) = (open.acknowledged, open.content.len());
-        if begin < whole {
-            let end = whole.min(begin + whole.div_ceil(PARTS));
+        let (begin, total) = (open.acknowledged, open.content.len());
+        if begin < total {
+            let end = total.min(begin + total.div_ceil(PARTS));
             open.sent = end;
             let request = open.upload.request("PATCH");
             let request = request.header("content-range", &format!("{begin}-{}", end - 1));
@@ -291,7 +291,7 @@ impl Worker<'_> {
         open.ending = Some(Ending::Commit);
         let digest = fixture::digest(&open.content);
         let content = open.content.clone();
-        let request = open.upload.closing(digest.as_str());
+        let request = open.upload.final_put(digest.as_str());
         self.record.blob(&digest, &content).or(true);
         send(request.body(Vec::new()), 201)?;
         self.record.uploads.remove(which);

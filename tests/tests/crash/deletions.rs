@@ -1,15 +1,15 @@
 //! Data deleted before an acknowledgment must not reappear after a power loss, because nothing
 //! would delete it again.
 
-use roadstead_tests::folder::{self, Objects};
+use roadstead_tests::directory::{self, Objects};
 
 use super::seed;
-use super::stage::Stage;
+use super::stage::Fixture;
 
 #[test]
-fn bytes_of_a_cancelled_upload_stay_away() {
-    let seed = seed::take();
-    let mut stage = Stage::on_volume(seed.chance()).merciless();
+fn canceled_upload_stays_deleted_after_a_power_loss() {
+    let seed = seed::from_env();
+    let mut stage = Fixture::on_volume(seed.rng()).losing_all_unsynced();
     stage.registry.run();
     let repository = stage.registry.repository("crash/cancelled");
     let mut upload = repository.start_upload();
@@ -18,7 +18,7 @@ fn bytes_of_a_cancelled_upload_stay_away() {
     stage.lose_power();
     stage.registry.run();
     let volume = stage.volume.as_ref().expect("it is on a volume");
-    let objects = folder::objects(&volume.path().join("root"));
+    let objects = directory::objects(&volume.path().join("root"));
     assert_eq!(objects, Objects::default());
     upload.request("GET").send().expect(404);
 }

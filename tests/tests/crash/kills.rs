@@ -2,45 +2,45 @@
 
 use std::time::Duration;
 
-use roadstead_tests::{Chance, wait};
+use roadstead_tests::{Rng, wait};
 
 use super::seed::{self, kills};
-use super::stage::Stage;
+use super::stage::Fixture;
 
 /// The number of kills after which a run restarts with an empty directory, to bound its size.
-const KILLS_PER_FOLDER: usize = 60;
+const KILLS_PER_DIRECTORY: usize = 60;
 
 /// The maximum time that the registry serves before it is killed.
-const LIFE: Duration = Duration::from_millis(700);
+const RUN_TIME_MAX: Duration = Duration::from_millis(700);
 
 /// The maximum delay before a starting registry is killed.
-const BIRTH: Duration = Duration::from_millis(150);
+const STARTUP_KILL_DELAY: Duration = Duration::from_millis(150);
 
 #[track_caller]
-fn survives(stage: impl Fn(Chance) -> Stage) {
-    let seed = seed::take();
-    let (mut left, mut chance) = (kills(), seed.chance());
+fn survives(stage: impl Fn(Rng) -> Fixture) {
+    let seed = seed::from_env();
+    let (mut left, mut rng) = (kills(), seed.rng());
     while left > 0 {
-        let mut stage = stage(Chance::new(chance.number()));
-        let kills = left.min(KILLS_PER_FOLDER);
+        let mut stage = stage(Rng::new(rng.number()));
+        let kills = left.min(KILLS_PER_DIRECTORY);
         left -= kills;
-        if let Err(complaints) = run(&mut stage, kills) {
-            panic!("{complaints}");
+        if let Err(violations) = run(&mut stage, kills) {
+            panic!("{violations}");
         }
         let acknowledged = stage.acknowledged();
         assert!(acknowledged > 5 * kills, "only {acknowledged} writes");
     }
 }
 
-fn run(stage: &mut Stage, kills: usize) -> Result<(), String> {
+fn run(stage: &mut Fixture, kills: usize) -> Result<(), String> {
     let mut repaired = 0;
     for _ in 0..kills {
-        if stage.chance.percent(15) {
+        if stage.rng.percent(15) {
             stage.registry.spawn();
-            wait::some_time(&mut stage.chance, BIRTH);
+            wait::sleep_random(&mut stage.rng, STARTUP_KILL_DELAY);
         } else {
             stage.start_and_check()?;
-            stage.work(|_, chance| wait::some_time(chance, LIFE))?;
+            stage.work(|_, rng| wait::sleep_random(rng, RUN_TIME_MAX))?;
         }
         stage.lose_power();
         repaired += usize::from(stage.was_repaired());
@@ -63,20 +63,20 @@ fn run(stage: &mut Stage, kills: usize) -> Result<(), String> {
 
 #[test]
 fn kills_at_random_moments_lose_nothing_acknowledged() {
-    survives(Stage::on_folder);
+    survives(Fixture::on_directory);
 }
 
 #[test]
 fn kills_with_unsynced_writes_lost_lose_nothing_acknowledged() {
-    survives(|chance| Stage::on_volume(chance).with_many_snapshots());
+    survives(|rng| Fixture::on_volume(rng).with_many_snapshots());
 }
 
 /// The state database is not synced, because it can be rebuilt from the newest snapshot and the
 /// log, which is purged only up to that snapshot.
 #[test]
 fn kills_with_the_state_lost_lose_nothing_acknowledged() {
-    survives(|chance| {
-        let stage = Stage::on_volume(chance).with_many_snapshots();
+    survives(|rng| {
+        let stage = Fixture::on_volume(rng).with_many_snapshots();
         stage.losing_the_state()
     });
 }

@@ -9,17 +9,17 @@ use std::time::Duration;
 use roadstead_tests::wait;
 
 use super::seed;
-use super::stage::Stage;
+use super::stage::Fixture;
 
 /// The number of kills within which a missing fsync must be detected.
 const KILLS_MAX: usize = 12;
 
-const LIFE: Duration = Duration::from_millis(500);
+const RUN_TIME_MAX: Duration = Duration::from_millis(500);
 
 /// The fsyncs to suppress: a kind and a path pattern, as passed to `Volume::ignore`.
-type Mistake = (&'static str, &'static str);
+type SuppressedFsync = (&'static str, &'static str);
 
-const OF_THE_STORE: [Mistake; 6] = [
+const STORE_FSYNCS: [SuppressedFsync; 6] = [
     ("folder", ""),
     ("file", "root/roadstead/v1/cluster.*"),
     ("folder", "root/roadstead/v1"),
@@ -28,7 +28,7 @@ const OF_THE_STORE: [Mistake; 6] = [
     ("file", "root/roadstead/v1/objects/*"),
 ];
 
-const OF_THE_METADATA: [Mistake; 10] = [
+const METADATA_FSYNCS: [SuppressedFsync; 10] = [
     ("folder", "root/roadstead/metadata"),
     ("file", "root/roadstead/metadata/identity.new"),
     ("folder", "root/roadstead/metadata/log"),
@@ -42,33 +42,33 @@ const OF_THE_METADATA: [Mistake; 10] = [
 ];
 
 /// Detected only if the state database is also lost, so that it must be rebuilt from a snapshot.
-const OF_SNAPSHOTS: [Mistake; 1] = [("folder", "root/roadstead/metadata/snapshots")];
+const SNAPSHOT_FSYNCS: [SuppressedFsync; 1] = [("folder", "root/roadstead/metadata/snapshots")];
 
 /// Returns the violations that suppressing the fsync causes, if any. A violation counts only after
 /// a power loss and at least one suppressed fsync, so that a registry that never starts does not
 /// pass.
-fn noticed((kind, pattern): Mistake, mut stage: Stage) -> Option<String> {
+fn detect((kind, pattern): SuppressedFsync, mut stage: Fixture) -> Option<String> {
     let volume = stage.volume.as_mut().expect("it is on a volume");
     volume.ignore(kind, pattern);
     for losses in 0..KILLS_MAX {
-        let lived = stage
+        let result = stage
             .start_and_check()
-            .and_then(|()| stage.work(|_, chance| wait::some_time(chance, LIFE)));
+            .and_then(|()| stage.work(|_, rng| wait::sleep_random(rng, RUN_TIME_MAX)));
         // The registry may still be running if its start failed.
         stage.registry.kill();
         let volume = stage.volume.as_mut().expect("it is on a volume");
         let ignored = volume.ignored();
-        match lived {
+        match result {
             Ok(()) => {}
-            Err(complaints) if losses == 0 => {
-                panic!("{kind} {pattern:?}, and no power was lost yet: {complaints}")
+            Err(violations) if losses == 0 => {
+                panic!("{kind} {pattern:?}, and no power was lost yet: {violations}")
             }
-            Err(complaints) => {
+            Err(violations) => {
                 assert!(
                     ignored > 0,
-                    "nobody fsyncs a {kind} {pattern:?}: {complaints}"
+                    "nobody fsyncs a {kind} {pattern:?}: {violations}"
                 );
-                return Some(complaints);
+                return Some(violations);
             }
         }
         stage.lose_power();
@@ -80,30 +80,30 @@ fn noticed((kind, pattern): Mistake, mut stage: Stage) -> Option<String> {
 }
 
 #[track_caller]
-fn all_are_noticed(mistakes: &[Mistake], prepare: fn(Stage) -> Stage) {
-    let seed = seed::take();
+fn assert_all_detected(fsyncs: &[SuppressedFsync], prepare: fn(Fixture) -> Fixture) {
+    let seed = seed::from_env();
     let stage = || {
-        let stage = Stage::on_volume(seed.chance());
-        prepare(stage.with_many_snapshots().merciless())
+        let stage = Fixture::on_volume(seed.rng());
+        prepare(stage.with_many_snapshots().losing_all_unsynced())
     };
-    let missed: Vec<_> = mistakes
+    let missed: Vec<_> = fsyncs
         .iter()
-        .filter(|mistake| noticed(**mistake, stage()).is_none())
+        .filter(|fsync| detect(**fsync, stage()).is_none())
         .collect();
     assert!(missed.is_empty(), "nothing was lost without {missed:?}");
 }
 
 #[test]
-fn fsync_that_is_left_out_in_the_store_is_noticed() {
-    all_are_noticed(&OF_THE_STORE, |stage| stage);
+fn detects_a_missing_fsync_in_the_store() {
+    assert_all_detected(&STORE_FSYNCS, |stage| stage);
 }
 
 #[test]
-fn fsync_that_is_left_out_in_the_metadata_is_noticed() {
-    all_are_noticed(&OF_THE_METADATA, |stage| stage);
+fn detects_a_missing_fsync_in_the_metadata() {
+    assert_all_detected(&METADATA_FSYNCS, |stage| stage);
 }
 
 #[test]
-fn fsync_that_is_left_out_for_snapshots_is_noticed() {
-    all_are_noticed(&OF_SNAPSHOTS, Stage::losing_the_state);
+fn detects_a_missing_fsync_for_snapshots() {
+    assert_all_detected(&SNAPSHOT_FSYNCS, Fixture::losing_the_state);
 }

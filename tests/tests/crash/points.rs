@@ -6,7 +6,7 @@ use roadstead_crash::Point;
 use roadstead_tests::wait::{self, LONG};
 
 use super::seed;
-use super::stage::Stage;
+use super::stage::Fixture;
 
 /// SIGKILL.
 pub(super) const KILL: i32 = 9;
@@ -38,16 +38,16 @@ fn is_rare(point: Point) -> bool {
 
 /// Returns whether a point is reached only during bootstrap, when the marker is written.
 /// `first_start` covers these points and fails if they are not reached.
-pub(super) fn is_of_founding(point: Point) -> bool {
+pub(super) fn is_bootstrap_only(point: Point) -> bool {
     matches!(point, Point::MarkerRename | Point::MarkerRenamed)
 }
 
 #[test]
 fn kill_at_each_point_loses_nothing_acknowledged() {
-    let seed = seed::take();
-    let mut stage = Stage::on_volume(seed.chance()).with_many_snapshots();
+    let seed = seed::from_env();
+    let mut stage = Fixture::on_volume(seed.rng()).with_many_snapshots();
     let points = Point::ALL.iter().copied();
-    for point in points.filter(|point| !is_of_founding(*point)) {
+    for point in points.filter(|point| !is_bootstrap_only(*point)) {
         let most = if is_rare(point) { 1 } else { 80 };
         // Skip the first hits, because each start begins by deleting heartbeat files.
         let first = if matches!(point, Point::ObjectDelete | Point::ObjectDeleted) {
@@ -55,15 +55,15 @@ fn kill_at_each_point_loses_nothing_acknowledged() {
         } else {
             1
         };
-        let passages = first + stage.chance.below(most);
-        let aim = format!("{}:{passages}", point.name());
-        stage.registry.variable("ROADSTEAD_CRASH", &aim);
-        if let Err(complaints) = kill_at(&mut stage) {
-            panic!("{aim}: {complaints}");
+        let hits = first + stage.rng.below(most);
+        let crash_point = format!("{}:{hits}", point.name());
+        stage.registry.variable("ROADSTEAD_CRASH", &crash_point);
+        if let Err(violations) = kill_at(&mut stage) {
+            panic!("{crash_point}: {violations}");
         }
         stage.registry.variable("ROADSTEAD_CRASH", "");
-        if let Err(complaints) = stage.start_and_check() {
-            panic!("after a kill at {aim}: {complaints}");
+        if let Err(violations) = stage.start_and_check() {
+            panic!("after a kill at {crash_point}: {violations}");
         }
         stage.lose_power();
     }
@@ -72,44 +72,44 @@ fn kill_at_each_point_loses_nothing_acknowledged() {
 /// Files created in a node's first run must be durable before the log is purged, although no
 /// restart has synced their directories again.
 #[test]
-fn kill_after_a_purge_in_the_first_life_loses_nothing_acknowledged() {
-    let seed = seed::take();
-    let stage = Stage::on_volume(seed.chance()).with_many_snapshots();
-    let mut stage = stage.merciless();
+fn kill_after_a_log_purge_in_the_first_run_loses_nothing() {
+    let seed = seed::from_env();
+    let stage = Fixture::on_volume(seed.rng()).with_many_snapshots();
+    let mut stage = stage.losing_all_unsynced();
     // By the second purge, the first one has been synced.
-    let aim = format!("{}:2", Point::LogPurged.name());
-    stage.registry.variable("ROADSTEAD_CRASH", &aim);
+    let crash_point = format!("{}:2", Point::LogPurged.name());
+    stage.registry.variable("ROADSTEAD_CRASH", &crash_point);
     let killed = kill_at(&mut stage);
     stage.registry.variable("ROADSTEAD_CRASH", "");
-    if let Err(complaints) = killed.and_then(|()| stage.start_and_check()) {
-        panic!("{complaints}");
+    if let Err(violations) = killed.and_then(|()| stage.start_and_check()) {
+        panic!("{violations}");
     }
 }
 
 /// An old snapshot is renamed before its files are deleted. If the deletions could become durable
 /// first, a partial snapshot would keep the name of a complete one.
 #[test]
-fn kills_behind_removed_snapshots_leave_none_that_is_half_removed() {
+fn kills_after_snapshot_removal_leave_no_partial_snapshot() {
     const KILLS: usize = 40;
-    let seed = seed::take();
-    let mut stage = Stage::on_volume(seed.chance())
+    let seed = seed::from_env();
+    let mut stage = Fixture::on_volume(seed.rng())
         .with_many_snapshots()
-        .merciful();
+        .losing_some_unsynced();
     for _ in 0..KILLS {
-        let aim = format!("{}:2", Point::SnapshotTaken.name());
-        stage.registry.variable("ROADSTEAD_CRASH", &aim);
+        let crash_point = format!("{}:2", Point::SnapshotTaken.name());
+        stage.registry.variable("ROADSTEAD_CRASH", &crash_point);
         let killed = kill_at(&mut stage);
         stage.registry.variable("ROADSTEAD_CRASH", "");
-        if let Err(complaints) = killed.and_then(|()| stage.start_and_check()) {
-            panic!("{complaints}");
+        if let Err(violations) = killed.and_then(|()| stage.start_and_check()) {
+            panic!("{violations}");
         }
         stage.lose_power();
     }
 }
 
 /// Runs until the registry kills itself at the crash point, then simulates a power loss.
-fn kill_at(stage: &mut Stage) -> Result<(), String> {
-    stage.spawn_until_ready_or_ended();
+fn kill_at(stage: &mut Fixture) -> Result<(), String> {
+    stage.spawn_until_ready_or_exited();
     let status = stage.work(|registry, _| wait::poll(LONG, || registry.try_wait()))?;
     let logs = stage.registry.logs();
     stage.lose_power();

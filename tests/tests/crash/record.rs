@@ -43,7 +43,7 @@ impl<T: Clone + PartialEq> Possible<T> {
 #[derive(Debug)]
 pub(super) struct Blob {
     pub(super) content: Vec<u8>,
-    pub(super) is_there: Possible<bool>,
+    pub(super) exists: Possible<bool>,
 }
 
 /// A manifest that was pushed, or may have been.
@@ -52,7 +52,7 @@ pub(super) struct Manifest {
     pub(super) document: Document,
     pub(super) blobs: Vec<Digest>,
     pub(super) subject: Option<Digest>,
-    pub(super) is_there: Possible<bool>,
+    pub(super) exists: Possible<bool>,
 }
 
 /// The final request of an upload, if it got no response.
@@ -115,15 +115,15 @@ impl Record {
         let entry = self.blobs.entry(digest.clone());
         let blob = entry.or_insert_with(|| Blob {
             content: content.to_vec(),
-            is_there: Possible::known(false),
+            exists: Possible::known(false),
         });
-        &mut blob.is_there
+        &mut blob.exists
     }
 
     /// Returns the manifests that are known to exist.
     pub(super) fn present(&self) -> Vec<Digest> {
         let manifests = self.manifests.iter();
-        let present = manifests.filter(|(_, manifest)| manifest.is_there.is(&true));
+        let present = manifests.filter(|(_, manifest)| manifest.exists.is(&true));
         present.map(|(digest, _)| digest.clone()).collect()
     }
 
@@ -132,15 +132,15 @@ impl Record {
         let is_named = |digest: &Digest| {
             let mut manifests = self.manifests.values();
             manifests
-                .any(|manifest| manifest.is_there.admits(&true) && manifest.blobs.contains(digest))
+                .any(|manifest| manifest.exists.admits(&true) && manifest.blobs.contains(digest))
         };
         let blobs = self.blobs.iter();
-        let free = blobs.filter(|(digest, blob)| blob.is_there.is(&true) && !is_named(digest));
+        let free = blobs.filter(|(digest, blob)| blob.exists.is(&true) && !is_named(digest));
         free.map(|(digest, _)| digest.clone()).collect()
     }
 
     /// Returns the tags that have a known target.
-    pub(super) fn set_tags(&self) -> Vec<(String, Digest)> {
+    pub(super) fn known_tags(&self) -> Vec<(String, Digest)> {
         let tags = self.tags.iter();
         let set = tags.filter_map(|(tag, target)| match target.0.as_slice() {
             [Some(digest)] => Some((tag.clone(), digest.clone())),
@@ -150,11 +150,11 @@ impl Record {
     }
 
     /// Forgets items whose absence a check has confirmed.
-    pub(super) fn tidy(&mut self) {
+    pub(super) fn prune(&mut self) {
         self.cancelled.clear();
         self.tags.retain(|_, target| !target.is(&None));
         self.manifests
-            .retain(|_, manifest| !manifest.is_there.is(&false));
-        self.blobs.retain(|_, blob| !blob.is_there.is(&false));
+            .retain(|_, manifest| !manifest.exists.is(&false));
+        self.blobs.retain(|_, blob| !blob.exists.is(&false));
     }
 }

@@ -5,8 +5,8 @@ use std::process::ExitStatus;
 use std::sync::atomic::AtomicBool;
 use std::thread;
 
-use roadstead_tests::wait::{self, Over};
-use roadstead_tests::{Chance, Registry, Setup, Volume, told};
+use roadstead_tests::wait::{self, SetOnDrop};
+use roadstead_tests::{Registry, Rng, Setup, Volume, panic_message};
 
 use super::checks;
 use super::clients::Worker;
@@ -16,29 +16,29 @@ const CLIENTS: u64 = 8;
 
 /// A registry under test and its clients' models.
 #[derive(Debug)]
-pub(super) struct Stage {
+pub(super) struct Fixture {
     // The registry must be dropped first, so that the volume is not in use when it is unmounted.
     pub(super) registry: Registry,
     pub(super) volume: Option<Volume>,
     records: Vec<Record>,
-    pub(super) chance: Chance,
+    pub(super) rng: Rng,
     // The percentage of power losses that discard all unsynced data.
-    whole_losses: usize,
+    total_loss_percent: usize,
     loses_state: bool,
 }
 
-impl Stage {
+impl Fixture {
     /// Uses an ordinary directory, where all written data survives a kill.
-    pub(super) fn on_folder(chance: Chance) -> Self {
-        Self::new(None, chance)
+    pub(super) fn on_directory(rng: Rng) -> Self {
+        Self::new(None, rng)
     }
 
     /// Uses a volume that loses unsynced data on each kill.
-    pub(super) fn on_volume(chance: Chance) -> Self {
-        Self::new(Some(Volume::mount()), chance)
+    pub(super) fn on_volume(rng: Rng) -> Self {
+        Self::new(Some(Volume::mount()), rng)
     }
 
-    fn new(volume: Option<Volume>, mut chance: Chance) -> Self {
+    fn new(volume: Option<Volume>, mut rng: Rng) -> Self {
         let root = match &volume {
             // Use a subdirectory, so that the store's root must be made durable too.
             Some(volume) => volume.path().join("root").display().to_string(),
@@ -50,15 +50,15 @@ impl Stage {
             .with("http", "addr: 127.0.0.1:{port}");
         let records = (0..CLIENTS).map(|client| {
             // Keep each client's content distinct from the others' and from the shared layers.
-            let serial = chance.number() | 1 << 40;
+            let serial = rng.number() | 1 << 40;
             Record::new(format!("crash/{client}"), serial)
         });
         Self {
             records: records.collect(),
             registry: Registry::prepare(setup),
             volume,
-            chance,
-            whole_losses: 60,
+            rng,
+            total_loss_percent: 60,
             loses_state: false,
         }
     }
@@ -71,14 +71,14 @@ impl Stage {
     }
 
     /// Makes each power loss discard all unsynced data.
-    pub(super) fn merciless(mut self) -> Self {
-        self.whole_losses = 100;
+    pub(super) fn losing_all_unsynced(mut self) -> Self {
+        self.total_loss_percent = 100;
         self
     }
 
     /// Makes each power loss discard only a random part of the unsynced data.
-    pub(super) fn merciful(mut self) -> Self {
-        self.whole_losses = 0;
+    pub(super) fn losing_some_unsynced(mut self) -> Self {
+        self.total_loss_percent = 0;
         self
     }
 
@@ -97,12 +97,12 @@ impl Stage {
 
     /// Returns whether the last start found a gap in the log or an unusable state database.
     pub(super) fn was_repaired(&self) -> bool {
-        let said = self.registry.stderr();
-        said.contains("state database lost writes") || said.contains("log at a gap")
+        let stderr = self.registry.stderr();
+        stderr.contains("state database lost writes") || stderr.contains("log at a gap")
     }
 
     /// Starts the registry. Returns its exit status if it exits before it becomes ready.
-    pub(super) fn spawn_until_ready_or_ended(&mut self) -> Option<ExitStatus> {
+    pub(super) fn spawn_until_ready_or_exited(&mut self) -> Option<ExitStatus> {
         self.registry.spawn();
         let client = self.registry.client();
         wait::until("it ended or is ready", wait::LONG, || {
@@ -116,8 +116,8 @@ impl Stage {
     /// Checks the registry against every client's model.
     pub(super) fn check(&mut self) -> Result<(), String> {
         let registry = &self.registry;
-        let complaints: Vec<_> = thread::scope(|scope| {
-            let looks: Vec<_> = self
+        let violations: Vec<_> = thread::scope(|scope| {
+            let threads: Vec<_> = self
                 .records
                 .iter_mut()
                 .map(|record| {
@@ -125,16 +125,17 @@ impl Stage {
                     scope.spawn(move || checks::check(record, &repository))
                 })
                 .collect();
-            let found = looks.into_iter().map(|look| look.join());
-            let found = found.map(|look| look.unwrap_or_else(|panic| vec![told(&*panic)]));
+            let found = threads.into_iter().map(|handle| handle.join());
+            let found =
+                found.map(|handle| handle.unwrap_or_else(|panic| vec![panic_message(&*panic)]));
             found.flatten().collect()
         });
-        if complaints.is_empty() {
+        if violations.is_empty() {
             return Ok(());
         }
         Err(format!(
             "{}\n{}",
-            complaints.join("\n"),
+            violations.join("\n"),
             self.registry.logs()
         ))
     }
@@ -142,30 +143,32 @@ impl Stage {
     /// Runs the clients until `end` returns, then kills the registry.
     pub(super) fn work<T>(
         &mut self,
-        end: impl FnOnce(&mut Registry, &mut Chance) -> T,
+        end: impl FnOnce(&mut Registry, &mut Rng) -> T,
     ) -> Result<T, String> {
         let is_over = AtomicBool::new(false);
-        let (registry, chance) = (&mut self.registry, &mut self.chance);
+        let (registry, rng) = (&mut self.registry, &mut self.rng);
         let mut workers = Vec::new();
         for record in &mut self.records {
             workers.push(Worker {
                 repository: registry.repository(&record.name),
                 record,
-                chance: Chance::new(chance.number()),
+                rng: Rng::new(rng.number()),
             });
         }
         thread::scope(|scope| {
-            let at_work: Vec<_> = workers
+            let threads: Vec<_> = workers
                 .iter_mut()
                 .map(|worker| scope.spawn(|| worker.work(&is_over)))
                 .collect();
-            let over = Over(&is_over);
-            let result = end(registry, chance);
+            let over = SetOnDrop(&is_over);
+            let result = end(registry, rng);
             registry.kill();
             drop(over);
-            for worker in at_work {
-                let worked = worker.join().unwrap_or_else(|panic| Err(told(&*panic)));
-                worked.map_err(|answer| format!("{answer}\n{}", registry.logs()))?;
+            for worker in threads {
+                let worked = worker
+                    .join()
+                    .unwrap_or_else(|panic| Err(panic_message(&*panic)));
+                worked.map_err(|response| format!("{response}\n{}", registry.logs()))?;
             }
             Ok(result)
         })
@@ -177,10 +180,10 @@ impl Stage {
         let Some(volume) = &mut self.volume else {
             return;
         };
-        if self.chance.percent(self.whole_losses) {
+        if self.rng.percent(self.total_loss_percent) {
             volume.lose_everything();
         } else {
-            volume.lose_some(self.chance.number());
+            volume.lose_some(self.rng.number());
         }
         let state = volume.path().join("root/roadstead/metadata/state");
         if self.loses_state && state.exists() {

@@ -3,20 +3,20 @@
 use roadstead_tests::shared;
 
 #[test]
-fn api_base_says_that_the_api_is_there() {
+fn api_base_returns_200() {
     let registry = shared::registry();
     registry.client().get("/v2/").expect(200);
 }
 
 #[test]
-fn root_says_that_somebody_is_alive() {
+fn root_returns_an_uncached_200() {
     let registry = shared::registry();
-    let answer = registry.client().get("/").expect(200);
-    assert_eq!(answer.header("cache-control"), "no-cache");
+    let response = registry.client().get("/").expect(200);
+    assert_eq!(response.header("cache-control"), "no-cache");
 }
 
 #[test]
-fn node_says_that_it_lives_and_is_ready() {
+fn liveness_and_readiness_probes_return_200() {
     let registry = shared::registry();
     for path in ["/livez", "/readyz"] {
         registry.client().get(path).expect(200);
@@ -32,7 +32,7 @@ fn paths_outside_the_api_are_404() {
 }
 
 #[test]
-fn paths_that_are_no_endpoint_are_404_with_an_error() {
+fn unknown_api_paths_return_404_with_an_oci_error() {
     let registry = shared::registry();
     for path in [
         "/v2/a",
@@ -41,12 +41,12 @@ fn paths_that_are_no_endpoint_are_404_with_an_error() {
         "/v2/a/tags/lists",
         "/v2/_other",
     ] {
-        registry.client().get(path).refused_somehow(404);
+        registry.client().get(path).expect_any_error(404);
     }
 }
 
 #[test]
-fn every_answer_has_a_request_id_of_its_own() {
+fn every_response_has_a_unique_request_id() {
     let registry = shared::registry();
     let id = || {
         registry
@@ -78,8 +78,8 @@ fn repositories_may_be_named_like_routes() {
     {
         let repository = registry.repository(name);
         let image = repository.push_image("list", seed as u64);
-        let answer = repository.get_manifest("list").expect(200);
-        assert_eq!(answer.body, image.manifest.bytes(), "{name}");
+        let response = repository.get_manifest("list").expect(200);
+        assert_eq!(response.body, image.manifest.bytes(), "{name}");
         let tags = repository.tags("").expect(200).json();
         assert_eq!(tags["name"], name);
         assert_eq!(tags["tags"][0], "list", "{name}");

@@ -5,14 +5,14 @@ use serde_json::{Value, json};
 
 #[track_caller]
 fn catalog(client: &Client, query: &str) -> Vec<String> {
-    let answer = client.get(&format!("/v2/_catalog{query}")).expect(200);
+    let response = client.get(&format!("/v2/_catalog{query}")).expect(200);
     assert!(
-        answer
+        response
             .header("content-type")
             .starts_with("application/json"),
-        "{answer}"
+        "{response}"
     );
-    strings(&answer.json())
+    strings(&response.json())
 }
 
 #[track_caller]
@@ -34,9 +34,9 @@ fn with_repositories(setup: Setup, names: &[&str]) -> Registry {
 #[test]
 fn empty_registry_has_an_empty_catalog() {
     let registry = Registry::start(Setup::default());
-    let answer = registry.client().get("/v2/_catalog").expect(200);
-    assert_eq!(answer.json(), json!({ "repositories": [] }));
-    assert!(!answer.has("link"), "{answer}");
+    let response = registry.client().get("/v2/_catalog").expect(200);
+    assert_eq!(response.json(), json!({ "repositories": [] }));
+    assert!(!response.has("link"), "{response}");
 }
 
 #[test]
@@ -48,14 +48,14 @@ fn repositories_are_listed_in_pages() {
     sorted.sort();
     assert_eq!(catalog(&client, ""), sorted);
     for n in 1..=7 {
-        let mut answer = client.get(&format!("/v2/_catalog?n={n}")).expect(200);
-        let mut found = strings(&answer.json());
-        while let Some(next) = answer.next_page() {
+        let mut response = client.get(&format!("/v2/_catalog?n={n}")).expect(200);
+        let mut found = strings(&response.json());
+        while let Some(next) = response.next_page() {
             assert!(next.contains(&format!("n={n}")), "{next} does not keep n");
             assert!(found.len() < names.len(), "the pages do not end: {found:?}");
-            answer = client.request_to("GET", &next).send().expect(200);
-            assert!(strings(&answer.json()).len() <= n);
-            found.extend(strings(&answer.json()));
+            response = client.request_to("GET", &next).send().expect(200);
+            assert!(strings(&response.json()).len() <= n);
+            found.extend(strings(&response.json()));
         }
         assert_eq!(found, sorted, "n={n}");
     }
@@ -72,7 +72,7 @@ fn repositories_are_listed_in_pages() {
 }
 
 #[test]
-fn page_is_a_hundred_unless_another_is_asked_for() {
+fn default_page_size_is_100() {
     let registry = Registry::start(Setup::default());
     let client = registry.client();
     let content = roadstead_tests::fixture::index(&[]);
@@ -80,27 +80,27 @@ fn page_is_a_hundred_unless_another_is_asked_for() {
         let repository = registry.repository(&format!("catalog/{number:03}"));
         repository.put_manifest("latest", &content).expect(201);
     }
-    let answer = client.get("/v2/_catalog").expect(200);
-    assert_eq!(strings(&answer.json()).len(), 100);
-    let next = answer.next_page().expect("there is more");
-    let answer = client.request_to("GET", &next).send().expect(200);
+    let response = client.get("/v2/_catalog").expect(200);
+    assert_eq!(strings(&response.json()).len(), 100);
+    let next = response.next_page().expect("there is more");
+    let response = client.request_to("GET", &next).send().expect(200);
     assert_eq!(
-        strings(&answer.json()),
+        strings(&response.json()),
         ["catalog/100", "catalog/101", "catalog/102"]
     );
-    assert_eq!(answer.next_page(), None);
+    assert_eq!(response.next_page(), None);
     assert_eq!(catalog(&client, "?n=1000").len(), 103);
 }
 
 #[test]
-fn size_of_a_page_must_be_a_number_within_bounds() {
+fn page_size_must_be_a_number_within_bounds() {
     let setup = Setup::default().with("catalog", "maxentries: 5");
     let registry = with_repositories(setup, &["a", "b", "c", "d", "e", "f", "g"]);
     let client = registry.client();
     assert_eq!(catalog(&client, "?n=5").len(), 5);
     for n in ["6", "1000", "-1", "x", "1.5"] {
-        let answer = client.get(&format!("/v2/_catalog?n={n}"));
-        answer.refused(400, "PAGINATION_NUMBER_INVALID");
+        let response = client.get(&format!("/v2/_catalog?n={n}"));
+        response.expect_error(400, "PAGINATION_NUMBER_INVALID");
     }
     assert!(catalog(&client, "").len() <= 5);
 }

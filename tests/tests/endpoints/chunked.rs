@@ -4,12 +4,12 @@ use roadstead_tests::{Upload, fixture, shared};
 
 #[track_caller]
 fn check_offset(upload: &mut Upload, expected: usize) {
-    let answer = upload.status().expect(204);
+    let response = upload.status().expect(204);
     let end = expected.saturating_sub(1);
-    assert_eq!(answer.header("range"), format!("0-{end}"), "{answer}");
-    let id = answer.header("docker-upload-uuid");
-    assert!(answer.header("location").contains(id), "{answer}");
-    assert!(answer.body.is_empty());
+    assert_eq!(response.header("range"), format!("0-{end}"), "{response}");
+    let id = response.header("docker-upload-uuid");
+    assert!(response.header("location").contains(id), "{response}");
+    assert!(response.body.is_empty());
 }
 
 #[test]
@@ -19,12 +19,12 @@ fn chunks_in_order_make_a_blob() {
     let digest = fixture::digest(&content);
     let mut upload = repository.start_upload();
     check_offset(&mut upload, 0);
-    for (number, piece) in content.chunks(30_000).enumerate() {
+    for (number, chunk) in content.chunks(30_000).enumerate() {
         let start = number * 30_000;
-        let answer = upload.chunk(start, piece).expect(202);
-        let end = start + piece.len() - 1;
-        assert_eq!(answer.header("range"), format!("0-{end}"));
-        assert!(answer.has("docker-upload-uuid"), "{answer}");
+        let response = upload.chunk(start, chunk).expect(202);
+        let end = start + chunk.len() - 1;
+        assert_eq!(response.header("range"), format!("0-{end}"));
+        assert!(response.has("docker-upload-uuid"), "{response}");
         check_offset(&mut upload, end + 1);
     }
     upload.put(digest.as_str(), b"").expect(201);
@@ -32,7 +32,7 @@ fn chunks_in_order_make_a_blob() {
 }
 
 #[test]
-fn last_chunk_may_come_with_the_closing_put() {
+fn last_chunk_may_be_sent_with_the_final_put() {
     let (repository, _registry) = shared::repository("chunked/last");
     let content = fixture::random(2, 90_000);
     let digest = fixture::digest(&content);
@@ -45,7 +45,7 @@ fn last_chunk_may_come_with_the_closing_put() {
 }
 
 #[test]
-fn bytes_without_a_range_follow_what_is_there() {
+fn patch_without_a_range_appends() {
     let (repository, _registry) = shared::repository("chunked/no-range");
     let content = fixture::random(3, 60_000);
     let digest = fixture::digest(&content);
@@ -59,7 +59,7 @@ fn bytes_without_a_range_follow_what_is_there() {
 }
 
 #[test]
-fn chunk_of_nothing_changes_nothing() {
+fn empty_chunk_changes_nothing() {
     let (repository, _registry) = shared::repository("chunked/nothing");
     let mut upload = repository.start_upload();
     upload.patch(b"").expect(202);
@@ -99,7 +99,7 @@ fn any_split_gives_the_same_blob() {
 }
 
 #[test]
-fn upload_that_is_given_up_is_unknown() {
+fn canceled_upload_is_unknown() {
     let (repository, _registry) = shared::repository("chunked/cancel");
     let content = fixture::random(5, 1000);
     let digest = fixture::digest(&content);
@@ -107,18 +107,20 @@ fn upload_that_is_given_up_is_unknown() {
         let mut upload = repository.start_upload();
         upload.patch(&content[..sent]).expect(202);
         upload.cancel().expect(204);
-        upload.status().refused(404, "BLOB_UPLOAD_UNKNOWN");
-        upload.patch(&content).refused(404, "BLOB_UPLOAD_UNKNOWN");
-        let answer = upload.put(digest.as_str(), &content);
-        answer.refused(404, "BLOB_UPLOAD_UNKNOWN");
-        upload.cancel().refused(404, "BLOB_UPLOAD_UNKNOWN");
+        upload.status().expect_error(404, "BLOB_UPLOAD_UNKNOWN");
+        upload
+            .patch(&content)
+            .expect_error(404, "BLOB_UPLOAD_UNKNOWN");
+        let response = upload.put(digest.as_str(), &content);
+        response.expect_error(404, "BLOB_UPLOAD_UNKNOWN");
+        upload.cancel().expect_error(404, "BLOB_UPLOAD_UNKNOWN");
         repository.get_blob(&digest).expect(404);
     }
 }
 
 /// The offset is stored on the server, so the `Location` of an earlier response still works.
 #[test]
-fn earlier_location_goes_on_serving() {
+fn earlier_location_remains_valid() {
     let (repository, _registry) = shared::repository("chunked/earlier");
     let mut upload = repository.start_upload();
     let mut earlier = upload.clone();
@@ -135,8 +137,8 @@ fn many_chunks_make_a_blob() {
     let content = fixture::random(6, 100 * 700);
     let digest = fixture::digest(&content);
     let mut upload = repository.start_upload();
-    for (number, piece) in content.chunks(700).enumerate() {
-        upload.chunk(number * 700, piece).expect(202);
+    for (number, chunk) in content.chunks(700).enumerate() {
+        upload.chunk(number * 700, chunk).expect(202);
     }
     upload.put(digest.as_str(), b"").expect(201);
     assert_eq!(repository.get_blob(&digest).expect(200).body, content);

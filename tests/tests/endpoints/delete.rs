@@ -12,17 +12,17 @@ fn deleted_tag_leaves_its_manifest() {
     repository.head_manifest("one").expect(404);
     repository
         .get_manifest("one")
-        .refused(404, "MANIFEST_UNKNOWN");
+        .expect_error(404, "MANIFEST_UNKNOWN");
     repository.get_manifest("two").expect(200);
     repository.get_manifest(image.digest()).expect(200);
     repository
         .delete_manifest("one")
-        .refused(404, "MANIFEST_UNKNOWN")
-        .names("one");
+        .expect_error(404, "MANIFEST_UNKNOWN")
+        .mentions("one");
 }
 
 #[test]
-fn deleted_manifest_takes_its_tags_along() {
+fn deleting_a_manifest_removes_its_tags() {
     let (repository, _registry) = shared::repository("delete/manifest");
     let image = repository.push_image("one", 2);
     let digest = image.manifest.digest();
@@ -33,13 +33,13 @@ fn deleted_manifest_takes_its_tags_along() {
         repository.head_manifest(reference).expect(404);
         repository
             .get_manifest(reference)
-            .refused(404, "MANIFEST_UNKNOWN");
+            .expect_error(404, "MANIFEST_UNKNOWN");
     }
     repository.get_manifest("other").expect(200);
     let refusal = repository.delete_manifest(&digest);
     refusal
-        .refused(404, "MANIFEST_UNKNOWN")
-        .names(digest.as_str());
+        .expect_error(404, "MANIFEST_UNKNOWN")
+        .mentions(digest.as_str());
     // The manifest's blobs remain, and it can be pushed again.
     repository
         .get_blob(&fixture::digest(&image.layers[0]))
@@ -50,7 +50,7 @@ fn deleted_manifest_takes_its_tags_along() {
 
 /// The manifest disappears immediately even if it has more tags than one step removes.
 #[test]
-fn manifest_with_many_tags_is_gone_at_once() {
+fn manifest_with_many_tags_is_deleted_immediately() {
     let (repository, _registry) = shared::repository("delete/many-tags");
     let image = repository.push_content(4).manifest;
     let digest = image.digest();
@@ -81,7 +81,7 @@ fn child_of_an_index_may_be_deleted() {
 }
 
 #[test]
-fn deleted_blob_is_gone_at_once() {
+fn deleted_blob_disappears_immediately() {
     let registry = shared::registry();
     let repository = registry.repository("delete/blob");
     let other = registry.repository("delete/blob-elsewhere");
@@ -90,9 +90,13 @@ fn deleted_blob_is_gone_at_once() {
     other.push_blob(&content);
     repository.delete_blob(&digest).expect(202);
     repository.head_blob(&digest).expect(404);
-    repository.get_blob(&digest).refused(404, "BLOB_UNKNOWN");
+    repository
+        .get_blob(&digest)
+        .expect_error(404, "BLOB_UNKNOWN");
     let refusal = repository.delete_blob(&digest);
-    refusal.refused(404, "BLOB_UNKNOWN").names(digest.as_str());
+    refusal
+        .expect_error(404, "BLOB_UNKNOWN")
+        .mentions(digest.as_str());
     assert_eq!(other.get_blob(&digest).expect(200).body, content);
     // The blob can be pushed again, even after every repository has deleted it.
     other.delete_blob(&digest).expect(202);
@@ -102,27 +106,31 @@ fn deleted_blob_is_gone_at_once() {
 }
 
 #[test]
-fn blob_that_a_manifest_needs_stays() {
+fn referenced_blob_cannot_be_deleted() {
     let (repository, _registry) = shared::repository("delete/referenced");
     let image = repository.push_image("latest", 7);
     let manifest = image.manifest.digest();
     for content in [&image.config, &image.layers[0]] {
         let digest = fixture::digest(content);
-        let refusal = repository.delete_blob(&digest).refused(405, "UNSUPPORTED");
-        refusal.names(manifest.as_str());
+        let refusal = repository
+            .delete_blob(&digest)
+            .expect_error(405, "UNSUPPORTED");
+        refusal.mentions(manifest.as_str());
         repository.get_blob(&digest).expect(200);
     }
     // An untagged manifest still references the blob. Once the manifest is deleted, nothing does.
     let layer = fixture::digest(&image.layers[0]);
     repository.delete_manifest("latest").expect(202);
-    repository.delete_blob(&layer).refused(405, "UNSUPPORTED");
+    repository
+        .delete_blob(&layer)
+        .expect_error(405, "UNSUPPORTED");
     repository.delete_manifest(&manifest).expect(202);
     repository.delete_blob(&layer).expect(202);
     repository.get_blob(&layer).expect(404);
 }
 
 #[test]
-fn up_to_ten_manifests_are_named() {
+fn error_lists_up_to_ten_referencing_manifests() {
     let (repository, _registry) = shared::repository("delete/ten");
     let image = repository.push_content(8);
     let digests: Vec<_> = (0..12)
@@ -136,7 +144,9 @@ fn up_to_ten_manifests_are_named() {
         })
         .collect();
     let layer = fixture::digest(&image.layers[0]);
-    let refusal = repository.delete_blob(&layer).refused(405, "UNSUPPORTED");
+    let refusal = repository
+        .delete_blob(&layer)
+        .expect_error(405, "UNSUPPORTED");
     let text = format!("{} {}", refusal.message, refusal.detail);
     let named = digests
         .iter()
@@ -145,10 +155,10 @@ fn up_to_ten_manifests_are_named() {
 }
 
 #[test]
-fn what_does_not_exist_cannot_be_deleted() {
+fn deleting_unknown_content_returns_404() {
     let (repository, _registry) = shared::repository("delete/never-pushed-to");
     let digest = fixture::unknown(1);
-    repository.delete_manifest("latest").refused_somehow(404);
-    repository.delete_manifest(&digest).refused_somehow(404);
-    repository.delete_blob(&digest).refused_somehow(404);
+    repository.delete_manifest("latest").expect_any_error(404);
+    repository.delete_manifest(&digest).expect_any_error(404);
+    repository.delete_blob(&digest).expect_any_error(404);
 }

@@ -4,9 +4,9 @@ use std::fs::File;
 use std::path::PathBuf;
 
 use roadstead_proto::Digest;
-use roadstead_tests::raw::{Raw, RawAnswer};
+use roadstead_tests::raw::{Raw, RawResponse};
 use roadstead_tests::wait::{self, LONG};
-use roadstead_tests::{Registry, Setup, fixture, folder, shared};
+use roadstead_tests::{Registry, Setup, directory, fixture, shared};
 use rustix::fs::Advice;
 
 /// Larger than the kernel's socket buffers.
@@ -22,23 +22,23 @@ fn request(method: &str, repository: &str, digest: &Digest, lines: &[&str]) -> S
 }
 
 #[track_caller]
-fn check(answer: &RawAnswer, status: u16, expected: &[u8]) {
-    assert_eq!(answer.status, status, "{:?}", answer.headers);
+fn check(response: &RawResponse, status: u16, expected: &[u8]) {
+    assert_eq!(response.status, status, "{:?}", response.headers);
     let length = expected.len().to_string();
-    assert_eq!(answer.header("content-length"), Some(length.as_str()));
-    assert_eq!(answer.header("transfer-encoding"), None);
-    assert!(answer.body == expected, "other bytes came");
+    assert_eq!(response.header("content-length"), Some(length.as_str()));
+    assert_eq!(response.header("transfer-encoding"), None);
+    assert!(response.body == expected, "other bytes came");
 }
 
 /// Returns the file of the only object with this length.
 #[track_caller]
 fn object(registry: &Registry, length: usize) -> PathBuf {
-    let is_meant = |path: &PathBuf| {
+    let has_length = |path: &PathBuf| {
         path.metadata()
             .is_ok_and(|found| found.len() == length as u64)
     };
     let objects = registry.data().join("roadstead/v1/objects");
-    let mut found = folder::files(&objects).into_iter().filter(is_meant);
+    let mut found = directory::files(&objects).into_iter().filter(has_length);
     let object = found.next().expect("the object has a file");
     assert_eq!(found.next(), None, "only one is that large");
     object
@@ -55,28 +55,28 @@ fn bodies_read(registry: &Registry) -> String {
 }
 
 #[test]
-fn one_connection_serves_parts_heads_and_the_whole() {
+fn one_connection_serves_ranges_heads_and_full_blobs() {
     let (repository, registry) = shared::repository("large/together");
     let content = fixture::random(600, ODD);
     let digest = repository.push_blob(&content);
-    let ask = |method, lines: &[&str]| request(method, "large/together", &digest, lines);
+    let build = |method, lines: &[&str]| request(method, "large/together", &digest, lines);
     let mut raw = Raw::connect(&registry.address());
     for round in 0..3 {
-        raw.send(ask("GET", &[]));
-        check(&raw.answer(), 200, &content);
+        raw.send(build("GET", &[]));
+        check(&raw.response(), 200, &content);
         for (first, last) in [
             (0, 0),
             (4095, 4096),
             (1 << 20, ODD - 1),
             (7, (8 << 20) + round),
         ] {
-            raw.send(ask("GET", &[&format!("Range: bytes={first}-{last}")]));
-            let answer = raw.answer();
-            check(&answer, 206, &content[first..=last]);
+            raw.send(build("GET", &[&format!("Range: bytes={first}-{last}")]));
+            let response = raw.response();
+            check(&response, 206, &content[first..=last]);
             let range = format!("bytes {first}-{last}/{ODD}");
-            assert_eq!(answer.header("content-range"), Some(range.as_str()));
+            assert_eq!(response.header("content-range"), Some(range.as_str()));
         }
-        raw.send(ask("HEAD", &[]));
+        raw.send(build("HEAD", &[]));
         let head = raw
             .head()
             .expect("an answer comes")
@@ -86,14 +86,14 @@ fn one_connection_serves_parts_heads_and_the_whole() {
             Some(ODD.to_string().as_str())
         );
         raw.send("GET /v2/ HTTP/1.1\r\nHost: here\r\n\r\n");
-        check(&raw.answer(), 200, b"{}");
-        raw.send(ask("GET", &[&format!("Range: bytes={ODD}-")]));
-        raw.answer().refused(416);
+        check(&raw.response(), 200, b"{}");
+        raw.send(build("GET", &[&format!("Range: bytes={ODD}-")]));
+        raw.response().expect_error(416);
     }
 }
 
 #[test]
-fn requests_that_come_at_once_are_answered_in_order() {
+fn pipelined_requests_get_responses_in_order() {
     let (repository, registry) = shared::repository("large/pipelined");
     let contents = [
         fixture::random(601, ODD),
@@ -102,20 +102,20 @@ fn requests_that_come_at_once_are_answered_in_order() {
     ];
     let digests = contents.each_ref().map(|it| repository.push_blob(it));
     let mut raw = Raw::connect(&registry.address());
-    let ask = |digest| request("GET", "large/pipelined", digest, &[]);
+    let build = |digest| request("GET", "large/pipelined", digest, &[]);
     let base = "GET /v2/ HTTP/1.1\r\nHost: here\r\n\r\n".to_owned();
-    let [first, second, third] = digests.each_ref().map(ask);
+    let [first, second, third] = digests.each_ref().map(build);
     raw.send([first.clone(), base.clone(), second, third, base, first].concat());
-    check(&raw.answer(), 200, &contents[0]);
-    check(&raw.answer(), 200, b"{}");
-    check(&raw.answer(), 200, &contents[1]);
-    check(&raw.answer(), 200, &contents[2]);
-    check(&raw.answer(), 200, b"{}");
-    check(&raw.answer(), 200, &contents[0]);
+    check(&raw.response(), 200, &contents[0]);
+    check(&raw.response(), 200, b"{}");
+    check(&raw.response(), 200, &contents[1]);
+    check(&raw.response(), 200, &contents[2]);
+    check(&raw.response(), 200, b"{}");
+    check(&raw.response(), 200, &contents[0]);
 }
 
 #[test]
-fn connection_that_is_to_close_does_so_after_the_whole() {
+fn connection_closes_only_after_the_full_body() {
     let (repository, registry) = shared::repository("large/close");
     let content = fixture::random(604, ODD);
     let digest = repository.push_blob(&content);
@@ -126,19 +126,19 @@ fn connection_that_is_to_close_does_so_after_the_whole() {
     for text in [close, old] {
         let mut raw = Raw::connect(&registry.address());
         raw.send(text);
-        check(&raw.answer(), 200, &content);
-        assert_eq!(raw.rest(), (Vec::new(), true));
+        check(&raw.response(), 200, &content);
+        assert_eq!(raw.read_to_end(), (Vec::new(), true));
     }
     // A client that half-closes the connection still gets its response.
     let mut raw = Raw::connect(&registry.address());
     raw.send(request("GET", "large/close", &digest, &[]));
-    raw.end();
-    check(&raw.answer(), 200, &content);
-    assert_eq!(raw.rest(), (Vec::new(), true));
+    raw.shutdown_write();
+    check(&raw.response(), 200, &content);
+    assert_eq!(raw.read_to_end(), (Vec::new(), true));
 }
 
 #[test]
-fn only_http_1_goes_past_the_servers_memory() {
+fn only_http_1_uses_zero_copy() {
     let setup = Setup::default().with_debug();
     let registry = Registry::start(setup.with("http", "h2c:\n  enabled: true"));
     let repository = registry.repository("large/protocols");
@@ -147,10 +147,10 @@ fn only_http_1_goes_past_the_servers_memory() {
     let before = bodies_read(&registry);
     let mut raw = Raw::connect(&registry.address());
     raw.send(request("GET", "large/protocols", &digest, &[]));
-    check(&raw.answer(), 200, &content);
+    check(&raw.response(), 200, &content);
     assert_eq!(bodies_read(&registry), before);
 
-    let client = registry.client().by_http2();
+    let client = registry.client().with_http2();
     let repository = client.repository("large/protocols");
     assert!(repository.get_blob(&digest).expect(200).body == content);
     let part = repository.request("GET", &format!("blobs/{digest}"));
@@ -160,7 +160,7 @@ fn only_http_1_goes_past_the_servers_memory() {
 }
 
 #[test]
-fn file_that_is_not_in_memory_is_served_as_well() {
+fn file_outside_the_page_cache_is_served() {
     let registry = Registry::start(Setup::default());
     let repository = registry.repository("large/cold");
     let content = fixture::random(606, ODD);
@@ -171,12 +171,12 @@ fn file_that_is_not_in_memory_is_served_as_well() {
         rustix::fs::fadvise(&file, 0, None, Advice::DontNeed).expect("it is a file");
         let line = format!("Range: bytes={}-{}", range.start, range.end - 1);
         raw.send(request("GET", "large/cold", &digest, &[&line]));
-        check(&raw.answer(), 206, &content[range]);
+        check(&raw.response(), 206, &content[range]);
     }
 }
 
 #[test]
-fn log_says_how_much_a_client_took() {
+fn access_log_reports_the_bytes_actually_sent() {
     let registry = Registry::start(Setup::default());
     let repository = registry.repository("large/broken");
     let content = fixture::random(607, LARGE);
@@ -195,8 +195,8 @@ fn log_says_how_much_a_client_took() {
     assert_eq!(head.status, 200);
     let taken = 3 << 20;
     assert!(raw.read(taken).expect("bytes come") == content[..taken]);
-    raw.break_off();
-    let line = registry.says(&["GET /v2/large/broken/blobs/", "\"leaves\""]);
+    raw.close();
+    let line = registry.wait_for_log(&["GET /v2/large/broken/blobs/", "\"leaves\""]);
     let rest = line.split_once("HTTP/1.1\" 200 ").expect("it was answered");
     let bytes = rest
         .1
@@ -209,12 +209,12 @@ fn log_says_how_much_a_client_took() {
     let mut raw = Raw::connect(&registry.address());
     let lines = ["User-Agent: stays", "Range: bytes=10-"];
     raw.send(request("GET", "large/broken", &digest, &lines));
-    check(&raw.answer(), 206, &content[10..]);
-    registry.says(&[&format!("HTTP/1.1\" 206 {} ", LARGE - 10), "\"stays\""]);
+    check(&raw.response(), 206, &content[10..]);
+    registry.wait_for_log(&[&format!("HTTP/1.1\" 206 {} ", LARGE - 10), "\"stays\""]);
 }
 
 #[test]
-fn file_that_ends_too_early_breaks_the_connection() {
+fn truncated_file_aborts_the_connection() {
     let registry = Registry::start(Setup::default());
     let repository = registry.repository("large/truncated");
     let content = fixture::random(608, LARGE);
@@ -237,9 +237,9 @@ fn file_that_ends_too_early_breaks_the_connection() {
     object.set_len(kept as u64).expect("it can be cut");
     // The client sees the body end early, and gets no second response.
     raw.send("GET /v2/ HTTP/1.1\r\nHost: here\r\n\r\n");
-    let (body, _) = raw.rest();
+    let (body, _) = raw.read_to_end();
     assert!(body.len() <= kept && body[..] == content[..body.len()]);
-    registry.says(&["blob read failed", "unexpected end of file"]);
+    registry.wait_for_log(&["blob read failed", "unexpected end of file"]);
     wait::until("others are served", LONG, || {
         registry.client().is_ready().then_some(())
     });

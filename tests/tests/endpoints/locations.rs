@@ -13,7 +13,7 @@ fn location(client: &Client, headers: &[(&str, &str)]) -> String {
 }
 
 #[track_caller]
-fn check_begins(location: &str, beginning: &str, case: &str) {
+fn check_prefix(location: &str, beginning: &str, case: &str) {
     let expected = format!("{beginning}/v2/a/blobs/uploads/");
     assert!(
         location.starts_with(&expected),
@@ -22,13 +22,13 @@ fn check_begins(location: &str, beginning: &str, case: &str) {
 }
 
 #[test]
-fn location_is_where_the_client_came_to() {
+fn location_uses_the_request_host() {
     let registry = shared::registry();
     let client = registry.client();
     let own = format!("http://{}", registry.address());
-    check_begins(&location(&client, &[]), &own, "no header");
+    check_prefix(&location(&client, &[]), &own, "no header");
     let named = [("host", "registry.example.org:8080")];
-    check_begins(
+    check_prefix(
         &location(&client, &named),
         "http://registry.example.org:8080",
         "Host",
@@ -36,7 +36,7 @@ fn location_is_where_the_client_came_to() {
 }
 
 #[test]
-fn location_is_where_a_proxy_says_that_the_client_came_to() {
+fn location_uses_forwarding_headers() {
     let registry = shared::registry();
     let client = registry.client();
     let own = registry.address();
@@ -87,13 +87,13 @@ fn location_is_where_a_proxy_says_that_the_client_came_to() {
         ),
     ] {
         let case = format!("{headers:?}");
-        check_begins(&location(&client, &headers), &expected, &case);
+        check_prefix(&location(&client, &headers), &expected, &case);
     }
 }
 
 /// Client input must not be copied into a response header without validation.
 #[test]
-fn forwarded_nonsense_is_ignored() {
+fn invalid_forwarding_headers_are_ignored() {
     let registry = shared::registry();
     let client = registry.client();
     for header in [
@@ -117,14 +117,14 @@ fn forwarded_nonsense_is_ignored() {
 }
 
 #[test]
-fn host_of_the_operator_goes_before_all() {
+fn configured_host_overrides_request_headers() {
     let setup = Setup::default().with("http", "host: https://registry.example.org:5443");
     let registry = Registry::start(setup);
     let client = registry.client();
     let forwarded = [("x-forwarded-host", "other.example.org")];
     for headers in [&[][..], &forwarded] {
         let case = format!("{headers:?}");
-        check_begins(
+        check_prefix(
             &location(&client, headers),
             "https://registry.example.org:5443",
             &case,
@@ -132,71 +132,71 @@ fn host_of_the_operator_goes_before_all() {
     }
     let repository = client.repository("a");
     let index = fixture::index(&[]);
-    let answer = repository.put_manifest("latest", &index).expect(201);
+    let response = repository.put_manifest("latest", &index).expect(201);
     let digest = index.digest();
     let expected = format!("https://registry.example.org:5443/v2/a/manifests/{digest}");
-    assert_eq!(answer.header("location"), expected);
+    assert_eq!(response.header("location"), expected);
 }
 
 /// A proxy may rewrite paths, so the public path can differ from the prefix that the registry sees.
 #[test]
-fn host_of_the_operator_is_all_that_comes_before() {
+fn configured_host_replaces_the_prefix() {
     for host in ["https://registry.example.org", "https://example.org/images"] {
         let http = format!("host: {host}/\nprefix: /inside/\nrelativeurls: true");
         let registry = Registry::start(Setup::default().with("http", &http));
-        let client = registry.client().below("/inside");
-        check_begins(&location(&client, &[]), host, "host and prefix");
+        let client = registry.client().with_prefix("/inside");
+        check_prefix(&location(&client, &[]), host, "host and prefix");
     }
 }
 
 #[test]
-fn locations_are_relative_where_the_operator_wants_it() {
+fn locations_are_relative_if_configured() {
     let registry = Registry::start(Setup::default().with("http", "relativeurls: true"));
     let client = registry.client();
     let forwarded = [("x-forwarded-host", "other.example.org")];
     for headers in [&[][..], &forwarded] {
-        check_begins(&location(&client, headers), "", &format!("{headers:?}"));
+        check_prefix(&location(&client, headers), "", &format!("{headers:?}"));
     }
     // Relative locations work for a complete push.
     let repository = client.repository("locations/relative");
     let content = fixture::random(1, 2000);
     let digest = fixture::digest(&content);
     let mut upload = repository.start_upload();
-    let answer = upload.chunk(0, &content[..1000]).expect(202);
-    assert!(answer.header("location").starts_with('/'), "{answer}");
-    let answer = upload.status().expect(204);
-    assert!(answer.header("location").starts_with('/'), "{answer}");
-    let answer = upload.put(digest.as_str(), &content[1000..]).expect(201);
+    let response = upload.chunk(0, &content[..1000]).expect(202);
+    assert!(response.header("location").starts_with('/'), "{response}");
+    let response = upload.status().expect(204);
+    assert!(response.header("location").starts_with('/'), "{response}");
+    let response = upload.put(digest.as_str(), &content[1000..]).expect(201);
     let expected = format!("/v2/locations/relative/blobs/{digest}");
-    assert_eq!(answer.header("location"), expected);
+    assert_eq!(response.header("location"), expected);
     let image = repository.push_content(2).manifest;
-    let answer = repository.put_manifest("latest", &image).expect(201);
+    let response = repository.put_manifest("latest", &image).expect(201);
     let expected = format!("/v2/locations/relative/manifests/{}", image.digest());
-    assert_eq!(answer.header("location"), expected);
+    assert_eq!(response.header("location"), expected);
 }
 
 #[test]
-fn everything_lies_below_the_prefix() {
+fn all_api_paths_use_the_prefix() {
     let registry = Registry::start(Setup::default().with("http", "prefix: /deep/down/"));
     let outside = registry.client();
-    let client = outside.below("/deep/down");
+    let client = outside.with_prefix("/deep/down");
     client.get("/v2/").expect(200);
     outside.get("/v2/").expect(404);
     let own = format!("http://{}/deep/down", registry.address());
-    check_begins(&location(&client, &[]), &own, "prefix");
+    check_prefix(&location(&client, &[]), &own, "prefix");
     let repository = client.repository("locations/prefix");
     let image = repository.push_image("a", 3).manifest;
     repository.put_manifest("b", &image).expect(201);
-    let answer = repository.put_manifest("c", &image).expect(201);
-    let request = client.request_to("GET", answer.header("location"));
+    let response = repository.put_manifest("c", &image).expect(201);
+    let request = client.request_to("GET", response.header("location"));
     assert_eq!(request.send().expect(200).body, image.bytes());
     let next = repository
         .tags("?n=2")
         .expect(200)
         .next_page()
         .expect("there is more");
-    let answer = client.request_to("GET", &next).send().expect(200);
-    assert_eq!(answer.json()["tags"][0], "c");
-    let answer = client.get("/v2/_catalog?n=1").expect(200);
-    assert_eq!(answer.json()["repositories"][0], "locations/prefix");
+    let response = client.request_to("GET", &next).send().expect(200);
+    assert_eq!(response.json()["tags"][0], "c");
+    let response = client.get("/v2/_catalog?n=1").expect(200);
+    assert_eq!(response.json()["repositories"][0], "locations/prefix");
 }

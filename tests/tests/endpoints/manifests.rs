@@ -13,15 +13,15 @@ fn manifest_is_pushed_by_tag() {
     let registry = shared::registry();
     let repository = registry.repository("manifests/by-tag");
     let image = repository.push_content(1);
-    let answer = repository
+    let response = repository
         .put_manifest("v1.0_a-B", &image.manifest)
         .expect(201);
     let digest = image.manifest.digest();
-    assert_eq!(answer.header("docker-content-digest"), digest.as_str());
-    assert!(!answer.has("oci-subject"), "{answer}");
+    assert_eq!(response.header("docker-content-digest"), digest.as_str());
+    assert!(!response.has("oci-subject"), "{response}");
     let request = registry
         .client()
-        .request_to("GET", answer.header("location"));
+        .request_to("GET", response.header("location"));
     assert_eq!(request.send().expect(200).body, image.manifest.bytes());
     repository.get_manifest("v1.0_a-B").expect(200);
 }
@@ -33,23 +33,23 @@ fn manifest_is_pushed_by_digest_of_any_algorithm() {
     let image = repository.push_content(2);
     let bytes = image.manifest.bytes();
     for digest in [fixture::digest(&bytes), fixture::sha512(&bytes)] {
-        let answer = repository
+        let response = repository
             .put_manifest(&digest, &image.manifest)
             .expect(201);
-        assert_eq!(answer.header("docker-content-digest"), digest.as_str());
+        assert_eq!(response.header("docker-content-digest"), digest.as_str());
         let request = registry
             .client()
-            .request_to("GET", answer.header("location"));
+            .request_to("GET", response.header("location"));
         request.send().expect(200);
-        let answer = repository.get_manifest(&digest).expect(200);
-        assert_eq!(answer.header("docker-content-digest"), digest.as_str());
-        assert_eq!(answer.body, bytes);
+        let response = repository.get_manifest(&digest).expect(200);
+        assert_eq!(response.header("docker-content-digest"), digest.as_str());
+        assert_eq!(response.body, bytes);
     }
 }
 
 /// BuildKit pushes a cache (`--cache-to type=registry`) as an index of layers.
 #[test]
-fn index_may_name_blobs() {
+fn index_may_reference_blobs() {
     let (repository, _registry) = shared::repository("manifests/cache");
     let (config, layer) = (fixture::random(20, 100), fixture::random(21, 100));
     let index = fixture::index(&[
@@ -60,12 +60,12 @@ fn index_may_name_blobs() {
     let refused = repository.put_manifest("cache", &index);
     let missing = fixture::digest(&layer);
     refused
-        .refused(404, "MANIFEST_BLOB_UNKNOWN")
-        .names(missing.as_str());
+        .expect_error(404, "MANIFEST_BLOB_UNKNOWN")
+        .mentions(missing.as_str());
     repository.push_blob(&layer);
     repository.put_manifest("cache", &index).expect(201);
-    let answer = repository.get_manifest("cache").expect(200);
-    assert_eq!(answer.body, index.bytes());
+    let response = repository.get_manifest("cache").expect(200);
+    assert_eq!(response.body, index.bytes());
 }
 
 #[test]
@@ -81,29 +81,29 @@ fn push_by_digest_may_set_tags() {
         let path = format!("manifests/{digest}?tag={}", tags.join("&tag="));
         let request = repository.request("PUT", &path);
         let request = request.header("content-type", OCI_IMAGE_MANIFEST);
-        let answer = request.body(bytes.clone()).send().expect(201);
-        let mut accepted = answer.list("oci-tag");
+        let response = request.body(bytes.clone()).send().expect(201);
+        let mut accepted = response.list("oci-tag");
         accepted.sort();
         let mut expected = tags.clone();
         expected.sort();
-        assert_eq!(accepted, expected, "{answer}");
+        assert_eq!(accepted, expected, "{response}");
         for tag in &tags {
-            let answer = repository.head_manifest(tag).expect(200);
-            assert_eq!(answer.header("docker-content-digest"), digest.as_str());
+            let response = repository.head_manifest(tag).expect(200);
+            assert_eq!(response.header("docker-content-digest"), digest.as_str());
         }
     }
 }
 
 #[test]
-fn tags_of_which_one_is_none_are_refused_together() {
+fn one_invalid_tag_rejects_the_whole_push() {
     let (repository, _registry) = shared::repository("manifests/bad-tag");
     let image = repository.push_content(4);
     let digest = image.manifest.digest();
     let path = format!("manifests/{digest}?tag=good&tag=-bad");
     let request = repository.request("PUT", &path);
     let request = request.header("content-type", OCI_IMAGE_MANIFEST);
-    let answer = request.body(image.manifest.bytes()).send();
-    answer.refused_somehow(400).names("-bad");
+    let response = request.body(image.manifest.bytes()).send();
+    response.expect_any_error(400).mentions("-bad");
     repository.head_manifest("good").expect(404);
     repository.head_manifest(&digest).expect(404);
 }
@@ -113,10 +113,10 @@ fn overwritten_manifest_stays_under_its_digest() {
     let (repository, _registry) = shared::repository("manifests/overwritten");
     let first = repository.push_image("latest", 5).manifest;
     let second = repository.push_image("latest", 6).manifest;
-    let answer = repository.get_manifest("latest").expect(200);
-    assert_eq!(answer.body, second.bytes());
-    let answer = repository.get_manifest(first.digest()).expect(200);
-    assert_eq!(answer.body, first.bytes());
+    let response = repository.get_manifest("latest").expect(200);
+    assert_eq!(response.body, second.bytes());
+    let response = repository.get_manifest(first.digest()).expect(200);
+    assert_eq!(response.body, first.bytes());
 }
 
 /// The exact bytes are stored, so whitespace and field order are preserved.
@@ -132,12 +132,12 @@ fn manifest_comes_back_byte_for_byte() {
     );
     let request = repository.request("PUT", "manifests/odd");
     let request = request.header("content-type", OCI_IMAGE_MANIFEST);
-    let answer = request.body(body.clone()).send().expect(201);
+    let response = request.body(body.clone()).send().expect(201);
     let digest = fixture::digest(body.as_bytes());
-    assert_eq!(answer.header("docker-content-digest"), digest.as_str());
-    let answer = repository.get_manifest("odd").expect(200);
-    assert_eq!(answer.body, body);
-    assert_eq!(answer.header("content-type"), OCI_IMAGE_MANIFEST);
+    assert_eq!(response.header("docker-content-digest"), digest.as_str());
+    let response = repository.get_manifest("odd").expect(200);
+    assert_eq!(response.body, body);
+    assert_eq!(response.header("content-type"), OCI_IMAGE_MANIFEST);
 }
 
 #[test]
@@ -162,14 +162,14 @@ fn every_type_of_manifest_keeps_its_type() {
         ("oci-index", &index),
         ("docker-list", &list),
     ] {
-        let answer = repository.get_manifest(tag).expect(200);
-        assert_eq!(answer.header("content-type"), expected.media_type);
-        assert_eq!(answer.body, expected.bytes());
+        let response = repository.get_manifest(tag).expect(200);
+        assert_eq!(response.header("content-type"), expected.media_type);
+        assert_eq!(response.body, expected.bytes());
     }
 }
 
 #[test]
-fn type_may_stand_outside_or_inside_only() {
+fn media_type_may_be_in_only_the_header_or_the_body() {
     let (repository, _registry) = shared::repository("manifests/one-type");
     let image = repository.push_content(9).manifest;
     let untyped = image.clone().without("mediaType");
@@ -177,22 +177,22 @@ fn type_may_stand_outside_or_inside_only() {
     let request = repository.request("PUT", "manifests/inside");
     request.body(image.bytes()).send().expect(201);
     for tag in ["outside", "inside"] {
-        let answer = repository.get_manifest(tag).expect(200);
-        assert_eq!(answer.header("content-type"), OCI_IMAGE_MANIFEST, "{tag}");
+        let response = repository.get_manifest(tag).expect(200);
+        assert_eq!(response.header("content-type"), OCI_IMAGE_MANIFEST, "{tag}");
     }
 }
 
 /// "The registry SHOULD ignore parameters on the `Content-Type` header."
 #[test]
-fn parameters_of_the_type_are_ignored() {
+fn content_type_parameters_are_ignored() {
     let (repository, _registry) = shared::repository("manifests/parameters");
     let image = repository.push_content(10).manifest;
     let request = repository.request("PUT", "manifests/latest");
     let content_type = format!("{OCI_IMAGE_MANIFEST}; charset=utf-8");
     let request = request.header("content-type", &content_type);
     request.body(image.bytes()).send().expect(201);
-    let answer = repository.get_manifest("latest").expect(200);
-    assert_eq!(answer.header("content-type"), OCI_IMAGE_MANIFEST);
+    let response = repository.get_manifest("latest").expect(200);
+    assert_eq!(response.header("content-type"), OCI_IMAGE_MANIFEST);
 }
 
 #[test]
@@ -206,7 +206,7 @@ fn image_may_have_no_layers() {
 }
 
 #[test]
-fn layer_that_lies_elsewhere_need_not_be_here() {
+fn foreign_layer_need_not_exist() {
     let (repository, _registry) = shared::repository("manifests/foreign");
     repository.push_blob(b"{}");
     let config = fixture::descriptor(CONFIG, b"{}");
@@ -222,17 +222,17 @@ fn layer_that_lies_elsewhere_need_not_be_here() {
 }
 
 #[test]
-fn subject_need_not_exist_and_is_answered() {
+fn subject_need_not_exist_and_is_returned_in_a_header() {
     let (repository, _registry) = shared::repository("manifests/subject");
     let image = repository.push_content(11).manifest;
     let subject = fixture::unknown(2);
     let descriptor = fixture::describe(OCI_IMAGE_MANIFEST, &subject, 7);
     let artifact = image.with("subject", descriptor.clone());
-    let answer = repository.put_manifest("artifact", &artifact).expect(201);
-    assert_eq!(answer.header("oci-subject"), subject.as_str());
+    let response = repository.put_manifest("artifact", &artifact).expect(201);
+    assert_eq!(response.header("oci-subject"), subject.as_str());
     let index = fixture::index(&[]).with("subject", descriptor);
-    let answer = repository.put_manifest(index.digest(), &index).expect(201);
-    assert_eq!(answer.header("oci-subject"), subject.as_str());
+    let response = repository.put_manifest(index.digest(), &index).expect(201);
+    assert_eq!(response.header("oci-subject"), subject.as_str());
 }
 
 #[test]
@@ -266,7 +266,7 @@ fn same_manifest_may_be_in_many_repositories() {
 }
 
 #[test]
-fn layer_may_be_named_twice() {
+fn layer_may_be_referenced_twice() {
     let (repository, _registry) = shared::repository("manifests/twice");
     let image = repository.push_content(14).manifest;
     let layer = image.value["layers"][0].clone();
@@ -285,9 +285,9 @@ fn manifest_of_exactly_the_largest_size_is_accepted() {
     let image = padded(BYTES_MAX - padded(0).bytes().len());
     assert_eq!(image.bytes().len(), BYTES_MAX);
     repository.put_manifest("largest", &image).expect(201);
-    let answer = repository.get_manifest("largest").expect(200);
-    assert_eq!(answer.header("content-length"), BYTES_MAX.to_string());
-    assert!(answer.body == image.bytes());
+    let response = repository.get_manifest("largest").expect(200);
+    assert_eq!(response.header("content-length"), BYTES_MAX.to_string());
+    assert!(response.body == image.bytes());
 }
 
 #[test]
@@ -304,7 +304,7 @@ fn manifest_may_have_thousands_of_layers() {
 
 /// The last push wins, and no manifest is lost or corrupted.
 #[test]
-fn pushes_of_one_tag_at_once_end_with_one_of_them() {
+fn concurrent_pushes_to_one_tag_have_one_winner() {
     let (repository, _registry) = shared::repository("manifests/at-once");
     let images: Vec<_> = (20..28)
         .map(|seed| repository.push_content(seed).manifest)
@@ -314,10 +314,10 @@ fn pushes_of_one_tag_at_once_end_with_one_of_them() {
             scope.spawn(|| repository.put_manifest("latest", image).expect(201));
         }
     });
-    let answer = repository.get_manifest("latest").expect(200);
+    let response = repository.get_manifest("latest").expect(200);
     assert!(
-        images.iter().any(|image| image.bytes() == answer.body),
-        "{answer}"
+        images.iter().any(|image| image.bytes() == response.body),
+        "{response}"
     );
     for image in &images {
         repository.get_manifest(image.digest()).expect(200);

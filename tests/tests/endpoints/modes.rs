@@ -3,7 +3,7 @@
 use roadstead_tests::{Registry, Setup, fixture};
 
 #[test]
-fn without_deletes_content_stays() {
+fn deletes_are_rejected_unless_enabled() {
     let registry = Registry::start(Setup::plain());
     let repository = registry.repository("modes/no-deletes");
     let image = repository.push_image("latest", 1);
@@ -11,11 +11,13 @@ fn without_deletes_content_stays() {
     let blob = repository.push_blob(b"not referenced");
     repository
         .delete_manifest("latest")
-        .refused(405, "UNSUPPORTED");
+        .expect_error(405, "UNSUPPORTED");
     repository
         .delete_manifest(&manifest)
-        .refused(405, "UNSUPPORTED");
-    repository.delete_blob(&blob).refused(405, "UNSUPPORTED");
+        .expect_error(405, "UNSUPPORTED");
+    repository
+        .delete_blob(&blob)
+        .expect_error(405, "UNSUPPORTED");
     repository.get_manifest("latest").expect(200);
     repository.get_manifest(&manifest).expect(200);
     repository.get_blob(&blob).expect(200);
@@ -25,7 +27,7 @@ fn without_deletes_content_stays() {
 }
 
 #[test]
-fn read_only_registry_serves_and_takes_nothing() {
+fn read_only_registry_serves_pulls_and_rejects_writes() {
     let mut registry = Registry::start(Setup::default());
     let repository = registry.repository("modes/read-only");
     let image = repository.push_image("latest", 2);
@@ -48,28 +50,32 @@ fn read_only_registry_serves_and_takes_nothing() {
     repository.referrers(&layer, "").expect(200);
 
     let begin = repository.request("POST", "blobs/uploads/").send();
-    begin.refused(405, "UNSUPPORTED");
+    begin.expect_error(405, "UNSUPPORTED");
     let mount = format!("blobs/uploads/?mount={layer}&from=modes/read-only");
     repository
         .request("POST", &mount)
         .send()
-        .refused(405, "UNSUPPORTED");
-    upload.patch(b"more").refused(405, "UNSUPPORTED");
-    upload.put(fixture::EMPTY, b"").refused(405, "UNSUPPORTED");
-    upload.cancel().refused(405, "UNSUPPORTED");
+        .expect_error(405, "UNSUPPORTED");
+    upload.patch(b"more").expect_error(405, "UNSUPPORTED");
+    upload
+        .put(fixture::EMPTY, b"")
+        .expect_error(405, "UNSUPPORTED");
+    upload.cancel().expect_error(405, "UNSUPPORTED");
     repository
         .put_manifest("other", &image.manifest)
-        .refused(405, "UNSUPPORTED");
+        .expect_error(405, "UNSUPPORTED");
     repository
         .delete_manifest("latest")
-        .refused(405, "UNSUPPORTED");
-    repository.delete_blob(&layer).refused(405, "UNSUPPORTED");
+        .expect_error(405, "UNSUPPORTED");
+    repository
+        .delete_blob(&layer)
+        .expect_error(405, "UNSUPPORTED");
     repository.get_manifest("latest").expect(200);
     repository.get_manifest("other").expect(404);
 }
 
 #[test]
-fn registry_in_memory_serves_and_forgets() {
+fn in_memory_registry_writes_no_blobs_to_disk() {
     let setup = Setup::empty()
         .with("storage", "inmemory:")
         .with("http", "addr: 127.0.0.1:{port}")

@@ -1,10 +1,10 @@
 //! Mounting a blob from one repository into another without uploading it (end-11).
 
 use roadstead_proto::Digest;
-use roadstead_tests::{Answer, Repository, fixture, shared};
+use roadstead_tests::{Repository, Response, fixture, shared};
 
 #[track_caller]
-fn mount(repository: &Repository, digest: &Digest, from: Option<&str>) -> Answer {
+fn mount(repository: &Repository, digest: &Digest, from: Option<&str>) -> Response {
     let from = from.map_or_else(String::new, |from| format!("&from={from}"));
     let path = format!("blobs/uploads/?mount={digest}{from}");
     repository.request("POST", &path).send()
@@ -16,11 +16,11 @@ fn blob_is_mounted_from_a_repository() {
     let content = fixture::random(1, 5000);
     let digest = registry.repository("mount/source").push_blob(&content);
     let target = registry.repository("mount/target");
-    let answer = mount(&target, &digest, Some("mount/source")).expect(201);
-    assert_eq!(answer.header("docker-content-digest"), digest.as_str());
+    let response = mount(&target, &digest, Some("mount/source")).expect(201);
+    assert_eq!(response.header("docker-content-digest"), digest.as_str());
     let request = registry
         .client()
-        .request_to("GET", answer.header("location"));
+        .request_to("GET", response.header("location"));
     assert_eq!(request.send().expect(200).body, content);
     assert_eq!(target.get_blob(&digest).expect(200).body, content);
 }
@@ -44,22 +44,22 @@ fn blob_is_found_without_from() {
         .repository("mount/somewhere")
         .push_blob(b"somewhere");
     let target = registry.repository("mount/anywhere");
-    let answer = mount(&target, &digest, None).expect(201);
-    assert_eq!(answer.header("docker-content-digest"), digest.as_str());
+    let response = mount(&target, &digest, None).expect(201);
+    assert_eq!(response.header("docker-content-digest"), digest.as_str());
     assert_eq!(target.get_blob(&digest).expect(200).body, "somewhere");
 }
 
 #[track_caller]
-fn check_begun(repository: &Repository, answer: &Answer) {
-    assert!(answer.has("docker-upload-uuid"), "{answer}");
+fn check_upload_started(repository: &Repository, response: &Response) {
+    assert!(response.has("docker-upload-uuid"), "{response}");
     let content = fixture::random(2, 10);
     let digest = fixture::digest(&content);
-    let upload = repository.upload(answer);
+    let upload = repository.upload(response);
     upload.put(digest.as_str(), &content).expect(201);
 }
 
 #[test]
-fn upload_begins_where_nothing_can_be_mounted() {
+fn failed_mount_starts_an_upload() {
     let registry = shared::registry();
     registry.repository("mount/here").push_blob(b"here");
     let elsewhere = registry
@@ -73,14 +73,14 @@ fn upload_begins_where_nothing_can_be_mounted() {
         (&unknown, None),
         (&elsewhere, Some("mount/here")),
     ] {
-        let answer = mount(&target, digest, from).expect(202);
-        check_begun(&target, &answer);
+        let response = mount(&target, digest, from).expect(202);
+        check_upload_started(&target, &response);
         target.get_blob(digest).expect(404);
     }
 }
 
 #[test]
-fn blob_may_be_mounted_where_it_is() {
+fn blob_may_be_mounted_into_its_own_repository() {
     let (repository, _registry) = shared::repository("mount/itself");
     let digest = repository.push_blob(b"itself");
     mount(&repository, &digest, Some("mount/itself")).expect(201);
@@ -89,13 +89,13 @@ fn blob_may_be_mounted_where_it_is() {
 }
 
 #[test]
-fn image_may_use_what_was_mounted() {
+fn manifest_may_reference_mounted_blobs() {
     let registry = shared::registry();
     let image = registry.repository("mount/base").push_content(4);
     let target = registry.repository("mount/derived");
     target
         .put_manifest("latest", &image.manifest)
-        .refused(404, "MANIFEST_BLOB_UNKNOWN");
+        .expect_error(404, "MANIFEST_BLOB_UNKNOWN");
     for content in [&image.config, &image.layers[0]] {
         let digest = fixture::digest(content);
         mount(&target, &digest, Some("mount/base")).expect(201);

@@ -1,31 +1,35 @@
 //! Monolithic blob pushes in the ways that real clients make them (end-4 and end-6).
 
 use roadstead_tests::raw::Raw;
-use roadstead_tests::{Answer, Repository, fixture, shared};
+use roadstead_tests::{Repository, Response, fixture, shared};
 
 #[track_caller]
-fn check_created(repository: &Repository, answer: Answer, digest: &str, content: &[u8]) {
-    let answer = answer.expect(201);
-    assert_eq!(answer.header("docker-content-digest"), digest, "{answer}");
-    let location = answer.header("location");
-    assert!(location.ends_with(&format!("blobs/{digest}")), "{answer}");
+fn check_created(repository: &Repository, response: Response, digest: &str, content: &[u8]) {
+    let response = response.expect(201);
+    assert_eq!(
+        response.header("docker-content-digest"),
+        digest,
+        "{response}"
+    );
+    let location = response.header("location");
+    assert!(location.ends_with(&format!("blobs/{digest}")), "{response}");
     let digest = digest.parse().expect("a digest");
     let pulled = repository.get_blob(&digest).expect(200);
     assert!(pulled.body == content, "something else came back: {pulled}");
 }
 
 #[test]
-fn upload_begins_with_a_place_to_go_on_at() {
+fn new_upload_has_a_location_and_an_empty_range() {
     let (repository, _registry) = shared::repository("push/begin");
-    let answer = repository
+    let response = repository
         .request("POST", "blobs/uploads/")
         .send()
         .expect(202);
-    let id = answer.header("docker-upload-uuid");
-    assert!(answer.header("location").contains(id), "{answer}");
-    assert_eq!(answer.header("range"), "0-0");
-    assert!(answer.body.is_empty());
-    repository.upload(&answer).cancel().expect(204);
+    let id = response.header("docker-upload-uuid");
+    assert!(response.header("location").contains(id), "{response}");
+    assert_eq!(response.header("range"), "0-0");
+    assert!(response.body.is_empty());
+    repository.upload(&response).cancel().expect(204);
 }
 
 /// This is how containerd and BuildKit push.
@@ -34,8 +38,8 @@ fn blob_is_pushed_by_post_and_put() {
     let (repository, _registry) = shared::repository("push/put");
     let content = fixture::random(1, 70_000);
     let digest = fixture::digest(&content);
-    let answer = repository.start_upload().put(digest.as_str(), &content);
-    check_created(&repository, answer, digest.as_str(), &content);
+    let response = repository.start_upload().put(digest.as_str(), &content);
+    check_created(&repository, response, digest.as_str(), &content);
 }
 
 /// This is how Docker pushes: the whole layer in one `PATCH` of unknown length, then an empty
@@ -46,13 +50,13 @@ fn blob_is_pushed_by_a_stream_and_an_empty_put() {
     let content = fixture::random(2, 3 << 20);
     let digest = fixture::digest(&content);
     let mut upload = repository.start_upload();
-    let answer = upload
+    let response = upload
         .request("PATCH")
         .stream(content.clone())
         .send()
         .expect(202);
-    assert_eq!(answer.header("range"), format!("0-{}", content.len() - 1));
-    upload = repository.upload(&answer);
+    assert_eq!(response.header("range"), format!("0-{}", content.len() - 1));
+    upload = repository.upload(&response);
     check_created(
         &repository,
         upload.put(digest.as_str(), b""),
@@ -62,16 +66,16 @@ fn blob_is_pushed_by_a_stream_and_an_empty_put() {
 }
 
 #[test]
-fn blob_is_pushed_by_a_stream_in_the_closing_put() {
+fn blob_is_pushed_by_a_stream_in_the_final_put() {
     let (repository, _registry) = shared::repository("push/stream-put");
     let content = fixture::random(3, 100_000);
     let digest = fixture::digest(&content);
     let upload = repository.start_upload();
-    let answer = upload
-        .closing(digest.as_str())
+    let response = upload
+        .final_put(digest.as_str())
         .stream(content.clone())
         .send();
-    check_created(&repository, answer, digest.as_str(), &content);
+    check_created(&repository, response, digest.as_str(), &content);
 }
 
 #[test]
@@ -81,8 +85,8 @@ fn blob_is_pushed_by_a_single_post() {
         let content = fixture::random(seed, length);
         let digest = fixture::digest(&content);
         let request = repository.request("POST", &format!("blobs/uploads/?digest={digest}"));
-        let answer = request.body(content.clone()).send();
-        check_created(&repository, answer, digest.as_str(), &content);
+        let response = request.body(content.clone()).send();
+        check_created(&repository, response, digest.as_str(), &content);
     }
 }
 
@@ -92,21 +96,21 @@ fn location_of_the_blob_can_be_followed() {
     let repository = registry.repository("push/location");
     let content = fixture::random(6, 300);
     let digest = fixture::digest(&content);
-    let answer = repository
+    let response = repository
         .start_upload()
         .put(digest.as_str(), &content)
         .expect(201);
     let request = registry
         .client()
-        .request_to("GET", answer.header("location"));
+        .request_to("GET", response.header("location"));
     assert_eq!(request.send().expect(200).body, content);
 }
 
 #[test]
 fn empty_blob_is_pushed() {
     let (repository, _registry) = shared::repository("push/empty");
-    let answer = repository.start_upload().put(fixture::EMPTY, b"");
-    check_created(&repository, answer, fixture::EMPTY, b"");
+    let response = repository.start_upload().put(fixture::EMPTY, b"");
+    check_created(&repository, response, fixture::EMPTY, b"");
     let mut upload = repository.start_upload();
     upload.patch(b"").expect(202);
     check_created(
@@ -126,11 +130,11 @@ fn algorithm_may_be_announced() {
         ("sha512", fixture::sha512(&content)),
     ] {
         let path = format!("blobs/uploads/?digest-algorithm={algorithm}");
-        let answer = repository.request("POST", &path).send().expect(202);
-        let mut upload = repository.upload(&answer);
+        let response = repository.request("POST", &path).send().expect(202);
+        let mut upload = repository.upload(&response);
         upload.patch(&content[..20_000]).expect(202);
-        let answer = upload.put(digest.as_str(), &content[20_000..]);
-        check_created(&repository, answer, digest.as_str(), &content);
+        let response = upload.put(digest.as_str(), &content[20_000..]);
+        check_created(&repository, response, digest.as_str(), &content);
     }
 }
 
@@ -141,11 +145,11 @@ fn algorithm_need_not_be_announced() {
     let digest = fixture::sha512(&content);
     let mut upload = repository.start_upload();
     upload.patch(&content[..30_000]).expect(202);
-    let answer = upload.put(digest.as_str(), &content[30_000..]);
-    check_created(&repository, answer, digest.as_str(), &content);
+    let response = upload.put(digest.as_str(), &content[30_000..]);
+    check_created(&repository, response, digest.as_str(), &content);
     let single = repository.request("POST", &format!("blobs/uploads/?digest={digest}"));
-    let answer = single.body(content.clone()).send();
-    check_created(&repository, answer, digest.as_str(), &content);
+    let response = single.body(content.clone()).send();
+    check_created(&repository, response, digest.as_str(), &content);
 }
 
 #[test]
@@ -154,8 +158,8 @@ fn same_content_has_a_blob_for_each_algorithm() {
     let content = fixture::random(9, 777);
     let (first, second) = (fixture::digest(&content), fixture::sha512(&content));
     for digest in [&first, &second] {
-        let answer = repository.start_upload().put(digest.as_str(), &content);
-        check_created(&repository, answer, digest.as_str(), &content);
+        let response = repository.start_upload().put(digest.as_str(), &content);
+        check_created(&repository, response, digest.as_str(), &content);
     }
     repository.delete_blob(&first).expect(202);
     repository.get_blob(&first).expect(404);
@@ -168,29 +172,29 @@ fn blob_may_be_pushed_again() {
     let content = fixture::random(10, 10_000);
     let digest = fixture::digest(&content);
     for _ in 0..3 {
-        let answer = repository.start_upload().put(digest.as_str(), &content);
-        check_created(&repository, answer, digest.as_str(), &content);
+        let response = repository.start_upload().put(digest.as_str(), &content);
+        check_created(&repository, response, digest.as_str(), &content);
     }
 }
 
 /// The response may have been lost, so a retry gets the same result.
 #[test]
-fn closing_put_may_be_repeated() {
+fn final_put_may_be_repeated() {
     let (repository, _registry) = shared::repository("push/repeated");
     let content = fixture::random(11, 10_000);
     let digest = fixture::digest(&content);
     let mut upload = repository.start_upload();
     upload.patch(&content).expect(202);
     for _ in 0..3 {
-        let answer = upload.put(digest.as_str(), b"");
-        check_created(&repository, answer, digest.as_str(), &content);
+        let response = upload.put(digest.as_str(), b"");
+        check_created(&repository, response, digest.as_str(), &content);
     }
     repository.delete_blob(&digest).expect(202);
-    upload.put(digest.as_str(), b"").refused_somehow(404);
+    upload.put(digest.as_str(), b"").expect_any_error(404);
 }
 
 #[test]
-fn uploads_at_once_do_not_mix() {
+fn concurrent_uploads_are_independent() {
     let registry = shared::registry();
     std::thread::scope(|scope| {
         for seed in 0..8 {
@@ -199,18 +203,18 @@ fn uploads_at_once_do_not_mix() {
                 let content = fixture::random(100 + seed, 400_000);
                 let digest = fixture::digest(&content);
                 let mut upload = repository.start_upload();
-                for (number, piece) in content.chunks(50_000).enumerate() {
-                    upload.chunk(number * 50_000, piece).expect(202);
+                for (number, chunk) in content.chunks(50_000).enumerate() {
+                    upload.chunk(number * 50_000, chunk).expect(202);
                 }
-                let answer = upload.put(digest.as_str(), b"");
-                check_created(&repository, answer, digest.as_str(), &content);
+                let response = upload.put(digest.as_str(), b"");
+                check_created(&repository, response, digest.as_str(), &content);
             });
         }
     });
 }
 
 #[test]
-fn same_blob_may_be_pushed_at_once() {
+fn same_blob_may_be_pushed_concurrently() {
     let registry = shared::registry();
     let content = fixture::random(12, 200_000);
     let digest = fixture::digest(&content);
@@ -218,8 +222,8 @@ fn same_blob_may_be_pushed_at_once() {
         for _ in 0..6 {
             scope.spawn(|| {
                 let repository = registry.repository("push/same-at-once");
-                let answer = repository.start_upload().put(digest.as_str(), &content);
-                check_created(&repository, answer, digest.as_str(), &content);
+                let response = repository.start_upload().put(digest.as_str(), &content);
+                check_created(&repository, response, digest.as_str(), &content);
             });
         }
     });
@@ -247,7 +251,7 @@ fn colon_of_a_digest_may_be_encoded() {
 
 /// Some clients send `Expect: 100-continue` before a large body.
 #[test]
-fn body_is_asked_for() {
+fn expect_100_continue_is_supported() {
     let registry = shared::registry();
     let upload = registry.repository("push/expect").start_upload();
     let content = fixture::random(14, 1000);
@@ -265,5 +269,5 @@ fn body_is_asked_for() {
         .expect("and is not empty");
     assert_eq!(head.status, 100);
     raw.send(&content);
-    assert_eq!(raw.answer().status, 201);
+    assert_eq!(raw.response().status, 201);
 }

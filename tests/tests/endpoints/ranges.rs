@@ -1,10 +1,14 @@
 //! Blob pulls with `Range`, including conditional ranges (end-2).
 
-use roadstead_tests::{Answer, Repository, fixture, shared};
+use roadstead_tests::{Repository, Response, fixture, shared};
 
 const LENGTH: usize = 1000;
 
-fn ask(repository: &Repository, seed: u64, headers: &[(&str, &str)]) -> (Answer, Vec<u8>) {
+fn push_and_get(
+    repository: &Repository,
+    seed: u64,
+    headers: &[(&str, &str)],
+) -> (Response, Vec<u8>) {
     let content = fixture::random(seed, LENGTH);
     let digest = repository.push_blob(&content);
     let request = repository.request("GET", &format!("blobs/{digest}"));
@@ -30,30 +34,30 @@ fn part_of_a_blob_is_served() {
         ("bytes=-5000", 0, 999),
         ("bytes=999-18446744073709551615", 999, 999),
     ] {
-        let (answer, content) = ask(&repository, 1, &[("range", range)]);
-        let answer = answer.expect(206);
+        let (response, content) = push_and_get(&repository, 1, &[("range", range)]);
+        let response = response.expect(206);
         let expected = format!("bytes {first}-{last}/{LENGTH}");
-        assert_eq!(answer.header("content-range"), expected, "{range}");
+        assert_eq!(response.header("content-range"), expected, "{range}");
         assert_eq!(
-            answer.header("content-length"),
+            response.header("content-length"),
             (last - first + 1).to_string()
         );
-        assert_eq!(answer.body, content[first..=last], "{range}");
+        assert_eq!(response.body, content[first..=last], "{range}");
         let digest = fixture::digest(&content);
-        assert_eq!(answer.header("docker-content-digest"), digest.as_str());
-        assert_eq!(answer.header("etag"), format!("\"{digest}\""));
+        assert_eq!(response.header("docker-content-digest"), digest.as_str());
+        assert_eq!(response.header("etag"), format!("\"{digest}\""));
     }
 }
 
 #[test]
-fn unit_that_is_not_known_is_ignored() {
+fn unknown_range_unit_is_ignored() {
     let (repository, _registry) = shared::repository("ranges/unit");
-    let (answer, content) = ask(&repository, 2, &[("range", "lines=1-2")]);
-    assert_eq!(answer.expect(200).body, content);
+    let (response, content) = push_and_get(&repository, 2, &[("range", "lines=1-2")]);
+    assert_eq!(response.expect(200).body, content);
 }
 
 #[test]
-fn part_is_served_only_of_what_the_client_has() {
+fn if_range_requires_a_strong_match() {
     let (repository, _registry) = shared::repository("ranges/if-range");
     let digest = fixture::digest(&fixture::random(3, LENGTH));
     let range = ("range", "bytes=10-19");
@@ -64,37 +68,37 @@ fn part_is_served_only_of_what_the_client_has() {
         (format!("W/\"{digest}\""), 200),
         ("Wed, 21 Oct 2015 07:28:00 GMT".to_owned(), 200),
     ] {
-        let (answer, content) = ask(&repository, 3, &[range, ("if-range", &known)]);
-        let answer = answer.expect(status);
+        let (response, content) = push_and_get(&repository, 3, &[range, ("if-range", &known)]);
+        let response = response.expect(status);
         if status == 206 {
-            assert_eq!(answer.body, content[10..20], "{known}");
+            assert_eq!(response.body, content[10..20], "{known}");
         } else {
-            assert_eq!(answer.body, content, "{known}");
-            assert!(!answer.has("content-range"), "{answer}");
+            assert_eq!(response.body, content, "{known}");
+            assert!(!response.has("content-range"), "{response}");
         }
     }
 }
 
 #[test]
-fn what_the_client_has_already_goes_before_the_range() {
+fn if_none_match_takes_precedence_over_range() {
     let (repository, _registry) = shared::repository("ranges/if-none-match");
     let digest = fixture::digest(&fixture::random(4, LENGTH));
     let known = format!("\"{digest}\"");
     let headers = [("range", "bytes=10-19"), ("if-none-match", known.as_str())];
-    ask(&repository, 4, &headers).0.expect(304);
+    push_and_get(&repository, 4, &headers).0.expect(304);
 }
 
 #[test]
-fn nothing_of_an_empty_blob_can_be_satisfied() {
+fn range_of_an_empty_blob_is_unsatisfiable() {
     let (repository, _registry) = shared::repository("ranges/empty");
     let digest = repository.push_blob(b"");
     let request = repository.request("GET", &format!("blobs/{digest}"));
-    let answer = request.header("range", "bytes=0-0").send();
+    let response = request.header("range", "bytes=0-0").send();
     assert_eq!(
-        answer.clone().expect(416).header("content-range"),
+        response.clone().expect(416).header("content-range"),
         "bytes */0"
     );
-    answer.refused_somehow(416);
+    response.expect_any_error(416);
 }
 
 #[test]
@@ -105,6 +109,6 @@ fn part_of_a_large_blob_is_served_from_the_middle() {
     let request = repository.request("GET", &format!("blobs/{digest}"));
     let (first, last) = (1_000_003, 4_000_007);
     let range = format!("bytes={first}-{last}");
-    let answer = request.header("range", &range).send().expect(206);
-    assert!(answer.body == content[first..=last]);
+    let response = request.header("range", &range).send().expect(206);
+    assert!(response.body == content[first..=last]);
 }

@@ -8,19 +8,19 @@ use serde_json::{Value, json};
 
 #[track_caller]
 fn referrers(repository: &Repository, digest: &Digest, query: &str) -> Vec<Value> {
-    let answer = repository.referrers(digest, query).expect(200);
-    assert_eq!(answer.header("content-type"), OCI_IMAGE_INDEX);
+    let response = repository.referrers(digest, query).expect(200);
+    assert_eq!(response.header("content-type"), OCI_IMAGE_INDEX);
     let filters = if query.is_empty() {
         vec![]
     } else {
         vec!["artifactType"]
     };
-    assert_eq!(answer.list("oci-filters-applied"), filters, "{answer}");
-    let body = answer.json();
-    assert_eq!(body["schemaVersion"], 2, "{answer}");
-    assert_eq!(body["mediaType"], OCI_IMAGE_INDEX, "{answer}");
+    assert_eq!(response.list("oci-filters-applied"), filters, "{response}");
+    let body = response.json();
+    assert_eq!(body["schemaVersion"], 2, "{response}");
+    assert_eq!(body["mediaType"], OCI_IMAGE_INDEX, "{response}");
     let list = body["manifests"].as_array();
-    list.unwrap_or_else(|| panic!("not a list: {answer}"))
+    list.unwrap_or_else(|| panic!("not a list: {response}"))
         .clone()
 }
 
@@ -43,15 +43,15 @@ fn refer(repository: &Repository, subject: &Document, seed: u64, kind: Option<&s
         Some(kind) => artifact.with("artifactType", json!(kind)),
         None => artifact,
     };
-    let answer = repository
+    let response = repository
         .put_manifest(artifact.digest(), &artifact)
         .expect(201);
-    assert_eq!(answer.header("oci-subject"), subject.digest().as_str());
+    assert_eq!(response.header("oci-subject"), subject.digest().as_str());
     artifact
 }
 
 #[test]
-fn nothing_refers_to_what_is_unknown() {
+fn unknown_subject_has_an_empty_list() {
     let registry = shared::registry();
     let repository = registry.repository("referrers/unknown");
     repository.push_image("latest", 1);
@@ -66,7 +66,7 @@ fn nothing_refers_to_what_is_unknown() {
 }
 
 #[test]
-fn descriptor_tells_type_and_annotations() {
+fn descriptor_includes_artifact_type_and_annotations() {
     let (repository, _registry) = shared::repository("referrers/descriptor");
     let subject = repository.push_image("latest", 2).manifest;
     let annotations = json!({ "org.example.format": "json", "b": "\"<&>\u{e9}" });
@@ -88,7 +88,7 @@ fn descriptor_tells_type_and_annotations() {
 }
 
 #[test]
-fn type_is_that_of_the_configuration_if_there_is_no_other() {
+fn artifact_type_defaults_to_the_config_media_type() {
     let (repository, _registry) = shared::repository("referrers/fallback");
     let subject = repository.push_image("latest", 4).manifest;
     for (seed, kind) in [(5, None), (6, Some(""))] {
@@ -163,7 +163,7 @@ fn referrers_may_come_before_their_subject() {
 }
 
 #[test]
-fn deleted_referrer_is_gone_and_deleted_subject_leaves_them() {
+fn deleted_referrer_is_unlisted_and_deleted_subject_keeps_referrers() {
     let (repository, _registry) = shared::repository("referrers/deleted");
     let subject = repository.push_image("latest", 14).manifest;
     let first = refer(&repository, &subject, 15, Some("a/b"));
@@ -178,7 +178,7 @@ fn deleted_referrer_is_gone_and_deleted_subject_leaves_them() {
 }
 
 #[test]
-fn referrers_are_those_of_the_repository() {
+fn referrers_are_scoped_to_the_repository() {
     let registry = shared::registry();
     let here = registry.repository("referrers/here");
     let there = registry.repository("referrers/there");
@@ -203,7 +203,7 @@ fn subject_may_be_named_by_sha512() {
 }
 
 #[test]
-fn digest_that_is_none_is_refused() {
+fn invalid_digest_is_rejected() {
     let (repository, _registry) = shared::repository("referrers/bad");
     repository.push_image("latest", 20);
     for (digest, named) in [
@@ -211,16 +211,16 @@ fn digest_that_is_none_is_refused() {
         ("md5:d41d8cd98f00b204e9800998ecf8427e", "md5"),
         ("latest", "latest"),
     ] {
-        let answer = repository
+        let response = repository
             .request("GET", &format!("referrers/{digest}"))
             .send();
-        answer.refused(400, "DIGEST_INVALID").names(named);
+        response.expect_error(400, "DIGEST_INVALID").mentions(named);
     }
 }
 
 /// However the list is paginated, the pages together contain every referrer.
 #[test]
-fn long_list_is_whole() {
+fn long_list_is_complete() {
     let (repository, registry) = shared::repository("referrers/many");
     let subject = repository.push_image("latest", 21).manifest;
     let mut expected = Vec::new();
@@ -236,18 +236,18 @@ fn long_list_is_whole() {
     }
     expected.sort();
     let mut found = Vec::new();
-    let mut answer = repository.referrers(&subject.digest(), "").expect(200);
+    let mut response = repository.referrers(&subject.digest(), "").expect(200);
     loop {
-        let list = answer.json()["manifests"]
+        let list = response.json()["manifests"]
             .as_array()
             .cloned()
             .unwrap_or_default();
         found.extend(digests(&list).into_iter().map(str::to_owned));
         assert!(found.len() <= expected.len(), "the pages do not end");
-        let Some(next) = answer.next_page() else {
+        let Some(next) = response.next_page() else {
             break;
         };
-        answer = registry
+        response = registry
             .client()
             .request_to("GET", &next)
             .send()

@@ -13,15 +13,15 @@ fn push_tags(repository: &Repository, tags: &[&str]) {
 
 #[track_caller]
 fn list(repository: &Repository, query: &str) -> Vec<String> {
-    let answer = repository.tags(query).expect(200);
+    let response = repository.tags(query).expect(200);
     assert!(
-        answer
+        response
             .header("content-type")
             .starts_with("application/json"),
-        "{answer}"
+        "{response}"
     );
-    let body = answer.json();
-    assert_eq!(body["name"], repository.name(), "{answer}");
+    let body = response.json();
+    assert_eq!(body["name"], repository.name(), "{response}");
     strings(&body["tags"])
 }
 
@@ -37,24 +37,24 @@ fn strings(list: &Value) -> Vec<String> {
 /// Follows `Link` headers to the last page.
 #[track_caller]
 fn pages(client: &Client, repository: &Repository, query: &str, n: &str) -> Vec<Vec<String>> {
-    let mut answer = repository.tags(query).expect(200);
+    let mut response = repository.tags(query).expect(200);
     let mut pages = Vec::new();
     loop {
-        pages.push(strings(&answer.json()["tags"]));
-        let Some(next) = answer.next_page() else {
+        pages.push(strings(&response.json()["tags"]));
+        let Some(next) = response.next_page() else {
             return pages;
         };
         assert!(
             next.contains(&format!("n={n}")),
-            "{next} does not keep n in {answer}"
+            "{next} does not keep n in {response}"
         );
-        answer = client.request_to("GET", &next).send().expect(200);
-        assert!(pages.len() < 100, "the pages do not end: {answer}");
+        response = client.request_to("GET", &next).send().expect(200);
+        assert!(pages.len() < 100, "the pages do not end: {response}");
     }
 }
 
 #[test]
-fn tags_are_listed_in_the_order_of_their_bytes() {
+fn tags_are_listed_in_byte_order() {
     let (repository, _registry) = shared::repository("tags/order");
     push_tags(
         &repository,
@@ -88,7 +88,7 @@ fn pages_are_linked() {
 }
 
 #[test]
-fn list_goes_on_after_any_name() {
+fn last_may_be_any_name() {
     let (repository, _registry) = shared::repository("tags/last");
     push_tags(&repository, &["a", "c", "e"]);
     for (query, expected) in [
@@ -105,21 +105,21 @@ fn list_goes_on_after_any_name() {
 }
 
 #[test]
-fn page_of_nothing_is_empty_and_the_last() {
+fn page_size_zero_returns_an_empty_last_page() {
     let (repository, _registry) = shared::repository("tags/zero");
     push_tags(&repository, &["a"]);
-    let answer = repository.tags("?n=0").expect(200);
-    assert_eq!(answer.json(), json!({ "name": "tags/zero", "tags": [] }));
-    assert!(!answer.has("link"), "{answer}");
+    let response = repository.tags("?n=0").expect(200);
+    assert_eq!(response.json(), json!({ "name": "tags/zero", "tags": [] }));
+    assert!(!response.has("link"), "{response}");
 }
 
 #[test]
-fn size_that_is_no_number_is_refused() {
+fn invalid_page_size_is_rejected() {
     let (repository, _registry) = shared::repository("tags/size");
     push_tags(&repository, &["a"]);
     for n in ["-1", "x", "1.5", "0x10", "1%202"] {
-        let answer = repository.tags(&format!("?n={n}"));
-        answer.refused(400, "PAGINATION_NUMBER_INVALID");
+        let response = repository.tags(&format!("?n={n}"));
+        response.expect_error(400, "PAGINATION_NUMBER_INVALID");
     }
 }
 
@@ -138,33 +138,33 @@ fn repository_without_tags_has_an_empty_list() {
 #[test]
 fn repository_that_does_not_exist_has_no_list() {
     let (repository, _registry) = shared::repository("tags/never-pushed-to");
-    let refusal = repository.tags("").refused(404, "NAME_UNKNOWN");
-    refusal.names("tags/never-pushed-to");
+    let refusal = repository.tags("").expect_error(404, "NAME_UNKNOWN");
+    refusal.mentions("tags/never-pushed-to");
 }
 
 #[test]
-fn size_of_a_page_is_bounded_and_the_whole_list_is_not() {
+fn page_size_is_capped_but_the_full_list_is_not() {
     let setup = Setup::default().with("tags", "maxtags: 3");
     let registry = Registry::start(setup);
     let repository = registry.repository("tags/bounded");
     push_tags(&repository, &["a", "b", "c", "d", "e", "f", "g"]);
     assert_eq!(list(&repository, "").len(), 7);
     for n in ["3", "4", "1000000"] {
-        let answer = repository.tags(&format!("?n={n}")).expect(200);
-        assert_eq!(strings(&answer.json()["tags"]), ["a", "b", "c"], "n={n}");
-        let next = answer.next_page().expect("there is more");
-        let answer = registry
+        let response = repository.tags(&format!("?n={n}")).expect(200);
+        assert_eq!(strings(&response.json()["tags"]), ["a", "b", "c"], "n={n}");
+        let next = response.next_page().expect("there is more");
+        let response = registry
             .client()
             .request_to("GET", &next)
             .send()
             .expect(200);
-        assert_eq!(strings(&answer.json()["tags"]), ["d", "e", "f"], "n={n}");
+        assert_eq!(strings(&response.json()["tags"]), ["d", "e", "f"], "n={n}");
     }
 }
 
 /// The list is longer than the maximum page size, so it cannot come from a single page.
 #[test]
-fn long_list_is_whole() {
+fn long_list_is_complete() {
     let (repository, _registry) = shared::repository("tags/many");
     let image = repository.push_content(3).manifest;
     let digest = image.digest();

@@ -6,7 +6,7 @@ use roadstead_tests::{Registry, Setup, shared};
 use serde_json::{Value, json};
 
 #[test]
-fn absent_content_is_named_whole() {
+fn error_lists_all_missing_blobs() {
     let (repository, _registry) = shared::repository("validation/absent");
     let image = repository.push_content(1);
     let absent: Vec<_> = (0..20).map(fixture::unknown).collect();
@@ -15,7 +15,7 @@ fn absent_content_is_named_whole() {
     layers.push(image.manifest.value["layers"][0].clone());
     let broken = image.manifest.with("layers", json!(layers));
     let refusal = repository.put_manifest("latest", &broken);
-    let refusal = refusal.refused(404, "MANIFEST_BLOB_UNKNOWN");
+    let refusal = refusal.expect_error(404, "MANIFEST_BLOB_UNKNOWN");
     for digest in &absent {
         let is_named = refusal.detail.to_string().contains(digest.as_str());
         assert!(is_named, "{digest} is not in the detail: {refusal}");
@@ -30,19 +30,19 @@ fn absent_content_is_named_whole() {
 }
 
 #[test]
-fn absent_configuration_is_named() {
+fn error_names_a_missing_config() {
     let (repository, _registry) = shared::repository("validation/config");
     let image = repository.push_content(2).manifest;
     let digest = fixture::unknown(30);
     let broken = image.with("config", fixture::describe(CONFIG, &digest, 5));
     let refusal = repository.put_manifest("latest", &broken);
     refusal
-        .refused(404, "MANIFEST_BLOB_UNKNOWN")
-        .names(digest.as_str());
+        .expect_error(404, "MANIFEST_BLOB_UNKNOWN")
+        .mentions(digest.as_str());
 }
 
 #[test]
-fn absent_children_of_an_index_are_named() {
+fn error_lists_the_missing_children_of_an_index() {
     let (repository, _registry) = shared::repository("validation/children");
     let image = repository.push_image("image", 3).manifest;
     let absent = [fixture::unknown(31), fixture::unknown(32)];
@@ -52,9 +52,9 @@ fn absent_children_of_an_index_are_named() {
     }
     let index = fixture::index(&children);
     let refusal = repository.put_manifest("index", &index);
-    let refusal = refusal.refused(404, "MANIFEST_BLOB_UNKNOWN");
+    let refusal = refusal.expect_error(404, "MANIFEST_BLOB_UNKNOWN");
     for digest in &absent {
-        refusal.names(digest.as_str());
+        refusal.mentions(digest.as_str());
     }
     repository.get_manifest("index").expect(404);
 }
@@ -70,16 +70,16 @@ fn content_of_another_repository_does_not_count() {
     let other = registry.repository("validation/yours");
     other.push_blob(b"so that it exists");
     let refusal = other.put_manifest("latest", &image);
-    refusal.refused(404, "MANIFEST_BLOB_UNKNOWN");
+    refusal.expect_error(404, "MANIFEST_BLOB_UNKNOWN");
     let index = fixture::index(&[image.descriptor()]);
     let refusal = other.put_manifest("index", &index);
     refusal
-        .refused(404, "MANIFEST_BLOB_UNKNOWN")
-        .names(image.digest().as_str());
+        .expect_error(404, "MANIFEST_BLOB_UNKNOWN")
+        .mentions(image.digest().as_str());
 }
 
 #[test]
-fn without_validation_content_need_not_be_here() {
+fn without_validation_referenced_content_may_be_missing() {
     let rules = "disabled: true\nmanifests:\n  urls:\n    deny: ['.*']";
     let registry = Registry::start(Setup::default().with("validation", rules));
     let repository = registry.repository("validation/sparse");
@@ -107,11 +107,11 @@ fn without_validation_content_need_not_be_here() {
     request
         .body(schema1.to_string())
         .send()
-        .refused_somehow(400);
+        .expect_any_error(400);
 }
 
 #[test]
-fn blob_that_came_after_its_manifest_is_referenced() {
+fn blob_pushed_after_its_manifest_is_referenced() {
     let registry = Registry::start(Setup::default().with("validation", "disabled: true"));
     let repository = registry.repository("validation/late");
     let layer = fixture::random(5, 100);
@@ -119,7 +119,9 @@ fn blob_that_came_after_its_manifest_is_referenced() {
     let image = fixture::image(&config, &[fixture::descriptor(LAYER, &layer)]);
     repository.put_manifest("latest", &image).expect(201);
     let digest = repository.push_blob(&layer);
-    repository.delete_blob(&digest).refused(405, "UNSUPPORTED");
+    repository
+        .delete_blob(&digest)
+        .expect_error(405, "UNSUPPORTED");
 }
 
 #[test]
@@ -144,13 +146,13 @@ fn schema_1_is_refused() {
         request
             .body(schema1.to_string())
             .send()
-            .refused_somehow(400);
+            .expect_any_error(400);
     }
     repository.get_manifest("latest").expect(404);
 }
 
 #[test]
-fn addresses_of_layers_are_allowed_or_denied_by_expressions() {
+fn layer_urls_are_allowed_or_denied_by_regex() {
     let urls = "manifests:\n  urls:\n    allow:\n      - ^https://layers\\.example\\.org/\n    \
                 deny:\n      - /private/";
     let registry = Registry::start(Setup::default().with("validation", urls));
@@ -169,15 +171,15 @@ fn addresses_of_layers_are_allowed_or_denied_by_expressions() {
         "https://layers.example.org/private/a",
         "file:///etc/passwd",
     ] {
-        let answer = repository.put_manifest("bad", &image(url));
-        answer.refused(400, "MANIFEST_INVALID").names(url);
+        let response = repository.put_manifest("bad", &image(url));
+        response.expect_error(400, "MANIFEST_INVALID").mentions(url);
     }
     repository.get_manifest("bad").expect(404);
 }
 
 /// Distribution's `platforms` setting allows a sparse index if only some platforms are required.
 #[test]
-fn index_may_lack_platforms_that_are_not_wanted() {
+fn index_may_lack_platforms_that_are_not_required() {
     let wanted = "manifests:\n  indexes:\n    platforms: list\n    platformlist:\n      \
                   - {architecture: amd64, os: linux}";
     let none = "manifests:\n  indexes:\n    platforms: none";

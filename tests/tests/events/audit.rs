@@ -1,7 +1,7 @@
 //! The audit log and tag history.
 
 use base64::prelude::{BASE64_STANDARD, Engine};
-use roadstead_tests::asked::{Asked, ask, ask_json};
+use roadstead_tests::cli::{CliOutput, run_cli, run_cli_json};
 use roadstead_tests::receiver::Receiver;
 use roadstead_tests::wait::{LONG, until};
 use roadstead_tests::{Group, Registry, Setup, process};
@@ -11,7 +11,7 @@ use super::scenario::{column, manifest, push, setup};
 
 #[track_caller]
 fn entries(registry: &Registry, command: &str) -> Vec<Value> {
-    let page = ask_json(registry, &Vec::from_iter(command.split_whitespace()));
+    let page = run_cli_json(registry, &Vec::from_iter(command.split_whitespace()));
     page["entries"].as_array().expect("a list").clone()
 }
 
@@ -20,8 +20,8 @@ fn changes_and_administration_calls_are_listed_and_filtered() {
     let registry = Registry::start(Setup::default());
     registry.repository("team/app").push_blob(b"blob");
     push(&registry, "other", &["1"]);
-    ask(&registry, &["gc", "status"]).ended(0);
-    ask(&registry, &["repository", "delete", "other", "--yes"]).ended(0);
+    run_cli(&registry, &["gc", "status"]).expect_exit(0);
+    run_cli(&registry, &["repository", "delete", "other", "--yes"]).expect_exit(0);
     let all = entries(&registry, "audit list");
     let actions = [
         "admin.DeleteRepository",
@@ -52,7 +52,7 @@ fn changes_and_administration_calls_are_listed_and_filtered() {
             "{filter}"
         );
     }
-    ask(&registry, &["audit", "list", "--repository", "a["]).failed(2, &["a["]);
+    run_cli(&registry, &["audit", "list", "--repository", "a["]).expect_failure(2, &["a["]);
 }
 
 #[test]
@@ -78,13 +78,13 @@ fn a_search_continues_across_pages() {
 #[test]
 fn failed_calls_are_recorded_and_their_text_is_escaped() {
     let registry = Registry::start(Setup::default());
-    ask(&registry, &["notifications", "skip", "a\n\x1b[2J\u{202e}"]).ended(5);
-    let table = ask(&registry, &["audit", "list"]).ended(0).out;
+    run_cli(&registry, &["notifications", "skip", "a\n\x1b[2J\u{202e}"]).expect_exit(5);
+    let table = run_cli(&registry, &["audit", "list"]).expect_exit(0).stdout;
     assert!(
         table.contains(r"endpoint=a\n\u{1b}[2J\u{202e} all=false failed: NotFound"),
         "{table}"
     );
-    registry.says(&["administration call"]);
+    registry.wait_for_log(&["administration call"]);
     assert!(!registry.stderr().contains('\x1b'));
 }
 
@@ -95,7 +95,7 @@ fn an_operator_is_identified_by_the_client_certificate() {
         command
             .args(["cluster", "certs", "127.0.0.1", "alice", "--folder"])
             .arg(directory.join("certs"));
-        Asked::from(command.output().unwrap()).ended(0);
+        CliOutput::from(command.output().unwrap()).expect_exit(0);
         let at = directory.join("certs").display().to_string();
         format!(
             "tls: {{ca: {at}/ca.pem, certificate: {at}/127.0.0.1.pem, key: {at}/127.0.0.1.key}}"
@@ -105,12 +105,12 @@ fn an_operator_is_identified_by_the_client_certificate() {
     let run = |arguments: &str| {
         let mut command = process::command();
         command
-            .current_dir(group.folder().join("certs"))
+            .current_dir(group.directory().join("certs"))
             .args(arguments.split(' '));
         command.args("--ca ca.pem --certificate alice.pem --key alice.key --address".split(' '));
-        Asked::from(command.arg(group.address(0)).output().unwrap())
-            .ended(0)
-            .out
+        CliOutput::from(command.arg(group.address(0)).output().unwrap())
+            .expect_exit(0)
+            .stdout
     };
     run("gc pause");
     let table = run("audit list --user alice");
@@ -139,18 +139,18 @@ fn a_tag_can_be_restored_while_the_manifest_exists() {
     let repository = registry.repository("app");
     let good = repository.push_image("live", 1).manifest;
     let restore = |digest: &[&str]| {
-        ask(
+        run_cli(
             &registry,
             &[&["tag", "restore", "app:live"], digest].concat(),
         )
     };
     let served = || repository.get_manifest("live").expect(200).body;
-    restore(&[]).failed(5, &["no recorded earlier value"]);
+    restore(&[]).expect_failure(5, &["no recorded earlier value"]);
     let bad = repository.push_image("live", 2).manifest;
-    restore(&[]).ended(0);
+    restore(&[]).expect_exit(0);
     assert_eq!(served(), good.bytes());
     repository.delete_manifest("live").expect(202);
-    restore(&[]).ended(0);
+    restore(&[]).expect_exit(0);
     assert_eq!(served(), good.bytes());
 
     let (first, second) = (good.digest().to_string(), bad.digest().to_string());
@@ -159,9 +159,9 @@ fn a_tag_can_be_restored_while_the_manifest_exists() {
         column(&history, "/digest"),
         [&first, "", &first, &second, &first]
     );
-    restore(&[&second]).ended(0);
+    restore(&[&second]).expect_exit(0);
     repository.delete_manifest(&first).expect(202);
-    restore(&[]).failed(5, &[&first]);
+    restore(&[]).expect_failure(5, &[&first]);
     assert_eq!(served(), bad.bytes());
 }
 
@@ -172,7 +172,7 @@ fn users_and_robot_accounts_are_recorded_but_denied_requests_are_not() {
     let mut registry =
         Registry::prepare(setup.with("auth", "htpasswd: {realm: test, path: '{folder}/users'}"));
     let users = format!("alice:{}", bcrypt::hash("password", 4).unwrap());
-    std::fs::write(registry.folder().join("users"), users).unwrap();
+    std::fs::write(registry.directory().join("users"), users).unwrap();
     registry.run();
     let (repository, manifest) = (registry.repository("app"), manifest(""));
     repository.put_manifest("denied", &manifest).expect(401);
@@ -187,7 +187,7 @@ fn users_and_robot_accounts_are_recorded_but_denied_requests_are_not() {
     .header("x-forwarded-for", "192.0.2.1")
     .send()
     .expect(201);
-    ask(&registry, &["robot", "create", "ci", "--grant", "app:pull"]).ended(0);
+    run_cli(&registry, &["robot", "create", "ci", "--grant", "app:pull"]).expect_exit(0);
 
     assert_eq!(receiver.wait_for(1)[0]["actor"]["name"], "alice");
     let all = entries(&registry, "audit list");
@@ -213,7 +213,7 @@ fn a_restore_moves_a_tag_that_was_created_again_with_the_same_digest() {
     repository.put_manifest("live", &bad).expect(201);
     repository.delete_manifest("live").expect(202);
     repository.put_manifest("live", &bad).expect(201);
-    ask(&registry, &["tag", "restore", "app:live"]).ended(0);
+    run_cli(&registry, &["tag", "restore", "app:live"]).expect_exit(0);
     assert_eq!(
         repository.get_manifest("live").expect(200).body,
         good.bytes()
@@ -232,27 +232,27 @@ fn an_incomplete_index_is_restored_only_by_digest() {
     );
     repository.put_manifest("live", &index).expect(201);
     push(&registry, "app", &["live"]);
-    let restore = || ask(&registry, &["tag", "restore", "app:live"]);
+    let restore = || run_cli(&registry, &["tag", "restore", "app:live"]);
     let served = || repository.get_manifest("live").expect(200).body;
-    restore().ended(0);
+    restore().expect_exit(0);
     assert_eq!(served(), index.bytes());
 
     push(&registry, "app", &["live"]);
     repository.delete_manifest(&digest).expect(202);
-    restore().failed(5, &[&digest]);
+    restore().expect_failure(5, &[&digest]);
     assert_eq!(served(), manifest("live").bytes());
-    ask(
+    run_cli(
         &registry,
         &["tag", "restore", "app:live", &index.digest().to_string()],
     )
-    .ended(0);
+    .expect_exit(0);
     assert_eq!(served(), index.bytes());
 }
 
 #[test]
 fn a_dry_run_is_recorded_as_such() {
     let registry = Registry::start(Setup::default());
-    ask(&registry, &["gc", "run", "--dry-run"]).ended(0);
+    run_cli(&registry, &["gc", "run", "--dry-run"]).expect_exit(0);
     let entry = until("the call is recorded", LONG, || {
         entries(&registry, "audit list").pop()
     });

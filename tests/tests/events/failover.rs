@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 
-use roadstead_tests::asked::{ask, ask_json};
+use roadstead_tests::cli::{run_cli, run_cli_json};
 use roadstead_tests::receiver::Receiver;
-use roadstead_tests::wait::{LONG, Over, until};
+use roadstead_tests::wait::{LONG, SetOnDrop, until};
 use roadstead_tests::{Client, Group};
 use serde_json::json;
 
@@ -42,12 +42,12 @@ fn events_match_the_changes_when_leaders_are_killed() {
         node.variable("REGISTRY_TAGS_MAXTAGS", "50000");
         node.spawn();
     }
-    group.are_ready();
+    group.wait_until_ready();
     let clients = [0, 1, 2].map(|node| group.client(node));
     let is_over = AtomicBool::new(false);
     let acknowledged = thread::scope(|scope| {
         let pusher = scope.spawn(|| push_until(&is_over, &clients));
-        let over = Over(&is_over);
+        let over = SetOnDrop(&is_over);
         for _ in 0..3 {
             receiver.wait_for(receiver.events().len() + 10);
             let leader = group.leader();
@@ -62,7 +62,7 @@ fn events_match_the_changes_when_leaders_are_killed() {
 
     // A redelivery with another ID or body would appear here twice.
     let delivered = column(&receiver.events(), "/target/tag");
-    let log = ask_json(&group.nodes[1], &["audit", "list", "--limit", "50000"]);
+    let log = run_cli_json(&group.nodes[1], &["audit", "list", "--limit", "50000"]);
     let logged = column(log["entries"].as_array().unwrap(), "/tag");
     assert_eq!(delivered, Vec::from_iter(logged.into_iter().rev()));
     let distinct = BTreeSet::from_iter(&delivered);
@@ -72,7 +72,7 @@ fn events_match_the_changes_when_leaders_are_killed() {
         clients[2].repository("app").tags("").json()["tags"],
         json!(distinct)
     );
-    group.have_one_state(LONG).unwrap();
+    group.check_convergence(LONG).unwrap();
 }
 
 #[test]
@@ -83,15 +83,15 @@ fn events_require_feature_level_2() {
     let node = &mut group.nodes[0];
     node.variable("REGISTRY_CLUSTER_FEATURELEVEL", "1");
     node.variable(ENDPOINTS, &endpoints);
-    node.run_to_end()
-        .failed_saying(&["notifications.endpoints", "raise-feature-level 2"]);
+    node.run_until_exit()
+        .expect_failure(&["notifications.endpoints", "raise-feature-level 2"]);
 
     node.variable("REGISTRY_CLUSTER_FEATURELEVEL", "2");
     node.variable(ENDPOINTS, "[]");
     node.run();
     push(node, "app", &["before"]);
-    ask(node, &["audit", "list"]).failed(7, &["raise-feature-level 2"]);
-    ask(node, &["cluster", "raise-feature-level", "2"]).ended(0);
+    run_cli(node, &["audit", "list"]).expect_failure(7, &["raise-feature-level 2"]);
+    run_cli(node, &["cluster", "raise-feature-level", "2"]).expect_exit(0);
     node.variable(ENDPOINTS, &endpoints);
     node.restart();
     push(node, "app", &["after"]);

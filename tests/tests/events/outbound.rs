@@ -45,8 +45,8 @@ fn a_private_ca_is_trusted_only_by_its_endpoint() {
     registry.stop();
     fs::write(&ca, "").unwrap();
     registry
-        .run_to_end()
-        .failed_saying(&["trusting", "no PEM certificate"]);
+        .run_until_exit()
+        .expect_failure(&["trusting", "no PEM certificate"]);
 }
 
 #[test]

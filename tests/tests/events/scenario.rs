@@ -1,6 +1,6 @@
 //! Steps that the event tests share.
 
-use roadstead_tests::asked::ask_json;
+use roadstead_tests::cli::run_cli_json;
 use roadstead_tests::fixture::{self, Document};
 use roadstead_tests::wait::{LONG, until};
 use roadstead_tests::{Registry, Setup};
@@ -40,7 +40,7 @@ pub(super) fn column(items: &[Value], pointer: &str) -> Vec<String> {
 #[track_caller]
 pub(super) fn status(registry: &Registry, name: &str, holds: impl Fn(&Value) -> bool) -> Value {
     until("the endpoint has the expected status", LONG, || {
-        let status = ask_json(registry, &["notifications", "status"]);
+        let status = run_cli_json(registry, &["notifications", "status"]);
         let mut endpoints = status["endpoints"].as_array()?.iter();
         endpoints
             .find(|it| it["name"] == name && holds(it))

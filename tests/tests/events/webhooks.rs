@@ -3,7 +3,7 @@
 use std::net::TcpListener;
 
 use aws_lc_rs::hmac;
-use roadstead_tests::asked::{ask, ask_json};
+use roadstead_tests::cli::{run_cli, run_cli_json};
 use roadstead_tests::receiver::Receiver;
 use roadstead_tests::{Registry, fixture};
 use serde_json::json;
@@ -45,9 +45,9 @@ fn requests_have_the_configured_headers_and_a_signature() {
         r#"registry_notifications_status_total{endpoint="ci",code="200 OK"} 1"#,
     );
 
-    ask(&registry, &["notifications", "test", "ci"]).ended(0);
+    run_cli(&registry, &["notifications", "test", "ci"]).expect_exit(0);
     assert_eq!(receiver.events()[1]["action"], "test");
-    ask(&registry, &["notifications", "test", "other"]).failed(5, &["other"]);
+    run_cli(&registry, &["notifications", "test", "other"]).expect_failure(5, &["other"]);
 }
 
 #[test]
@@ -110,7 +110,7 @@ fn a_stalled_endpoint_blocks_nothing_and_its_pull_queue_is_bounded() {
         { "name": "ci", "url": receiver.url(), "ignore": { "actions": ["pull"] } },
     ])));
     push(&registry, "app", &["1"]);
-    let repository = registry.client().keeping_connections().repository("app");
+    let repository = registry.client().with_keep_alive().repository("app");
     // One is in flight, 1024 wait, and 5 are dropped.
     for _ in 0..1_030 {
         repository.head_manifest("1").expect(200);
@@ -145,7 +145,7 @@ fn skip_discards_one_event_or_a_former_endpoint() {
     let mut registry = Registry::start(setup(json!([{ "name": "ci", "url": receiver.url() }])));
     push(&registry, "app", &["rejected", "next"]);
     assert_eq!(
-        ask_json(&registry, &["notifications", "skip", "ci"])["skipped"],
+        run_cli_json(&registry, &["notifications", "skip", "ci"])["skipped"],
         1
     );
     last_error(&registry, "ci");
@@ -154,9 +154,9 @@ fn skip_discards_one_event_or_a_former_endpoint() {
 
     registry.variable(ENDPOINTS, "[]");
     registry.restart();
-    ask(&registry, &["notifications", "skip", "ci", "--all"]).ended(0);
+    run_cli(&registry, &["notifications", "skip", "ci", "--all"]).expect_exit(0);
     assert_eq!(
-        ask_json(&registry, &["notifications", "status"])["endpoints"],
+        run_cli_json(&registry, &["notifications", "status"])["endpoints"],
         json!([])
     );
 }
@@ -176,11 +176,11 @@ fn a_delivery_error_contains_no_secret() {
     push(&registry, "app", &["1"]);
     let error = last_error(&registry, "ci");
     assert!(error.contains("timed out"), "{error}");
-    let test = ask(&registry, &["notifications", "test", "ci"]).ended(1);
-    registry.says(&["webhook delivery failed"]);
+    let test = run_cli(&registry, &["notifications", "test", "ci"]).expect_exit(1);
+    registry.wait_for_log(&["webhook delivery failed"]);
     for text in [
         error,
-        test.error,
+        test.stderr,
         registry.stderr(),
         registry.settled_metrics(),
     ] {
@@ -196,8 +196,8 @@ fn invalid_endpoints_are_reported_without_their_secrets() {
         { "name": "ci", "url": receiver.url(), "ignore": { "actions": ["pul"] } },
         { "name": "ci", "url": receiver.url(), "repositories": ["a["], "headers": "hunter2" },
     ])));
-    let ended = registry.run_to_end();
-    ended.failed_saying(&[
+    let ended = registry.run_until_exit();
+    ended.expect_failure(&[
         "[0].name",
         "[0].url",
         "Authorization",
@@ -221,7 +221,7 @@ fn skip_does_not_count_filtered_entries() {
     }
     last_error(&registry, "ci");
     for _ in 0..2 {
-        ask(&registry, &["notifications", "skip", "ci"]).ended(0);
+        run_cli(&registry, &["notifications", "skip", "ci"]).expect_exit(0);
     }
     receiver.respond_with(200);
     registry.restart();
@@ -234,7 +234,7 @@ fn an_empty_secret_does_not_turn_signing_off() {
     let mut registry = Registry::prepare(setup(json!([{ "name": "ci", "url": receiver.url() }])));
     for secret in ["", "null"] {
         registry.variable("REGISTRY_NOTIFICATIONS_ENDPOINTS_0_SECRET", secret);
-        let ended = registry.run_to_end();
-        ended.failed_saying(&["[0].secret is empty"]);
+        let ended = registry.run_until_exit();
+        ended.expect_failure(&["[0].secret is empty"]);
     }
 }

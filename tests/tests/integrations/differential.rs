@@ -12,7 +12,7 @@ const GUIDE: &str = include_str!("../../../docs/from-distribution.md");
 fn the_guide_lists_exactly_the_differences() {
     let (_distribution, address) = Service::distribution(PREFIX, "");
     let registry = Registry::start(Setup::default().with("http", &format!("prefix: {PREFIX}")));
-    let mut wrong = Vec::new();
+    let mut mismatches = Vec::new();
     for (theirs, ours) in exchanges::run(&address)
         .into_iter()
         .zip(exchanges::run(&registry.address()))
@@ -20,11 +20,11 @@ fn the_guide_lists_exactly_the_differences() {
         assert_eq!(ours.actual, ours.expected, "{}", ours.name);
         let is_listed = GUIDE.contains(&format!("\n| {} |", ours.name));
         if is_listed != (theirs.actual != ours.actual) {
-            wrong.push(theirs);
+            mismatches.push(theirs);
         }
     }
     assert!(
-        wrong.is_empty(),
-        "the guide is wrong about Distribution's responses: {wrong:#?}"
+        mismatches.is_empty(),
+        "the guide is wrong about Distribution's responses: {mismatches:#?}"
     );
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use std::{env, fs};
 
 use roadstead_tests::Client;
-use roadstead_tests::asked::ask_json;
+use roadstead_tests::cli::run_cli_json;
 use roadstead_tests::process::free_port;
 use roadstead_tests::visitor::{Visitor, attribute, exchange, push_status};
 use roadstead_tests::wait::until;
@@ -98,7 +98,7 @@ fn the_example_signs_in_users_with_their_groups() {
             .expect(302);
         let callback = submitted.header("location").strip_prefix(HOST).unwrap();
         visitor.get(callback).expect(303);
-        let account = ask_json(&registry, &["user", "show", &format!("oidc:{name}")]);
+        let account = run_cli_json(&registry, &["user", "show", &format!("oidc:{name}")]);
         assert_eq!(account["groups"], groups);
         let issued = exchange(&registry, "token", &visitor.create_token("3600"));
         assert_eq!(push_status(&registry, &issued), status);

@@ -3,7 +3,7 @@
 use std::fs;
 use std::process::Command;
 
-use roadstead_tests::asked::ask_json;
+use roadstead_tests::cli::run_cli_json;
 use roadstead_tests::process::free_port;
 use roadstead_tests::tls::Authority;
 use roadstead_tests::visitor::{Visitor, exchange, push_status};
@@ -128,7 +128,7 @@ fn docker_logs_in_over_starttls_and_ldaps() {
                 .status
                 .success()
         );
-        registry.says(&["access denied", "ldap:alice"]);
+        registry.wait_for_log(&["access denied", "ldap:alice"]);
         let issued = exchange(&registry, "ALICE", PASSWORD);
         // The groups do not depend on the cache of the node that issued the token.
         registry.restart();
@@ -145,8 +145,8 @@ fn no_password_is_sent_without_verified_tls() {
     );
     for url in [&plain.ldap, &secure.ldap, &secure.ldaps] {
         let registry = secure.registry(&json!({ "url": url, "ca": other.path() }));
-        exchange(&registry, "alice", PASSWORD).refused(503, "UNAVAILABLE");
-        registry.says(&["cannot connect to", url.as_str()]);
+        exchange(&registry, "alice", PASSWORD).expect_error(503, "UNAVAILABLE");
+        registry.wait_for_log(&["cannot connect to", url.as_str()]);
     }
     assert!(
         ![&plain, &secure]
@@ -194,7 +194,7 @@ fn names_are_literal_unambiguous_and_separate_from_local_ones() {
             status
         );
     }
-    registry.says(&["access denied", "ldap:root"]);
+    registry.wait_for_log(&["access denied", "ldap:root"]);
     assert!(!registry.logs().contains(PASSWORD) && !registry.logs().contains("service-secret"));
 }
 
@@ -243,7 +243,7 @@ fn directory_changes_and_outages_reach_sessions_and_tokens() {
     assert!(!visitor.is_signed_in());
     drop(directory.server);
     becomes(503);
-    let sessions = || ask_json(&registry, &["user", "show", "ldap:alice"])["sessions"].clone();
+    let sessions = || run_cli_json(&registry, &["user", "show", "ldap:alice"])["sessions"].clone();
     assert_eq!(sessions(), 2);
     leaving.submit("/ui/logout", &[]).expect(303);
     assert!(!leaving.cookies.contains_key("roadstead_session"));
@@ -285,13 +285,16 @@ fn a_failed_group_search_fails_the_sign_in_and_changes_nothing() {
     Visitor::of(&registry)
         .sign_in("alice", PASSWORD)
         .expect(303);
-    let before = ask_json(&registry, &["user", "show", "ldap:alice"]);
+    let before = run_cli_json(&registry, &["user", "show", "ldap:alice"]);
     registry.variable("REGISTRY_AUTH_LDAP_GROUPBASEDN", "ou=missing,dc=test");
     registry.restart();
     Visitor::of(&registry)
         .sign_in("alice", PASSWORD)
         .expect(503);
-    assert_eq!(ask_json(&registry, &["user", "show", "ldap:alice"]), before);
+    assert_eq!(
+        run_cli_json(&registry, &["user", "show", "ldap:alice"]),
+        before
+    );
 }
 
 #[test]

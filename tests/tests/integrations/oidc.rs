@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::process::Command;
 
-use roadstead_tests::asked::ask;
+use roadstead_tests::cli::run_cli;
 use roadstead_tests::process::free_port;
 use roadstead_tests::tls::Authority;
 use roadstead_tests::visitor::{Visitor, exchange, push_status, text};
 use roadstead_tests::wait::{LONG, until};
-use roadstead_tests::{Answer, Group, Registry, Setup};
+use roadstead_tests::{Group, Registry, Response, Setup};
 use serde_json::json;
 
 use super::service::Service;
@@ -124,7 +124,7 @@ impl Provider {
             .to_owned()
     }
 
-    fn sign_in(&self, visitor: &mut Visitor, login: &str) -> Answer {
+    fn sign_in(&self, visitor: &mut Visitor, login: &str) -> Response {
         let callback = self.authorize(&begin(visitor), login);
         visitor.get(&callback)
     }
@@ -147,7 +147,7 @@ fn flow_spans_nodes_and_tokens_follow_the_latest_groups() {
         provider.configure(node);
         node.spawn();
     }
-    group.are_ready();
+    group.wait_until_ready();
     let nodes = &group.nodes;
     let mut visitor = Visitor::of(&nodes[0]);
     let callback = provider.authorize(&begin(&mut visitor), "alice/1");
@@ -194,7 +194,7 @@ fn code_works_once_in_the_browser_that_requested_it_and_is_not_logged() {
     let callback = provider.authorize(&begin(&mut other).replace("nonce=", "nonce=x"), "alice/1");
     other.get(&callback).expect(401);
     assert!(!other.is_signed_in());
-    registry.says(&["access denied", "wrong nonce"]);
+    registry.wait_for_log(&["access denied", "wrong nonce"]);
     assert!(!registry.logs().contains(&code));
 }
 
@@ -215,7 +215,7 @@ fn name_from_user_info_belongs_to_its_first_subject_and_issuer() {
     provider.sign_in(&mut first, "alice/1").expect(303);
     assert!(text(&first.get("/ui/tokens")).contains("oidc:developers"));
     provider.sign_in(&mut second, "alice/2").expect(403);
-    ask(&registry, &["user", "forget", "oidc:alice@example.test"]).ended(0);
+    run_cli(&registry, &["user", "forget", "oidc:alice@example.test"]).expect_exit(0);
     provider.sign_in(&mut second, "alice/2").expect(303);
     assert!(second.is_signed_in() && !first.is_signed_in());
     registry.variable(

@@ -89,12 +89,12 @@ fn one_trace_covers_http_storage_and_the_forwarded_proposal() {
         node.variable("OTEL_BSP_SCHEDULE_DELAY", "50");
         node.spawn();
     }
-    group.are_ready();
+    group.wait_until_ready();
     let follower = group.client((group.leader() + 1) % 3).repository("app");
     let digest = fixture::digest(b"blob");
     let put = follower
         .start_upload()
-        .closing(digest.as_str())
+        .final_put(digest.as_str())
         .body("blob");
     put.header("traceparent", &traceparent(1, true))
         .send()

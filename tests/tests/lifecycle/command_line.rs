@@ -7,13 +7,13 @@ use std::process::{Command, Output, Stdio};
 use roadstead_tests::process;
 
 /// Runs a command in the given working directory.
-fn run(folder: &Path, arguments: &[&str]) -> Output {
+fn run(directory: &Path, arguments: &[&str]) -> Output {
     let mut command = process::command();
-    let output = command.args(arguments).current_dir(folder).output();
+    let output = command.args(arguments).current_dir(directory).output();
     output.expect("the binary can be started")
 }
 
-fn said(bytes: &[u8]) -> String {
+fn lossy(bytes: &[u8]) -> String {
     String::from_utf8_lossy(bytes).into_owned()
 }
 
@@ -23,21 +23,21 @@ fn check_status(output: &Output, status: i32) {
 }
 
 #[test]
-fn version_is_said() {
-    let folder = tempfile::tempdir().unwrap();
+fn prints_the_version() {
+    let directory = tempfile::tempdir().unwrap();
     let expected = format!("roadstead {}\n", env!("CARGO_PKG_VERSION"));
     for argument in ["version", "--version", "-V"] {
-        let output = run(folder.path(), &[argument]);
+        let output = run(directory.path(), &[argument]);
         check_status(&output, 0);
-        assert_eq!(said(&output.stdout), expected, "{argument}");
+        assert_eq!(lossy(&output.stdout), expected, "{argument}");
         assert!(output.stderr.is_empty(), "{output:?}");
     }
 }
 
 #[test]
 fn help_names_every_command() {
-    let folder = tempfile::tempdir().unwrap();
-    let output = run(folder.path(), &["--help"]);
+    let directory = tempfile::tempdir().unwrap();
+    let output = run(directory.path(), &["--help"]);
     check_status(&output, 0);
     for command in [
         "serve",
@@ -48,13 +48,13 @@ fn help_names_every_command() {
         "version",
         "completions",
     ] {
-        assert!(said(&output.stdout).contains(command), "{output:?}");
+        assert!(lossy(&output.stdout).contains(command), "{output:?}");
     }
 }
 
 #[test]
-fn wrong_command_line_is_told_from_a_failure() {
-    let folder = tempfile::tempdir().unwrap();
+fn usage_errors_exit_with_2() {
+    let directory = tempfile::tempdir().unwrap();
     for arguments in [
         &[][..],
         &["sevre"],
@@ -65,23 +65,23 @@ fn wrong_command_line_is_told_from_a_failure() {
         &["completions", "sh"],
         &["version", "--verbose"],
     ] {
-        let output = run(folder.path(), arguments);
+        let output = run(directory.path(), arguments);
         check_status(&output, 2);
         assert!(!output.stderr.is_empty(), "{arguments:?}");
     }
-    let output = run(folder.path(), &["sevre"]);
-    assert!(said(&output.stderr).contains("serve"), "{output:?}");
+    let output = run(directory.path(), &["sevre"]);
+    assert!(lossy(&output.stderr).contains("serve"), "{output:?}");
 }
 
 #[test]
 fn completions_are_scripts() {
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     for shell in ["bash", "zsh", "fish"] {
-        let output = run(folder.path(), &["completions", shell]);
+        let output = run(directory.path(), &["completions", shell]);
         check_status(&output, 0);
-        assert!(said(&output.stdout).contains("roadstead"), "{shell}");
+        assert!(lossy(&output.stdout).contains("roadstead"), "{shell}");
     }
-    let script = run(folder.path(), &["completions", "bash"]).stdout;
+    let script = run(directory.path(), &["completions", "bash"]).stdout;
     let mut bash = Command::new("bash")
         .arg("-n")
         .stdin(Stdio::piped())
@@ -97,29 +97,29 @@ fn completions_are_scripts() {
 }
 
 #[test]
-fn config_check_says_that_a_configuration_is_right_and_changes_nothing() {
-    let folder = tempfile::tempdir().unwrap();
-    let path = folder.path().join("config.yml");
-    let data = folder.path().join("data");
+fn config_check_accepts_a_valid_file_and_changes_nothing() {
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("config.yml");
+    let data = directory.path().join("data");
     let text = format!(
         "version: 0.1\nstorage:\n  filesystem:\n    rootdirectory: {}\n",
         data.display()
     );
     std::fs::write(&path, text).unwrap();
     for arguments in [&["config", "check", "config.yml"][..], &["config", "check"]] {
-        let output = run(folder.path(), arguments);
+        let output = run(directory.path(), arguments);
         check_status(&output, 0);
-        assert!(said(&output.stdout).contains("is valid"), "{output:?}");
+        assert!(lossy(&output.stdout).contains("is valid"), "{output:?}");
         assert!(output.stderr.is_empty(), "{output:?}");
     }
-    let left: Vec<_> = std::fs::read_dir(folder.path()).unwrap().collect();
+    let left: Vec<_> = std::fs::read_dir(directory.path()).unwrap().collect();
     assert_eq!(left.len(), 1, "something was made: {left:?}");
 }
 
 #[test]
-fn config_check_names_what_is_wrong() {
-    let folder = tempfile::tempdir().unwrap();
-    let path = folder.path().join("config.yml");
+fn config_check_reports_the_invalid_key() {
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("config.yml");
     for (text, words) in [
         ("version: 0.1\nstorage: {}\n", "storage has no driver"),
         (
@@ -137,16 +137,16 @@ fn config_check_names_what_is_wrong() {
         ),
     ] {
         std::fs::write(&path, text).unwrap();
-        let output = run(folder.path(), &["config", "check", "config.yml"]);
+        let output = run(directory.path(), &["config", "check", "config.yml"]);
         check_status(&output, 3);
-        assert!(said(&output.stderr).contains(words), "{words}: {output:?}");
+        assert!(lossy(&output.stderr).contains(words), "{words}: {output:?}");
         assert!(output.stdout.is_empty(), "{output:?}");
     }
 }
 
 #[test]
-fn config_check_looks_at_the_environment() {
-    let folder = tempfile::tempdir().unwrap();
+fn config_check_includes_the_environment() {
+    let directory = tempfile::tempdir().unwrap();
     for (name, value, status, words) in [
         ("REGISTRY_HTTP_ADDR", "nonsense", 3, "REGISTRY_HTTP_ADDR"),
         (
@@ -157,12 +157,14 @@ fn config_check_looks_at_the_environment() {
         ),
     ] {
         let mut command = process::command();
-        command.args(["config", "check"]).current_dir(folder.path());
+        command
+            .args(["config", "check"])
+            .current_dir(directory.path());
         let output = command
             .env(name, value)
             .output()
             .expect("it can be started");
         check_status(&output, status);
-        assert!(said(&output.stderr).contains(words), "{output:?}");
+        assert!(lossy(&output.stderr).contains(words), "{output:?}");
     }
 }

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::thread;
 
 use roadstead_tests::client::Image;
-use roadstead_tests::folder::MARKER;
+use roadstead_tests::directory::MARKER;
 use roadstead_tests::raw::Raw;
 use roadstead_tests::wait::{self, LONG};
 use roadstead_tests::{Registry, Repository, Setup, fixture};
@@ -93,11 +93,11 @@ fn check_all(registry: &Registry, images: &[(String, Image)]) {
     for (name, image) in images {
         let (repository, tag) = name.split_once(':').expect("a name has a tag");
         let repository = registry.repository(repository);
-        let answer = repository.get_manifest(tag).expect(200);
-        assert_eq!(answer.body, image.manifest.bytes(), "{name}");
+        let response = repository.get_manifest(tag).expect(200);
+        assert_eq!(response.body, image.manifest.bytes(), "{name}");
         for content in [&image.config, &image.layers[0]] {
-            let answer = repository.get_blob(&fixture::digest(content)).expect(200);
-            assert!(answer.body == *content, "{name}");
+            let response = repository.get_blob(&fixture::digest(content)).expect(200);
+            assert!(response.body == *content, "{name}");
         }
     }
 }
@@ -109,11 +109,11 @@ fn acknowledged_chunks_survive_a_crash() {
     let content = fixture::random(1, 400_000);
     let digest = fixture::digest(&content);
     let mut upload = repository.start_upload();
-    for (number, piece) in content.chunks(90_000).enumerate() {
-        upload.chunk(number * 90_000, piece).expect(202);
+    for (number, chunk) in content.chunks(90_000).enumerate() {
+        upload.chunk(number * 90_000, chunk).expect(202);
         registry.kill();
         registry.run();
-        assert_eq!(upload.offset(), number * 90_000 + piece.len());
+        assert_eq!(upload.offset(), number * 90_000 + chunk.len());
     }
     upload.put(digest.as_str(), b"").expect(201);
     registry.kill();
@@ -122,7 +122,7 @@ fn acknowledged_chunks_survive_a_crash() {
 }
 
 #[test]
-fn upload_goes_on_after_a_crash_in_the_middle_of_a_chunk() {
+fn upload_resumes_after_a_crash_in_the_middle_of_a_chunk() {
     let mut registry = Registry::start(Setup::default());
     let repository = registry.repository("crash/middle");
     let content = fixture::random(2, 500_000);
@@ -174,17 +174,17 @@ fn objects_without_a_marker_are_not_taken_over() {
     fs::remove_file(registry.data().join(MARKER)).expect("the marker can be removed");
     for _ in 0..2 {
         registry
-            .run_to_end()
-            .failed_saying(&["contains objects", "repair-marker"]);
-        registry.holds_objects(1);
+            .run_until_exit()
+            .expect_failure(&["contains objects", "repair-marker"]);
+        registry.wait_for_objects(1);
     }
 }
 
 /// Wherever the first start is interrupted, the next start bootstraps the cluster or resumes it.
 #[test]
 fn crash_in_the_middle_of_the_first_start_is_harmless() {
-    type Look = fn(&Registry) -> bool;
-    let moments: [(&str, Look); 6] = [
+    type Condition = fn(&Registry) -> bool;
+    let moments: [(&str, Condition); 6] = [
         ("at once", |_| true),
         ("the data folder is there", |registry| {
             registry.data().exists()
@@ -202,16 +202,16 @@ fn crash_in_the_middle_of_the_first_start_is_harmless() {
             registry.data().join(MARKER).exists()
         }),
     ];
-    for (what, has_come) in moments {
+    for (what, is_reached) in moments {
         let mut registry = Registry::prepare(Setup::default());
         for _ in 0..2 {
             registry.spawn();
-            wait::until(what, LONG, || has_come(&registry).then_some(()));
+            wait::until(what, LONG, || is_reached(&registry).then_some(()));
             registry.kill();
         }
         registry.run();
-        registry.serves();
+        registry.assert_serving();
         registry.restart();
-        registry.serves();
+        registry.assert_serving();
     }
 }

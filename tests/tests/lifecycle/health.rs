@@ -6,9 +6,9 @@ use std::path::Path;
 
 use roadstead_tests::process::free_port;
 use roadstead_tests::wait::{self, LONG};
-use roadstead_tests::{Answer, Client, Registry, Setup};
+use roadstead_tests::{Client, Registry, Response, Setup};
 
-fn report(registry: &Registry) -> Answer {
+fn report(registry: &Registry) -> Response {
     Client::new(&registry.debug_address()).get("/debug/health")
 }
 
@@ -28,11 +28,11 @@ fn check_unhealthy(registry: &Registry, because: &str) {
     client.get("/livez").expect(200);
     client.get("/readyz").expect(503);
     // As in Distribution, every API request is rejected.
-    client.get("/v2/").refused(503, "UNAVAILABLE");
+    client.get("/v2/").expect_error(503, "UNAVAILABLE");
     let push = client
         .repository("health/push")
         .request("POST", "blobs/uploads/");
-    push.send().refused(503, "UNAVAILABLE");
+    push.send().expect_error(503, "UNAVAILABLE");
 }
 
 #[track_caller]
@@ -41,14 +41,14 @@ fn check_healthy(registry: &Registry) {
         (report(registry).status == 200).then_some(())
     });
     registry.client().get("/readyz").expect(200);
-    registry.serves();
+    registry.assert_serving();
 }
 
 #[test]
 fn healthy_node_has_nothing_to_report() {
     let registry = Registry::start(Setup::default().with_debug());
-    let answer = report(&registry).expect(200);
-    assert_eq!(answer.json(), serde_json::json!({}));
+    let response = report(&registry).expect(200);
+    assert_eq!(response.json(), serde_json::json!({}));
     let debug = Client::new(&registry.debug_address());
     debug.get("/livez").expect(200);
     debug.get("/readyz").expect(200);
@@ -66,7 +66,7 @@ fn file_takes_a_node_out_of_service() {
     let mut registry = registry;
     registry.run();
     check_healthy(&registry);
-    let file = registry.folder().join("offline");
+    let file = registry.directory().join("offline");
     fs::write(&file, "").expect("it can be written");
     check_unhealthy(&registry, "offline");
     fs::remove_file(&file).expect("it can be removed");
@@ -74,7 +74,7 @@ fn file_takes_a_node_out_of_service() {
 }
 
 #[test]
-fn port_of_another_service_is_watched() {
+fn tcp_check_monitors_another_service() {
     let port = free_port();
     let checks = format!("tcp:\n  - addr: 127.0.0.1:{port}\n    interval: 50ms\n    timeout: 1s");
     let other = TcpListener::bind(("127.0.0.1", port)).expect("nobody has it");
@@ -87,7 +87,7 @@ fn port_of_another_service_is_watched() {
 }
 
 #[test]
-fn address_of_another_service_is_watched() {
+fn http_check_monitors_another_service() {
     let other = Registry::start(Setup::default());
     let checks = format!(
         "http:\n  - uri: http://{}/livez\n    interval: 50ms",
@@ -101,7 +101,7 @@ fn address_of_another_service_is_watched() {
 }
 
 #[test]
-fn store_that_is_not_there_is_noticed() {
+fn storage_check_detects_a_missing_store() {
     let setup = Setup::default()
         .with_debug()
         .with("cluster", "datadir: {folder}/metadata")
@@ -111,7 +111,7 @@ fn store_that_is_not_there_is_noticed() {
         );
     let registry = Registry::start(setup);
     check_healthy(&registry);
-    let away = registry.folder().join("away");
+    let away = registry.directory().join("away");
     let rename = |from: &Path, to: &Path| fs::rename(from, to).expect("it can be renamed");
     rename(&registry.data(), &away);
     check_unhealthy(&registry, "storagedriver");

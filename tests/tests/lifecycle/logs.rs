@@ -4,7 +4,7 @@ use roadstead_tests::{Registry, Setup};
 use serde_json::Value;
 
 #[test]
-fn requests_are_logged_as_apache_does() {
+fn access_log_uses_the_apache_combined_format() {
     let registry = Registry::start(Setup::default());
     let request = registry.client().request("GET", "/v2/_catalog?n=5");
     let request = request.header("user-agent", "black-box \"test\"");
@@ -12,7 +12,7 @@ fn requests_are_logged_as_apache_does() {
         .header("referer", "http://example.org/")
         .send()
         .expect(200);
-    let line = registry.says(&["GET /v2/_catalog?n=5 HTTP/1.1"]);
+    let line = registry.wait_for_log(&["GET /v2/_catalog?n=5 HTTP/1.1"]);
     let (client, rest) = line
         .split_once(" - - [")
         .expect("it begins with the client");
@@ -41,19 +41,19 @@ fn access_log_can_be_turned_off() {
 fn events_carry_the_id_of_their_request() {
     let log = "level: debug\nformatter: json\nfields:\n  service: under-test";
     let mut registry = Registry::start(Setup::default().with("log", log));
-    let answer = registry.client().get("/v2/logs/tags/list").expect(404);
-    let id = answer.header("x-request-id");
-    let line = registry.says(&[id]);
+    let response = registry.client().get("/v2/logs/tags/list").expect(404);
+    let id = response.header("x-request-id");
+    let line = registry.wait_for_log(&[id]);
     let event: Value = serde_json::from_str(&line).expect("a line is JSON");
     assert!(event.to_string().contains("under-test"), "{event}");
     // A request ID from a proxy is preserved.
     let request = registry.client().request("GET", "/v2/logs/tags/list");
-    let answer = request
+    let response = request
         .header("x-request-id", "given-by-a-proxy-7")
         .send()
         .expect(404);
-    assert_eq!(answer.header("x-request-id"), "given-by-a-proxy-7");
-    registry.says(&["given-by-a-proxy-7"]);
+    assert_eq!(response.header("x-request-id"), "given-by-a-proxy-7");
+    registry.wait_for_log(&["given-by-a-proxy-7"]);
     registry.stop();
     for line in registry.stderr().lines() {
         let event = serde_json::from_str::<Value>(line);
@@ -65,7 +65,7 @@ fn events_carry_the_id_of_their_request() {
 }
 
 #[test]
-fn level_bounds_what_is_logged() {
+fn log_level_filters_events() {
     let mut registry = Registry::start(Setup::default().with("log", "level: error"));
     registry.client().get("/v2/logs/tags/list").expect(404);
     registry.stop();

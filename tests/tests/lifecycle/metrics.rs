@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::fs;
 
-use roadstead_tests::asked::ask;
+use roadstead_tests::cli::run_cli;
 use roadstead_tests::raw::Raw;
 use roadstead_tests::{Client, Registry, Setup, fixture};
 
@@ -28,13 +28,13 @@ fn scrape(registry: &Registry) -> BTreeMap<String, f64> {
 
 /// Sums the samples that have this name and all of these labels.
 fn sum(samples: &BTreeMap<String, f64>, name: &str, labels: &[&str]) -> f64 {
-    let is_meant = |key: &&String| {
+    let is_match = |key: &&String| {
         let own = key.split('{').next() == Some(name);
         own && labels.iter().all(|label| key.contains(label))
     };
     samples
         .keys()
-        .filter(is_meant)
+        .filter(is_match)
         .map(|key| samples[key])
         .sum()
 }
@@ -103,7 +103,7 @@ fn durations_and_sizes_are_measured() {
 }
 
 #[test]
-fn damage_is_counted_when_somebody_meets_it_and_when_it_is_looked_for() {
+fn damage_is_counted_on_pull_and_by_verify() {
     let registry = Registry::start(Setup::default().with_debug());
     let content = fixture::random(1, 5000);
     let digest = fixture::digest(&content);
@@ -118,8 +118,8 @@ fn damage_is_counted_when_somebody_meets_it_and_when_it_is_looked_for() {
 
     // Use a raw request, because the normal test client treats any 500 as a failure.
     let pull = format!("GET /v2/damaged/blobs/{digest} HTTP/1.1\r\nHost: registry\r\n\r\n");
-    Raw::ask(&registry.address(), pull).refused(500);
-    ask(&registry, &["verify"]).ended(8);
+    Raw::round_trip(&registry.address(), pull).expect_error(500);
+    run_cli(&registry, &["verify"]).expect_exit(8);
     let samples = scrape(&registry);
     assert_eq!(samples["roadstead_damaged_reads_total"], 1.0);
     assert_eq!(samples["roadstead_verify_findings{kind=\"missing\"}"], 1.0);
@@ -127,7 +127,7 @@ fn damage_is_counted_when_somebody_meets_it_and_when_it_is_looked_for() {
 }
 
 #[test]
-fn metrics_are_where_the_operator_wants_them_or_nowhere() {
+fn metrics_are_served_only_at_the_configured_path() {
     let debug = "debug:\n  addr: 127.0.0.1:{debug}";
     let registry = Registry::start(Setup::default().with("http", debug));
     Client::new(&registry.debug_address())

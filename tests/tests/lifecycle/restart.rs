@@ -10,7 +10,7 @@ fn restart_keeps_tags_manifests_blobs_and_referrers() {
     let digest = image.manifest.digest();
     let index = fixture::index(&[]).with("subject", image.manifest.descriptor());
     repository.put_manifest(index.digest(), &index).expect(201);
-    let loose = repository.push_blob(b"no manifest needs this");
+    let unreferenced = repository.push_blob(b"no manifest needs this");
     let deleted = repository.push_blob(b"deleted before");
     repository.delete_blob(&deleted).expect(202);
     repository.push_image("gone", 2);
@@ -18,15 +18,15 @@ fn restart_keeps_tags_manifests_blobs_and_referrers() {
     for _ in 0..2 {
         registry.restart();
         for reference in ["latest", digest.as_str()] {
-            let answer = repository.get_manifest(reference).expect(200);
-            assert_eq!(answer.body, image.manifest.bytes());
-            assert_eq!(answer.header("content-type"), image.manifest.media_type);
+            let response = repository.get_manifest(reference).expect(200);
+            assert_eq!(response.body, image.manifest.bytes());
+            assert_eq!(response.header("content-type"), image.manifest.media_type);
         }
         for content in [&image.config, &image.layers[0]] {
-            let answer = repository.get_blob(&fixture::digest(content)).expect(200);
-            assert_eq!(answer.body, *content);
+            let response = repository.get_blob(&fixture::digest(content)).expect(200);
+            assert_eq!(response.body, *content);
         }
-        repository.get_blob(&loose).expect(200);
+        repository.get_blob(&unreferenced).expect(200);
         repository.get_blob(&deleted).expect(404);
         repository.get_manifest("gone").expect(404);
         let tags = repository.tags("").expect(200).json();
@@ -37,11 +37,11 @@ fn restart_keeps_tags_manifests_blobs_and_referrers() {
         assert_eq!(catalog["repositories"], serde_json::json!(["restart/all"]));
     }
     let refusal = repository.delete_blob(&fixture::digest(&image.config));
-    refusal.refused(405, "UNSUPPORTED");
+    refusal.expect_error(405, "UNSUPPORTED");
 }
 
 #[test]
-fn unfinished_upload_goes_on_where_it_was() {
+fn unfinished_upload_resumes_at_its_offset() {
     let mut registry = Registry::start(Setup::default());
     let repository = registry.repository("restart/upload");
     let content = fixture::random(3, 300_000);
@@ -50,12 +50,12 @@ fn unfinished_upload_goes_on_where_it_was() {
         ("sha512", fixture::sha512(&content)),
     ] {
         let path = format!("blobs/uploads/?digest-algorithm={algorithm}");
-        let answer = repository.request("POST", &path).send().expect(202);
-        let mut upload = repository.upload(&answer);
-        for (number, piece) in content.chunks(70_001).enumerate() {
-            upload.chunk(number * 70_001, piece).expect(202);
+        let response = repository.request("POST", &path).send().expect(202);
+        let mut upload = repository.upload(&response);
+        for (number, chunk) in content.chunks(70_001).enumerate() {
+            upload.chunk(number * 70_001, chunk).expect(202);
             registry.restart();
-            assert_eq!(upload.offset(), number * 70_001 + piece.len());
+            assert_eq!(upload.offset(), number * 70_001 + chunk.len());
         }
         upload.put(digest.as_str(), b"").expect(201);
         assert!(repository.get_blob(&digest).expect(200).body == content);
@@ -63,7 +63,7 @@ fn unfinished_upload_goes_on_where_it_was() {
 }
 
 #[test]
-fn upload_without_a_byte_goes_on() {
+fn empty_upload_survives_a_restart() {
     let mut registry = Registry::start(Setup::default());
     let repository = registry.repository("restart/empty");
     let mut upload = repository.start_upload();
@@ -74,13 +74,13 @@ fn upload_without_a_byte_goes_on() {
     upload.patch(b"bytes").expect(202);
     let digest = fixture::digest(b"bytes");
     upload.put(digest.as_str(), b"").expect(201);
-    let answer = cancelled.request("GET").send();
-    answer.refused(404, "BLOB_UPLOAD_UNKNOWN");
+    let response = cancelled.request("GET").send();
+    response.expect_error(404, "BLOB_UPLOAD_UNKNOWN");
 }
 
 /// The response to the final `PUT` may have been lost when the node stopped.
 #[test]
-fn closing_put_may_be_repeated_after_a_restart() {
+fn final_put_may_be_repeated_after_a_restart() {
     let mut registry = Registry::start(Setup::default());
     let repository = registry.repository("restart/commit");
     let mut upload = repository.start_upload();

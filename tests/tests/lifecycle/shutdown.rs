@@ -24,10 +24,10 @@ fn begin_shutdown(registry: &Registry, signal: Signal) {
 }
 
 #[test]
-fn shutdown_with_nothing_to_do_is_a_success() {
+fn idle_node_shuts_down_successfully() {
     for signal in [Signal::TERM, Signal::INT] {
         let mut registry = Registry::start(Setup::default());
-        registry.serves();
+        registry.assert_serving();
         let began = Instant::now();
         registry.signal(signal);
         let status = registry.wait();
@@ -86,8 +86,8 @@ fn upload_in_flight_is_finished() {
         registry.logs()
     );
     raw.send(&content[half..]);
-    let answer = raw.answer();
-    assert_eq!(answer.status, 202, "{answer:?}");
+    let response = raw.response();
+    assert_eq!(response.status, 202, "{response:?}");
     let status = registry.wait();
     assert_eq!(status.code(), Some(0), "{}", registry.logs());
     registry.kill();
@@ -98,7 +98,7 @@ fn upload_in_flight_is_finished() {
 }
 
 #[test]
-fn closing_put_in_flight_is_finished() {
+fn final_put_in_flight_is_finished() {
     let mut registry = Registry::start(Setup::default());
     let repository = registry.repository("shutdown/put");
     let content = fixture::random(3, 3 << 20);
@@ -117,8 +117,8 @@ fn closing_put_in_flight_is_finished() {
     });
     begin_shutdown(&registry, Signal::TERM);
     raw.send(&content[half..]);
-    let answer = raw.answer();
-    assert_eq!(answer.status, 201, "{answer:?}");
+    let response = raw.response();
+    assert_eq!(response.status, 201, "{response:?}");
     let status = registry.wait();
     assert_eq!(status.code(), Some(0), "{}", registry.logs());
     registry.kill();
@@ -128,13 +128,13 @@ fn closing_put_in_flight_is_finished() {
 
 /// A shutdown does not wait for idle keep-alive connections.
 #[test]
-fn idle_connections_do_not_hold_it_up() {
+fn idle_connections_do_not_delay_shutdown() {
     let mut registry = Registry::start(Setup::default());
     let host = registry.address();
     let mut used = Raw::connect(&host);
     for _ in 0..3 {
         used.send(format!("GET /v2/ HTTP/1.1\r\nHost: {host}\r\n\r\n"));
-        assert_eq!(used.answer().status, 200);
+        assert_eq!(used.response().status, 200);
     }
     let unused = Raw::connect(&host);
     let began = Instant::now();
@@ -146,7 +146,7 @@ fn idle_connections_do_not_hold_it_up() {
 
 /// An HTTP/2 client keeps one connection open for its whole lifetime.
 #[test]
-fn idle_connections_over_http2_do_not_hold_it_up() {
+fn idle_http2_connections_do_not_delay_shutdown() {
     let mut registry = Registry::start(Setup::default().with("http", "h2c:\n  enabled: true"));
     let http = reqwest::blocking::Client::builder().http2_prior_knowledge();
     let http = http
@@ -179,7 +179,7 @@ fn stuck(registry: &Registry) -> Raw {
 }
 
 #[test]
-fn time_to_finish_is_bounded() {
+fn drain_timeout_bounds_the_shutdown() {
     let mut registry = Registry::start(Setup::default().with("http", "draintimeout: 2s"));
     let client = stuck(&registry);
     let began = Instant::now();
@@ -189,11 +189,11 @@ fn time_to_finish_is_bounded() {
     drop(client);
     registry.kill();
     registry.run();
-    registry.serves();
+    registry.assert_serving();
 }
 
 #[test]
-fn interrupt_ends_a_stopping_node_at_once() {
+fn sigint_stops_a_draining_node_immediately() {
     let mut registry = Registry::start(Setup::default());
     let client = stuck(&registry);
     begin_shutdown(&registry, Signal::TERM);
@@ -204,5 +204,5 @@ fn interrupt_ends_a_stopping_node_at_once() {
     drop(client);
     registry.kill();
     registry.run();
-    registry.serves();
+    registry.assert_serving();
 }

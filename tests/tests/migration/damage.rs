@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use roadstead_tests::asked::ask;
+use roadstead_tests::cli::run_cli;
 use roadstead_tests::tree::{assert_serves, image, write};
 use roadstead_tests::{Setup, fixture};
 use serde_json::json;
@@ -81,7 +81,7 @@ fn each_kind_of_damage_is_reported() {
     for seed in [5, 7] {
         app.head_blob(&layer(&image(seed))).expect(404);
     }
-    ask(&registry, &["verify", "--hash"]).ended(0);
+    run_cli(&registry, &["verify", "--hash"]).expect_exit(0);
 
     let repaired = tree.image("app", "short-layer", 5);
     write(tree.tag_link("app", "good"), "");

@@ -3,9 +3,9 @@
 use std::fs;
 use std::os::unix::fs::{MetadataExt, chown};
 
-use roadstead_tests::asked::{Asked, ask};
+use roadstead_tests::cli::{CliOutput, run_cli};
 use roadstead_tests::tree::{Tree, assert_serves, write};
-use roadstead_tests::{Registry, Setup, fixture, folder, process};
+use roadstead_tests::{Registry, Setup, directory, fixture, process};
 use serde_json::json;
 
 use super::fixture::{import, layer, run, start};
@@ -53,7 +53,7 @@ fn an_export_resumes_and_can_be_imported() {
         app.get_manifest(referrers_tag).json()["manifests"][0]["digest"],
         signature.digest().as_str()
     );
-    ask(&source, &export).failed(2, &["another Roadstead cluster"]);
+    run_cli(&source, &export).expect_failure(2, &["another Roadstead cluster"]);
 }
 
 #[test]
@@ -61,18 +61,18 @@ fn files_belong_to_the_owner_of_the_destination() {
     let registry = Registry::start_unprivileged(Setup::default());
     registry.repository("app").push_image("v1", 1);
     let owner = registry.metadata().metadata().unwrap().uid();
-    let directory = registry.folder().join("export");
+    let directory = registry.directory().join("export");
     fs::create_dir(&directory).unwrap();
     chown(&directory, Some(owner), None).unwrap();
     // As root, the node runs from a copy that its user can execute.
-    let copy = Some(registry.folder().join("roadstead")).filter(|copy| copy.exists());
+    let copy = Some(registry.directory().join("roadstead")).filter(|copy| copy.exists());
     let mut command = std::process::Command::new(copy.unwrap_or_else(process::binary));
     command
-        .args(["export", "--address", &registry.administration()])
+        .args(["export", "--address", &registry.admin_address()])
         .arg(&directory)
-        .env("LD_LIBRARY_PATH", registry.folder());
-    Asked::from(command.output().unwrap()).ended(0);
-    let files = folder::files(&directory);
+        .env("LD_LIBRARY_PATH", registry.directory());
+    CliOutput::from(command.output().unwrap()).expect_exit(0);
+    let files = directory::files(&directory);
     let owners = files.iter().map(|file| file.metadata().unwrap().uid());
     // Three data files, five links, and the tag's record.
     assert_eq!(Vec::from_iter(owners), [owner; 9]);
@@ -85,7 +85,7 @@ fn damaged_blobs_are_reported_and_not_written() {
     import(&registry, &[]);
     write(tree.data(&corrupt), [0; 2000]);
     fs::remove_file(tree.data(&missing)).unwrap();
-    let directory = registry.folder().join("export");
+    let directory = registry.directory().join("export");
     run(
         &registry,
         &["export", directory.to_str().unwrap()],
@@ -102,10 +102,10 @@ fn unusable_destinations_are_refused() {
     let (registry, tree) = start(Setup::default());
     tree.image("app", "v1", 1);
     import(&registry, &[]);
-    ask(&registry, &["import", "finalize"]).ended(0);
+    run_cli(&registry, &["import", "finalize"]).expect_exit(0);
     let config = registry.config().display().to_string();
-    ask(&registry, &["export", "--to", &config]).failed(2, &["finalized"]);
-    ask(&registry, &["export", &config]).failed(1, &["cannot write"]);
-    ask(&registry, &["export", "--to", "absent.yml"]).failed(3, &["absent.yml"]);
-    ask(&registry, &["export", "--to", &config, "--azure-v2"]).failed(2, &["azure"]);
+    run_cli(&registry, &["export", "--to", &config]).expect_failure(2, &["finalized"]);
+    run_cli(&registry, &["export", &config]).expect_failure(1, &["cannot write"]);
+    run_cli(&registry, &["export", "--to", "absent.yml"]).expect_failure(3, &["absent.yml"]);
+    run_cli(&registry, &["export", "--to", &config, "--azure-v2"]).expect_failure(2, &["azure"]);
 }

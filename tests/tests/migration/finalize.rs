@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use roadstead_tests::asked::{Asked, ask};
+use roadstead_tests::cli::{CliOutput, run_cli};
 use roadstead_tests::tree::{assert_serves, write};
 use roadstead_tests::wait::{LONG, until};
 use roadstead_tests::{Setup, fixture, process};
@@ -19,7 +19,7 @@ fn files_are_freed_only_after_finalizing() {
     let (before, app) = (tree.files(), registry.repository("app"));
     import(&registry, &[("tags", 4)]);
 
-    ask(&registry, &["verify", "--hash"]).ended(8);
+    run_cli(&registry, &["verify", "--hash"]).expect_exit(8);
     app.push_blob(&corrupt.layers[0]);
     for image in [&deleted, &reused] {
         app.delete_manifest(image.manifest.digest()).expect(202);
@@ -27,7 +27,7 @@ fn files_are_freed_only_after_finalizing() {
     until("the layers are collected", LONG, || {
         (app.get_blob(&layer(&reused)).status == 404).then_some(())
     });
-    ask(&registry, &["gc", "run", "--sweep"]).ended(0);
+    run_cli(&registry, &["gc", "run", "--sweep"]).expect_exit(0);
     assert!(tree.files() == before);
 
     tree.image("other", "v3", 3);
@@ -57,14 +57,14 @@ fn files_are_freed_only_after_finalizing() {
 
     app.delete_manifest(kept.manifest.digest()).expect(202);
     holds(3);
-    ask(&registry, &["import"]).failed(7, &["finalized"]);
+    run_cli(&registry, &["import"]).expect_failure(7, &["finalized"]);
     run(
         &registry,
         &["import", "finalize"],
         0,
         &[("released_files", 0)],
     );
-    ask(&registry, &["verify", "--hash"]).ended(0);
+    run_cli(&registry, &["verify", "--hash"]).expect_exit(0);
 }
 
 #[test]
@@ -79,13 +79,15 @@ fn garbage_collect_promises_no_space_before_finalizing() {
         command
             .args(["garbage-collect", "--dry-run"])
             .arg(registry.config())
-            .env("REGISTRY_CLUSTER_ADMIN_ADDR", registry.administration());
-        let out = Asked::from(command.output().unwrap()).ended(0).out;
+            .env("REGISTRY_CLUSTER_ADMIN_ADDR", registry.admin_address());
+        let out = CliOutput::from(command.output().unwrap())
+            .expect_exit(0)
+            .stdout;
         assert!(out.contains(&format!("freed    {freed} objects")), "{out}");
         assert_eq!(out.contains("import finalize"), has_hint, "{out}");
     };
     check("0", true);
-    ask(&registry, &["import", "finalize"]).ended(0);
+    run_cli(&registry, &["import", "finalize"]).expect_exit(0);
     // The manifest's file and the two blobs.
     check("3", false);
 }
@@ -94,20 +96,20 @@ fn garbage_collect_promises_no_space_before_finalizing() {
 fn finalizing_refuses_to_lose_content() {
     let (registry, tree) = start(Setup::default());
     let refused = |reason: &str| {
-        let result = ask(&registry, &["import", "finalize"]).ended(7);
-        assert!(result.error.contains(reason), "{result:?}");
+        let result = run_cli(&registry, &["import", "finalize"]).expect_exit(7);
+        assert!(result.stderr.contains(reason), "{result:?}");
     };
     tree.image("app", "v1", 1);
     refused("nothing was imported");
     import(&registry, &[]);
-    ask(&registry, &["import", "--dry-run", "finalize"]).failed(2, &["--dry-run"]);
+    run_cli(&registry, &["import", "--dry-run", "finalize"]).expect_failure(2, &["--dry-run"]);
     let late = tree.image("app", "late", 2);
     refused("Distribution is stopped");
     assert_serves(&registry.repository("app"), "late", &late);
     write(tree.tag_link("app", "broken"), "");
     refused("--discard-skipped");
     reaches(&registry, "imported");
-    ask(&registry, &["import", "finalize", "--discard-skipped"]).ended(0);
+    run_cli(&registry, &["import", "finalize", "--discard-skipped"]).expect_exit(0);
     reaches(&registry, "finalized");
 }
 
@@ -116,8 +118,8 @@ fn a_restored_backup_continues_the_import() {
     let (mut registry, tree) = start(Setup::default());
     let first = tree.image("app", "v1", 1);
     import(&registry, &[]);
-    let backup = registry.folder().join("backup");
-    ask(&registry, &["cluster", "backup", backup.to_str().unwrap()]).ended(0);
+    let backup = registry.directory().join("backup");
+    run_cli(&registry, &["cluster", "backup", backup.to_str().unwrap()]).expect_exit(0);
     let second = tree.image("app", "v2", 2);
     import(&registry, &[]);
     let before = tree.files();
@@ -127,10 +129,10 @@ fn a_restored_backup_continues_the_import() {
     restore
         .args(["cluster", "restore", "--take-over", "--config"])
         .args([registry.config(), backup]);
-    Asked::from(restore.output().unwrap()).ended(0);
+    CliOutput::from(restore.output().unwrap()).expect_exit(0);
     registry.run();
-    ask(&registry, &["verify"]).ended(0);
-    ask(&registry, &["gc", "run", "--sweep"]).ended(0);
+    run_cli(&registry, &["verify"]).expect_exit(0);
+    run_cli(&registry, &["gc", "run", "--sweep"]).expect_exit(0);
     assert!(tree.files() == before);
     import(&registry, &[("tags", 2), ("tags_updated", 1)]);
     assert_serves(&registry.repository("app"), "v1", &first);

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::time::{Duration, SystemTime};
 
 use roadstead_proto::Digest;
-use roadstead_tests::asked::{ask, ask_json};
+use roadstead_tests::cli::{run_cli, run_cli_json};
 use roadstead_tests::client::Image;
 use roadstead_tests::tree::Tree;
 use roadstead_tests::wait::{LONG, until};
@@ -45,9 +45,9 @@ pub(super) fn run(
     code: i32,
     expected: &[(&str, u64)],
 ) -> Vec<Value> {
-    let out = ask(registry, &[command, &["--output", "json"]].concat())
-        .ended(code)
-        .out;
+    let out = run_cli(registry, &[command, &["--output", "json"]].concat())
+        .expect_exit(code)
+        .stdout;
     let mut events: Vec<Value> = out
         .lines()
         .map(|line| serde_json::from_str(line).expect("JSON"))
@@ -67,6 +67,6 @@ pub(super) fn import(registry: &Registry, expected: &[(&str, u64)]) {
 #[track_caller]
 pub(super) fn reaches(registry: &Registry, phase: &str) {
     until(phase, LONG, || {
-        (ask_json(registry, &["import", "status"])["phase"] == phase).then_some(())
+        (run_cli_json(registry, &["import", "status"])["phase"] == phase).then_some(())
     });
 }

@@ -1,6 +1,6 @@
 //! First and repeated imports of intact trees.
 
-use roadstead_tests::asked::ask;
+use roadstead_tests::cli::run_cli;
 use roadstead_tests::receiver::Receiver;
 use roadstead_tests::tree::{assert_serves, image};
 use roadstead_tests::{Setup, fixture};
@@ -15,7 +15,7 @@ fn everything_is_served_without_copies_or_webhooks() {
         json!([{ "name": "a", "url": receiver.url(), "ignore": { "actions": ["pull"] } }]);
     let (registry, tree) =
         start(Setup::default().with("notifications", &format!("endpoints: {endpoints}")));
-    ask(&registry, &["import"]).failed(5, &["docker/registry/v2"]);
+    run_cli(&registry, &["import"]).expect_failure(5, &["docker/registry/v2"]);
     let (tagged, child, untagged) = (
         tree.image("app", "v1", 1),
         tree.image("app", "", 2),
@@ -70,13 +70,13 @@ fn everything_is_served_without_copies_or_webhooks() {
         ],
     );
     assert!(
-        ask(&registry, &["import"])
-            .ended(0)
-            .out
+        run_cli(&registry, &["import"])
+            .expect_exit(0)
+            .stdout
             .contains("live data")
     );
-    ask(&registry, &["verify", "--hash"]).ended(0);
-    registry.holds_objects(0);
+    run_cli(&registry, &["verify", "--hash"]).expect_exit(0);
+    registry.wait_for_objects(0);
     assert!(tree.files() == before);
     let pushed = app.push_blob(b"the first event");
     assert_eq!(receiver.wait_for(1)[0]["target"]["digest"], pushed.as_str());
@@ -102,7 +102,7 @@ fn a_repeat_takes_changes_from_the_tree_and_keeps_local_ones() {
     app.delete_manifest("deleted").expect(202);
     app.delete_manifest(&deleted).expect(202);
     app.delete_blob(&loose).expect(202);
-    ask(&registry, &["repository", "delete", "gone", "--yes"]).ended(0);
+    run_cli(&registry, &["repository", "delete", "gone", "--yes"]).expect_exit(0);
     for tag in ["moved", "both", "deleted", "new"] {
         tree.image("app", tag, 5);
     }
@@ -145,7 +145,7 @@ fn a_repository_may_span_many_batches() {
         &registry,
         &[("manifests", 300), ("tags", 300), ("links", 600)],
     );
-    let target = registry.folder().join("export");
+    let target = registry.directory().join("export");
     run(
         &registry,
         &["export", target.to_str().unwrap()],
@@ -167,12 +167,12 @@ fn level_1_allows_only_a_dry_run() {
     let (mut registry, tree) = start(Setup::default().variable("ROADSTEAD_FEATURE_LEVEL", "1"));
     tree.image("app", "v1", 1);
     run(&registry, &["import", "--dry-run"], 0, &[("tags", 1)]);
-    ask(&registry, &["import"]).failed(7, &["raise-feature-level 2"]);
+    run_cli(&registry, &["import"]).expect_failure(7, &["raise-feature-level 2"]);
     registry.variable("ROADSTEAD_DEFAULT_IMPORT_MODE", "in-place");
     registry.restart();
     registry.stop();
     registry.variable("REGISTRY_IMPORT_MODE", "in-place");
     registry
-        .run_to_end()
-        .failed_saying(&["import.mode", "raise-feature-level 2"]);
+        .run_until_exit()
+        .expect_failure(&["import.mode", "raise-feature-level 2"]);
 }

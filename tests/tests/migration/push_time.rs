@@ -4,7 +4,7 @@ use std::fs;
 use std::path::Path;
 use std::time::{Duration, SystemTime};
 
-use roadstead_tests::asked::ask;
+use roadstead_tests::cli::run_cli;
 use roadstead_tests::tree::{Tree, write};
 use roadstead_tests::{Registry, Setup};
 use serde_json::{Value, json};
@@ -16,11 +16,11 @@ const RELEASES: [&str; 6] = ["v7", "v8", "v9", "v10", "v11", "v12"];
 
 /// Applies `keep: {last: 3}` and returns the remaining tags.
 fn keep_last_three(registry: &Registry) -> Value {
-    let path = registry.folder().join("policy.yml");
+    let path = registry.directory().join("policy.yml");
     let policy = "retention: [{repositories: [app], keep: {last: 3}}]";
     fs::write(&path, policy).expect("a writable directory");
-    ask(registry, &["policy", "apply", &path.to_string_lossy()]).ended(0);
-    ask(registry, &["retention", "run"]).ended(0);
+    run_cli(registry, &["policy", "apply", &path.to_string_lossy()]).expect_exit(0);
+    run_cli(registry, &["retention", "run"]).expect_exit(0);
     registry.repository("app").tags("").json()["tags"].take()
 }
 
@@ -54,7 +54,7 @@ fn copy(files: impl IntoIterator<Item = (String, Vec<u8>)>, to: &Tree, step: Dur
 
 /// Exports a registry and returns the directory's tree.
 fn export(source: &Registry) -> Tree {
-    let directory = source.folder().join("export");
+    let directory = source.directory().join("export");
     run(source, &["export", &directory.to_string_lossy()], 0, &[]);
     Tree::under(&directory)
 }
@@ -103,7 +103,7 @@ fn all_tags_of_a_copied_tree_stay() {
 #[test]
 fn copied_tags_displace_none_whose_time_is_known() {
     let (registry, tree) = start(Setup::default());
-    let original = distribution_tree(&registry.folder().join("old"), Duration::from_hours(24));
+    let original = distribution_tree(&registry.directory().join("old"), Duration::from_hours(24));
     copy(original.files(), &tree, Duration::from_millis(10));
     let began = hours_ago(1);
     for (number, tag) in (0u32..).zip(["d", "c", "b", "a"]) {
@@ -147,12 +147,12 @@ fn a_record_is_ignored_if_it_is_damaged_or_the_tag_was_pushed_since() {
 #[test]
 fn a_repeated_import_corrects_times_after_the_level_is_raised() {
     let (mut registry, tree) = start(Setup::default().variable("ROADSTEAD_FEATURE_LEVEL", "2"));
-    let original = distribution_tree(&registry.folder().join("old"), Duration::from_hours(24));
+    let original = distribution_tree(&registry.directory().join("old"), Duration::from_hours(24));
     copy(original.files(), &tree, Duration::from_millis(10));
     import(&registry, &[("tags_updated", 6)]);
     registry.variable("ROADSTEAD_FEATURE_LEVEL", "3");
     registry.restart();
-    ask(&registry, &["cluster", "raise-feature-level", "3"]).ended(0);
+    run_cli(&registry, &["cluster", "raise-feature-level", "3"]).expect_exit(0);
     import(&registry, &[("tags", 6), ("tags_updated", 0)]);
     for (seed, tag) in (100..).zip(["w1", "w2", "w3"]) {
         registry.repository("app").push_image(tag, seed);

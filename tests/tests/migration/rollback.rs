@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use roadstead_tests::asked::ask;
+use roadstead_tests::cli::run_cli;
 use roadstead_tests::tree::{Tree, assert_serves, image};
 use roadstead_tests::{Registry, Setup};
 use serde_json::{Value, json};
@@ -77,7 +77,10 @@ fn a_repeated_export_moves_only_tags_that_are_older() {
     let (stale, _) = start(Setup::default());
     stale.repository("app").push_image("latest", 9);
     let (registry, _) = start(Setup::default());
-    let (app, directory) = (registry.repository("app"), registry.folder().join("export"));
+    let (app, directory) = (
+        registry.repository("app"),
+        registry.directory().join("export"),
+    );
     let (export, tree) = (
         ["export", directory.to_str().unwrap()],
         Tree::under(&directory),
@@ -140,7 +143,7 @@ fn finalizing_after_an_export_revives_nothing() {
         app.delete_blob(&layer(&deleted[0])).expect(202);
         app.delete_manifest("untagged").expect(202);
         app.delete_manifest(signature.digest()).expect(202);
-        ask(&registry, &["repository", "delete", "gone", "--yes"]).ended(0);
+        run_cli(&registry, &["repository", "delete", "gone", "--yes"]).expect_exit(0);
         assert_eq!(
             run(&registry, &["import", "finalize"], 0, &[]),
             [Value::Null; 0]

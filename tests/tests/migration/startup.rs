@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::Path;
 
-use roadstead_tests::asked::{Asked, ask};
+use roadstead_tests::cli::{CliOutput, run_cli};
 use roadstead_tests::tree::{Tree, assert_serves};
 use roadstead_tests::wait::{LONG, until};
 use roadstead_tests::{Client, Group, Registry, Setup, fixture, process};
@@ -58,14 +58,14 @@ fn unindexed_content_is_never_absent_and_a_kill_loses_nothing() {
     }
     repository.get_manifest("unknown").expect(404);
     repository.head_blob(&fixture::unknown(1)).expect(404);
-    let export = registry.folder().join("export");
-    ask(&registry, &["export", export.to_str().unwrap()]).failed(7, &["unfinished"]);
+    let export = registry.directory().join("export");
+    run_cli(&registry, &["export", export.to_str().unwrap()]).expect_failure(7, &["unfinished"]);
     let mut collect = process::command();
     collect
         .args(["garbage-collect", "--quiet", "--delete-untagged"])
         .arg(registry.config())
-        .env("REGISTRY_CLUSTER_ADMIN_ADDR", registry.administration());
-    Asked::from(collect.output().unwrap()).failed(7, &["unfinished"]);
+        .env("REGISTRY_CLUSTER_ADMIN_ADDR", registry.admin_address());
+    CliOutput::from(collect.output().unwrap()).expect_failure(7, &["unfinished"]);
     let pushed = repository.push_image("v1", 3);
 
     registry.kill();
@@ -105,13 +105,13 @@ fn a_new_leader_resumes_the_import() {
         node.spawn();
         wait_for(&node.client(), "/v2/quick/manifests/v1");
     }
-    group.are_ready();
+    group.wait_until_ready();
     let follower = &group.nodes[(group.leader() + 1) % 3];
     assert_serves(&follower.repository("slow"), "v1", &slow);
     reaches(follower, "imported");
     tree.image("slow", "v2", 3);
     import(follower, &[("tags", 3), ("tags_updated", 1)]);
-    group.have_one_state(LONG).unwrap();
+    group.check_convergence(LONG).unwrap();
 }
 
 #[test]

@@ -65,7 +65,7 @@ fn only_requested_content_is_fetched_and_it_outlives_the_upstream() {
     let app = cache.repository("app");
     assert!(app.head_manifest("v1").header("warning").contains("stale"));
     app.get_manifest(other.manifest.digest())
-        .refused(503, "UNAVAILABLE");
+        .expect_error(503, "UNAVAILABLE");
     app.get_blob(&unfetched).expect(503);
     app.referrers(&other.manifest.digest(), "").expect(503);
 }
@@ -75,7 +75,8 @@ fn changes_at_the_upstream_reach_the_cache() {
     let upstream = site();
     let cache = cache_of(&url(&upstream), "");
     let (source, app) = (upstream.repository("app"), cache.repository("app"));
-    app.get_manifest("latest").refused(404, "MANIFEST_UNKNOWN");
+    app.get_manifest("latest")
+        .expect_error(404, "MANIFEST_UNKNOWN");
     for text in ["one", "two", "one"] {
         has(&app, "latest", &put(&source, "latest", note(text)));
     }
@@ -89,8 +90,8 @@ fn changes_at_the_upstream_reach_the_cache() {
     app.get_manifest("latest").expect(404);
 
     app.put_manifest("latest", &note("mine"))
-        .refused(405, "UNSUPPORTED")
-        .names("cache");
+        .expect_error(405, "UNSUPPORTED")
+        .mentions("cache");
     app.request("POST", "blobs/uploads/").send().expect(405);
     app.delete_manifest(note("one").digest()).expect(405);
 }
@@ -128,7 +129,7 @@ fn a_cached_blob_is_shared_only_if_the_upstream_shares_it() {
     cache
         .repository("three")
         .get_blob(&digest(&image.config))
-        .refused(404, "BLOB_UNKNOWN");
+        .expect_error(404, "BLOB_UNKNOWN");
 }
 
 #[test]
@@ -168,7 +169,7 @@ fn upstreams_are_chosen_by_prefix_or_namespace() {
         cache
             .repository(name)
             .get_manifest(format!("v1?ns={namespace}"))
-            .refused(404, "NAME_UNKNOWN");
+            .expect_error(404, "NAME_UNKNOWN");
     }
     assert!(stranger.requests("").is_empty());
 }
@@ -188,7 +189,7 @@ fn access_rules_apply_to_the_local_name_before_any_fetch() {
             ),
     );
     fs::write(
-        cache.folder().join("htpasswd"),
+        cache.directory().join("htpasswd"),
         format!("a:{}", bcrypt::hash("b", 4).unwrap()),
     )
     .unwrap();
@@ -216,7 +217,7 @@ fn what_a_follower_fetched_is_cached_for_the_cluster() {
         node.variable("REGISTRY_PROXY_REMOTEURL", &url(&upstream));
         node.spawn();
     }
-    group.are_ready();
+    group.wait_until_ready();
     pull(
         &group.nodes[(group.leader() + 1) % 3].repository("app"),
         &image,
@@ -225,5 +226,5 @@ fn what_a_follower_fetched_is_cached_for_the_cluster() {
     for node in &group.nodes {
         pull(&node.repository("app"), &image);
     }
-    group.have_one_state(LONG).unwrap();
+    group.check_convergence(LONG).unwrap();
 }

@@ -1,6 +1,6 @@
 //! Configurations that are inert or refused.
 
-use roadstead_tests::asked::Asked;
+use roadstead_tests::cli::CliOutput;
 use roadstead_tests::{Group, Registry, Setup, process};
 use serde_json::json;
 
@@ -84,15 +84,15 @@ fn mistakes_are_named_and_secrets_are_not() {
         ),
     ] {
         let registry = Registry::prepare(Setup::default().with(section, &lines));
-        let asked = Asked::from(
+        let result = CliOutput::from(
             process::command()
                 .args(["config", "check"])
                 .arg(registry.config())
                 .output()
                 .unwrap(),
         );
-        assert!(!asked.error.contains("hunter2"));
-        asked.failed(3, &[expected]);
+        assert!(!result.stderr.contains("hunter2"));
+        result.expect_failure(3, &[expected]);
     }
 }
 
@@ -112,9 +112,9 @@ fn both_features_require_level_2_but_a_target_does_not() {
     }
     node.stop();
     node.variable(RULES, &rules("push", &remote.url(), json!({})));
-    node.run_to_end()
-        .failed_saying(&["replication section", "raise-feature-level 2"]);
+    node.run_until_exit()
+        .expect_failure(&["replication section", "raise-feature-level 2"]);
     node.variable("REGISTRY_PROXY_REMOTEURL", &remote.url());
-    node.run_to_end()
-        .failed_saying(&["proxy section", "raise-feature-level 2"]);
+    node.run_until_exit()
+        .expect_failure(&["proxy section", "raise-feature-level 2"]);
 }

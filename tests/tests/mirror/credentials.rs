@@ -64,7 +64,7 @@ fn a_foreign_realm_is_contacted_only_if_it_is_listed() {
     let upstream = Scripted::start(challenge(&realm.url()));
     let cache = cache_of(&upstream.url(), LOGIN);
     cache.repository("app").get_manifest("v1").expect(503);
-    cache.says(&["trustedrealms"]);
+    cache.wait_for_log(&["trustedrealms"]);
     assert!(realm.requests("").is_empty());
 
     let cache = cache_of(
@@ -111,7 +111,7 @@ fn redirect_targets_and_linked_pages_get_no_credentials() {
     assert_eq!(sent, ["", "", "", ""]);
     cdn.always(Reply::status(0));
     app.get_blob(&digest(b"other")).expect(503);
-    cache.says(&["connection to the remote registry failed"]);
+    cache.wait_for_log(&["connection to the remote registry failed"]);
     assert!(!cache.logs().contains("hunter2"));
 }
 
@@ -143,7 +143,7 @@ fn a_credential_helper_runs_as_often_as_its_lifetime_requires() {
     ] {
         let cache = cache_of(&upstream.url(), lines);
         cache.repository("app").get_manifest("a").expect(503);
-        cache.says(&[message]);
+        cache.wait_for_log(&[message]);
     }
 }
 
@@ -208,10 +208,10 @@ fn expired_credentials_are_renewed_and_rejected_ones_are_reported() {
             );
         }
         remote.change_password("unknown to the helper");
-        app.get_manifest("v2").refused(503, "UNAVAILABLE");
+        app.get_manifest("v2").expect_error(503, "UNAVAILABLE");
         app.head_blob(&digest(b"layer")).expect(503);
         let upstream = remote.url().replace("http://", "");
-        cache.says(&["cannot authenticate", &upstream]);
+        cache.wait_for_log(&["cannot authenticate", &upstream]);
         let failures = format!("roadstead_proxy_failures_total{{upstream=\"{upstream}\"}}");
         assert_eq!(metric(&cache, &failures), 2);
     }

@@ -1,6 +1,6 @@
 //! Replicated deletions: an image is removed as a unit.
 
-use roadstead_tests::asked::ask;
+use roadstead_tests::cli::run_cli;
 use roadstead_tests::client::Image;
 use roadstead_tests::fixture::{self, Document};
 use roadstead_tests::{Registry, Repository, Setup, release};
@@ -26,7 +26,7 @@ fn expire_v1(source: &Registry) {
         source,
         "retention: [{repositories: [app], keep: {last: 1}}]",
     );
-    ask(source, &["retention", "run"]).ended(0);
+    run_cli(source, &["retention", "run"]).expect_exit(0);
     assert_eq!(tags(&source.repository("app")), json!(["v2"]));
 }
 
@@ -98,7 +98,7 @@ fn a_repository_deletion_removes_copies_and_spares_the_targets_own() {
             fixture::index(&[second.manifest.descriptor()]),
         );
         let untagged = put(&copy, note("pinned").digest().as_str(), note("pinned"));
-        ask(&source, &["repository", "delete", "app", "--yes"]).ended(0);
+        run_cli(&source, &["repository", "delete", "app", "--yes"]).expect_exit(0);
         caught_up(&source);
 
         assert_eq!(tags(&copy), json!(["own", "taken"]));
@@ -165,7 +165,7 @@ fn a_pull_rule_keeps_what_its_source_lost_in_a_restore() {
     let new = source.repository("app").push_image("new", 3);
     changes(&target);
     source.stop();
-    release::restore(&source).ended(0);
+    release::restore(&source).expect_exit(0);
     source.run();
     source
         .repository("app")

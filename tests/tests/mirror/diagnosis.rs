@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use roadstead_tests::asked::Asked;
+use roadstead_tests::cli::CliOutput;
 use roadstead_tests::process::{command, free_port};
 use roadstead_tests::tls::Authority;
 use roadstead_tests::{Registry, Setup};
@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use super::profiles::{DOCKER_HUB, ECR, HARBOR, QUAY, Simulation};
 use super::scenario::{note, put, site};
 
-fn run(mut config: Value, arguments: &[&str]) -> Asked {
+fn run(mut config: Value, arguments: &[&str]) -> CliOutput {
     let file = tempfile::NamedTempFile::new().expect("a temporary file");
     (config["version"], config["storage"]) = (json!("0.1"), json!({ "inmemory": {} }));
     fs::write(&file, config.to_string()).expect("a writable file");
@@ -23,9 +23,9 @@ fn run(mut config: Value, arguments: &[&str]) -> Asked {
 /// The result of each step, such as `tls=ok challenge=failed`.
 #[track_caller]
 fn results(config: Value, arguments: &[&str], code: i32) -> String {
-    let asked = run(config, &[arguments, &["--output", "json"]].concat()).ended(code);
-    assert!(!asked.out.contains("hunter2"));
-    let document: Value = serde_json::from_str(&asked.out).expect("JSON");
+    let result = run(config, &[arguments, &["--output", "json"]].concat()).expect_exit(code);
+    assert!(!result.stdout.contains("hunter2"));
+    let document: Value = serde_json::from_str(&result.stdout).expect("JSON");
     let steps = document["steps"].as_array().expect("steps").iter();
     let steps = steps.map(|it| format!("{}={}", it["step"], it["result"]).replace('"', ""));
     Vec::from_iter(steps).join(" ")
@@ -64,8 +64,8 @@ fn each_step_of_a_rule_is_reported() {
         assert_eq!(found, format!("{start} token=ok {end}"));
     }
     let config = rule(&hub.url(), "hunter2", "org/*");
-    run(config.clone(), &["other"]).failed(2, &["`other`", "one of: in"]);
-    run(config, &["in", "--image", "Org/App:"]).failed(2, &["--image"]);
+    run(config.clone(), &["other"]).expect_failure(2, &["`other`", "one of: in"]);
+    run(config, &["in", "--image", "Org/App:"]).expect_failure(2, &["--image"]);
 }
 
 #[test]
@@ -77,8 +77,8 @@ fn connection_failures_name_the_setting_to_change() {
     let url = format!("https://{}", upstream.address());
     let closed = format!("http://127.0.0.1:{}", free_port());
     for (url, advice) in [(&url, "set `ca`"), (&closed, "host and port")] {
-        let asked = run(json!({ "proxy": { "remoteurl": url } }), &["proxy"]).ended(1);
-        assert!(asked.out.contains(advice), "{asked:?}");
+        let result = run(json!({ "proxy": { "remoteurl": url } }), &["proxy"]).expect_exit(1);
+        assert!(result.stdout.contains(advice), "{result:?}");
     }
     let upstreams = json!([{ "prefix": "up", "remoteurl": url, "ca": authority.path() }]);
     let config = json!({ "proxy": { "upstreams": upstreams } });

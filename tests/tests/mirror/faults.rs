@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use reqwest::blocking::{Client, Response};
 use roadstead_tests::Registry;
 use roadstead_tests::fixture::{digest, random};
-use roadstead_tests::wait::{LONG, Over, poll};
+use roadstead_tests::wait::{LONG, SetOnDrop, poll};
 use serde_json::json;
 
 use super::scenario::{cache_of, eventually, has, metric, note, tags, url};
@@ -168,7 +168,7 @@ fn a_cached_tag_is_served_whatever_is_wrong_with_the_upstream() {
         app.get_manifest(&next).expect(uncached);
     }
     let is_over = Arc::new(AtomicBool::new(false));
-    let (_over, ended) = (Over(&is_over), Arc::clone(&is_over));
+    let (_over, ended) = (SetOnDrop(&is_over), Arc::clone(&is_over));
     upstream.script(move |_| {
         poll(LONG, || ended.load(Ordering::Acquire).then_some(()));
         Reply::status(500)

@@ -1,6 +1,6 @@
 //! The cache and replication scenarios that every kind of remote registry must pass.
 
-use roadstead_tests::asked::{ask, ask_events};
+use roadstead_tests::cli::{run_cli, run_cli_events};
 use roadstead_tests::client::Image;
 use roadstead_tests::fixture::{self, Document, digest};
 use roadstead_tests::{Client, Registry, Repository, Setup};
@@ -135,7 +135,7 @@ fn cache_scenario(node: &Registry, source: &Repository, release: &Release) {
 }
 
 fn pull_scenario(node: &Registry, source: &Repository, release: &Release) {
-    let run = || ask_events(node, &["replication", "run", "pull"]);
+    let run = || run_cli_events(node, &["replication", "run", "pull"]);
     let copy = node.repository("org/app");
     assert!(!run().is_empty());
     release.is_in(&copy, true);
@@ -185,7 +185,9 @@ fn a_forbidden_repository_fails_alone(simulation: &Simulation, store: &Registry)
         it["backlog"] == 0 && it["last_error"].to_string().contains(&forbidden)
     });
     pull(&store.repository("permitted/app"), &image);
-    let report = ask(&node, &["replication", "run"]).ended(1).out;
+    let report = run_cli(&node, &["replication", "run"])
+        .expect_exit(1)
+        .stdout;
     assert!(report.contains(&format!("fail {forbidden}:v1")), "{report}");
 }
 
@@ -238,7 +240,7 @@ fn a_manifest_that_is_served_only_by_tag_is_cached_and_copied() {
     let cache = cache_of(&remote.url(), "username: user\npassword: hunter2");
     let rule = json!({ "username": "user", "password": "hunter2", "manual": true });
     let target = replicating("pull", &remote.url(), rule);
-    ask(&target, &["replication", "run"]).ended(0);
+    run_cli(&target, &["replication", "run"]).expect_exit(0);
     for node in [cache, target] {
         has(&node.repository("app"), "v1", &image.manifest);
         pull(&node.repository("app"), &image);

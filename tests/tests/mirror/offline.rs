@@ -5,10 +5,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 
-use roadstead_tests::asked::ask;
+use roadstead_tests::cli::run_cli;
 use roadstead_tests::client::Image;
 use roadstead_tests::fixture::{self, Document, digest};
-use roadstead_tests::wait::{LONG, Over, poll};
+use roadstead_tests::wait::{LONG, SetOnDrop, poll};
 use roadstead_tests::{Registry, Repository};
 use serde_json::json;
 
@@ -81,8 +81,8 @@ fn a_moved_index_keeps_every_platform_that_was_cached() {
     has(&app, "stable", &index);
     pull(&app, &new[0]);
     eventually("the other platform is fetched", || {
-        ask(&cache, &["tag", "list", "app", "--output", "json"])
-            .out
+        run_cli(&cache, &["tag", "list", "app", "--output", "json"])
+            .stdout
             .contains(index.digest().as_str())
     });
     upstream.kill();
@@ -94,18 +94,18 @@ fn a_moved_index_keeps_every_platform_that_was_cached() {
 #[test]
 fn an_empty_referrer_list_is_remembered_only_if_the_upstream_sent_it() {
     let mut upstream = site();
-    let [asked, other] =
+    let [result, other] =
         ["asked", "other"].map(|it| put(&upstream.repository("app"), it, note(it)));
     let mut cache = cache_of(&url(&upstream), "");
     has(&cache.repository("app"), "other", &other);
     cache
         .repository("app")
-        .referrers(&asked.digest(), "")
+        .referrers(&result.digest(), "")
         .expect(200);
     upstream.kill();
     cache.restart();
     let app = cache.repository("app");
-    let list = app.referrers(&asked.digest(), "").expect(200);
+    let list = app.referrers(&result.digest(), "").expect(200);
     assert_eq!(list.json()["manifests"], json!([]));
     assert!(list.header("warning").contains("stale"));
     app.referrers(&other.digest(), "").expect(503);
@@ -125,7 +125,7 @@ fn a_silent_upstream_delays_neither_other_upstreams_nor_cached_content() {
         Reply::status(404)
     });
     thread::scope(|scope| {
-        let (_over, app) = (Over(&is_over), &app);
+        let (_over, app) = (SetOnDrop(&is_over), &app);
         let waiting: Vec<_> = (0..64)
             .map(|number| scope.spawn(move || app.get_manifest(format!("t{number}"))))
             .collect();
@@ -144,9 +144,9 @@ fn a_silent_upstream_delays_neither_other_upstreams_nor_cached_content() {
 fn an_immutable_tag_costs_no_upstream_request() {
     let upstream = Scripted::start(Reply::manifest(&note("one")));
     let cache = cache_of(&upstream.url(), "");
-    let policy = cache.folder().join("policy.yml");
+    let policy = cache.directory().join("policy.yml");
     fs::write(&policy, "immutability: [{repositories: [app], tags: [v*]}]").unwrap();
-    ask(&cache, &["policy", "apply", policy.to_str().unwrap()]).ended(0);
+    run_cli(&cache, &["policy", "apply", policy.to_str().unwrap()]).expect_exit(0);
     has(&cache.repository("app"), "v1", &note("one"));
     upstream.always(Reply::manifest(&note("two")));
     let before = upstream.requests("").len();

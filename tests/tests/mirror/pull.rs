@@ -1,6 +1,6 @@
 //! Pull rules.
 
-use roadstead_tests::asked::{ask, ask_events};
+use roadstead_tests::cli::{run_cli, run_cli_events};
 use roadstead_tests::fixture::{self, CONFIG};
 use roadstead_tests::{Registry, Setup};
 use serde_json::json;
@@ -12,7 +12,7 @@ use super::scenario::{
 use super::scripted::{Reply, Scripted};
 
 fn run(registry: &Registry, flags: &[&str]) -> Vec<String> {
-    let changes = ask_events(registry, &[&["replication", "run"], flags].concat());
+    let changes = run_cli_events(registry, &[&["replication", "run"], flags].concat());
     changes
         .iter()
         .map(|it| format!("{} {}", it["action"], it["target"]).replace('"', ""))
@@ -92,9 +92,9 @@ fn a_faulty_source_neither_corrupts_nor_deletes() {
     );
     serve("wrong");
     assert!(
-        ask(&target, &["replication", "run"])
-            .ended(1)
-            .out
+        run_cli(&target, &["replication", "run"])
+            .expect_exit(1)
+            .stdout
             .contains("digest mismatch")
     );
     target.repository("app").get_manifest("v1").expect(404);
@@ -108,7 +108,7 @@ fn a_faulty_source_neither_corrupts_nor_deletes() {
     );
 
     source.always(Reply::status(404));
-    ask(&target, &["replication", "run"]).ended(1);
+    run_cli(&target, &["replication", "run"]).expect_exit(1);
     source.script(|request| {
         if request.line.ends_with("/list") {
             Reply::ok("{}")

@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use roadstead_tests::asked::{ask, ask_events, ask_json};
+use roadstead_tests::cli::{run_cli, run_cli_events, run_cli_json};
 use roadstead_tests::fixture::sha512;
 use roadstead_tests::proxy::Fault;
 use roadstead_tests::wait::LONG;
@@ -116,11 +116,11 @@ fn two_sites_converge_on_the_latest_push_and_do_not_loop() {
     let entries = || {
         sites
             .each_ref()
-            .map(|site| ask_json(site, &["audit", "list", "--repository", "app"]))
+            .map(|site| run_cli_json(site, &["audit", "list", "--repository", "app"]))
     };
     let before = entries();
     for site in &sites {
-        assert!(ask_events(site, &["replication", "run"]).is_empty());
+        assert!(run_cli_events(site, &["replication", "run"]).is_empty());
         for (tag, text) in [("a", "new"), ("b", "new"), ("busy", "19")] {
             has(&site.repository("app"), tag, &note(text));
         }
@@ -135,9 +135,9 @@ fn two_sites_converge_on_the_latest_push_and_do_not_loop() {
 fn a_rejected_tag_is_reported_without_blocking_others_and_is_repaired_later() {
     let target = site();
     let apply = |policy: &str| {
-        let file = target.folder().join("policy.yml");
+        let file = target.directory().join("policy.yml");
         fs::write(&file, policy).unwrap();
-        ask(&target, &["policy", "apply", &file.to_string_lossy()]).ended(0);
+        run_cli(&target, &["policy", "apply", &file.to_string_lossy()]).expect_exit(0);
     };
     apply("immutability: [{repositories: [app], tags: [v*]}]");
     let source = replicating("push", &url(&target), json!({}));
@@ -151,9 +151,9 @@ fn a_rejected_tag_is_reported_without_blocking_others_and_is_repaired_later() {
     has(&copy, "v1", &note("fixed"));
     has(&copy, "v2", &note("later"));
     assert!(
-        ask(&source, &["replication", "run"])
-            .ended(1)
-            .out
+        run_cli(&source, &["replication", "run"])
+            .expect_exit(1)
+            .stdout
             .contains("immutable")
     );
     apply("immutability: []");
@@ -164,7 +164,7 @@ fn a_rejected_tag_is_reported_without_blocking_others_and_is_repaired_later() {
 /// A source whose requests to the target pass through a proxy.
 fn linked_sites() -> (Registry, Proxy, Registry) {
     let target = Registry::start(Setup::default().with("http", "relativeurls: true"));
-    let link = Proxy::before(&target.address());
+    let link = Proxy::in_front_of(&target.address());
     let source = replicating("push", &format!("http://{}", link.address()), json!({}));
     caught_up(&source);
     (source, link, target)
@@ -174,7 +174,7 @@ fn linked_sites() -> (Registry, Proxy, Registry) {
 fn an_image_whose_upload_always_fails_does_not_block_others() {
     for fault in [Fault::Reset, Fault::Error] {
         let (source, link, target) = linked_sites();
-        link.spoil(move |seen| {
+        link.inject(move |seen| {
             seen.path
                 .starts_with("/v2/a/blobs/uploads")
                 .then_some(fault)
@@ -188,7 +188,7 @@ fn an_image_whose_upload_always_fails_does_not_block_others() {
         pull(&target.repository("b"), &other);
 
         target.repository("b").delete_manifest("v1").expect(202);
-        ask(&source, &["replication", "run"]).ended(1);
+        run_cli(&source, &["replication", "run"]).expect_exit(1);
         has(&target.repository("b"), "v1", &other.manifest);
         link.heal();
         caught_up(&source);
@@ -199,7 +199,7 @@ fn an_image_whose_upload_always_fails_does_not_block_others() {
 #[test]
 fn events_wait_while_a_reachable_target_stores_nothing() {
     let (source, link, target) = linked_sites();
-    link.spoil(|seen| (seen.method == "PUT").then_some(Fault::Error));
+    link.inject(|seen| (seen.method == "PUT").then_some(Fault::Error));
     // Reconciliation would not copy it.
     let untagged = note("untagged");
     put(
@@ -228,8 +228,8 @@ fn sites_that_prefix_each_others_copies_stop_and_report_it() {
     eventually("the last copy arrives", || {
         east.repository("w/e/w/e/app").head_manifest("v1").status == 200
     });
-    let run = ask(&east, &["replication", "run"]);
-    assert!(run.ended(1).out.contains("exclude.repositories"));
+    let run = run_cli(&east, &["replication", "run"]);
+    assert!(run.expect_exit(1).stdout.contains("exclude.repositories"));
     assert_eq!(
         west.client().get("/v2/_catalog").json()["repositories"],
         json!(["e/app", "e/w/e/app"])
@@ -249,7 +249,7 @@ fn a_target_at_level_1_follows_a_tag_that_moved_during_a_copy() {
         .body(note("old").bytes())
         .send()
         .expect(201);
-    ask(&source, &["replication", "run"]).ended(0);
+    run_cli(&source, &["replication", "run"]).expect_exit(0);
     has(&target.repository("app"), "v1", &note("new"));
 }
 
@@ -278,7 +278,7 @@ fn reconciliation_repairs_the_target_and_force_overwrites_it() {
 #[test]
 fn a_new_leader_finishes_the_backlog() {
     let target = Registry::start(Setup::default().with("http", "relativeurls: true"));
-    let link = Proxy::before(&target.address());
+    let link = Proxy::in_front_of(&target.address());
     let mut group = Group::prepare(3);
     for node in &mut group.nodes {
         node.variable(
@@ -291,13 +291,13 @@ fn a_new_leader_finishes_the_backlog() {
         );
         node.spawn();
     }
-    group.are_ready();
+    group.wait_until_ready();
     let leader = group.leader();
     let survivor = (leader + 1) % 3;
     let app = group.nodes[survivor].repository("app");
     put(&app, "old", note("old"));
     caught_up(&group.nodes[survivor]);
-    link.spoil(|_| Some(Fault::Reset));
+    link.inject(|_| Some(Fault::Reset));
     let image = app.push_image("new", 1);
     app.delete_manifest("old").expect(202);
     status(&group.nodes[survivor], |it| {
@@ -311,14 +311,14 @@ fn a_new_leader_finishes_the_backlog() {
     pull(&target.repository("app"), &image);
     group.nodes[leader].run();
     caught_up(&group.nodes[leader]);
-    group.have_one_state(LONG).unwrap();
+    group.check_convergence(LONG).unwrap();
 }
 
 #[test]
 fn a_removed_rule_keeps_its_backlog_until_it_is_forgotten() {
     let target = site();
     let mut source = replicating("push", &url(&target), json!({}));
-    ask(&source, &["replication", "forget", "rule"]).failed(7, &["replication.rules"]);
+    run_cli(&source, &["replication", "forget", "rule"]).expect_failure(7, &["replication.rules"]);
     source.variable(RULES, "[]");
     source.restart();
     put(&source.repository("app"), "v1", note("one"));
@@ -326,14 +326,14 @@ fn a_removed_rule_keeps_its_backlog_until_it_is_forgotten() {
         metric(&source, "roadstead_replication_lag_seconds{rule=\"rule\"}") > 0
     });
     assert!(
-        ask(&source, &["replication", "status"])
-            .out
+        run_cli(&source, &["replication", "status"])
+            .stdout
             .contains("not configured")
     );
-    ask(&source, &["replication", "run", "rule"]).failed(5, &["no matching rule"]);
-    ask(&source, &["replication", "forget", "rule"]).ended(0);
+    run_cli(&source, &["replication", "run", "rule"]).expect_failure(5, &["no matching rule"]);
+    run_cli(&source, &["replication", "forget", "rule"]).expect_exit(0);
     assert_eq!(
-        ask_json(&source, &["replication", "status"]),
+        run_cli_json(&source, &["replication", "status"]),
         json!({ "rules": [] })
     );
 }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use roadstead_tests::asked::{ask, ask_events};
+use roadstead_tests::cli::{run_cli, run_cli_events};
 use roadstead_tests::fixture::{self, CONFIG, Document, LAYER};
 use roadstead_tests::proxy::Fault;
 use roadstead_tests::{Proxy, Registry, Repository, Setup};
@@ -19,10 +19,10 @@ use super::scripted::{Reply, Scripted};
 fn every_digest_of_a_moving_tag_arrives() {
     for rule in [json!({}), json!({ "tags": ["main"] })] {
         let target = Registry::start(Setup::default().with("http", "relativeurls: true"));
-        let link = Proxy::before(&target.address());
+        let link = Proxy::in_front_of(&target.address());
         let source = replicating("push", &format!("http://{}", link.address()), rule);
         caught_up(&source);
-        link.spoil(|_| Some(Fault::Reset));
+        link.inject(|_| Some(Fault::Reset));
         let images = [1, 2].map(|seed| source.repository("app").push_image("main", seed));
         link.heal();
         caught_up(&source);
@@ -140,14 +140,17 @@ fn a_rate_limited_rule_continues_where_it_stopped() {
 #[test]
 fn an_unchanged_image_at_a_roadstead_site_costs_one_request() {
     let source = Registry::start(Setup::default().with("http", "relativeurls: true"));
-    let (link, app) = (Proxy::before(&source.address()), source.repository("app"));
+    let (link, app) = (
+        Proxy::in_front_of(&source.address()),
+        source.repository("app"),
+    );
     let images = [1, 2, 3, 4, 5].map(|seed| app.push_image(&format!("v{seed}"), seed));
     let rule = json!({ "repositories": ["app"], "manual": true });
     let target = replicating("pull", &format!("http://{}", link.address()), rule);
     changes(&target);
-    link.forget();
+    link.clear_requests();
     assert!(changes(&target).is_empty());
-    assert_eq!(link.seen().len(), 1 + images.len());
+    assert_eq!(link.requests().len(), 1 + images.len());
     for image in &images {
         attach(&app, &image.manifest, 6);
     }
@@ -165,16 +168,16 @@ fn a_rule_that_matches_nothing_warns() {
         rule["manual"] = json!(true);
         let target = replicating("pull", &url(&source), rule);
         assert_eq!(
-            ask_events(&target, &["replication", "run"])[0]["action"],
+            run_cli_events(&target, &["replication", "run"])[0]["action"],
             "warn"
         );
         assert!(
-            ask(&target, &["replication", "run"])
-                .ended(0)
-                .out
+            run_cli(&target, &["replication", "run"])
+                .expect_exit(0)
+                .stdout
                 .contains(key)
         );
-        target.says(&["replication rule matches nothing"]);
+        target.wait_for_log(&["replication rule matches nothing"]);
     }
 }
 

@@ -4,11 +4,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::{Duration, UNIX_EPOCH};
 
-use roadstead_tests::asked::{ask, ask_json};
+use roadstead_tests::cli::{run_cli, run_cli_json};
 use roadstead_tests::client::Image;
 use roadstead_tests::fixture::{self, CONFIG};
 use roadstead_tests::receiver::Receiver;
-use roadstead_tests::wait::{LONG, Over, last, until};
+use roadstead_tests::wait::{LONG, SetOnDrop, sleep_unless, until};
 use roadstead_tests::{Registry, Setup};
 use serde_json::{Value, json};
 
@@ -32,12 +32,12 @@ fn push_releases(registry: &Registry) -> Vec<Image> {
 }
 
 fn run_retention(registry: &Registry) -> Value {
-    ask(registry, &["retention", "run"]).ended(0);
+    run_cli(registry, &["retention", "run"]).expect_exit(0);
     tags(&registry.repository("app"))
 }
 
 fn undated(registry: &Registry) -> Value {
-    ask_json(registry, &["retention", "preview"])["total"]["undated_tags"].take()
+    run_cli_json(registry, &["retention", "preview"])["total"]["undated_tags"].take()
 }
 
 #[test]
@@ -97,7 +97,7 @@ fn copies_at_level_2_stay_until_the_level_is_raised() {
 
     target.variable("ROADSTEAD_FEATURE_LEVEL", "3");
     target.restart();
-    ask(&target, &["cluster", "raise-feature-level", "3"]).ended(0);
+    run_cli(&target, &["cluster", "raise-feature-level", "3"]).expect_exit(0);
     assert_eq!(undated(&target), 6);
     assert_eq!(changes(&target).len(), 6);
     assert_eq!(run_retention(&target), json!(NEWEST));
@@ -180,7 +180,7 @@ fn a_claimed_push_time_is_shown_beside_the_arrival_and_is_never_in_the_future() 
         let request = request.header("roadstead-tag-time", &time.to_string());
         request.body(note("one").bytes()).send().expect(201);
     }
-    let listed = ask_json(&registry, &["tag", "list", "app", "--sort", "name"])["tags"].take();
+    let listed = run_cli_json(&registry, &["tag", "list", "app", "--sort", "name"])["tags"].take();
     let is_now = |time: &Value| (before..=now()).contains(&time.as_u64().unwrap());
     assert!(is_now(&listed[0]["pushed_at_unix_ms"]), "{listed}");
     assert_eq!(listed[1]["pushed_at_unix_ms"], 1_000_000_000_000_u64);
@@ -204,7 +204,7 @@ fn replication_is_not_a_pull() {
     let target = replicating("pull", &url(&source), json!({ "manual": true }));
     eventually("the tag expires", || {
         changes(&target);
-        ask_json(&source, &["retention", "preview"])["total"]["tags"] == 1
+        run_cli_json(&source, &["retention", "preview"])["total"]["tags"] == 1
     });
     app.get_manifest("v1").expect(200);
     let pulls = until("the client's pull is delivered", LONG, || {
@@ -233,11 +233,11 @@ fn a_site_keeps_what_only_the_other_site_pulls() {
     settle(&sites);
     let (is_over, app) = (AtomicBool::new(false), sites[1].repository("app"));
     thread::scope(|scope| {
-        let _over = Over(&is_over);
+        let _over = SetOnDrop(&is_over);
         scope.spawn(|| {
             eventually("the test ends", || {
                 app.head_manifest("used").expect(200);
-                last(Duration::from_millis(200), || false);
+                sleep_unless(Duration::from_millis(200), || false);
                 is_over.load(Ordering::Acquire)
             });
         });
@@ -248,7 +248,7 @@ fn a_site_keeps_what_only_the_other_site_pulls() {
     });
     assert_eq!(tags(&app), json!(["used"]));
     eventually("it expires once nobody pulls it", || {
-        ask_json(&sites[0], &["retention", "preview"])["total"]["tags"] == 1
+        run_cli_json(&sites[0], &["retention", "preview"])["total"]["tags"] == 1
     });
     sites[1].kill();
     assert_eq!(run_retention(&sites[0]), json!(["used"]));
@@ -261,7 +261,7 @@ fn a_deleting_pull_rule_reports_local_pulls_to_its_source() {
     let rule = json!({ "delete": true, "manual": true });
     let target = replicating("pull", &url(&source), rule);
     let pulled =
-        || ask_json(&source, &["tag", "list", "app"])["tags"][0]["pulled_at_unix_ms"].take();
+        || run_cli_json(&source, &["tag", "list", "app"])["tags"][0]["pulled_at_unix_ms"].take();
     changes(&target);
     target.repository("app").get_manifest("v1").expect(200);
     eventually("the source knows of the pull", || {

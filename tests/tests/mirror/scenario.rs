@@ -2,7 +2,7 @@
 
 use std::fmt::Display;
 
-use roadstead_tests::asked::{ask, ask_events, ask_json};
+use roadstead_tests::cli::{run_cli, run_cli_events, run_cli_json};
 use roadstead_tests::client::Image;
 use roadstead_tests::fixture::{self, Document, digest};
 use roadstead_tests::wait::{LONG, until};
@@ -120,7 +120,7 @@ pub(super) fn eventually(what: &str, mut holds: impl FnMut() -> bool) {
 #[track_caller]
 pub(super) fn status(registry: &Registry, holds: impl Fn(&Value) -> bool) -> Value {
     until("the rule has the expected status", LONG, || {
-        Some(ask_json(registry, &["replication", "status"])["rules"][0].take()).filter(&holds)
+        Some(run_cli_json(registry, &["replication", "status"])["rules"][0].take()).filter(&holds)
     })
 }
 
@@ -133,15 +133,15 @@ pub(super) fn caught_up(registry: &Registry) {
 
 #[track_caller]
 pub(super) fn apply_policy(registry: &Registry, policy: &str) {
-    let file = registry.folder().join("policy.yml");
+    let file = registry.directory().join("policy.yml");
     std::fs::write(&file, policy).expect("a writable directory");
-    ask(registry, &["policy", "apply", &file.to_string_lossy()]).ended(0);
+    run_cli(registry, &["policy", "apply", &file.to_string_lossy()]).expect_exit(0);
 }
 
 /// Reconciles now, and returns each change as `action target`.
 #[track_caller]
 pub(super) fn changes(registry: &Registry) -> Vec<String> {
-    ask_events(registry, &["replication", "run"])
+    run_cli_events(registry, &["replication", "run"])
         .iter()
         .map(|it| format!("{} {}", it["action"], it["target"]).replace('"', ""))
         .collect()

@@ -4,10 +4,10 @@ use std::fs;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use roadstead_tests::asked::ask;
+use roadstead_tests::cli::run_cli;
 use roadstead_tests::client::Image;
 use roadstead_tests::fixture::{self, CONFIG, LAYER, digest, random};
-use roadstead_tests::wait::Over;
+use roadstead_tests::wait::SetOnDrop;
 use roadstead_tests::{Client, Repository};
 use serde_json::json;
 
@@ -59,12 +59,12 @@ pub(super) fn across_a_breaking_link(address: &str, store: &Client) {
 
     let rule = json!({ "manual": true, "repositories": ["large/in"] });
     let target = replicating("pull", &link.url(), rule);
-    ask(&target, &["replication", "run"]).ended(0);
+    run_cli(&target, &["replication", "run"]).expect_exit(0);
     pull(&target.repository("large/in"), &image);
 
     let source = replicating("push", &link.url(), json!({ "manual": true }));
     let image = push_large(&source.repository("large/out"), 2, MIB);
-    ask(&source, &["replication", "run"]).ended(0);
+    run_cli(&source, &["replication", "run"]).expect_exit(0);
     pull(&store.repository("large/out"), &image);
 }
 
@@ -80,7 +80,7 @@ fn an_interrupted_chunk_continues_at_the_offset_of_the_target() {
     let link = breaking_link(&target.address(), 200_000);
     let source = replicating("push", &link.url(), json!({ "manual": true }));
     let image = push_large(&source.repository("app"), 1, MIB);
-    ask(&source, &["replication", "run"]).ended(0);
+    run_cli(&source, &["replication", "run"]).expect_exit(0);
     pull(&target.repository("app"), &image);
     let start = |request: Request| {
         request.headers["content-range"]
@@ -118,7 +118,7 @@ fn a_range_does_not_wait_for_the_whole_blob() {
             .remove(0);
         let (upstream, address) = (Scripted::start(Reply::status(404)), store.address());
         let gate = Arc::new(AtomicBool::new(false));
-        let (over, held) = (Over(&gate), Arc::clone(&gate));
+        let (over, held) = (SetOnDrop(&gate), Arc::clone(&gate));
         upstream.script(move |request| Reply {
             gate: (!request.headers.contains_key("range")).then(|| Arc::clone(&held)),
             ..forward(&address, request)
@@ -147,12 +147,12 @@ fn a_blob_over_a_quota_is_refused_with_the_reason() {
     let upstream = site();
     let [fits, excess] = [1, 2].map(|seed| push_large(&upstream.repository("org/app"), seed, MIB));
     let cache = cache_of(&url(&upstream), "");
-    let policy = cache.folder().join("policy.yml");
+    let policy = cache.directory().join("policy.yml");
     fs::write(&policy, "quotas: [{prefix: org, size: 1500KiB}]").unwrap();
-    ask(&cache, &["policy", "apply", policy.to_str().unwrap()]).ended(0);
+    run_cli(&cache, &["policy", "apply", policy.to_str().unwrap()]).expect_exit(0);
     let app = cache.repository("org/app");
     pull(&app, &fits);
     app.get_blob(&digest(&excess.layers[0]))
-        .refused(403, "DENIED")
-        .names("quota exceeded for `org`");
+        .expect_error(403, "DENIED")
+        .mentions("quota exceeded for `org`");
 }

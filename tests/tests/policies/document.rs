@@ -1,6 +1,6 @@
 //! Applying, showing and watching the document.
 
-use roadstead_tests::asked::{ask, ask_json};
+use roadstead_tests::cli::{run_cli, run_cli_json};
 use roadstead_tests::wait::{LONG, until};
 use roadstead_tests::{Registry, Setup};
 use serde_json::{Value, json};
@@ -19,7 +19,7 @@ quotas:
 "#;
 
 fn show(registry: &Registry) -> Value {
-    ask_json(registry, &["policy", "show"])
+    run_cli_json(registry, &["policy", "show"])
 }
 
 #[test]
@@ -35,7 +35,9 @@ fn the_shown_document_survives_a_restart_and_applies_unchanged() {
         "quotas": [{ "prefix": "team-a", "size": "500GiB" }],
     });
     assert_eq!(show(&registry)["policy"], expected);
-    let yaml = ask(&registry, &["policy", "show"]).ended(0).out;
+    let yaml = run_cli(&registry, &["policy", "show"])
+        .expect_exit(0)
+        .stdout;
     let windows = format!("\u{feff}{}", yaml.replace('\n', "\r\n"));
     let utf16: Vec<u8> = windows.encode_utf16().flat_map(u16::to_le_bytes).collect();
     for saved in [
@@ -45,11 +47,11 @@ fn the_shown_document_survives_a_restart_and_applies_unchanged() {
         expected.to_string().into(),
     ] {
         assert_eq!(
-            apply(&registry, saved).ended(0).out,
+            apply(&registry, saved).expect_exit(0).stdout,
             "policy unchanged (revision 1)\n"
         );
     }
-    apply(&registry, "{}").ended(0);
+    apply(&registry, "{}").expect_exit(0);
     assert_eq!(show(&registry)["policy"], json!({}));
 }
 
@@ -83,10 +85,10 @@ fn an_invalid_document_is_rejected_with_its_line() {
         ),
     ] {
         let place = format!("policy.yml:{line}:");
-        apply(&registry, EXAMPLE.replace(valid, invalid)).failed(3, &[&place, reason]);
+        apply(&registry, EXAMPLE.replace(valid, invalid)).expect_failure(3, &[&place, reason]);
     }
-    apply(&registry, "# comment\n").failed(3, &["is empty"]);
-    apply(&registry, "#".repeat(2 << 20)).failed(3, &["is larger than"]);
+    apply(&registry, "# comment\n").expect_failure(3, &["is empty"]);
+    apply(&registry, "#".repeat(2 << 20)).expect_failure(3, &["is larger than"]);
     assert_eq!(show(&registry), before);
 }
 
@@ -99,7 +101,7 @@ fn a_dry_run_reports_the_effect_and_changes_nothing() {
         "quotas: [{prefix: app, size: 10B}]\n\
          retention: [{repositories: [app], keep: {nothing: true}}]",
     );
-    let report = ask_json(&registry, &["policy", "apply", &path, "--dry-run"]);
+    let report = run_cli_json(&registry, &["policy", "apply", &path, "--dry-run"]);
     assert_eq!(
         report["retention"],
         json!({ "tags": 1, "manifests": 1, "bytes": 1000 })
@@ -113,13 +115,13 @@ fn a_configured_file_holds_from_the_first_request_and_is_watched() {
     let mut registry = Registry::prepare(Setup::default());
     let path = file(&registry, "quotas: 1");
     registry.variable("REGISTRY_POLICY_FILE", &path);
-    registry.run_to_end().failed_saying(&["policy.yml:1:"]);
+    registry.run_until_exit().expect_failure(&["policy.yml:1:"]);
 
     file(&registry, "quotas: [{prefix: app, size: 0}]");
     registry.run();
-    upload(&registry.repository("app"), 1).refused(403, "DENIED");
-    ask(&registry, &["policy", "apply", &path]).failed(7, &["policy.file"]);
-    let audit = ask_json(&registry, &["audit", "list", "--user", "system:policy"]);
+    upload(&registry.repository("app"), 1).expect_error(403, "DENIED");
+    run_cli(&registry, &["policy", "apply", &path]).expect_failure(7, &["policy.file"]);
+    let audit = run_cli_json(&registry, &["audit", "list", "--user", "system:policy"]);
     assert_eq!(
         column(&audit["entries"], "action"),
         json!(["admin.ApplyPolicy"])
@@ -127,8 +129,8 @@ fn a_configured_file_holds_from_the_first_request_and_is_watched() {
 
     file(&registry, "quotas: 1");
     registry.restart();
-    registry.says(&["policy.file is invalid", "policy.yml:1:"]);
-    upload(&registry.repository("app"), 1).refused(403, "DENIED");
+    registry.wait_for_log(&["policy.file is invalid", "policy.yml:1:"]);
+    upload(&registry.repository("app"), 1).expect_error(403, "DENIED");
 
     file(&registry, "{}");
     until("the file is applied", LONG, || {

@@ -2,7 +2,7 @@
 
 use std::thread;
 
-use roadstead_tests::asked::ask;
+use roadstead_tests::cli::run_cli;
 use roadstead_tests::{Group, fixture};
 use serde_json::json;
 
@@ -17,7 +17,7 @@ fn no_request_moves_deletes_or_breaks_an_immutable_tag() {
     let (other, child) = (push(&app, "v1", 1), push(&app, "amd64", 2));
     let index = fixture::index(&[child.descriptor()]);
     app.put_manifest("v1", &index).expect(201);
-    apply(&registry, POLICY).ended(0);
+    apply(&registry, POLICY).expect_exit(0);
 
     for refused in [
         app.put_manifest("v1", &other),
@@ -26,12 +26,15 @@ fn no_request_moves_deletes_or_breaks_an_immutable_tag() {
         app.delete_manifest(index.digest()),
         app.delete_manifest(child.digest()),
     ] {
-        refused.refused(403, "DENIED").names("`v1` is immutable");
+        refused
+            .expect_error(403, "DENIED")
+            .mentions("`v1` is immutable");
     }
     app.delete_blob(&fixture::digest(&blob(2)))
-        .refused(405, "UNSUPPORTED");
-    ask(&registry, &["tag", "restore", "prod/app:v1"]).failed(7, &["immutable"]);
-    ask(&registry, &["repository", "delete", "prod/app", "--yes"]).failed(7, &["immutable"]);
+        .expect_error(405, "UNSUPPORTED");
+    run_cli(&registry, &["tag", "restore", "prod/app:v1"]).expect_failure(7, &["immutable"]);
+    run_cli(&registry, &["repository", "delete", "prod/app", "--yes"])
+        .expect_failure(7, &["immutable"]);
     assert_eq!(tags(&app), json!(["amd64", "v1"]));
     assert_eq!(app.get_manifest("v1").expect(200).body, index.bytes());
 
@@ -42,7 +45,7 @@ fn no_request_moves_deletes_or_breaks_an_immutable_tag() {
         push(&app, "v2-dev", seed);
         push(&registry.repository("production/app"), "v1", seed);
     }
-    apply(&registry, "{}").ended(0);
+    apply(&registry, "{}").expect_exit(0);
     app.delete_manifest("v1").expect(202);
 }
 
@@ -55,14 +58,15 @@ fn an_immutable_tag_is_found_behind_many_others() {
         let query = Vec::from_iter((0..60).map(|it| format!("tag=a{batch}-{it}"))).join("&");
         app.put_manifest(format!("a?{query}"), &image).expect(201);
     }
-    app.delete_manifest(image.digest()).refused(403, "DENIED");
-    ask(&registry, &["repository", "delete", "prod/app", "--yes"]).failed(7, &["`v1`"]);
+    app.delete_manifest(image.digest())
+        .expect_error(403, "DENIED");
+    run_cli(&registry, &["repository", "delete", "prod/app", "--yes"]).expect_failure(7, &["`v1`"]);
 }
 
 #[test]
 fn exactly_one_racing_first_push_wins() {
     let group = Group::start(3);
-    apply(&group.nodes[(group.leader() + 1) % 3], POLICY).ended(0);
+    apply(&group.nodes[(group.leader() + 1) % 3], POLICY).expect_exit(0);
     let nodes = [0, 1, 2].map(|node| (group.client(node).repository("prod/app"), node as u64));
     for (app, seed) in &nodes {
         upload(app, *seed).expect(201);

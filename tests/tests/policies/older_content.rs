@@ -4,7 +4,7 @@ use std::fs::{self, File};
 use std::io::Write;
 use std::time::{Duration, SystemTime};
 
-use roadstead_tests::asked::{ask, ask_json};
+use roadstead_tests::cli::{run_cli, run_cli_json};
 use roadstead_tests::wait::{LONG, until};
 use roadstead_tests::{Registry, fixture, release};
 use serde_json::json;
@@ -15,32 +15,32 @@ use super::scenario::{apply, blob, column, manifest, push, start, upload, used};
 fn sizes_are_backfilled_when_the_level_is_raised() {
     let mut registry = release::unpack();
     registry.run();
-    ask(&registry, &["gc", "resume"]).ended(0);
+    run_cli(&registry, &["gc", "resume"]).expect_exit(0);
     let quota = "quotas: [{prefix: team, size: 4500B}]";
-    apply(&registry, quota).failed(7, &["raise-feature-level 2"]);
-    ask(&registry, &["usage"]).failed(7, &["raise-feature-level 2"]);
+    apply(&registry, quota).expect_failure(7, &["raise-feature-level 2"]);
+    run_cli(&registry, &["usage"]).expect_failure(7, &["raise-feature-level 2"]);
     // More rows than one backfill step visits.
-    let many = registry.client().keeping_connections().repository("many");
+    let many = registry.client().with_keep_alive().repository("many");
     for seed in 0..300 {
         push(&many, &seed.to_string(), seed);
     }
 
-    ask(&registry, &["cluster", "raise-feature-level", "2"]).ended(0);
+    run_cli(&registry, &["cluster", "raise-feature-level", "2"]).expect_exit(0);
     let usage = until("the backfill ends", LONG, || {
-        Some(ask_json(&registry, &["usage", "team"])).filter(|it| it["is_complete"] == true)
+        Some(run_cli_json(&registry, &["usage", "team"])).filter(|it| it["is_complete"] == true)
     });
     assert_eq!(column(&usage["repositories"], "bytes"), json!([4000]));
     assert!(usage["repositories"][0]["pushed_at_unix_ms"].as_u64() > Some(0));
     assert_eq!(used(&registry, "many"), 300_000);
-    apply(&registry, quota).ended(0);
-    upload(&registry.repository("team/app"), 99).refused(403, "DENIED");
+    apply(&registry, quota).expect_exit(0);
+    upload(&registry.repository("team/app"), 99).expect_error(403, "DENIED");
 
     apply(
         &registry,
         "retention: [{repositories: [many], keep: {last: 5}}]",
     )
-    .ended(0);
-    assert_eq!(ask_json(&registry, &["retention", "run"])["tags"], 295);
+    .expect_exit(0);
+    assert_eq!(run_cli_json(&registry, &["retention", "run"])["tags"], 295);
     many.get_manifest("295").expect(200);
     assert_eq!(used(&registry, "many"), 5000);
 }
@@ -81,14 +81,14 @@ fn imported_tags_keep_their_age_and_immutability_and_count_for_quotas() {
     write_image(&registry, "a-new", 1, 2);
     write_image(&registry, "v1", 2, 3);
     write_image(&registry, "z-old", 3, 4);
-    ask(&registry, &["import"]).ended(0);
+    run_cli(&registry, &["import"]).expect_exit(0);
     assert_eq!(used(&registry, "app"), 3000);
-    let preview = ask_json(&registry, &["retention", "preview"]);
+    let preview = run_cli_json(&registry, &["retention", "preview"]);
     assert_eq!(column(&preview["tags"], "tag"), json!(["z-old"]));
 
     write_image(&registry, "v1", 4, 0);
-    let report = ask(&registry, &["import"]);
-    assert!(report.out.contains("v1"), "{report:?}");
+    let report = run_cli(&registry, &["import"]);
+    assert!(report.stdout.contains("v1"), "{report:?}");
     assert_eq!(
         registry.repository("app").get_manifest("v1").body,
         manifest(2).bytes()

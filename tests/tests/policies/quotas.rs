@@ -2,14 +2,14 @@
 
 use std::thread;
 
-use roadstead_tests::asked::{ask, ask_json};
+use roadstead_tests::cli::{run_cli, run_cli_json};
 use roadstead_tests::wait::LONG;
-use roadstead_tests::{Answer, Group, Repository, fixture};
+use roadstead_tests::{Group, Repository, Response, fixture};
 use serde_json::json;
 
 use super::scenario::{apply, blob, column, push, start, upload, used};
 
-fn mount(repository: &Repository, from: &str, seed: u64) -> Answer {
+fn mount(repository: &Repository, from: &str, seed: u64) -> Response {
     let digest = fixture::digest(&blob(seed));
     repository
         .request(
@@ -29,21 +29,21 @@ fn each_blob_counts_once_and_deleting_an_image_restores_headroom() {
     push(&outside, "3", 3);
     for refused in [upload(&b, 3), mount(&b, "team-x", 3)] {
         refused
-            .refused(403, "DENIED")
-            .names("`team`")
-            .names("2000 of 2000 bytes");
+            .expect_error(403, "DENIED")
+            .mentions("`team`")
+            .mentions("2000 of 2000 bytes");
     }
     assert_eq!(
-        ask_json(&registry, &["upload", "list"])["uploads"],
+        run_cli_json(&registry, &["upload", "list"])["uploads"],
         json!([])
     );
-    let usage = ask_json(&registry, &["usage"]);
+    let usage = run_cli_json(&registry, &["usage"]);
     assert_eq!(usage["bytes"], 3000);
     assert_eq!(
         usage["prefixes"],
         json!([{ "prefix": "team", "bytes": 2000, "limit_bytes": 2000 }])
     );
-    let usage = ask_json(&registry, &["usage", "team"]);
+    let usage = run_cli_json(&registry, &["usage", "team"]);
     assert_eq!(column(&usage["repositories"], "bytes"), json!([2000, 1000]));
     assert!(
         registry
@@ -55,8 +55,8 @@ fn each_blob_counts_once_and_deleting_an_image_restores_headroom() {
     mount(&b, "team-x", 3).expect(201);
     // The deleted image's blob awaits garbage collection, but it cannot be reused for free.
     a.head_blob(&fixture::digest(&blob(2))).expect(200);
-    a.put_manifest("2", &second).refused(403, "DENIED");
-    ask(&registry, &["repository", "delete", "team/b", "--yes"]).ended(0);
+    a.put_manifest("2", &second).expect_error(403, "DENIED");
+    run_cli(&registry, &["repository", "delete", "team/b", "--yes"]).expect_exit(0);
     a.put_manifest("2", &second).expect(201);
     assert_eq!(used(&registry, "team"), 2000);
 }
@@ -64,7 +64,7 @@ fn each_blob_counts_once_and_deleting_an_image_restores_headroom() {
 #[test]
 fn concurrent_pushes_and_mounts_fill_a_quota_exactly() {
     let group = Group::start(3);
-    apply(&group.nodes[0], "quotas: [{prefix: team, size: 7500B}]").ended(0);
+    apply(&group.nodes[0], "quotas: [{prefix: team, size: 7500B}]").expect_exit(0);
     for seed in 0..9 {
         upload(&group.client(0).repository("base"), seed).expect(201);
     }
@@ -83,5 +83,5 @@ fn concurrent_pushes_and_mounts_fill_a_quota_exactly() {
     statuses.sort_unstable();
     assert_eq!(statuses, [vec![201_u16; 7], vec![403; 11]].concat());
     assert_eq!(used(&group.nodes[2], "team"), 7000);
-    group.have_one_state(LONG).unwrap();
+    group.check_convergence(LONG).unwrap();
 }

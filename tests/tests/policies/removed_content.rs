@@ -1,6 +1,6 @@
 //! What is acknowledged is whole, even if validation is relaxed.
 
-use roadstead_tests::asked::ask;
+use roadstead_tests::cli::run_cli;
 use roadstead_tests::fixture;
 use roadstead_tests::{Registry, Setup};
 
@@ -26,7 +26,7 @@ fn a_manifest_is_refused_if_collection_removed_its_content() {
         let app = registry.repository("app");
         upload(&app, 1).expect(201);
         let child = push(&app, manifest(2).digest().as_str(), 2);
-        ask(&registry, &FORCE).ended(0);
+        run_cli(&registry, &FORCE).expect_exit(0);
         registry.restart();
 
         let app = registry.repository("app");
@@ -47,6 +47,6 @@ fn a_manifest_is_refused_if_its_repository_was_deleted_during_the_push() {
     let registry = Registry::start(lenient());
     let app = registry.repository("app");
     upload(&app, 1).expect(201);
-    ask(&registry, &["repository", "delete", "app", "--yes"]).ended(0);
+    run_cli(&registry, &["repository", "delete", "app", "--yes"]).expect_exit(0);
     app.put_manifest("v1", &manifest(1)).expect(404);
 }

@@ -1,6 +1,6 @@
 //! Retention and its preview.
 
-use roadstead_tests::asked::{ask, ask_json};
+use roadstead_tests::cli::{run_cli, run_cli_json};
 use roadstead_tests::fixture::{self, Document};
 use roadstead_tests::receiver::Receiver;
 use roadstead_tests::wait::{LONG, until};
@@ -12,7 +12,7 @@ use super::scenario::{apply, column, file, manifest, push, start, tags, upload, 
 const KEEP_LAST: &str = "retention: [{repositories: [app], keep: {last: 1}}]";
 
 fn preview(registry: &Registry) -> Value {
-    ask_json(registry, &["retention", "preview"])
+    run_cli_json(registry, &["retention", "preview"])
 }
 
 /// Pushes an index whose child has an SBOM and a cosign signature. They use three blobs.
@@ -53,18 +53,18 @@ fn a_run_removes_what_the_preview_lists_and_keeps_other_images_whole() {
         listed["total"],
         json!({ "tags": 2, "manifests": 4, "bytes": 3000 })
     );
-    let filtered = ask_json(
+    let filtered = run_cli_json(
         &registry,
         &["retention", "preview", "--repository", "other"],
     );
     assert_eq!(filtered["tags"], json!([]));
-    ask(&registry, &["gc", "pause"]).ended(0);
-    ask(&registry, &["retention", "run"]).failed(7, &["paused"]);
-    ask(&registry, &["gc", "resume"]).ended(0);
+    run_cli(&registry, &["gc", "pause"]).expect_exit(0);
+    run_cli(&registry, &["retention", "run"]).expect_failure(7, &["paused"]);
+    run_cli(&registry, &["gc", "resume"]).expect_exit(0);
     assert_eq!(used(&registry, "ci"), 13_000);
 
     assert_eq!(
-        ask_json(&registry, &["retention", "run"]),
+        run_cli_json(&registry, &["retention", "run"]),
         json!({ "tags": 2, "manifests": 4 })
     );
     assert_eq!(used(&registry, "ci"), 10_000);
@@ -78,14 +78,14 @@ fn a_run_removes_what_the_preview_lists_and_keeps_other_images_whole() {
     {
         app.get_manifest(manifest.digest()).expect(200);
     }
-    let audit = ask_json(&registry, &["audit", "list", "--user", "system:retention"]);
+    let audit = run_cli_json(&registry, &["audit", "list", "--user", "system:retention"]);
     assert_eq!(audit["entries"].as_array().unwrap().len(), 6);
 }
 
 #[test]
 fn the_digest_tags_of_cosign_copy_are_removed_with_their_image() {
     let registry = Registry::start(Setup::default().with("gc", "grace: 2s"));
-    apply(&registry, KEEP_LAST).ended(0);
+    apply(&registry, KEEP_LAST).expect_exit(0);
     let app = registry.repository("app");
     let alias = |it: &Document| it.digest().as_str().replace(':', "-");
     let [own, shared, alone] = [1, 2, 3].map(|seed| push(&app, &alias(&manifest(seed)), seed));
@@ -103,7 +103,7 @@ fn the_digest_tags_of_cosign_copy_are_removed_with_their_image() {
         json!({ "tags": 3, "manifests": 2, "bytes": 1000 })
     );
     assert_eq!(
-        ask_json(&registry, &["retention", "run"]),
+        run_cli_json(&registry, &["retention", "run"]),
         json!({ "tags": 3, "manifests": 2 })
     );
     assert_eq!(used(&registry, "app"), 2000);
@@ -124,10 +124,10 @@ fn a_signed_index_stays_while_a_kept_tag_needs_its_signature() {
     let unsigned = fixture::index(&[child.descriptor(), push(&app, "other", 3).descriptor()]);
     app.put_manifest("unsigned", &unsigned).expect(201);
 
-    ask(&registry, &["retention", "run"]).ended(0);
+    run_cli(&registry, &["retention", "run"]).expect_exit(0);
     assert_eq!(tags(&app), json!(["release", signature, "signed"]));
     app.delete_manifest("release").expect(202);
-    ask(&registry, &["retention", "run"]).ended(0);
+    run_cli(&registry, &["retention", "run"]).expect_exit(0);
     assert_eq!(used(&registry, "app"), 0);
 }
 
@@ -143,7 +143,7 @@ fn scheduled_runs_notify_webhooks_and_free_the_space() {
     let app = registry.repository("app");
     push(&app, "old", 1);
     push(&app, "new", 2);
-    apply(&registry, KEEP_LAST).ended(0);
+    apply(&registry, KEEP_LAST).expect_exit(0);
     let event = until("a deletion is delivered", LONG, || {
         receiver
             .events()
@@ -152,7 +152,7 @@ fn scheduled_runs_notify_webhooks_and_free_the_space() {
     });
     assert_eq!(event["target"]["tag"], "old");
     assert_eq!(event["actor"]["name"], "system:retention");
-    registry.holds_objects(1);
+    registry.wait_for_objects(1);
     assert_eq!(tags(&app), json!(["new"]));
 }
 
@@ -168,7 +168,7 @@ fn pulls_on_a_follower_keep_an_image() {
         node,
         "retention: [{repositories: [app], keep: {pulledwithin: 5s}}]",
     )
-    .ended(0);
+    .expect_exit(0);
     let [_, child, ..] = push_signed(&app, "by-child", 10);
     push(&app, "by-head", 1);
     push(&app, "unused", 2);
@@ -189,7 +189,7 @@ fn pulls_are_recorded_without_a_policy_and_at_shutdown() {
     registry.stop();
     registry.run();
     let path = file(&registry, KEEP_LAST);
-    let listed = ask_json(&registry, &["retention", "preview", "--policy", &path]);
+    let listed = run_cli_json(&registry, &["retention", "preview", "--policy", &path]);
     assert!(
         listed["tags"][0]["pulled_at_unix_ms"].as_u64() > Some(0),
         "{listed}"

@@ -1,24 +1,24 @@
 //! Steps that the policy tests share.
 
-use roadstead_tests::asked::{Asked, ask, ask_json};
+use roadstead_tests::cli::{CliOutput, run_cli, run_cli_json};
 use roadstead_tests::fixture::{self, CONFIG, Document};
-use roadstead_tests::{Answer, Registry, Repository, Setup};
+use roadstead_tests::{Registry, Repository, Response, Setup};
 use serde_json::Value;
 
 /// Writes `policy.yml` in the registry's directory and returns its path.
 pub(super) fn file(registry: &Registry, contents: impl AsRef<[u8]>) -> String {
-    let path = registry.folder().join("policy.yml");
+    let path = registry.directory().join("policy.yml");
     std::fs::write(&path, contents).expect("a writable directory");
     path.display().to_string()
 }
 
-pub(super) fn apply(registry: &Registry, contents: impl AsRef<[u8]>) -> Asked {
-    ask(registry, &["policy", "apply", &file(registry, contents)])
+pub(super) fn apply(registry: &Registry, contents: impl AsRef<[u8]>) -> CliOutput {
+    run_cli(registry, &["policy", "apply", &file(registry, contents)])
 }
 
 pub(super) fn start(policy: &str) -> Registry {
     let registry = Registry::start(Setup::default().with_debug());
-    apply(&registry, policy).ended(0);
+    apply(&registry, policy).expect_exit(0);
     registry
 }
 
@@ -26,7 +26,7 @@ pub(super) fn blob(seed: u64) -> Vec<u8> {
     fixture::random(seed, 1_000)
 }
 
-pub(super) fn upload(repository: &Repository, seed: u64) -> Answer {
+pub(super) fn upload(repository: &Repository, seed: u64) -> Response {
     let content = blob(seed);
     repository
         .start_upload()
@@ -51,7 +51,7 @@ pub(super) fn tags(repository: &Repository) -> Value {
 }
 
 pub(super) fn used(registry: &Registry, prefix: &str) -> Value {
-    ask_json(registry, &["usage", prefix])["bytes"].take()
+    run_cli_json(registry, &["usage", prefix])["bytes"].take()
 }
 
 /// One field of each object in a list.

@@ -1,6 +1,6 @@
 //! Expiry of untagged images, beside pulls and signatures.
 
-use roadstead_tests::asked::ask;
+use roadstead_tests::cli::run_cli;
 use roadstead_tests::fixture::{self, Document};
 use roadstead_tests::wait::{LONG, until};
 use roadstead_tests::{Registry, Setup};
@@ -21,7 +21,7 @@ fn a_pulled_image_does_not_expire() {
         let app = registry.repository("app");
         let [used, _] = [1, 2].map(|seed| push(&app, manifest(seed).digest().as_str(), seed));
         let collect = || {
-            ask(&registry, &["gc", "run"]).ended(0);
+            run_cli(&registry, &["gc", "run"]).expect_exit(0);
             registry.objects().finished
         };
         until("the unused image is collected", LONG, || {
@@ -53,8 +53,8 @@ fn an_untagged_image_goes_with_its_signature_unless_a_tag_needs_it() {
         "--delete-untagged",
         "--yes",
     ];
-    ask(&registry, &force).ended(0);
+    run_cli(&registry, &force).expect_exit(0);
     assert_eq!(tags(&app), json!(["amd64", signature_tag(&index)]));
     app.get_manifest(index.digest()).expect(200);
-    registry.holds_objects(2);
+    registry.wait_for_objects(2);
 }

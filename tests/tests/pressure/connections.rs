@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use roadstead_tests::fixture::{digest, random};
 use roadstead_tests::raw::Raw;
-use roadstead_tests::wait::{Over, poll};
+use roadstead_tests::wait::{SetOnDrop, poll};
 use roadstead_tests::{Registry, Repository, Setup};
 
 const IDLE: usize = 1_000;
@@ -34,9 +34,9 @@ fn median(repository: &Repository, seed: u64) -> Duration {
 
 /// Asserts that a request on a persistent connection succeeds.
 #[track_caller]
-fn is_answered(connection: &mut Raw) {
+fn assert_responds(connection: &mut Raw) {
     connection.send("GET /v2/ HTTP/1.1\r\nHost: r\r\n\r\n");
-    assert_eq!(connection.answer().status, 200);
+    assert_eq!(connection.response().status, 200);
 }
 
 #[test]
@@ -47,12 +47,12 @@ fn idle_and_slow_connections_do_not_slow_down_others() {
     let large = repository.push_blob(&large);
     // Warm up.
     median(&repository, 1 << 20);
-    let alone = median(&repository, 2 << 20);
+    let baseline = median(&repository, 2 << 20);
 
     let address = registry.address();
     let mut idle: Vec<_> = (0..IDLE).map(|_| Raw::connect(&address)).collect();
     // Make sure that the registry has accepted every connection and keeps it open.
-    idle.iter_mut().for_each(is_answered);
+    idle.iter_mut().for_each(assert_responds);
     let connect = || TcpStream::connect(&address).expect("it accepts");
     // Half of the slow clients send a body one byte at a time, and half read a response that way.
     let mut sending = Vec::new();
@@ -90,17 +90,17 @@ fn idle_and_slow_connections_do_not_slow_down_others() {
                 poll(PAUSE, || is_over.load(Ordering::Acquire).then_some(()));
             }
         });
-        let _over = Over(&is_over);
+        let _over = SetOnDrop(&is_over);
         median(&repository, 3 << 20)
     });
     // This shows that requests do not wait for slow clients, which would take a multiple of
     // `PAUSE`. It does not show that slow clients are free: a factor of two is noise on a shared
     // machine.
     assert!(
-        busy < alone * 2 + Duration::from_millis(5),
-        "{busy:?} with them, {alone:?} without"
+        busy < baseline * 2 + Duration::from_millis(5),
+        "{busy:?} with them, {baseline:?} without"
     );
-    idle.iter_mut().for_each(is_answered);
+    idle.iter_mut().for_each(assert_responds);
     let content = b"still";
     assert_eq!(repository.push_blob(content), digest(content));
 }

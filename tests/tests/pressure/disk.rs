@@ -3,14 +3,14 @@
 use std::fs;
 use std::time::Duration;
 
-use roadstead_tests::asked::ask;
+use roadstead_tests::cli::run_cli;
 use roadstead_tests::fixture::{digest, index, random};
-use roadstead_tests::wait::{LONG, last, until};
+use roadstead_tests::wait::{LONG, sleep_unless, until};
 use roadstead_tests::{Mount, Registry, Repository, Setup};
 use serde_json::json;
 
 /// Returns a setup that stores blobs and metadata on the given mounts.
-fn on(blobs: &Mount, metadata: &Mount, reserve: &str) -> Setup {
+fn setup_on(blobs: &Mount, metadata: &Mount, reserve: &str) -> Setup {
     let storage = format!(
         "filesystem:\n  rootdirectory: {}\ndelete:\n  enabled: true\nreserve: {reserve}",
         blobs.path().join("data").display()
@@ -22,7 +22,7 @@ fn on(blobs: &Mount, metadata: &Mount, reserve: &str) -> Setup {
         .with("http", "addr: 127.0.0.1:{port}")
 }
 
-fn takes_a_blob(repository: &Repository) -> bool {
+fn accepts_a_blob(repository: &Repository) -> bool {
     let begun = repository.request("POST", "blobs/uploads/").send();
     if begun.status != 202 {
         return false;
@@ -32,9 +32,9 @@ fn takes_a_blob(repository: &Repository) -> bool {
 }
 
 #[test]
-fn below_the_reserve_pushes_wait_while_pulls_and_deletes_go_on() {
+fn below_the_reserve_pushes_fail_but_pulls_and_deletes_work() {
     let disk = Mount::memory(128 << 20);
-    let registry = Registry::start(on(&disk, &disk, "32MiB"));
+    let registry = Registry::start(setup_on(&disk, &disk, "32MiB"));
     let repository = registry.repository("team/app");
     let image = repository.push_image("kept", 1);
     let other = repository.push_image("doomed", 2);
@@ -42,15 +42,17 @@ fn below_the_reserve_pushes_wait_while_pulls_and_deletes_go_on() {
     let filler = disk.path().join("filler");
     fs::write(&filler, vec![0; 90 << 20]).unwrap();
     let refused = until("a push is refused", LONG, || {
-        let answer = repository.request("POST", "blobs/uploads/").send();
-        (answer.status == 503).then_some(answer)
+        let response = repository.request("POST", "blobs/uploads/").send();
+        (response.status == 503).then_some(response)
     });
     refused
-        .refused(503, "UNAVAILABLE")
-        .names("low disk space")
-        .names("pulls and deletes still work");
+        .expect_error(503, "UNAVAILABLE")
+        .mentions("low disk space")
+        .mentions("pulls and deletes still work");
     let manifest = repository.put_manifest("another", &image.manifest);
-    manifest.refused(503, "UNAVAILABLE").names("low disk space");
+    manifest
+        .expect_error(503, "UNAVAILABLE")
+        .mentions("low disk space");
 
     repository.get_manifest("kept").expect(200);
     for layer in &image.layers {
@@ -67,8 +69,8 @@ fn below_the_reserve_pushes_wait_while_pulls_and_deletes_go_on() {
 
     fs::remove_file(filler).unwrap();
     until("a push is taken again", LONG, || {
-        let answer = repository.request("POST", "blobs/uploads/").send();
-        (answer.status == 202).then_some(())
+        let response = repository.request("POST", "blobs/uploads/").send();
+        (response.status == 202).then_some(())
     });
     repository.push_image("later", 3);
 }
@@ -76,29 +78,30 @@ fn below_the_reserve_pushes_wait_while_pulls_and_deletes_go_on() {
 #[test]
 fn a_forced_collection_frees_a_full_disk() {
     let (blobs, metadata) = (Mount::memory(64 << 20), Mount::memory(256 << 20));
-    let registry = Registry::start(on(&blobs, &metadata, "2MiB"));
+    let registry = Registry::start(setup_on(&blobs, &metadata, "2MiB"));
     let repository = registry.repository("team/app");
     let kept = repository.push_image("kept", 1);
     repository.push_blob(&random(2, 8 << 20));
     let _filler = blobs.fill();
     let refused = until("a push is refused", LONG, || {
-        Some(repository.put_manifest("again", &kept.manifest)).filter(|answer| answer.status == 503)
+        Some(repository.put_manifest("again", &kept.manifest))
+            .filter(|response| response.status == 503)
     });
     refused
-        .refused(503, "UNAVAILABLE")
-        .names("roadstead gc run --older-than");
-    ask(&registry, &["gc", "run", "--older-than", "0s", "--yes"]).ended(0);
+        .expect_error(503, "UNAVAILABLE")
+        .mentions("roadstead gc run --older-than");
+    run_cli(&registry, &["gc", "run", "--older-than", "0s", "--yes"]).expect_exit(0);
     until("there is free space", LONG, || {
-        takes_a_blob(&repository).then_some(())
+        accepts_a_blob(&repository).then_some(())
     });
     repository.get_blob(&digest(&kept.config)).expect(200);
 }
 
 #[test]
-fn an_upload_ends_at_the_reserve_and_goes_on_from_there() {
+fn upload_stops_at_the_reserve_and_resumes_from_its_offset() {
     const CHUNK: usize = 1 << 20;
     let disk = Mount::memory(512 << 20);
-    let registry = Registry::start(on(&disk, &disk, "256MiB"));
+    let registry = Registry::start(setup_on(&disk, &disk, "256MiB"));
     let repository = registry.repository("team/app");
     let content = random(7, 200 << 20);
     let mut upload = repository.start_upload();
@@ -109,13 +112,15 @@ fn an_upload_ends_at_the_reserve_and_goes_on_from_there() {
         .chunks(CHUNK)
         .enumerate()
         .map(|(number, chunk)| upload.chunk(number * CHUNK, chunk))
-        .find(|answer| answer.status != 202);
+        .find(|response| response.status != 202);
     let refused = refused.expect("the disk was never short");
-    refused.refused(503, "UNAVAILABLE").names("low disk space");
+    refused
+        .expect_error(503, "UNAVAILABLE")
+        .mentions("low disk space");
 
     fs::remove_file(filler).unwrap();
     until("there is room", LONG, || {
-        takes_a_blob(&repository).then_some(())
+        accepts_a_blob(&repository).then_some(())
     });
     let offset = upload.offset();
     assert!(0 < offset && offset < content.len(), "at {offset}");
@@ -126,23 +131,25 @@ fn an_upload_ends_at_the_reserve_and_goes_on_from_there() {
 }
 
 #[test]
-fn a_full_disk_of_blobs_fails_the_push_and_nothing_else() {
+fn full_blob_disk_fails_only_pushes() {
     let blobs = Mount::memory(64 << 20);
     let metadata = Mount::memory(256 << 20);
-    let mut registry = Registry::start(on(&blobs, &metadata, "0"));
+    let mut registry = Registry::start(setup_on(&blobs, &metadata, "0"));
     let repository = registry.repository("team/app");
     let image = repository.push_image("kept", 1);
 
     let content = random(9, 100 << 20);
     let mut upload = repository.start_upload();
-    let answer = upload.request("PATCH").body(content.clone()).send();
-    answer.refused(503, "UNAVAILABLE").names("out of space");
+    let response = upload.request("PATCH").body(content.clone()).send();
+    response
+        .expect_error(503, "UNAVAILABLE")
+        .mentions("out of space");
     // The upload still exists with its acknowledged data, and can be canceled.
     assert!(upload.offset() < content.len());
     upload.cancel().expect(204);
     repository.get_manifest("kept").expect(200);
     until("its bytes are gone", LONG, || {
-        takes_a_blob(&repository).then_some(())
+        accepts_a_blob(&repository).then_some(())
     });
     repository.push_image("later", 2);
 
@@ -150,8 +157,10 @@ fn a_full_disk_of_blobs_fails_the_push_and_nothing_else() {
     // The upload can be started in the metadata, but none of its data fits on the blob disk.
     let content = random(10, 1 << 20);
     let upload = repository.start_upload();
-    let answer = upload.put(digest(&content).as_str(), &content);
-    answer.refused(503, "UNAVAILABLE").names("out of space");
+    let response = upload.put(digest(&content).as_str(), &content);
+    response
+        .expect_error(503, "UNAVAILABLE")
+        .mentions("out of space");
     repository.get_blob(&digest(&content)).expect(404);
     repository.get_manifest("later").expect(200);
     // The node must start on a full disk, so that an operator can delete content.
@@ -173,31 +182,33 @@ fn a_full_disk_of_blobs_fails_the_push_and_nothing_else() {
 
 /// The final bytes are still being written when the client finishes sending.
 #[test]
-fn a_push_that_just_does_not_fit_leaves_nothing() {
+fn push_that_barely_exceeds_the_disk_leaves_no_data() {
     let blobs = Mount::memory(16 << 20);
     let metadata = Mount::memory(256 << 20);
-    let registry = Registry::start(on(&blobs, &metadata, "0"));
+    let registry = Registry::start(setup_on(&blobs, &metadata, "0"));
     let repository = registry.repository("team/app");
     let content = random(11, (16 << 20) + 20_000);
     for method in ["PATCH", "PUT"] {
         let upload = repository.start_upload();
-        let answer = match method {
+        let response = match method {
             "PATCH" => upload.request("PATCH").body(content.clone()).send(),
             _ => upload.put(digest(&content).as_str(), &content),
         };
-        answer.refused(503, "UNAVAILABLE").names("out of space");
-        assert!(takes_a_blob(&repository), "no room after a {method}");
+        response
+            .expect_error(503, "UNAVAILABLE")
+            .mentions("out of space");
+        assert!(accepts_a_blob(&repository), "no room after a {method}");
     }
 }
 
 /// The kernel remounts a file system read-only after a disk error, and operators mount backups that
 /// way.
 #[test]
-fn a_store_that_is_mounted_read_only_is_pulled_from() {
+fn store_mounted_read_only_serves_pulls() {
     let blobs = Mount::memory(64 << 20);
     let metadata = Mount::memory(256 << 20);
     let watched = "storagedriver:\n  enabled: true\n  interval: 50ms";
-    let setup = on(&blobs, &metadata, "0").with("health", watched);
+    let setup = setup_on(&blobs, &metadata, "0").with("health", watched);
     let mut registry = Registry::start(setup);
     let image = registry.repository("team/app").push_image("kept", 1);
     registry.stop();
@@ -206,11 +217,11 @@ fn a_store_that_is_mounted_read_only_is_pulled_from() {
     let repository = registry.repository("team/app");
     // Wait for twenty health checks of the store. A single failed check would reject every request.
     let is_refused = || repository.get_manifest("kept").status != 200;
-    assert!(last(Duration::from_secs(1), is_refused));
+    assert!(sleep_unless(Duration::from_secs(1), is_refused));
     let layer = &image.layers[0];
     let pulled = repository.get_blob(&digest(layer)).expect(200);
     assert_eq!(pulled.body, layer.as_slice());
-    assert!(!takes_a_blob(&repository));
+    assert!(!accepts_a_blob(&repository));
 
     registry.stop();
     blobs.set_read_only(false);
@@ -220,12 +231,12 @@ fn a_store_that_is_mounted_read_only_is_pulled_from() {
 
 /// Deletes trigger a compaction, which needs space before it frees any.
 #[test]
-fn a_disk_full_of_metadata_takes_the_deletes_that_make_room() {
+fn nearly_full_metadata_disk_accepts_deletes_that_free_space() {
     const MANIFESTS_MAX: usize = 200;
     // Large enough for the archive of that metadata.
     let blobs = Mount::memory(2 << 30);
     let metadata = Mount::memory(1 << 30);
-    let registry = Registry::start(on(&blobs, &metadata, "2%"));
+    let registry = Registry::start(setup_on(&blobs, &metadata, "2%"));
     let repository = registry.repository("team/app");
     let push = |number: usize| {
         // Hex-encoded random bytes compress to about half their size at best.
@@ -234,23 +245,25 @@ fn a_disk_full_of_metadata_takes_the_deletes_that_make_room() {
         let manifest = index(&[]).with("annotations", json!({ "filling": filling }));
         repository.put_manifest(format!("t{number}"), &manifest)
     };
-    let mut answers = (0..MANIFESTS_MAX).map(push).enumerate();
-    let refused = answers.find(|(_, answer)| answer.status != 201);
+    let mut responses = (0..MANIFESTS_MAX).map(push).enumerate();
+    let refused = responses.find(|(_, response)| response.status != 201);
     let (count, refused) = refused.expect("the disk was never short");
-    refused.refused(503, "UNAVAILABLE").names("low disk space");
+    refused
+        .expect_error(503, "UNAVAILABLE")
+        .mentions("low disk space");
     for number in 0..count {
         repository.delete_manifest(format!("t{number}")).expect(202);
     }
     until("there is room again", LONG, || {
-        takes_a_blob(&repository).then_some(())
+        accepts_a_blob(&repository).then_some(())
     });
 }
 
 #[test]
-fn a_full_disk_of_metadata_loses_nothing_that_was_acknowledged() {
+fn full_metadata_disk_loses_no_acknowledged_write() {
     let blobs = Mount::memory(256 << 20);
     let metadata = Mount::memory(64 << 20);
-    let mut registry = Registry::start(on(&blobs, &metadata, "0"));
+    let mut registry = Registry::start(setup_on(&blobs, &metadata, "0"));
     let repository = registry.repository("team/app");
     let image = repository.push_content(1);
     let filler = metadata.fill();
@@ -268,9 +281,9 @@ fn a_full_disk_of_metadata_loses_nothing_that_was_acknowledged() {
                 .header("Content-Type", &image.manifest.media_type)
                 .body(image.manifest.bytes());
             match put.try_send() {
-                Ok(answer) if answer.status == 201 => acknowledged.push(tag),
-                Ok(answer) => {
-                    assert_eq!(answer.status, 503, "{:?}", answer.body);
+                Ok(response) if response.status == 201 => acknowledged.push(tag),
+                Ok(response) => {
+                    assert_eq!(response.status, 503, "{:?}", response.body);
                     break;
                 }
                 Err(_) => break,
@@ -288,7 +301,7 @@ fn a_full_disk_of_metadata_loses_nothing_that_was_acknowledged() {
     });
     let status = registry.wait();
     assert_eq!(status.code(), Some(1), "{}", registry.logs());
-    registry.says(&["No space left"]);
+    registry.wait_for_log(&["No space left"]);
     registry.kill();
 
     fs::remove_file(filler).unwrap();

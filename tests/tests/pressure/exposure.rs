@@ -16,7 +16,7 @@ fn listening_beyond_loopback_without_authentication_logs_a_warning() {
                 .with("http", "addr: {host}:{port}")
                 .variable(variable, value);
             let registry = Registry::start(setup.on(network.host(0)));
-            registry.says(&["listening on"]);
+            registry.wait_for_log(&["listening on"]);
             assert_eq!(
                 registry.logs().contains("beyond loopback"),
                 warns,

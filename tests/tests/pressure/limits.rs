@@ -9,7 +9,7 @@ use std::thread;
 use std::time::Duration;
 
 use roadstead_tests::fixture::{self, Document, digest};
-use roadstead_tests::raw::{Raw, RawAnswer};
+use roadstead_tests::raw::{Raw, RawResponse};
 use roadstead_tests::wait::{LONG, poll, until};
 use roadstead_tests::{Client, Registry, Repository, Setup};
 use serde_json::json;
@@ -51,9 +51,9 @@ fn snapshot_index(registry: &Registry) -> u64 {
     index.expect("the snapshot is measured") as u64
 }
 
-/// Tests `SNAPSHOT_AFTER_ENTRIES`, `REFERRERS_PER_PAGE` and `REFERRERS_LOOKED_AT_MAX`.
+/// Tests `SNAPSHOT_AFTER_ENTRIES`, `REFERRERS_PER_PAGE` and `REFERRERS_SCANNED_MAX`.
 #[test]
-fn ten_thousand_referrers_come_in_pages_and_a_snapshot_is_taken() {
+fn ten_thousand_referrers_are_paginated_and_trigger_a_snapshot() {
     const REFERRERS: usize = 10_050;
     let registry = Registry::start(Setup::default().with_debug());
     let repository = registry.repository("many/referrers");
@@ -68,17 +68,17 @@ fn ten_thousand_referrers_come_in_pages_and_a_snapshot_is_taken() {
 
     // A page holds 1,000 referrers.
     let (mut found, mut pages) = (BTreeSet::new(), Vec::new());
-    let mut answer = repository.referrers(&subject.digest(), "").expect(200);
+    let mut response = repository.referrers(&subject.digest(), "").expect(200);
     loop {
-        let body = answer.json();
+        let body = response.json();
         let list = body["manifests"].as_array().expect("a list");
         pages.push(list.len());
         found.extend(list.iter().map(|item| item["digest"].to_string()));
-        let Some(next) = answer.next_page() else {
+        let Some(next) = response.next_page() else {
             break;
         };
         let request = registry.client().request_to("GET", &next);
-        answer = request.send().expect(200);
+        response = request.send().expect(200);
     }
     assert_eq!(found.len(), REFERRERS);
     assert_eq!(pages, [[1_000; 10].as_slice(), &[50]].concat());
@@ -96,7 +96,7 @@ fn ten_thousand_referrers_come_in_pages_and_a_snapshot_is_taken() {
 
 /// Tests `REFERRERS_BYTES_MAX` and `REFERRERS_PER_READ`.
 #[test]
-fn large_referrers_come_two_at_a_time_and_few_are_in_memory() {
+fn large_referrers_are_paginated_with_bounded_memory() {
     const REFERRERS: usize = 80;
     const BYTES: usize = 3_500_000;
     const RESIDENT_KIB_MAX: u64 = 400_000;
@@ -118,7 +118,7 @@ fn large_referrers_come_two_at_a_time_and_few_are_in_memory() {
 
 /// Tests `TAGS_PER_READ`.
 #[test]
-fn a_whole_list_of_tags_is_sent_in_parts() {
+fn full_tag_list_is_streamed_in_chunks() {
     const TAGS: usize = 2_500;
     let registry = Registry::start(Setup::default());
     let repository = registry.repository("streamed/tags");
@@ -134,7 +134,7 @@ fn a_whole_list_of_tags_is_sent_in_parts() {
     raw.send("GET /v2/streamed/tags/tags/list HTTP/1.1\r\nHost: here\r\nConnection: close\r\n\r\n");
     let head = raw.head().expect("an answer").expect("is there");
     assert_eq!(head.header("transfer-encoding"), Some("chunked"));
-    let (body, _) = raw.rest();
+    let (body, _) = raw.read_to_end();
     let mut rest = String::from_utf8(body).expect("a list is text");
     let mut parts = Vec::new();
     while let Some((length, after)) = rest.split_once("\r\n") {
@@ -150,7 +150,7 @@ fn a_whole_list_of_tags_is_sent_in_parts() {
 
 /// Tests `UPLOADS_OPEN_MAX` and `UPLOAD_YIELDS`.
 #[test]
-fn so_many_uploads_are_open_and_not_one_more() {
+fn open_uploads_never_exceed_the_limit() {
     const UPLOADS: usize = 2_048;
     let registry = Registry::start(Setup::default());
     let repository = registry.repository("many/uploads");
@@ -189,13 +189,14 @@ fn so_many_uploads_are_open_and_not_one_more() {
 /// Tests `FILE_DESCRIPTORS_MIN`, `FILES_RESERVED`, and the share of the remaining descriptors for
 /// uploads.
 #[test]
-fn few_files_are_divided() {
+fn low_descriptor_limit_reduces_the_upload_limit() {
     let mut few = Registry::prepare(Setup::default().descriptors(1_023));
-    few.run_to_end().failed_saying(&["1023", "1024", "ulimit"]);
+    few.run_until_exit()
+        .expect_failure(&["1023", "1024", "ulimit"]);
     let registry = Registry::start(Setup::default().descriptors(1_024));
     let repository = registry.repository("few/files");
     let uploads = (1_024 - 640) / 6;
-    let at_work = (0..uploads).map(|_| {
+    let active = (0..uploads).map(|_| {
         let path = repository.start_upload().path();
         let mut raw = Raw::connect(&registry.address());
         raw.send(format!(
@@ -203,17 +204,19 @@ fn few_files_are_divided() {
         ));
         raw
     });
-    let _at_work: Vec<_> = at_work.collect();
+    let _active: Vec<_> = active.collect();
     let refused = repository.request("POST", "blobs/uploads/").send();
     // The value of `RETRY_AFTER_SECONDS`.
     assert_eq!(refused.header("retry-after"), "1");
-    refused.refused(429, "TOOMANYREQUESTS").names("uploads");
+    refused
+        .expect_error(429, "TOOMANYREQUESTS")
+        .mentions("uploads");
 }
 
 /// Tests `CONNECTIONS_MAX`, as reduced by the descriptor limit. Excess connections wait and are
 /// served later.
 #[test]
-fn more_connections_than_may_be_open_wait_for_their_turn() {
+fn connections_over_the_limit_wait() {
     const CONNECTIONS: usize = 300;
     const SERVED_MAX: usize = (1_024 - 640) / 3;
     let registry = Registry::start(Setup::default().descriptors(1_024));
@@ -223,7 +226,7 @@ fn more_connections_than_may_be_open_wait_for_their_turn() {
             scope.spawn(|| {
                 let mut raw = Raw::connect(&registry.address());
                 raw.send("GET /v2/ HTTP/1.1\r\nHost: here\r\n\r\n");
-                assert_eq!(raw.answer().status, 200);
+                assert_eq!(raw.response().status, 200);
                 served.fetch_add(1, Ordering::SeqCst);
                 // Keep the connection open until the limit has been checked.
                 until("the others have waited", LONG, || {
@@ -246,9 +249,9 @@ fn more_connections_than_may_be_open_wait_for_their_turn() {
 
 /// Tests `UPLOAD_MAILBOX`: one request is in progress and seven are queued.
 #[test]
-fn more_requests_for_an_upload_than_may_wait_are_told_so() {
+fn requests_over_an_uploads_queue_limit_get_429() {
     const WAITING: usize = 8;
-    const ASKED: usize = 20;
+    const REQUESTS: usize = 20;
     let registry = Registry::start(Setup::default());
     let host = registry.address();
     let path = registry.repository("busy/upload").start_upload().path();
@@ -261,38 +264,38 @@ fn more_requests_for_an_upload_than_may_wait_are_told_so() {
     });
     let (refused, answered) = (AtomicUsize::new(0), AtomicUsize::new(0));
     thread::scope(|scope| {
-        for _ in 0..ASKED {
+        for _ in 0..REQUESTS {
             scope.spawn(|| {
                 let text = format!("GET {path} HTTP/1.1\r\nHost: {host}\r\n\r\n");
-                let answer: RawAnswer = Raw::ask(&host, text);
-                match answer.status {
+                let response: RawResponse = Raw::round_trip(&host, text);
+                match response.status {
                     429 => refused.fetch_add(1, Ordering::SeqCst),
                     204 => answered.fetch_add(1, Ordering::SeqCst),
-                    status => panic!("{status} {answer:?}"),
+                    status => panic!("{status} {response:?}"),
                 };
             });
         }
         until("the others are refused", LONG, || {
-            (refused.load(Ordering::SeqCst) == ASKED - (WAITING - 1)).then_some(())
+            (refused.load(Ordering::SeqCst) == REQUESTS - (WAITING - 1)).then_some(())
         });
         assert_eq!(answered.load(Ordering::SeqCst), 0);
-        stuck.break_off();
+        stuck.close();
     });
     assert_eq!(answered.load(Ordering::SeqCst), WAITING - 1);
 }
 
 /// Tests `QUOTED_MAX`, `QUOTED_PATH_MAX`, `QUOTED_METHOD_MAX` and `REQUEST_ID_BYTES_MAX`.
 #[test]
-fn answers_quote_only_the_beginning_of_what_was_wrong() {
+fn errors_truncate_the_invalid_input_that_they_quote() {
     let registry = Registry::start(Setup::default());
     let client = registry.client();
     let long = "q".repeat(3_000);
     let digest = registry.repository("quoted").push_blob(b"content");
     let quoted_with = |method: &str, path: &str, range: &str| {
         let request = client.request(method, path).header("range", range);
-        let answer = request.send();
-        assert!(answer.status >= 400, "{answer}");
-        let text = String::from_utf8_lossy(&answer.body).into_owned();
+        let response = request.send();
+        assert!(response.status >= 400, "{response}");
+        let text = String::from_utf8_lossy(&response.body).into_owned();
         let words = text.split(|c: char| !"qQ9".contains(c));
         words.map(str::len).max().unwrap_or_default()
     };
@@ -309,15 +312,15 @@ fn answers_quote_only_the_beginning_of_what_was_wrong() {
 
     for (length, is_kept) in [(128, true), (129, false)] {
         let id = "i".repeat(length);
-        let answer = client.request("GET", "/v2/").header("x-request-id", &id);
-        let answer = answer.send().expect(200);
-        assert_eq!(answer.header("x-request-id") == id, is_kept, "{length}");
+        let response = client.request("GET", "/v2/").header("x-request-id", &id);
+        let response = response.send().expect(200);
+        assert_eq!(response.header("x-request-id") == id, is_kept, "{length}");
     }
 }
 
 /// Tests `MOUNT_SOURCES_MAX`: more repositories contain the blob than a mount examines.
 #[test]
-fn a_blob_that_many_hold_is_mounted_without_from() {
+fn blob_in_many_repositories_is_mounted_without_from() {
     let registry = Registry::start(Setup::default());
     let blob = digest(b"held by many");
     for number in 0..12 {

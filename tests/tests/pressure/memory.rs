@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use roadstead_proto::Digest;
 use roadstead_tests::fixture::{self, digest, random};
-use roadstead_tests::raw::{Raw, RawAnswer};
+use roadstead_tests::raw::{Raw, RawResponse};
 use roadstead_tests::wait::{LONG, poll};
 use roadstead_tests::{Mount, Registry, Setup, Upload};
 use serde_json::json;
@@ -23,10 +23,10 @@ fn head(number: usize) -> [u8; 8] {
 }
 
 /// Sends a request without copying its body.
-fn send(address: &str, request: &str, body: &[&[u8]]) -> RawAnswer {
+fn send(address: &str, request: &str, body: &[&[u8]]) -> RawResponse {
     let mut connection = Raw::connect(address);
     // All uploads finish at the same time on the same disk, so allow extra time.
-    connection.set_limit(LONG * 5);
+    connection.set_read_timeout(LONG * 5);
     let length: usize = body.iter().map(|part| part.len()).sum();
     connection.send(format!(
         "{request} HTTP/1.1\r\nHost: registry\r\nConnection: close\r\n\
@@ -35,30 +35,34 @@ fn send(address: &str, request: &str, body: &[&[u8]]) -> RawAnswer {
     for part in body {
         connection.send(part);
     }
-    connection.answer()
+    connection.response()
 }
 
 /// Completes an upload with these final bytes.
 fn put(address: &str, upload: &Upload, digest: &Digest, body: &[&[u8]]) {
     let path = upload.path();
-    let joint = if path.contains('?') { '&' } else { '?' };
-    let answer = send(address, &format!("PUT {path}{joint}digest={digest}"), body);
-    assert_eq!(answer.status, 201, "{answer:?}");
+    let separator = if path.contains('?') { '&' } else { '?' };
+    let response = send(
+        address,
+        &format!("PUT {path}{separator}digest={digest}"),
+        body,
+    );
+    assert_eq!(response.status, 201, "{response:?}");
 }
 
 /// Sends the whole body in a `PATCH`. The registry must write it to disk before it responds.
 fn patch(address: &str, upload: &mut Upload, body: &[&[u8]]) {
-    let answer = send(address, &format!("PATCH {}", upload.path()), body);
-    assert_eq!(answer.status, 202, "{answer:?}");
+    let response = send(address, &format!("PATCH {}", upload.path()), body);
+    assert_eq!(response.status, 202, "{response:?}");
     let length: usize = body.iter().map(|part| part.len()).sum();
     let range = format!("0-{}", length - 1);
-    assert_eq!(answer.header("range"), Some(range.as_str()));
-    let location = answer.header("location").expect("where it goes on");
+    assert_eq!(response.header("range"), Some(range.as_str()));
+    let location = response.header("location").expect("where it goes on");
     location.clone_into(&mut upload.location);
 }
 
 #[test]
-fn sixty_four_uploads_at_once_fit_into_256_mb() {
+fn sixty_four_concurrent_uploads_fit_in_256_mb() {
     let registry = Registry::start(Setup::default());
     let (address, repository) = (registry.address(), registry.repository("team/app"));
     let rest = random(1, BYTES - 8);
@@ -95,14 +99,14 @@ fn sixty_four_uploads_at_once_fit_into_256_mb() {
     let peak = registry.peak_resident_kib();
     assert!(peak <= RESIDENT_KIB_MAX, "{peak} KiB were resident");
     for digest in digests.iter().step_by(15) {
-        let answer = repository.head_blob(digest).expect(200);
-        assert_eq!(answer.header("content-length"), BYTES.to_string());
+        let response = repository.head_blob(digest).expect(200);
+        assert_eq!(response.header("content-length"), BYTES.to_string());
     }
 }
 
-/// Tests `ANSWER_BYTES_AT_WORK` and `ANSWER_PIECE_BYTES`.
+/// Tests `RESPONSE_BYTES_IN_FLIGHT` and `RESPONSE_PIECE_BYTES`.
 #[test]
-fn large_manifests_that_nobody_takes_wait_within_256_mb() {
+fn unread_large_manifest_responses_fit_in_256_mb() {
     const CLIENTS: usize = 200;
     let registry = Registry::start(Setup::default());
     let repository = registry.repository("team/app");
@@ -110,7 +114,7 @@ fn large_manifests_that_nobody_takes_wait_within_256_mb() {
     let manifest = fixture::index(&[]).with("annotations", filling);
     repository.put_manifest("large", &manifest).expect(201);
     let address = registry.address();
-    let mut asked: Vec<_> = (0..CLIENTS)
+    let mut connections: Vec<_> = (0..CLIENTS)
         .map(|_| {
             let mut raw = Raw::connect(&address);
             raw.send("GET /v2/team/app/manifests/large HTTP/1.1\r\nHost: here\r\n\r\n");
@@ -118,17 +122,17 @@ fn large_manifests_that_nobody_takes_wait_within_256_mb() {
         })
         .collect();
     let begun = |raw: &mut Raw| raw.head().expect("an answer").expect("an answer").status;
-    let answers: Vec<_> = asked.iter_mut().map(begun).collect();
-    let count = |status| answers.iter().filter(|found| **found == status).count();
-    assert_eq!(count(200) + count(429), CLIENTS, "{answers:?}");
+    let responses: Vec<_> = connections.iter_mut().map(begun).collect();
+    let count = |status| responses.iter().filter(|found| **found == status).count();
+    assert_eq!(count(200) + count(429), CLIENTS, "{responses:?}");
     // The number of rejections depends on how much the kernel buffers for a client that does not
     // read.
-    assert!(count(200) >= 16, "{answers:?}");
+    assert!(count(200) >= 16, "{responses:?}");
     let peak = registry.peak_resident_kib();
     assert!(peak <= RESIDENT_KIB_MAX, "{peak} KiB were resident");
 
-    for raw in asked {
-        raw.break_off();
+    for raw in connections {
+        raw.close();
     }
     let pulled = repository.get_manifest("large").expect(200);
     assert_eq!(pulled.body, manifest.bytes());
@@ -136,7 +140,7 @@ fn large_manifests_that_nobody_takes_wait_within_256_mb() {
 
 /// Tests `BODIES_AHEAD_MAX`, and `BATCHES_MAX` of the filesystem store.
 #[test]
-fn many_uploads_to_a_disk_that_stalls_hold_little() {
+fn uploads_to_a_stalled_disk_use_bounded_memory() {
     // With more uploads, the kernel's socket buffers grow so large that it drops packets.
     const UPLOADS: usize = 500;
     const KIB_MAX: u64 = 500 << 10;
@@ -175,7 +179,7 @@ fn many_uploads_to_a_disk_that_stalls_hold_little() {
 
 /// Tests `LARGE_BUFFER_BYTES` and `FREED_BYTES_KEPT`.
 #[test]
-fn memory_of_large_manifests_is_given_back() {
+fn memory_for_large_manifests_is_released() {
     const CLIENTS: u64 = 8;
     const KIB_MAX: u64 = 128 << 10;
     let registry = Registry::start(Setup::default());

@@ -34,11 +34,11 @@ fn a_disk_that_stalls_delays_pushes_and_nothing_else() {
                     let begun = repository.request("POST", "blobs/uploads/").send();
                     if begun.status == 202 {
                         let upload = repository.upload(&begun);
-                        let answer = upload.put(digest(&content).as_str(), &content);
-                        if answer.status == 201 {
+                        let response = upload.put(digest(&content).as_str(), &content);
+                        if response.status == 201 {
                             return content;
                         }
-                        assert_eq!(answer.status, 503, "{:?}", answer.body);
+                        assert_eq!(response.status, 503, "{:?}", response.body);
                     } else {
                         assert_eq!(begun.status, 503, "{:?}", begun.body);
                     }
@@ -50,12 +50,12 @@ fn a_disk_that_stalls_delays_pushes_and_nothing_else() {
     // Pulls read from the page cache, so they succeed while writers are blocked.
     let mut slowest = Duration::ZERO;
     while began.elapsed() < STALL {
-        let asked = Instant::now();
+        let sent = Instant::now();
         repository.get_manifest("kept").expect(200);
         let layer = image.layers.first().unwrap();
         repository.get_blob(&digest(layer)).expect(200);
         registry.client().get("/livez").expect(200);
-        slowest = slowest.max(asked.elapsed());
+        slowest = slowest.max(sent.elapsed());
     }
     // No push can be acknowledged while its data cannot be written.
     let ended = pushes.iter().filter(|push| push.is_finished()).count();

@@ -35,37 +35,37 @@ fn client() -> Client {
 
 /// Sends `number` requests and reads only the response heads.
 async fn unread(client: &Client, address: &str, number: usize) -> Vec<Response> {
-    let mut answers = Vec::new();
+    let mut responses = Vec::new();
     for _ in 0..number {
-        let answer = client.get(address).send().await.expect("it is answered");
-        assert_eq!(answer.status(), 200);
-        answers.push(answer);
+        let response = client.get(address).send().await.expect("it is answered");
+        assert_eq!(response.status(), 200);
+        responses.push(response);
     }
-    answers
+    responses
 }
 
 /// Tests `STREAMS_PER_CONNECTION_MAX`.
 #[test]
-fn connection_with_too_many_requests_is_ended() {
+fn connection_with_too_many_streams_is_closed() {
     let (registry, address) = start();
     let runtime = Runtime::new().expect("threads can be had");
     let first = runtime.block_on(async {
         let client = client();
-        let mut answers = unread(&client, &address, STREAMS).await;
+        let mut responses = unread(&client, &address, STREAMS).await;
         // This request may get a response before the connection is closed.
         let _ = client.get(&address).send().await;
-        answers.swap_remove(0).bytes().await
+        responses.swap_remove(0).bytes().await
     });
     assert!(first.is_err());
-    registry.serves();
+    registry.assert_serving();
 }
 
-/// Tests `ANSWER_IDLE`.
+/// Tests `RESPONSE_IDLE`.
 #[test]
-fn connection_whose_client_takes_nothing_is_ended() {
+fn connection_is_closed_if_the_client_stops_reading() {
     let (registry, address) = start();
     let runtime = Runtime::new().expect("threads can be had");
-    let answers = runtime.block_on(unread(&client(), &address, 2));
+    let responses = runtime.block_on(unread(&client(), &address, 2));
     let began = Instant::now();
     let objects = registry.data().join("roadstead/v1/objects");
     let open = || {
@@ -78,13 +78,13 @@ fn connection_whose_client_takes_nothing_is_ended() {
     });
     let taken = began.elapsed().as_secs();
     assert!((55..90).contains(&taken), "after {taken} s");
-    drop(answers);
-    registry.serves();
+    drop(responses);
+    registry.assert_serving();
 }
 
 /// Tests `WINDOWS_OPEN_MAX`, `STREAM_WINDOW_BYTES` and `CONNECTION_WINDOW_BYTES`.
 #[test]
-fn bodies_that_wait_hold_little() {
+fn queued_request_bodies_use_bounded_memory() {
     const OPEN: usize = 512;
     const FURTHER: usize = 88;
     const KIB_MAX: u64 = 400 << 10;
@@ -108,9 +108,9 @@ fn bodies_that_wait_hold_little() {
             let address = format!("http://{address}/v2/team/app/manifests/by-http2-{number}");
             tokio::spawn(async move {
                 let request = client().put(address).body(vec![b' '; 1 << 20]);
-                let answer = request.send().await.expect("it is answered");
-                assert_eq!(answer.status(), 429);
-                answer.text().await.expect("it says why")
+                let response = request.send().await.expect("it is answered");
+                assert_eq!(response.status(), 429);
+                response.text().await.expect("it says why")
             })
         });
         futures::future::join_all(waiting).await
@@ -118,12 +118,15 @@ fn bodies_that_wait_hold_little() {
     let refusals = refusals
         .into_iter()
         .map(|refusal| refusal.expect("no panic"));
-    let at_once = refusals
+    let rejected_immediately = refusals
         .filter(|refusal| refusal.contains("over HTTP/2"))
         .count();
-    assert!((1..=FURTHER).contains(&at_once), "{at_once}");
+    assert!(
+        (1..=FURTHER).contains(&rejected_immediately),
+        "{rejected_immediately}"
+    );
     let peak = registry.peak_resident_kib();
     assert!(peak <= KIB_MAX, "{peak} KiB were resident");
     drop(slow);
-    registry.serves();
+    registry.assert_serving();
 }

@@ -26,11 +26,11 @@ const KEEP_ALIVE_MS: &str = "40000";
 
 fn an_idle_connection_is_closed(registry: &Registry) {
     let mut raw = Raw::connect(&registry.address());
-    raw.set_limit(LIMIT);
+    raw.set_read_timeout(LIMIT);
     raw.send("GET /v2/ HTTP/1.1\r\nHost: here\r\n\r\n");
-    assert_eq!(raw.answer().status, 200);
+    assert_eq!(raw.response().status, 200);
     let began = Instant::now();
-    assert_eq!(raw.rest(), (Vec::new(), true));
+    assert_eq!(raw.read_to_end(), (Vec::new(), true));
     check_between(began, 39, 47);
 }
 
@@ -39,8 +39,8 @@ fn a_slow_head_is_refused(registry: &Registry) {
     let mut raw = Raw::connect(&registry.address());
     let began = Instant::now();
     raw.send("GET /v2/ HTTP/1.1\r\nHost: he");
-    let answer = raw.try_answer().expect("the connection ends in order");
-    assert!(answer.is_none_or(|answer| answer.status == 408));
+    let response = raw.try_response().expect("the connection ends in order");
+    assert!(response.is_none_or(|response| response.status == 408));
     check_between(began, 14, 22);
 }
 
@@ -50,23 +50,23 @@ fn a_refused_body_is_not_waited_for(registry: &Registry) {
     let mut raw = Raw::connect(&registry.address());
     let began = Instant::now();
     raw.send("POST /v2/nothing HTTP/1.1\r\nHost: here\r\nContent-Length: 1000\r\n\r\nbytes");
-    raw.answer().refused(404);
+    raw.response().expect_error(404);
     check_between(began, 4, 8);
-    assert_eq!(raw.rest(), (Vec::new(), true));
+    assert_eq!(raw.read_to_end(), (Vec::new(), true));
     check_between(began, 8, 16);
 }
 
-/// Tests `ADMINISTRATION_SILENCE`.
-fn a_silent_operator_is_let_go(registry: &Registry) {
-    let mut raw = Raw::connect(&registry.administration());
-    raw.set_limit(LIMIT);
+/// Tests `ADMINISTRATION_IDLE_TIMEOUT`.
+fn an_idle_admin_connection_is_closed(registry: &Registry) {
+    let mut raw = Raw::connect(&registry.admin_address());
+    raw.set_read_timeout(LIMIT);
     let began = Instant::now();
-    raw.rest();
+    raw.read_to_end();
     check_between(began, 89, 98);
 }
 
 /// Tests `BODY_IDLE`.
-fn a_body_that_stands_still_is_refused(registry: &Registry) {
+fn a_stalled_body_is_refused(registry: &Registry) {
     let repository = registry.repository("times/body");
     let upload = repository.start_upload();
     let path = upload.path();
@@ -75,13 +75,13 @@ fn a_body_that_stands_still_is_refused(registry: &Registry) {
     raw.send(format!(
         "PATCH {path} HTTP/1.1\r\nHost: here\r\nContent-Length: 1000\r\n\r\nbytes"
     ));
-    raw.answer().refused(408);
+    raw.response().expect_error(408);
     check_between(began, 29, 40);
     upload.cancel().expect(204);
 }
 
 /// Tests `UPLOAD_IDLE`: the upload's file is closed, and the upload can still be resumed.
-fn an_idle_upload_is_let_go(registry: &Registry) {
+fn an_idle_upload_is_released(registry: &Registry) {
     let repository = registry.repository("times/upload");
     let content = b"first and second";
     let mut upload = repository.start_upload();
@@ -102,9 +102,9 @@ fn an_idle_upload_is_let_go(registry: &Registry) {
     upload.put(digest(content).as_str(), b"").expect(201);
 }
 
-/// Tests `MANIFEST_BYTES_AT_WORK`, `MANIFEST_BYTES_FREE` and `ROOM_TIME`: while eight maximum-size
+/// Tests `MANIFEST_BYTES_IN_FLIGHT`, `MANIFEST_BYTES_FREE` and `CAPACITY_TIMEOUT`: while eight maximum-size
 /// manifests are in flight, another large one must wait but a small one does not.
-fn a_large_manifest_that_finds_no_room_waits(registry: &Registry) {
+fn a_large_manifest_waits_for_memory(registry: &Registry) {
     let host = registry.address();
     let repository = registry.repository("times/manifests");
     let large: Vec<_> = (0..8)
@@ -125,35 +125,37 @@ fn a_large_manifest_that_finds_no_room_waits(registry: &Registry) {
     // The push succeeds until all eight requests have reserved their memory.
     until("there is no room", LIMIT, || {
         let began = Instant::now();
-        let answer = repository.put_manifest("large", &manifest);
-        if answer.status == 201 {
+        let response = repository.put_manifest("large", &manifest);
+        if response.status == 201 {
             return None;
         }
-        answer.refused(429, "TOOMANYREQUESTS").names("manifests");
+        response
+            .expect_error(429, "TOOMANYREQUESTS")
+            .mentions("manifests");
         check_between(began, 9, 15);
         Some(())
     });
     repository.put_manifest("small", &small).expect(201);
     for raw in large {
-        raw.break_off();
+        raw.close();
     }
     repository.put_manifest("large", &manifest).expect(201);
 }
 
 #[test]
-fn who_waits_too_long_is_ended() {
+fn idle_and_slow_clients_time_out() {
     let setup = Setup::default().variable("ROADSTEAD_KEEP_ALIVE_MS", KEEP_ALIVE_MS);
     let registry = &Registry::start(setup);
     thread::scope(|scope| {
         scope.spawn(|| an_idle_connection_is_closed(registry));
         scope.spawn(|| a_slow_head_is_refused(registry));
         scope.spawn(|| a_refused_body_is_not_waited_for(registry));
-        scope.spawn(|| a_silent_operator_is_let_go(registry));
-        scope.spawn(|| a_body_that_stands_still_is_refused(registry));
-        scope.spawn(|| an_idle_upload_is_let_go(registry));
-        scope.spawn(|| a_large_manifest_that_finds_no_room_waits(registry));
+        scope.spawn(|| an_idle_admin_connection_is_closed(registry));
+        scope.spawn(|| a_stalled_body_is_refused(registry));
+        scope.spawn(|| an_idle_upload_is_released(registry));
+        scope.spawn(|| a_large_manifest_waits_for_memory(registry));
     });
-    registry.serves();
+    registry.assert_serving();
 }
 
 /// Returns a setup with these blob and metadata directories, so that either can be on a freezable
@@ -170,7 +172,7 @@ fn with_disk(blobs: &str, metadata: &str) -> Setup {
 
 /// Tests `PROPOSAL_TIMEOUT`.
 #[test]
-fn a_write_that_the_log_does_not_take_is_given_up() {
+fn write_times_out_when_the_log_disk_stalls() {
     let disk = Mount::ext4(256 << 20);
     let metadata = disk.path().join("metadata").display().to_string();
     let registry = Registry::start(with_disk("{folder}/data", &metadata));
@@ -178,16 +180,16 @@ fn a_write_that_the_log_does_not_take_is_given_up() {
     repository.push_image("before", 1);
     let frozen = disk.freeze();
     let began = Instant::now();
-    let answer = repository.request("POST", "blobs/uploads/").send();
+    let response = repository.request("POST", "blobs/uploads/").send();
     frozen.thaw();
-    answer.refused_somehow(503);
+    response.expect_any_error(503);
     check_between(began, 9, 15);
     repository.push_image("after", 2);
 }
 
-/// Tests `RELEASE_TIME`.
+/// Tests `RELEASE_TIMEOUT`.
 #[test]
-fn an_upload_that_cannot_be_let_go_does_not_hold_up_the_end() {
+fn stuck_upload_does_not_block_shutdown() {
     let disk = Mount::ext4(256 << 20);
     let blobs = disk.path().join("data").display().to_string();
     let mut registry = Registry::start(with_disk(&blobs, "{folder}/metadata").with_debug());
@@ -208,11 +210,11 @@ fn an_upload_that_cannot_be_let_go_does_not_hold_up_the_end() {
     });
     let began = Instant::now();
     registry.signal(rustix::process::Signal::TERM);
-    registry.says(&["timed out releasing uploads"]);
+    registry.wait_for_log(&["timed out releasing uploads"]);
     check_between(began, 10, 25);
     frozen.thaw();
     registry.wait();
     registry.kill();
     registry.run();
-    registry.serves();
+    registry.assert_serving();
 }

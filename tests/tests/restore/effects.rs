@@ -4,11 +4,11 @@ use std::fs;
 use std::time::Duration;
 
 use roadstead_tests::archive::assert_pulls;
-use roadstead_tests::asked::{ask, ask_events, ask_json};
+use roadstead_tests::cli::{run_cli, run_cli_events, run_cli_json};
 use roadstead_tests::receiver::Receiver;
 use roadstead_tests::release::back_up;
 use roadstead_tests::wait::{LONG, poll, until};
-use roadstead_tests::{Registry, Setup, folder, tree};
+use roadstead_tests::{Registry, Setup, directory, tree};
 use serde_json::{Value, json};
 
 use super::scenario::{lose_metadata, offline};
@@ -49,7 +49,7 @@ fn stays(what: &str, holds: impl Fn() -> bool) {
 }
 
 fn rule_status(registry: &Registry) -> Value {
-    ask_json(registry, &["replication", "status"])["rules"][0].take()
+    run_cli_json(registry, &["replication", "status"])["rules"][0].take()
 }
 
 /// Backs up `latest` at seed 1, and leaves the mirror at seed 2.
@@ -77,18 +77,20 @@ fn push_rule_waits_for_verify_and_resume() {
     for (level, is_rule_in_backup) in [("2", true), ("3", false)] {
         let setup = Setup::default().variable("ROADSTEAD_FEATURE_LEVEL", level);
         let (mut source, mirror) = ahead_of_the_backup(setup, is_rule_in_backup);
-        offline(&source, &["restore", "backup"]).ended(0);
+        offline(&source, &["restore", "backup"]).expect_exit(0);
         source.run();
         source.repository("app").push_image("after", 3);
-        ask(&source, &["replication", "run"]).failed(7, &["roadstead verify"]);
-        ask(&source, &["verify"]).ended(0);
+        run_cli(&source, &["replication", "run"]).expect_failure(7, &["roadstead verify"]);
+        run_cli(&source, &["verify"]).expect_exit(0);
         source.restart();
-        ask(&source, &["replication", "run"]).failed(7, &["replication resume"]);
+        run_cli(&source, &["replication", "run"]).expect_failure(7, &["replication resume"]);
         assert_eq!(rule_status(&source)["awaits_resume"], true);
-        let status = ask(&source, &["replication", "status"]).ended(0).out;
+        let status = run_cli(&source, &["replication", "status"])
+            .expect_exit(0)
+            .stdout;
         assert!(status.contains("replication resume"), "{status}");
 
-        let preview = ask_events(&source, &["replication", "resume", "--dry-run"]);
+        let preview = run_cli_events(&source, &["replication", "resume", "--dry-run"]);
         let changes: Vec<_> = preview
             .iter()
             .map(|it| json!([it["action"], it["target"], it["current_digest"]]))
@@ -100,7 +102,9 @@ fn push_rule_waits_for_verify_and_resume() {
             has(&mirror, "latest", 2) && !has(&mirror, "after", 3)
         });
 
-        let resumed = ask(&source, &["replication", "resume"]).ended(0).out;
+        let resumed = run_cli(&source, &["replication", "resume"])
+            .expect_exit(0)
+            .stdout;
         assert!(resumed.contains("copy app:latest") && resumed.contains("resumed mirror"));
         receives(&mirror, "latest", 1);
         receives(&mirror, "after", 3);
@@ -111,20 +115,23 @@ fn push_rule_waits_for_verify_and_resume() {
 #[test]
 fn resume_previews_deletions_and_needs_consent_without_a_preview() {
     let (mut source, mut mirror) = ahead_of_the_backup(Setup::default(), true);
-    offline(&source, &["restore", "--from-store"]).ended(0);
+    offline(&source, &["restore", "--from-store"]).expect_exit(0);
     source.run();
     source
         .repository("app")
         .delete_manifest("latest")
         .expect(202);
-    let preview = ask(&source, &["replication", "resume", "--dry-run"]).ended(0);
-    assert!(preview.out.contains("delete app:latest"), "{preview:?}");
-    ask(&source, &["replication", "resume", "other"]).failed(5, &["no matching rule"]);
+    let preview = run_cli(&source, &["replication", "resume", "--dry-run"]).expect_exit(0);
+    assert!(preview.stdout.contains("delete app:latest"), "{preview:?}");
+    run_cli(&source, &["replication", "resume", "other"]).expect_failure(5, &["no matching rule"]);
     mirror.kill();
-    let refused = ask(&source, &["replication", "resume"]).ended(1);
-    assert!(refused.error.contains("nothing was resumed"), "{refused:?}");
+    let refused = run_cli(&source, &["replication", "resume"]).expect_exit(1);
+    assert!(
+        refused.stderr.contains("nothing was resumed"),
+        "{refused:?}"
+    );
     assert_eq!(rule_status(&source)["awaits_resume"], true);
-    ask(&source, &["replication", "resume", "--yes"]).ended(0);
+    run_cli(&source, &["replication", "resume", "--yes"]).expect_exit(0);
     let status = rule_status(&source);
     assert_eq!(status["awaits_resume"], false);
     assert!(status["waiting"].to_string().contains("roadstead verify"));
@@ -138,12 +145,12 @@ fn webhooks_and_cache_eviction_wait_for_verify() {
     let mut cache = Registry::start(webhook(&receiver).with("proxy", &proxy));
     back_up(&cache);
     lose_metadata(&mut cache);
-    offline(&cache, &["restore", "backup"]).ended(0);
+    offline(&cache, &["restore", "backup"]).expect_exit(0);
     cache.variable("REGISTRY_PROXY_TTL", "1ms");
     cache.run();
     assert_pulls(&cache.repository("app"), "v1", &tree::image(1));
     let manifests = || {
-        let repositories = ask_json(&cache, &["repository", "list"]);
+        let repositories = run_cli_json(&cache, &["repository", "list"]);
         repositories["repositories"][0]["manifests"]
             .as_u64()
             .unwrap_or(0)
@@ -154,7 +161,7 @@ fn webhooks_and_cache_eviction_wait_for_verify() {
     stays("nothing is sent or evicted", || {
         receiver.deliveries().is_empty() && manifests() == 1
     });
-    ask(&cache, &["verify"]).ended(0);
+    run_cli(&cache, &["verify"]).expect_exit(0);
     receiver.wait_for(1);
     until("the image is evicted", LONG, || {
         (manifests() == 0).then_some(())
@@ -165,23 +172,25 @@ fn webhooks_and_cache_eviction_wait_for_verify() {
 fn rehearsal_has_no_outside_effect_even_after_verify_and_another_restore() {
     let receiver = Receiver::start(200);
     let (mut copy, mirror) = ahead_of_the_backup(webhook(&receiver), true);
-    offline(&copy, &["restore", "backup", "--rehearsal"]).ended(0);
+    offline(&copy, &["restore", "backup", "--rehearsal"]).expect_exit(0);
     copy.run();
     lose_metadata(&mut copy);
-    let again = offline(&copy, &["restore", "--from-store"]).ended(0).out;
+    let again = offline(&copy, &["restore", "--from-store"])
+        .expect_exit(0)
+        .stdout;
     assert!(again.contains("This is a rehearsal"), "{again}");
     let sent = receiver.deliveries().len();
     copy.run();
-    ask(&copy, &["verify"]).ended(0);
+    run_cli(&copy, &["verify"]).expect_exit(0);
     let image = copy.repository("app").push_image("latest", 3);
     assert_pulls(&copy.repository("app"), "latest", &image);
-    let policy = copy.folder().join("policy.yml");
+    let policy = copy.directory().join("policy.yml");
     fs::write(
         &policy,
         "retention: [{repositories: ['**'], keep: {last: 1}}]",
     )
     .unwrap();
-    ask(&copy, &["policy", "apply", &policy.to_string_lossy()]).ended(0);
+    run_cli(&copy, &["policy", "apply", &policy.to_string_lossy()]).expect_exit(0);
     for command in [
         &["replication", "resume"][..],
         &["replication", "run"],
@@ -189,8 +198,8 @@ fn rehearsal_has_no_outside_effect_even_after_verify_and_another_restore() {
         &["gc", "run", "--sweep"],
         &["gc", "run", "--older-than", "0s", "--yes"],
     ] {
-        let refused = ask(&copy, command).ended(7);
-        assert!(refused.error.contains("--rehearsal"), "{refused:?}");
+        let refused = run_cli(&copy, command).expect_exit(7);
+        assert!(refused.stderr.contains("--rehearsal"), "{refused:?}");
     }
     stays("nothing is sent", || {
         has(&mirror, "latest", 2) && receiver.deliveries().len() == sent
@@ -198,10 +207,10 @@ fn rehearsal_has_no_outside_effect_even_after_verify_and_another_restore() {
 
     // A state from before the rehearsal is not part of it.
     lose_metadata(&mut copy);
-    offline(&copy, &["restore", "backup"]).ended(0);
+    offline(&copy, &["restore", "backup"]).expect_exit(0);
     copy.run();
-    ask(&copy, &["verify"]).ended(0);
-    ask(&copy, &["gc", "run"]).ended(0);
+    run_cli(&copy, &["verify"]).expect_exit(0);
+    run_cli(&copy, &["gc", "run"]).expect_exit(0);
 }
 
 #[test]
@@ -212,19 +221,19 @@ fn rolled_back_node_sends_nothing_at_startup() {
     let mut source = Registry::start(setup.variable(RULES, &rules(&mirror)));
     source.repository("app").push_image("latest", 1);
     source.stop();
-    let old = source.folder().join("old");
-    folder::copy(&source.metadata(), &old);
+    let old = source.directory().join("old");
+    directory::copy(&source.metadata(), &old);
     let heartbeats = source.data().join("roadstead/v1/heartbeats");
-    let known = folder::files(&heartbeats);
+    let known = directory::files(&heartbeats);
     source.run();
     source.repository("app").push_image("latest", 2);
     receives(&mirror, "latest", 2);
     until("a heartbeat is written", LONG, || {
-        (folder::files(&heartbeats) != known).then_some(())
+        (directory::files(&heartbeats) != known).then_some(())
     });
     lose_metadata(&mut source);
     fs::rename(old, source.metadata()).unwrap();
     source.run();
-    source.says(&["metadata diverged"]);
+    source.wait_for_log(&["metadata diverged"]);
     stays("the mirror is not rewound", || has(&mirror, "latest", 2));
 }

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use roadstead_tests::archive::{assert_pulls, wait_until_archived};
 use roadstead_tests::release::back_up;
-use roadstead_tests::{Registry, Setup, fixture, folder};
+use roadstead_tests::{Registry, Setup, directory, fixture};
 
 use super::scenario::{lose_metadata, offline, offline_json};
 
@@ -21,7 +21,7 @@ fn lost_or_corrupt_marker_is_repaired_for_a_start() {
     let image = registry.repository("app").push_image("v1", 1);
     lose_metadata(&mut registry);
     // Until the node starts, only its data directory knows the new incarnation.
-    offline(&registry, &["restore", "--from-store"]).ended(0);
+    offline(&registry, &["restore", "--from-store"]).expect_exit(0);
     let original = fs::read(marker(&registry)).unwrap();
     assert_eq!(
         offline_json(&registry, &["repair-marker"], 0)["repaired"],
@@ -32,7 +32,7 @@ fn lost_or_corrupt_marker_is_repaired_for_a_start() {
             None => fs::remove_file(marker(&registry)).unwrap(),
             Some(content) => fs::write(marker(&registry), content).unwrap(),
         }
-        registry.run_to_end().failed_saying(&[REPAIR]);
+        registry.run_until_exit().expect_failure(&[REPAIR]);
         assert_eq!(
             offline_json(&registry, &["repair-marker"], 0)["repaired"],
             true
@@ -44,9 +44,9 @@ fn lost_or_corrupt_marker_is_repaired_for_a_start() {
 
     wait_until_archived(&registry);
     fs::remove_file(marker(&registry)).unwrap();
-    registry.says(&[REPAIR]);
-    offline(&registry, &["repair-marker"]).ended(0);
-    registry.says(&["store marker restored"]);
+    registry.wait_for_log(&[REPAIR]);
+    offline(&registry, &["repair-marker"]).expect_exit(0);
+    registry.wait_for_log(&["store marker restored"]);
     registry.repository("app").push_image("v2", 2);
 }
 
@@ -59,12 +59,12 @@ fn lost_marker_is_repaired_for_a_restore() {
     back_up(&registry);
     lose_metadata(&mut registry);
     fs::remove_file(marker(&registry)).unwrap();
-    registry.run_to_end().failed_saying(&[REPAIR]);
+    registry.run_until_exit().expect_failure(&[REPAIR]);
     for source in ["backup", "--from-store"] {
-        offline(&registry, &["restore", source]).failed(1, &[REPAIR]);
+        offline(&registry, &["restore", source]).expect_failure(1, &[REPAIR]);
     }
-    offline(&registry, &["repair-marker"]).ended(0);
-    offline(&registry, &["restore", "--from-store"]).ended(0);
+    offline(&registry, &["repair-marker"]).expect_exit(0);
+    offline(&registry, &["restore", "--from-store"]).expect_exit(0);
     registry.run();
     app.get_manifest("v1").expect(200);
 }
@@ -77,18 +77,18 @@ fn only_a_store_with_the_registrys_own_content_is_marked() {
         back_up(&registry);
         registry
     });
-    let backup = own.folder().join("backup").display().to_string();
+    let backup = own.directory().join("backup").display().to_string();
     let with_backup = ["repair-marker", "--backup", &backup];
     let empty = Registry::prepare(Setup::default());
-    offline(&empty, &with_backup).failed(1, &["wrong store"]);
+    offline(&empty, &with_backup).expect_failure(1, &["wrong store"]);
 
     lose_metadata(&mut other);
     fs::write(marker(&other), "roadstead-marker 2\n").unwrap();
-    offline(&other, &["repair-marker"]).failed(1, &["unsupported marker version"]);
+    offline(&other, &["repair-marker"]).expect_failure(1, &["unsupported marker version"]);
     fs::remove_file(marker(&other)).unwrap();
-    let store = folder::snapshot(&other.data());
-    offline(&other, &with_backup).failed(1, &["was used by cluster"]);
-    assert_eq!(folder::snapshot(&other.data()), store);
+    let store = directory::snapshot(&other.data());
+    offline(&other, &with_backup).expect_failure(1, &["was used by cluster"]);
+    assert_eq!(directory::snapshot(&other.data()), store);
 
     // A copy of nothing but the blobs is recognized by the backup's object keys.
     lose_metadata(&mut own);
@@ -96,7 +96,7 @@ fn only_a_store_with_the_registrys_own_content_is_marked() {
     for directory in ["archive", "heartbeats"] {
         fs::remove_dir_all(own.data().join("roadstead/v1").join(directory)).unwrap();
     }
-    offline(&own, &["repair-marker"]).failed(1, &["--backup"]);
-    offline(&own, &with_backup).ended(0);
-    offline(&own, &["restore", "backup"]).ended(0);
+    offline(&own, &["repair-marker"]).expect_failure(1, &["--backup"]);
+    offline(&own, &with_backup).expect_exit(0);
+    offline(&own, &["restore", "backup"]).expect_exit(0);
 }

@@ -5,10 +5,10 @@ use std::io::Write;
 use std::process::{Command, Stdio};
 
 use roadstead_tests::archive::{assert_pulls, wait_until_archived};
-use roadstead_tests::asked::{Asked, ask, ask_json};
+use roadstead_tests::cli::{CliOutput, run_cli, run_cli_json};
 use roadstead_tests::release::back_up;
 use roadstead_tests::wait::{LONG, until};
-use roadstead_tests::{Registry, Setup, folder, process, tree};
+use roadstead_tests::{Registry, Setup, directory, process, tree};
 use serde_json::json;
 
 use super::scenario::{lose_metadata, now, offline, offline_json};
@@ -29,31 +29,36 @@ fn with_outdated_backup(setup: Setup) -> Registry {
 #[test]
 fn older_backup_warns_and_the_newer_state_survives_a_sweep() {
     let mut registry = with_outdated_backup(Setup::default());
-    let restored = offline(&registry, &["restore", "backup", "--output", "json"]).ended(0);
-    let report: serde_json::Value = serde_json::from_str(&restored.out).unwrap();
+    let restored = offline(&registry, &["restore", "backup", "--output", "json"]).expect_exit(0);
+    let report: serde_json::Value = serde_json::from_str(&restored.stdout).unwrap();
     let newer = &report["newer_archive"];
     for index in [&report["index"], &newer["index"]] {
         assert!(
-            restored.error.contains(&format!("index {index} ")),
+            restored.stderr.contains(&format!("index {index} ")),
             "{restored:?}"
         );
     }
-    assert!(restored.error.contains("the archive is newer"));
+    assert!(restored.stderr.contains("the archive is newer"));
     assert_eq!(report["lost_tags"], json!(["app:new"]));
     assert_eq!(report["rewound_tags"], json!(["app:latest"]));
 
     registry.run();
     let app = registry.repository("app");
     assert_pulls(&app, "latest", &tree::image(1));
-    assert!(!ask(&registry, &["verify"]).ended(0).out.contains("sweep"));
+    assert!(
+        !run_cli(&registry, &["verify"])
+            .expect_exit(0)
+            .stdout
+            .contains("sweep")
+    );
     let orphan = "roadstead/v1/objects/3f/3fa9c1d2-0000-4000-8000-000000009b1e";
     tree::write(registry.data().join(orphan), "no restore point needs this");
-    ask(&registry, &["gc", "run", "--sweep"]).ended(0);
+    run_cli(&registry, &["gc", "run", "--sweep"]).expect_exit(0);
     assert!(!registry.data().join(orphan).exists());
 
     lose_metadata(&mut registry);
     let at = newer["at"].as_str().unwrap();
-    offline(&registry, &["restore", "--from-store", "--at", at]).ended(0);
+    offline(&registry, &["restore", "--from-store", "--at", at]).expect_exit(0);
     registry.run();
     assert_pulls(&app, "latest", &tree::image(2));
     assert_pulls(&app, "new", &tree::image(3));
@@ -62,37 +67,37 @@ fn older_backup_warns_and_the_newer_state_survives_a_sweep() {
 #[test]
 fn sweep_deletes_the_newer_blobs_once_their_restore_points_expire() {
     let mut registry = with_outdated_backup(Setup::default().with("gc", "readingdelay: 1s"));
-    offline(&registry, &["restore", "backup"]).ended(0);
+    offline(&registry, &["restore", "backup"]).expect_exit(0);
     registry.run();
-    ask(&registry, &["verify"]).ended(0);
+    run_cli(&registry, &["verify"]).expect_exit(0);
     until("only the restored image is left", LONG, || {
-        ask(&registry, &["gc", "run", "--sweep"]).ended(0);
+        run_cli(&registry, &["gc", "run", "--sweep"]).expect_exit(0);
         (registry.objects().finished == 2).then_some(())
     });
     assert_pulls(&registry.repository("app"), "latest", &tree::image(1));
 }
 
-/// Restores `backup` on a pseudo-terminal and types `answer`.
-fn restore_on_terminal(registry: &Registry, answer: &str) -> Asked {
+/// Restores `backup` on a pseudo-terminal and types `response`.
+fn restore_on_terminal(registry: &Registry, response: &str) -> CliOutput {
     let line = "\"$ROADSTEAD_BINARY\" cluster restore backup --take-over --config config.yml";
     let mut script = Command::new("script")
         .args(["--quiet", "--return", "--command", line, "/dev/null"])
         .env("ROADSTEAD_BINARY", process::binary())
-        .current_dir(registry.folder())
+        .current_dir(registry.directory())
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
         .spawn()
         .expect("util-linux is installed");
     let mut input = script.stdin.take().expect("a pipe");
-    writeln!(input, "{answer}").expect("an open pipe");
+    writeln!(input, "{response}").expect("an open pipe");
     script.wait_with_output().expect("it ends").into()
 }
 
 #[test]
 fn terminal_is_asked_before_an_older_backup_is_restored() {
     let registry = with_outdated_backup(Setup::default());
-    let store = folder::snapshot(&registry.data());
-    let declined = restore_on_terminal(&registry, "").ended(1).out;
+    let store = directory::snapshot(&registry.data());
+    let declined = restore_on_terminal(&registry, "").expect_exit(1).stdout;
     for words in [
         "archive is newer",
         "lost tag: app:new",
@@ -100,18 +105,20 @@ fn terminal_is_asked_before_an_older_backup_is_restored() {
     ] {
         assert!(declined.contains(words), "{declined}");
     }
-    assert_eq!(folder::snapshot(&registry.data()), store);
-    restore_on_terminal(&registry, "y").ended(0);
+    assert_eq!(directory::snapshot(&registry.data()), store);
+    restore_on_terminal(&registry, "y").expect_exit(0);
     assert!(registry.metadata().exists());
 }
 
 #[test]
 fn backup_is_restored_although_the_archive_is_corrupt() {
     let mut registry = with_outdated_backup(Setup::default());
-    for file in folder::files(&registry.data().join("roadstead/v1/archive")) {
+    for file in directory::files(&registry.data().join("roadstead/v1/archive")) {
         fs::write(file, "corrupt").unwrap();
     }
-    let restored = offline(&registry, &["restore", "backup"]).ended(0).out;
+    let restored = offline(&registry, &["restore", "backup"])
+        .expect_exit(0)
+        .stdout;
     assert!(restored.contains("cannot read the latest archived state"));
     registry.run();
     assert_pulls(&registry.repository("app"), "latest", &tree::image(1));
@@ -128,7 +135,7 @@ fn pause_survives_a_restore_and_keeps_later_points() {
         let app = registry.repository("app");
         let image = app.push_image("later", 1);
         let after = now();
-        ask(&registry, &["gc", "pause"]).ended(0);
+        run_cli(&registry, &["gc", "pause"]).expect_exit(0);
         registry.kill();
         fs::remove_dir_all(registry.metadata()).unwrap();
         let arguments = if is_file {
@@ -136,23 +143,26 @@ fn pause_survives_a_restore_and_keeps_later_points() {
         } else {
             vec!["restore", "--from-store", "--at", &before]
         };
-        let restored = offline(&registry, &arguments).ended(0).out;
+        let restored = offline(&registry, &arguments).expect_exit(0).stdout;
         assert!(restored.contains("stays paused"), "{restored}");
 
         registry.variable("ROADSTEAD_ARCHIVE_MAINTENANCE_MS", "100");
         registry.variable("ROADSTEAD_ARCHIVE_BASE_BYTES", "1");
         registry.run();
-        ask(&registry, &["verify"]).ended(0);
-        assert_eq!(ask_json(&registry, &["gc", "status"])["is_paused"], true);
+        run_cli(&registry, &["verify"]).expect_exit(0);
+        assert_eq!(
+            run_cli_json(&registry, &["gc", "status"])["is_paused"],
+            true
+        );
         // Maintenance prunes before it writes a base.
         let index = registry.data().join("roadstead/v1/archive/index");
-        let count = folder::files(&index).len();
+        let count = directory::files(&index).len();
         until("maintenance has run", LONG, || {
             registry.repository("other").push_image("v1", 2);
-            (folder::files(&index).len() > count + 1).then_some(())
+            (directory::files(&index).len() > count + 1).then_some(())
         });
         lose_metadata(&mut registry);
-        offline(&registry, &["restore", "--from-store", "--at", &after]).ended(0);
+        offline(&registry, &["restore", "--from-store", "--at", &after]).expect_exit(0);
         registry.run();
         assert_pulls(&app, "later", &image);
     }
@@ -166,8 +176,8 @@ fn collected_garbage_does_not_block_a_point_in_time() {
     let image = app.push_image("v1", 1);
     app.push_blob(b"no manifest references this");
     let before = now();
-    ask(&registry, &["gc", "run", "--older-than", "0s", "--yes"]).ended(0);
-    registry.holds_objects(2);
+    run_cli(&registry, &["gc", "run", "--older-than", "0s", "--yes"]).expect_exit(0);
+    registry.wait_for_objects(2);
     lose_metadata(&mut registry);
     let report = offline_json(&registry, &["restore", "--from-store", "--at", &before], 0);
     assert_eq!(
@@ -191,20 +201,20 @@ fn list_and_dry_run_name_points_and_tags_and_write_nothing() {
     let before = now();
     app.push_image("latest", 3);
     app.push_image("new", 4);
-    ask(&registry, &["repository", "delete", "gone", "--yes"]).ended(0);
-    ask(&registry, &["gc", "run", "--older-than", "0s", "--yes"]).ended(0);
-    offline(&registry, &["restore", "--from-store", "--dry-run"]).ended(0);
+    run_cli(&registry, &["repository", "delete", "gone", "--yes"]).expect_exit(0);
+    run_cli(&registry, &["gc", "run", "--older-than", "0s", "--yes"]).expect_exit(0);
+    offline(&registry, &["restore", "--from-store", "--dry-run"]).expect_exit(0);
     assert!(registry.stop().success());
 
-    let files = folder::snapshot(registry.folder());
+    let files = directory::snapshot(registry.directory());
     let points = offline_json(&registry, &["restore", "--list"], 0)["restore_points"].take();
     assert_eq!(points.as_array().unwrap().len(), 1, "{points}");
     let [from, to] = ["from", "to"].map(|end| points[0][end]["at"].as_str().unwrap());
     assert!(from <= before.as_str() && before.as_str() < to, "{points}");
     assert!(
         offline(&registry, &["restore", "--list"])
-            .ended(0)
-            .out
+            .expect_exit(0)
+            .stdout
             .contains(to)
     );
     let dry_run = |source: &[&str], code| {
@@ -227,5 +237,5 @@ fn list_and_dry_run_name_points_and_tags_and_write_nothing() {
         dry_run(&["--from-store", "--at", to], 0)["lost_tags"],
         json!([])
     );
-    assert_eq!(folder::snapshot(registry.folder()), files);
+    assert_eq!(directory::snapshot(registry.directory()), files);
 }

@@ -4,10 +4,10 @@ use std::fs;
 use std::path::Path;
 
 use roadstead_tests::archive::assert_pulls;
-use roadstead_tests::asked::{ask, ask_json};
+use roadstead_tests::cli::{run_cli, run_cli_json};
 use roadstead_tests::release::{back_up, levels};
 use roadstead_tests::tree::{self, Tree};
-use roadstead_tests::{Registry, Setup, folder};
+use roadstead_tests::{Registry, Setup, directory};
 
 use super::scenario::{lose_metadata, offline};
 
@@ -26,7 +26,7 @@ fn documented_prefixes() -> Vec<&'static str> {
 /// Copies the documented prefixes of a store that may be in use.
 fn copy_store(from: &Path, to: &Path) {
     for prefix in documented_prefixes() {
-        for file in folder::files(&from.join(prefix)) {
+        for file in directory::files(&from.join(prefix)) {
             if let Ok(content) = fs::read(&file) {
                 tree::write(to.join(file.strip_prefix(from).expect("below it")), content);
             }
@@ -38,7 +38,7 @@ fn migrated(setup: Setup) -> Registry {
     let mut registry = Registry::prepare(setup.with("import", "mode: in-place"));
     Tree::under(&registry.data()).image("app", "imported", 1);
     registry.run();
-    ask(&registry, &["import"]).ended(0);
+    run_cli(&registry, &["import"]).expect_exit(0);
     registry.repository("app").push_image("pushed", 2);
     registry
 }
@@ -56,10 +56,10 @@ fn backup_and_copied_store_restore_imported_and_pushed_images() {
     back_up(&production);
     let mut copy = Registry::prepare(Setup::default());
     copy_store(&production.data(), &copy.data());
-    let backup = production.folder().join("backup").display().to_string();
-    offline(&copy, &["restore", &backup, "--rehearsal"]).ended(0);
+    let backup = production.directory().join("backup").display().to_string();
+    offline(&copy, &["restore", &backup, "--rehearsal"]).expect_exit(0);
     copy.run();
-    ask(&copy, &["verify", "--hash"]).ended(0);
+    run_cli(&copy, &["verify", "--hash"]).expect_exit(0);
     serves_both(&copy);
     production.repository("app").push_image("unaffected", 3);
 }
@@ -68,12 +68,12 @@ fn backup_and_copied_store_restore_imported_and_pushed_images() {
 fn backup_of_a_stopped_survivor_restores() {
     let mut registry = migrated(Setup::default());
     registry.kill();
-    offline(&registry, &["backup", "last.backup"]).ended(0);
-    fs::rename(registry.metadata(), registry.folder().join("old")).unwrap();
-    let restored = offline(&registry, &["restore", "last.backup"]).ended(0);
-    assert_eq!(restored.error, "", "the archive is not newer");
+    offline(&registry, &["backup", "last.backup"]).expect_exit(0);
+    fs::rename(registry.metadata(), registry.directory().join("old")).unwrap();
+    let restored = offline(&registry, &["restore", "last.backup"]).expect_exit(0);
+    assert_eq!(restored.stderr, "", "the archive is not newer");
     registry.run();
-    ask(&registry, &["verify"]).ended(0);
+    run_cli(&registry, &["verify"]).expect_exit(0);
     serves_both(&registry);
 }
 
@@ -83,26 +83,28 @@ fn raised_feature_level_is_rolled_back_by_an_earlier_backup() {
     back_up(&registry);
     registry.variable("ROADSTEAD_FEATURE_LEVEL", "3");
     registry.restart();
-    ask(&registry, &["cluster", "raise-feature-level", "3"]).ended(0);
+    run_cli(&registry, &["cluster", "raise-feature-level", "3"]).expect_exit(0);
     registry.repository("app").push_image("later", 3);
     lose_metadata(&mut registry);
-    let restored = offline(&registry, &["restore", "backup"]).ended(0).out;
+    let restored = offline(&registry, &["restore", "backup"])
+        .expect_exit(0)
+        .stdout;
     assert!(restored.contains("lost tag: app:later"), "{restored}");
     registry.variable("ROADSTEAD_FEATURE_LEVEL", "2");
     registry.run();
     assert_eq!(levels(&registry), [2, 2]);
-    ask(&registry, &["verify"]).ended(0);
+    run_cli(&registry, &["verify"]).expect_exit(0);
     serves_both(&registry);
-    assert!(ask_json(&registry, &["gc", "status"])["alarm"].is_null());
+    assert!(run_cli_json(&registry, &["gc", "status"])["alarm"].is_null());
 }
 
 #[test]
 fn migration_is_rolled_back_by_an_export_and_can_be_repeated() {
     let mut registry = migrated(Setup::default());
-    ask(&registry, &["export", &registry.data().to_string_lossy()]).ended(0);
+    run_cli(&registry, &["export", &registry.data().to_string_lossy()]).expect_exit(0);
     assert!(registry.stop().success());
     fs::remove_dir_all(registry.data().join("roadstead")).unwrap();
     registry.run();
-    ask(&registry, &["import"]).ended(0);
+    run_cli(&registry, &["import"]).expect_exit(0);
     serves_both(&registry);
 }

@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use roadstead_tests::asked::ask;
+use roadstead_tests::cli::run_cli;
 
 use super::fixture::*;
 
@@ -16,7 +16,7 @@ fn key_files_are_stored_in_the_policy_however_they_were_saved() {
     let trusted = key();
     sign_by_tag(&app, &app.push_image("v1", 1).manifest, &trusted);
     let (path, pem) = (
-        registry.folder().join("cosign.pub"),
+        registry.directory().join("cosign.pub"),
         trusted.public_key_pem(),
     );
     let windows = format!("\u{feff}{}", pem.replace('\n', "\r\n"));
@@ -27,13 +27,15 @@ fn key_files_are_stored_in_the_policy_however_they_were_saved() {
         format!("# Old: \"a\"\n{}\n# New\n{pem}", key().public_key_pem()).into_bytes(),
     ] {
         fs::write(&path, content).unwrap();
-        apply_text(&registry, &document("cosign: {keys: [cosign.pub]}")).ended(0);
+        apply_text(&registry, &document("cosign: {keys: [cosign.pub]}")).expect_exit(0);
         app.get_manifest("v1").expect(200);
     }
     fs::remove_file(path).unwrap();
-    let shown = ask(&registry, &["policy", "show"]).ended(0).out;
+    let shown = run_cli(&registry, &["policy", "show"])
+        .expect_exit(0)
+        .stdout;
     apply(&registry, &[rule(&key())]);
-    apply_text(&registry, &shown).ended(0);
+    apply_text(&registry, &shown).expect_exit(0);
     app.get_manifest("v1").expect(200);
     app.push_image("v2", 2);
     denied(&app, "v2", UNSIGNED);
@@ -60,7 +62,7 @@ fn invalid_rules_are_rejected_with_their_line() {
                 .public_key_pem(),
         ),
     ] {
-        fs::write(registry.folder().join(name), content).unwrap();
+        fs::write(registry.directory().join(name), content).unwrap();
     }
     for (text, line, message) in [
         ("cosign: {keys: [absent]}", 3, "No such file"),
@@ -85,7 +87,8 @@ fn invalid_rules_are_rejected_with_their_line() {
             "in quotes",
         ),
     ] {
-        apply_text(&registry, &document(text)).failed(3, &[&format!("policy.yml:{line}"), message]);
+        apply_text(&registry, &document(text))
+            .expect_failure(3, &[&format!("policy.yml:{line}"), message]);
     }
     app.push_image("v1", 1);
     denied(&app, "v1", UNSIGNED);

@@ -156,7 +156,7 @@ fn audit_mode_logs_and_serves() {
     apply(&registry, std::slice::from_ref(&audit));
     let digest = app.push_image("v1", 1).manifest.digest();
     app.get_manifest("v1").expect(200);
-    registry.says(&[
+    registry.wait_for_log(&[
         "signature policy would deny the pull",
         digest.as_str(),
         UNSIGNED,
@@ -174,7 +174,7 @@ fn only_signers_and_exempt_accounts_read_unsigned_manifests() {
     rule["exempt"] = json!(["scanner"]);
     apply(&registry, &[rule]);
     let (path, hash) = (
-        registry.folder().join("htpasswd"),
+        registry.directory().join("htpasswd"),
         bcrypt::hash("secret", 4).unwrap(),
     );
     fs::write(&path, format!("ci:{hash}\nreader:{hash}\nscanner:{hash}\n")).unwrap();
@@ -198,8 +198,8 @@ fn only_signers_and_exempt_accounts_read_unsigned_manifests() {
         .request("GET", path)
         .header("authorization", &anonymous)
         .send()
-        .refused(403, "DENIED")
-        .names(UNSIGNED);
+        .expect_error(403, "DENIED")
+        .mentions(UNSIGNED);
     for (user, method, agent, status) in [
         ("ci", "GET", "cosign/v3.0.4", 200),
         ("ci", "GET", "notation/1.3.2", 200),

@@ -6,7 +6,7 @@ use std::fs;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use rcgen::{KeyPair, SigningKey};
-use roadstead_tests::asked::{Asked, ask};
+use roadstead_tests::cli::{CliOutput, run_cli};
 use roadstead_tests::fixture::{CONFIG, Document, descriptor, image};
 use roadstead_tests::{Registry, Repository, Setup};
 use serde_json::{Value, json};
@@ -24,14 +24,14 @@ pub(super) fn rule(key: &KeyPair) -> Value {
     json!({"repositories": ["prod/**"], "cosign": {"keys": [key.public_key_pem()]}})
 }
 
-pub(super) fn apply_text(registry: &Registry, text: &str) -> Asked {
-    let path = registry.folder().join("policy.yml");
+pub(super) fn apply_text(registry: &Registry, text: &str) -> CliOutput {
+    let path = registry.directory().join("policy.yml");
     fs::write(&path, text).expect("a writable directory");
-    ask(registry, &["policy", "apply", &path.to_string_lossy()])
+    run_cli(registry, &["policy", "apply", &path.to_string_lossy()])
 }
 
 pub(super) fn apply(registry: &Registry, rules: &[Value]) {
-    apply_text(registry, &json!({"signatures": rules}).to_string()).ended(0);
+    apply_text(registry, &json!({"signatures": rules}).to_string()).expect_exit(0);
 }
 
 /// A registry that requires the returned key in the returned repository.
@@ -46,8 +46,8 @@ pub(super) fn protected() -> (Registry, Repository, KeyPair) {
 pub(super) fn denied(repository: &Repository, reference: impl Display, reason: &str) {
     repository
         .get_manifest(reference)
-        .refused(403, "DENIED")
-        .names(reason);
+        .expect_error(403, "DENIED")
+        .mentions(reason);
 }
 
 pub(super) fn blob(repository: &Repository, media_type: &str, content: impl AsRef<[u8]>) -> Value {

@@ -60,7 +60,7 @@ impl Signing {
             .leaf
             .signed_by(&leaf_key, &Issuer::new(self.root, root_key))
             .expect("a leaf");
-        fs::write(registry.folder().join("root.cer"), root.der()).expect("a writable directory");
+        fs::write(registry.directory().join("root.cer"), root.der()).expect("a writable directory");
         let notation = json!({"truststore": ["root.cer"], "identities": [self.identity]});
         apply(
             registry,

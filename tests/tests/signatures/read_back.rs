@@ -25,7 +25,7 @@ fn send(registry: &Registry, user: &str, method: &str, path: &str) -> u16 {
 }
 
 fn authenticate(registry: &mut Registry) {
-    let path = registry.folder().join("htpasswd");
+    let path = registry.directory().join("htpasswd");
     let hash = bcrypt::hash("secret", 4).expect("a hash");
     fs::write(&path, format!("alice:{hash}\nbob:{hash}\n")).expect("a writable directory");
     let auth = json!({"htpasswd": {"realm": "test", "path": path}});
@@ -39,7 +39,7 @@ fn only_the_pusher_reads_it_back_through_any_node() {
         authenticate(node);
         node.spawn();
     }
-    group.are_ready();
+    group.wait_until_ready();
     let nodes = &group.nodes;
     apply(&nodes[0], &[rule(&key())]);
     assert_eq!(send(&nodes[0], "alice", "PUT", "app/manifests/v1"), 201);

@@ -1,10 +1,10 @@
 //! Azure token credentials, against mocks of the identity services.
 
-use roadstead_tests::Place;
+use roadstead_tests::BucketRoot;
 
 use super::mock::Mock;
 use super::serving::fails_to_start;
-use super::stage::Stage;
+use super::stage::BucketRootExt;
 
 #[test]
 fn tokens_are_used_and_renewed() {
@@ -19,11 +19,12 @@ fn tokens_are_used_and_renewed() {
             ["GET /?api-version", "metadata: true"],
         ),
     ] {
-        let (place, identity, service) = (Place::fresh(), Mock::oauth(), Mock::awaiting_renewal());
-        let mut bucket = place.bucket.by(&service.address);
+        let (bucket_root, identity, service) =
+            (BucketRoot::fresh(), Mock::oauth(), Mock::awaiting_renewal());
+        let mut bucket = bucket_root.bucket.via(&service.address);
         bucket.secret_key.clear();
-        let setup = place
-            .setup_by(&bucket, &[&format!("credentials: {credentials}")])
+        let setup = bucket_root
+            .setup_via(&bucket, &[&format!("credentials: {credentials}")])
             .variable("AZURE_AUTHORITY_HOST", &identity.url)
             .variable("IDENTITY_ENDPOINT", &identity.url);
         fails_to_start(setup, &["status 403", "storage.azure.credentials"]);

@@ -6,11 +6,11 @@ use std::time::Duration;
 use roadstead_storage::contract::{self, Differences};
 use roadstead_storage::s3::{Credentials, Options};
 use roadstead_storage::{BlobStore, Buffers, S3, Secret, azure, gcs, swift};
-use roadstead_tests::{Bucket, Place};
+use roadstead_tests::{Bucket, BucketRoot};
 
 use super::stage::PART_BYTES;
 
-fn options(place: &Place) -> Options {
+fn options(bucket_root: &BucketRoot) -> Options {
     let Bucket {
         server: _,
         endpoint,
@@ -18,7 +18,7 @@ fn options(place: &Place) -> Options {
         name,
         access_key,
         secret_key,
-    } = place.bucket.clone();
+    } = bucket_root.bucket.clone();
     Options {
         bucket: name,
         region: Some(region),
@@ -30,7 +30,7 @@ fn options(place: &Place) -> Options {
             secret_key,
             session_token: None,
         }),
-        root: place.root.clone(),
+        root: bucket_root.root.clone(),
         is_secure: false,
         skip_verify: false,
         encrypt: false,
@@ -46,10 +46,10 @@ fn options(place: &Place) -> Options {
     }
 }
 
-pub(super) async fn open(place: Place) -> Arc<dyn BlobStore> {
-    let Place { bucket, root } = place.clone();
+pub(super) async fn open(bucket_root: BucketRoot) -> Arc<dyn BlobStore> {
+    let BucketRoot { bucket, root } = bucket_root.clone();
     let url = |path| {
-        format!("{}{path}", place.bucket.endpoint)
+        format!("{}{path}", bucket_root.bucket.endpoint)
             .parse()
             .expect("a URL")
     };
@@ -57,7 +57,7 @@ pub(super) async fn open(place: Place) -> Arc<dyn BlobStore> {
         chunk_bytes: PART_BYTES as u64,
         total_bytes: 64 << 20,
     };
-    let store = match place.bucket.driver() {
+    let store = match bucket_root.bucket.driver() {
         "gcs" => {
             gcs::open(gcs::Options {
                 bucket: bucket.name,
@@ -99,7 +99,9 @@ pub(super) async fn open(place: Place) -> Arc<dyn BlobStore> {
             })
             .await
         }
-        _ => S3::open(options(&place)).await.map(|s3| Arc::new(s3) as _),
+        _ => S3::open(options(&bucket_root))
+            .await
+            .map(|s3| Arc::new(s3) as _),
     };
     store.expect("the store can be opened")
 }
@@ -113,5 +115,5 @@ pub(super) const DIFFERENCES: Differences = Differences {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn driver_keeps_the_contract() {
-    contract::run_all(|| open(Place::fresh()), &DIFFERENCES).await;
+    contract::run_all(|| open(BucketRoot::fresh()), &DIFFERENCES).await;
 }

@@ -8,17 +8,17 @@ use std::time::{Duration, Instant};
 
 use roadstead_proto::Digest;
 use roadstead_tests::fixture::{self, digest, random};
-use roadstead_tests::proxy::{Fault, Kind, Planned, Seen};
-use roadstead_tests::{Answer, Chance, Place, Proxy, Registry, Repository};
+use roadstead_tests::proxy::{Fault, FaultPlan, Kind, RecordedRequest};
+use roadstead_tests::{BucketRoot, Proxy, Registry, Repository, Response, Rng};
 
 use super::seed;
-use super::stage::{PART_BYTES, Stage, collect_quickly, purge_quickly};
+use super::stage::{BucketRootExt, PART_BYTES, collect_quickly, purge_quickly};
 
 /// The total number of pushes and pulls.
 const OPERATIONS: usize = 200;
 const CLIENTS: usize = 4;
 /// The percentage of store requests that get a fault.
-const SPOILED: usize = 8;
+const FAULT_PERCENT: usize = 8;
 const STALL: Duration = Duration::from_millis(400);
 
 const CONFIG: &[u8] = b"{}";
@@ -29,7 +29,7 @@ const DOUBLINGS: usize = 17;
 const SIZE_MAX: usize = 100 << 20;
 
 /// The maximum duration of one request, including the registry's timeouts and retries.
-const ANSWERED_WITHIN: Duration = Duration::from_secs(60);
+const REQUEST_TIME_MAX: Duration = Duration::from_secs(60);
 
 /// A blob whose push was acknowledged.
 #[derive(Debug, Clone)]
@@ -51,7 +51,7 @@ struct Counts {
 
 struct Worker<'a> {
     repository: Repository,
-    chance: Chance,
+    rng: Rng,
     left: &'a AtomicUsize,
     blobs: Vec<Blob>,
     counts: Counts,
@@ -65,9 +65,9 @@ impl Worker<'_> {
             .fetch_update(Ordering::AcqRel, Ordering::Acquire, take)
             .is_ok()
         {
-            let blob = self.chance.pick(&self.blobs).cloned();
+            let blob = self.rng.pick(&self.blobs).cloned();
             match blob {
-                Some(blob) if self.chance.percent(40) => self.pull(&blob),
+                Some(blob) if self.rng.percent(40) => self.pull(&blob),
                 _ => self.push(),
             }
         }
@@ -76,19 +76,19 @@ impl Worker<'_> {
 
     /// Picks a size on a logarithmic scale, so that small and large blobs are equally likely.
     fn size(&mut self) -> usize {
-        let base = KIB << self.chance.below(DOUBLINGS);
-        (base + self.chance.below(base)).min(SIZE_MAX)
+        let base = KIB << self.rng.below(DOUBLINGS);
+        (base + self.rng.below(base)).min(SIZE_MAX)
     }
 
     fn push(&mut self) {
         let size = self.size();
-        let content = random(self.chance.number(), size);
+        let content = random(self.rng.number(), size);
         let digest = digest(&content);
-        let chunks = match self.chance.below(3) {
+        let chunks = match self.rng.below(3) {
             0 => Vec::new(),
             1 => vec![content.len()],
             _ => {
-                let first = self.chance.below(size);
+                let first = self.rng.below(size);
                 vec![first, size - first]
             }
         };
@@ -105,19 +105,20 @@ impl Worker<'_> {
     fn send(&mut self, content: &[u8], digest: &Digest, chunks: &[usize]) -> Option<()> {
         let repository = self.repository.clone();
         let begin = || repository.request("POST", "blobs/uploads/").send();
-        let answer = self.timed(begin).taken(202)?;
-        let mut upload = repository.upload(&answer);
+        let response = self.timed(begin).expect_or_unavailable(202)?;
+        let mut upload = repository.upload(&response);
         let mut start = 0;
         for size in chunks {
             let chunk = &content[start..start + size];
             // An empty chunk has no valid range.
             if !chunk.is_empty() {
-                self.timed(|| upload.chunk(start, chunk)).taken(202)?;
+                self.timed(|| upload.chunk(start, chunk))
+                    .expect_or_unavailable(202)?;
             }
             start += size;
         }
         self.timed(|| upload.put(digest.as_str(), &content[start..]))
-            .taken(201)?;
+            .expect_or_unavailable(201)?;
         Some(())
     }
 
@@ -126,47 +127,47 @@ impl Worker<'_> {
             .repository
             .request("GET", &format!("blobs/{}", blob.digest));
         let began = Instant::now();
-        let answer = request.try_send();
+        let response = request.try_send();
         self.took(began.elapsed());
-        match answer {
+        match response {
             // The response was aborted partway, which the client can detect.
             Err(_) => self.counts.pulls_broken += 1,
-            Ok(answer) if answer.status == 200 => {
-                assert_eq!(digest(&answer.body), blob.digest, "other bytes came back");
+            Ok(response) if response.status == 200 => {
+                assert_eq!(digest(&response.body), blob.digest, "other bytes came back");
                 self.counts.pulled += 1;
             }
-            Ok(answer) => {
-                answer.refused(503, "UNAVAILABLE");
+            Ok(response) => {
+                response.expect_error(503, "UNAVAILABLE");
                 self.counts.pulls_refused += 1;
             }
         }
     }
 
-    fn timed(&mut self, ask: impl FnOnce() -> Answer) -> Answer {
+    fn timed(&mut self, ask: impl FnOnce() -> Response) -> Response {
         let began = Instant::now();
-        let answer = ask();
+        let response = ask();
         self.took(began.elapsed());
-        answer
+        response
     }
 
     fn took(&mut self, time: Duration) {
-        assert!(time < ANSWERED_WITHIN, "a request took {time:?}");
+        assert!(time < REQUEST_TIME_MAX, "a request took {time:?}");
         self.counts.longest = self.counts.longest.max(time);
     }
 }
 
-trait Taken {
+trait ExpectOrUnavailable {
     /// Returns the response if it has this status, or `None` if it is a 503 `UNAVAILABLE`.
-    fn taken(self, status: u16) -> Option<Answer>;
+    fn expect_or_unavailable(self, status: u16) -> Option<Response>;
 }
 
-impl Taken for Answer {
+impl ExpectOrUnavailable for Response {
     #[track_caller]
-    fn taken(self, status: u16) -> Option<Answer> {
+    fn expect_or_unavailable(self, status: u16) -> Option<Response> {
         if self.status == status {
             return Some(self);
         }
-        let refusal = self.refused(503, "UNAVAILABLE");
+        let refusal = self.expect_error(503, "UNAVAILABLE");
         assert!(!refusal.message.is_empty(), "{refusal}");
         None
     }
@@ -176,10 +177,10 @@ impl Taken for Answer {
     clippy::print_stderr,
     reason = "a run says how much it has tried: `make stores` shows it"
 )]
-fn tell(counts: &Counts, seen: &[Seen]) {
-    let spoiled = seen.iter().filter(|one| one.fault.is_some()).count();
+fn report(counts: &Counts, seen: &[RecordedRequest]) {
+    let injected = seen.iter().filter(|one| one.fault.is_some()).count();
     eprintln!(
-        "stores: {spoiled} of {} requests spoiled: {counts:?}",
+        "stores: {injected} of {} requests spoiled: {counts:?}",
         seen.len()
     );
 }
@@ -200,16 +201,16 @@ fn repository(registry: &Registry, client: usize) -> Repository {
 }
 
 /// Runs the clients. Returns each client's acknowledged blobs, and the combined counts.
-fn work(registry: &Registry, chance: &mut Chance) -> (Vec<Vec<Blob>>, Counts) {
+fn work(registry: &Registry, rng: &mut Rng) -> (Vec<Vec<Blob>>, Counts) {
     let left = AtomicUsize::new(OPERATIONS);
     let mut counts = Counts::default();
-    let mut promised = Vec::new();
+    let mut acknowledged = Vec::new();
     thread::scope(|scope| {
         let mut workers = Vec::new();
         for client in 0..CLIENTS {
             let worker = Worker {
                 repository: repository(registry, client),
-                chance: Chance::new(chance.number()),
+                rng: Rng::new(rng.number()),
                 left: &left,
                 blobs: Vec::new(),
                 counts: Counts::default(),
@@ -219,18 +220,18 @@ fn work(registry: &Registry, chance: &mut Chance) -> (Vec<Vec<Blob>>, Counts) {
         for worker in workers {
             let (blobs, counted) = worker.join().expect("a worker");
             counts.add(&counted);
-            promised.push(blobs);
+            acknowledged.push(blobs);
         }
     });
-    (promised, counts)
+    (acknowledged, counts)
 }
 
 /// Verifies every blob, and references them all from a manifest so that they are not collected.
 fn keep(repository: &Repository, blobs: &[Blob]) {
     let mut layers = Vec::new();
     for blob in blobs {
-        let answer = repository.get_blob(&blob.digest).expect(200);
-        assert_eq!(digest(&answer.body), blob.digest, "other bytes came back");
+        let response = repository.get_blob(&blob.digest).expect(200);
+        assert_eq!(digest(&response.body), blob.digest, "other bytes came back");
         layers.push(fixture::describe(fixture::LAYER, &blob.digest, blob.size));
     }
     repository.push_blob(CONFIG);
@@ -241,17 +242,17 @@ fn keep(repository: &Repository, blobs: &[Blob]) {
 
 #[test]
 fn acknowledged_blobs_survive_a_store_that_fails_at_random() {
-    let seed = seed::take();
-    let mut chance = seed.chance();
-    let place = Place::fresh();
-    let proxy = Proxy::before(place.bucket.address());
-    let mut registry = Registry::start(place.setup_behind(&proxy));
-    let mut plan = Planned::anything(Chance::new(chance.number()), SPOILED, STALL);
-    proxy.spoil(move |seen| plan.choose(seen));
-    let (promised, counts) = work(&registry, &mut chance);
+    let seed = seed::from_env();
+    let mut rng = seed.rng();
+    let bucket_root = BucketRoot::fresh();
+    let proxy = Proxy::in_front_of(bucket_root.bucket.address());
+    let mut registry = Registry::start(bucket_root.setup_behind(&proxy));
+    let mut plan = FaultPlan::transient(Rng::new(rng.number()), FAULT_PERCENT, STALL);
+    proxy.inject(move |seen| plan.choose(seen));
+    let (acknowledged, counts) = work(&registry, &mut rng);
     proxy.heal();
-    tell(&counts, &proxy.seen());
-    for (client, blobs) in promised.iter().enumerate() {
+    report(&counts, &proxy.requests());
+    for (client, blobs) in acknowledged.iter().enumerate() {
         keep(&repository(&registry, client), blobs);
     }
     // Retries must hide most of the store's failures.
@@ -260,7 +261,7 @@ fn acknowledged_blobs_survive_a_store_that_fails_at_random() {
         counts.pulled > 2 * (counts.pulls_refused + counts.pulls_broken),
         "{counts:?}"
     );
-    for fault in [Fault::Error, Fault::Reset, Fault::AnswerLost] {
+    for fault in [Fault::Error, Fault::Reset, Fault::ResponseLost] {
         let times = proxy.count(|one| one.fault == Some(fault));
         assert!(times > 0, "{fault:?} was never tried");
     }
@@ -269,9 +270,12 @@ fn acknowledged_blobs_survive_a_store_that_fails_at_random() {
     collect_quickly(&mut registry);
     purge_quickly(&mut registry);
     registry.restart();
-    let blobs = promised.iter().flatten().map(|blob| blob.digest.clone());
+    let blobs = acknowledged
+        .iter()
+        .flatten()
+        .map(|blob| blob.digest.clone());
     let kept: Vec<_> = blobs.chain([digest(CONFIG)]).collect();
-    place.holds_exactly(&kept);
+    bucket_root.wait_for_exactly(&kept);
 }
 
 mod s3 {
@@ -280,15 +284,15 @@ mod s3 {
     /// Nodes that start together each write and delete a probe object. versitygw removes the
     /// directory with its last object, and rejects writes into it at that moment.
     #[test]
-    fn write_that_conflicts_with_a_delete_is_repeated() {
-        let place = Place::fresh();
-        let proxy = Proxy::before(place.bucket.address());
+    fn write_that_conflicts_with_a_delete_is_retried() {
+        let bucket_root = BucketRoot::fresh();
+        let proxy = Proxy::in_front_of(bucket_root.bucket.address());
         let mut met = BTreeSet::new();
-        proxy.spoil(move |seen| {
+        proxy.inject(move |seen| {
             let is_first = met.insert((seen.path.clone(), seen.kind));
             is_first.then_some(Fault::Conflict)
         });
-        let registry = Registry::start(place.setup_behind(&proxy));
+        let registry = Registry::start(bucket_root.setup_behind(&proxy));
         let repository = registry.repository("conflict/app");
         for size in [1_000, 2 * PART_BYTES] {
             let content = random(1, size);

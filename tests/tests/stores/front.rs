@@ -6,7 +6,7 @@ use std::net::{TcpListener, TcpStream};
 use std::sync::Arc;
 use std::thread;
 
-use roadstead_tests::Place;
+use roadstead_tests::BucketRoot;
 
 pub(super) struct Request {
     /// The request line and the header lines.
@@ -61,12 +61,12 @@ pub(super) fn response(status: &str, body: &str) -> Vec<u8> {
 
 /// Returns the same bucket root, reached through a server that runs until the process exits.
 pub(super) fn behind(
-    place: &Place,
+    bucket_root: &BucketRoot,
     respond: impl Fn(Request) -> Vec<u8> + Send + Sync + 'static,
-) -> Place {
+) -> BucketRoot {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
     let address = listener.local_addr().expect("an address").to_string();
-    let (store, respond) = (place.bucket.address().to_owned(), Arc::new(respond));
+    let (store, respond) = (bucket_root.bucket.address().to_owned(), Arc::new(respond));
     thread::spawn(move || {
         for mut stream in listener.incoming().flatten() {
             let (store, respond) = (store.clone(), Arc::clone(&respond));
@@ -79,8 +79,8 @@ pub(super) fn behind(
             });
         }
     });
-    Place {
-        bucket: place.bucket.by(&address),
-        root: place.root.clone(),
+    BucketRoot {
+        bucket: bucket_root.bucket.via(&address),
+        root: bucket_root.root.clone(),
     }
 }

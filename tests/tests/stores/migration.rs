@@ -4,34 +4,34 @@ use std::fs;
 use std::path::Path;
 use std::time::UNIX_EPOCH;
 
-use roadstead_tests::asked::ask;
+use roadstead_tests::cli::run_cli;
 use roadstead_tests::tree::{Tree, assert_serves};
 use roadstead_tests::wait::{LONG, until};
-use roadstead_tests::{Place, Registry, fixture};
+use roadstead_tests::{BucketRoot, Registry, fixture};
 
-use super::stage::Stage;
+use super::stage::BucketRootExt;
 
 /// Writes a Distribution configuration for a bucket root, and returns its path.
-fn write_config(place: &Place, directory: &Path) -> String {
+fn write_config(bucket_root: &BucketRoot, directory: &Path) -> String {
     let (path, storage) = (
         directory.join("distribution.yml"),
-        place.storage().replace('\n', "\n  "),
+        bucket_root.storage().replace('\n', "\n  "),
     );
     let text = format!("version: 0.1\nhttp: {{addr: ':5000'}}\nstorage:\n  {storage}");
     fs::write(&path, text).expect("a writable file");
     path.display().to_string()
 }
 
-/// `prefix` is where Distribution keeps its tree when it is configured like `place`.
-fn import_export_and_finalize(place: &Place, prefix: &str) {
+/// `prefix` is where Distribution keeps its tree when it is configured like `bucket_root`.
+fn import_export_and_finalize(bucket_root: &BucketRoot, prefix: &str) {
     let directory = tempfile::tempdir().expect("a temporary directory");
     let tree = Tree::under(directory.path());
     let image = tree.image("team/app", "v1", 1);
     for (path, content) in tree.files() {
-        place.bucket.put(&format!("{prefix}{path}"), &content);
+        bucket_root.bucket.put(&format!("{prefix}{path}"), &content);
     }
     let registry = Registry::start(
-        place
+        bucket_root
             .setup()
             .with("import", "mode: in-place")
             .with("gc", "readingdelay: 0s"),
@@ -40,22 +40,22 @@ fn import_export_and_finalize(place: &Place, prefix: &str) {
     assert_serves(&app, "v1", &image);
 
     app.push_image("v2", 2);
-    let config = write_config(place, directory.path());
-    ask(&registry, &["import"]).ended(0);
-    ask(&registry, &["export", "--to", &config]).ended(0);
+    let config = write_config(bucket_root, directory.path());
+    run_cli(&registry, &["import"]).expect_exit(0);
+    run_cli(&registry, &["export", "--to", &config]).expect_exit(0);
     let pushed = tree.image("team/app", "v2", 2);
     for (path, content) in tree.files() {
         assert_eq!(
-            fixture::digest(&place.bucket.get(&format!("{prefix}{path}"))),
+            fixture::digest(&bucket_root.bucket.get(&format!("{prefix}{path}"))),
             fixture::digest(&content),
             "{path}"
         );
     }
 
-    ask(&registry, &["import"]).ended(0);
-    ask(&registry, &["import", "finalize"]).ended(0);
+    run_cli(&registry, &["import"]).expect_exit(0);
+    run_cli(&registry, &["import", "finalize"]).expect_exit(0);
     until("only the adopted blobs remain", LONG, || {
-        (place.bucket.objects(&format!("{prefix}blobs/")).len() == 2).then_some(())
+        (bucket_root.bucket.objects(&format!("{prefix}blobs/")).len() == 2).then_some(())
     });
     assert_serves(&app, "v1", &image);
     assert_serves(&app, "v2", &pushed);
@@ -63,61 +63,69 @@ fn import_export_and_finalize(place: &Place, prefix: &str) {
 
 #[test]
 fn a_tree_is_found_under_the_root_directory() {
-    let place = Place::fresh();
-    import_export_and_finalize(&place, &format!("{}/docker/registry/v2/", place.root));
+    let bucket_root = BucketRoot::fresh();
+    import_export_and_finalize(
+        &bucket_root,
+        &format!("{}/docker/registry/v2/", bucket_root.root),
+    );
 }
 
 #[test]
 fn push_time_travels_through_the_store() {
-    let (source, place) = (Registry::start(Place::fresh().setup()), Place::fresh());
+    let (source, bucket_root) = (
+        Registry::start(BucketRoot::fresh().setup()),
+        BucketRoot::fresh(),
+    );
     for number in 7..13 {
         source
             .repository("app")
             .push_image(&format!("v{number}"), number);
     }
-    let config = write_config(&place, source.folder());
-    ask(&source, &["export", "--to", &config]).ended(0);
-    let target = Registry::start(place.setup().with("import", "mode: manual"));
-    ask(&target, &["import"]).ended(0);
-    let policy = target.folder().join("policy.yml");
+    let config = write_config(&bucket_root, source.directory());
+    run_cli(&source, &["export", "--to", &config]).expect_exit(0);
+    let target = Registry::start(bucket_root.setup().with("import", "mode: manual"));
+    run_cli(&target, &["import"]).expect_exit(0);
+    let policy = target.directory().join("policy.yml");
     fs::write(
         &policy,
         "retention: [{repositories: [app], keep: {last: 3}}]",
     )
     .unwrap();
-    ask(&target, &["policy", "apply", policy.to_str().unwrap()]).ended(0);
-    ask(&target, &["retention", "run"]).ended(0);
+    run_cli(&target, &["policy", "apply", policy.to_str().unwrap()]).expect_exit(0);
+    run_cli(&target, &["retention", "run"]).expect_exit(0);
     let tags = target.repository("app").tags("").json();
     assert_eq!(tags["tags"], serde_json::json!(["v10", "v11", "v12"]));
 }
 
 #[test]
 fn an_export_keeps_a_tag_that_distribution_moved() {
-    let (place, directory) = (Place::fresh(), tempfile::tempdir().unwrap());
+    let (bucket_root, directory) = (BucketRoot::fresh(), tempfile::tempdir().unwrap());
     let (tree, prefix) = (
         Tree::under(directory.path()),
-        format!("{}/docker/registry/v2", place.root),
+        format!("{}/docker/registry/v2", bucket_root.root),
     );
     let push = |seed| {
         let digest = tree.image("app", "latest", seed).manifest.digest();
         for (path, content) in tree.files() {
-            place.bucket.put(&format!("{prefix}/{path}"), &content);
+            bucket_root
+                .bucket
+                .put(&format!("{prefix}/{path}"), &content);
         }
         digest
     };
     push(1);
-    let registry = Registry::start(place.setup());
-    ask(&registry, &["import"]).ended(0);
+    let registry = Registry::start(bucket_root.setup());
+    run_cli(&registry, &["import"]).expect_exit(0);
     let newer = push(2);
-    let config = write_config(&place, directory.path());
-    ask(&registry, &["export", "--to", &config]).ended(8);
+    let config = write_config(&bucket_root, directory.path());
+    run_cli(&registry, &["export", "--to", &config]).expect_exit(8);
     let link = format!("{prefix}/repositories/app/_manifests/tags/latest/current/link");
-    assert_eq!(place.bucket.get(&link), newer.as_str().as_bytes());
+    assert_eq!(bucket_root.bucket.get(&link), newer.as_str().as_bytes());
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn reads_report_the_modification_time() {
-    let store = super::contract::open(Place::fresh()).await;
+    let store = super::contract::open(BucketRoot::fresh()).await;
     let key = "link".parse().unwrap();
     let now = || UNIX_EPOCH.elapsed().unwrap().as_secs();
     let before = now();
@@ -140,11 +148,11 @@ mod azure {
 
     #[test]
     fn names_of_version_2_start_with_a_slash() {
-        let place = Place {
+        let bucket_root = BucketRoot {
             root: String::new(),
-            ..Place::fresh()
+            ..BucketRoot::fresh()
         };
-        import_export_and_finalize(&place, "/docker/registry/v2/");
+        import_export_and_finalize(&bucket_root, "/docker/registry/v2/");
     }
 }
 
@@ -153,10 +161,14 @@ mod minio {
 
     #[test]
     fn images_move_in_both_directions() {
-        let storage = |place: Place| place.bucket.storage(&format!("/{}/", place.root));
+        let storage = |bucket_root: BucketRoot| {
+            bucket_root
+                .bucket
+                .storage(&format!("/{}/", bucket_root.root))
+        };
         roadstead_tests::distribution::round_trip(
-            &storage(Place::fresh()),
-            &storage(Place::fresh()),
+            &storage(BucketRoot::fresh()),
+            &storage(BucketRoot::fresh()),
         );
     }
 }

@@ -5,19 +5,19 @@ use std::collections::BTreeMap;
 
 use roadstead_storage::contract::large;
 use roadstead_tests::fixture::{digest, random};
-use roadstead_tests::proxy::{Fault, Kind, Seen};
+use roadstead_tests::proxy::{Fault, Kind, RecordedRequest};
 use roadstead_tests::raw::Raw;
-use roadstead_tests::{Place, Proxy, Registry, wait};
+use roadstead_tests::{BucketRoot, Proxy, Registry, wait};
 
 use super::contract::{DIFFERENCES, open};
-use super::stage::{PART_BYTES, Stage};
+use super::stage::{BucketRootExt, PART_BYTES};
 
 /// Starts a proxy that rejects a completion unless `accepts` allows it, given the sizes of the
 /// uploaded parts.
-fn enforcing(place: &Place, accepts: fn(&Seen, Vec<u64>) -> bool) -> Proxy {
-    let proxy = Proxy::before(place.bucket.address());
+fn enforcing(bucket_root: &BucketRoot, accepts: fn(&RecordedRequest, Vec<u64>) -> bool) -> Proxy {
+    let proxy = Proxy::in_front_of(bucket_root.bucket.address());
     let mut uploads = BTreeMap::<String, BTreeMap<u32, u64>>::new();
-    proxy.spoil(move |seen| {
+    proxy.inject(move |seen| {
         let value = |name| {
             seen.query
                 .split('&')
@@ -35,18 +35,18 @@ fn enforcing(place: &Place, accepts: fn(&Seen, Vec<u64>) -> bool) -> Proxy {
 
 /// The proxy does not read bodies. The envelope takes 99 bytes and each part 84 to 97, which
 /// determines the count for up to six parts.
-fn names_all_parts(seen: &Seen, parts: Vec<u64>) -> bool {
+fn names_all_parts(seen: &RecordedRequest, parts: Vec<u64>) -> bool {
     seen.length
         .is_some_and(|length| (length - 99) / 84 == parts.len() as u64)
 }
 
 #[test]
 fn ceph_is_never_asked_to_complete_a_subset_of_parts() {
-    let mut place = Place::fresh();
-    let proxy = enforcing(&place, names_all_parts);
-    place.bucket = place.bucket.by(&proxy.address());
+    let mut bucket_root = BucketRoot::fresh();
+    let proxy = enforcing(&bucket_root, names_all_parts);
+    bucket_root.bucket = bucket_root.bucket.via(&proxy.address());
     tokio::runtime::Runtime::new().unwrap().block_on(async {
-        let store = open(place).await;
+        let store = open(bucket_root).await;
         large::parts_are_taken_over(&*store, &DIFFERENCES).await;
         large::parts_after_the_checkpoint_are_dropped(&*store, &DIFFERENCES).await;
     });
@@ -59,14 +59,14 @@ fn ceph_is_never_asked_to_complete_a_subset_of_parts() {
 
 #[test]
 fn ceph_accepts_a_chunk_that_is_sent_again() {
-    let place = Place::fresh();
-    let proxy = enforcing(&place, names_all_parts);
-    let registry = Registry::start(place.setup_behind(&proxy));
+    let bucket_root = BucketRoot::fresh();
+    let proxy = enforcing(&bucket_root, names_all_parts);
+    let registry = Registry::start(bucket_root.setup_behind(&proxy));
     let (repository, content) = (registry.repository("app"), random(1, 3 * PART_BYTES));
     let (first, rest) = content.split_at(PART_BYTES + (2 << 20));
     let mut upload = repository.start_upload();
     upload.patch(first).expect(202);
-    proxy.forget();
+    proxy.clear_requests();
     let mut raw = Raw::connect(&registry.address());
     let path = upload.path();
     raw.send(format!(
@@ -76,7 +76,7 @@ fn ceph_accepts_a_chunk_that_is_sent_again() {
     wait::until("an unwanted part is stored", wait::LONG, || {
         (proxy.count(|seen| seen.kind == Kind::UploadPart) > 0).then_some(())
     });
-    raw.break_off();
+    raw.close();
     upload.patch(rest).expect(202);
     let digest = digest(&content);
     upload.put(digest.as_str(), b"").expect(201);
@@ -85,15 +85,15 @@ fn ceph_accepts_a_chunk_that_is_sent_again() {
 
 #[test]
 fn r2_gets_parts_of_equal_size() {
-    let mut place = Place::fresh();
-    place.bucket.region = "auto".to_owned();
-    let proxy = enforcing(&place, |_, mut sizes| {
+    let mut bucket_root = BucketRoot::fresh();
+    bucket_root.bucket.region = "auto".to_owned();
+    let proxy = enforcing(&bucket_root, |_, mut sizes| {
         let last = sizes.pop();
         sizes
             .iter()
             .all(|size| *size == sizes[0] && Some(*size) >= last)
     });
-    let registry = Registry::start(place.setup_behind(&proxy));
+    let registry = Registry::start(bucket_root.setup_behind(&proxy));
     let (repository, content) = (registry.repository("app"), random(1, 40 << 20));
     let mut upload = repository.start_upload();
     for chunk in content.chunks((13 << 20) + 1) {
@@ -129,12 +129,12 @@ fn addressing_style_is_detected_through_a_proxy() {
         // An IP address as the endpoint implies path style.
         ("", "cdn.localhost", "cdn.localhost/registry/tests/"),
     ] {
-        let mut place = Place::fresh();
-        let proxy = Proxy::before(place.bucket.address());
+        let mut bucket_root = BucketRoot::fresh();
+        let proxy = Proxy::in_front_of(bucket_root.bucket.address());
         if !endpoint.is_empty() {
-            place.bucket = place.bucket.by(endpoint);
+            bucket_root.bucket = bucket_root.bucket.via(endpoint);
         }
-        let mut setup = place
+        let mut setup = bucket_root
             .redirecting()
             .variable("REGISTRY_STORAGE_S3_FORCEPATHSTYLE", "false")
             .variable("REGISTRY_STORAGE_S3_SECURE", "false")

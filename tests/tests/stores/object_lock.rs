@@ -6,13 +6,13 @@ mod minio {
     use std::sync::Arc;
     use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 
-    use roadstead_tests::asked::ask;
+    use roadstead_tests::cli::run_cli;
     use roadstead_tests::fixture::{digest, random};
     use roadstead_tests::tree::assert_serves;
-    use roadstead_tests::{Place, Registry};
+    use roadstead_tests::{BucketRoot, Registry};
 
     use super::super::front::{Request, behind, response};
-    use super::super::stage::{PART_BYTES, Stage};
+    use super::super::stage::{BucketRootExt, PART_BYTES};
 
     const RETENTION: &str = "<ObjectLockConfiguration><ObjectLockEnabled>Enabled</ObjectLockEnabled>\
         <Rule><DefaultRetention><Mode>COMPLIANCE</Mode><Days>1</Days></DefaultRetention></Rule>\
@@ -20,27 +20,32 @@ mod minio {
     const RETENTION_MD5: &str = "bAtV4GhRHjlhyrqo+OfhYg==";
 
     /// Returns a root in a new bucket that supports Object Lock.
-    fn lockable(name: &str) -> Place {
-        let mut place = Place::fresh();
-        place.bucket.name = format!("{name}-{}", std::process::id());
-        put_with(&place, "x-amz-bucket-object-lock-enabled: true", &[], "");
-        place
+    fn lockable(name: &str) -> BucketRoot {
+        let mut bucket_root = BucketRoot::fresh();
+        bucket_root.bucket.name = format!("{name}-{}", std::process::id());
+        put_with(
+            &bucket_root,
+            "x-amz-bucket-object-lock-enabled: true",
+            &[],
+            "",
+        );
+        bucket_root
     }
 
-    fn lock(place: &Place) {
+    fn lock(bucket_root: &BucketRoot) {
         let header = format!("Content-MD5: {RETENTION_MD5}");
-        put_with(place, &header, &[("object-lock", "")], RETENTION);
+        put_with(bucket_root, &header, &[("object-lock", "")], RETENTION);
     }
 
-    fn put_with(place: &Place, header: &str, query: &[(&str, &str)], body: &str) {
+    fn put_with(bucket_root: &BucketRoot, header: &str, query: &[(&str, &str)], body: &str) {
         let header = format!("\r\n{header}");
-        let front = behind(place, move |mut request| {
+        let front = behind(bucket_root, move |mut request| {
             request.head += &header;
             request.forward()
         });
         front
             .bucket
-            .ask("PUT", "", query, body.as_bytes())
+            .request("PUT", "", query, body.as_bytes())
             .expect(200);
     }
 
@@ -58,9 +63,10 @@ mod minio {
 
     #[test]
     fn a_registry_runs_on_a_locked_bucket() {
-        let place = lockable("locked");
-        lock(&place);
-        let mut registry = Registry::start(behind(&place, |request| as_amazon(&request)).setup());
+        let bucket_root = lockable("locked");
+        lock(&bucket_root);
+        let mut registry =
+            Registry::start(behind(&bucket_root, |request| as_amazon(&request)).setup());
         let image = registry.repository("app").push_image("v1", 1);
         let content = random(2, 2 * PART_BYTES + 1);
         let large = registry.repository("app").push_blob(&content);
@@ -68,25 +74,26 @@ mod minio {
         let app = registry.repository("app");
         assert_serves(&app, "v1", &image);
         assert!(app.get_blob(&large).expect(200).body == content);
-        ask(&registry, &["verify", "--hash"]).ended(0);
-        for object in place.objects() {
-            let retention = place
-                .bucket
-                .ask("GET", &object.key, &[("retention", "")], b"");
+        run_cli(&registry, &["verify", "--hash"]).expect_exit(0);
+        for object in bucket_root.objects() {
+            let retention =
+                bucket_root
+                    .bucket
+                    .request("GET", &object.key, &[("retention", "")], b"");
             assert!(String::from_utf8_lossy(&retention.body).contains("COMPLIANCE"));
         }
-        assert_eq!(place.objects().len(), 3);
+        assert_eq!(bucket_root.objects().len(), 3);
     }
 
     /// Release 0.2.0 sent no checksums, like this one before the bucket is locked.
     #[test]
     fn an_upload_begun_without_checksums_continues_after_locking() {
-        let place = lockable("locked-later");
+        let bucket_root = lockable("locked-later");
         let (is_locked, early) = (
             Arc::new(AtomicBool::new(false)),
             Arc::new(AtomicU32::new(0)),
         );
-        let front = behind(&place, {
+        let front = behind(&bucket_root, {
             let (is_locked, early) = (Arc::clone(&is_locked), Arc::clone(&early));
             move |request| {
                 if is_locked.load(Ordering::SeqCst) {
@@ -103,7 +110,7 @@ mod minio {
         let mut upload = app.start_upload();
         upload.patch(first).expect(202);
         assert_eq!(early.load(Ordering::SeqCst), 0);
-        lock(&place);
+        lock(&bucket_root);
         is_locked.store(true, Ordering::SeqCst);
         upload.patch(rest).expect(202);
         upload.put(digest(&content).as_str(), b"").expect(201);

@@ -5,14 +5,14 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use futures::TryStreamExt;
 use roadstead_storage::{Error, ObjectInfo};
-use roadstead_tests::asked::ask;
+use roadstead_tests::cli::run_cli;
 use roadstead_tests::tree::{Tree, assert_serves, image};
-use roadstead_tests::{Place, Registry};
+use roadstead_tests::{BucketRoot, Registry};
 use serde_json::{Value, json};
 
 use super::contract::open;
 use super::front::{Request, behind, response};
-use super::stage::Stage;
+use super::stage::BucketRootExt;
 
 /// The names on each page.
 const PAGES: [&[&str]; 5] = [&[], &["a"], &[], &["b", "c"], &["d"]];
@@ -83,10 +83,10 @@ fn position(request: &Request, parameters: &[&str], is_stuck: bool) -> (usize, O
 
 /// Returns a store that lists `PAGES` under `paged/`. If `is_stuck`, it never gets past the second
 /// page.
-fn paged(is_stuck: bool) -> Place {
-    let place = Place::fresh();
-    let driver = place.bucket.driver().to_owned();
-    behind(&place, move |request| {
+fn paged(is_stuck: bool) -> BucketRoot {
+    let bucket_root = BucketRoot::fresh();
+    let driver = bucket_root.bucket.driver().to_owned();
+    behind(&bucket_root, move |request| {
         let prefix = request.query("prefix").unwrap_or_default();
         if !prefix.ends_with("/paged/") || request.query("uploads").is_some() {
             return request.forward();
@@ -112,8 +112,8 @@ fn paged(is_stuck: bool) -> Place {
     })
 }
 
-async fn list(place: Place) -> (Result<Vec<String>, Error>, Result<Vec<String>, Error>) {
-    let store = open(place).await;
+async fn list(bucket_root: BucketRoot) -> (Result<Vec<String>, Error>, Result<Vec<String>, Error>) {
+    let store = open(bucket_root).await;
     let name = |object: ObjectInfo| object.key.as_str().replace("paged/", "");
     let objects = store.list("paged/").map_ok(name).try_collect().await;
     let parent = "paged".parse().expect("a key");
@@ -141,23 +141,26 @@ async fn a_listing_that_does_not_advance_fails() {
 
 const REPOSITORIES: [&str; 6] = ["app-a", "app-b", "app-c", "app-d", "app-e", "app-f"];
 
-fn distribution_tree() -> Place {
-    let (place, directory) = (Place::fresh(), tempfile::tempdir().expect("a directory"));
+fn distribution_tree() -> BucketRoot {
+    let (bucket_root, directory) = (
+        BucketRoot::fresh(),
+        tempfile::tempdir().expect("a directory"),
+    );
     let tree = Tree::under(directory.path());
     for (seed, name) in (0..).zip(REPOSITORIES) {
         tree.image(name, "v1", seed);
     }
     for (path, content) in tree.files() {
-        let key = format!("{}/docker/registry/v2/{path}", place.root);
-        place.bucket.put(&key, &content);
+        let key = format!("{}/docker/registry/v2/{path}", bucket_root.root);
+        bucket_root.bucket.put(&key, &content);
     }
-    place
+    bucket_root
 }
 
 fn finalize_and_check(registry: &Registry) {
-    ask(registry, &["import"]).ended(0);
-    ask(registry, &["import", "finalize"]).ended(0);
-    ask(registry, &["gc", "run"]).ended(0);
+    run_cli(registry, &["import"]).expect_exit(0);
+    run_cli(registry, &["import", "finalize"]).expect_exit(0);
+    run_cli(registry, &["gc", "run"]).expect_exit(0);
     for (seed, name) in (0..).zip(REPOSITORIES) {
         assert_serves(&registry.repository(name), "v1", &image(seed));
     }
@@ -166,10 +169,10 @@ fn finalize_and_check(registry: &Registry) {
 #[test]
 fn finalizing_refuses_while_a_listing_omits_a_repository() {
     for is_delimited in [true, false] {
-        let place = distribution_tree();
+        let bucket_root = distribution_tree();
         let hidden = Arc::new(AtomicBool::new(true));
         let is_hidden = Arc::clone(&hidden);
-        let front = behind(&place, move |request| {
+        let front = behind(&bucket_root, move |request| {
             let is_affected = request.query("delimiter").is_some() == is_delimited
                 && request
                     .query("prefix")
@@ -183,10 +186,11 @@ fn finalizing_refuses_while_a_listing_omits_a_repository() {
             listing.replace("/app-d/", "/_none/").into()
         });
         let registry = Registry::start(front.setup().with("gc", "readingdelay: 0s"));
-        ask(&registry, &["import"]).ended(0);
+        run_cli(&registry, &["import"]).expect_exit(0);
         for flags in [&[][..], &["--discard-skipped"]] {
-            let refused = ask(&registry, &[&["import", "finalize"], flags].concat()).ended(7);
-            assert!(refused.error.contains("complete listings"), "{refused:?}");
+            let refused =
+                run_cli(&registry, &[&["import", "finalize"], flags].concat()).expect_exit(7);
+            assert!(refused.stderr.contains("complete listings"), "{refused:?}");
         }
         hidden.store(false, Ordering::SeqCst);
         finalize_and_check(&registry);
@@ -217,9 +221,9 @@ mod s3 {
     /// Discards the uploads of a key whose uploads and parts are both listed in `PAGES`. Upload `d`
     /// has no parts, and only it may be aborted. Returns the result and the aborted uploads.
     async fn discard(stuck: &'static str) -> (Result<(), Error>, Vec<String>) {
-        let (place, aborted) = (Place::fresh(), Arc::<Mutex<Vec<String>>>::default());
-        let (key, log) = (format!("{}/paged", place.root), Arc::clone(&aborted));
-        let front = behind(&place, move |request| {
+        let (bucket_root, aborted) = (BucketRoot::fresh(), Arc::<Mutex<Vec<String>>>::default());
+        let (key, log) = (format!("{}/paged", bucket_root.root), Arc::clone(&aborted));
+        let front = behind(&bucket_root, move |request| {
             let upload = request.query("uploadId").filter(|id| id.len() == 1);
             let body = if let Some(upload) = upload {
                 if request.head.starts_with("DELETE ") {

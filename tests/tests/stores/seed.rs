@@ -3,6 +3,6 @@
 use roadstead_tests::seed::Seed;
 
 /// Returns the seed from the environment, or a new one.
-pub(super) fn take() -> Seed {
-    Seed::take("ROADSTEAD_STORES_SEED", "stores")
+pub(super) fn from_env() -> Seed {
+    Seed::from_env("ROADSTEAD_STORES_SEED", "stores")
 }

@@ -2,30 +2,30 @@
 
 use roadstead_tests::fixture::{digest, random};
 use roadstead_tests::proxy::Fault;
-use roadstead_tests::{Group, Place, Proxy, Registry, Setup, wait};
+use roadstead_tests::{BucketRoot, Group, Proxy, Registry, Setup, wait};
 
-use super::stage::{PART_BYTES, Stage};
+use super::stage::{BucketRootExt, PART_BYTES};
 
 #[track_caller]
 pub(super) fn fails_to_start(setup: Setup, words: &[&str]) {
-    let ended = Registry::prepare(setup).run_to_end();
-    ended.failed_saying(words);
+    let ended = Registry::prepare(setup).run_until_exit();
+    ended.expect_failure(words);
     assert!(!ended.stderr.contains("hunter22"), "{}", ended.stderr);
 }
 
 #[test]
 fn startup_errors_name_the_setting() {
-    let place = Place::fresh();
-    let (bucket, secret, endpoint) = match place.bucket.driver() {
+    let bucket_root = BucketRoot::fresh();
+    let (bucket, secret, endpoint) = match bucket_root.bucket.driver() {
         "gcs" => ("gcs.bucket", "gcs.keyfile", "gcs.endpoint"),
         "azure" => ("azure.container", "azure.accountkey", "azure.serviceurl"),
         "swift" => ("swift.container", "swift.password", "swift.authurl"),
         _ => ("s3.bucket", "s3.secretkey", "s3.regionendpoint"),
     };
-    let mut wrong = place.bucket.clone();
+    let mut wrong = bucket_root.bucket.clone();
     wrong.name = "missing".to_owned();
-    fails_to_start(place.setup_by(&wrong, &[]), &[bucket]);
-    wrong = place.bucket.clone();
+    fails_to_start(bucket_root.setup_via(&wrong, &[]), &[bucket]);
+    wrong = bucket_root.bucket.clone();
     // The GCS emulator accepts any key, so this is the path of a missing one.
     wrong.secret_key = if wrong.driver() == "gcs" {
         "missing.json"
@@ -33,15 +33,15 @@ fn startup_errors_name_the_setting() {
         "hunter22"
     }
     .to_owned();
-    fails_to_start(place.setup_by(&wrong, &[]), &[secret]);
-    let proxy = Proxy::before(place.bucket.address());
-    proxy.spoil(|_| Some(Fault::Reset));
-    fails_to_start(place.setup_behind(&proxy), &[endpoint]);
+    fails_to_start(bucket_root.setup_via(&wrong, &[]), &[secret]);
+    let proxy = Proxy::in_front_of(bucket_root.bucket.address());
+    proxy.inject(|_| Some(Fault::Reset));
+    fails_to_start(bucket_root.setup_behind(&proxy), &[endpoint]);
 }
 
 #[test]
 fn redirect_leads_to_the_blob() {
-    let registry = Registry::start(Place::fresh().redirecting());
+    let registry = Registry::start(BucketRoot::fresh().redirecting());
     let repository = registry.repository("app");
     let response = repository
         .get_blob(&repository.push_blob(b"layer"))
@@ -65,15 +65,15 @@ fn redirect_leads_to_the_blob() {
 
 #[test]
 fn small_layer_takes_one_request_each_way_and_survives_outages() {
-    let place = Place::fresh();
-    let proxy = Proxy::before(place.bucket.address());
-    let registry = Registry::start(place.setup_behind(&proxy));
+    let bucket_root = BucketRoot::fresh();
+    let proxy = Proxy::in_front_of(bucket_root.bucket.address());
+    let registry = Registry::start(bucket_root.setup_behind(&proxy));
     let repository = registry.repository("app");
     let mut upload = repository.start_upload();
     let digest = digest(b"layer");
     upload.patch(b"layer").expect(202);
     upload.put(digest.as_str(), b"").expect(201);
-    let key = place.objects().remove(0).key;
+    let key = bucket_root.objects().remove(0).key;
     let id = key.rsplit('/').next().unwrap();
     let requests = || proxy.count(|seen| seen.path.contains(id) || seen.query.contains(id));
     assert_eq!(requests(), 1);
@@ -81,7 +81,7 @@ fn small_layer_takes_one_request_each_way_and_survives_outages() {
     assert_eq!(requests(), 2);
 
     for fault in [Fault::NotFound, Fault::Error] {
-        proxy.spoil(move |_| Some(fault));
+        proxy.inject(move |_| Some(fault));
         repository.get_blob(&digest).expect(503);
         proxy.heal();
         wait::until("the blob is served again", wait::LONG, || {
@@ -91,13 +91,13 @@ fn small_layer_takes_one_request_each_way_and_survives_outages() {
 }
 
 #[test]
-fn push_fails_if_a_gateway_answers_instead_of_the_store() {
-    let place = Place::fresh();
-    let proxy = Proxy::before(place.bucket.address());
-    let registry = Registry::start(place.setup_behind(&proxy));
+fn push_fails_if_a_gateway_responds_instead_of_the_store() {
+    let bucket_root = BucketRoot::fresh();
+    let proxy = Proxy::in_front_of(bucket_root.bucket.address());
+    let registry = Registry::start(bucket_root.setup_behind(&proxy));
     let repository = registry.repository("app");
     let digest = digest(b"layer");
-    proxy.spoil(|seen| {
+    proxy.inject(|seen| {
         let is_blob = seen.path.contains("objects") || seen.query.contains("objects");
         is_blob.then_some(Fault::MaintenancePage)
     });
@@ -114,7 +114,7 @@ fn push_fails_if_a_gateway_answers_instead_of_the_store() {
 /// This sequence crashes MinIO 2025-01-20 if parts are listed from the last one.
 #[test]
 fn upload_resumes_after_a_restart() {
-    let mut registry = Registry::start(Place::fresh().setup());
+    let mut registry = Registry::start(BucketRoot::fresh().setup());
     let (repository, content) = (registry.repository("app"), random(1, 24 << 20));
     let mut upload = repository.start_upload();
     upload.patch(&content[..23 << 20]).expect(202);

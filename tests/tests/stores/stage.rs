@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use roadstead_proto::Digest;
-use roadstead_tests::{Bucket, Place, Proxy, Registry, Setup, wait};
+use roadstead_tests::{Bucket, BucketRoot, Proxy, Registry, Setup, wait};
 
 /// Longer than background deletes take, and than the sweep needs to remove crash leftovers.
-const QUIET: Duration = Duration::from_secs(90);
+const SETTLE_TIMEOUT: Duration = Duration::from_secs(90);
 
 /// The minimum part size that stores accept, so that a blob of a few megabytes has several parts.
 pub(super) const PART_BYTES: usize = 5 << 20;
@@ -21,7 +21,7 @@ const COLLECTION: [(&str, &str); 4] = [
 ];
 
 /// This suite's extension methods for a bucket root.
-pub(super) trait Stage {
+pub(super) trait BucketRootExt {
     /// Returns a setup in which the registry streams blobs itself.
     fn setup(&self) -> Setup;
 
@@ -32,17 +32,17 @@ pub(super) trait Stage {
     fn setup_behind(&self, proxy: &Proxy) -> Setup;
 
     /// Like `setup`, with other, possibly invalid, bucket settings and extra lines for the driver.
-    fn setup_by(&self, bucket: &Bucket, lines: &[&str]) -> Setup;
+    fn setup_via(&self, bucket: &Bucket, lines: &[&str]) -> Setup;
 
     /// Waits until the store has exactly these blobs, each once, and no upload data.
     ///
     /// The only other objects allowed are the marker, one heartbeat and the archive.
-    fn holds_exactly(&self, digests: &[Digest]);
+    fn wait_for_exactly(&self, digests: &[Digest]);
 }
 
-impl Stage for Place {
+impl BucketRootExt for BucketRoot {
     fn setup(&self) -> Setup {
-        self.setup_by(&self.bucket, &[])
+        self.setup_via(&self.bucket, &[])
     }
 
     fn redirecting(&self) -> Setup {
@@ -53,10 +53,10 @@ impl Stage for Place {
     }
 
     fn setup_behind(&self, proxy: &Proxy) -> Setup {
-        self.setup_by(&self.bucket.by(&proxy.address()), &[])
+        self.setup_via(&self.bucket.via(&proxy.address()), &[])
     }
 
-    fn setup_by(&self, bucket: &Bucket, lines: &[&str]) -> Setup {
+    fn setup_via(&self, bucket: &Bucket, lines: &[&str]) -> Setup {
         let mut setup = Setup::empty()
             .with("storage", &bucket.storage(&self.root))
             .with("storage", &format!("  chunksize: {PART_BYTES}"));
@@ -71,13 +71,13 @@ impl Stage for Place {
     }
 
     #[track_caller]
-    fn holds_exactly(&self, digests: &[Digest]) {
-        let below = format!("{}/", self.root);
-        let settled = wait::poll(QUIET, || {
-            let mut stored = self.bucket.objects(&below);
+    fn wait_for_exactly(&self, digests: &[Digest]) {
+        let prefix = format!("{}/", self.root);
+        let settled = wait::poll(SETTLE_TIMEOUT, || {
+            let mut stored = self.bucket.objects(&prefix);
             stored.retain(|object| !object.key.contains("/roadstead/v1/archive/"));
             let is_right = self.objects().len() == digests.len()
-                && self.bucket.uploads(&below).is_empty()
+                && self.bucket.uploads(&prefix).is_empty()
                 && stored.len() == digests.len() + 2;
             is_right.then_some(())
         });
@@ -90,10 +90,10 @@ impl Stage for Place {
             assert_eq!(keys.len(), 1, "{digest} lies under {keys:?}");
         }
         assert!(left.is_empty(), "nothing needs {left:?}");
-        let uploads = self.bucket.uploads(&below);
+        let uploads = self.bucket.uploads(&prefix);
         assert!(uploads.is_empty(), "unfinished: {uploads:?}");
-        let beside = self.bucket.objects(&below);
-        assert!(settled.is_some(), "not what was expected: {beside:?}");
+        let objects = self.bucket.objects(&prefix);
+        assert!(settled.is_some(), "not what was expected: {objects:?}");
     }
 }
 

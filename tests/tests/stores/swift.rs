@@ -4,12 +4,12 @@ use std::env;
 
 use futures::TryStreamExt;
 use roadstead_storage::ObjectInfo;
-use roadstead_tests::{Place, Registry};
+use roadstead_tests::{BucketRoot, Registry};
 use serde_json::{Value, json};
 
 use super::mock::Mock;
 use super::serving::fails_to_start;
-use super::stage::Stage;
+use super::stage::BucketRootExt;
 
 fn token() -> String {
     env::var("ROADSTEAD_STORE_TOKEN").expect("set by tests/stores/run")
@@ -17,8 +17,8 @@ fn token() -> String {
 
 #[test]
 fn keystone_selects_the_endpoint_and_replaces_a_rejected_token() {
-    let place = Place::fresh();
-    let account = |name| format!("{}/v1/AUTH_{name}", place.bucket.endpoint);
+    let bucket_root = BucketRoot::fresh();
+    let account = |name| format!("{}/v1/AUTH_{name}", bucket_root.bucket.endpoint);
     let catalog = json!([{ "type": "object-store", "endpoints": [
         { "interface": "internal", "region": "west", "url": account("wrong") },
         { "interface": "public", "region": "east", "url": account("wrong") },
@@ -35,12 +35,12 @@ fn keystone_selects_the_endpoint_and_replaces_a_rejected_token() {
     });
     let setup = |region| {
         let lines = [region, "endpointtype: internal", "tenant: p", "domain: d"];
-        place.setup_by(&place.bucket, &lines).variable(
+        bucket_root.setup_via(&bucket_root.bucket, &lines).variable(
             "REGISTRY_STORAGE_SWIFT_AUTHURL",
             &format!("{}/v3", keystone.url),
         )
     };
-    Registry::start(setup("region: east")).serves();
+    Registry::start(setup("region: east")).assert_serving();
     let requests = keystone.requests();
     assert_eq!(requests.len(), 2);
     assert!(requests[0].starts_with("POST /v3/auth/tokens "));
@@ -51,19 +51,19 @@ fn keystone_selects_the_endpoint_and_replaces_a_rejected_token() {
     );
     assert_eq!(
         body["auth"]["identity"]["password"]["user"]["password"],
-        place.bucket.secret_key
+        bucket_root.bucket.secret_key
     );
     fails_to_start(setup("region: north"), &["storage.swift.region"]);
 }
 
 #[test]
 fn dynamic_large_object_is_listed_read_and_deleted_with_its_segments() {
-    let place = Place::fresh();
+    let bucket_root = BucketRoot::fresh();
     let (bucket, key) = (
-        &place.bucket,
+        &bucket_root.bucket,
         "docker/registry/v2/blobs/sha256/ab/abcd/data",
     );
-    let segments = place.root.replace("/files", "/segments/abc/def");
+    let segments = bucket_root.root.replace("/files", "/segments/abc/def");
     for name in ["/1", "/2"] {
         bucket.put(&format!("{segments}{name}"), name.as_bytes());
     }
@@ -71,7 +71,7 @@ fn dynamic_large_object_is_listed_read_and_deleted_with_its_segments() {
         .no_proxy()
         .build()
         .unwrap();
-    let (endpoint, container, root) = (&bucket.endpoint, &bucket.name, &place.root);
+    let (endpoint, container, root) = (&bucket.endpoint, &bucket.name, &bucket_root.root);
     let manifest = client
         .put(format!("{endpoint}/v1/AUTH_test/{container}/{root}/{key}"))
         .header("x-auth-token", token())
@@ -79,7 +79,7 @@ fn dynamic_large_object_is_listed_read_and_deleted_with_its_segments() {
         .header("content-length", "0");
     assert_eq!(manifest.send().unwrap().status(), 201);
     tokio::runtime::Runtime::new().unwrap().block_on(async {
-        let store = super::contract::open(place.clone()).await;
+        let store = super::contract::open(bucket_root.clone()).await;
         let listed: Vec<ObjectInfo> = store.list("docker/").try_collect().await.unwrap();
         assert_eq!((listed[0].key.as_str(), listed[0].size), (key, 4));
         let keys = [key.parse().unwrap()];
@@ -87,5 +87,8 @@ fn dynamic_large_object_is_listed_read_and_deleted_with_its_segments() {
         assert_eq!(reader.collect(4).await.unwrap(), "/1/2");
         store.delete(&keys).await.remove(0).unwrap();
     });
-    assert_eq!(bucket.objects(place.root.trim_end_matches("files")), []);
+    assert_eq!(
+        bucket.objects(bucket_root.root.trim_end_matches("files")),
+        []
+    );
 }

@@ -4,10 +4,10 @@ use std::process::Command;
 
 use serde_json::{Value, json};
 
-use super::source::{none, root};
+use super::source::{assert_none, root};
 
 /// Each package, with the workspace packages that it may depend on.
-const ARROWS: [(&str, &[&str]); 10] = [
+const ALLOWED_DEPENDENCIES: [(&str, &[&str]); 10] = [
     // This replaces a dependency of openraft; see decision 0012.
     ("base2histogram", &[]),
     ("roadstead-crash", &[]),
@@ -53,21 +53,24 @@ const OWNERS: [(&str, &[&str]); 3] = [
 ];
 
 /// Returns the violations of the dependency rules.
-fn arrows(metadata: &Value) -> Vec<String> {
-    let mut complaints = Vec::new();
+fn dependency_violations(metadata: &Value) -> Vec<String> {
+    let mut violations = Vec::new();
     let none = Vec::new();
     let packages = metadata["packages"].as_array().unwrap_or(&none);
-    if packages.len() != ARROWS.len() {
-        complaints.push(format!(
+    if packages.len() != ALLOWED_DEPENDENCIES.len() {
+        violations.push(format!(
             "{} packages, and {} are known",
             packages.len(),
-            ARROWS.len()
+            ALLOWED_DEPENDENCIES.len()
         ));
     }
     for package in packages {
         let name = package["name"].as_str().unwrap_or_default();
-        let Some((_, allowed)) = ARROWS.iter().find(|(known, _)| *known == name) else {
-            complaints.push(format!(
+        let Some((_, allowed)) = ALLOWED_DEPENDENCIES
+            .iter()
+            .find(|(known, _)| *known == name)
+        else {
+            violations.push(format!(
                 "{name} is a new package: list its allowed dependencies"
             ));
             continue;
@@ -76,19 +79,19 @@ fn arrows(metadata: &Value) -> Vec<String> {
             let dependency = dependency["name"].as_str().unwrap_or_default();
             let is_own = dependency.starts_with("roadstead");
             if is_own && !allowed.contains(&dependency) {
-                complaints.push(format!("{name} must not depend on {dependency}"));
+                violations.push(format!("{name} must not depend on {dependency}"));
             }
             let owners = OWNERS.iter().find(|(library, _)| *library == dependency);
             if owners.is_some_and(|(_, owners)| !owners.contains(&name)) {
-                complaints.push(format!("{name} must not depend on {dependency}"));
+                violations.push(format!("{name} must not depend on {dependency}"));
             }
         }
     }
-    complaints
+    violations
 }
 
 #[test]
-fn packages_know_only_what_they_may() {
+fn packages_have_only_allowed_dependencies() {
     let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
     let output = Command::new(cargo)
         .args([
@@ -102,13 +105,13 @@ fn packages_know_only_what_they_may() {
         .output()
         .expect("cargo is there");
     assert!(output.status.success(), "{output:?}");
-    none(arrows(
+    assert_none(dependency_violations(
         &serde_json::from_slice(&output.stdout).expect("metadata is JSON"),
     ));
 }
 
 #[test]
-fn wrong_arrow_is_seen() {
+fn forbidden_dependencies_are_detected() {
     let package = |name: &str, dependencies: &[&str]| {
         let dependencies: Vec<_> = dependencies
             .iter()
@@ -130,7 +133,7 @@ fn wrong_arrow_is_seen() {
             package("roadstead-tests", &["roadstead", "reqwest"]),
         ]})
     };
-    assert!(arrows(&with(&["roadstead-proto", "tokio"], &["serde"])).is_empty());
+    assert!(dependency_violations(&with(&["roadstead-proto", "tokio"], &["serde"])).is_empty());
     for (storage, proto, expected) in [
         (
             &["roadstead-cluster"][..],
@@ -148,8 +151,8 @@ fn wrong_arrow_is_seen() {
             "roadstead-proto must not depend on roadstead-storage",
         ),
     ] {
-        assert_eq!(arrows(&with(storage, proto)), [expected]);
+        assert_eq!(dependency_violations(&with(storage, proto)), [expected]);
     }
     let more = json!({ "packages": [package("roadstead-extra", &[])] });
-    assert_eq!(arrows(&more).len(), 2);
+    assert_eq!(dependency_violations(&more).len(), 2);
 }

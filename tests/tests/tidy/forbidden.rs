@@ -1,9 +1,9 @@
 //! Names that production code must not use: impure operations in `apply`, and unbounded queues.
 
-use super::source::{File, files, lines_with, none};
+use super::source::{File, assert_none, files, lines_with};
 
 /// Returns whether a path is `base.rs` or is under the directory `base/`.
-fn is_of(path: &str, base: &str) -> bool {
+fn is_in_module(path: &str, base: &str) -> bool {
     let rest = path.strip_prefix(base);
     rest.is_some_and(|rest| rest == ".rs" || rest.starts_with('/'))
 }
@@ -63,26 +63,26 @@ const BANS: [Ban; 2] = [
 ];
 
 fn bans(files: &[File]) -> Vec<String> {
-    let mut complaints = Vec::new();
+    let mut violations = Vec::new();
     for ban in &BANS {
         let below: Vec<_> = files
             .iter()
-            .filter(|file| file.is_rust() && is_of(&file.path, ban.base))
+            .filter(|file| file.is_rust() && is_in_module(&file.path, ban.base))
             .collect();
         if below.is_empty() {
-            complaints.push(format!("no source files in {}", ban.base));
+            violations.push(format!("no source files in {}", ban.base));
         }
         for file in below {
             let code = file.production();
             for word in ban.words {
                 for line in lines_with(&code, word) {
                     let (path, reason) = (&file.path, ban.reason);
-                    complaints.push(format!("{path}:{line}: {word}: {reason}"));
+                    violations.push(format!("{path}:{line}: {word}: {reason}"));
                 }
             }
         }
     }
-    complaints
+    violations
 }
 
 /// Finds unbounded queues anywhere in production code.
@@ -93,27 +93,27 @@ fn queues(files: &[File]) -> Vec<String> {
         "std::sync::mpsc::channel",
         "UnboundedSender",
     ];
-    let mut complaints = Vec::new();
+    let mut violations = Vec::new();
     for file in files.iter().filter(|file| file.is_rust()) {
         let code = file.production();
         for word in WORDS {
             for line in lines_with(&code, word) {
                 let path = &file.path;
-                complaints.push(format!("{path}:{line}: {word}: queues must be bounded"));
+                violations.push(format!("{path}:{line}: {word}: queues must be bounded"));
             }
         }
     }
-    complaints
+    violations
 }
 
 #[test]
 fn apply_is_pure_and_proto_does_no_io() {
-    none(bans(&files()));
+    assert_none(bans(&files()));
 }
 
 #[test]
 fn every_queue_has_a_bound() {
-    none(queues(&files()));
+    assert_none(queues(&files()));
 }
 
 #[test]

@@ -4,7 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::source::{File, files, none};
+use super::source::{File, assert_none, files};
 
 /// From highest to lowest.
 const LAYERS: [&str; 8] = [
@@ -129,7 +129,7 @@ fn violations(files: &[File]) -> Vec<String> {
 
 #[test]
 fn node_modules_are_layered_and_acyclic() {
-    none(violations(&files()));
+    assert_none(violations(&files()));
 }
 
 #[test]
@@ -172,7 +172,7 @@ fn upward_imports_are_detected() {
 
 #[test]
 fn downward_imports_tests_and_reexports_are_allowed() {
-    none(check(&[
+    assert_none(check(&[
         ("cli.rs", "use crate::a;"),
         ("a.rs", "use crate::{a::X, b::{Y, cli}}; // crate::cli"),
         ("a/x.rs", "use super::cli; pub use crate::compat::Old;"),
@@ -190,7 +190,7 @@ fn indirect_cycles_are_detected() {
         ("b.rs", "use crate::c;"),
         ("c.rs", "use crate::a;"),
     ];
-    none(check(&cycle[..2]));
+    assert_none(check(&cycle[..2]));
     assert_eq!(check(&cycle).len(), 3);
 }
 

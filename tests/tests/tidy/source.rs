@@ -48,10 +48,10 @@ pub(super) fn files() -> Vec<File> {
     files
 }
 
-fn git(folder: &Path, arguments: &[&str]) -> String {
+fn git(directory: &Path, arguments: &[&str]) -> String {
     let output = Command::new("git")
         .arg("-C")
-        .arg(folder)
+        .arg(directory)
         .args(arguments)
         .output();
     let output = output.expect("git is there: `deploy/setup test` installs it");
@@ -61,8 +61,8 @@ fn git(folder: &Path, arguments: &[&str]) -> String {
 
 /// Panics with all violations, if there are any.
 #[track_caller]
-pub(super) fn none(complaints: Vec<String>) {
-    assert!(complaints.is_empty(), "\n{}", complaints.join("\n"));
+pub(super) fn assert_none(violations: Vec<String>) {
+    assert!(violations.is_empty(), "\n{}", violations.join("\n"));
 }
 
 impl File {
@@ -109,8 +109,8 @@ pub(super) fn lines_with(code: &str, word: &str) -> Vec<usize> {
             let before = line[..start].chars().next_back();
             let after = line[start + found.len()..].chars().next();
             let begins = word.starts_with(is_part) && before.is_some_and(is_part);
-            let goes_on = word.ends_with(is_part) && after.is_some_and(is_part);
-            !begins && !goes_on
+            let continues = word.ends_with(is_part) && after.is_some_and(is_part);
+            !begins && !continues
         })
     };
     let lines = code.lines().enumerate();
@@ -274,7 +274,7 @@ let d = b"word"; let e = '\''; let word_like = 1; for_r"word""##;
 }
 
 #[test]
-fn items_of_tests_are_not_production() {
+fn test_items_are_not_production_code() {
     let text = "use a;\n#[cfg(test)]\nmod tests {\n    fn f() { \"x\" }\n}\nfn g() { \"y\" }\n\
                 #[cfg(test)]\nmod more;\nfn h() {}\n";
     let file = File::seeded("node/src/a.rs", text);
@@ -296,7 +296,7 @@ fn items_of_tests_are_not_production() {
 }
 
 #[test]
-fn words_are_whole() {
+fn only_whole_words_match() {
     let code = "rand\nrandom\noperand\nrand::x\na.await;\nawaiting\n";
     assert_eq!(lines_with(code, "rand"), [1, 4]);
     assert_eq!(lines_with(code, "await"), [5]);

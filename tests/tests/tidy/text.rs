@@ -1,6 +1,6 @@
 //! Text that no file in the repository may contain.
 
-use super::source::{File, files, none};
+use super::source::{File, assert_none, files};
 
 /// Package registry hosts. Their standard clients need no explicit URL.
 const REGISTRIES: [&str; 9] = [
@@ -26,16 +26,16 @@ fn is_generated(file: &File) -> bool {
     file.path.ends_with(".lock")
 }
 
-fn each_line(files: &[File], look: impl Fn(&str) -> Option<String>) -> Vec<String> {
-    let mut complaints = Vec::new();
+fn each_line(files: &[File], check: impl Fn(&str) -> Option<String>) -> Vec<String> {
+    let mut violations = Vec::new();
     for file in files.iter().filter(|file| !is_generated(file)) {
         for (index, line) in file.text.lines().enumerate() {
-            if let Some(what) = look(line) {
-                complaints.push(format!("{}:{}: {what}", file.path, index + 1));
+            if let Some(what) = check(line) {
+                violations.push(format!("{}:{}: {what}", file.path, index + 1));
             }
         }
     }
-    complaints
+    violations
 }
 
 fn registries(files: &[File]) -> Vec<String> {
@@ -54,30 +54,30 @@ fn machine_paths(files: &[File]) -> Vec<String> {
     let ends =
         |after: Option<char>| after.is_none_or(|c| !(c.is_alphanumeric() || "_-.".contains(c)));
     each_line(files, |line| {
-        MACHINE.iter().find_map(|folder| {
-            let mut places = line.match_indices(folder);
-            let found = places.any(|(start, found)| {
+        MACHINE.iter().find_map(|directory| {
+            let mut occurrences = line.match_indices(directory);
+            let found = occurrences.any(|(start, found)| {
                 let before = line[..start].chars().next_back();
                 let after = line[start + found.len()..].chars().next();
                 begins(before) && ends(after)
             });
-            found.then(|| format!("{folder}: a path of one machine"))
+            found.then(|| format!("{directory}: a path of one machine"))
         })
     })
 }
 
 #[test]
 fn no_package_registry_is_named() {
-    none(registries(&files()));
+    assert_none(registries(&files()));
 }
 
 #[test]
-fn no_path_of_one_machine_is_named() {
-    none(machine_paths(&files()));
+fn no_machine_specific_path_is_named() {
+    assert_none(machine_paths(&files()));
 }
 
 #[test]
-fn each_bad_text_is_seen() {
+fn each_kind_of_forbidden_text_is_detected() {
     type Rule = fn(&[File]) -> Vec<String>;
     let host = format!("a {} b", REGISTRIES[0]);
     let [work, root, home] = MACHINE;
@@ -101,9 +101,9 @@ fn each_bad_text_is_seen() {
     ];
     for (rule, bad, good) in table {
         let with = |text: &str| rule(&[File::seeded("a.md", &format!("x\n{text}\n"))]);
-        let complaints = with(&bad);
-        assert_eq!(complaints.len(), 1, "{bad:?}: {complaints:?}");
-        assert!(complaints[0].starts_with("a.md:2:"), "{complaints:?}");
+        let violations = with(&bad);
+        assert_eq!(violations.len(), 1, "{bad:?}: {violations:?}");
+        assert!(violations[0].starts_with("a.md:2:"), "{violations:?}");
         assert_eq!(with(&good), [""; 0], "{good:?}");
     }
 }

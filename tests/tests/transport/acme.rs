@@ -105,16 +105,18 @@ impl Stage {
 #[test]
 fn certificates_are_obtained_after_an_outage_and_cached() {
     let mut stage = Stage::new();
-    let cache = stage.registry.folder().join("acme");
+    let cache = stage.registry.directory().join("acme");
     fs::create_dir(&cache).unwrap();
     fs::write(cache.join(HOSTS[0]), "damaged").unwrap();
     stage.registry.spawn();
-    stage.registry.says(&["ACME order failed"]);
+    stage.registry.wait_for_log(&["ACME order failed"]);
     assert_eq!(expiry(&stage.registry), 0);
 
     let pebble = stage.pebble(stage.address().port(), DAY);
     for host in HOSTS {
-        stage.registry.says(&["ACME certificate obtained", host]);
+        stage
+            .registry
+            .wait_for_log(&["ACME certificate obtained", host]);
     }
     stage.serves_all_hosts(&pebble.root);
     let files = fs::read_dir(cache).unwrap();
@@ -154,15 +156,15 @@ fn failed_validation_is_logged_with_its_cause() {
     stage.registry.spawn();
     stage
         .registry
-        .says(&["ACME order failed", HOSTS[0], "tls-alpn-01"]);
+        .wait_for_log(&["ACME order failed", HOSTS[0], "tls-alpn-01"]);
 }
 
 #[test]
 fn unusable_cache_fails_the_start() {
     let mut stage = Stage::new();
-    fs::write(stage.registry.folder().join("acme"), "{}").unwrap();
+    fs::write(stage.registry.directory().join("acme"), "{}").unwrap();
     stage
         .registry
-        .run_to_end()
-        .failed_saying(&["cachefile acme", "not a writable directory"]);
+        .run_until_exit()
+        .expect_failure(&["cachefile acme", "not a writable directory"]);
 }

@@ -45,7 +45,7 @@ fn openssl_key_formats_are_served() {
         );
         let mut registry = Registry::prepare(Setup::default().with_tls(&ca, ""));
         registry.spawn();
-        registry.says(&["https://"]);
+        registry.wait_for_log(&["https://"]);
         let settings = trusting(&fs::read(ca.file("tls.crt")).unwrap());
         Client::https(&registry.address(), settings)
             .get("/v2/")
@@ -81,7 +81,7 @@ fn secret_volume_is_reloaded_and_a_bad_update_is_ignored() {
             ..next.issue_until(2200)
         },
     );
-    registry.says(&["reload failed", "tls.key", "does not match"]);
+    registry.wait_for_log(&["reload failed", "tls.key", "does not match"]);
     connected.get("/v2/").expect(200);
     assert_eq!(expiry(&registry), 4_102_444_800);
 
@@ -124,8 +124,8 @@ fn bad_files_fail_the_start_with_file_and_cause() {
         shell(&ca, damage);
         let setup =
             Setup::default().with_tls(&ca, &format!("clientcas: [{}]", ca.path().display()));
-        let ended = Registry::prepare(setup).run_to_end();
-        ended.failed_saying(&words);
+        let ended = Registry::prepare(setup).run_until_exit();
+        ended.expect_failure(&words);
         assert!(!ended.stderr.contains(key.lines().nth(1).unwrap()));
     }
 }
@@ -187,5 +187,5 @@ fn bad_settings_fail_the_configuration_check() {
 #[test]
 fn empty_settings_leave_tls_off() {
     let lines = "tls: {certificate: '', key: '', minimumtls: tls1.2, letsencrypt: {cachefile: ''}}";
-    Registry::start(Setup::default().with("http", lines)).serves();
+    Registry::start(Setup::default().with("http", lines)).assert_serving();
 }

@@ -6,7 +6,7 @@ use std::thread;
 
 use roadstead_tests::balancer::Balancer;
 use roadstead_tests::tls::Authority;
-use roadstead_tests::wait::{LONG, Over, until};
+use roadstead_tests::wait::{LONG, SetOnDrop, until};
 use roadstead_tests::{Client, Group, Registry, Setup, fixture};
 use rustix::process::Signal;
 
@@ -48,7 +48,7 @@ fn goaway_stops_new_streams_and_leaves_a_download_intact() {
     download.read_to_end(&mut received).unwrap();
     assert!(received == content);
     drop((download, client));
-    assert!(registry.ended().success());
+    assert!(registry.wait_for_exit().success());
 }
 
 #[test]
@@ -56,13 +56,13 @@ fn rolling_restart_fails_no_request() {
     let ca = Authority::new();
     let mut group = Group::prepare_https(3, &ca, "drain:\n  notice: 3s");
     group.nodes.iter_mut().for_each(Registry::spawn);
-    group.are_ready();
+    group.wait_until_ready();
     let addresses: Vec<_> = group.nodes.iter().map(Registry::address).collect();
     let balancer = Balancer::passthrough(&addresses);
     let is_over = AtomicBool::new(false);
     let rounds: [AtomicU64; 4] = Default::default();
     thread::scope(|scope| {
-        let _over = Over(&is_over);
+        let _over = SetOnDrop(&is_over);
         for (index, rounds) in rounds.iter().enumerate() {
             let settings = ca.builder().pool_max_idle_per_host(1);
             let settings = if index == 0 {
@@ -103,7 +103,7 @@ fn rolling_restart_fails_no_request() {
         for node in &mut group.nodes {
             all_progress();
             node.restart();
-            balancer.sees_all();
+            balancer.wait_until_all_up();
         }
         all_progress();
     });

@@ -50,15 +50,15 @@ fn plain_http_and_garbage_are_refused() {
     let registry = Registry::start(Setup::default().with_tls(&Authority::new(), ""));
     let mut plain = Raw::connect(&registry.address());
     plain.send("GET /v2/ HTTP/1.1\r\nHost: a\r\n\r\n");
-    let response = String::from_utf8(plain.rest().0).unwrap();
+    let response = String::from_utf8(plain.read_to_end().0).unwrap();
     assert!(
         response.contains(" 400 ") && response.contains("HTTPS"),
         "{response}"
     );
     let mut garbage = Raw::connect(&registry.address());
     garbage.send([0xff; 100]);
-    registry.says(&["TLS handshake failed", "corrupt"]);
-    registry.serves();
+    registry.wait_for_log(&["TLS handshake failed", "corrupt"]);
+    registry.assert_serving();
 }
 
 #[test]
@@ -129,6 +129,6 @@ fn replaced_client_ca_locks_out_its_clients() {
         [&ca, &next].map(|issuer| ca.client_as(&registry.address(), &issuer.issue("alice", &[])));
     assert_eq!(clients.each_ref().map(Client::is_ready), [true, false]);
     fs::copy(next.path(), ca.path()).unwrap();
-    registry.says(&["reloaded", "http.tls.clientcas"]);
+    registry.wait_for_log(&["reloaded", "http.tls.clientcas"]);
     assert_eq!(clients.each_ref().map(Client::is_ready), [false, true]);
 }

@@ -54,8 +54,11 @@ fn unix_socket_is_served_again_after_a_crash() {
         ClientBuilder::new().http2_prior_knowledge(),
     ] {
         registry.spawn();
-        registry.says(&["http+unix://", "api.sock"]);
-        round_trip(&unix_client(&registry.folder().join("api.sock"), settings));
+        registry.wait_for_log(&["http+unix://", "api.sock"]);
+        round_trip(&unix_client(
+            &registry.directory().join("api.sock"),
+            settings,
+        ));
         registry.kill();
     }
 }
@@ -65,23 +68,27 @@ fn unix_socket_carries_tls() {
     let ca = Authority::new();
     let mut registry = Registry::prepare(on_unix_socket().with_tls(&ca, ""));
     registry.spawn();
-    registry.says(&["https+unix://"]);
-    let settings = ca.builder().unix_socket(registry.folder().join("api.sock"));
+    registry.wait_for_log(&["https+unix://"]);
+    let settings = ca
+        .builder()
+        .unix_socket(registry.directory().join("api.sock"));
     round_trip(&Client::https("localhost", settings));
 }
 
 #[test]
 fn file_or_live_socket_is_not_replaced() {
     let mut registry = Registry::prepare(on_unix_socket());
-    let path = registry.folder().join("api.sock");
+    let path = registry.directory().join("api.sock");
     fs::write(&path, "data").unwrap();
     registry
-        .run_to_end()
-        .failed_saying(&["api.sock", "not a socket"]);
+        .run_until_exit()
+        .expect_failure(&["api.sock", "not a socket"]);
     assert_eq!(fs::read(&path).unwrap(), b"data");
     fs::remove_file(&path).unwrap();
     let _live = UnixListener::bind(&path).unwrap();
-    registry.run_to_end().failed_saying(&["api.sock", "in use"]);
+    registry
+        .run_until_exit()
+        .expect_failure(&["api.sock", "in use"]);
     UnixStream::connect(&path).unwrap();
 }
 
@@ -104,7 +111,7 @@ fn activated(registry: &Registry, socket: impl Into<OwnedFd>) -> Command {
 fn activation_socket_replaces_the_configured_address() {
     let registry = Registry::prepare(Setup::default());
     let tcp = TcpListener::bind("127.0.0.1:0").unwrap();
-    let path = registry.folder().join("api.sock");
+    let path = registry.directory().join("api.sock");
     for (client, socket) in [
         (
             Client::new(&tcp.local_addr().unwrap().to_string()),
@@ -152,7 +159,7 @@ fn http10_post_needs_no_content_length() {
             400,
         ),
     ] {
-        let response = Raw::ask(
+        let response = Raw::round_trip(
             &registry.address(),
             format!("POST /v2/a/blobs/uploads/{rest}"),
         );

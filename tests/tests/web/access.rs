@@ -1,6 +1,6 @@
 //! Access rules apply to every page, operation, result and count.
 
-use roadstead_tests::asked::ask_json;
+use roadstead_tests::cli::run_cli_json;
 use roadstead_tests::{Client, Registry, Setup};
 use serde_json::json;
 
@@ -98,7 +98,7 @@ fn links_to_private_repositories_lead_to_the_sign_in_page() {
 #[test]
 fn only_users_with_admin_on_everything_administer() {
     let registry = with_rules(Setup::default());
-    let robot = ask_json(&registry, &["robot", "create", "ci", "--grant", "**:admin"]);
+    let robot = run_cli_json(&registry, &["robot", "create", "ci", "--grant", "**:admin"]);
     let others = [
         user(&registry, "reader"),
         user(&registry, "owner"),

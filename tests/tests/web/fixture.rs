@@ -4,9 +4,9 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use reqwest::header::{AUTHORIZATION, HeaderMap};
 use reqwest::redirect::Policy;
-use roadstead_tests::asked::ask;
+use roadstead_tests::cli::run_cli;
 use roadstead_tests::fixture::{CONFIG, Document, LAYER, descriptor, image};
-use roadstead_tests::{Answer, Client, Registry, Repository, Setup};
+use roadstead_tests::{Client, Registry, Repository, Response, Setup};
 use serde_json::{Value, json};
 
 const RULES: &str = "\
@@ -33,7 +33,7 @@ pub(super) fn with_users(setup: Setup) -> Registry {
         Registry::prepare(setup.with("auth", "htpasswd: {realm: test, path: '{folder}/htpasswd'}"));
     let hash = bcrypt::hash("password", 4).expect("a valid cost");
     let users = ["admin", "owner", "cleaner", "reader"].map(|name| format!("{name}:{hash}\n"));
-    std::fs::write(registry.folder().join("htpasswd"), users.concat()).expect("a writable file");
+    std::fs::write(registry.directory().join("htpasswd"), users.concat()).expect("a writable file");
     registry.run();
     registry
 }
@@ -43,9 +43,9 @@ pub(super) fn with_rules(setup: Setup) -> Registry {
 }
 
 pub(super) fn apply_policy(registry: &Registry, policy: &str) {
-    let file = registry.folder().join("policy.yml");
+    let file = registry.directory().join("policy.yml");
     std::fs::write(&file, policy).expect("a writable file");
-    ask(registry, &["policy", "apply", &file.to_string_lossy()]).ended(0);
+    run_cli(registry, &["policy", "apply", &file.to_string_lossy()]).expect_exit(0);
 }
 
 pub(super) fn user(registry: &Registry, name: &str) -> Client {
@@ -74,7 +74,7 @@ pub(super) fn api(client: &Client, path: &str) -> Value {
     client.get(&format!("/api/v1/{path}")).expect(200).json()
 }
 
-pub(super) fn text(response: &Answer) -> String {
+pub(super) fn text(response: &Response) -> String {
     String::from_utf8_lossy(&response.body).into_owned()
 }
 
@@ -113,7 +113,7 @@ impl Forms {
         }
     }
 
-    pub(super) fn post(&self, client: &Client, path: &str, fields: &str) -> Answer {
+    pub(super) fn post(&self, client: &Client, path: &str, fields: &str) -> Response {
         client
             .request("POST", path)
             .header("cookie", &self.cookie)

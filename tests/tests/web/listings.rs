@@ -1,6 +1,6 @@
 //! Sorting, filtering, paging and search.
 
-use roadstead_tests::asked::{ask, ask_json};
+use roadstead_tests::cli::{run_cli, run_cli_json};
 use roadstead_tests::fixture::index;
 use roadstead_tests::{Client, Group, Registry, Setup, wait};
 use serde_json::{Value, json};
@@ -100,7 +100,7 @@ fn long_lists_are_complete_in_the_api_and_the_cli() {
             )
             .expect(201);
     }
-    let listed = ask_json(
+    let listed = run_cli_json(
         &registry,
         &["tag", "list", "app", "--sort", "name", "--limit", "0"],
     );
@@ -108,9 +108,9 @@ fn long_lists_are_complete_in_the_api_and_the_cli() {
         column(&listed["tags"], "tag"),
         (0..1_100).map(|it| format!("v{it:04}")).collect::<Value>()
     );
-    let table = ask(&registry, &["search", "v", "--limit", "2"])
-        .ended(0)
-        .out;
+    let table = run_cli(&registry, &["search", "v", "--limit", "2"])
+        .expect_exit(0)
+        .stdout;
     assert!(
         table.contains("v0001") && table.contains("showing 2 of 1100 results"),
         "{table}"
@@ -123,8 +123,8 @@ fn long_lists_are_complete_in_the_api_and_the_cli() {
         1_000
     );
     assert!(!page(&client, "/ui/r/app").contains("sort=size"));
-    ask(&registry, &["tag", "list", "missing"]).failed(5, &["missing"]);
-    ask(&registry, &["search", " "]).failed(2, &["name, tag or digest"]);
+    run_cli(&registry, &["tag", "list", "missing"]).expect_failure(5, &["missing"]);
+    run_cli(&registry, &["search", " "]).expect_failure(2, &["name, tag or digest"]);
 }
 
 #[test]

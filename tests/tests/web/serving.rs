@@ -1,6 +1,6 @@
 //! Configuration, headers and invalid requests.
 
-use roadstead_tests::asked::ask_json;
+use roadstead_tests::cli::run_cli_json;
 use roadstead_tests::{Group, Registry, Setup};
 
 use super::fixture::{api, page, text};
@@ -8,7 +8,10 @@ use super::fixture::{api, page, text};
 #[test]
 fn every_link_and_asset_works_under_a_prefix() {
     let registry = Registry::start(Setup::default().with("http", "prefix: /registry/"));
-    let (client, below) = (registry.client(), registry.client().below("/registry"));
+    let (client, below) = (
+        registry.client(),
+        registry.client().with_prefix("/registry"),
+    );
     below.repository("team/app").push_image("1.0", 1);
     client.get("/ui/").expect(404);
     let mut links = vec![below.get("/ui").expect(303).header("location").to_owned()];
@@ -50,7 +53,7 @@ fn disabling_the_ui_keeps_the_commands() {
     ] {
         registry.client().get(path).expect(404);
     }
-    assert_eq!(ask_json(&registry, &["search", "app"])["total"], 1);
+    assert_eq!(run_cli_json(&registry, &["search", "app"])["total"], 1);
 }
 
 #[test]

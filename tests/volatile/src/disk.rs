@@ -8,15 +8,15 @@ use std::time::SystemTime;
 
 use fuser::Errno;
 
-use crate::chance::Chance;
+use crate::directory::Directory;
 use crate::file::File;
-use crate::folder::Folder;
+use crate::rng::Rng;
 
 /// The inode number of a file or directory. Numbers are never reused.
-pub(crate) type Number = u64;
+pub(crate) type Inode = u64;
 
 /// The root directory of the file system.
-pub(crate) const ROOT: Number = 1;
+pub(crate) const ROOT: Inode = 1;
 
 /// The data that a power failure destroys.
 #[derive(Debug, Clone, Copy)]
@@ -29,9 +29,9 @@ pub(crate) enum Loss {
 
 /// A rule that ignores matching fsyncs, to simulate a program that omits them.
 #[derive(Debug)]
-pub(crate) struct Mistake {
+pub(crate) struct IgnoredSync {
     /// Whether the rule applies to directories rather than files.
-    pub(crate) is_folder: bool,
+    pub(crate) is_directory: bool,
     /// The path relative to the root. `*` matches any text.
     pub(crate) pattern: String,
 }
@@ -40,7 +40,7 @@ pub(crate) struct Mistake {
 #[derive(Debug)]
 pub(crate) enum Content {
     File(File),
-    Folder(Folder),
+    Directory(Directory),
 }
 
 /// A file or directory.
@@ -52,26 +52,26 @@ pub(crate) struct Node {
     pub(crate) links: u32,
     pub(crate) modified: SystemTime,
     // The parent directory and name that the node was given most recently.
-    place: (Number, OsString),
+    location: (Inode, OsString),
 }
 
 #[derive(Debug)]
 pub(crate) struct Disk {
-    nodes: BTreeMap<Number, Node>,
-    last: Number,
-    mistakes: Vec<Mistake>,
+    nodes: BTreeMap<Inode, Node>,
+    last: Inode,
+    ignored_syncs: Vec<IgnoredSync>,
     ignored: u64,
     // Files whose reads fail with `EIO`.
-    damaged: BTreeSet<Number>,
+    damaged: BTreeSet<Inode>,
 }
 
 impl Default for Disk {
     fn default() -> Self {
-        let root = Node::new(Content::Folder(Folder::default()), 0o755, (0, 0));
+        let root = Node::new(Content::Directory(Directory::default()), 0o755, (0, 0));
         Self {
             nodes: BTreeMap::from([(ROOT, root)]),
             last: ROOT,
-            mistakes: Vec::new(),
+            ignored_syncs: Vec::new(),
             ignored: 0,
             damaged: BTreeSet::new(),
         }
@@ -91,33 +91,33 @@ impl Node {
             owner,
             links,
             modified: SystemTime::now(),
-            place: (ROOT, OsString::new()),
+            location: (ROOT, OsString::new()),
         }
     }
 
-    pub(crate) fn is_folder(&self) -> bool {
-        matches!(self.content, Content::Folder(_))
+    pub(crate) fn is_directory(&self) -> bool {
+        matches!(self.content, Content::Directory(_))
     }
 }
 
 impl Disk {
-    pub(crate) fn node(&self, number: Number) -> Result<&Node, Errno> {
+    pub(crate) fn node(&self, number: Inode) -> Result<&Node, Errno> {
         self.nodes.get(&number).ok_or(Errno::ENOENT)
     }
 
-    pub(crate) fn node_mut(&mut self, number: Number) -> Result<&mut Node, Errno> {
+    pub(crate) fn node_mut(&mut self, number: Inode) -> Result<&mut Node, Errno> {
         self.nodes.get_mut(&number).ok_or(Errno::ENOENT)
     }
 
-    pub(crate) fn file(&self, number: Number) -> Result<&File, Errno> {
+    pub(crate) fn file(&self, number: Inode) -> Result<&File, Errno> {
         match &self.node(number)?.content {
             Content::File(file) => Ok(file),
-            Content::Folder(_) => Err(Errno::EISDIR),
+            Content::Directory(_) => Err(Errno::EISDIR),
         }
     }
 
     /// Returns the file for reading, or `EIO` if it is damaged.
-    pub(crate) fn readable(&self, number: Number) -> Result<&File, Errno> {
+    pub(crate) fn readable(&self, number: Inode) -> Result<&File, Errno> {
         if self.damaged.contains(&number) {
             return Err(Errno::EIO);
         }
@@ -125,44 +125,44 @@ impl Disk {
     }
 
     /// Returns the file for writing, and updates its modification time.
-    pub(crate) fn file_mut(&mut self, number: Number) -> Result<&mut File, Errno> {
+    pub(crate) fn file_mut(&mut self, number: Inode) -> Result<&mut File, Errno> {
         let node = self.node_mut(number)?;
         node.modified = SystemTime::now();
         match &mut node.content {
             Content::File(file) => Ok(file),
-            Content::Folder(_) => Err(Errno::EISDIR),
+            Content::Directory(_) => Err(Errno::EISDIR),
         }
     }
 
-    pub(crate) fn folder(&self, number: Number) -> Result<&Folder, Errno> {
+    pub(crate) fn directory(&self, number: Inode) -> Result<&Directory, Errno> {
         match &self.node(number)?.content {
-            Content::Folder(folder) => Ok(folder),
+            Content::Directory(directory) => Ok(directory),
             Content::File(_) => Err(Errno::ENOTDIR),
         }
     }
 
-    fn folder_mut(&mut self, number: Number) -> Result<&mut Folder, Errno> {
+    fn directory_mut(&mut self, number: Inode) -> Result<&mut Directory, Errno> {
         let node = self.node_mut(number)?;
         node.modified = SystemTime::now();
         match &mut node.content {
-            Content::Folder(folder) => Ok(folder),
+            Content::Directory(directory) => Ok(directory),
             Content::File(_) => Err(Errno::ENOTDIR),
         }
     }
 
-    pub(crate) fn lookup(&self, parent: Number, name: &OsStr) -> Result<Number, Errno> {
-        self.folder(parent)?.get(name).ok_or(Errno::ENOENT)
+    pub(crate) fn lookup(&self, parent: Inode, name: &OsStr) -> Result<Inode, Errno> {
+        self.directory(parent)?.get(name).ok_or(Errno::ENOENT)
     }
 
     pub(crate) fn create(
         &mut self,
-        parent: Number,
+        parent: Inode,
         name: &OsStr,
         content: Content,
         mode: u16,
         owner: (u32, u32),
-    ) -> Result<Number, Errno> {
-        if self.folder(parent)?.get(name).is_some() {
+    ) -> Result<Inode, Errno> {
+        if self.directory(parent)?.get(name).is_some() {
             return Err(Errno::EEXIST);
         }
         self.last += 1;
@@ -172,57 +172,52 @@ impl Disk {
         Ok(number)
     }
 
-    fn name(&mut self, parent: Number, name: &OsStr, number: Number) -> Result<(), Errno> {
+    fn name(&mut self, parent: Inode, name: &OsStr, number: Inode) -> Result<(), Errno> {
         let step = vec![(name.to_owned(), Some(number))];
-        self.folder_mut(parent)?.change(step);
-        self.node_mut(number)?.place = (parent, name.to_owned());
+        self.directory_mut(parent)?.change(step);
+        self.node_mut(number)?.location = (parent, name.to_owned());
         Ok(())
     }
 
-    pub(crate) fn link(
-        &mut self,
-        number: Number,
-        parent: Number,
-        name: &OsStr,
-    ) -> Result<(), Errno> {
+    pub(crate) fn link(&mut self, number: Inode, parent: Inode, name: &OsStr) -> Result<(), Errno> {
         self.file(number)?;
-        if self.folder(parent)?.get(name).is_some() {
+        if self.directory(parent)?.get(name).is_some() {
             return Err(Errno::EEXIST);
         }
         self.node_mut(number)?.links += 1;
         self.name(parent, name, number)
     }
 
-    pub(crate) fn unlink(&mut self, parent: Number, name: &OsStr) -> Result<(), Errno> {
+    pub(crate) fn unlink(&mut self, parent: Inode, name: &OsStr) -> Result<(), Errno> {
         let number = self.lookup(parent, name)?;
         // Keep the content: processes may have the file open, and a power failure can restore its
         // name.
         self.file(number)?;
         let node = self.node_mut(number)?;
         node.links = node.links.saturating_sub(1);
-        self.folder_mut(parent)?
+        self.directory_mut(parent)?
             .change(vec![(name.to_owned(), None)]);
         Ok(())
     }
 
-    pub(crate) fn remove_folder(&mut self, parent: Number, name: &OsStr) -> Result<(), Errno> {
+    pub(crate) fn remove_directory(&mut self, parent: Inode, name: &OsStr) -> Result<(), Errno> {
         let number = self.lookup(parent, name)?;
-        if !self.folder(number)?.is_empty() {
+        if !self.directory(number)?.is_empty() {
             return Err(Errno::ENOTEMPTY);
         }
-        self.folder_mut(parent)?
+        self.directory_mut(parent)?
             .change(vec![(name.to_owned(), None)]);
         Ok(())
     }
 
     pub(crate) fn rename(
         &mut self,
-        from: (Number, &OsStr),
-        to: (Number, &OsStr),
+        from: (Inode, &OsStr),
+        to: (Inode, &OsStr),
         may_replace: bool,
     ) -> Result<(), Errno> {
         let number = self.lookup(from.0, from.1)?;
-        if let Some(replaced) = self.folder(to.0)?.get(to.1) {
+        if let Some(replaced) = self.directory(to.0)?.get(to.1) {
             if !may_replace {
                 return Err(Errno::EEXIST);
             }
@@ -230,12 +225,12 @@ impl Disk {
                 return Ok(());
             }
             match (
-                self.node(number)?.is_folder(),
+                self.node(number)?.is_directory(),
                 &self.node(replaced)?.content,
             ) {
                 (true, Content::File(_)) => return Err(Errno::ENOTDIR),
-                (false, Content::Folder(_)) => return Err(Errno::EISDIR),
-                (_, Content::Folder(folder)) if !folder.is_empty() => {
+                (false, Content::Directory(_)) => return Err(Errno::EISDIR),
+                (_, Content::Directory(directory)) if !directory.is_empty() => {
                     return Err(Errno::ENOTEMPTY);
                 }
                 _ => {}
@@ -246,28 +241,28 @@ impl Disk {
         let removed = (from.1.to_owned(), None);
         let added = (to.1.to_owned(), Some(number));
         if from.0 == to.0 {
-            self.folder_mut(from.0)?.change(vec![removed, added]);
+            self.directory_mut(from.0)?.change(vec![removed, added]);
         } else {
-            let (left, entered) = (self.folder_mut(from.0)?, to.0);
+            let (left, entered) = (self.directory_mut(from.0)?, to.0);
             left.change(vec![removed]);
             left.joined.insert(entered);
-            let entered = self.folder_mut(to.0)?;
+            let entered = self.directory_mut(to.0)?;
             entered.change(vec![added]);
             entered.joined.insert(from.0);
         }
-        self.node_mut(number)?.place = (to.0, to.1.to_owned());
+        self.node_mut(number)?.location = (to.0, to.1.to_owned());
         Ok(())
     }
 
     /// Implements fsync and fdatasync: makes a file's content or a directory's entries durable.
-    pub(crate) fn sync(&mut self, number: Number) -> Result<(), Errno> {
-        if self.is_mistaken(number)? {
+    pub(crate) fn sync(&mut self, number: Inode) -> Result<(), Errno> {
+        if self.ignores_sync(number)? {
             self.ignored += 1;
             return Ok(());
         }
         match &mut self.node_mut(number)?.content {
             Content::File(file) => file.sync(),
-            Content::Folder(_) => {
+            Content::Directory(_) => {
                 for joined in self.joined(number)? {
                     self.sync_names(joined)?;
                 }
@@ -276,31 +271,31 @@ impl Disk {
         Ok(())
     }
 
-    fn sync_names(&mut self, number: Number) -> Result<(), Errno> {
-        if let Content::Folder(folder) = &mut self.node_mut(number)?.content {
-            folder.sync();
+    fn sync_names(&mut self, number: Inode) -> Result<(), Errno> {
+        if let Content::Directory(directory) = &mut self.node_mut(number)?.content {
+            directory.sync();
         }
         Ok(())
     }
 
     /// Returns the directory and all directories that pending renames connect it to.
-    fn joined(&self, number: Number) -> Result<BTreeSet<Number>, Errno> {
+    fn joined(&self, number: Inode) -> Result<BTreeSet<Inode>, Errno> {
         let mut found = BTreeSet::new();
         let mut left = vec![number];
         while let Some(next) = left.pop() {
             if found.insert(next) {
-                left.extend(&self.folder(next)?.joined);
+                left.extend(&self.directory(next)?.joined);
             }
         }
         Ok(found)
     }
 
-    pub(crate) fn ignore(&mut self, mistake: Mistake) {
-        self.mistakes.push(mistake);
+    pub(crate) fn ignore(&mut self, rule: IgnoredSync) {
+        self.ignored_syncs.push(rule);
     }
 
     /// Makes all further reads of the file fail.
-    pub(crate) fn damage(&mut self, number: Number) {
+    pub(crate) fn damage(&mut self, number: Inode) {
         self.damaged.insert(number);
     }
 
@@ -308,23 +303,24 @@ impl Disk {
         self.ignored
     }
 
-    fn is_mistaken(&self, number: Number) -> Result<bool, Errno> {
-        if self.mistakes.is_empty() {
+    fn ignores_sync(&self, number: Inode) -> Result<bool, Errno> {
+        if self.ignored_syncs.is_empty() {
             return Ok(false);
         }
-        let is_folder = self.node(number)?.is_folder();
+        let is_directory = self.node(number)?.is_directory();
         let path = self.path(number)?;
-        let hits =
-            |mistake: &Mistake| mistake.is_folder == is_folder && fits(&mistake.pattern, &path);
-        Ok(self.mistakes.iter().any(hits))
+        let hits = |rule: &IgnoredSync| {
+            rule.is_directory == is_directory && matches_pattern(&rule.pattern, &path)
+        };
+        Ok(self.ignored_syncs.iter().any(hits))
     }
 
     /// Returns the node's most recent path, relative to the root.
-    fn path(&self, number: Number) -> Result<String, Errno> {
+    fn path(&self, number: Inode) -> Result<String, Errno> {
         let mut parts = Vec::new();
         let mut at = number;
         while at != ROOT {
-            let (parent, name) = &self.node(at)?.place;
+            let (parent, name) = &self.node(at)?.location;
             parts.push(name.to_string_lossy());
             at = *parent;
         }
@@ -335,31 +331,31 @@ impl Disk {
     /// Simulates a power failure that loses all or some unsynced changes. No process may have files
     /// open.
     pub(crate) fn lose_power(&mut self, loss: Loss) {
-        let mut chance = match loss {
+        let mut rng = match loss {
             Loss::Everything => None,
-            Loss::Some { seed } => Some(Chance::new(seed)),
+            Loss::Some { seed } => Some(Rng::new(seed)),
         };
         for node in self.nodes.values_mut() {
-            match (&mut node.content, &mut chance) {
+            match (&mut node.content, &mut rng) {
                 (Content::File(file), None) => file.lose_everything(),
-                (Content::File(file), Some(chance)) => file.lose_some(chance),
-                (Content::Folder(folder), None) => folder.lose_everything(),
-                (Content::Folder(folder), Some(chance)) => folder.lose_some(chance),
+                (Content::File(file), Some(rng)) => file.lose_some(rng),
+                (Content::Directory(directory), None) => directory.lose_everything(),
+                (Content::Directory(directory), Some(rng)) => directory.lose_some(rng),
             }
         }
-        self.forget_nameless();
+        self.drop_unreachable();
     }
 
     /// Drops unreachable nodes, and recomputes the link counts and locations of the rest.
-    fn forget_nameless(&mut self) {
-        let mut places: BTreeMap<Number, Vec<(Number, OsString)>> = BTreeMap::new();
+    fn drop_unreachable(&mut self) {
+        let mut locations: BTreeMap<Inode, Vec<(Inode, OsString)>> = BTreeMap::new();
         let mut left = vec![ROOT];
         while let Some(parent) = left.pop() {
-            let Ok(folder) = self.folder(parent) else {
+            let Ok(directory) = self.directory(parent) else {
                 continue;
             };
-            for (name, number) in folder.names() {
-                let of_number = places.entry(number).or_default();
+            for (name, number) in directory.names() {
+                let of_number = locations.entry(number).or_default();
                 if of_number.is_empty() {
                     left.push(number);
                 }
@@ -367,28 +363,29 @@ impl Disk {
             }
         }
         self.nodes
-            .retain(|number, _| *number == ROOT || places.contains_key(number));
-        for (number, names) in places {
+            .retain(|number, _| *number == ROOT || locations.contains_key(number));
+        for (number, names) in locations {
             let Some(node) = self.nodes.get_mut(&number) else {
                 continue;
             };
-            if !node.is_folder() {
+            if !node.is_directory() {
                 node.links = u32::try_from(names.len()).unwrap_or(u32::MAX);
             }
-            if let Some(place) = names.into_iter().next() {
-                node.place = place;
+            if let Some(location) = names.into_iter().next() {
+                node.location = location;
             }
         }
     }
 }
 
 /// Returns whether `text` matches `pattern`, in which `*` matches any text.
-fn fits(pattern: &str, text: &str) -> bool {
+fn matches_pattern(pattern: &str, text: &str) -> bool {
     match pattern.split_once('*') {
         None => pattern == text,
         Some((begin, rest)) => text.strip_prefix(begin).is_some_and(|text| {
             let ends = text.char_indices().map(|(at, _)| at).chain([text.len()]);
-            ends.into_iter().any(|at| fits(rest, &text[at..]))
+            ends.into_iter()
+                .any(|at| matches_pattern(rest, &text[at..]))
         }),
     }
 }

@@ -3,7 +3,7 @@
 //! Names are tracked by directories. A file with durable content is still lost if none of its names
 //! is durable.
 
-use crate::chance::Chance;
+use crate::rng::Rng;
 
 /// The unit of kernel writeback, in bytes.
 const PAGE: usize = 4 << 10;
@@ -76,16 +76,16 @@ impl File {
     /// Simulates a power failure after partial writeback. It keeps all changes, none, a prefix of
     /// the appended data, or the appended data with a hole. Holes occur because pages are written
     /// back out of order, and a file's length may reach the disk before all of its pages.
-    pub(crate) fn lose_some(&mut self, chance: &mut Chance) {
+    pub(crate) fn lose_some(&mut self, rng: &mut Rng) {
         let Some((from, _)) = self.changed else {
             return;
         };
         let is_appended = from >= self.durable.len() && self.visible.len() > self.durable.len();
-        match chance.below(4) {
+        match rng.below(4) {
             0 => self.lose_everything(),
             1 if is_appended => {
                 let appended = self.visible.len() - self.durable.len();
-                let kept = self.durable.len() + chance.below(appended + 1);
+                let kept = self.durable.len() + rng.below(appended + 1);
                 self.visible.truncate(kept);
                 self.changed = Some((from, kept));
                 self.sync();
@@ -93,8 +93,8 @@ impl File {
             2 if is_appended => {
                 let (synced, length) = (self.durable.len(), self.visible.len());
                 let pages = synced / PAGE..length.div_ceil(PAGE);
-                let first = pages.start + chance.below(pages.len());
-                let last = first + chance.below(pages.end - first);
+                let first = pages.start + rng.below(pages.len());
+                let last = first + rng.below(pages.end - first);
                 let hole = (first * PAGE).max(synced)..((last + 1) * PAGE).min(length);
                 self.visible[hole].fill(0);
                 self.sync();
@@ -119,7 +119,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_not_synced_is_lost() {
+    fn unsynced_changes_are_lost() {
         assert_eq!(after_loss(|file| file.write(7, b" not")), b"durable");
         assert_eq!(after_loss(|file| file.write(0, b"NOT")), b"durable");
         assert_eq!(after_loss(|file| file.truncate(3)), b"durable");
@@ -132,7 +132,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_synced_stays() {
+    fn synced_changes_survive() {
         let synced = |change: fn(&mut File)| {
             after_loss(|file| {
                 change(file);
@@ -150,14 +150,14 @@ mod tests {
     }
 
     #[test]
-    fn some_of_what_was_appended_may_stay() {
+    fn prefix_of_appended_data_may_survive() {
         let mut kept = std::collections::BTreeSet::new();
         for seed in 0..200 {
             let mut file = File::default();
             file.write(0, b"durable");
             file.sync();
             file.write(7, b" and more");
-            file.lose_some(&mut Chance::new(seed));
+            file.lose_some(&mut Rng::new(seed));
             assert_eq!(file.visible, file.durable);
             if file.visible.contains(&0) {
                 // The next test covers holes.
@@ -172,7 +172,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_appended_may_have_holes_of_whole_pages() {
+    fn appended_data_may_have_page_aligned_holes() {
         let synced = PAGE + 100;
         let mut holes = std::collections::BTreeSet::new();
         for seed in 0..400 {
@@ -180,7 +180,7 @@ mod tests {
             file.write(0, &vec![1; synced]);
             file.sync();
             file.write(synced, &vec![2; 3 * PAGE]);
-            file.lose_some(&mut Chance::new(seed));
+            file.lose_some(&mut Rng::new(seed));
             assert!(file.read(0, synced).iter().all(|byte| *byte == 1));
             assert_eq!(file.visible, file.durable);
             let lost = |at: &usize| file.visible[*at] == 0;
@@ -197,7 +197,7 @@ mod tests {
     }
 
     #[test]
-    fn reads_end_with_the_file() {
+    fn reads_stop_at_the_end_of_the_file() {
         let mut file = File::default();
         file.write(2, b"ab");
         assert_eq!(file.read(0, 100), b"\0\0ab");

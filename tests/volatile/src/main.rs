@@ -18,46 +18,46 @@
 //! and an fsync of a directory persists its entries but not their content. Modes, owners and times
 //! always persist.
 
-mod chance;
+mod directory;
 mod disk;
 mod file;
-mod folder;
 mod mounted;
+mod rng;
 
 use std::ffi::OsString;
 use std::io::{self, BufRead, Write};
 use std::path::PathBuf;
 use std::process::ExitCode;
 
-use disk::{Loss, Mistake};
+use disk::{IgnoredSync, Loss};
 use mounted::Mounted;
 
 fn main() -> ExitCode {
-    let folder = std::env::args_os().nth(1);
-    match serve(folder) {
+    let directory = std::env::args_os().nth(1);
+    match serve(directory) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
-            answer(&format!("error {error}"));
+            respond(&format!("error {error}"));
             ExitCode::FAILURE
         }
     }
 }
 
-fn serve(folder: Option<OsString>) -> io::Result<()> {
-    let folder = folder.map(PathBuf::from);
-    let folder = folder.ok_or_else(|| io::Error::other("no folder was given"))?;
-    let mut mounted = Mounted::mount(&folder)?;
-    answer("ok");
+fn serve(directory: Option<OsString>) -> io::Result<()> {
+    let directory = directory.map(PathBuf::from);
+    let directory = directory.ok_or_else(|| io::Error::other("no folder was given"))?;
+    let mut mounted = Mounted::mount(&directory)?;
+    respond("ok");
     for line in io::stdin().lock().lines() {
-        match obey(&mut mounted, &line?) {
-            Ok(text) => answer(text.trim_end()),
-            Err(error) => answer(&format!("error {error}")),
+        match execute(&mut mounted, &line?) {
+            Ok(text) => respond(text.trim_end()),
+            Err(error) => respond(&format!("error {error}")),
         }
     }
     mounted.unmount()
 }
 
-fn obey(mounted: &mut Mounted, line: &str) -> io::Result<String> {
+fn execute(mounted: &mut Mounted, line: &str) -> io::Result<String> {
     let words: Vec<_> = line.split(' ').collect();
     match words.as_slice() {
         ["lose", "everything"] => mounted.lose_power(Loss::Everything)?,
@@ -65,8 +65,8 @@ fn obey(mounted: &mut Mounted, line: &str) -> io::Result<String> {
             let seed = seed.parse().map_err(io::Error::other)?;
             mounted.lose_power(Loss::Some { seed })?;
         }
-        ["ignore", kind @ ("file" | "folder"), pattern] => mounted.disk().ignore(Mistake {
-            is_folder: *kind == "folder",
+        ["ignore", kind @ ("file" | "folder"), pattern] => mounted.disk().ignore(IgnoredSync {
+            is_directory: *kind == "folder",
             pattern: (*pattern).to_owned(),
         }),
         ["damage", number] => {
@@ -79,7 +79,7 @@ fn obey(mounted: &mut Mounted, line: &str) -> io::Result<String> {
     Ok("ok".to_owned())
 }
 
-fn answer(line: &str) {
+fn respond(line: &str) {
     let mut output = io::stdout().lock();
     // The parent process may have exited. Standard input then closes too, which ends this process.
     let _ = writeln!(output, "{line}").and_then(|()| output.flush());

@@ -20,13 +20,13 @@ use fuser::{
 
 use rustix::mount::UnmountFlags;
 
-use crate::disk::{Content, Disk, Loss, Node, Number};
+use crate::directory::Directory;
+use crate::disk::{Content, Disk, Inode, Loss, Node};
 use crate::file::File;
-use crate::folder::Folder;
 
 /// How long the kernel may cache entries and attributes. All changes to the disk go through the
 /// kernel.
-const REMEMBER: Duration = Duration::from_secs(60);
+const CACHE_TTL: Duration = Duration::from_secs(60);
 
 /// The disk size reported to programs, in blocks.
 const BLOCKS: u64 = 1 << 24;
@@ -38,20 +38,20 @@ const KEEP_SIZE: i32 = 1;
 /// A disk and its mount point.
 #[derive(Debug)]
 pub(crate) struct Mounted {
-    folder: PathBuf,
+    directory: PathBuf,
     disk: Arc<Mutex<Disk>>,
     // `None` only between an unmount and the next mount.
     session: Option<BackgroundSession>,
 }
 
 impl Mounted {
-    pub(crate) fn mount(folder: &Path) -> io::Result<Self> {
+    pub(crate) fn mount(directory: &Path) -> io::Result<Self> {
         let mut mounted = Self {
-            folder: folder.to_owned(),
+            directory: directory.to_owned(),
             disk: Arc::default(),
             session: None,
         };
-        mounted.begin()?;
+        mounted.start()?;
         Ok(mounted)
     }
 
@@ -59,7 +59,7 @@ impl Mounted {
         lock(&self.disk)
     }
 
-    fn begin(&mut self) -> io::Result<()> {
+    fn start(&mut self) -> io::Result<()> {
         let service = Service {
             disk: Arc::clone(&self.disk),
             listings: Mutex::default(),
@@ -67,7 +67,7 @@ impl Mounted {
         let mut config = Config::default();
         let name = MountOption::FSName("roadstead-volatile".to_owned());
         config.mount_options = vec![name, MountOption::DefaultPermissions];
-        let session = fuser::spawn_mount(service, &self.folder, &config)?;
+        let session = fuser::spawn_mount(service, &self.directory, &config)?;
         self.session = Some(session);
         Ok(())
     }
@@ -79,7 +79,7 @@ impl Mounted {
         // Unmount lazily, because a process that another thread is spawning may briefly have a
         // directory open. The session waits until the last user has released the file system.
         // Without root, fall back to fusermount3.
-        let ended = match rustix::mount::unmount(&self.folder, UnmountFlags::DETACH) {
+        let ended = match rustix::mount::unmount(&self.directory, UnmountFlags::DETACH) {
             Ok(()) => session.join(),
             Err(_) => session.umount_and_join(),
         };
@@ -93,7 +93,7 @@ impl Mounted {
     pub(crate) fn lose_power(&mut self, loss: Loss) -> io::Result<()> {
         self.unmount()?;
         self.disk().lose_power(loss);
-        self.begin()
+        self.start()
     }
 }
 
@@ -111,17 +111,17 @@ struct Service {
     listings: Mutex<(u64, BTreeMap<u64, Listing>)>,
 }
 
-type Listing = Vec<(OsString, Number, FileType)>;
+type Listing = Vec<(OsString, Inode, FileType)>;
 
 impl Service {
     fn disk(&self) -> MutexGuard<'_, Disk> {
         lock(&self.disk)
     }
 
-    fn list(&self, number: Number) -> Result<u64, Errno> {
+    fn list(&self, number: Inode) -> Result<u64, Errno> {
         let disk = self.disk();
         let mut listing = Vec::new();
-        for (name, number) in disk.folder(number)?.names() {
+        for (name, number) in disk.directory(number)?.names() {
             listing.push((name.clone(), number, kind(disk.node(number)?)));
         }
         let mut listings = lock(&self.listings);
@@ -131,7 +131,7 @@ impl Service {
         Ok(handle)
     }
 
-    fn truncate(&self, number: Number, size: u64) -> Result<(), Errno> {
+    fn truncate(&self, number: Inode, size: u64) -> Result<(), Errno> {
         self.disk().file_mut(number)?.truncate(index(size)?);
         Ok(())
     }
@@ -142,18 +142,18 @@ fn index(size: u64) -> Result<usize, Errno> {
 }
 
 fn kind(node: &Node) -> FileType {
-    if node.is_folder() {
+    if node.is_directory() {
         FileType::Directory
     } else {
         FileType::RegularFile
     }
 }
 
-fn attributes(disk: &Disk, number: Number) -> Result<FileAttr, Errno> {
+fn attributes(disk: &Disk, number: Inode) -> Result<FileAttr, Errno> {
     let node = disk.node(number)?;
     let size = match &node.content {
         Content::File(file) => file.len() as u64,
-        Content::Folder(_) => 0,
+        Content::Directory(_) => 0,
     };
     Ok(FileAttr {
         ino: INodeNo(number),
@@ -178,16 +178,16 @@ fn mode_of(mode: u32, umask: u32) -> u16 {
     u16::try_from(mode & !umask & 0o7777).unwrap_or_default()
 }
 
-fn done(reply: ReplyEmpty, result: Result<(), Errno>) {
+fn reply_empty(reply: ReplyEmpty, result: Result<(), Errno>) {
     match result {
         Ok(()) => reply.ok(),
         Err(error) => reply.error(error),
     }
 }
 
-fn entered(reply: ReplyEntry, result: Result<FileAttr, Errno>) {
+fn reply_entry(reply: ReplyEntry, result: Result<FileAttr, Errno>) {
     match result {
-        Ok(attributes) => reply.entry(&REMEMBER, &attributes, Generation(0)),
+        Ok(attributes) => reply.entry(&CACHE_TTL, &attributes, Generation(0)),
         Err(error) => reply.error(error),
     }
 }
@@ -196,12 +196,12 @@ impl Filesystem for Service {
     fn lookup(&self, _: &Request, parent: INodeNo, name: &OsStr, reply: ReplyEntry) {
         let disk = self.disk();
         let found = disk.lookup(parent.0, name);
-        entered(reply, found.and_then(|number| attributes(&disk, number)));
+        reply_entry(reply, found.and_then(|number| attributes(&disk, number)));
     }
 
     fn getattr(&self, _: &Request, number: INodeNo, _: Option<FileHandle>, reply: ReplyAttr) {
         match attributes(&self.disk(), number.0) {
-            Ok(attributes) => reply.attr(&REMEMBER, &attributes),
+            Ok(attributes) => reply.attr(&CACHE_TTL, &attributes),
             Err(error) => reply.error(error),
         }
     }
@@ -240,7 +240,7 @@ impl Filesystem for Service {
             attributes(&disk, number.0)
         };
         match change() {
-            Ok(attributes) => reply.attr(&REMEMBER, &attributes),
+            Ok(attributes) => reply.attr(&CACHE_TTL, &attributes),
             Err(error) => reply.error(error),
         }
     }
@@ -255,10 +255,10 @@ impl Filesystem for Service {
         reply: ReplyEntry,
     ) {
         let mut disk = self.disk();
-        let content = Content::Folder(Folder::default());
+        let content = Content::Directory(Directory::default());
         let owner = (request.uid(), request.gid());
         let made = disk.create(parent.0, name, content, mode_of(mode, umask), owner);
-        entered(reply, made.and_then(|number| attributes(&disk, number)));
+        reply_entry(reply, made.and_then(|number| attributes(&disk, number)));
     }
 
     fn create(
@@ -278,18 +278,18 @@ impl Filesystem for Service {
         match made.and_then(|number| attributes(&disk, number)) {
             Ok(attributes) => {
                 let (handle, flags) = (FileHandle(0), FopenFlags::empty());
-                reply.created(&REMEMBER, &attributes, Generation(0), handle, flags);
+                reply.created(&CACHE_TTL, &attributes, Generation(0), handle, flags);
             }
             Err(error) => reply.error(error),
         }
     }
 
     fn unlink(&self, _: &Request, parent: INodeNo, name: &OsStr, reply: ReplyEmpty) {
-        done(reply, self.disk().unlink(parent.0, name));
+        reply_empty(reply, self.disk().unlink(parent.0, name));
     }
 
     fn rmdir(&self, _: &Request, parent: INodeNo, name: &OsStr, reply: ReplyEmpty) {
-        done(reply, self.disk().remove_folder(parent.0, name));
+        reply_empty(reply, self.disk().remove_directory(parent.0, name));
     }
 
     fn rename(
@@ -307,13 +307,13 @@ impl Filesystem for Service {
         }
         let may_replace = flags.is_empty();
         let (from, to) = ((parent.0, name), (to_parent.0, to_name));
-        done(reply, self.disk().rename(from, to, may_replace));
+        reply_empty(reply, self.disk().rename(from, to, may_replace));
     }
 
     fn link(&self, _: &Request, number: INodeNo, parent: INodeNo, name: &OsStr, reply: ReplyEntry) {
         let mut disk = self.disk();
         let linked = disk.link(number.0, parent.0, name);
-        entered(reply, linked.and_then(|()| attributes(&disk, number.0)));
+        reply_entry(reply, linked.and_then(|()| attributes(&disk, number.0)));
     }
 
     fn read(
@@ -369,7 +369,7 @@ impl Filesystem for Service {
     }
 
     fn fsync(&self, _: &Request, number: INodeNo, _: FileHandle, _: bool, reply: ReplyEmpty) {
-        done(reply, self.disk().sync(number.0));
+        reply_empty(reply, self.disk().sync(number.0));
     }
 
     fn opendir(&self, _: &Request, number: INodeNo, _: OpenFlags, reply: ReplyOpen) {
@@ -391,8 +391,8 @@ impl Filesystem for Service {
         let Some(listing) = listings.1.get(&handle.0) else {
             return reply.error(Errno::EBADF);
         };
-        let begin = usize::try_from(offset).unwrap_or(usize::MAX);
-        for (position, (name, number, kind)) in listing.iter().enumerate().skip(begin) {
+        let start = usize::try_from(offset).unwrap_or(usize::MAX);
+        for (position, (name, number, kind)) in listing.iter().enumerate().skip(start) {
             if reply.add(INodeNo(*number), position as u64 + 1, *kind, name) {
                 break;
             }
@@ -413,7 +413,7 @@ impl Filesystem for Service {
     }
 
     fn fsyncdir(&self, _: &Request, number: INodeNo, _: FileHandle, _: bool, reply: ReplyEmpty) {
-        done(reply, self.disk().sync(number.0));
+        reply_empty(reply, self.disk().sync(number.0));
     }
 
     fn statfs(&self, _: &Request, _: INodeNo, reply: ReplyStatfs) {
@@ -443,7 +443,7 @@ impl Filesystem for Service {
             }
             _ => Err(Errno::EOPNOTSUPP),
         };
-        done(reply, allocate());
+        reply_empty(reply, allocate());
     }
 }
 

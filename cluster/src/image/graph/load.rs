@@ -206,7 +206,7 @@ fn for_each<R: Message + Default>(
 ) -> Result<(), Fault> {
     let mut last = String::new();
     loop {
-        let page = view.rows(prefix, &prefix.behind(&last), ROWS_PER_SCAN)?;
+        let page = view.rows(prefix, &prefix.start_after(&last), ROWS_PER_SCAN)?;
         let is_last = page.len() < ROWS_PER_SCAN;
         for (key, row) in page {
             last = keys::last_part(&key);

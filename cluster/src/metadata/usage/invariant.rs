@@ -12,7 +12,7 @@ use crate::metadata::{Fault, Table, View, policy};
 /// equal their sources.
 pub(in crate::metadata) fn check<V: View + ?Sized>(
     view: &V,
-    broken: &mut Vec<String>,
+    violations: &mut Vec<String>,
 ) -> Result<(), Fault> {
     let mut repositories = BTreeMap::<String, u64>::new();
     let mut prefixes = BTreeMap::<Vec<u8>, PrefixUsage>::new();
@@ -22,7 +22,7 @@ pub(in crate::metadata) fn check<V: View + ?Sized>(
         let repository = keys::policy::counted_repository(&key);
         let size = view.row(&keys::blob(&digest))?.map(|blob| blob.size);
         if size != Some(row.value) || !view.has(&keys::link(&repository, &digest))? {
-            broken.push(format!("{digest} is miscounted in {repository}"));
+            violations.push(format!("{digest} is miscounted in {repository}"));
         }
         for prefix in super::prefixes_of(&repository) {
             if row.value > 0 && distinct.insert((prefix.to_owned(), digest.clone())) {
@@ -36,12 +36,12 @@ pub(in crate::metadata) fn check<V: View + ?Sized>(
     }
     let stored = view.rows(&Prefix::<PrefixUsage>::whole(Table::Usage), &[], usize::MAX)?;
     if stored != Vec::from_iter(prefixes) {
-        broken.push("prefix usage does not match the counted blobs and quotas".to_owned());
+        violations.push("prefix usage does not match the counted blobs and quotas".to_owned());
     }
     for (key, row) in view.rows(&keys::repositories(), &[], usize::MAX)? {
         let name = keys::last_part(&key);
         if row.size != repositories.remove(&name).unwrap_or_default() {
-            broken.push(format!("repository {name} has the wrong size"));
+            violations.push(format!("repository {name} has the wrong size"));
         }
     }
     if super::is_complete(view)? {
@@ -51,7 +51,7 @@ pub(in crate::metadata) fn check<V: View + ?Sized>(
             if view.any(&keys::references(repository, digest))?
                 && !view.has(&keys::policy::counted(digest, repository))?
             {
-                broken.push(format!(
+                violations.push(format!(
                     "referenced {digest} does not count in {repository}"
                 ));
             }

@@ -11,7 +11,7 @@ use rocksdb::perf::PerfMetric;
 
 use super::super::state::StateStore;
 use super::{counted, opened};
-use crate::metadata::keys::Front;
+use crate::metadata::keys::FilterPrefix;
 use crate::metadata::transaction::Changes;
 use crate::metadata::view::{Memory, Row};
 use crate::metadata::{Table, View};
@@ -42,22 +42,22 @@ fn step() -> impl Strategy<Value = Step> {
     ]
 }
 
-fn sought() -> impl Iterator<Item = (Table, Front)> {
+fn sought() -> impl Iterator<Item = (Table, FilterPrefix)> {
     let tables = Table::ALL.into_iter();
-    tables.filter_map(|table| table.sought_by().map(|front| (table, front)))
+    tables.filter_map(|table| table.filter_prefix().map(|front| (table, front)))
 }
 
 /// Returns a key prefix. Without the separator, some would be prefixes of others.
-fn front_of(front: Front, number: usize) -> Vec<u8> {
+fn front_of(front: FilterPrefix, number: usize) -> Vec<u8> {
     let digest = |number: usize| Algorithm::Sha256.digest(&number.to_be_bytes());
     let text = match front {
-        Front::One => format!("{}\0", digest(number)),
-        Front::Two => format!("{}\0{}\0", "r".repeat(1 + number % 3), digest(number / 3)),
+        FilterPrefix::One => format!("{}\0", digest(number)),
+        FilterPrefix::Two => format!("{}\0{}\0", "r".repeat(1 + number % 3), digest(number / 3)),
     };
     text.into_bytes()
 }
 
-fn key(front: Front, number: usize, suffix: u8) -> Vec<u8> {
+fn key(front: FilterPrefix, number: usize, suffix: u8) -> Vec<u8> {
     [front_of(front, number).as_slice(), &[b'k', suffix]].concat()
 }
 
@@ -157,7 +157,7 @@ fn seeking_an_absent_prefix_reads_no_rows() {
     // Create filters with many partitions, and prefixes whose rows span a partition boundary.
     for suffix in 0..SUFFIXES {
         let rows = (0..FRONTS).map(|number| {
-            let key = key(Front::One, number, suffix);
+            let key = key(FilterPrefix::One, number, suffix);
             ((Table::LinkedIn, key), Some(Vec::new()))
         });
         state.write(rows.collect(), &applied).unwrap();
@@ -167,7 +167,7 @@ fn seeking_an_absent_prefix_reads_no_rows() {
         counted(PerfMetric::BloomSstMissCount, || {
             state.view(|view| {
                 for number in first..first + SOUGHT {
-                    let prefix = front_of(Front::One, number);
+                    let prefix = front_of(FilterPrefix::One, number);
                     let found = scan(view, Table::LinkedIn, &prefix, &[], usize::MAX);
                     assert_eq!(found.len(), usize::from(rows));
                 }

@@ -17,9 +17,9 @@ use uuid::Uuid;
 use crate::archive::backup_file::FIRST_LINE;
 use crate::cli::format::{age, size, time};
 use crate::cli::progress;
-use crate::cli::remote::{Failure, Node, Output, print_either};
+use crate::cli::remote::{CliError, Node, Output, print_either};
 use crate::cli::table::Table;
-use crate::config::DataFolder;
+use crate::config::DataDirectory;
 use crate::error::with_causes;
 use crate::server::bootstrap;
 
@@ -28,52 +28,52 @@ pub(super) const RETENTION_SOURCE: &str =
     "the longer of `gc.readingdelay` and `gc.backupretention`";
 
 /// Streams a backup from a running node into a file.
-pub(super) async fn back_up(mut node: Node, output: Output, path: &Path) -> Result<(), Failure> {
-    let answer = node.client.backup(BackupRequest {}).await;
-    let pieces = answer.map_err(|error| node.failed(&error))?.into_inner();
-    let pieces = pieces.map(|piece| piece.map_err(|error| node.failed(&error)));
-    keep(pieces, output, path).await
+pub(super) async fn back_up(mut node: Node, output: Output, path: &Path) -> Result<(), CliError> {
+    let response = node.client.backup(BackupRequest {}).await;
+    let chunks = response.map_err(|error| node.failed(&error))?.into_inner();
+    let chunks = chunks.map(|piece| piece.map_err(|error| node.failed(&error)));
+    save(chunks, output, path).await
 }
 
 /// Backs up the data directory of a stopped node, without contacting any node.
-pub(super) fn salvage(output: Output, path: &Path, config: PathBuf) -> Result<(), Failure> {
+pub(super) fn salvage(output: Output, path: &Path, config: PathBuf) -> Result<(), CliError> {
     let loaded = super::super::load(Some(config));
-    let loaded = loaded.map_err(|error| Failure::config(error.to_string()))?;
+    let loaded = loaded.map_err(|error| CliError::config(error.to_string()))?;
     let cluster = loaded.config.cluster;
-    let DataFolder::At(datadir) = &cluster.data else {
+    let DataDirectory::At(datadir) = &cluster.data else {
         let reason = "`cluster.datadir` is not set, so there is no metadata to back up";
-        return Err(Failure::here(reason.to_owned()));
+        return Err(CliError::general(reason.to_owned()));
     };
     let group = cluster.group.as_ref();
     let name = group.map_or("roadstead", |group| &group.name);
     let level = bootstrap::feature_level(group.and_then(|group| group.feature_level));
     let runtime = Builder::new_multi_thread().enable_all().build();
-    let runtime = runtime.map_err(|error| Failure::here(format!("cannot start: {error}")))?;
+    let runtime = runtime.map_err(|error| CliError::general(format!("cannot start: {error}")))?;
     runtime.block_on(async {
-        let pieces = roadstead_cluster::salvage(datadir, name, level).await;
-        let pieces = pieces.map_err(|error| Failure::here(with_causes(&error)))?;
-        keep(pieces.map(Ok).boxed(), output, path).await
+        let chunks = roadstead_cluster::salvage(datadir, name, level).await;
+        let chunks = chunks.map_err(|error| CliError::general(with_causes(&error)))?;
+        save(chunks.map(Ok).boxed(), output, path).await
     })
 }
 
 /// Writes a backup to a temporary file and renames it once it is complete.
-async fn keep(
-    pieces: impl Stream<Item = Result<BackupPiece, Failure>> + Unpin,
+async fn save(
+    chunks: impl Stream<Item = Result<BackupPiece, CliError>> + Unpin,
     output: Output,
     path: &Path,
-) -> Result<(), Failure> {
+) -> Result<(), CliError> {
     if fs::metadata(path).is_ok_and(|found| !found.is_file()) {
         let reason = "exists and is not a regular file";
-        return Err(Failure::usage(format!("{}: {reason}", path.display())));
+        return Err(CliError::usage(format!("{}: {reason}", path.display())));
     }
     // The name is unique because another backup may be writing to the same path.
     let mut partial = path.as_os_str().to_owned();
     partial.push(format!(".{}.partial", Uuid::new_v4()));
     let partial = PathBuf::from(partial);
-    let written = write(pieces, output, &partial).await;
+    let written = write(chunks, output, &partial).await;
     let named = written.and_then(|written| {
-        let renamed = fs::rename(&partial, path).and_then(|()| sync_folder(path));
-        renamed.map_err(|error| unreadable(path, &error))?;
+        let renamed = fs::rename(&partial, path).and_then(|()| sync_parent_directory(path));
+        renamed.map_err(|error| file_error(path, &error))?;
         Ok(written)
     });
     let (head, bytes) = named.inspect_err(|_failure| {
@@ -88,33 +88,33 @@ async fn keep(
         "index": head.index,
     });
     let mut table = facts(&head);
-    table.fact("file", format!("{}, {}", path.display(), size(bytes)));
+    table.field("file", format!("{}, {}", path.display(), size(bytes)));
     let kept = age(head.reading_delay_ms);
-    table.fact("restorable for", format!("{kept} ({RETENTION_SOURCE})"));
+    table.field("restorable for", format!("{kept} ({RETENTION_SOURCE})"));
     print_either(output, &document, &table.to_string())
 }
 
-fn sync_folder(path: &Path) -> io::Result<()> {
-    let folder = path
+fn sync_parent_directory(path: &Path) -> io::Result<()> {
+    let directory = path
         .parent()
         .filter(|parent| !parent.as_os_str().is_empty());
-    File::open(folder.unwrap_or(Path::new(".")))?.sync_all()
+    File::open(directory.unwrap_or(Path::new(".")))?.sync_all()
 }
 
 /// Writes all chunks and syncs the file. Returns the backup header and the file size.
 async fn write(
-    mut pieces: impl Stream<Item = Result<BackupPiece, Failure>> + Unpin,
+    mut chunks: impl Stream<Item = Result<BackupPiece, CliError>> + Unpin,
     output: Output,
     path: &Path,
-) -> Result<(BackupHead, u64), Failure> {
-    let written = |error: io::Error| unreadable(path, &error);
+) -> Result<(BackupHead, u64), CliError> {
+    let written = |error: io::Error| file_error(path, &error);
     let mut file = File::create(path).map_err(written)?;
     file.write_all(FIRST_LINE).map_err(written)?;
     let spinner = progress::spinner(output);
     let mut head = None;
     let mut bytes = FIRST_LINE.len() as u64;
-    let mut is_whole = false;
-    while let Some(piece) = pieces.next().await.transpose()? {
+    let mut is_complete = false;
+    while let Some(piece) = chunks.next().await.transpose()? {
         let encoded = piece.encode_length_delimited_to_vec();
         file.write_all(&encoded).map_err(written)?;
         bytes += encoded.len() as u64;
@@ -122,24 +122,24 @@ async fn write(
         match piece.piece {
             Some(Piece::Head(found)) => head = Some(found),
             Some(Piece::Snapshot(piece)) => {
-                is_whole = matches!(piece.piece, Some(snapshot_piece::Piece::End(_)));
+                is_complete = matches!(piece.piece, Some(snapshot_piece::Piece::End(_)));
             }
             None => {}
         }
     }
     spinner.finish_and_clear();
-    let head = head.filter(|_| is_whole);
-    let early = || Failure::here("the backup stream ended early; try again");
+    let head = head.filter(|_| is_complete);
+    let early = || CliError::general("the backup stream ended early; try again");
     let head = head.ok_or_else(early)?;
     file.sync_all().map_err(written)?;
     Ok((head, bytes))
 }
 
 pub(super) fn facts(head: &BackupHead) -> Table {
-    let mut table = Table::of_facts();
-    table.fact("cluster", cluster(head));
-    table.fact("taken", time(head.taken_at_unix_ms));
-    table.fact("last index", head.index.to_string());
+    let mut table = Table::of_fields();
+    table.field("cluster", cluster(head));
+    table.field("taken", time(head.taken_at_unix_ms));
+    table.field("last index", head.index.to_string());
     table
 }
 
@@ -151,6 +151,6 @@ fn cluster(head: &BackupHead) -> String {
     format!("{} ({})", head.name, head.cluster_id)
 }
 
-pub(super) fn unreadable(path: &Path, error: &io::Error) -> Failure {
-    Failure::here(format!("{}: {error}", path.display()))
+pub(super) fn file_error(path: &Path, error: &io::Error) -> CliError {
+    CliError::general(format!("{}: {error}", path.display()))
 }

@@ -18,7 +18,7 @@ use rcgen::{
 use uuid::Uuid;
 
 use crate::cli::limits::{CA_DAYS, CERTIFICATE_DAYS};
-use crate::cli::remote::{Failure, print};
+use crate::cli::remote::{CliError, print};
 
 const DAY: Duration = Duration::from_secs(86_400);
 
@@ -40,8 +40,8 @@ pub(super) struct Arguments {
     hosts: Vec<String>,
 }
 
-pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
-    make(arguments).map_err(|error| Failure::here(error.to_string()))?;
+pub(super) fn run(arguments: &Arguments) -> Result<(), CliError> {
+    make(arguments).map_err(|error| CliError::general(error.to_string()))?;
     Ok(())
 }
 
@@ -52,7 +52,7 @@ fn make(arguments: &Arguments) -> Result<(), Box<dyn std::error::Error>> {
     let issuer = authority(folder)?;
     for hosts in &arguments.hosts {
         let names: Vec<String> = hosts.split(',').map(str::to_owned).collect();
-        let Some(name) = names.first().filter(|name| is_plain(name)) else {
+        let Some(name) = names.first().filter(|name| is_safe_file_name(name)) else {
             return Err(format!("invalid host name {hosts:?}").into());
         };
         if name == "ca" {
@@ -80,7 +80,7 @@ fn make(arguments: &Arguments) -> Result<(), Box<dyn std::error::Error>> {
 }
 
 /// Returns whether `name` is a file name that cannot escape its directory.
-fn is_plain(name: &str) -> bool {
+fn is_safe_file_name(name: &str) -> bool {
     !name.is_empty() && !name.starts_with('.') && !name.contains(['/', '\\', '\0'])
 }
 

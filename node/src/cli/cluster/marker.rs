@@ -7,7 +7,7 @@ use serde_json::json;
 use tokio::runtime::Builder;
 
 use crate::cli::load;
-use crate::cli::remote::{Failure, Output, print_either};
+use crate::cli::remote::{CliError, Output, print_either};
 use crate::error::with_causes;
 use crate::server::restore::marker;
 
@@ -21,17 +21,17 @@ pub(super) struct Arguments {
     backup: Option<PathBuf>,
 }
 
-pub(super) fn run(output: Output, arguments: &Arguments) -> Result<(), Failure> {
+pub(super) fn run(output: Output, arguments: &Arguments) -> Result<(), CliError> {
     let loaded = load(arguments.config.clone());
-    let loaded = loaded.map_err(|error| Failure::config(error.to_string()))?;
+    let loaded = loaded.map_err(|error| CliError::config(error.to_string()))?;
     let runtime = Builder::new_multi_thread().enable_all().build();
-    let runtime = runtime.map_err(|error| Failure::here(format!("cannot start: {error}")))?;
+    let runtime = runtime.map_err(|error| CliError::general(format!("cannot start: {error}")))?;
     let repair = Box::pin(marker::repair(&loaded.config, arguments.backup.as_deref()));
     let repaired = runtime.block_on(repair);
-    let (marker, is_written) = repaired.map_err(|error| Failure::here(with_causes(&error)))?;
+    let (marker, is_written) = repaired.map_err(|error| CliError::general(with_causes(&error)))?;
     let (cluster_id, incarnation) = (marker.cluster_id.to_string(), marker.incarnation);
     let owner = format!("cluster {cluster_id} (incarnation {incarnation})");
-    let words = if is_written {
+    let text = if is_written {
         format!(
             "wrote the marker of {owner}. Start or restore the registry, then run `roadstead \
              verify` to check for other lost objects"
@@ -44,5 +44,5 @@ pub(super) fn run(output: Output, arguments: &Arguments) -> Result<(), Failure> 
         "incarnation": incarnation,
         "repaired": is_written,
     });
-    print_either(output, &document, &words)
+    print_either(output, &document, &text)
 }

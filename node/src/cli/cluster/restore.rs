@@ -10,12 +10,12 @@ use roadstead_cluster::unix_ms;
 use tokio::runtime::Builder;
 use tokio::sync::mpsc;
 
-use super::backup::unreadable;
-use crate::admin::limits::EVENTS_WAITING;
+use super::backup::file_error;
+use crate::admin::limits::EVENTS_BUFFERED;
 use crate::archive::backup_file::Backup;
 use crate::cli::limits::MISSING_SHOWN;
-use crate::cli::remote::{Failure, Output};
-use crate::cli::{audit, complain, load, progress, prompt};
+use crate::cli::remote::{CliError, Output};
+use crate::cli::{audit, load, print_error, progress, prompt};
 use crate::error::with_causes;
 use crate::server::restore::explicit::{self, Outcome, Request};
 use crate::server::restore::preview::Preview;
@@ -65,20 +65,20 @@ fn parse_past(text: &str) -> Result<u64, &'static str> {
     Ok(time)
 }
 
-pub(super) fn run(output: Output, arguments: &Arguments) -> Result<(), Failure> {
+pub(super) fn run(output: Output, arguments: &Arguments) -> Result<(), CliError> {
     let loaded = load(arguments.config.clone());
     let config = &loaded
-        .map_err(|error| Failure::config(error.to_string()))?
+        .map_err(|error| CliError::config(error.to_string()))?
         .config;
     let runtime = Builder::new_multi_thread().enable_all().build();
-    let runtime = runtime.map_err(|error| Failure::here(format!("cannot start: {error}")))?;
+    let runtime = runtime.map_err(|error| CliError::general(format!("cannot start: {error}")))?;
     if arguments.list {
         let spans = runtime.block_on(Box::pin(explicit::list(config)));
         return report::points(output, &spans.map_err(failure)?);
     }
     let bar = &progress::spinner(output);
     bar.set_message("reading the metadata");
-    let (sender, events) = mpsc::channel(EVENTS_WAITING);
+    let (sender, events) = mpsc::channel(EVENTS_BUFFERED);
     let restoring = Box::pin(async move {
         let request = Request {
             config,
@@ -88,7 +88,7 @@ pub(super) fn run(output: Output, arguments: &Arguments) -> Result<(), Failure> 
             events: &sender,
             progress: &|done, total| {
                 bar.set_message("replaying the archive");
-                progress::show_share(bar, done, total);
+                progress::show_percentage(bar, done, total);
             },
         };
         match &arguments.file {
@@ -111,13 +111,13 @@ pub(super) fn run(output: Output, arguments: &Arguments) -> Result<(), Failure> 
     // An earlier state is expected to list garbage that has been collected since.
     let expected = arguments.at.map_or(0, |_| blobs.unneeded);
     if blobs.unavailable() > expected {
-        return Err(Failure::found());
+        return Err(CliError::found());
     }
     Ok(())
 }
 
-fn failure(error: impl std::error::Error) -> Failure {
-    Failure::here(with_causes(&error))
+fn failure(error: impl std::error::Error) -> CliError {
+    CliError::general(with_causes(&error))
 }
 
 async fn from_file(
@@ -125,20 +125,20 @@ async fn from_file(
     path: &Path,
     is_confirmed: bool,
     bar: &ProgressBar,
-) -> Result<Outcome, Failure> {
-    let mut reader = Backup::open(path).map_err(|error| unreadable(path, &error))?;
-    let head = reader.head().map_err(|error| unreadable(path, &error))?;
+) -> Result<Outcome, CliError> {
+    let mut reader = Backup::open(path).map_err(|error| file_error(path, &error))?;
+    let head = reader.head().map_err(|error| file_error(path, &error))?;
     let pieces = Box::pin(reader.pieces());
     let confirm = |preview: &Preview| bar.suspend(|| confirm_older(preview, is_confirmed));
     let outcome = Box::pin(explicit::from_backup(request, &head, pieces, confirm)).await;
-    let declined = || Failure::here("nothing was restored");
+    let declined = || CliError::general("nothing was restored");
     outcome.map_err(failure)?.ok_or_else(declined)
 }
 
 /// Warns that the archive is newer. A script continues; an operator at a terminal decides.
 fn confirm_older(preview: &Preview, is_confirmed: bool) -> bool {
     let warning = report::newer_archive(preview).unwrap_or_default();
-    complain(&format!("warning: {warning}"));
+    print_error(&format!("warning: {warning}"));
     if is_confirmed || !prompt::is_interactive() {
         return true;
     }

@@ -7,23 +7,25 @@ use roadstead_proto::rpc::peer::{ArchiveStatus, Authentication};
 use serde_json::{Value, json};
 
 use crate::cli::format::{age, size};
-use crate::cli::remote::{Failure, Output, print, print_either, print_event};
+use crate::cli::remote::{CliError, Output, print, print_either, print_event};
 use crate::cli::table::{Table, left, right};
 use crate::telemetry::warnings::{authentication_name, member_warnings};
 
 /// The escape sequence that clears the terminal and moves the cursor to the top left.
 const CLEAR: &str = "\x1b[2J\x1b[H";
 
-pub(super) fn show(status: &ClusterStatus, output: Output) -> Result<(), Failure> {
-    print_either(output, &document(status), &words(status))
+pub(super) fn show(status: &ClusterStatus, output: Output) -> Result<(), CliError> {
+    print_either(output, &document(status), &render_text(status))
 }
 
 /// Prints the status in watch mode. On a terminal, the table replaces the previous one.
-pub(super) fn show_again(status: &ClusterStatus, output: Output) -> Result<(), Failure> {
+pub(super) fn show_again(status: &ClusterStatus, output: Output) -> Result<(), CliError> {
     match output {
         Output::Json => print_event(&document(status)),
-        Output::Table if io::stdout().is_terminal() => print(&format!("{CLEAR}{}", words(status))),
-        Output::Table => print(&format!("{}\n", words(status))),
+        Output::Table if io::stdout().is_terminal() => {
+            print(&format!("{CLEAR}{}", render_text(status)))
+        }
+        Output::Table => print(&format!("{}\n", render_text(status))),
     }
 }
 
@@ -106,15 +108,15 @@ fn member(member: &Member) -> Value {
     })
 }
 
-fn words(status: &ClusterStatus) -> String {
-    let mut facts = Table::of_facts();
+fn render_text(status: &ClusterStatus) -> String {
+    let mut facts = Table::of_fields();
     let name = if status.name.is_empty() {
         "single node".to_owned()
     } else {
         status.name.clone()
     };
-    facts.fact("cluster", format!("{name} ({})", status.cluster_id));
-    facts.fact("quorum", quorum(status));
+    facts.field("cluster", format!("{name} ({})", status.cluster_id));
+    facts.field("quorum", quorum(status));
     let raise = if status.feature_level < status.feature_level_max {
         format!(
             "; all nodes support {}, see `cluster raise-feature-level`",
@@ -123,10 +125,10 @@ fn words(status: &ClusterStatus) -> String {
     } else {
         String::new()
     };
-    facts.fact("feature level", format!("{}{raise}", status.feature_level));
-    facts.fact("archive", archive_summary(status));
+    facts.field("feature level", format!("{}{raise}", status.feature_level));
+    facts.field("archive", archive_summary(status));
     for warning in member_warnings(status) {
-        facts.fact("warning", warning);
+        facts.field("warning", warning);
     }
     let mut table = Table::new(&[
         right("NODE"),
@@ -157,12 +159,12 @@ fn voters(status: &ClusterStatus) -> (usize, usize) {
 }
 
 /// Fails if a majority is unreachable. An election among reachable voters is worth waiting for.
-pub(super) fn require_quorum(status: &ClusterStatus) -> Result<(), Failure> {
+pub(super) fn require_quorum(status: &ClusterStatus) -> Result<(), CliError> {
     let (reachable, count) = voters(status);
     if status.has_quorum || reachable > count / 2 {
         return Ok(());
     }
-    Err(Failure::here(format!(
+    Err(CliError::general(format!(
         "no quorum: {reachable} of {count} voters reachable. Start the missing nodes. If they are \
          lost permanently, stop this node, run `roadstead cluster backup FILE --config CONFIG`, \
          then `roadstead cluster restore FILE --config CONFIG` with a new `cluster.datadir`"
@@ -170,14 +172,14 @@ pub(super) fn require_quorum(status: &ClusterStatus) -> Result<(), Failure> {
 }
 
 fn quorum(status: &ClusterStatus) -> String {
-    let (answer, count) = voters(status);
+    let (reachable_voters, count) = voters(status);
     let needed = count / 2 + 1;
     if status.has_quorum {
-        let spare = answer.saturating_sub(needed);
-        format!("yes: {answer} of {count} voters reachable, failure tolerance {spare}")
+        let spare = reachable_voters.saturating_sub(needed);
+        format!("yes: {reachable_voters} of {count} voters reachable, failure tolerance {spare}")
     } else {
         format!(
-            "no: {answer} of {count} voters reachable, {needed} required; showing the local \
+            "no: {reachable_voters} of {count} voters reachable, {needed} required; showing the local \
              state of node {}",
             status.answered_by
         )
@@ -258,10 +260,10 @@ mod tests {
     }
 
     #[test]
-    fn members_are_shown_with_what_they_say_or_why_they_do_not() {
-        let mut silent = node(3, "follower", 0);
-        silent.status = None;
-        silent.failure = "gone".to_owned();
+    fn shows_each_members_status_or_why_it_is_unreachable() {
+        let mut unreachable = node(3, "follower", 0);
+        unreachable.status = None;
+        unreachable.failure = "gone".to_owned();
         let mut status = ClusterStatus {
             name: "prod".to_owned(),
             cluster_id: "0f".to_owned(),
@@ -272,15 +274,15 @@ mod tests {
             members: vec![
                 node(1, "leader", 1_200),
                 node(2, "follower", 1_190),
-                silent,
+                unreachable,
                 node(4, "learner", 200),
             ],
             answered_by: 1,
             ..ClusterStatus::default()
         };
-        expect_file!["status.txt"].assert_eq(&words(&status));
+        expect_file!["status.txt"].assert_eq(&render_text(&status));
         status.has_quorum = false;
         status.members.remove(0);
-        assert!(words(&status).contains("no: 1 of 2 voters reachable, 2 required"));
+        assert!(render_text(&status).contains("no: 1 of 2 voters reachable, 2 required"));
     }
 }

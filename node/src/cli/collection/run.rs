@@ -13,10 +13,10 @@ use roadstead_proto::rpc::admin::{
 use serde_json::{Value, json};
 use tonic::{Response, Status, Streaming};
 
-use super::{collected_words, progress_json, run_table};
+use super::{collected_text, progress_json, run_table};
 use crate::cli::format::{age, count, size, time};
-use crate::cli::remote::{Failure, Node, Output, print, print_event};
-use crate::cli::{progress, say};
+use crate::cli::remote::{CliError, Node, Output, print, print_event};
+use crate::cli::{progress, write_line};
 
 #[derive(Debug, Args)]
 pub(super) struct Arguments {
@@ -42,7 +42,7 @@ pub(super) async fn run(
     mut node: Node,
     output: Output,
     arguments: Arguments,
-) -> Result<(), Failure> {
+) -> Result<(), CliError> {
     let Arguments {
         dry_run,
         sweep,
@@ -63,9 +63,9 @@ pub(super) async fn run(
         delete_untagged,
         ignore_read_only: false,
     };
-    say(io::stderr(), &consequences(request));
+    write_line(io::stderr(), &consequences(request));
     if !yes && !dry_run {
-        return Err(Failure::usage(
+        return Err(CliError::usage(
             "nothing was deleted; pass `--yes` to continue or `--dry-run` for an estimate",
         ));
     }
@@ -94,7 +94,7 @@ pub(in crate::cli) async fn force(
     node: &Node,
     request: FreeSpaceRequest,
     output: Option<Output>,
-) -> Result<(), Failure> {
+) -> Result<(), CliError> {
     let started = SpaceClient::new(node.channel.clone())
         .free_space(request)
         .await;
@@ -106,20 +106,20 @@ async fn follow(
     started: Result<Response<Streaming<CollectionProgress>>, Status>,
     output: Option<Output>,
     is_dry: bool,
-) -> Result<(), Failure> {
+) -> Result<(), CliError> {
     let mut events = started.map_err(|error| node.failed(&error))?.into_inner();
     let spinner = output.map_or_else(indicatif::ProgressBar::hidden, progress::spinner);
     let ended = loop {
         match events.message().await {
             Ok(Some(event)) if event.is_finished => break Ok(event),
             Ok(Some(event)) => {
-                let collected = collected_words(&event.collected.unwrap_or_default());
+                let collected = collected_text(&event.collected.unwrap_or_default());
                 spinner.set_message(format!("{}: {collected}", event.phase));
                 if output == Some(Output::Json) {
                     print_event(&progress_json(&event))?;
                 }
             }
-            Ok(None) => break Err(Failure::here("the run ended early; try again")),
+            Ok(None) => break Err(CliError::general("the run ended early; try again")),
             Err(error) => break Err(node.failed(&error)),
         }
     };
@@ -130,7 +130,7 @@ async fn follow(
     }
     match last.collected.unwrap_or_default().failures {
         0 => Ok(()),
-        _ => Err(Failure::here(
+        _ => Err(CliError::general(
             "the store refused deletes; they will be retried. See the node's log for the cause",
         )),
     }
@@ -141,7 +141,7 @@ async fn report(
     last: &CollectionProgress,
     output: Output,
     is_dry: bool,
-) -> Result<(), Failure> {
+) -> Result<(), CliError> {
     // The run has succeeded even if this fails, as it does on a node of an older release.
     let pending = SpaceClient::new(node.channel.clone())
         .get_pending_garbage(GetPendingGarbageRequest {})

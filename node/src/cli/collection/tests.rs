@@ -10,7 +10,7 @@ fn check(text: &str, expected: Expect) {
     expected.assert_eq(text);
 }
 
-fn working() -> CollectionStatus {
+fn running_status() -> CollectionStatus {
     CollectionStatus {
         is_leader: true,
         phase: "deleting objects".to_owned(),
@@ -50,9 +50,9 @@ fn working() -> CollectionStatus {
 }
 
 #[test]
-fn status_says_what_waits_and_what_was_done() {
+fn status_shows_the_backlog_and_totals() {
     check(
-        &status_table(&working()),
+        &status_table(&running_status()),
         expect![[r#"
             collection          deleting objects
             rate                up to 500 items/s
@@ -94,8 +94,8 @@ fn status_says_what_waits_and_what_was_done() {
 }
 
 #[test]
-fn each_reason_to_stand_still_is_said() {
-    let mut status = working();
+fn status_reports_each_reason_for_not_running() {
+    let mut status = running_status();
     assert_eq!(state_of(&status), "deleting objects");
     status.is_leader = false;
     assert!(state_of(&status).contains("runs on the leader"));
@@ -108,12 +108,12 @@ fn each_reason_to_stand_still_is_said() {
 }
 
 #[test]
-fn a_run_says_what_it_did() {
+fn run_summary_shows_what_was_collected() {
     let last = CollectionProgress {
         phase: "idle".to_owned(),
-        collected: working().collected,
+        collected: running_status().collected,
         is_finished: true,
-        sweep: working().last_sweep,
+        sweep: running_status().last_sweep,
     };
     check(
         &run_table(&last, false),
@@ -138,8 +138,8 @@ fn a_run_says_what_it_did() {
 }
 
 #[test]
-fn numbers_for_programs_are_plain() {
-    let status = status_json(&working());
+fn json_output_has_unformatted_numbers() {
+    let status = status_json(&running_status());
     assert_eq!(status["backlog"]["oldest_object_age_ms"], 3_700_000);
     assert_eq!(status["collected"]["bytes"], 123_456_789);
     assert!(status["alarm"].is_null());
@@ -198,7 +198,7 @@ fn an_explanation_names_every_reason() {
         has_more: true,
     };
     check(
-        &explanation_words(&explanation),
+        &explanation_text(&explanation),
         expect![[r#"
             manifest and blob  sha256:abc
             size               1.50 KiB

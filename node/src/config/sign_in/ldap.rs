@@ -7,7 +7,7 @@ use ldap3::{ldap_escape, parse_filter};
 use url::Url;
 
 use super::SecretSource;
-use crate::config::parameters::{complain, optional, parsed, required, warn};
+use crate::config::parameters::{optional, parsed, report_error, required, warn};
 use crate::config::reader::{Section, expected};
 use crate::config::schema::Key;
 
@@ -70,7 +70,7 @@ impl Ldap {
         if dn.is_some() != password.is_some() {
             let message =
                 "auth.ldap.binddn and bindpassword (or bindpasswordfile) must be set together";
-            complain(section, "binddn", message.to_owned());
+            report_error(section, "binddn", message.to_owned());
         }
         let ldap = Self {
             url: url(section),
@@ -127,7 +127,7 @@ fn url(section: &mut Section<'_>) -> String {
     if url.is_none() && !text.is_empty() {
         // The value is not quoted, because it may contain a password.
         let message = "auth.ldap.url must be ldaps://HOST[:PORT] or ldap://HOST[:PORT]";
-        complain(section, "url", message.to_owned());
+        report_error(section, "url", message.to_owned());
     }
     url.map(String::from).unwrap_or_default()
 }

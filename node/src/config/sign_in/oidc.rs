@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use url::{Host, Url};
 
 use super::{Namespace, SecretSource};
-use crate::config::parameters::{complain, optional, required};
+use crate::config::parameters::{optional, report_error, required};
 use crate::config::reader::{Section, expected};
 use crate::config::schema::{Key, Shape};
 use crate::config::tree::{Node, Value};
@@ -127,7 +127,7 @@ pub(super) fn workloads(auth: &mut Section<'_>) -> Vec<Provider> {
                 "{} must be unique and contain only letters, digits and `._-`",
                 section.name("name")
             );
-            complain(section, "name", message);
+            report_error(section, "name", message);
         }
         workloads.push(Provider {
             jwks: optional(section, "jwks").map(PathBuf::from),
@@ -154,7 +154,7 @@ fn provider(section: &mut Section<'_>, prefix: String, audience_key: &'static st
             "{} must be an https URL without credentials or a query",
             section.name("issuer")
         );
-        complain(section, "issuer", message);
+        report_error(section, "issuer", message);
     }
     Provider {
         prefix,

@@ -2,11 +2,11 @@
 
 use expect_test::expect_file;
 
-use super::super::{Address, DataFolder, Driver, Header};
+use super::super::{Address, DataDirectory, Driver, Header};
 use super::{SMALLEST, show, show_with, with_file, without_file};
 
 #[test]
-fn without_file_and_environment_a_laptop_is_served() {
+fn development_defaults_apply_without_a_file() {
     let loaded = without_file(&[("PATH", "/bin"), ("registry_http_addr", ":1")]).unwrap();
     assert_eq!(loaded.warnings, Vec::<String>::new());
     assert_eq!(loaded.source.variables, Vec::<String>::new());
@@ -19,16 +19,16 @@ fn without_file_and_environment_a_laptop_is_served() {
     );
     assert_eq!(
         config.cluster.data,
-        DataFolder::At("./data/roadstead/metadata".into())
+        DataDirectory::At("./data/roadstead/metadata".into())
     );
-    assert_eq!(config.http.addr, Address::every(5000));
+    assert_eq!(config.http.addr, Address::wildcard(5000));
     assert!(config.storage.is_delete_enabled);
     assert!(config.http.is_h2c_enabled);
     assert!(config.health.storage_driver.is_enabled);
 }
 
 #[test]
-fn environment_of_the_compose_example_works_as_it_is() {
+fn compose_example_environment_loads_unchanged() {
     let loaded = without_file(&[
         ("REGISTRY_STORAGE_DELETE_ENABLED", "true"),
         (
@@ -127,7 +127,7 @@ validation:
             "/etc/distribution/config.yml",
         ),
     ];
-    let (_folder, outcome) = with_file(text, &environment);
+    let (_directory, outcome) = with_file(text, &environment);
     let loaded = outcome.unwrap();
     assert_eq!(loaded.warnings, Vec::<String>::new());
     let config = loaded.config;
@@ -158,8 +158,8 @@ validation:
 }
 
 #[test]
-fn whole_section_replaces_that_of_the_file() {
-    let (_folder, outcome) = with_file(
+fn variable_replaces_a_whole_section_of_the_file() {
+    let (_directory, outcome) = with_file(
         SMALLEST,
         &[
             ("REGISTRY_STORAGE", "inmemory"),
@@ -171,7 +171,7 @@ fn whole_section_replaces_that_of_the_file() {
 
 #[test]
 fn empty_variable_means_the_default() {
-    let (_folder, outcome) = with_file(
+    let (_directory, outcome) = with_file(
         format!("{SMALLEST}catalog: {{maxentries: 5}}\n"),
         &[
             ("REGISTRY_CATALOG_MAXENTRIES", ""),
@@ -182,15 +182,15 @@ fn empty_variable_means_the_default() {
 }
 
 #[test]
-fn blobs_in_memory_need_no_folder_without_a_file() {
+fn inmemory_driver_needs_no_data_directory() {
     let loaded = without_file(&[("REGISTRY_STORAGE", "inmemory")]).unwrap();
-    assert_eq!(loaded.config.cluster.data, DataFolder::Temporary);
+    assert_eq!(loaded.config.cluster.data, DataDirectory::Temporary);
     let variables = [
         ("REGISTRY_STORAGE", "inmemory"),
         ("REGISTRY_CLUSTER_DATADIR", "/m"),
     ];
     let loaded = without_file(&variables).unwrap();
-    assert_eq!(loaded.config.cluster.data, DataFolder::At("/m".into()));
+    assert_eq!(loaded.config.cluster.data, DataDirectory::At("/m".into()));
 }
 
 #[test]

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use expect_test::expect_file;
 
-use super::super::{Config, DataFolder, Driver, Level, Platform, Platforms, Untagged};
+use super::super::{Config, DataDirectory, Driver, Level, Platform, Platforms, Untagged};
 use super::{SMALLEST, config, show_file, with_file};
 
 /// A sample that sets the supported keys, in the style of Distribution's documentation.
@@ -46,20 +46,19 @@ fn summary(config: &Config) -> String {
 }
 
 #[test]
-fn everything_that_is_built_is_read() {
-    let (_folder, outcome) = with_file(EVERYTHING, &[]);
+fn reads_every_supported_setting() {
+    let (_directory, outcome) = with_file(EVERYTHING, &[]);
     let loaded = outcome.unwrap();
     assert_eq!(loaded.warnings.len(), 2, "{:?}", loaded.warnings);
     assert!(loaded.warnings[0].contains("log.hooks is ignored"));
     assert!(loaded.warnings[1].contains("http.tls has no certificate"));
-    expect_file!["snapshots/everything_that_is_built_is_read.txt"]
-        .assert_eq(&summary(&loaded.config));
+    expect_file!["snapshots/reads_every_supported_setting.txt"].assert_eq(&summary(&loaded.config));
 }
 
 #[test]
-fn file_shaped_like_that_of_the_image_of_distribution_loads() {
+fn loads_a_file_like_the_one_in_distributions_image() {
     let text = include_str!("samples/development.yml");
-    expect_file!["snapshots/file_shaped_like_that_of_the_image_of_distribution_loads.txt"]
+    expect_file!["snapshots/loads_a_file_like_the_one_in_distributions_image.txt"]
         .assert_eq(&show_file(text));
 }
 
@@ -91,7 +90,7 @@ fn driver_may_be_named_in_short_form_or_left_empty() {
 }
 
 #[test]
-fn untagged_manifests_are_kept_in_a_word_or_in_a_section() {
+fn untagged_keep_accepts_the_short_and_the_long_form() {
     for (text, expected) in [
         ("", None),
         ("gc: {untagged: keep}\n", Some(Untagged::Keep)),
@@ -103,14 +102,14 @@ fn untagged_manifests_are_kept_in_a_word_or_in_a_section() {
 }
 
 #[test]
-fn metadata_lies_below_the_root_unless_said_otherwise() {
+fn data_directory_defaults_to_a_path_under_the_root() {
     for (text, expected) in [
         ("", "/var/lib/registry/roadstead/metadata"),
         ("    rootdirectory: /x\n", "/x/roadstead/metadata"),
         ("    rootdirectory: x\ncluster:\n  datadir: /m\n", "/m"),
     ] {
         let data = config(&format!("{SMALLEST}{text}")).cluster.data;
-        assert_eq!(data, DataFolder::At(expected.into()), "{text:?}");
+        assert_eq!(data, DataDirectory::At(expected.into()), "{text:?}");
     }
 }
 
@@ -156,7 +155,7 @@ fn validation_enabled_is_the_deprecated_opposite_of_disabled() {
         ("enabled: false, disabled: true", true, 1),
     ] {
         let text = format!("{SMALLEST}validation: {{{keys}}}\n");
-        let (_folder, outcome) = with_file(&text, &[]);
+        let (_directory, outcome) = with_file(&text, &[]);
         let loaded = outcome.unwrap();
         assert_eq!(loaded.config.validation.is_disabled, is_disabled, "{keys}");
         assert_eq!(loaded.warnings.len(), warnings, "{keys}");
@@ -185,7 +184,7 @@ fn platforms_are_all_none_or_a_list() {
 }
 
 #[test]
-fn loglevel_is_honoured_where_log_level_is_silent() {
+fn deprecated_loglevel_applies_if_log_level_is_unset() {
     for (keys, expected) in [
         ("loglevel: debug", Level::Debug),
         ("loglevel: debug\nlog: {formatter: json}", Level::Debug),

@@ -12,7 +12,7 @@ fn group(keys: &str) -> Group {
 }
 
 #[test]
-fn node_alone_has_no_group() {
+fn standalone_node_has_no_group() {
     assert_eq!(config(SMALLEST).cluster.group, None);
     let text =
         format!("{SMALLEST}cluster: {{name: c, heartbeat: 1s, election: {{min: 4s, max: 5s}}}}\n");
@@ -71,9 +71,9 @@ fn every_key_is_read() {
 }
 
 #[test]
-fn what_cannot_be_a_cluster_is_refused_with_the_reason() {
+fn rejects_invalid_cluster_settings_with_the_reason() {
     let one = "listen: '127.0.0.1:1', members: ['127.0.0.1:1']";
-    for (keys, words) in [
+    for (keys, expected) in [
         ("members: ['a:1']".to_owned(), "cluster.listen is missing"),
         ("join: 'a:1'".to_owned(), "cluster.listen is missing"),
         (
@@ -115,7 +115,7 @@ fn what_cannot_be_a_cluster_is_refused_with_the_reason() {
         (one.to_owned(), "cluster.datadir is missing"),
     ] {
         let text = format!("{SMALLEST}cluster: {{{keys}}}\n");
-        let said = show_file(&text);
-        assert!(said.contains(words), "{keys}: {said}");
+        let shown = show_file(&text);
+        assert!(shown.contains(expected), "{keys}: {shown}");
     }
 }

@@ -8,7 +8,7 @@ use expect_test::{expect, expect_file};
 
 use super::super::ROOT;
 use super::super::schema::Shape;
-use super::{Folder, SMALLEST, show, show_file, with_file, without_file};
+use super::{SMALLEST, TestDirectory, show, show_file, with_file, without_file};
 
 /// Inputs that are not valid YAML or not a valid configuration.
 const BROKEN: &[(&str, &[u8])] = &[
@@ -67,11 +67,11 @@ const BROKEN: &[(&str, &[u8])] = &[
 fn broken_texts_are_refused_with_a_line() {
     let mut found = String::new();
     for (name, content) in BROKEN {
-        let (folder, outcome) = with_file(content, &[]);
+        let (directory, outcome) = with_file(content, &[]);
         writeln!(
             found,
             "{name}\n  {}",
-            folder.hide(&show(&outcome)).replace('\n', "\n  ")
+            directory.strip_path(&show(&outcome)).replace('\n', "\n  ")
         )
         .unwrap();
     }
@@ -80,12 +80,12 @@ fn broken_texts_are_refused_with_a_line() {
 
 #[test]
 fn files_that_cannot_be_read_are_refused() {
-    let folder = Folder::new();
+    let directory = TestDirectory::new();
     expect!["config.yml: cannot be read: No such file or directory (os error 2)"]
-        .assert_eq(&folder.hide(&show(&folder.load(&[]))));
-    fs::create_dir(folder.file()).unwrap();
+        .assert_eq(&directory.strip_path(&show(&directory.load(&[]))));
+    fs::create_dir(directory.file()).unwrap();
     expect!["config.yml: cannot be read: Is a directory (os error 21)"]
-        .assert_eq(&folder.hide(&show(&folder.load(&[]))));
+        .assert_eq(&directory.strip_path(&show(&directory.load(&[]))));
 }
 
 #[test]
@@ -165,7 +165,7 @@ fn garbage_never_panics() {
     const SEED: u64 = 0x5eed_0001;
     const ROUNDS: usize = 1_000;
     const ROUNDS_PER_FILE: usize = 10;
-    const PIECES: [&str; 16] = [
+    const FRAGMENTS: [&str; 16] = [
         ":", "-", "?", "[", "]", "{", "}", "&a ", "*a", "<<: ", "\t", "\n", "'", "\"", "#", "!!",
     ];
     let base = "version: 0.1\nstorage:\n  filesystem: &a\n    rootdirectory: /x\nhttp:\n  \
@@ -178,24 +178,24 @@ fn garbage_never_panics() {
         state ^= state << 17;
         usize::try_from(state % below as u64).unwrap()
     };
-    let folder = Folder::new();
+    let directory = TestDirectory::new();
     for round in 0..ROUNDS {
         let mut bytes = base.as_bytes().to_vec();
         for _ in 0..=random(6) {
-            let place = random(bytes.len().max(1));
+            let position = random(bytes.len().max(1));
             match random(4) {
-                0 if bytes.len() > 1 => drop(bytes.remove(place)),
-                1 => bytes[place] = u8::try_from(random(256)).unwrap(),
-                2 => bytes.truncate(place.max(1)),
-                _ => drop(bytes.splice(place..place, PIECES[random(16)].bytes())),
+                0 if bytes.len() > 1 => drop(bytes.remove(position)),
+                1 => bytes[position] = u8::try_from(random(256)).unwrap(),
+                2 => bytes.truncate(position.max(1)),
+                _ => drop(bytes.splice(position..position, FRAGMENTS[random(16)].bytes())),
             }
         }
         let text = String::from_utf8_lossy(&bytes);
         let variables = [("REGISTRY_HTTP", &*text), ("REGISTRY_STORAGE", &*text)];
         let mut found = show(&without_file(&variables));
         if round % ROUNDS_PER_FILE == 0 {
-            fs::write(folder.file(), &bytes).unwrap();
-            found.push_str(&show(&folder.load(&variables)));
+            fs::write(directory.file(), &bytes).unwrap();
+            found.push_str(&show(&directory.load(&variables)));
         }
         assert!(!found.contains('\u{1b}'), "seed {SEED:#x}, round {round}");
     }

@@ -93,8 +93,8 @@ fn no_break_space_is_named_with_its_line() {
 }
 
 #[test]
-fn collection_is_refused_what_it_cannot_go_by() {
-    for (keys, words) in [
+fn rejects_invalid_gc_settings() {
+    for (keys, expected) in [
         ("gc: {grace: 0s}", "gc.grace"),
         ("gc: {grace: 999ms}", "gc.grace"),
         ("gc: {grace: -1h}", "gc.grace"),
@@ -118,14 +118,14 @@ fn collection_is_refused_what_it_cannot_go_by() {
     ] {
         let shown = show_file(&format!("{SMALLEST}{keys}\n"));
         assert!(
-            shown.contains(words) && !shown.starts_with("ok"),
+            shown.contains(expected) && !shown.starts_with("ok"),
             "{keys}: {shown}"
         );
     }
 }
 
 #[test]
-fn administration_is_not_let_out_of_the_machine() {
+fn admin_address_must_be_loopback() {
     for address in [
         ":5055",
         "0.0.0.0:5055",
@@ -138,8 +138,8 @@ fn administration_is_not_let_out_of_the_machine() {
     ] {
         let keys = format!("{SMALLEST}cluster: {{admin: {{addr: {address}}}}}\n");
         let shown = show_file(&keys);
-        for words in ["cluster.admin.addr", "unauthenticated"] {
-            assert!(shown.contains(words), "{address}: {shown}");
+        for expected in ["cluster.admin.addr", "unauthenticated"] {
+            assert!(shown.contains(expected), "{address}: {shown}");
         }
     }
     for address in [
@@ -156,7 +156,7 @@ fn administration_is_not_let_out_of_the_machine() {
 }
 
 #[test]
-fn version_must_be_the_one_there_is() {
+fn accepts_only_version_0_1() {
     for (version, is_accepted) in [
         ("version: 0.1\n", true),
         ("version: '0.1'\n", true),
@@ -173,20 +173,20 @@ fn version_must_be_the_one_there_is() {
 }
 
 #[test]
-fn what_is_missing_is_named() {
+fn errors_name_the_missing_keys() {
     let texts = [
         "",
         "version: 0.1\nstorage: inmemory\n",
         "version: 0.1\nstorage: {delete: }\n",
     ];
-    expect_file!["snapshots/what_is_missing_is_named.txt"]
+    expect_file!["snapshots/errors_name_the_missing_keys.txt"]
         .assert_eq(&texts.map(show_file).join("\n"));
 }
 
 #[test]
-fn file_and_environment_are_complained_about_together() {
+fn reports_file_and_environment_errors_together() {
     let text = format!("{SMALLEST}http:\n  adr: x\n");
     let environment = [("REGISTRY_HTTP_ADDR", "x"), ("REGISTRY_HTTP_ADR", "x")];
-    expect_file!["snapshots/file_and_environment_are_complained_about_together.txt"]
+    expect_file!["snapshots/reports_file_and_environment_errors_together.txt"]
         .assert_eq(&show_with(&text, &environment));
 }

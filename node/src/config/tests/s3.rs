@@ -19,7 +19,7 @@ fn options(config: Config) -> Options {
 
 #[track_caller]
 fn read(keys: &str) -> Options {
-    let (_folder, outcome) = with_file(file(keys), &[]);
+    let (_directory, outcome) = with_file(file(keys), &[]);
     match outcome {
         Ok(loaded) => options(loaded.config),
         Err(error) => panic!("{keys}: {error}"),
@@ -58,13 +58,13 @@ fn defaults_are_those_of_distribution() {
 }
 
 #[test]
-fn both_names_of_the_driver_are_one() {
+fn s3aws_is_an_alias_of_s3() {
     for name in ["s3", "s3aws"] {
         let text = format!(
             "version: 0.1\nstorage:\n  {name}:\n    bucket: registry\n    region: eu-central-1\n\
              cluster:\n  datadir: /m\n"
         );
-        let (_folder, outcome) = with_file(text, &[]);
+        let (_directory, outcome) = with_file(text, &[]);
         let loaded = outcome.expect("it is right");
         assert_eq!(loaded.warnings, [""; 0]);
         let options = options(loaded.config);
@@ -87,7 +87,7 @@ fn both_names_of_the_driver_are_one() {
 }
 
 #[test]
-fn endpoints_are_spoken_to_as_they_say_or_as_secure_says() {
+fn endpoint_scheme_comes_from_the_url_or_from_secure() {
     for (keys, expected) in [
         ("regionendpoint: http://minio:9000", "http://minio:9000/"),
         ("regionendpoint: https://minio", "https://minio/"),
@@ -129,7 +129,7 @@ fn sizes_have_units_or_are_bytes() {
 }
 
 #[test]
-fn words_mean_what_they_mean_to_distribution() {
+fn values_are_interpreted_as_in_distribution() {
     for (written, expected) in [
         ("/", ""),
         ("/a/b/", "a/b"),
@@ -180,8 +180,8 @@ fn words_mean_what_they_mean_to_distribution() {
 }
 
 #[test]
-fn what_does_not_fit_is_refused_and_named() {
-    for (keys, words) in [
+fn rejects_invalid_values_and_names_the_key() {
+    for (keys, expected) in [
         ("chunksize: 5242879", "storage.s3.chunksize"),
         ("chunksize: 6GiB", "5MiB to 5GiB"),
         ("chunksize: ten", "10MiB"),
@@ -238,7 +238,7 @@ fn what_does_not_fit_is_refused_and_named() {
         ("useragent: [a]", "storage.s3.useragent"),
     ] {
         let shown = show_file(&file(keys));
-        assert!(shown.contains(words), "{keys}: {shown}");
+        assert!(shown.contains(expected), "{keys}: {shown}");
         assert!(!shown.starts_with("ok"), "{keys}: {shown}");
         assert_eq!(shown.lines().count(), 1, "{keys}: {shown}");
     }
@@ -255,15 +255,15 @@ fn what_does_not_fit_is_refused_and_named() {
 }
 
 #[test]
-fn both_sections_at_once_are_two_drivers() {
+fn s3_and_s3aws_together_are_rejected() {
     let text = "version: 0.1\nstorage: {s3: {bucket: a}, s3aws: {bucket: b}}\n";
     let shown = show_file(text);
     assert!(shown.contains("a second storage driver"), "{shown}");
 }
 
 #[test]
-fn what_has_no_effect_is_a_warning() {
-    for (keys, words) in [
+fn settings_without_effect_are_warnings() {
+    for (keys, expected) in [
         ("multipartcopychunksize: 1", "nothing is copied"),
         ("multipartcopymaxconcurrency: 1", "nothing is copied"),
         ("multipartcopythresholdsize: 1", "nothing is copied"),
@@ -272,7 +272,7 @@ fn what_has_no_effect_is_a_warning() {
     ] {
         let shown = show_file(&file(keys));
         assert!(shown.starts_with("ok\nwarning: "), "{keys}: {shown}");
-        assert!(shown.contains(words), "{keys}: {shown}");
+        assert!(shown.contains(expected), "{keys}: {shown}");
         assert_eq!(shown.lines().count(), 2, "{keys}: {shown}");
     }
     for keys in [
@@ -297,11 +297,11 @@ fn secrets_are_never_shown() {
         "regionendpoint: 'https://user:open-sesame@a'",
         "redirectendpoint: 'user:open-sesame@a'",
     ] {
-        let (_folder, outcome) = with_file(file(keys), &[]);
+        let (_directory, outcome) = with_file(file(keys), &[]);
         let shown = format!("{}\n{outcome:?}", show(&outcome));
         assert!(!shown.contains(SECRET), "{keys}: {shown}");
-        let is_right = keys.starts_with("accesskey: a, secretkey: open");
-        assert_eq!(outcome.is_ok(), is_right, "{keys}: {shown}");
+        let is_valid = keys.starts_with("accesskey: a, secretkey: open");
+        assert_eq!(outcome.is_ok(), is_valid, "{keys}: {shown}");
     }
 }
 
@@ -337,13 +337,13 @@ fn reading_delay_outlasts_redirects() {
 }
 
 #[test]
-fn store_is_watched_unless_told_otherwise() {
+fn storage_health_check_is_enabled_by_default() {
     for (health, expected) in [
         ("", (true, 3)),
         ("health: {storagedriver: {threshold: 5}}", (true, 5)),
         ("health: {storagedriver: {enabled: false}}", (false, 3)),
     ] {
-        let (_folder, outcome) = with_file(format!("{}{health}\n", file("")), &[]);
+        let (_directory, outcome) = with_file(format!("{}{health}\n", file("")), &[]);
         let watched = outcome.expect(health).config.health.storage_driver;
         assert_eq!(
             (watched.is_enabled, watched.pace.threshold),
@@ -355,7 +355,7 @@ fn store_is_watched_unless_told_otherwise() {
 
 /// Checks the example configurations that operators copy from the documentation.
 #[test]
-fn configurations_of_the_storage_page_are_right() {
+fn examples_in_the_storage_docs_are_valid() {
     let pages = concat!(
         include_str!("../../../../docs/storage/filesystem.md"),
         include_str!("../../../../docs/storage/s3.md"),

@@ -67,7 +67,7 @@ async fn does_not_sweep_objects_that_newer_metadata_may_reference() {
         ..Run::default()
     };
     for _ in 0..3 {
-        divergence::leave(&node.pass.worker.tools.guard)
+        divergence::write_heartbeat(&node.pass.worker.tools.guard)
             .await
             .expect("a heartbeat");
     }
@@ -86,7 +86,7 @@ async fn does_not_sweep_objects_that_newer_metadata_may_reference() {
             "{result:?}"
         );
         // The node with the newer metadata is still running.
-        divergence::leave(&node.pass.worker.tools.guard)
+        divergence::write_heartbeat(&node.pass.worker.tools.guard)
             .await
             .expect("a heartbeat");
     }

@@ -2,17 +2,20 @@
 //! then repairs.
 
 use crate::verify::limits::VERIFIED_PER_STEP;
-use crate::verify::{Event, Finding, Kind, Report, Verifier, VerifyError, Wanted};
+use crate::verify::{Event, Finding, Kind, Report, Verifier, VerifyError, VerifyOptions};
 
 use super::*;
 
-const HASHED: Wanted = Wanted {
+const HASHED: VerifyOptions = VerifyOptions {
     hash: true,
     bytes_per_second: u64::MAX,
 };
 
 impl Node {
-    async fn verify(&self, wanted: Wanted) -> (Result<(), VerifyError>, Vec<Finding>, Report) {
+    async fn verify(
+        &self,
+        wanted: VerifyOptions,
+    ) -> (Result<(), VerifyError>, Vec<Finding>, Report) {
         let verifier = Verifier::new(self.pass.worker.tools.clone());
         let (sender, mut events) = mpsc::channel(64);
         let running = async {
@@ -88,7 +91,7 @@ async fn damage_is_reported_marked_and_repaired_by_the_next_push() {
     writer.finish().await.expect("an object");
 
     // Without hashing, a corrupt object of the right size goes unnoticed.
-    let (result, findings, report) = node.verify(Wanted::default()).await;
+    let (result, findings, report) = node.verify(VerifyOptions::default()).await;
     result.expect("it completes");
     assert_eq!(findings.len(), 3, "{findings:?}");
     assert_eq!(
@@ -120,7 +123,7 @@ async fn damage_is_reported_marked_and_repaired_by_the_next_push() {
 
     // An object that becomes intact again stays marked until `verify` has hashed it.
     node.store.restore(keys[1].as_ref().expect("a key"));
-    let (result, _, report) = node.verify(Wanted::default()).await;
+    let (result, _, report) = node.verify(VerifyOptions::default()).await;
     result.expect("it completes");
     assert_eq!((report.marked_before, report.marked_now), (1, 0));
     assert!(node.is_damaged(&blobs[2]).await);

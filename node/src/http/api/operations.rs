@@ -13,7 +13,7 @@ use crate::error::RegistryError;
 use crate::http::Shared;
 use crate::http::request::Query;
 use crate::http::web::console::{AuditEntry, Cluster, Collection, Console, Queue, Quota, Robot};
-use crate::http::web::{Failure, Web};
+use crate::http::web::{Web, WebError};
 
 #[derive(OpenApi)]
 #[openapi(
@@ -45,7 +45,7 @@ pub(super) struct Call<'a> {
 }
 
 impl Call<'_> {
-    pub(super) async fn dispatch(&self, path: &str) -> Result<Vec<u8>, Failure> {
+    pub(super) async fn dispatch(&self, path: &str) -> Result<Vec<u8>, WebError> {
         match path {
             "repositories" => json(&repositories(self).await?),
             "repository" => json(&repository(self).await?),
@@ -61,32 +61,32 @@ impl Call<'_> {
             "admin/replication" => json(&replication(self).await?),
             "admin/audit" => json(&audit(self).await?),
             "admin/robots" => json(&robots(self).await?),
-            _ => Err(Failure::NotFound),
+            _ => Err(WebError::NotFound),
         }
     }
 
-    fn required(&self, name: &str) -> Result<&str, Failure> {
+    fn required(&self, name: &str) -> Result<&str, WebError> {
         present(self.query.text(name))
-            .ok_or_else(|| Failure::BadRequest(format!("the parameter `{name}` is required")))
+            .ok_or_else(|| WebError::BadRequest(format!("the parameter `{name}` is required")))
     }
 
-    fn repository(&self) -> Result<RepositoryName, Failure> {
+    fn repository(&self) -> Result<RepositoryName, WebError> {
         Ok(self.required("repository")?.parse()?)
     }
 
-    fn reference(&self) -> Result<Reference, Failure> {
+    fn reference(&self) -> Result<Reference, WebError> {
         Ok(self
             .required("reference")?
             .parse()
             .map_err(RegistryError::reference)?)
     }
 
-    fn console(&self) -> Result<Console<'_>, Failure> {
+    fn console(&self) -> Result<Console<'_>, WebError> {
         Console::open(self.shared, self.web, &self.principal)
     }
 }
 
-pub(super) fn json(value: &impl Serialize) -> Result<Vec<u8>, Failure> {
+pub(super) fn json(value: &impl Serialize) -> Result<Vec<u8>, WebError> {
     Ok(serde_json::to_vec(value).map_err(|error| RegistryError::Internal(error.into()))?)
 }
 
@@ -97,7 +97,7 @@ pub(super) fn json(value: &impl Serialize) -> Result<Vec<u8>, Failure> {
     ("order" = Option<String>, Query, description = "`asc` or `desc`."),
     Paging,
 ))]
-async fn repositories(call: &Call<'_>) -> Result<Page<Repository>, Failure> {
+async fn repositories(call: &Call<'_>) -> Result<Page<Repository>, WebError> {
     let listing = call.query.paging().listing(Sort::REPOSITORIES)?;
     Ok(call
         .web
@@ -110,7 +110,7 @@ async fn repositories(call: &Call<'_>) -> Result<Page<Repository>, Failure> {
 #[utoipa::path(get, path = "/repository", responses((status = OK, body = Repository)), params(
     ("repository" = String, Query, example = "team/app"),
 ))]
-async fn repository(call: &Call<'_>) -> Result<Repository, Failure> {
+async fn repository(call: &Call<'_>) -> Result<Repository, WebError> {
     let name = call.repository()?;
     Ok(call.web.browser.repository(&call.principal, &name).await?)
 }
@@ -124,7 +124,7 @@ async fn repository(call: &Call<'_>) -> Result<Repository, Failure> {
     ("attachments" = Option<bool>, Query, description = "`false` omits cosign's tags."),
     Paging,
 ))]
-async fn tags(call: &Call<'_>) -> Result<Page<Summary>, Failure> {
+async fn tags(call: &Call<'_>) -> Result<Page<Summary>, WebError> {
     let (name, listing) = (call.repository()?, call.query.paging().listing(Sort::TAGS)?);
     let with_attachments = call.query.text("attachments") != "false";
     Ok(call
@@ -139,7 +139,7 @@ async fn tags(call: &Call<'_>) -> Result<Page<Summary>, Failure> {
     ("repository" = String, Query, example = "team/app"),
     ("reference" = String, Query, description = "A tag or digest.", example = "1.0"),
 ))]
-async fn artifact(call: &Call<'_>) -> Result<Artifact, Failure> {
+async fn artifact(call: &Call<'_>) -> Result<Artifact, WebError> {
     let (name, reference) = (call.repository()?, call.reference()?);
     Ok(call
         .web
@@ -153,7 +153,7 @@ async fn artifact(call: &Call<'_>) -> Result<Artifact, Failure> {
     ("repository" = String, Query, example = "team/app"),
     ("reference" = String, Query, description = "A tag or digest.", example = "1.0"),
 ))]
-async fn vulnerabilities(call: &Call<'_>) -> Result<Vec<Scan>, Failure> {
+async fn vulnerabilities(call: &Call<'_>) -> Result<Vec<Scan>, WebError> {
     let (name, reference) = (call.repository()?, call.reference()?);
     Ok(call
         .web
@@ -168,7 +168,7 @@ async fn vulnerabilities(call: &Call<'_>) -> Result<Vec<Scan>, Failure> {
     ("tag" = String, Query, example = "1.0"),
     Paging,
 ))]
-async fn history(call: &Call<'_>) -> Result<Batch<TagChange>, Failure> {
+async fn history(call: &Call<'_>) -> Result<Batch<TagChange>, WebError> {
     let (name, paging) = (call.repository()?, call.query.paging());
     let tag = call
         .required("tag")?
@@ -186,38 +186,38 @@ async fn history(call: &Call<'_>) -> Result<Batch<TagChange>, Failure> {
     ("q" = String, Query, example = "app"),
     Paging,
 ))]
-async fn search(call: &Call<'_>) -> Result<Page<Hit>, Failure> {
+async fn search(call: &Call<'_>) -> Result<Page<Hit>, WebError> {
     let listing = call.query.paging().listing(Sort::SEARCH)?;
     Ok(call.web.browser.search(&call.principal, listing).await?)
 }
 
 /// Returns the members, the leader and their lag.
 #[utoipa::path(get, path = "/admin/cluster", responses((status = OK, body = Cluster)))]
-async fn cluster(call: &Call<'_>) -> Result<Cluster, Failure> {
+async fn cluster(call: &Call<'_>) -> Result<Cluster, WebError> {
     call.console()?.cluster().await
 }
 
 /// Returns the state of garbage collection.
 #[utoipa::path(get, path = "/admin/gc", responses((status = OK, body = Collection)))]
-async fn gc(call: &Call<'_>) -> Result<Collection, Failure> {
+async fn gc(call: &Call<'_>) -> Result<Collection, WebError> {
     call.console()?.collection().await
 }
 
 /// Returns storage usage and quotas.
 #[utoipa::path(get, path = "/admin/quotas", responses((status = OK, body = Vec<Quota>)))]
-async fn quotas(call: &Call<'_>) -> Result<Vec<Quota>, Failure> {
+async fn quotas(call: &Call<'_>) -> Result<Vec<Quota>, WebError> {
     call.console()?.quotas().await
 }
 
 /// Returns the backlog of each webhook endpoint.
 #[utoipa::path(get, path = "/admin/webhooks", responses((status = OK, body = Vec<Queue>)))]
-async fn webhooks(call: &Call<'_>) -> Result<Vec<Queue>, Failure> {
+async fn webhooks(call: &Call<'_>) -> Result<Vec<Queue>, WebError> {
     call.console()?.webhooks().await
 }
 
 /// Returns the backlog of each replication rule.
 #[utoipa::path(get, path = "/admin/replication", responses((status = OK, body = Vec<Queue>)))]
-async fn replication(call: &Call<'_>) -> Result<Vec<Queue>, Failure> {
+async fn replication(call: &Call<'_>) -> Result<Vec<Queue>, WebError> {
     call.console()?.replication().await
 }
 
@@ -227,7 +227,7 @@ async fn replication(call: &Call<'_>) -> Result<Vec<Queue>, Failure> {
     ("user" = Option<String>, Query),
     Paging,
 ))]
-async fn audit(call: &Call<'_>) -> Result<Batch<AuditEntry>, Failure> {
+async fn audit(call: &Call<'_>) -> Result<Batch<AuditEntry>, WebError> {
     call.console()?.audit(&call.query).await
 }
 
@@ -235,6 +235,6 @@ async fn audit(call: &Call<'_>) -> Result<Batch<AuditEntry>, Failure> {
 #[utoipa::path(get, path = "/admin/robots", responses((status = OK, body = Batch<Robot>)), params(
     Paging,
 ))]
-async fn robots(call: &Call<'_>) -> Result<Batch<Robot>, Failure> {
+async fn robots(call: &Call<'_>) -> Result<Batch<Robot>, WebError> {
     call.console()?.robots(&call.query.paging()).await
 }

@@ -11,19 +11,19 @@ use tokio::time::Instant;
 
 use super::*;
 use crate::config::Reserve;
-use crate::registry::limits::ROOM_TIME;
+use crate::registry::limits::CAPACITY_TIMEOUT;
 
 const PIECE: usize = 64 * 1024;
 
-type Taken = Result<Bytes, PayloadError>;
+type BodyItem = Result<Bytes, PayloadError>;
 
-fn payload(pieces: impl Stream<Item = Taken> + 'static) -> Payload {
+fn payload(pieces: impl Stream<Item = BodyItem> + 'static) -> Payload {
     let payload = pieces.boxed_local();
     Payload::Stream { payload }
 }
 
 /// Returns an endless body that yields a piece after each `pause`, and a count of the pieces read.
-fn endless(pause: Duration) -> (impl Stream<Item = Taken>, Rc<Cell<usize>>) {
+fn endless(pause: Duration) -> (impl Stream<Item = BodyItem>, Rc<Cell<usize>>) {
     let taken = Rc::new(Cell::new(0));
     let counter = Rc::clone(&taken);
     let pieces = stream::unfold(counter, move |counter| async move {
@@ -37,18 +37,18 @@ fn endless(pause: Duration) -> (impl Stream<Item = Taken>, Rc<Cell<usize>>) {
     (pieces, taken)
 }
 
-/// Returns a pump that reads ahead for at most `places` bodies.
-fn pump(places: usize) -> Pump {
+/// Returns a pump that reads ahead for at most `permits` bodies.
+fn pump(permits: usize) -> Pump {
     let space = Space::watch(Vec::new(), Reserve::Bytes(0));
     Pump {
         space: space.expect("it watches nothing"),
-        ahead: Semaphore::new(places),
+        ahead: Semaphore::new(permits),
         windows: Semaphore::new(1),
     }
 }
 
 /// Consumes a body to its end and returns its length.
-async fn take_in(mut chunk: Chunk) -> Result<usize, RegistryError> {
+async fn consume(mut chunk: Chunk) -> Result<usize, RegistryError> {
     let mut bytes = 0;
     loop {
         match chunk.body.recv().await {
@@ -60,72 +60,72 @@ async fn take_in(mut chunk: Chunk) -> Result<usize, RegistryError> {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_manifest_has_its_time_as_a_whole() {
-    let room = ManifestRoom::new();
+async fn manifest_timeout_covers_the_whole_body() {
+    let budget = ManifestBudget::new();
     let (slow, _) = endless(Duration::from_secs(20));
     for mut payload in [payload(slow), payload(stream::pending())] {
         let began = Instant::now();
-        let result = read_manifest(&mut payload, None, &room).await;
+        let result = read_manifest(&mut payload, None, &budget).await;
         assert!(matches!(result, Err(RegistryError::ManifestSlow)));
         assert_eq!(began.elapsed(), MANIFEST_BODY_TIME);
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn only_large_manifests_wait_for_others_that_are_coming() {
-    let room = ManifestRoom::new();
-    let _others = room
-        .coming(MANIFEST_BYTES_AT_WORK)
+async fn only_large_manifests_wait_for_the_receive_budget() {
+    let budget = ManifestBudget::new();
+    let _others = budget
+        .receiving(MANIFEST_BYTES_IN_FLIGHT)
         .await
         .expect("it is free");
     let body = |length| {
         let pieces = (0..length / 1024).map(|_| Ok(Bytes::from_static(&[b'x'; 1024])));
         payload(stream::iter(pieces))
     };
-    let small = read_manifest(&mut body(MANIFEST_BYTES_FREE), None, &room).await;
+    let small = read_manifest(&mut body(MANIFEST_BYTES_FREE), None, &budget).await;
     let (small, _) = small.expect("it needs no room");
     assert_eq!(small.len(), MANIFEST_BYTES_FREE);
-    assert!(room.at_work(&small).await.is_ok());
+    assert!(budget.processing(&small).await.is_ok());
 
     let began = Instant::now();
-    let large = read_manifest(&mut body(2 * MANIFEST_BYTES_FREE), None, &room).await;
+    let large = read_manifest(&mut body(2 * MANIFEST_BYTES_FREE), None, &budget).await;
     assert!(matches!(large, Err(RegistryError::TooMany(_))));
-    assert_eq!(began.elapsed(), ROOM_TIME);
+    assert_eq!(began.elapsed(), CAPACITY_TIMEOUT);
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_manifest_without_an_end_is_not_read_on() {
+async fn stops_reading_a_manifest_at_the_size_limit() {
     let (fast, taken) = endless(Duration::ZERO);
-    let room = ManifestRoom::new();
-    let result = read_manifest(&mut payload(fast), None, &room).await;
+    let budget = ManifestBudget::new();
+    let result = read_manifest(&mut payload(fast), None, &budget).await;
     assert!(matches!(result, Err(RegistryError::ManifestTooLarge)));
     assert_eq!(taken.get(), MANIFEST_BYTES_MAX / PIECE + 1);
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_body_that_stands_still_is_given_up() {
+async fn stalled_body_times_out() {
     let began = Instant::now();
     let mut payload = payload(stream::pending());
-    let result = pump(1).run(&mut payload, None, None, take_in).await;
+    let result = pump(1).run(&mut payload, None, None, consume).await;
     assert!(matches!(result, Err(RegistryError::BodySlow)));
     assert_eq!(began.elapsed(), BODY_IDLE);
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_body_that_moves_may_take_its_time() {
+async fn slow_body_that_makes_progress_does_not_time_out() {
     const PIECES: usize = 100;
     let (slow, _) = endless(BODY_IDLE / 2);
     let mut payload = payload(slow.take(PIECES));
-    let result = pump(1).run(&mut payload, None, None, take_in).await;
+    let result = pump(1).run(&mut payload, None, None, consume).await;
     assert_eq!(result.expect("it came whole"), PIECES * PIECE);
 }
 
 #[tokio::test(start_paused = true)]
-async fn few_pieces_wait_for_who_takes_none() {
+async fn read_ahead_is_bounded_when_the_consumer_stalls() {
     // Run with and without a free read-ahead permit.
-    for (places, waiting) in [(1, BODY_PIECES_WAITING), (0, 1)] {
+    for (permits, waiting) in [(1, BODY_PIECES_WAITING), (0, 1)] {
         let (fast, taken) = endless(Duration::ZERO);
-        let (mut payload, pump) = (payload(fast), pump(places));
+        let (mut payload, pump) = (payload(fast), pump(permits));
         let result = pump.run(&mut payload, None, None, |chunk| async move {
             // Wait long enough for the pump to queue as many pieces as it can.
             let _ = timeout(BODY_IDLE / 2, std::future::pending::<()>()).await;
@@ -134,20 +134,20 @@ async fn few_pieces_wait_for_who_takes_none() {
         });
         result.await.expect("nobody wanted it");
         assert_eq!(taken.get(), waiting);
-        assert_eq!(pump.ahead.available_permits(), places);
+        assert_eq!(pump.ahead.available_permits(), permits);
     }
 }
 
 #[tokio::test]
-async fn bodies_over_http2_take_places() {
+async fn http2_bodies_need_a_permit() {
     let pump = pump(1);
     let admit = |method, version, body: &mut Payload| {
         let request = TestRequest::default().method(method).version(version);
         pump.admit(&request.to_http_request(), body)
     };
     let body = &mut payload(stream::pending());
-    let place = admit(Method::PATCH, Version::HTTP_2, body).expect("there is one");
-    assert!(place.is_some());
+    let permit = admit(Method::PATCH, Version::HTTP_2, body).expect("there is one");
+    assert!(permit.is_some());
     let refused = admit(Method::PUT, Version::HTTP_2, body);
     assert!(matches!(refused, Err(RegistryError::TooMany(_))));
     assert!(matches!(
@@ -161,7 +161,7 @@ async fn bodies_over_http2_take_places() {
         Ok(None)
     ));
     assert!(matches!(body, Payload::None), "nobody reads it");
-    drop(place);
+    drop(permit);
     assert!(matches!(
         admit(Method::POST, Version::HTTP_2, body),
         Ok(Some(_))
@@ -169,7 +169,7 @@ async fn bodies_over_http2_take_places() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_nobody_wants_is_drained_for_a_while() {
+async fn draining_is_bounded_by_time_and_size() {
     let began = Instant::now();
     drain(&mut payload(stream::pending())).await;
     assert_eq!(began.elapsed(), DRAINED_TIME);

@@ -6,9 +6,9 @@ use super::*;
 
 /// Claiming the upload first would copy all of its data on every retry.
 #[test]
-fn upload_that_finds_no_session_is_not_claimed() {
-    serve(Plan::none(), &[], async |site| {
-        let mut upload = Upload::begin(&site.tools, &repository(), Algorithm::Sha256)
+fn upload_is_not_claimed_when_no_session_is_available() {
+    serve(Plan::none(), &[], async |fixture| {
+        let mut upload = Upload::begin(&fixture.tools, &repository(), Algorithm::Sha256)
             .await
             .expect("it begins");
         let (sender, body) = mpsc::channel(2);
@@ -26,22 +26,24 @@ fn upload_that_finds_no_session_is_not_claimed() {
         // As after a crash, the upload was never released.
         drop(upload);
         let row = async || {
-            let row = site.tools.metadata.read(|view| read::upload(view, &id));
+            let row = fixture.tools.metadata.read(|view| read::upload(view, &id));
             row.await.expect("it can be read").expect("it is there")
         };
         let before = row().await;
 
         let close = ["Connection: close", "Content-Length: 0"];
-        let mut at_work = Vec::new();
+        let mut active = Vec::new();
         for _ in 0..UPLOADS {
-            let begun = site.ask("POST", "/v2/a/b/blobs/uploads/", &close).await;
+            let begun = fixture
+                .request("POST", "/v2/a/b/blobs/uploads/", &close)
+                .await;
             assert_eq!(begun.status, 202, "{begun:?}");
             let path = begun
                 .header("location")
                 .expect("where it goes on")
                 .to_owned();
             let path = path.split_once("/v2/").expect("a path").1;
-            let mut stream = TcpStream::connect(&site.address)
+            let mut stream = TcpStream::connect(&fixture.address)
                 .await
                 .expect("a connection");
             let begun =
@@ -50,41 +52,41 @@ fn upload_that_finds_no_session_is_not_claimed() {
                 .write_all(begun.as_bytes())
                 .await
                 .expect("it is sent");
-            at_work.push(stream);
+            active.push(stream);
         }
         let path = format!("/v2/a/b/blobs/uploads/{id}");
         // A status request needs no session.
-        assert_eq!(site.ask("GET", &path, &close[..1]).await.status, 204);
-        let refused = site.ask("PATCH", &path, &close).await;
+        assert_eq!(fixture.request("GET", &path, &close[..1]).await.status, 204);
+        let refused = fixture.request("PATCH", &path, &close).await;
         assert_eq!(refused.status, 429, "{refused:?}");
         assert!(refused.header("retry-after").is_some(), "{refused:?}");
         assert_eq!(row().await, before);
         // Once a session is idle, it is evicted to make space.
-        at_work.pop();
-        assert_eq!(site.ask("PATCH", &path, &close).await.status, 202);
+        active.pop();
+        assert_eq!(fixture.request("PATCH", &path, &close).await.status, 202);
     });
 }
 
-/// Tests `BLOBS_IN_CHUNKS_MAX`, through `Capacity::in_chunks`, and `ROOM_TIME`.
+/// Tests `BLOBS_IN_CHUNKS_MAX`, through `Capacity::in_chunks`, and `CAPACITY_TIMEOUT`.
 #[test]
-fn blobs_that_nobody_takes_leave_others_waiting_for_a_time() {
-    serve(Plan::none(), &[STREAMED], async |site| {
+fn stalled_downloads_exhaust_the_streaming_permits() {
+    serve(Plan::none(), &[STREAMED], async |fixture| {
         // Larger than the kernel's socket buffers for a client that does not read.
-        let large = site.push(vec![7; 32 << 20]).await;
-        let small = site.push("hello").await;
+        let large = fixture.push(vec![7; 32 << 20]).await;
+        let small = fixture.push("hello").await;
         let mut slow = Vec::new();
         for _ in 0..IN_CHUNKS {
-            let mut stream = TcpStream::connect(&site.address)
+            let mut stream = TcpStream::connect(&fixture.address)
                 .await
                 .expect("a connection");
             let request = format!("GET /v2/a/b/blobs/{large} HTTP/1.1\r\nHost: r\r\n\r\n");
-            let asked = stream.write_all(request.as_bytes()).await;
-            asked.expect("it is asked");
+            let sent = stream.write_all(request.as_bytes()).await;
+            sent.expect("it is asked");
             assert_eq!(stream.read_u8().await.expect("it is answered"), b'H');
             slow.push(stream);
         }
-        assert_eq!(site.blob("GET", &small, &[]).await.status, 429);
+        assert_eq!(fixture.blob("GET", &small, &[]).await.status, 429);
         slow.pop();
-        assert_eq!(site.blob("GET", &small, &[]).await.status, 200);
+        assert_eq!(fixture.blob("GET", &small, &[]).await.status, 200);
     });
 }

@@ -107,7 +107,7 @@ impl Connection {
         match &mut self.protocol {
             Protocol::Http1 { lane, .. } => {
                 let written = write(Pin::new(&mut self.socket), context);
-                self.stall.judge(written, lane.patience(), context)
+                self.stall.check(written, lane.stall_timeout(), context)
             }
             // Stalled HTTP/2 responses are detected in `poll_read`.
             Protocol::Http2 { goaway, .. } => {
@@ -131,17 +131,17 @@ impl AsyncRead for Connection {
                 streams, frames, ..
             } => {
                 // Checked here because h2 always polls for input.
-                streams.judge(&mut this.stall, context)?;
+                streams.check(&mut this.stall, context)?;
                 let before = buffer.filled().len();
                 let read = Pin::new(&mut this.socket).poll_read(context, buffer);
-                if !frames.look(&buffer.filled()[before..]) {
+                if !frames.scan(&buffer.filled()[before..]) {
                     return Poll::Ready(Err(io::Error::other("too many tiny DATA frames")));
                 }
                 read
             }
         };
         if read.is_pending() {
-            this.idle.judge(context)?;
+            this.idle.check(context)?;
         }
         read
     }
@@ -182,9 +182,9 @@ impl AsyncWrite for Connection {
                     Poll::Pending => Poll::Pending,
                 };
                 if lane.position() != before || lane.is_loading() {
-                    this.stall.moved();
+                    this.stall.reset();
                 }
-                this.stall.judge(flushed, lane.patience(), context)
+                this.stall.check(flushed, lane.stall_timeout(), context)
             }
             Protocol::Http2 { goaway, .. } => {
                 // h2 flushes on every poll, and only after whole frames and header blocks.
@@ -198,6 +198,6 @@ impl AsyncWrite for Connection {
     fn poll_shutdown(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         let this = self.get_mut();
         let closed = Pin::new(&mut this.socket).poll_shutdown(context);
-        this.closing.judge(closed, DISCONNECT_TIME, context)
+        this.closing.check(closed, DISCONNECT_TIME, context)
     }
 }

@@ -13,7 +13,7 @@ use futures::StreamExt;
 use futures::stream::BoxStream;
 use roadstead_storage::{BlobReader, Error as StorageError, FileRegion};
 
-use super::lane::{Failure, Lane, Sent};
+use super::lane::{Lane, Sent, TransferError};
 
 /// A file region that is sent over a [`Lane`].
 pub(crate) struct FileBody {
@@ -73,7 +73,7 @@ impl MessageBody for FileBody {
             State::Sending => match this.lane.take_outcome() {
                 None => return Poll::Pending,
                 Some(Ok(())) => return Poll::Ready(None),
-                Some(Err(Failure::Unsupported)) => {
+                Some(Err(TransferError::Unsupported)) => {
                     this.state = State::Chunked;
                     return self.poll_next(context);
                 }

@@ -44,7 +44,7 @@ impl Frames {
     }
 
     /// Scans the next received bytes. Returns `false` once there have been too many tiny frames.
-    pub(crate) fn look(&mut self, received: &[u8]) -> bool {
+    pub(crate) fn scan(&mut self, received: &[u8]) -> bool {
         let mut rest = received;
         while !rest.is_empty() {
             if self.skipped > 0 {
@@ -53,9 +53,9 @@ impl Frames {
                 rest = &rest[skipped..];
                 continue;
             }
-            let (part, behind) = rest.split_at(rest.len().min(HEAD - self.head.len()));
+            let (part, remainder) = rest.split_at(rest.len().min(HEAD - self.head.len()));
             self.head.extend_from_slice(part);
-            rest = behind;
+            rest = remainder;
             if let [high, middle, low, kind, flags, _, _, _, _] = self.head[..] {
                 self.head.clear();
                 self.skipped = u32::from_be_bytes([0, high, middle, low]) as usize;
@@ -94,7 +94,7 @@ mod tests {
         let bytes = [vec![b'p'; PREFACE], sent.concat()].concat();
         let counted = [1, 7, 10, bytes.len()].map(|size| {
             let mut frames = Frames::new();
-            assert!(bytes.chunks(size).all(|part| frames.look(part)));
+            assert!(bytes.chunks(size).all(|part| frames.scan(part)));
             frames.tiny
         });
         assert!(
@@ -105,7 +105,7 @@ mod tests {
     }
 
     #[test]
-    fn tiny_pieces_of_bodies_are_counted() {
+    fn counts_tiny_data_frames() {
         const HEADERS: u8 = 1;
         let empty = || frame(DATA, 0, 0);
         assert_eq!(tiny(&[]), 0);
@@ -122,13 +122,13 @@ mod tests {
     }
 
     #[test]
-    fn too_many_tiny_pieces_are_seen() {
+    fn detects_too_many_tiny_frames() {
         let mut frames = Frames::new();
-        assert!(frames.look(&[b'p'; PREFACE]));
+        assert!(frames.scan(&[b'p'; PREFACE]));
         for _ in 0..TINY_FRAMES_MAX {
-            assert!(frames.look(&frame(DATA, 0, 1)));
+            assert!(frames.scan(&frame(DATA, 0, 1)));
         }
-        assert!(!frames.look(&frame(DATA, 0, 1)));
+        assert!(!frames.scan(&frame(DATA, 0, 1)));
     }
 
     #[test]

@@ -16,7 +16,7 @@ use roadstead_crash::bound;
 use tokio::time::Instant;
 
 use super::stall::Alarm;
-use crate::http::limits::{CONNECTION_IDLE_MS, LAST_ANSWER_TIME};
+use crate::http::limits::{CONNECTION_IDLE_MS, LAST_RESPONSE_TIME};
 
 /// The count of open requests on a connection. Clones share the count.
 #[derive(Debug, Clone)]
@@ -52,7 +52,7 @@ impl Drop for OpenRequest {
 /// The idle timer of a connection.
 pub(crate) struct Idle {
     requests: Requests,
-    patience: Duration,
+    timeout: Duration,
     alarm: Alarm,
     draining: Option<Pin<Box<dyn Future<Output = ()>>>>,
 }
@@ -68,7 +68,7 @@ impl Idle {
         Self {
             requests: Requests(Rc::new(counts)),
             // Tests override this timeout with a shorter one.
-            patience: Duration::from_millis(bound("ROADSTEAD_IDLE_MS", CONNECTION_IDLE_MS)),
+            timeout: Duration::from_millis(bound("ROADSTEAD_IDLE_MS", CONNECTION_IDLE_MS)),
             alarm: Alarm::default(),
             draining,
         }
@@ -81,11 +81,11 @@ impl Idle {
 
     /// Returns an error if the connection has been idle for too long. Otherwise schedules a wakeup
     /// for the next check, because nothing else may wake the task.
-    pub(crate) fn judge(&mut self, context: &mut Context<'_>) -> io::Result<()> {
+    pub(crate) fn check(&mut self, context: &mut Context<'_>) -> io::Result<()> {
         let draining = self.draining.as_mut();
         if draining.is_some_and(|draining| draining.as_mut().poll(context).is_ready()) {
             self.draining = None;
-            self.patience = LAST_ANSWER_TIME;
+            self.timeout = LAST_RESPONSE_TIME;
             self.alarm = Alarm::default();
             // Even a long-idle client must receive GOAWAY before the connection closes.
             self.requests.0.idle_since.set(Instant::now());
@@ -96,7 +96,7 @@ impl Idle {
         } else {
             counts.idle_since.get()
         };
-        if self.alarm.poll(since + self.patience, context).is_ready() {
+        if self.alarm.poll(since + self.timeout, context).is_ready() {
             return Err(io::ErrorKind::TimedOut.into());
         }
         Ok(())
@@ -113,11 +113,11 @@ mod tests {
 
     use super::*;
 
-    const PATIENCE: Duration = Duration::from_millis(CONNECTION_IDLE_MS);
+    const IDLE_TIMEOUT: Duration = Duration::from_millis(CONNECTION_IDLE_MS);
 
     /// Waits until the idle timer closes the connection.
     async fn end(idle: &mut Idle) -> io::ErrorKind {
-        let ended = poll_fn(|context| match idle.judge(context) {
+        let ended = poll_fn(|context| match idle.check(context) {
             Ok(()) => Poll::Pending,
             Err(error) => Poll::Ready(error.kind()),
         });
@@ -125,36 +125,36 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn connection_without_a_request_ends() {
+    async fn idle_connection_times_out() {
         let mut idle = Idle::new(None);
         let began = Instant::now();
         assert_eq!(end(&mut idle).await, io::ErrorKind::TimedOut);
-        assert_eq!(began.elapsed().as_secs(), PATIENCE.as_secs());
+        assert_eq!(began.elapsed().as_secs(), IDLE_TIMEOUT.as_secs());
 
         let mut idle = Idle::new(None);
         let open = idle.requests().open();
-        assert!(timeout(5 * PATIENCE, end(&mut idle)).await.is_err());
+        assert!(timeout(5 * IDLE_TIMEOUT, end(&mut idle)).await.is_err());
         // Nothing else wakes the connection when its request ends.
         let began = Instant::now();
         let ending = async {
-            tokio::time::advance(PATIENCE / 2).await;
+            tokio::time::advance(IDLE_TIMEOUT / 2).await;
             drop(open);
         };
         let (kind, ()) = tokio::join!(end(&mut idle), ending);
         assert_eq!(kind, io::ErrorKind::TimedOut);
-        assert!(began.elapsed() <= 2 * PATIENCE, "{:?}", began.elapsed());
+        assert!(began.elapsed() <= 2 * IDLE_TIMEOUT, "{:?}", began.elapsed());
     }
 
     #[tokio::test(start_paused = true)]
-    async fn server_that_stops_waits_for_requests_alone() {
+    async fn stopping_server_waits_only_for_open_requests() {
         let (stop, stopped) = oneshot::channel::<()>();
         let mut idle = Idle::new(Some(Box::pin(async { drop(stopped.await) })));
         let open = idle.requests().open();
         drop(stop);
-        assert!(timeout(5 * PATIENCE, end(&mut idle)).await.is_err());
+        assert!(timeout(5 * IDLE_TIMEOUT, end(&mut idle)).await.is_err());
         drop(open);
         let began = Instant::now();
         assert_eq!(end(&mut idle).await, io::ErrorKind::TimedOut);
-        assert!(began.elapsed() <= LAST_ANSWER_TIME);
+        assert!(began.elapsed() <= LAST_RESPONSE_TIME);
     }
 }

@@ -25,8 +25,8 @@ use tokio::task::JoinHandle;
 
 use super::socket::Socket;
 use crate::http::limits::{
-    ANSWER_IDLE, BLOB_IDLE, FILE_CORKED_BYTES_MIN, FILE_READ_BYTES, FILE_TURN_BYTES,
-    FILE_WINDOW_BYTES,
+    BLOB_IDLE, FILE_CORKED_BYTES_MIN, FILE_READ_BYTES, FILE_TURN_BYTES, FILE_WINDOW_BYTES,
+    RESPONSE_IDLE,
 };
 
 /// Bytes copied per write without `sendfile`. It matches the rustls buffer, so no byte is read
@@ -67,17 +67,17 @@ impl Lane {
     }
 
     /// Returns how long the client may go without reading.
-    pub(super) fn patience(&self) -> Duration {
+    pub(super) fn stall_timeout(&self) -> Duration {
         if self.is_blob.get() {
             BLOB_IDLE
         } else {
-            ANSWER_IDLE
+            RESPONSE_IDLE
         }
     }
 
     /// Takes the outcome of the transfer, if it has finished. Call it from the connection's task,
     /// which is woken when that happens.
-    pub(crate) fn take_outcome(&self) -> Option<Result<(), Failure>> {
+    pub(crate) fn take_outcome(&self) -> Option<Result<(), TransferError>> {
         let mut slot = self.transfer.borrow_mut();
         let outcome = slot.as_mut()?.outcome.take()?;
         *slot = None;
@@ -138,13 +138,13 @@ impl Sent {
 
 /// The reason a file region was not sent completely.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum Failure {
+pub(crate) enum TransferError {
     /// The file system does not support `sendfile`, and nothing was sent.
     #[error("the filesystem does not support sendfile")]
     Unsupported,
     /// The file is shorter than the region.
     #[error("unexpected end of file at offset {0}")]
-    Short(u64),
+    Truncated(u64),
     /// The file cannot be read.
     #[error("cannot read the file")]
     Unreadable(#[source] io::Error),
@@ -160,7 +160,7 @@ struct Transfer {
     loading: Option<JoinHandle<()>>,
     is_corked: bool,
     sent: Sent,
-    outcome: Option<Result<(), Failure>>,
+    outcome: Option<Result<(), TransferError>>,
 }
 
 impl Transfer {
@@ -190,7 +190,7 @@ impl Transfer {
         &mut self,
         stream: &mut Socket,
         context: &mut Context<'_>,
-    ) -> Poll<io::Result<Result<(), Failure>>> {
+    ) -> Poll<io::Result<Result<(), TransferError>>> {
         let turn_ends = self.rest.start.saturating_add(FILE_TURN_BYTES);
         while !self.rest.is_empty() {
             if self.rest.start >= turn_ends {
@@ -211,14 +211,14 @@ impl Transfer {
                 ready!(self.poll_copy(stream, count, context))
             };
             match sent {
-                Ok(0) => return Poll::Ready(Ok(Err(Failure::Short(self.rest.start)))),
+                Ok(0) => return Poll::Ready(Ok(Err(TransferError::Truncated(self.rest.start)))),
                 Ok(sent) => {
                     self.rest.start += sent as u64;
                     self.sent.0.set(self.sent.0.get() + sent as u64);
                 }
-                Err(error) => match self.judged(error) {
+                Err(error) => match self.classify(error) {
                     Ok(None) => {}
-                    Ok(Some(failure)) => return Poll::Ready(Ok(Err(failure))),
+                    Ok(Some(file_error)) => return Poll::Ready(Ok(Err(file_error))),
                     Err(error) => return Poll::Ready(Err(error)),
                 },
             }
@@ -246,13 +246,13 @@ impl Transfer {
 
     /// Distinguishes file errors (`Ok(Some(_))`) from connection errors (`Err`). `Ok(None)` means
     /// that the caller should retry.
-    fn judged(&self, error: io::Error) -> io::Result<Option<Failure>> {
+    fn classify(&self, error: io::Error) -> io::Result<Option<TransferError>> {
         if let io::ErrorKind::WouldBlock | io::ErrorKind::Interrupted = error.kind() {
             return Ok(None);
         }
         match Errno::from_io_error(&error) {
             Some(Errno::INVAL | Errno::NOSYS | Errno::OPNOTSUPP) if self.sent.bytes() == 0 => {
-                Ok(Some(Failure::Unsupported))
+                Ok(Some(TransferError::Unsupported))
             }
             Some(
                 Errno::IO
@@ -262,7 +262,7 @@ impl Transfer {
                 | Errno::BADF
                 | Errno::ACCESS
                 | Errno::PERM,
-            ) => Ok(Some(Failure::Unreadable(error))),
+            ) => Ok(Some(TransferError::Unreadable(error))),
             _ => Err(error),
         }
     }
@@ -329,7 +329,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn failures_of_the_file_are_told_from_those_of_the_connection() {
+    fn distinguishes_file_errors_from_connection_errors() {
         let transfer = |bytes| Transfer {
             file: Arc::new(tempfile::tempfile().unwrap()),
             rest: 0..9,
@@ -339,26 +339,29 @@ mod tests {
             sent: Sent(Rc::new(Cell::new(bytes))),
             outcome: None,
         };
-        let judged = |bytes, errno: Errno| transfer(bytes).judged(errno.into());
-        assert!(matches!(judged(0, Errno::AGAIN), Ok(None)));
-        assert!(matches!(judged(0, Errno::INTR), Ok(None)));
+        let classify = |bytes, errno: Errno| transfer(bytes).classify(errno.into());
+        assert!(matches!(classify(0, Errno::AGAIN), Ok(None)));
+        assert!(matches!(classify(0, Errno::INTR), Ok(None)));
         for errno in [Errno::INVAL, Errno::NOSYS, Errno::OPNOTSUPP] {
-            assert!(matches!(judged(0, errno), Ok(Some(Failure::Unsupported))));
+            assert!(matches!(
+                classify(0, errno),
+                Ok(Some(TransferError::Unsupported))
+            ));
         }
         assert!(matches!(
-            judged(1, Errno::INVAL),
-            Ok(Some(Failure::Unreadable(_)))
+            classify(1, Errno::INVAL),
+            Ok(Some(TransferError::Unreadable(_)))
         ));
         assert!(matches!(
-            judged(0, Errno::IO),
-            Ok(Some(Failure::Unreadable(_)))
+            classify(0, Errno::IO),
+            Ok(Some(TransferError::Unreadable(_)))
         ));
-        assert!(judged(0, Errno::PIPE).is_err());
-        assert!(judged(0, Errno::CONNRESET).is_err());
+        assert!(classify(0, Errno::PIPE).is_err());
+        assert!(classify(0, Errno::CONNRESET).is_err());
     }
 
     #[test]
-    fn part_that_was_loaded_lies_in_memory() {
+    fn loaded_range_is_in_the_page_cache() {
         let mut file = tempfile::tempfile().unwrap();
         file.write_all(&vec![7; 3 * FILE_READ_BYTES]).unwrap();
         let part = 5..(3 * FILE_READ_BYTES as u64);
@@ -366,7 +369,7 @@ mod tests {
         // If the file system does not support `NOWAIT`, the part is never reported as cached.
         let mut byte = [0];
         let buffers = &mut [IoSliceMut::new(&mut byte)];
-        let told = rustix::io::preadv2(&file, buffers, 0, ReadWriteFlags::NOWAIT);
-        assert_eq!(is_in_memory(&file, &part), told.is_ok());
+        let probe = rustix::io::preadv2(&file, buffers, 0, ReadWriteFlags::NOWAIT);
+        assert_eq!(is_in_memory(&file, &part), probe.is_ok());
     }
 }

@@ -38,23 +38,23 @@ impl Alarm {
 
 impl Stall {
     /// Resets the stall, because the client has read something or there is nothing to send.
-    pub(crate) fn moved(&mut self) {
+    pub(crate) fn reset(&mut self) {
         self.since = None;
     }
 
     /// Passes through the result of a write, or fails if the write has been pending for longer than
-    /// `patience`.
-    pub(crate) fn judge<T>(
+    /// `timeout`.
+    pub(crate) fn check<T>(
         &mut self,
         written: Poll<io::Result<T>>,
-        patience: Duration,
+        timeout: Duration,
         context: &mut Context<'_>,
     ) -> Poll<io::Result<T>> {
         if written.is_ready() {
-            self.moved();
+            self.reset();
             return written;
         }
-        let ends = *self.since.get_or_insert_with(Instant::now) + patience;
+        let ends = *self.since.get_or_insert_with(Instant::now) + timeout;
         ready!(self.alarm.poll(ends, context));
         Poll::Ready(Err(io::ErrorKind::TimedOut.into()))
     }
@@ -63,40 +63,40 @@ impl Stall {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::http::limits::{ANSWER_IDLE, BLOB_IDLE};
+    use crate::http::limits::{BLOB_IDLE, RESPONSE_IDLE};
 
     #[tokio::test(start_paused = true)]
-    async fn client_that_takes_nothing_is_given_up() {
+    async fn stalled_client_times_out() {
         let mut stall = Stall::default();
         let mut waits = 0;
         let ended = std::future::poll_fn(|context| {
             waits += 1;
-            stall.judge::<()>(Poll::Pending, ANSWER_IDLE, context)
+            stall.check::<()>(Poll::Pending, RESPONSE_IDLE, context)
         });
         let began = Instant::now();
         assert_eq!(ended.await.unwrap_err().kind(), io::ErrorKind::TimedOut);
-        assert_eq!(began.elapsed().as_secs(), ANSWER_IDLE.as_secs());
+        assert_eq!(began.elapsed().as_secs(), RESPONSE_IDLE.as_secs());
 
         // Progress restarts the timeout, even though the alarm is still set for the earlier wait.
         let mut stall = Stall::default();
-        let step = ANSWER_IDLE / 2;
+        let step = RESPONSE_IDLE / 2;
         for _ in 0..5 {
             let waited = std::future::poll_fn(|context| {
-                stall.judge::<()>(Poll::Pending, ANSWER_IDLE, context)
+                stall.check::<()>(Poll::Pending, RESPONSE_IDLE, context)
             });
             assert!(tokio::time::timeout(step, waited).await.is_err());
-            stall.moved();
+            stall.reset();
         }
 
         // A shorter timeout fires on time after a longer one.
         let began = Instant::now();
-        for (patience, limit) in [(BLOB_IDLE, step), (ANSWER_IDLE, BLOB_IDLE)] {
+        for (timeout, limit) in [(BLOB_IDLE, step), (RESPONSE_IDLE, BLOB_IDLE)] {
             let waited =
-                std::future::poll_fn(|context| stall.judge::<()>(Poll::Pending, patience, context));
+                std::future::poll_fn(|context| stall.check::<()>(Poll::Pending, timeout, context));
             let is_ended = tokio::time::timeout(limit, waited).await.is_ok();
-            assert_eq!(is_ended, patience == ANSWER_IDLE);
-            stall.moved();
+            assert_eq!(is_ended, timeout == RESPONSE_IDLE);
+            stall.reset();
         }
-        assert_eq!(began.elapsed().as_secs(), (step + ANSWER_IDLE).as_secs());
+        assert_eq!(began.elapsed().as_secs(), (step + RESPONSE_IDLE).as_secs());
     }
 }

@@ -13,7 +13,7 @@ use std::task::{Context, Poll};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::stall::Stall;
-use crate::http::limits::{ANSWER_IDLE, STREAMS_MODEST, STREAMS_PER_CONNECTION_MAX};
+use crate::http::limits::{RESPONSE_IDLE, STREAMS_GUARANTEED, STREAMS_PER_CONNECTION_MAX};
 
 /// Counters shared by a connection and its requests. Clones share the counters.
 #[derive(Debug, Clone, Default)]
@@ -25,9 +25,9 @@ struct Counts {
     // Responses with a piece that the client has not read yet.
     waiting: Cell<usize>,
     // Whether the client has read anything since the last check.
-    has_moved: Cell<bool>,
+    has_progress: Cell<bool>,
     // Requests that did not get a node-wide permit.
-    displaced: Cell<usize>,
+    without_permit: Cell<usize>,
 }
 
 /// A guard that counts one request until the last byte of its response is sent.
@@ -35,42 +35,44 @@ struct Counts {
 pub(crate) struct Stream {
     counts: Rc<Counts>,
     is_waiting: bool,
-    place: Option<OwnedSemaphorePermit>,
+    permit: Option<OwnedSemaphorePermit>,
 }
 
 impl Streams {
-    /// Counts a new request. `places` holds the permits that all connections share.
-    pub(crate) fn open(&self, places: &Arc<Semaphore>) -> Stream {
-        let place = Arc::clone(places).try_acquire_owned().ok();
-        if place.is_none() {
-            self.0.displaced.update(|displaced| displaced + 1);
+    /// Counts a new request. `permits` holds the permits that all connections share.
+    pub(crate) fn open(&self, permits: &Arc<Semaphore>) -> Stream {
+        let permit = Arc::clone(permits).try_acquire_owned().ok();
+        if permit.is_none() {
+            self.0
+                .without_permit
+                .update(|without_permit| without_permit + 1);
         }
         self.0.open.update(|open| open + 1);
         Stream {
             counts: Rc::clone(&self.0),
             is_waiting: false,
-            place,
+            permit,
         }
     }
 
     /// Returns an error if the connection has too many open requests or its client has stopped
     /// reading.
-    pub(crate) fn judge(&self, stall: &mut Stall, context: &mut Context<'_>) -> io::Result<()> {
-        let max = if self.0.displaced.get() > 0 {
-            STREAMS_MODEST
+    pub(crate) fn check(&self, stall: &mut Stall, context: &mut Context<'_>) -> io::Result<()> {
+        let max = if self.0.without_permit.get() > 0 {
+            STREAMS_GUARANTEED
         } else {
             STREAMS_PER_CONNECTION_MAX
         };
         if self.0.open.get() > max {
             return Err(io::Error::other("too many concurrent requests"));
         }
-        if self.0.has_moved.take() || self.0.waiting.get() == 0 {
-            stall.moved();
+        if self.0.has_progress.take() || self.0.waiting.get() == 0 {
+            stall.reset();
         }
         if self.0.waiting.get() == 0 {
             return Ok(());
         }
-        match stall.judge(Poll::<io::Result<()>>::Pending, ANSWER_IDLE, context) {
+        match stall.check(Poll::<io::Result<()>>::Pending, RESPONSE_IDLE, context) {
             Poll::Ready(ended) => ended,
             Poll::Pending => Ok(()),
         }
@@ -79,27 +81,29 @@ impl Streams {
 
 impl Stream {
     /// Records that a piece of the response is waiting for the client.
-    pub(crate) fn give(&mut self) {
-        self.take();
+    pub(crate) fn mark_waiting(&mut self) {
+        self.mark_read();
         self.is_waiting = true;
         self.counts.waiting.update(|waiting| waiting + 1);
     }
 
     /// Records that the client has read the waiting piece.
-    pub(crate) fn take(&mut self) {
+    pub(crate) fn mark_read(&mut self) {
         if std::mem::take(&mut self.is_waiting) {
             self.counts.waiting.update(|waiting| waiting - 1);
-            self.counts.has_moved.set(true);
+            self.counts.has_progress.set(true);
         }
     }
 }
 
 impl Drop for Stream {
     fn drop(&mut self) {
-        self.take();
+        self.mark_read();
         self.counts.open.update(|open| open - 1);
-        if self.place.is_none() {
-            self.counts.displaced.update(|displaced| displaced - 1);
+        if self.permit.is_none() {
+            self.counts
+                .without_permit
+                .update(|without_permit| without_permit - 1);
         }
     }
 }
@@ -114,7 +118,7 @@ mod tests {
 
     /// Waits until a limit closes the connection.
     async fn end(streams: &Streams, stall: &mut Stall) -> io::ErrorKind {
-        let ended = poll_fn(|context| match streams.judge(stall, context) {
+        let ended = poll_fn(|context| match streams.check(stall, context) {
             Ok(()) => Poll::Pending,
             Err(error) => Poll::Ready(error.kind()),
         });
@@ -122,52 +126,54 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn connection_whose_client_takes_nothing_ends() {
+    async fn closes_a_connection_whose_client_stops_reading() {
         let (streams, mut stall) = (Streams::default(), Stall::default());
-        let places = &Arc::new(Semaphore::new(2));
-        let mut answers = [streams.open(places), streams.open(places)];
+        let permits = &Arc::new(Semaphore::new(2));
+        let mut responses = [streams.open(permits), streams.open(permits)];
         // No response data is waiting yet.
-        let waited = timeout(3 * ANSWER_IDLE, end(&streams, &mut stall)).await;
+        let waited = timeout(3 * RESPONSE_IDLE, end(&streams, &mut stall)).await;
         assert!(waited.is_err());
         // While the client reads one response, the other may wait.
-        answers[0].give();
+        responses[0].mark_waiting();
         for _ in 0..5 {
-            answers[1].give();
-            let waited = timeout(ANSWER_IDLE / 2, end(&streams, &mut stall)).await;
+            responses[1].mark_waiting();
+            let waited = timeout(RESPONSE_IDLE / 2, end(&streams, &mut stall)).await;
             assert!(waited.is_err());
         }
         let began = Instant::now();
         assert_eq!(end(&streams, &mut stall).await, io::ErrorKind::TimedOut);
-        assert!(began.elapsed() <= ANSWER_IDLE);
+        assert!(began.elapsed() <= RESPONSE_IDLE);
     }
 
     #[tokio::test(start_paused = true)]
     async fn connection_with_too_many_requests_ends() {
         let (streams, mut stall) = (Streams::default(), Stall::default());
-        let places = &Arc::new(Semaphore::new(STREAMS_PER_CONNECTION_MAX + 1));
+        let permits = &Arc::new(Semaphore::new(STREAMS_PER_CONNECTION_MAX + 1));
         let mut open: Vec<_> = (0..STREAMS_PER_CONNECTION_MAX)
-            .map(|_| streams.open(places))
+            .map(|_| streams.open(permits))
             .collect();
-        let waited = timeout(ANSWER_IDLE, end(&streams, &mut stall)).await;
+        let waited = timeout(RESPONSE_IDLE, end(&streams, &mut stall)).await;
         assert!(waited.is_err());
-        open.push(streams.open(places));
+        open.push(streams.open(permits));
         assert_eq!(end(&streams, &mut stall).await, io::ErrorKind::Other);
         open.pop();
-        let waited = timeout(ANSWER_IDLE, end(&streams, &mut stall)).await;
+        let waited = timeout(RESPONSE_IDLE, end(&streams, &mut stall)).await;
         assert!(waited.is_err());
     }
 
     #[tokio::test(start_paused = true)]
-    async fn greedy_connections_end_where_there_are_no_places() {
-        let places = &Arc::new(Semaphore::new(STREAMS_MODEST));
+    async fn closes_only_greedy_connections_when_permits_run_out() {
+        let permits = &Arc::new(Semaphore::new(STREAMS_GUARANTEED));
         let (greedy, modest) = (Streams::default(), Streams::default());
         let mut stall = Stall::default();
-        let open: Vec<_> = (0..=STREAMS_MODEST).map(|_| greedy.open(places)).collect();
-        let _displaced = modest.open(places);
+        let open: Vec<_> = (0..=STREAMS_GUARANTEED)
+            .map(|_| greedy.open(permits))
+            .collect();
+        let _displaced = modest.open(permits);
         assert_eq!(end(&greedy, &mut stall).await, io::ErrorKind::Other);
-        let waited = timeout(ANSWER_IDLE, end(&modest, &mut stall)).await;
+        let waited = timeout(RESPONSE_IDLE, end(&modest, &mut stall)).await;
         assert!(waited.is_err());
         drop(open);
-        assert_eq!(places.available_permits(), STREAMS_MODEST);
+        assert_eq!(permits.available_permits(), STREAMS_GUARANTEED);
     }
 }

@@ -6,7 +6,7 @@ use actix_web::HttpResponse;
 use askama::Template;
 
 use super::format::{DigestText, Number};
-use super::{Failure, Layout, Visit, render};
+use super::{Layout, Visit, WebError, render};
 use crate::browse::Batch;
 use crate::http::web::console::{AuditEntry, Cluster, Collection, Console, Queue, Quota};
 
@@ -40,7 +40,7 @@ struct AuditPage {
     entries: Batch<AuditEntry>,
 }
 
-pub(super) async fn serve(visit: &Visit<'_>, path: &str) -> Result<HttpResponse, Failure> {
+pub(super) async fn serve(visit: &Visit<'_>, path: &str) -> Result<HttpResponse, WebError> {
     let console = Console::open(visit.shared, visit.web, visit.principal()?)?;
     let segments: Vec<_> = path.splitn(3, '/').collect();
     match (segments.as_slice(), visit.is_post()) {
@@ -77,7 +77,7 @@ pub(super) async fn serve(visit: &Visit<'_>, path: &str) -> Result<HttpResponse,
         (["robots"], true) => robots::create(visit, &console).await,
         (["robots", name, "rotate"], _) => robots::rotate(visit, &console, name).await,
         (["robots", name, "revoke"], _) => robots::revoke(visit, &console, name).await,
-        _ => Err(Failure::NotFound),
+        _ => Err(WebError::NotFound),
     }
 }
 

@@ -5,7 +5,7 @@ use askama::Template;
 use roadstead_proto::{Reference, RepositoryName};
 
 use super::format::{DigestText, Number};
-use super::{Failure, Layout, Visit, render};
+use super::{Layout, Visit, WebError, render};
 use crate::browse::{Artifact, Batch, Child, Kind, Layer, Pair, Scan, TagChange};
 use crate::error::RegistryError;
 
@@ -25,7 +25,7 @@ pub(super) async fn show(
     visit: &Visit<'_>,
     name: &RepositoryName,
     reference: &Reference,
-) -> Result<HttpResponse, Failure> {
+) -> Result<HttpResponse, WebError> {
     let (browser, principal) = (&visit.web.browser, visit.principal()?);
     let mut page = ArtifactPage {
         layout: visit.layout(visit.path.strip_prefix("r/").unwrap_or_default()),
@@ -56,7 +56,7 @@ pub(super) async fn show(
                 .history(principal, name, tag, &visit.query.paging())
                 .await?
         }
-        _ => return Err(Failure::NotFound),
+        _ => return Err(WebError::NotFound),
     }
     render(&page)
 }

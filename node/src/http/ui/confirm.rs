@@ -4,7 +4,7 @@ use actix_web::HttpResponse;
 use actix_web::http::StatusCode;
 use askama::Template;
 
-use super::{Failure, Layout, Visit, render, with_status};
+use super::{Layout, Visit, WebError, render, with_status};
 
 pub(super) struct Question<'a> {
     pub(super) action: &'a str,
@@ -29,7 +29,7 @@ impl Question<'_> {
         visit.form.get("confirm").map(str::trim) == Some(self.subject)
     }
 
-    pub(super) fn ask(&self, visit: &Visit<'_>) -> Result<HttpResponse, Failure> {
+    pub(super) fn ask(&self, visit: &Visit<'_>) -> Result<HttpResponse, WebError> {
         let is_mismatch = visit.is_post();
         let page = render(&ConfirmPage {
             layout: visit.layout(self.action),

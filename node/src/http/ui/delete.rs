@@ -5,7 +5,7 @@ use roadstead_cluster::RequestContext;
 use roadstead_proto::{Reference, RepositoryName};
 
 use super::confirm::Question;
-use super::{Failure, Visit};
+use super::{Visit, WebError};
 use crate::config::Action;
 use crate::error::with_causes;
 use crate::registry::repositories::Deletion;
@@ -15,12 +15,12 @@ pub(super) fn authorize(
     visit: &Visit<'_>,
     action: Action,
     name: &RepositoryName,
-) -> Result<(), Failure> {
+) -> Result<(), WebError> {
     if visit.user().is_none() && visit.shared.guard.authenticator.is_some() {
-        return Err(Failure::SignIn);
+        return Err(WebError::SignIn);
     }
     if visit.user().is_none() || !visit.principal()?.may(action, name.as_str()) {
-        return Err(Failure::Forbidden(format!(
+        return Err(WebError::Forbidden(format!(
             "this requires an authenticated user with {} access to {name}",
             action.as_str()
         )));
@@ -32,7 +32,7 @@ pub(super) async fn tag(
     visit: &Visit<'_>,
     name: &RepositoryName,
     tag: &Reference,
-) -> Result<HttpResponse, Failure> {
+) -> Result<HttpResponse, WebError> {
     authorize(visit, Action::Delete, name)?;
     let question = Question {
         action: "Delete tag",
@@ -51,7 +51,7 @@ pub(super) async fn tag(
 pub(super) async fn repository(
     visit: &Visit<'_>,
     name: RepositoryName,
-) -> Result<HttpResponse, Failure> {
+) -> Result<HttpResponse, WebError> {
     authorize(visit, Action::Admin, &name)?;
     let question = Question {
         action: "Delete repository",

@@ -5,7 +5,7 @@ use askama::Template;
 use roadstead_proto::RepositoryName;
 
 use super::format::{DigestText, Number};
-use super::{Failure, Layout, Visit, delete, render};
+use super::{Layout, Visit, WebError, delete, render};
 use crate::browse::limits::COMPUTED_SORT_MAX;
 use crate::browse::{Hit, Listing, Page, Repository, Sort, Summary};
 use crate::config::Action;
@@ -18,7 +18,7 @@ struct Repositories {
     page: Page<Repository>,
 }
 
-pub(super) async fn repositories(visit: &Visit<'_>) -> Result<HttpResponse, Failure> {
+pub(super) async fn repositories(visit: &Visit<'_>) -> Result<HttpResponse, WebError> {
     let listing = visit.query.paging().listing(Sort::REPOSITORIES)?;
     let page = visit
         .web
@@ -47,7 +47,7 @@ struct Tags {
 pub(super) async fn tags(
     visit: &Visit<'_>,
     name: &RepositoryName,
-) -> Result<HttpResponse, Failure> {
+) -> Result<HttpResponse, WebError> {
     let (browser, principal) = (&visit.web.browser, visit.principal()?);
     let listing = visit.query.paging().listing(Sort::TAGS)?;
     let with_attachments = visit.query.text("attachments") == "true";
@@ -72,7 +72,7 @@ struct Search {
     page: Page<Hit>,
 }
 
-pub(super) async fn search(visit: &Visit<'_>) -> Result<HttpResponse, Failure> {
+pub(super) async fn search(visit: &Visit<'_>) -> Result<HttpResponse, WebError> {
     let layout = visit.layout("Search");
     let mut listing = visit.query.paging().listing(Sort::SEARCH)?;
     // People paste whole image references.

@@ -10,7 +10,7 @@ use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 
 use super::visit::context_of;
-use super::{Failure, Layout, Visit, format, render, with_status};
+use super::{Layout, Visit, WebError, format, render, with_status};
 use crate::audit::field;
 use crate::auth::accounts::{AccountError, Accounts, Holder, Login};
 use crate::auth::limits::{OIDC_FLOW_LIFETIME, RETURN_PATH_BYTES_MAX};
@@ -41,8 +41,8 @@ struct Attempt<'a> {
     next: String,
 }
 
-pub(super) async fn serve(visit: &Visit<'_>, page: &str) -> Result<HttpResponse, Failure> {
-    let accounts = session::accounts(visit.shared).ok_or(Failure::NotFound)?;
+pub(super) async fn serve(visit: &Visit<'_>, page: &str) -> Result<HttpResponse, WebError> {
+    let accounts = session::accounts(visit.shared).ok_or(WebError::NotFound)?;
     let next = visit.form.get("next").or(visit.query.get("next"));
     let next = next
         .filter(|next| next.len() <= RETURN_PATH_BYTES_MAX)
@@ -58,12 +58,12 @@ pub(super) async fn serve(visit: &Visit<'_>, page: &str) -> Result<HttpResponse,
         ("", true, _) => attempt.check_password().await,
         ("oidc", false, Some(oidc)) => attempt.start(oidc).await,
         ("callback", false, Some(oidc)) => attempt.finish(oidc).await,
-        _ => Err(Failure::NotFound),
+        _ => Err(WebError::NotFound),
     }
 }
 
-pub(super) async fn sign_out(visit: &Visit<'_>) -> Result<HttpResponse, Failure> {
-    let accounts = session::accounts(visit.shared).ok_or(Failure::NotFound)?;
+pub(super) async fn sign_out(visit: &Visit<'_>) -> Result<HttpResponse, WebError> {
+    let accounts = session::accounts(visit.shared).ok_or(WebError::NotFound)?;
     if let Some(secret) = session::cookie(visit.shared, visit.request, SESSION_COOKIE) {
         set_cookie(visit, SESSION_COOKIE, "", Duration::ZERO);
         accounts.sign_out(secret.as_bytes()).await?;
@@ -82,7 +82,7 @@ fn set_cookie(visit: &Visit<'_>, name: &str, value: &str, lifetime: Duration) {
 impl Attempt<'_> {
     /// Signs in with a password. Tokens are not accepted here, because a session could create
     /// further tokens that outlive them.
-    async fn check_password(self) -> Result<HttpResponse, Failure> {
+    async fn check_password(self) -> Result<HttpResponse, WebError> {
         let visit = self.visit;
         let credentials = Credentials::basic(
             visit.field("username").trim(),
@@ -104,7 +104,7 @@ impl Attempt<'_> {
         }
     }
 
-    async fn start(self, oidc: &Oidc) -> Result<HttpResponse, Failure> {
+    async fn start(self, oidc: &Oidc) -> Result<HttpResponse, WebError> {
         let seed = random::<32>()?;
         let url = oidc.start(&seed, &self.redirect_uri()).await?;
         let flow = format!("{seed}.{}", URL_SAFE_NO_PAD.encode(&self.next));
@@ -114,7 +114,7 @@ impl Attempt<'_> {
             .finish())
     }
 
-    async fn finish(mut self, oidc: &Oidc) -> Result<HttpResponse, Failure> {
+    async fn finish(mut self, oidc: &Oidc) -> Result<HttpResponse, WebError> {
         let visit = self.visit;
         let flow = session::cookie(visit.shared, visit.request, FLOW_COOKIE).unwrap_or_default();
         let flow = flow
@@ -148,7 +148,7 @@ impl Attempt<'_> {
             .external(self.visit.request, "ui/login/callback")
     }
 
-    async fn admit(&self, user: &User, login: Login) -> Result<HttpResponse, Failure> {
+    async fn admit(&self, user: &User, login: Login) -> Result<HttpResponse, WebError> {
         let visit = self.visit;
         let client = visit.shared.guard.client(visit.request).0;
         let credential = match login {
@@ -174,7 +174,7 @@ impl Attempt<'_> {
         &self,
         credentials: &Credentials<'_>,
         error: AuthError,
-    ) -> Result<HttpResponse, Failure> {
+    ) -> Result<HttpResponse, WebError> {
         if let AuthError::Registry(error) = error {
             return Err(error.into());
         }
@@ -188,7 +188,7 @@ impl Attempt<'_> {
         self.show(guard::status(&error), &format::sentence(&error.to_string()))
     }
 
-    fn show(&self, status: StatusCode, error: &str) -> Result<HttpResponse, Failure> {
+    fn show(&self, status: StatusCode, error: &str) -> Result<HttpResponse, WebError> {
         let users = &self.accounts.users;
         let page = Page {
             layout: self.visit.layout("Sign in"),
@@ -201,7 +201,7 @@ impl Attempt<'_> {
     }
 }
 
-impl From<AccountError> for Failure {
+impl From<AccountError> for WebError {
     fn from(error: AccountError) -> Self {
         use AccountError as E;
         match error {

@@ -7,7 +7,7 @@ use askama::Template;
 use roadstead_proto::rpc::state::Credential;
 
 use super::sign_in::current_session;
-use super::{Failure, Layout, Visit, render};
+use super::{Layout, Visit, WebError, render};
 use crate::auth::accounts::is_expired;
 use crate::auth::limits::TOKEN_DESCRIPTION_CHARS_MAX;
 use crate::http::session;
@@ -33,9 +33,9 @@ struct Row {
 }
 
 /// Requires a browser session, so that a token cannot create its own successor.
-pub(super) async fn serve(visit: &Visit<'_>, page: &str) -> Result<HttpResponse, Failure> {
-    let accounts = session::accounts(visit.shared).ok_or(Failure::NotFound)?;
-    let session = current_session(visit).ok_or(Failure::SignIn)?;
+pub(super) async fn serve(visit: &Visit<'_>, page: &str) -> Result<HttpResponse, WebError> {
+    let accounts = session::accounts(visit.shared).ok_or(WebError::NotFound)?;
+    let session = current_session(visit).ok_or(WebError::SignIn)?;
     let secret = match (page, visit.is_post()) {
         ("", false) => None,
         ("", true) => {
@@ -50,7 +50,7 @@ pub(super) async fn serve(visit: &Visit<'_>, page: &str) -> Result<HttpResponse,
             accounts.revoke_token(&session, visit.field("id")).await?;
             return Ok(visit.redirect("tokens"));
         }
-        _ => return Err(Failure::NotFound),
+        _ => return Err(WebError::NotFound),
     };
     let tokens = accounts.tokens(&session).await?;
     let rows = tokens.into_iter().map(|token| Row {

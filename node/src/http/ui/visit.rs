@@ -12,7 +12,7 @@ use url::{Position, Url};
 use crate::audit::field;
 use crate::auth::{AuthError, Principal};
 use crate::http::request::Query;
-use crate::http::web::{Failure, Web};
+use crate::http::web::{Web, WebError};
 use crate::http::{Shared, session};
 
 pub(super) struct Visit<'a> {
@@ -47,7 +47,7 @@ impl<'a> Visit<'a> {
     }
 
     /// Identifies the client and reads its form.
-    pub(super) async fn admit(&mut self, payload: &mut Payload) -> Result<(), Failure> {
+    pub(super) async fn admit(&mut self, payload: &mut Payload) -> Result<(), WebError> {
         let is_login = self.path.starts_with("login");
         self.principal = match session::identify(self.shared, self.request).await {
             Err(AuthError::Required) => None,
@@ -59,14 +59,14 @@ impl<'a> Visit<'a> {
             // A token could otherwise create a credential that outlives it.
             if self.principal.as_ref().is_some_and(Principal::uses_token) {
                 let message = "tokens cannot submit forms; sign in with a browser";
-                return Err(Failure::Forbidden(message.to_owned()));
+                return Err(WebError::Forbidden(message.to_owned()));
             }
             let form = session::read_form(self.shared, self.request, payload).await;
             self.form = form.map_err(|error| match error.status() {
                 // The form's token expired with the session.
-                StatusCode::FORBIDDEN if self.offers_sign_in() && !is_login => Failure::SignIn,
-                StatusCode::FORBIDDEN => Failure::Forbidden(error.to_string()),
-                _ => Failure::BadRequest(error.to_string()),
+                StatusCode::FORBIDDEN if self.offers_sign_in() && !is_login => WebError::SignIn,
+                StatusCode::FORBIDDEN => WebError::Forbidden(error.to_string()),
+                _ => WebError::BadRequest(error.to_string()),
             })?;
         }
         Ok(())
@@ -81,8 +81,8 @@ impl<'a> Visit<'a> {
         )
     }
 
-    pub(super) fn principal(&self) -> Result<&Principal, Failure> {
-        self.principal.as_ref().ok_or(Failure::SignIn)
+    pub(super) fn principal(&self) -> Result<&Principal, WebError> {
+        self.principal.as_ref().ok_or(WebError::SignIn)
     }
 
     pub(super) fn user(&self) -> Option<&str> {

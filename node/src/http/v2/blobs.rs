@@ -11,10 +11,10 @@ use tokio::sync::OwnedSemaphorePermit;
 use super::ranges;
 use crate::error::RegistryError;
 use crate::http::Shared;
+use crate::http::permits;
 use crate::http::response::{
     CONTENT_DIGEST, IMMUTABLE, LengthOnly, StreamedBlob, etag_matches, etag_of,
 };
-use crate::http::room;
 use crate::http::transport::file_body::FileBody;
 use crate::http::transport::lane::Lane;
 use crate::registry::OpenBlob;
@@ -70,7 +70,7 @@ pub(crate) async fn get(
     let pick = |size| ranges_of(size).map(|ranges| ranges.into_iter().next());
     let has_several = wanted.is_some_and(|header| header.contains(','));
     let lane = request.conn_data::<Lane>().filter(|_| !has_several);
-    let place = place(shared, lane).await?;
+    let streaming_permit = streaming_permit(shared, lane).await?;
     // As in Distribution, forwarding headers count: they only select between CDN and store.
     let forwarded = request
         .headers()
@@ -98,7 +98,7 @@ pub(crate) async fn get(
             response,
             size,
             ranges.into_iter().zip(parts),
-            place,
+            streaming_permit,
         ));
     }
     let range = reader.range();
@@ -116,7 +116,7 @@ pub(crate) async fn get(
     response.insert_header((CONTENT_TYPE, "application/octet-stream"));
     let length = range.end - range.start;
     let Some((lane, region)) = lane.filter(|_| length > 0).zip(reader.file()) else {
-        let body = StreamedBlob::new(length, reader.into_chunks(), place);
+        let body = StreamedBlob::new(length, reader.into_chunks(), streaming_permit);
         return Ok(response.body(body));
     };
     let body = FileBody::new(lane.clone(), region, reader);
@@ -127,15 +127,15 @@ pub(crate) async fn get(
 }
 
 /// Acquires a streaming permit. Responses that the connection sends directly from a file need none.
-async fn place(
+async fn streaming_permit(
     shared: &Shared,
     lane: Option<&Lane>,
 ) -> Result<Option<OwnedSemaphorePermit>, RegistryError> {
     if lane.is_some() && shared.registry.has_files() {
         return Ok(None);
     }
-    let place = room::take(&shared.chunk_places, 1, "blobs that are read");
-    place.await.map(Some)
+    let streaming_permit = permits::acquire(&shared.streaming_permits, 1, "blobs that are read");
+    streaming_permit.await.map(Some)
 }
 
 /// Handles `DELETE` for a blob (end-10).

@@ -17,7 +17,7 @@ use crate::error::RegistryError;
 use crate::http::request::Query;
 use crate::http::response::{LengthOnly, NO_CACHE, etag_of};
 use crate::http::routes::Endpoint;
-use crate::http::{Shared, room};
+use crate::http::{Shared, permits};
 use crate::proxy::metrics::{BLOB, MANIFEST};
 use crate::proxy::{CachedRepository, Lookup, Resolution};
 
@@ -219,7 +219,8 @@ async fn missing_blob(
         let range = part.clone().unwrap_or(0..size);
         let length = range.end - range.start;
         if let Some(chunks) = incoming.read(range).await? {
-            let slot = room::take(&shared.chunk_places, 1, "blobs that are read").await?;
+            let slot =
+                permits::acquire(&shared.streaming_permits, 1, "blobs that are read").await?;
             let chunks = chunks.inspect(move |_| {
                 let _held = &slot;
             });

@@ -15,8 +15,8 @@ use url::form_urlencoded;
 
 use crate::error::RegistryError;
 use crate::http::limits::{
-    CATALOG_PAGE, QUOTED_MAX, REFERRERS_BYTES_MAX, REFERRERS_ENVELOPE_BYTES,
-    REFERRERS_LOOKED_AT_MAX, REFERRERS_PER_PAGE, REFERRERS_PER_READ, TAGS_PER_READ,
+    CATALOG_PAGE, QUOTED_MAX, REFERRERS_BYTES_MAX, REFERRERS_ENVELOPE_BYTES, REFERRERS_PER_PAGE,
+    REFERRERS_PER_READ, REFERRERS_SCANNED_MAX, TAGS_PER_READ,
 };
 use crate::http::request::Query;
 use crate::http::response::OCI_FILTERS;
@@ -180,7 +180,7 @@ pub(crate) async fn referrers(
     let query = Query::of(request);
     let wanted = query.given("artifactType");
     let mut last = query.get("last").map(str::to_owned);
-    let (mut manifests, mut bytes, mut looked_at) = (Vec::new(), REFERRERS_ENVELOPE_BYTES, 0);
+    let (mut manifests, mut bytes, mut scanned) = (Vec::new(), REFERRERS_ENVELOPE_BYTES, 0);
     // With a filter, a read may yield no matches, so keep scanning until the page is full.
     let has_more = 'pages: loop {
         let page = shared
@@ -208,9 +208,9 @@ pub(crate) async fn referrers(
                 manifests.push(descriptor);
             }
             last = Some(digest);
-            looked_at += 1;
+            scanned += 1;
         }
-        if !page.has_more || looked_at >= REFERRERS_LOOKED_AT_MAX {
+        if !page.has_more || scanned >= REFERRERS_SCANNED_MAX {
             break page.has_more;
         }
         // Metadata reads run inline, so yield to other tasks between them.
@@ -260,7 +260,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn links_escape_what_they_carry() {
+    fn link_parameters_are_escaped() {
         let link = next_link(
             "/v2/a/referrers/x",
             &[("artifactType", "a/b;c=\"d\""), ("last", "e")],
@@ -270,7 +270,7 @@ mod tests {
     }
 
     #[test]
-    fn parts_of_a_list_make_one_list() {
+    fn streamed_pages_form_one_json_list() {
         let page = |items: &[&str], has_more| Page {
             items: items.iter().map(|item| (*item).to_owned()).collect(),
             has_more,

@@ -167,7 +167,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_outermost_proxy_knows_what_the_client_sees() {
+    fn origin_comes_from_the_outermost_proxy() {
         for (headers, expected) in [
             (vec![("host", "r:5000")], Some("http://r:5000")),
             (

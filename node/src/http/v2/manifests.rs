@@ -14,18 +14,18 @@ use crate::error::limits::TAGS_PER_PUT_MAX;
 use crate::http::Shared;
 use crate::http::body::read_manifest;
 use crate::http::guard;
-use crate::http::limits::ANSWER_PIECE_BYTES;
+use crate::http::limits::RESPONSE_PIECE_BYTES;
+use crate::http::permits;
 use crate::http::request::{Query, content_length};
 use crate::http::response::{
-    CONTENT_DIGEST, IMMUTABLE, LargeBody, LengthOnly, MAY_BE_OLD, NO_CACHE, OCI_SUBJECT, OCI_TAG,
-    etag_matches, etag_of,
+    CONTENT_DIGEST, IMMUTABLE, LargeBody, LengthOnly, NO_CACHE, OCI_SUBJECT, OCI_TAG,
+    STALE_WARNING, etag_matches, etag_of,
 };
-use crate::http::room;
 use crate::pull::{PullRequest, Pulled};
 use crate::registry::replicas;
 
 /// The size up to which a manifest is read without reserving memory first.
-const SMALL_BYTES: u64 = ANSWER_PIECE_BYTES as u64;
+const SMALL_BYTES: u64 = RESPONSE_PIECE_BYTES as u64;
 
 /// Pulls a manifest for the request's client. See [`Puller::pull`](crate::pull::Puller::pull).
 async fn pull(
@@ -66,7 +66,7 @@ fn with_headers(
         // Serve the media type that was pushed, regardless of `Accept`.
         .insert_header((CONTENT_TYPE, found.media_type.as_str()));
     if found.is_local && matches!(reference, Reference::Tag(_)) {
-        response.insert_header(MAY_BE_OLD);
+        response.insert_header(STALE_WARNING);
     }
     response
 }
@@ -123,10 +123,10 @@ pub(crate) async fn get(
             return Ok(response.body(pulled.manifest.body));
         }
         // Reserve memory before reading the body, so that waiting requests do not hold their bodies.
-        let room = room::take(&shared.answer_room, found.size, "manifests").await?;
+        let budget = permits::acquire(&shared.response_budget, found.size, "manifests").await?;
         // If the manifest was deleted during the wait, its tag may point to another one now.
         if let Some(body) = shared.puller.body(name, &pulled).await? {
-            return Ok(response.body(LargeBody::new(body, room)));
+            return Ok(response.body(LargeBody::new(body, budget)));
         }
     }
 }
@@ -142,17 +142,17 @@ pub(crate) async fn put(
     let principal = guard::principal(request)?;
     let push = shared.registry.push_as(&principal)?;
     let query = Query::of(request);
-    let mut asked: Vec<Tag> = Vec::new();
+    let mut requested_tags: Vec<Tag> = Vec::new();
     for text in query.all("tag") {
         let tag = text.parse()?;
-        if !asked.contains(&tag) {
-            asked.push(tag);
+        if !requested_tags.contains(&tag) {
+            requested_tags.push(tag);
         }
-        if asked.len() > TAGS_PER_PUT_MAX {
+        if requested_tags.len() > TAGS_PER_PUT_MAX {
             return Err(RegistryError::TooManyTags(query.all("tag").count()));
         }
     }
-    let mut tags = asked.clone();
+    let mut tags = requested_tags.clone();
     let expected = match reference {
         Reference::Tag(tag) => {
             if !tags.contains(tag) {
@@ -164,10 +164,10 @@ pub(crate) async fn put(
     };
     let provenance = sites::provenance(request)?;
     let declared = declared_type(request)?;
-    let room = &shared.manifest_room;
-    let (body, coming) = read_manifest(payload, content_length(request), room).await?;
-    let _room = room.at_work(&body).await?;
-    drop(coming);
+    let budget = &shared.manifest_budget;
+    let (body, receiving) = read_manifest(payload, content_length(request), budget).await?;
+    let _permit = budget.processing(&body).await?;
+    drop(receiving);
     let pushed = push
         .put_manifest(provenance, name, expected, &tags, declared.as_ref(), body)
         .await?;
@@ -181,7 +181,7 @@ pub(crate) async fn put(
     if let Some(subject) = &pushed.subject {
         response.insert_header((OCI_SUBJECT, subject.as_str()));
     }
-    for tag in &asked {
+    for tag in &requested_tags {
         response.append_header((OCI_TAG, tag.as_str()));
     }
     Ok(response.finish())

@@ -69,9 +69,9 @@ pub(crate) async fn begin(
     if let Some(digest) = query.given("digest") {
         // end-4b: the whole blob in one request.
         let digest: Digest = digest.parse()?;
-        shared.registry.look_before_push(&digest).await?;
+        shared.registry.check_before_push(&digest).await?;
         let length = content_length(request);
-        let work = |chunk| uploads.commit_at_once(name, &digest, chunk);
+        let work = |chunk| uploads.commit_monolithic(name, &digest, chunk);
         shared.pump.run(payload, None, length, work).await?;
         return Ok(created(shared, request, name, &digest));
     }
@@ -97,7 +97,7 @@ pub(crate) async fn patch(
 ) -> Result<HttpResponse, RegistryError> {
     let principal = guard::principal(request)?;
     let push = shared.registry.push_as(&principal)?;
-    let (start, length) = announced(request)?;
+    let (start, length) = declared_range(request)?;
     let uploads = push.uploads();
     let work = |chunk| uploads.append(name, id, chunk);
     let offset = shared.pump.run(payload, start, length, work).await?;
@@ -126,8 +126,8 @@ pub(crate) async fn put(
         .get("digest")
         .ok_or(RegistryError::ParameterMissing("digest"))?;
     let digest: Digest = digest.parse()?;
-    let (start, length) = announced(request)?;
-    shared.registry.look_before_push(&digest).await?;
+    let (start, length) = declared_range(request)?;
+    shared.registry.check_before_push(&digest).await?;
     let uploads = push.uploads();
     let work = |chunk| uploads.commit(name, id, &digest, chunk);
     shared.pump.run(payload, start, length, work).await?;
@@ -166,7 +166,7 @@ pub(crate) async fn cancel(
 
 /// Returns the chunk's declared start offset and length. Fails if `Content-Range` and
 /// `Content-Length` disagree.
-fn announced(request: &HttpRequest) -> Result<(Option<u64>, Option<u64>), RegistryError> {
+fn declared_range(request: &HttpRequest) -> Result<(Option<u64>, Option<u64>), RegistryError> {
     let length = content_length(request);
     let Some(range) = request.headers().get(CONTENT_RANGE) else {
         return Ok((None, length));

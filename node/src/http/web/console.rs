@@ -13,7 +13,7 @@ pub(crate) use self::cluster::Cluster;
 pub(crate) use self::events::{AuditEntry, Queue};
 pub(crate) use self::robots::Robot;
 pub(crate) use self::storage::{Collection, Quota};
-use super::{Failure, Web};
+use super::{Web, WebError};
 use crate::auth::Principal;
 use crate::http::Shared;
 
@@ -29,13 +29,13 @@ impl<'a> Console<'a> {
         shared: &'a Shared,
         web: &'a Web,
         principal: &Principal,
-    ) -> Result<Self, Failure> {
+    ) -> Result<Self, WebError> {
         if principal.is_admin() {
             Ok(Self { shared, web })
         } else if principal.name().is_none() && shared.guard.authenticator.is_some() {
-            Err(Failure::SignIn)
+            Err(WebError::SignIn)
         } else {
-            Err(Failure::Forbidden(
+            Err(WebError::Forbidden(
                 "administration requires authentication and an access rule that grants `admin` on `**`".to_owned(),
             ))
         }

@@ -11,7 +11,7 @@ use crate::error::RegistryError;
 use crate::http::guard;
 
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum Failure {
+pub(crate) enum WebError {
     #[error("authentication required")]
     SignIn,
     #[error("there is nothing at this address")]
@@ -32,7 +32,7 @@ pub(crate) enum Failure {
     Auth(AuthError),
 }
 
-impl Failure {
+impl WebError {
     pub(crate) fn status(&self) -> StatusCode {
         match self {
             Self::SignIn => StatusCode::UNAUTHORIZED,
@@ -54,7 +54,7 @@ impl Failure {
     }
 }
 
-impl From<AuthError> for Failure {
+impl From<AuthError> for WebError {
     fn from(error: AuthError) -> Self {
         match error {
             AuthError::Required => Self::SignIn,
@@ -64,13 +64,13 @@ impl From<AuthError> for Failure {
     }
 }
 
-impl From<NameError> for Failure {
+impl From<NameError> for WebError {
     fn from(error: NameError) -> Self {
         Self::Registry(error.into())
     }
 }
 
-impl From<roadstead_cluster::Error> for Failure {
+impl From<roadstead_cluster::Error> for WebError {
     fn from(error: roadstead_cluster::Error) -> Self {
         match error {
             roadstead_cluster::Error::FeatureLevel { .. } => Self::Conflict(error.to_string()),
@@ -79,7 +79,7 @@ impl From<roadstead_cluster::Error> for Failure {
     }
 }
 
-impl From<browse::Error> for Failure {
+impl From<browse::Error> for WebError {
     fn from(error: browse::Error) -> Self {
         match error {
             browse::Error::Invalid(message) => Self::BadRequest(message),

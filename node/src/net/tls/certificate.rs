@@ -85,7 +85,7 @@ mod tests {
     }
 
     #[test]
-    fn files_load_as_people_save_them() {
+    fn accepts_common_pem_encodings_and_whitespace() {
         let text = bundle();
         let expected = parse(text.as_bytes()).unwrap();
         let marked = format!("\u{feff}{text}");

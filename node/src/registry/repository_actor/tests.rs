@@ -14,14 +14,14 @@ use crate::server::bootstrap;
 use crate::testing::until;
 
 /// A `Repositories` handle with its own metadata, whose actors run on the given arbiter.
-struct Stage {
+struct Fixture {
     repositories: Repositories,
     // The runtime for Raft. It is `Some` until the fixture is dropped.
     runtime: Option<Runtime>,
-    _folder: tempfile::TempDir,
+    _directory: tempfile::TempDir,
 }
 
-impl Drop for Stage {
+impl Drop for Fixture {
     /// Shuts the runtime down in the background, because blocking is not allowed inside another
     /// runtime.
     fn drop(&mut self) {
@@ -31,10 +31,10 @@ impl Drop for Stage {
     }
 }
 
-async fn stage(arbiter: &Arbiter) -> Stage {
-    let folder = tempfile::tempdir().expect("a temporary folder");
+async fn fixture(arbiter: &Arbiter) -> Fixture {
+    let directory = tempfile::tempdir().expect("a temporary folder");
     let options = Options {
-        datadir: folder.path().to_owned(),
+        datadir: directory.path().to_owned(),
         proposal_timeout: Duration::from_secs(30),
         snapshot_after_entries: 10_000,
         keep_entries: 1_000,
@@ -45,16 +45,16 @@ async fn stage(arbiter: &Arbiter) -> Stage {
     let runtime = runtime.expect("the system gives threads");
     let opened = runtime.spawn(async move {
         let metadata = Metadata::open(&options).await.expect("the metadata open");
-        let taken = bootstrap::take_part(&metadata, &Memory::new()).await;
+        let taken = bootstrap::join_or_bootstrap(&metadata, &Memory::new()).await;
         taken.expect("the node founds its cluster");
         metadata
     });
     let metadata = opened.await.expect("it does not panic");
     let arbiters = Arbiters::new(vec![arbiter.handle()]);
-    Stage {
+    Fixture {
         repositories: Repositories::new(metadata, arbiters),
         runtime: Some(runtime),
-        _folder: folder,
+        _directory: directory,
     }
 }
 
@@ -63,10 +63,10 @@ fn name(number: usize) -> RepositoryName {
 }
 
 #[test]
-fn idle_repositories_make_room_for_others() {
+fn idle_actors_are_evicted_at_the_limit() {
     System::new().block_on(async {
         let arbiter = Arbiter::new();
-        let Stage { repositories, .. } = &stage(&arbiter).await;
+        let Fixture { repositories, .. } = &fixture(&arbiter).await;
         for number in 0..REPOSITORIES_ACTIVE_MAX {
             repositories.mailbox(&name(number)).expect("there is room");
         }
@@ -79,11 +79,11 @@ fn idle_repositories_make_room_for_others() {
 }
 
 #[test]
-fn more_writes_than_may_wait_are_told_so() {
+fn rejects_writes_beyond_the_mailbox_capacity() {
     const BEYOND: usize = 44;
     System::new().block_on(async {
         let arbiter = Arbiter::new();
-        let Stage { repositories, .. } = &stage(&arbiter).await;
+        let Fixture { repositories, .. } = &fixture(&arbiter).await;
         let name = &name(0);
         let writes = (0..REPOSITORY_MAILBOX + BEYOND).map(|number| {
             let delete = command::DeleteTag {
@@ -97,16 +97,16 @@ fn more_writes_than_may_wait_are_told_so() {
         arbiter.spawn_fn(move || {
             let _ended = held.recv();
         });
-        let answers = join(join_all(writes), async { drop(release) }).await.0;
-        let refused = answers
+        let responses = join(join_all(writes), async { drop(release) }).await.0;
+        let refused = responses
             .iter()
-            .filter(|answer| matches!(answer, Err(RegistryError::TooMany(_))));
+            .filter(|response| matches!(response, Err(RegistryError::TooMany(_))));
         assert_eq!(refused.count(), BEYOND);
     });
 }
 
 #[test]
-fn a_repository_that_nobody_writes_to_ends() {
+fn idle_actor_stops() {
     System::new().block_on(async {
         // The paused clock advances automatically whenever the runtime is idle.
         let arbiter = Arbiter::with_tokio_rt(|| {
@@ -116,7 +116,7 @@ fn a_repository_that_nobody_writes_to_ends() {
                 .build();
             paused.expect("the system gives a runtime")
         });
-        let Stage { repositories, .. } = &stage(&arbiter).await;
+        let Fixture { repositories, .. } = &fixture(&arbiter).await;
         let mailbox = repositories.mailbox(&name(0)).expect("there is room");
         until("it ends", async || !mailbox.is_open()).await;
     });

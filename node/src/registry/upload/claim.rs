@@ -40,7 +40,7 @@ impl Upload {
                 let former_key = former_key.as_ref();
                 match open_writer(tools, &object_key, checkpoint, former_key).await {
                     Err(error) if is_lost(&error) => {
-                        return Err(lost(tools, id, row.epoch, &error).await);
+                        return Err(cancel_lost(tools, id, row.epoch, &error).await);
                     }
                     opened => Some(opened.map_err(RegistryError::store)?),
                 }
@@ -106,13 +106,13 @@ fn is_lost(error: &roadstead_storage::Error) -> bool {
 
 /// Cancels an upload whose data is lost, so that its client starts a new one. Does not cancel it if
 /// the store fails the marker check or another node has claimed the upload since.
-pub(super) async fn lost(
+pub(super) async fn cancel_lost(
     tools: &Tools,
     id: UploadId,
     epoch: u64,
     error: &roadstead_storage::Error,
 ) -> RegistryError {
-    if let Err(alarm) = tools.guard.look().await {
+    if let Err(alarm) = tools.guard.recheck().await {
         return alarm.into();
     }
     let upload = id.to_string();

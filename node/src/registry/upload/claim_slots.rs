@@ -16,16 +16,16 @@ use crate::registry::limits::CLAIMS_MAX;
 #[derive(Debug, Clone)]
 pub(super) struct Claims {
     // Each claim in progress, with a channel that closes when it ends.
-    under_way: Arc<Mutex<HashMap<UploadId, watch::Receiver<()>>>>,
-    places: Arc<Semaphore>,
+    in_progress: Arc<Mutex<HashMap<UploadId, watch::Receiver<()>>>>,
+    permits: Arc<Semaphore>,
 }
 
 /// A guard that grants the exclusive right to claim an upload on this node.
 #[derive(Debug)]
-pub(super) struct Claiming {
+pub(super) struct ClaimGuard {
     id: UploadId,
     claims: Claims,
-    _place: Option<OwnedSemaphorePermit>,
+    _permit: Option<OwnedSemaphorePermit>,
     // Dropped after the ID has been removed from the set, which wakes the waiting requests.
     _end: watch::Sender<()>,
 }
@@ -34,14 +34,14 @@ impl Claims {
     /// Creates an empty set.
     pub(super) fn new() -> Self {
         Self {
-            under_way: Arc::default(),
-            places: Arc::new(Semaphore::new(CLAIMS_MAX)),
+            in_progress: Arc::default(),
+            permits: Arc::new(Semaphore::new(CLAIMS_MAX)),
         }
     }
 
     /// Waits until an upload may be claimed. Returns `None` if another request has claimed it
     /// meanwhile, or has tried to.
-    pub(super) async fn begin(&self, id: UploadId) -> Option<Claiming> {
+    pub(super) async fn begin(&self, id: UploadId) -> Option<ClaimGuard> {
         // Wait before taking a permit, so that requests waiting for the same upload do not block
         // other claims.
         if let Some(mut other) = self.other(id) {
@@ -50,16 +50,16 @@ impl Claims {
             return None;
         }
         // The semaphore is never closed, so this always yields a permit.
-        let place = Arc::clone(&self.places).acquire_owned().await.ok();
+        let permit = Arc::clone(&self.permits).acquire_owned().await.ok();
         match self.lock().entry(id) {
             Entry::Occupied(_) => None,
             Entry::Vacant(free) => {
                 let (end, ended) = watch::channel(());
                 free.insert(ended);
-                Some(Claiming {
+                Some(ClaimGuard {
                     id,
                     claims: self.clone(),
-                    _place: place,
+                    _permit: permit,
                     _end: end,
                 })
             }
@@ -71,13 +71,13 @@ impl Claims {
     }
 
     fn lock(&self) -> std::sync::MutexGuard<'_, HashMap<UploadId, watch::Receiver<()>>> {
-        self.under_way
+        self.in_progress
             .lock()
             .unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl Drop for Claiming {
+impl Drop for ClaimGuard {
     fn drop(&mut self) {
         self.claims.lock().remove(&self.id);
     }
@@ -95,7 +95,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn who_wants_an_upload_that_is_being_claimed_waits_and_looks_again() {
+    async fn second_claim_of_an_upload_waits_and_retries() {
         let claims = Claims::new();
         let claiming = claims.begin(id(1)).await.expect("nobody else does");
         let mut another = Box::pin(claims.begin(id(1)));
@@ -111,15 +111,15 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn claims_beyond_the_bound_wait_for_a_place() {
+    async fn claims_beyond_the_limit_wait_for_a_permit() {
         let claims = Claims::new();
-        let mut under_way = Vec::new();
+        let mut in_progress = Vec::new();
         for number in 0..CLAIMS_MAX {
-            under_way.push(claims.begin(id(number)).await.expect("there is a place"));
+            in_progress.push(claims.begin(id(number)).await.expect("there is a place"));
         }
         let mut next = Box::pin(claims.begin(id(CLAIMS_MAX)));
         assert!(next.as_mut().now_or_never().is_none());
-        under_way.pop();
+        in_progress.pop();
         assert!(next.await.is_some());
     }
 }

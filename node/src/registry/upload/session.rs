@@ -14,7 +14,7 @@ use roadstead_cluster::{RequestContext, milliseconds};
 use roadstead_proto::{Digest, UploadId};
 use tokio::time::Instant;
 
-use super::{Chunk, Failure, Upload};
+use super::{Chunk, Upload, UploadError};
 use crate::error::RegistryError;
 use crate::registry::limits::{UPLOAD_IDLE, UPLOAD_MAILBOX};
 
@@ -98,7 +98,7 @@ pub(super) struct Cancel;
 pub(super) struct Release;
 
 /// The upload, if it can continue, and the result of the request.
-type Worked<T> = (Option<Upload>, Result<T, RegistryError>);
+type WorkOutcome<T> = (Option<Upload>, Result<T, RegistryError>);
 
 impl UploadSession {
     pub(super) fn new(upload: Upload, last_use: LastUse, on_stop: Box<dyn Fn() + Send>) -> Self {
@@ -111,34 +111,34 @@ impl UploadSession {
     }
 
     /// Runs `work` on the upload while later messages wait.
-    fn work<T, F>(&mut self, work: impl FnOnce(Upload) -> F) -> AtomicResponse<Self, Answer<T>>
+    fn work<T, F>(&mut self, work: impl FnOnce(Upload) -> F) -> AtomicResponse<Self, Reply<T>>
     where
         T: 'static,
-        F: Future<Output = Worked<T>> + 'static,
+        F: Future<Output = WorkOutcome<T>> + 'static,
     {
         let Some(upload) = self.upload.take() else {
             return AtomicResponse::new(Box::pin(fut::err(RegistryError::UploadMoving)));
         };
         self.last_use.begin();
-        let settle = |(upload, answer), actor: &mut Self, context: &mut Context<Self>| {
+        let settle = |(upload, reply), actor: &mut Self, context: &mut Context<Self>| {
             actor.upload = upload;
             actor.last_use.end();
             if actor.upload.is_none() {
                 context.stop();
             }
-            answer
+            reply
         };
         AtomicResponse::new(Box::pin(work(upload).into_actor(self).map(settle)))
     }
 }
 
-type Answer<T> = Result<T, RegistryError>;
+type Reply<T> = Result<T, RegistryError>;
 
 /// Converts the result of a request, keeping the upload only if it is still usable.
-fn settle<T>(upload: Upload, result: Result<T, Failure>) -> Worked<T> {
+fn settle<T>(upload: Upload, result: Result<T, UploadError>) -> WorkOutcome<T> {
     match result {
         Ok(value) => (Some(upload), Ok(value)),
-        Err(Failure { error, is_usable }) => (is_usable.then_some(upload), Err(error)),
+        Err(UploadError { error, is_usable }) => (is_usable.then_some(upload), Err(error)),
     }
 }
 

@@ -16,7 +16,7 @@ use super::session::{Append, Cancel, Commit, GetStatus, Release};
 use super::{Chunk, Tools, Upload};
 use crate::error::RegistryError;
 use crate::registry::WriteAccess;
-use crate::registry::limits::{CANCEL_WAIT, CLAIM_TRIES, ROOM_TIME, UPLOAD_YIELDS};
+use crate::registry::limits::{CANCEL_WAIT, CAPACITY_TIMEOUT, CLAIM_TRIES, UPLOAD_YIELDS};
 use crate::runtime::Arbiters;
 use crate::runtime::mailbox::Undelivered;
 
@@ -27,7 +27,7 @@ pub struct Uploads {
     sessions: OpenSessions,
     claims: Claims,
     // Permits for open sessions.
-    places: Arc<Semaphore>,
+    permits: Arc<Semaphore>,
 }
 
 impl std::fmt::Debug for Uploads {
@@ -54,7 +54,7 @@ impl Uploads {
             tools,
             sessions: OpenSessions::new(arbiters),
             claims: Claims::new(),
-            places: Arc::new(Semaphore::new(capacity)),
+            permits: Arc::new(Semaphore::new(capacity)),
         }
     }
 
@@ -66,34 +66,34 @@ impl Uploads {
     ) -> Result<UploadId, RegistryError> {
         // Acquire the permit before recording anything. An upload without a session would only
         // linger until it expires.
-        let place = self.find_place().await?;
+        let permit = self.acquire_permit().await?;
         let upload = Upload::begin(&self.tools, repository, algorithm).await?;
         let id = upload.id();
-        self.sessions.open(upload, place);
+        self.sessions.open(upload, permit);
         Ok(id)
     }
 
     /// Acquires a session permit, evicting idle sessions if necessary, so that a client that starts
     /// thousands of uploads cannot block other pushes.
-    async fn find_place(&self) -> Result<OwnedSemaphorePermit, RegistryError> {
+    async fn acquire_permit(&self) -> Result<OwnedSemaphorePermit, RegistryError> {
         let full = || RegistryError::TooMany("uploads");
-        let mut place = pin!(Arc::clone(&self.places).acquire_owned());
+        let mut permit = pin!(Arc::clone(&self.permits).acquire_owned());
         let finding = async {
             loop {
                 tokio::select! {
                     biased;
-                    place = &mut place => return place.map_err(|_closed| full()),
-                    () = self.make_room() => {}
+                    permit = &mut permit => return permit.map_err(|_closed| full()),
+                    () = self.evict_idle() => {}
                 }
             }
         };
-        let found = timeout(ROOM_TIME, finding).await;
+        let found = timeout(CAPACITY_TIMEOUT, finding).await;
         found.unwrap_or_else(|_elapsed| Err(full()))
     }
 
     /// Releases the least recently used session, or waits until it has been idle long enough to be
     /// released.
-    async fn make_room(&self) {
+    async fn evict_idle(&self) {
         match self.sessions.longest_idle() {
             // The session may be busy again by now, in which case it responds only after that
             // request.
@@ -127,7 +127,7 @@ impl Uploads {
 
     /// Uploads a whole blob in one request (end-4b). The client never learns the upload ID, so a
     /// failure also cancels the upload, even if the client has disconnected.
-    pub async fn commit_at_once(
+    pub async fn commit_monolithic(
         &self,
         repository: &RepositoryName,
         digest: &Digest,
@@ -161,13 +161,13 @@ impl Uploads {
             Err(error) => Err(error),
         };
         if committed.is_err() {
-            self.forget(id).await;
+            self.cancel_abandoned(id).await;
         }
         committed
     }
 
     /// Cancels an upload whose ID no client knows.
-    async fn forget(&self, id: UploadId) {
+    async fn cancel_abandoned(&self, id: UploadId) {
         if let Err(error) = self.cancel_any(id).await
             && !matches!(error, RegistryError::UploadUnknown(_))
         {
@@ -200,7 +200,7 @@ impl Uploads {
                 let repeated = self.tools.repeat_commit(id, repository, digest).await;
                 repeated.map_err(|_| RegistryError::UploadMoving)
             }
-            Ok(answer) => answer,
+            Ok(result) => result,
             Err(undelivered) => Err(session_error(undelivered)),
         }
     }
@@ -220,7 +220,7 @@ impl Uploads {
                 // The session has stopped meanwhile, so the upload is either gone or must be
                 // claimed again.
                 Ok(Err(RegistryError::UploadMoving)) | Err(Undelivered::Closed) => {}
-                Ok(answer) => return answer,
+                Ok(result) => return result,
                 Err(undelivered) => return Err(session_error(undelivered)),
             }
         }
@@ -251,17 +251,17 @@ impl Uploads {
     /// something.
     pub async fn cancel_any(&self, id: UploadId) -> Result<(), RegistryError> {
         for _ in 0..CLAIM_TRIES {
-            let asked = match self.sessions.find(id) {
+            let reply = match self.sessions.find(id) {
                 Some(session) => timeout(CANCEL_WAIT, session.mailbox.ask(Cancel)).await.ok(),
                 None => None,
             };
-            let answer = match asked {
-                Some(Ok(answer)) => answer,
+            let result = match reply {
+                Some(Ok(result)) => result,
                 Some(Err(Undelivered::Closed)) => Err(RegistryError::UploadMoving),
                 Some(Err(Undelivered::Full)) | None => self.tools.cancel(id).await,
             };
-            if !matches!(answer, Err(RegistryError::UploadMoving)) {
-                return answer;
+            if !matches!(result, Err(RegistryError::UploadMoving)) {
+                return result;
             }
         }
         Err(RegistryError::UploadMoving)
@@ -316,18 +316,18 @@ impl Uploads {
             }
             // Acquire the permit before claiming, because a claim that gets no session wastes a
             // copy.
-            let place = self.find_place().await?;
+            let permit = self.acquire_permit().await?;
             let row = self.row(repository, id).await?;
             let row = self.released(id, row).await?;
             // An unreleased upload is copied. The copy must not use the space reserved for the
             // databases and for deletes.
             let is_copied = !row.released && self.tools.store.is_local();
             let bytes = if is_copied { row.offset } else { 0 };
-            let room = self.tools.space.set_aside(bytes)?;
+            let reservation = self.tools.space.set_aside(bytes)?;
             let claiming = Box::pin(Upload::claim(&self.tools, id, repository, &row));
-            match room.copy(claiming).await {
+            match reservation.copy(claiming).await {
                 Err(RegistryError::UploadMoving) => {}
-                upload => return Ok(self.sessions.open(upload?, place)),
+                upload => return Ok(self.sessions.open(upload?, permit)),
             }
         }
         Err(RegistryError::UploadMoving)
@@ -346,7 +346,7 @@ impl Uploads {
             return Ok(row);
         }
         let name = id.to_string();
-        self.tools.metadata.ask_release(owner, &name).await;
+        self.tools.metadata.request_release(owner, &name).await;
         self.tools.row(id).await
     }
 

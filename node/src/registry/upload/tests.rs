@@ -15,7 +15,7 @@ mod sealing;
 struct Node {
     tools: Tools,
     store: Memory,
-    _folder: tempfile::TempDir,
+    _directory: tempfile::TempDir,
 }
 
 async fn node() -> Node {
@@ -23,9 +23,9 @@ async fn node() -> Node {
 }
 
 async fn node_on(store: Memory) -> Node {
-    let folder = tempfile::tempdir().expect("a temporary folder");
+    let directory = tempfile::tempdir().expect("a temporary folder");
     let options = Options {
-        datadir: folder.path().to_owned(),
+        datadir: directory.path().to_owned(),
         proposal_timeout: Duration::from_secs(10),
         snapshot_after_entries: 10_000,
         keep_entries: 1_000,
@@ -33,7 +33,7 @@ async fn node_on(store: Memory) -> Node {
         cluster: None,
     };
     let metadata = Metadata::open(&options).await.expect("the metadata open");
-    bootstrap::take_part(&metadata, &store)
+    bootstrap::join_or_bootstrap(&metadata, &store)
         .await
         .expect("the node founds its cluster");
     let shared: Arc<dyn BlobStore> = Arc::new(store.clone());
@@ -47,7 +47,7 @@ async fn node_on(store: Memory) -> Node {
     Node {
         tools,
         store,
-        _folder: folder,
+        _directory: directory,
     }
 }
 
@@ -73,7 +73,7 @@ async fn chunk(start: Option<u64>, data: &'static [u8], is_whole: bool) -> Chunk
 }
 
 /// Appends a complete chunk.
-async fn take_in(upload: &mut Upload, start: Option<u64>, data: &'static [u8]) {
+async fn append_chunk(upload: &mut Upload, start: Option<u64>, data: &'static [u8]) {
     let taken = upload.append(chunk(start, data, true).await).await;
     taken.expect("the chunk fits");
 }
@@ -88,7 +88,7 @@ impl Node {
     /// Starts an upload with `abc` acknowledged.
     async fn acknowledged(&self) -> Upload {
         let mut upload = self.begin().await;
-        take_in(&mut upload, None, b"abc").await;
+        append_chunk(&mut upload, None, b"abc").await;
         upload.acknowledge().await.expect("it is durable");
         upload
     }
@@ -138,7 +138,7 @@ async fn chunks_become_a_blob() {
     let mut upload = node.begin().await;
     let id = upload.id();
     for (start, data, offset) in [(None, b"abc".as_slice(), 3), (Some(3), b"def", 6)] {
-        take_in(&mut upload, start, data).await;
+        append_chunk(&mut upload, start, data).await;
         assert_eq!(upload.acknowledge().await.expect("it is durable"), offset);
     }
     let digest = Algorithm::Sha256.digest(b"abcdef");
@@ -157,19 +157,19 @@ async fn chunks_become_a_blob() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_broken_body_is_kept_and_can_be_dropped() {
+async fn interrupted_body_is_kept_and_can_be_discarded() {
     let node = node().await;
     for acknowledged_first in [true, false] {
         let mut upload = node.begin().await;
         if acknowledged_first {
-            take_in(&mut upload, None, b"abc").await;
+            append_chunk(&mut upload, None, b"abc").await;
             upload.acknowledge().await.expect("it is durable");
         }
         let failure = upload.append(chunk(None, b"zzz", false).await).await;
         let failure = failure.expect_err("the body broke off");
         assert!(failure.is_usable && matches!(failure.error, RegistryError::BodyBroken));
         // Without `Content-Range`, a request starts at the acknowledged offset.
-        take_in(&mut upload, None, b"def").await;
+        append_chunk(&mut upload, None, b"def").await;
         let content: &[u8] = if acknowledged_first {
             b"abcdef"
         } else {
@@ -187,7 +187,7 @@ async fn a_broken_body_is_kept_and_can_be_dropped() {
 /// Otherwise the writer would hold memory that other uploads need, and a late write could overwrite
 /// later data.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_broken_body_is_stored_and_settled_before_the_upload_goes_back() {
+async fn interrupted_body_is_flushed_before_a_rewind() {
     let mut node = node().await;
     let store = Arc::new(Faulty::new(Arc::clone(&node.tools.store), Plan::none()));
     node.tools.store = Arc::<Faulty>::clone(&store);
@@ -196,12 +196,12 @@ async fn a_broken_body_is_stored_and_settled_before_the_upload_goes_back() {
     let failure = upload.append(chunk(None, b"zzz", false).await).await;
     assert!(failure.expect_err("the body broke off").is_usable);
     assert_eq!(store.calls(StoreAction::Checkpoint), 2);
-    take_in(&mut upload, Some(3), b"def").await;
+    append_chunk(&mut upload, Some(3), b"def").await;
     assert_eq!(store.calls(StoreAction::Checkpoint), 3);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_status_request_acknowledges_what_a_broken_body_left() {
+async fn status_request_acknowledges_an_interrupted_body() {
     let node = node().await;
     let mut upload = node.begin().await;
     upload
@@ -209,7 +209,7 @@ async fn a_status_request_acknowledges_what_a_broken_body_left() {
         .await
         .expect_err("the body broke off");
     assert_eq!(upload.acknowledge().await.expect("it is durable"), 3);
-    take_in(&mut upload, Some(3), b"d").await;
+    append_chunk(&mut upload, Some(3), b"d").await;
     upload
         .commit(&Algorithm::Sha256.digest(b"abcd"))
         .await
@@ -217,10 +217,10 @@ async fn a_status_request_acknowledges_what_a_broken_body_left() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_status_of_an_upload_that_has_ended_elsewhere_is_that_it_is_unknown() {
+async fn status_of_an_upload_cancelled_elsewhere_is_unknown() {
     let node = node().await;
     let mut upload = node.begin().await;
-    take_in(&mut upload, None, b"abc").await;
+    append_chunk(&mut upload, None, b"abc").await;
     assert_eq!(upload.acknowledge().await.expect("it is durable"), 3);
     node.end_elsewhere(&upload).await;
     let failure = upload.acknowledge().await.expect_err("it is gone");
@@ -229,13 +229,16 @@ async fn the_status_of_an_upload_that_has_ended_elsewhere_is_that_it_is_unknown(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_commit_to_an_upload_whose_bytes_went_with_it_is_told_so() {
+async fn commit_with_missing_data_reports_a_cancelled_upload_as_unknown() {
     let mut node = node().await;
-    let gone = Plan::none().always(StoreAction::Finish, Fault::Fail(faulty::Failure::NotFound));
+    let gone = Plan::none().always(
+        StoreAction::Finish,
+        Fault::Fail(faulty::InjectedError::NotFound),
+    );
     node.tools.store = Arc::new(Faulty::new(Arc::clone(&node.tools.store), gone));
     for has_ended in [false, true] {
         let mut upload = node.begin().await;
-        take_in(&mut upload, None, b"abc").await;
+        append_chunk(&mut upload, None, b"abc").await;
         if has_ended {
             node.end_elsewhere(&upload).await;
         }
@@ -247,7 +250,7 @@ async fn a_commit_to_an_upload_whose_bytes_went_with_it_is_told_so() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_body_that_is_still_coming_ends_when_the_upload_has_ended_elsewhere() {
+async fn append_stops_when_the_upload_is_cancelled_elsewhere() {
     let node = node().await;
     let mut upload = node.begin().await;
     node.end_elsewhere(&upload).await;
@@ -292,7 +295,7 @@ async fn a_chunk_out_of_order_changes_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_body_of_another_length_leaves_nothing() {
+async fn body_with_the_wrong_length_is_discarded() {
     let node = node().await;
     let mut upload = node.begin().await;
     let mut long = chunk(None, b"abc", true).await;
@@ -316,7 +319,7 @@ async fn wrong_content_ends_the_upload_and_links_nothing() {
     let node = node().await;
     let mut upload = node.begin().await;
     let id = upload.id();
-    take_in(&mut upload, None, b"abc").await;
+    append_chunk(&mut upload, None, b"abc").await;
     let expected = Algorithm::Sha256.digest(b"other");
     let error = upload
         .commit(&expected)
@@ -337,7 +340,7 @@ async fn wrong_content_ends_the_upload_and_links_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn another_algorithm_is_computed_from_the_object() {
+async fn digest_of_another_algorithm_is_computed_from_the_object() {
     let node = node().await;
     let mut upload = node.acknowledged().await;
     let digest = Algorithm::Sha512.digest(b"abc");
@@ -347,7 +350,7 @@ async fn another_algorithm_is_computed_from_the_object() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_claim_goes_on_at_the_acknowledged_offset() {
+async fn claim_resumes_at_the_acknowledged_offset() {
     let node = node().await;
     for is_released in [true, false] {
         let mut first = node.begin().await;
@@ -395,7 +398,7 @@ async fn a_claim_goes_on_at_the_acknowledged_offset() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_upload_that_the_store_has_lost_ends() {
+async fn claim_cancels_an_upload_whose_data_is_lost() {
     let node = node().await;
     let upload = node.acknowledged().await;
     let (id, key) = (upload.id(), upload.object_key.clone());
@@ -443,7 +446,7 @@ async fn a_late_claim_does_not_end_the_upload_of_the_next_owner() {
         subject: "it".to_owned(),
         source: None,
     };
-    let told = claim::lost(&node.tools, id, epoch, &gone).await;
-    assert!(matches!(told, RegistryError::UploadMoving), "{told}");
+    let error = claim::cancel_lost(&node.tools, id, epoch, &gone).await;
+    assert!(matches!(error, RegistryError::UploadMoving), "{error}");
     next.acknowledge().await.expect("it is still there");
 }

@@ -28,21 +28,21 @@ impl Handler<Question> for Silent {
 }
 
 #[test]
-fn who_finds_no_place_hears_so_at_once() {
+fn full_mailbox_rejects_immediately() {
     System::new().block_on(async {
         for capacity in [UPLOAD_MAILBOX, REPOSITORY_MAILBOX, COLLECTOR_MAILBOX] {
             let mailbox = Mailbox::new(Silent.start(), capacity);
             assert!(mailbox.is_idle() && mailbox.is_open());
-            let mut asking: Vec<_> = (0..capacity)
+            let mut pending: Vec<_> = (0..capacity)
                 .map(|_| Box::pin(mailbox.ask(Question)))
                 .collect();
-            for question in &mut asking {
+            for question in &mut pending {
                 assert_eq!(question.now_or_never(), None);
             }
             let refused = mailbox.ask(Question).now_or_never();
             assert_eq!(refused, Some(Err(Undelivered::Full)));
             // A cancelled request frees its slot.
-            asking.pop();
+            pending.pop();
             assert_eq!(mailbox.ask(Question).now_or_never(), None);
         }
     });

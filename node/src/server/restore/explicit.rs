@@ -154,7 +154,7 @@ impl<'a> Session<'a> {
         let parent = parent.map_or_else(std::env::temp_dir, Path::to_owned);
         // Not left to `Scratch`, because the new directories must be durable.
         let scratch =
-            roadstead_cluster::create_folder(&parent).and_then(|()| Scratch::new(&parent));
+            roadstead_cluster::create_directory(&parent).and_then(|()| Scratch::new(&parent));
         Ok(Self {
             request,
             store,

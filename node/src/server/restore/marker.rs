@@ -18,7 +18,7 @@ use uuid::Uuid;
 use super::preview::Blobs;
 use crate::archive::backup_file::Backup;
 use crate::archive::{self, Catalog};
-use crate::config::{Config, DataFolder};
+use crate::config::{Config, DataDirectory};
 use crate::server::open_store;
 use crate::server::scratch::Scratch;
 
@@ -148,7 +148,7 @@ async fn local_metadata(
         return Ok(Some((head, file.pieces().boxed())));
     }
     let datadir = match &config.cluster.data {
-        DataFolder::At(datadir) if !Metadata::is_fresh(datadir) => datadir,
+        DataDirectory::At(datadir) if !Metadata::is_fresh(datadir) => datadir,
         _ => return Ok(None),
     };
     let mut pieces = match roadstead_cluster::salvage(datadir, "", FEATURE_LEVEL).await {

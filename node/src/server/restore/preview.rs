@@ -14,7 +14,7 @@ use tokio::sync::mpsc;
 use super::limits::{BLOBS_NAMED, REPOSITORIES_NAMED, ROWS_PER_STEP, TAGS_NAMED};
 use crate::archive::{self, Catalog, Position, Rebuilt, Recovery};
 use crate::error::with_causes;
-use crate::verify::limits::RESTORED_AT_ONCE;
+use crate::verify::limits::RESTORE_CHECK_CONCURRENCY;
 use crate::verify::{Event, Report};
 
 /// The consequences of restoring one state.
@@ -163,7 +163,7 @@ impl Blobs {
             next = page.next;
             let mut checks = stream::iter(page.items)
                 .map(|(digest, blob)| async move { (is_stored(store, &blob).await, digest, blob) })
-                .buffered(RESTORED_AT_ONCE);
+                .buffered(RESTORE_CHECK_CONCURRENCY);
             while let Some((is_stored, digest, blob)) = checks.next().await {
                 blobs.total += 1;
                 if !matches!(is_stored, Ok(true)) {

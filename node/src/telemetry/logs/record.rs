@@ -30,7 +30,7 @@ pub(super) struct Record<'a> {
     /// The module that logged it.
     pub(super) target: &'a str,
     /// The file and line that logged it.
-    pub(super) place: Option<(&'a str, u32)>,
+    pub(super) location: Option<(&'a str, u32)>,
 }
 
 /// Field names and values, in order of first insertion.
@@ -65,7 +65,7 @@ impl Fields {
     }
 
     fn set_text(&mut self, field: &Field, text: fmt::Arguments<'_>) {
-        self.set(field.name(), Value::String(cut(text)));
+        self.set(field.name(), Value::String(truncated(text)));
     }
 }
 
@@ -105,17 +105,17 @@ struct Chain<'a>(&'a (dyn Error + 'static));
 impl fmt::Display for Chain<'_> {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(formatter, "{}", self.0)?;
-        let mut beneath = self.0.source();
-        while let Some(error) = beneath {
+        let mut source = self.0.source();
+        while let Some(error) = source {
             write!(formatter, ": {error}")?;
-            beneath = error.source();
+            source = error.source();
         }
         Ok(())
     }
 }
 
 /// Formats text up to the length limit, so that an unbounded value cannot use unbounded memory.
-fn cut(text: fmt::Arguments<'_>) -> String {
+fn truncated(text: fmt::Arguments<'_>) -> String {
     let mut bounded = Bounded(String::new());
     if bounded.write_fmt(text).is_err() {
         bounded.0.push('…');
@@ -127,12 +127,12 @@ struct Bounded(String);
 
 impl fmt::Write for Bounded {
     fn write_str(&mut self, text: &str) -> fmt::Result {
-        let room = LOG_TEXT_BYTES_MAX - self.0.len().min(LOG_TEXT_BYTES_MAX);
-        if text.len() <= room {
+        let remaining = LOG_TEXT_BYTES_MAX - self.0.len().min(LOG_TEXT_BYTES_MAX);
+        if text.len() <= remaining {
             self.0.push_str(text);
             return Ok(());
         }
-        let end = text.floor_char_boundary(room);
+        let end = text.floor_char_boundary(remaining);
         self.0.push_str(text.get(..end).unwrap_or_default());
         Err(fmt::Error)
     }
@@ -143,7 +143,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn latest_value_of_a_name_holds_and_order_is_that_of_the_names() {
+    fn setting_a_field_again_replaces_it_and_keeps_the_order() {
         let mut fields = Fields::default();
         for (name, value) in [("a", 1), ("b", 2), ("a", 3)] {
             fields.set(name, value.into());
@@ -156,15 +156,15 @@ mod tests {
     }
 
     #[test]
-    fn long_texts_are_cut_between_characters() {
+    fn long_texts_are_truncated_at_a_character_boundary() {
         let text = "é".repeat(LOG_TEXT_BYTES_MAX);
-        let cut = cut(format_args!("x{text}"));
-        assert_eq!(cut.len(), LOG_TEXT_BYTES_MAX - 1 + '…'.len_utf8());
-        assert!(cut.ends_with("é…"));
+        let truncated = truncated(format_args!("x{text}"));
+        assert_eq!(truncated.len(), LOG_TEXT_BYTES_MAX - 1 + '…'.len_utf8());
+        assert!(truncated.ends_with("é…"));
     }
 
     #[test]
-    fn errors_are_written_with_what_lies_beneath_them() {
+    fn errors_are_written_with_their_sources() {
         #[derive(Debug, thiserror::Error)]
         #[error("the blob cannot be read")]
         struct Outer(#[source] std::io::Error);

@@ -78,7 +78,7 @@ impl Style {
         let mut line = String::new();
         push(&mut line, &timestamp(record));
         push(&mut line, &format_args!(" {:<5} ", record.level.as_str()));
-        push_shown(&mut line, record.message);
+        push_escaped(&mut line, record.message);
         let mut backtrace = None;
         for (name, value) in fields.iter() {
             match value {
@@ -88,13 +88,13 @@ impl Style {
         }
         if self.reports_caller {
             push_field(&mut line, TARGET, &record.target.into());
-            if let Some((file, number)) = record.place {
+            if let Some((file, number)) = record.location {
                 push_field(&mut line, FILE, &format!("{file}:{number}").into());
             }
         }
         for frame in backtrace.iter().flat_map(|text| text.lines()) {
             line.push_str("\n    ");
-            push_shown(&mut line, frame);
+            push_escaped(&mut line, frame);
         }
         line
     }
@@ -119,7 +119,7 @@ impl Style {
         }
         if self.reports_caller {
             object.push(TARGET, &record.target.into());
-            if let Some((file, number)) = record.place {
+            if let Some((file, number)) = record.location {
                 object.push(FILE, &format!("{file}:{number}").into());
             }
         }
@@ -160,13 +160,13 @@ fn push(line: &mut String, value: &dyn Display) {
 
 fn push_field(line: &mut String, name: &str, value: &Value) {
     line.push(' ');
-    push_shown(line, name);
+    push_escaped(line, name);
     line.push('=');
     match value {
         Value::String(text) if needs_quotes(text) => {
             line.push('"');
             for part in text.split_inclusive('"') {
-                push_shown(line, part.strip_suffix('"').unwrap_or(part));
+                push_escaped(line, part.strip_suffix('"').unwrap_or(part));
                 if part.ends_with('"') {
                     line.push_str("\\\"");
                 }
@@ -185,7 +185,7 @@ fn needs_quotes(text: &str) -> bool {
 }
 
 /// Appends text, escaping characters that would end the line or control a terminal.
-fn push_shown(line: &mut String, text: &str) {
+fn push_escaped(line: &mut String, text: &str) {
     for character in text.chars() {
         match character {
             '"' | '\'' => line.push(character),

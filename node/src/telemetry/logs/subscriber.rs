@@ -72,7 +72,7 @@ where
             message: message.as_ref().and_then(Value::as_str).unwrap_or_default(),
             fields: &fields,
             target: metadata.target(),
-            place: metadata.file().zip(metadata.line()),
+            location: metadata.file().zip(metadata.line()),
         }));
     }
 }

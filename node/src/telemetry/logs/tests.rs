@@ -76,7 +76,7 @@ fn check(config: &Log, expected: &Expect) {
 }
 
 #[test]
-fn text_is_for_people() {
+fn text_format_matches_the_snapshot() {
     check(
         &config(Formatter::Text),
         &expect![[r#"
@@ -94,7 +94,7 @@ fn text_is_for_people() {
 }
 
 #[test]
-fn json_has_the_names_of_distribution() {
+fn json_format_uses_distribution_field_names() {
     let fields = [("environment", "production"), ("http.request.id", "hidden")];
     let mut config = config(Formatter::Json);
     config.fields = fields
@@ -138,7 +138,7 @@ fn json_has_the_names_of_distribution() {
 }
 
 #[test]
-fn logstash_has_the_names_of_logstash() {
+fn logstash_format_uses_logstash_field_names() {
     check(
         &config(Formatter::Logstash),
         &expect![[r#"
@@ -220,7 +220,7 @@ fn variable_refines_the_level_of_the_configuration() {
     for (refinement, expected) in table {
         let text = filter(config::Level::Info, refinement).unwrap().to_string();
         // Compare only openraft, which stands for all the libraries.
-        let shown = |directive: &&str| !directive.contains('=') || is_of(directive);
+        let shown = |directive: &&str| !directive.contains('=') || is_compared_target(directive);
         let found: Vec<_> = text.split(',').filter(shown).collect();
         assert_eq!(found, expected, "{refinement}: {text}");
     }
@@ -230,7 +230,7 @@ fn variable_refines_the_level_of_the_configuration() {
     assert_eq!(refused.to_string(), expected);
 }
 
-fn is_of(directive: &str) -> bool {
+fn is_compared_target(directive: &str) -> bool {
     ["openraft=", "roadstead="]
         .iter()
         .any(|target| directive.starts_with(target))
@@ -284,8 +284,8 @@ fn a_panic_is_logged_and_aborts() {
 }
 
 #[test]
-fn a_closed_standard_error_is_borne() {
-    let test = "a_closed_standard_error_is_borne";
+fn a_closed_standard_error_is_tolerated() {
+    let test = "a_closed_standard_error_is_tolerated";
     if is_child(test) {
         let logs = install(&config(Formatter::Text)).unwrap();
         for number in 0..1_000 {
@@ -300,8 +300,8 @@ fn a_closed_standard_error_is_borne() {
 }
 
 #[test]
-fn a_standard_error_that_stands_still_blocks_nobody() {
-    let test = "a_standard_error_that_stands_still_blocks_nobody";
+fn a_stalled_standard_error_does_not_block_logging() {
+    let test = "a_stalled_standard_error_does_not_block_logging";
     if is_child(test) {
         let logs = install(&config(Formatter::Text)).unwrap();
         // This is more than the buffer and the pipe can hold together.

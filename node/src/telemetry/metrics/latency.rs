@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 const WEIGHT: u64 = 8;
 
 /// The age at which a sample no longer counts as recent.
-const FRESH: Duration = Duration::from_secs(5);
+const RECENT_WINDOW: Duration = Duration::from_secs(5);
 
 /// The average latency and the times of the latest requests.
 #[derive(Debug)]
@@ -57,19 +57,19 @@ impl Latency {
 
     /// Returns the average, if the last sample is recent.
     pub(super) fn recent(&self) -> Option<Duration> {
-        self.is_of_late(&self.noted_ms)
+        self.is_recent(&self.noted_ms)
             .then(|| Duration::from_micros(self.average_us.load(Ordering::Relaxed)))
     }
 
     /// Returns whether a request was served recently.
     pub(super) fn is_serving(&self) -> bool {
-        self.is_of_late(&self.served_ms)
+        self.is_recent(&self.served_ms)
     }
 
-    fn is_of_late(&self, at_ms: &AtomicU64) -> bool {
+    fn is_recent(&self, at_ms: &AtomicU64) -> bool {
         let at_ms = at_ms.load(Ordering::Relaxed);
         let age_ms = self.now_ms().saturating_sub(at_ms);
-        at_ms > 0 && u128::from(age_ms) < FRESH.as_millis()
+        at_ms > 0 && u128::from(age_ms) < RECENT_WINDOW.as_millis()
     }
 }
 
@@ -78,7 +78,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_average_follows_what_requests_take() {
+    fn average_tracks_request_latency() {
         let latency = Latency::new();
         assert_eq!(latency.recent(), None);
         latency.note(Duration::from_millis(8));

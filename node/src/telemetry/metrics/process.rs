@@ -77,7 +77,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn files_of_the_system_are_understood() {
+    fn parses_proc_files() {
         let status = "Name:\tx\nVmHWM:\t  9999 kB\nVmRSS:\t   1234 kB\nThreads:\t3\n";
         assert_eq!(resident(status), Some(1234 * 1024));
         assert_eq!(resident("Name:\tx\n"), None);

@@ -12,7 +12,7 @@ const COMPLETED: Completed = Completed {
 };
 
 /// Returns metrics in which each kind of event has been recorded once.
-fn lively() -> Arc<Metrics> {
+fn populated_metrics() -> Arc<Metrics> {
     let metrics = Arc::new(Metrics::new());
     metrics
         .request_started(Handler::Manifest)
@@ -53,8 +53,8 @@ fn lines(metrics: &Metrics, name: &str) -> Vec<String> {
 }
 
 #[test]
-fn names_and_labels_are_the_promised_ones() {
-    let text = lively().encode();
+fn names_and_labels_match_the_snapshot() {
+    let text = populated_metrics().encode();
     let mut names: Vec<String> = text
         .lines()
         .filter_map(|line| line.strip_prefix("# TYPE "))
@@ -138,7 +138,7 @@ fn requests_are_counted_and_measured() {
 }
 
 #[test]
-fn methods_that_a_client_makes_up_are_one() {
+fn unknown_methods_share_one_label() {
     let table = [
         ("GET", "get"),
         ("DELETE", "delete"),
@@ -199,7 +199,7 @@ fn open_uploads_are_counted_until_they_are_dropped() {
 }
 
 #[test]
-fn the_cluster_is_asked_at_each_scrape() {
+fn raft_state_is_read_at_each_scrape() {
     let metrics = Metrics::new();
     assert!(lines(&metrics, "roadstead_raft").is_empty());
     let term = Arc::new(Mutex::new(None));
@@ -224,7 +224,7 @@ fn the_cluster_is_asked_at_each_scrape() {
 }
 
 #[test]
-fn pulls_and_pushes_that_move_few_bytes_say_how_slow_requests_are() {
+fn only_small_requests_are_sampled_for_latency() {
     for (handler, method, request_bytes, counts) in [
         (Handler::Manifest, Method::Get, 0, true),
         (Handler::BlobUpload, Method::Post, 0, true),

@@ -48,9 +48,9 @@ impl Write for Gate {
 }
 
 /// A stream that returns scripted results, last first, before it accepts writes normally.
-struct Moody(Vec<io::Result<usize>>, Memory);
+struct Flaky(Vec<io::Result<usize>>, Memory);
 
-impl Write for Moody {
+impl Write for Flaky {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         match self.0.pop() {
             Some(Ok(taken)) => self.1.write(&bytes[..taken]),
@@ -80,7 +80,7 @@ fn lines_arrive_whole_and_in_order() {
 }
 
 #[test]
-fn a_stream_that_stands_still_costs_lines_and_no_time() {
+fn stalled_stream_drops_lines_without_blocking() {
     let (memory, (entered, has_entered), (open, opened)) =
         (Memory::default(), mpsc::channel(), mpsc::channel());
     let gate = Gate {
@@ -106,7 +106,7 @@ fn a_stream_that_stands_still_costs_lines_and_no_time() {
 }
 
 #[test]
-fn a_dropped_spool_writes_what_it_has() {
+fn dropping_the_spool_writes_the_remaining_lines() {
     let (memory, (entered, has_entered), (open, opened)) =
         (Memory::default(), mpsc::channel(), mpsc::channel());
     let gate = Gate {
@@ -125,26 +125,26 @@ fn a_dropped_spool_writes_what_it_has() {
 }
 
 #[test]
-fn an_obstinate_stream_gets_the_rest_and_a_broken_one_is_borne() {
+fn retries_partial_writes_and_survives_write_errors() {
     let memory = Memory::default();
-    let answers = vec![
+    let results = vec![
         Ok(2),
         Err(io::ErrorKind::WouldBlock.into()),
         Err(io::ErrorKind::Interrupted.into()),
         Ok(1),
     ];
-    let moody = Moody(answers, memory.clone());
-    let spool = Spool::start("test", Box::new(moody), None).unwrap();
+    let flaky = Flaky(results, memory.clone());
+    let spool = Spool::start("test", Box::new(flaky), None).unwrap();
     spool.push(b"line\n");
     assert!(spool.flush(DEADLINE));
     assert_eq!(memory.text(), "line\n");
 
     let memory = Memory::default();
-    let moody = Moody(
+    let flaky = Flaky(
         vec![Ok(0), Err(io::ErrorKind::BrokenPipe.into())],
         memory.clone(),
     );
-    let spool = Spool::start("test", Box::new(moody), None).unwrap();
+    let spool = Spool::start("test", Box::new(flaky), None).unwrap();
     for line in ["lost\n", "lost, too\n", "kept\n"] {
         spool.push(line.as_bytes());
         assert!(spool.flush(DEADLINE));

@@ -2,8 +2,8 @@
 
 use super::*;
 
-fn bench_with_rules(rules: PartRules, budget: u64) -> Bench {
-    bench_with(
+fn fixture_with_rules(rules: PartRules, budget: u64) -> Fixture {
+    fixture_with(
         Strict {
             rules,
             ..Strict::default()
@@ -20,7 +20,7 @@ async fn parts_stay_equal_across_checkpoints_resumes_and_takeovers() {
         ..PartRules::default()
     };
     for budget in [0, 64 << 20] {
-        let Bench { store, opener } = bench_with_rules(rules, budget);
+        let Fixture { store, opener } = fixture_with_rules(rules, budget);
         let mut writer = opener.create(&key("a")).await.unwrap();
         write(&mut writer, whole.slice(..11 * MIB + 3)).await;
         let checkpoint = applied(&mut writer).await;
@@ -48,7 +48,7 @@ async fn unwanted_parts_block_the_key_where_they_cannot_be_skipped() {
         needs_all_parts: true,
         ..PartRules::default()
     };
-    let opener = bench_with_rules(rules, 64 << 20).opener;
+    let opener = fixture_with_rules(rules, 64 << 20).opener;
     let mut writer = opener.create(&key("a")).await.unwrap();
     write(&mut writer, pattern(7 * MIB)).await;
     let mut checkpoint = applied(&mut writer).await;

@@ -5,26 +5,26 @@ use std::time::Instant;
 use roadstead_tests::wait::LONG;
 
 use super::super::deleter::Deletion;
-use super::{Cut, Worker, count};
+use super::{StepError, Worker, count};
 
 impl Worker<'_> {
-    pub(super) fn delete_tag(&mut self, which: usize) -> Result<(), Cut> {
+    pub(super) fn delete_tag(&mut self, which: usize) -> Result<(), StepError> {
         let tags: Vec<_> = self.records[which].tags.clone().into_iter().collect();
-        let Some((tag, target)) = self.chance.pick(&tags) else {
+        let Some((tag, target)) = self.rng.pick(&tags) else {
             return Ok(());
         };
-        self.records[which].loosen(tag, Instant::now());
+        self.records[which].unsettle_tag(tag, Instant::now());
         let request = self.request(which, "DELETE", &format!("manifests/{tag}"));
-        let about = (target, Vec::new());
-        let seen = self.ask(which, "DELETE of a tag of the manifest", about, request)?;
-        self.expect(which, seen, 202, std::slice::from_ref(target))?;
-        self.records[which].fasten(tag, None);
+        let related = (target, Vec::new());
+        let timed = self.send(which, "DELETE of a tag of the manifest", related, request)?;
+        self.expect(which, timed, 202, std::slice::from_ref(target))?;
+        self.records[which].settle_tag(tag, None);
         Ok(())
     }
 
     /// Deletes a manifest by digest, along with its tags. Skips the children of an index, so that
     /// every remaining image is complete.
-    pub(super) fn delete_manifest(&mut self, which: usize) -> Result<(), Cut> {
+    pub(super) fn delete_manifest(&mut self, which: usize) -> Result<(), StepError> {
         let Some(manifest) = self.some_manifest(which) else {
             return Ok(());
         };
@@ -35,28 +35,28 @@ impl Worker<'_> {
         let record = &mut self.records[which];
         let until = record.lives_until(digest);
         let tags: Vec<_> = record.tags_of(digest).collect();
-        record.may_go(digest, Instant::now());
+        record.mark_maybe_gone(digest, Instant::now());
         let request = self.request(which, "DELETE", &format!("manifests/{digest}"));
-        let about = (digest, manifest.about());
-        let seen = self.ask(which, "DELETE of the manifest", about, request)?;
-        let is_gone_already = seen.status() == 404 && !seen.is_before(until);
-        if !is_gone_already && seen.status() != 202 {
-            return Err(self.unexpected(which, &seen, std::slice::from_ref(digest)));
+        let related = (digest, manifest.references());
+        let timed = self.send(which, "DELETE of the manifest", related, request)?;
+        let is_gone_already = timed.status() == 404 && !timed.is_before(until);
+        if !is_gone_already && timed.status() != 202 {
+            return Err(self.unexpected(which, &timed, std::slice::from_ref(digest)));
         }
         let record = &mut self.records[which];
-        record.went(digest);
+        record.mark_gone(digest);
         for tag in tags {
-            record.fasten(&tag, None);
+            record.settle_tag(&tag, None);
         }
         Ok(())
     }
 
     /// Deletes a blob, which the registry must reject while a manifest references it.
-    pub(super) fn delete_blob(&mut self, which: usize) -> Result<(), Cut> {
+    pub(super) fn delete_blob(&mut self, which: usize) -> Result<(), StepError> {
         let now = Instant::now();
-        self.records[which].lapse(now);
-        let known: Vec<_> = self.records[which].promised().collect();
-        let Some((blob, _)) = self.chance.pick(&known) else {
+        self.records[which].expire(now);
+        let known: Vec<_> = self.records[which].guaranteed().collect();
+        let Some((blob, _)) = self.rng.pick(&known) else {
             return Ok(());
         };
         let blob = (*blob).clone();
@@ -69,36 +69,36 @@ impl Worker<'_> {
                 // The reference expires soon, so the response is unpredictable.
                 return Ok(());
             }
-            record.take_back(&blob);
+            record.drop_guarantee(&blob);
         }
         let request = self.request(which, "DELETE", &format!("blobs/{blob}"));
-        let seen = self.ask(which, "DELETE of the blob", (&blob, Vec::new()), request)?;
-        let about = std::slice::from_ref(&blob);
-        match (seen.status(), is_referenced) {
+        let timed = self.send(which, "DELETE of the blob", (&blob, Vec::new()), request)?;
+        let related = std::slice::from_ref(&blob);
+        match (timed.status(), is_referenced) {
             (405, Some(true) | None) | (202, Some(false) | None) => Ok(()),
-            (404, Some(false) | None) if !seen.is_before(until) => Ok(()),
-            (404, _) => Err(self.wrong(which, "a blob was collected early", &seen, about)),
+            (404, Some(false) | None) if !timed.is_before(until) => Ok(()),
+            (404, _) => Err(self.violation(which, "a blob was collected early", &timed, related)),
             (202, Some(true)) => {
                 let what = "a blob was deleted that a manifest needs";
-                Err(self.wrong(which, what, &seen, about))
+                Err(self.violation(which, what, &timed, related))
             }
-            _ => Err(self.unexpected(which, &seen, about)),
+            _ => Err(self.unexpected(which, &timed, related)),
         }
     }
 
     /// Deletes an entire repository, as an operator would.
-    pub(super) fn delete_repository(&mut self, which: usize) -> Result<(), Cut> {
+    pub(super) fn delete_repository(&mut self, which: usize) -> Result<(), StepError> {
         let name = self.records[which].name.clone();
-        self.records[which].may_vanish(Instant::now());
-        self.has_asked.set(true);
+        self.records[which].begin_deletion(Instant::now());
+        self.has_sent.set(true);
         match self.common.deleter.delete(&name) {
             Deletion::Done => {
-                self.records[which].vanished();
+                self.records[which].finish_deletion();
                 count(&self.common.counts.repositories);
                 Ok(())
             }
-            Deletion::Unanswered(reason) => Err(Cut::Gone(reason)),
-            Deletion::Refused(reason) => Err(Cut::Wrong(format!("{name}: {reason}"))),
+            Deletion::Failed(reason) => Err(StepError::NoResponse(reason)),
+            Deletion::SpawnFailed(reason) => Err(StepError::Violation(format!("{name}: {reason}"))),
         }
     }
 }

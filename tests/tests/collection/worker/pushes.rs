@@ -9,7 +9,7 @@ use roadstead_tests::wait;
 
 use super::super::content::Manifest;
 use super::super::record::{GRACE, HOLD, MARGIN};
-use super::{Cut, Seen, Worker, count};
+use super::{StepError, TimedResponse, Worker, count};
 
 /// The number of tags per repository.
 const TAGS: usize = 3;
@@ -18,24 +18,24 @@ const LAYERS: usize = 3;
 
 impl Worker<'_> {
     fn any_tag(&mut self) -> String {
-        format!("tag-{}", self.chance.below(TAGS))
+        format!("tag-{}", self.rng.below(TAGS))
     }
 
     fn any_blob(&mut self) -> Digest {
         let contents = &self.common.contents;
-        if self.chance.percent(20) {
-            contents.config(&mut self.chance)
+        if self.rng.percent(20) {
+            contents.config(&mut self.rng)
         } else {
-            contents.layer(&mut self.chance, self.steps)
+            contents.layer(&mut self.rng, self.steps)
         }
     }
 
     /// Picks a config and distinct layers.
     fn any_blobs(&mut self) -> Vec<Digest> {
         let contents = &self.common.contents;
-        let mut blobs = vec![contents.config(&mut self.chance)];
-        for _ in 0..=self.chance.below(LAYERS) {
-            let layer = contents.layer(&mut self.chance, self.steps);
+        let mut blobs = vec![contents.config(&mut self.rng)];
+        for _ in 0..=self.rng.below(LAYERS) {
+            let layer = contents.layer(&mut self.rng, self.steps);
             if !blobs.contains(&layer) {
                 blobs.push(layer);
             }
@@ -43,111 +43,111 @@ impl Worker<'_> {
         blobs
     }
 
-    pub(super) fn push_image(&mut self, which: usize) -> Result<(), Cut> {
+    pub(super) fn push_image(&mut self, which: usize) -> Result<(), StepError> {
         let blobs = self.any_blobs();
         for blob in &blobs {
             if !self.head(which, blob)? {
-                self.bring(which, blob)?;
+                self.push_or_mount(which, blob)?;
             }
         }
         let manifest = self.common.contents.image(blobs, None);
-        let tag = self.chance.percent(70).then(|| self.any_tag());
+        let tag = self.rng.percent(70).then(|| self.any_tag());
         self.put_manifest(which, &manifest, tag)
     }
 
     /// Returns whether the blob exists. A successful `HEAD` guarantees it for one grace period.
-    pub(super) fn head(&mut self, which: usize, blob: &Digest) -> Result<bool, Cut> {
+    pub(super) fn head(&mut self, which: usize, blob: &Digest) -> Result<bool, StepError> {
         let until = self.records[which].blob_until(blob);
         let request = self.request(which, "HEAD", &format!("blobs/{blob}"));
-        let seen = self.ask(which, "HEAD of the blob", (blob, Vec::new()), request)?;
-        match seen.status() {
+        let timed = self.send(which, "HEAD of the blob", (blob, Vec::new()), request)?;
+        match timed.status() {
             200 => {
-                self.records[which].promise(blob, seen.sent + GRACE);
+                self.records[which].guarantee(blob, timed.sent + GRACE);
                 count(&self.common.counts.found);
                 Ok(true)
             }
-            404 if !seen.is_before(until) => {
-                self.records[which].take_back(blob);
+            404 if !timed.is_before(until) => {
+                self.records[which].drop_guarantee(blob);
                 Ok(false)
             }
-            404 => Err(self.wrong(
+            404 => Err(self.violation(
                 which,
                 "a blob was collected early",
-                &seen,
+                &timed,
                 std::slice::from_ref(blob),
             )),
-            _ => Err(self.unexpected(which, &seen, std::slice::from_ref(blob))),
+            _ => Err(self.unexpected(which, &timed, std::slice::from_ref(blob))),
         }
     }
 
     /// Pushes the blob, or sometimes tries to mount it from another repository first.
-    fn bring(&mut self, which: usize, blob: &Digest) -> Result<(), Cut> {
-        if self.chance.percent(20) {
+    fn push_or_mount(&mut self, which: usize, blob: &Digest) -> Result<(), StepError> {
+        if self.rng.percent(20) {
             return self.mount_or_push(which, blob);
         }
         self.push(which, blob)
     }
 
     /// Pushes the blob, whether or not it exists.
-    fn push(&mut self, which: usize, blob: &Digest) -> Result<(), Cut> {
+    fn push(&mut self, which: usize, blob: &Digest) -> Result<(), StepError> {
         let content = self.common.contents.bytes(blob);
-        let about = || (blob, Vec::new());
-        let style = self.chance.below(3);
-        let seen = if style == 0 {
+        let related = || (blob, Vec::new());
+        let style = self.rng.below(3);
+        let timed = if style == 0 {
             let path = format!("blobs/uploads/?digest={blob}");
             let request = self.request(which, "POST", &path).body(content);
-            self.ask(which, "POST of the blob", about(), request)?
+            self.send(which, "POST of the blob", related(), request)?
         } else {
             let request = self.request(which, "POST", "blobs/uploads/");
-            let begun = self.ask(which, "POST of an upload", about(), request)?;
+            let begun = self.send(which, "POST of an upload", related(), request)?;
             if begun.status() != 202 {
                 return Err(self.unexpected(which, &begun, std::slice::from_ref(blob)));
             }
-            let mut upload = self.repository(which).upload(&begun.answer);
+            let mut upload = self.repository(which).upload(&begun.response);
             let half = content.len() / 2 * (style - 1);
             let (first, last) = content.split_at(half);
             if !first.is_empty() {
                 let request = upload.request("PATCH").body(first);
-                let taken = self.ask(which, "PATCH of half", about(), request)?;
+                let taken = self.send(which, "PATCH of half", related(), request)?;
                 if taken.status() != 202 {
                     return Err(self.unexpected(which, &taken, std::slice::from_ref(blob)));
                 }
-                upload = self.repository(which).upload(&taken.answer);
+                upload = self.repository(which).upload(&taken.response);
             }
-            let request = upload.closing(blob.as_str()).body(last);
-            self.ask(which, "PUT of the blob", about(), request)?
+            let request = upload.final_put(blob.as_str()).body(last);
+            self.send(which, "PUT of the blob", related(), request)?
         };
-        if seen.status() != 201 {
-            return Err(self.unexpected(which, &seen, std::slice::from_ref(blob)));
+        if timed.status() != 201 {
+            return Err(self.unexpected(which, &timed, std::slice::from_ref(blob)));
         }
         // The hold started when the last request was applied, which was after it was sent.
-        self.records[which].promise(blob, seen.sent + HOLD);
+        self.records[which].guarantee(blob, timed.sent + HOLD);
         count(&self.common.counts.pushed);
         Ok(())
     }
 
     /// Starts an upload without completing it, and sometimes cancels it.
-    pub(super) fn abandon(&mut self, which: usize) -> Result<(), Cut> {
+    pub(super) fn abandon(&mut self, which: usize) -> Result<(), StepError> {
         let blob = self.any_blob();
         let request = self.request(which, "POST", "blobs/uploads/");
-        let about = || (&blob, Vec::new());
-        let begun = self.ask(which, "POST of an upload", about(), request)?;
+        let related = || (&blob, Vec::new());
+        let begun = self.send(which, "POST of an upload", related(), request)?;
         if begun.status() != 202 {
             return Err(self.unexpected(which, &begun, &[blob]));
         }
-        let mut upload = self.repository(which).upload(&begun.answer);
-        if self.chance.percent(80) {
+        let mut upload = self.repository(which).upload(&begun.response);
+        if self.rng.percent(80) {
             let content = self.common.contents.bytes(&blob);
             let request = upload.request("PATCH").body(content);
-            let taken = self.ask(which, "PATCH of all", about(), request)?;
+            let taken = self.send(which, "PATCH of all", related(), request)?;
             if taken.status() != 202 {
                 return Err(self.unexpected(which, &taken, &[blob]));
             }
-            upload = self.repository(which).upload(&taken.answer);
+            upload = self.repository(which).upload(&taken.response);
         }
-        if self.chance.percent(40) {
+        if self.rng.percent(40) {
             let request = upload.request("DELETE");
-            let gone = self.ask(which, "DELETE of the upload", about(), request)?;
+            let gone = self.send(which, "DELETE of the upload", related(), request)?;
             if gone.status() != 204 {
                 return Err(self.unexpected(which, &gone, &[blob]));
             }
@@ -155,53 +155,53 @@ impl Worker<'_> {
         Ok(())
     }
 
-    pub(super) fn mount(&mut self, which: usize) -> Result<(), Cut> {
+    pub(super) fn mount(&mut self, which: usize) -> Result<(), StepError> {
         let blob = self.any_blob();
         self.mount_or_push(which, &blob)
     }
 
     /// Mounts the blob from another repository, or pushes it if the source does not have it.
-    fn mount_or_push(&mut self, which: usize, blob: &Digest) -> Result<(), Cut> {
+    fn mount_or_push(&mut self, which: usize, blob: &Digest) -> Result<(), StepError> {
         // The source is one of this client's repositories, whose content is known, or any client's.
-        let own = self.chance.below(self.records.len());
-        let (from, until) = if own != which && self.chance.percent(50) {
+        let own = self.rng.below(self.records.len());
+        let (from, until) = if own != which && self.rng.percent(50) {
             let record = &self.records[own];
             (record.name.clone(), Some(record.blob_until(blob)))
         } else {
             let names = &self.common.names;
-            (names[self.chance.below(names.len())].clone(), None)
+            (names[self.rng.below(names.len())].clone(), None)
         };
         let path = format!("blobs/uploads/?mount={blob}&from={from}");
         let request = self.request(which, "POST", &path);
-        let seen = self.ask(which, "mount of the blob", (blob, Vec::new()), request)?;
-        match seen.status() {
+        let timed = self.send(which, "mount of the blob", (blob, Vec::new()), request)?;
+        match timed.status() {
             201 => {
-                self.records[which].promise(blob, seen.sent + HOLD);
+                self.records[which].guarantee(blob, timed.sent + HOLD);
                 count(&self.common.counts.mounted);
                 Ok(())
             }
-            202 if until.is_some_and(|until| seen.is_before(until)) => {
+            202 if until.is_some_and(|until| timed.is_before(until)) => {
                 let what = format!("a blob was not mounted from {from}, which has it");
-                Err(self.wrong(which, &what, &seen, std::slice::from_ref(blob)))
+                Err(self.violation(which, &what, &timed, std::slice::from_ref(blob)))
             }
             202 => {
-                let upload = self.repository(which).upload(&seen.answer);
+                let upload = self.repository(which).upload(&timed.response);
                 let content = self.common.contents.bytes(blob);
-                let request = upload.closing(blob.as_str()).body(content);
-                let put = self.ask(which, "PUT of the blob", (blob, Vec::new()), request)?;
+                let request = upload.final_put(blob.as_str()).body(content);
+                let put = self.send(which, "PUT of the blob", (blob, Vec::new()), request)?;
                 if put.status() != 201 {
                     return Err(self.unexpected(which, &put, std::slice::from_ref(blob)));
                 }
-                self.records[which].promise(blob, put.sent + HOLD);
+                self.records[which].guarantee(blob, put.sent + HOLD);
                 Ok(())
             }
-            _ => Err(self.unexpected(which, &seen, std::slice::from_ref(blob))),
+            _ => Err(self.unexpected(which, &timed, std::slice::from_ref(blob))),
         }
     }
 
     /// Sends `HEAD` for blobs near their deadline, and references those that exist from a manifest:
     /// immediately, or just before the grace period ends if `late` is set.
-    pub(super) fn head_then_manifest(&mut self, which: usize, late: bool) -> Result<(), Cut> {
+    pub(super) fn head_then_manifest(&mut self, which: usize, late: bool) -> Result<(), StepError> {
         const NEAR: Duration = Duration::from_millis(700);
         const OVER: Duration = Duration::from_millis(1500);
         const SPARE: Duration = Duration::from_millis(120);
@@ -210,14 +210,14 @@ impl Worker<'_> {
             let is_near = *until < now + NEAR && now < *until + OVER;
             is_near.then(|| blob.clone())
         };
-        let mut near: Vec<_> = self.records[which].promised().filter_map(near).collect();
-        let asked = 1 + self.chance.below(2);
+        let mut near: Vec<_> = self.records[which].guaranteed().filter_map(near).collect();
+        let wanted = 1 + self.rng.below(2);
         let mut blobs = Vec::new();
-        for _ in 0..asked {
+        for _ in 0..wanted {
             if near.is_empty() {
                 break;
             }
-            let blob = near.swap_remove(self.chance.below(near.len()));
+            let blob = near.swap_remove(self.rng.below(near.len()));
             if self.head(which, &blob)? {
                 count(&self.common.counts.found_late);
                 blobs.push(blob);
@@ -232,62 +232,58 @@ impl Worker<'_> {
             let _ = wait::poll(GRACE.saturating_sub(now.elapsed() + SPARE), || None::<()>);
         }
         let manifest = self.common.contents.image(blobs, None);
-        let tag = self.chance.percent(40).then(|| self.any_tag());
+        let tag = self.rng.percent(40).then(|| self.any_tag());
         self.put_manifest(which, &manifest, tag)
     }
 
     /// References a blob at its deadline without a `HEAD`, so that the manifest push races with the
     /// collector. Either may win, but if the push does, the blob must stay.
-    pub(super) fn use_at_the_end(&mut self, which: usize) -> Result<(), Cut> {
+    pub(super) fn race_with_collector(&mut self, which: usize) -> Result<(), StepError> {
         const NEAR: Duration = Duration::from_millis(300);
         const AROUND: usize = 40_000;
         let now = Instant::now();
         let record = &self.records[which];
-        let ends = record.promised().filter(|(blob, until)| {
+        let ends = record.guaranteed().filter(|(blob, until)| {
             (now..now + NEAR).contains(*until) && record.blob_until(blob) == **until
         });
         let Some((blob, until)) = ends.min_by_key(|(_, until)| **until) else {
             return Ok(());
         };
         let (blob, until) = (blob.clone(), *until);
-        let around = Duration::from_micros(self.chance.below(AROUND) as u64);
+        let around = Duration::from_micros(self.rng.below(AROUND) as u64);
         let left = (until + around).saturating_duration_since(now);
         let _ = wait::poll(left.saturating_sub(MARGIN), || None::<()>);
         let manifest = self.common.contents.image(vec![blob], None);
-        let tag = self.chance.percent(70).then(|| self.any_tag());
+        let tag = self.rng.percent(70).then(|| self.any_tag());
         self.put_manifest(which, &manifest, tag)?;
         if self.records[which].manifest(&manifest.digest).is_none() {
             return Ok(());
         }
-        count(&self.common.counts.met);
+        count(&self.common.counts.raced);
         self.pull(which, &manifest, None)
     }
 
     /// Re-pushes an earlier manifest with all of its blobs, without checking whether they exist.
-    pub(super) fn push_again(&mut self, which: usize) -> Result<(), Cut> {
+    pub(super) fn push_again(&mut self, which: usize) -> Result<(), StepError> {
         let record = &self.records[which];
         let unsure: Vec<_> = record.unsure.values().cloned().collect();
         let gone: Vec<_> = record.gone.iter().cloned().collect();
-        let from = if self.chance.percent(50) {
-            &unsure
-        } else {
-            &gone
-        };
-        let Some(manifest) = self.chance.pick(from).cloned() else {
+        let from = if self.rng.percent(50) { &unsure } else { &gone };
+        let Some(manifest) = self.rng.pick(from).cloned() else {
             return self.push_image(which);
         };
         if !manifest.children.is_empty() {
             return Ok(());
         }
         for blob in &manifest.blobs {
-            self.bring(which, blob)?;
+            self.push_or_mount(which, blob)?;
         }
-        let tag = self.chance.percent(50).then(|| self.any_tag());
+        let tag = self.rng.percent(50).then(|| self.any_tag());
         self.put_manifest(which, &manifest, tag)
     }
 
     /// Points a tag at an existing manifest.
-    pub(super) fn move_tag(&mut self, which: usize) -> Result<(), Cut> {
+    pub(super) fn move_tag(&mut self, which: usize) -> Result<(), StepError> {
         let Some(manifest) = self.some_manifest(which) else {
             return Ok(());
         };
@@ -296,9 +292,9 @@ impl Worker<'_> {
     }
 
     /// Pushes an index of existing images.
-    pub(super) fn push_index(&mut self, which: usize) -> Result<(), Cut> {
+    pub(super) fn push_index(&mut self, which: usize) -> Result<(), StepError> {
         let mut children: Vec<Arc<Manifest>> = Vec::new();
-        for _ in 0..=self.chance.below(3) {
+        for _ in 0..=self.rng.below(3) {
             let Some(child) = self.some_manifest(which) else {
                 continue;
             };
@@ -310,23 +306,23 @@ impl Worker<'_> {
         if children.is_empty() {
             return Ok(());
         }
-        let number = self.chance.below(1000) as u64;
+        let number = self.rng.below(1000) as u64;
         let index = self.common.contents.index(&children, number);
-        let tag = self.chance.percent(70).then(|| self.any_tag());
+        let tag = self.rng.percent(70).then(|| self.any_tag());
         self.put_manifest(which, &index, tag)
     }
 
     /// Pushes an untagged referrer, which its subject retains.
-    pub(super) fn push_referrer(&mut self, which: usize) -> Result<(), Cut> {
+    pub(super) fn push_referrer(&mut self, which: usize) -> Result<(), StepError> {
         let Some(subject) = self.some_manifest(which) else {
             return Ok(());
         };
         if subject.subject.is_some() {
             return Ok(());
         }
-        let blob = self.common.contents.config(&mut self.chance);
+        let blob = self.common.contents.config(&mut self.rng);
         if !self.head(which, &blob)? {
-            self.bring(which, &blob)?;
+            self.push_or_mount(which, &blob)?;
         }
         let referrer = self.common.contents.image(vec![blob], Some(&subject));
         self.put_manifest(which, &referrer, None)
@@ -338,49 +334,51 @@ impl Worker<'_> {
         which: usize,
         manifest: &Arc<Manifest>,
         tag: Option<String>,
-    ) -> Result<(), Cut> {
+    ) -> Result<(), StepError> {
         let digest = &manifest.digest;
         let reference = tag.clone().unwrap_or_else(|| digest.to_string());
         let request = self.request(which, "PUT", &format!("manifests/{reference}"));
         let request = request.header("content-type", &manifest.document.media_type);
         let request = request.body(manifest.document.bytes());
         let was_known = self.records[which].manifest(digest).is_some();
-        let must_be_taken_until = self.contents_until(which, manifest);
+        let must_succeed_until = self.contents_until(which, manifest);
         let record = &mut self.records[which];
-        record.may_come(manifest);
-        let former = tag.as_ref().map(|tag| record.loosen(tag, Instant::now()));
-        let seen = self.ask(
+        record.mark_maybe_present(manifest);
+        let former = tag
+            .as_ref()
+            .map(|tag| record.unsettle_tag(tag, Instant::now()));
+        let timed = self.send(
             which,
             "PUT of the manifest",
-            (digest, manifest.about()),
+            (digest, manifest.references()),
             request,
         )?;
         let record = &mut self.records[which];
-        match seen.status() {
+        match timed.status() {
             201 => {
-                record.found(manifest, seen.sent);
+                record.mark_present(manifest, timed.sent);
                 if let Some(tag) = &tag {
-                    record.fasten(tag, Some(digest.clone()));
+                    record.settle_tag(tag, Some(digest.clone()));
                 }
                 count(&self.common.counts.manifests);
                 Ok(())
             }
-            404 if !seen.is_before(must_be_taken_until) => {
+            404 if !timed.is_before(must_succeed_until) => {
                 if let (Some(tag), Some(former)) = (&tag, former) {
-                    record.fasten(tag, former);
+                    record.settle_tag(tag, former);
                 }
                 if !was_known {
-                    record.went(digest);
+                    record.mark_gone(digest);
                 }
                 Ok(())
             }
             404 => {
-                let mut about = manifest.about();
-                about.push(digest.clone());
+                let mut related = manifest.references();
+                related.push(digest.clone());
                 let what = "a manifest was refused though all that it names was promised";
-                Err(self.wrong(which, what, &seen, &about))
+                Err(self.violation(which, what, &timed, &related))
             }
-            _ => Err(self.unexpected(which, &seen, std::slice::from_ref(digest))),
+            _ => Err(self.unexpected(which, &timed, std::slice::from_ref(digest))),
         }
     }
 
@@ -398,14 +396,14 @@ impl Worker<'_> {
     pub(super) fn expect(
         &self,
         which: usize,
-        seen: Seen,
+        timed: TimedResponse,
         status: u16,
-        about: &[Digest],
-    ) -> Result<Seen, Cut> {
-        if seen.status() == status {
-            Ok(seen)
+        related: &[Digest],
+    ) -> Result<TimedResponse, StepError> {
+        if timed.status() == status {
+            Ok(timed)
         } else {
-            Err(self.unexpected(which, &seen, about))
+            Err(self.unexpected(which, &timed, related))
         }
     }
 }

@@ -4,12 +4,12 @@ use std::fs;
 use std::process::Command;
 
 use base64::prelude::{BASE64_STANDARD, Engine};
-use roadstead_tests::{Place, Registry, Setup, wait};
+use roadstead_tests::{BucketRoot, Registry, Setup, wait};
 use serde_json::json;
 
 use crate::stores::mock::Mock;
 use crate::stores::serving::fails_to_start;
-use crate::stores::stage::Stage;
+use crate::stores::stage::BucketRootExt;
 
 fn location(registry: &Registry) -> String {
     let repository = registry.repository("app");
@@ -23,7 +23,7 @@ fn redirect_and_rewrite_apply_in_order_on_any_driver() {
 - {name: redirect, options: {baseurl: 'http://a.test/x/y'}}
 - {name: rewrite, options: {scheme: https, host: b.test, trimpathprefix: /x}}
 - {name: rewrite, disabled: true, options: {host: c.test}}";
-    for setup in [Setup::default(), Place::fresh().redirecting()] {
+    for setup in [Setup::default(), BucketRoot::fresh().redirecting()] {
         let url = location(&Registry::start(setup.with("middleware", middleware)));
         assert!(
             url.starts_with("https://b.test/y/roadstead/v1/objects/"),
@@ -47,25 +47,25 @@ fn cloudfront_urls_are_signed_and_bypassed_inside_the_region() {
         let prefix = json!({ "ip_prefix": "127.0.0.0/8", "region": "here" });
         ("200 OK".to_owned(), json!({ "prefixes": [prefix] }))
     });
-    let setup = |place: &Place, region| {
+    let setup = |bucket_root: &BucketRoot, region| {
         let options = json!({
             "baseurl": "cdn.test", "keypairid": "K1", "privatekey": directory.path().join("key"),
             "ipfilteredby": "awsregion", "awsregion": region, "iprangesurl": ranges.url,
         });
-        place.redirecting().with(
+        bucket_root.redirecting().with(
             "middleware",
             &format!("storage: [{{name: cloudfront, options: {options}}}]"),
         )
     };
-    let place = Place::fresh();
-    fails_to_start(setup(&place, "here"), &["privatekey"]);
+    let bucket_root = BucketRoot::fresh();
+    fails_to_start(setup(&bucket_root, "here"), &["privatekey"]);
 
     openssl("genrsa -traditional -out key 2048");
-    let url = location(&Registry::start(setup(&place, "elsewhere")));
+    let url = location(&Registry::start(setup(&bucket_root, "elsewhere")));
     let (resource, query) = url.split_once('?').unwrap();
     assert_eq!(
         resource,
-        format!("https://cdn.test/{}", place.objects()[0].key)
+        format!("https://cdn.test/{}", bucket_root.objects()[0].key)
     );
     assert!(query.ends_with("&Key-Pair-Id=K1&Hash-Algorithm=SHA256"));
     let value = |name| {
@@ -93,10 +93,10 @@ fn cloudfront_urls_are_signed_and_bypassed_inside_the_region() {
     .unwrap();
     openssl("dgst -sha256 -prverify key -signature signature policy");
 
-    let registry = Registry::start(setup(&Place::fresh(), "elsewhere, HERE"));
+    let registry = Registry::start(setup(&BucketRoot::fresh(), "elsewhere, HERE"));
     wait::until("the client is sent to S3", wait::LONG, || {
         location(&registry)
-            .starts_with(&place.bucket.endpoint)
+            .starts_with(&bucket_root.bucket.endpoint)
             .then_some(())
     });
 }

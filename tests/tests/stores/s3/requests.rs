@@ -4,10 +4,10 @@
 use std::collections::BTreeMap;
 
 use roadstead_tests::fixture::{digest, random};
-use roadstead_tests::proxy::{Kind, Seen};
-use roadstead_tests::{Place, Proxy, Registry, Repository};
+use roadstead_tests::proxy::{Kind, RecordedRequest};
+use roadstead_tests::{BucketRoot, Proxy, Registry, Repository};
 
-use crate::stores::stage::{PART_BYTES, Stage};
+use crate::stores::stage::{BucketRootExt, PART_BYTES};
 
 /// A registry with a counting proxy in front of its store.
 struct Counted {
@@ -18,9 +18,9 @@ struct Counted {
 
 impl Counted {
     fn start() -> Self {
-        let place = Place::fresh();
-        let proxy = Proxy::before(place.bucket.address());
-        let registry = Registry::start(place.setup_behind(&proxy));
+        let bucket_root = BucketRoot::fresh();
+        let proxy = Proxy::in_front_of(bucket_root.bucket.address());
+        let registry = Registry::start(bucket_root.setup_behind(&proxy));
         // Warm up, so that one-time requests are not counted.
         let repository = registry.repository("requests/app");
         repository.push_blob(b"the first");
@@ -31,13 +31,13 @@ impl Counted {
         self.registry.repository("requests/app")
     }
 
-    /// Returns the blob requests made during `done`. Excludes deletes, which the client does not
+    /// Returns the blob requests made during `action`. Excludes deletes, which the client does not
     /// wait for, and the node's background checks of the marker and the store's health.
-    fn requests(&self, done: impl FnOnce(&Repository)) -> Vec<Seen> {
-        self.proxy.forget();
-        done(&self.repository());
-        let seen = self.proxy.seen();
-        let is_about_blobs = |one: &Seen| {
+    fn requests(&self, action: impl FnOnce(&Repository)) -> Vec<RecordedRequest> {
+        self.proxy.clear_requests();
+        action(&self.repository());
+        let seen = self.proxy.requests();
+        let is_about_blobs = |one: &RecordedRequest| {
             let is_delete = matches!(one.kind, Kind::Delete | Kind::DeleteMany | Kind::Abort);
             one.path.contains("/objects/") && !is_delete
         };
@@ -45,11 +45,11 @@ impl Counted {
     }
 }
 
-fn shown(seen: &[Seen]) -> String {
+fn shown(seen: &[RecordedRequest]) -> String {
     seen.iter().map(|one| format!("\n  {one}")).collect()
 }
 
-fn kinds(seen: &[Seen]) -> BTreeMap<Kind, usize> {
+fn kinds(seen: &[RecordedRequest]) -> BTreeMap<Kind, usize> {
     let mut kinds = BTreeMap::new();
     for one in seen {
         *kinds.entry(one.kind).or_default() += 1;
@@ -88,7 +88,7 @@ fn push_of_less_than_a_part_is_one_request() {
 }
 
 #[test]
-fn push_of_more_is_its_parts_and_three_requests() {
+fn multipart_push_needs_at_most_three_extra_requests() {
     let counted = Counted::start();
     for (seed, size) in [(1, PART_BYTES + 1), (2, 32 << 20), (3, (64 << 20) + 1)] {
         for (number, push) in [push_in_one, push_in_two].into_iter().enumerate() {
@@ -119,19 +119,19 @@ fn pull_is_one_request() {
     let content = random(7, 3 * PART_BYTES);
     let digest = counted.repository().push_blob(&content);
     let seen = counted.requests(|repository| {
-        let answer = repository.get_blob(&digest).expect(200);
-        assert!(answer.body == content, "other bytes came back");
+        let response = repository.get_blob(&digest).expect(200);
+        assert!(response.body == content, "other bytes came back");
     });
     assert_eq!(kinds(&seen), [(Kind::Get, 1)].into(), "{}", shown(&seen));
     let seen = counted.requests(|repository| {
-        let answer = repository.request("GET", &format!("blobs/{digest}"));
-        let answer = answer.header("range", "bytes=5-1004").send().expect(206);
-        assert_eq!(answer.body, content[5..1005]);
+        let response = repository.request("GET", &format!("blobs/{digest}"));
+        let response = response.header("range", "bytes=5-1004").send().expect(206);
+        assert_eq!(response.body, content[5..1005]);
     });
     assert_eq!(kinds(&seen), [(Kind::Get, 1)].into(), "{}", shown(&seen));
     let seen = counted.requests(|repository| {
-        let answer = repository.head_blob(&digest).expect(200);
-        assert_eq!(answer.header("content-length"), content.len().to_string());
+        let response = repository.head_blob(&digest).expect(200);
+        assert_eq!(response.header("content-length"), content.len().to_string());
     });
     assert!(seen.len() <= 1, "{}", shown(&seen));
 }

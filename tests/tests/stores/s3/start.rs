@@ -5,21 +5,21 @@ use std::net::TcpListener;
 use std::time::{Duration, Instant};
 
 use roadstead_tests::fixture::random;
-use roadstead_tests::process::{Ended, free_port};
-use roadstead_tests::{Bucket, Place, Registry, Setup};
+use roadstead_tests::process::{Exited, free_port};
+use roadstead_tests::{Bucket, BucketRoot, Registry, Setup};
 
-use crate::stores::stage::Stage;
+use crate::stores::stage::BucketRootExt;
 
 /// Long enough for the retries and timeouts of the startup check.
 const ENDED_WITHIN: Duration = Duration::from_secs(60);
 
 /// Asserts that startup fails in time with these words, and without revealing the secret.
 #[track_caller]
-fn is_refused(setup: Setup, words: &[&str]) -> Ended {
+fn assert_start_fails(setup: Setup, words: &[&str]) -> Exited {
     let mut registry = Registry::prepare(setup);
     let began = Instant::now();
-    let ended = registry.run_to_end();
-    ended.failed_saying(words);
+    let ended = registry.run_until_exit();
+    ended.expect_failure(words);
     assert!(
         !ended.stderr.contains("secret-that"),
         "a secret is shown: {}",
@@ -31,11 +31,11 @@ fn is_refused(setup: Setup, words: &[&str]) -> Ended {
 }
 
 #[track_caller]
-fn told(change: impl FnOnce(&mut Bucket)) -> Setup {
-    let place = Place::fresh();
-    let mut bucket = place.bucket.clone();
+fn setup_with(change: impl FnOnce(&mut Bucket)) -> Setup {
+    let bucket_root = BucketRoot::fresh();
+    let mut bucket = bucket_root.bucket.clone();
     change(&mut bucket);
-    place.setup_by(&bucket, &[])
+    bucket_root.setup_via(&bucket, &[])
 }
 
 fn tls(name: &str) -> String {
@@ -44,31 +44,31 @@ fn tls(name: &str) -> String {
 }
 
 #[test]
-fn right_settings_start() {
-    let place = Place::fresh();
-    Registry::start(place.setup()).serves();
+fn correct_settings_start() {
+    let bucket_root = BucketRoot::fresh();
+    Registry::start(bucket_root.setup()).assert_serving();
     // The startup probe object has been deleted. The deleted blob is collected later.
-    let left = place.bucket.objects(&place.root);
+    let left = bucket_root.bucket.objects(&bucket_root.root);
     let probes = left.iter().filter(|one| one.key.contains("probe"));
     assert_eq!(probes.count(), 0, "{left:?}");
 }
 
 #[test]
 fn wrong_secret() {
-    let setup = told(|bucket| bucket.secret_key = "secret-that-is-wrong".to_owned());
-    is_refused(setup, &["storage.s3.secretkey"]);
+    let setup = setup_with(|bucket| bucket.secret_key = "secret-that-is-wrong".to_owned());
+    assert_start_fails(setup, &["storage.s3.secretkey"]);
 }
 
 #[test]
 fn wrong_key() {
-    let setup = told(|bucket| bucket.access_key = "GK0123456789abcdef01234567".to_owned());
-    is_refused(setup, &["storage.s3.accesskey"]);
+    let setup = setup_with(|bucket| bucket.access_key = "GK0123456789abcdef01234567".to_owned());
+    assert_start_fails(setup, &["storage.s3.accesskey"]);
 }
 
 #[test]
-fn bucket_that_is_not_there() {
-    let setup = told(|bucket| bucket.name = "not-there".to_owned());
-    is_refused(setup, &["storage.s3.bucket", "not-there"]);
+fn missing_bucket() {
+    let setup = setup_with(|bucket| bucket.name = "not-there".to_owned());
+    assert_start_fails(setup, &["storage.s3.bucket", "not-there"]);
 }
 
 /// For servers that check the region.
@@ -77,25 +77,25 @@ mod regional {
 
     #[test]
     fn wrong_region() {
-        let setup = told(|bucket| bucket.region = "mars-north-7".to_owned());
-        is_refused(setup, &["storage.s3.region"]);
+        let setup = setup_with(|bucket| bucket.region = "mars-north-7".to_owned());
+        assert_start_fails(setup, &["storage.s3.region"]);
     }
 }
 
 #[test]
-fn endpoint_that_nobody_listens_on() {
+fn endpoint_that_refuses_connections() {
     let endpoint = format!("http://127.0.0.1:{}", free_port());
-    let setup = told(|bucket| endpoint.clone_into(&mut bucket.endpoint));
-    is_refused(setup, &["storage.s3.regionendpoint", &endpoint]);
+    let setup = setup_with(|bucket| endpoint.clone_into(&mut bucket.endpoint));
+    assert_start_fails(setup, &["storage.s3.regionendpoint", &endpoint]);
 }
 
 #[test]
-fn endpoint_that_never_answers() {
+fn endpoint_that_never_responds() {
     // The socket listens but never accepts.
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let endpoint = format!("http://{}", listener.local_addr().unwrap());
-    let setup = told(|bucket| endpoint.clone_into(&mut bucket.endpoint));
-    is_refused(setup, &["storage.s3.regionendpoint", &endpoint]);
+    let setup = setup_with(|bucket| endpoint.clone_into(&mut bucket.endpoint));
+    assert_start_fails(setup, &["storage.s3.regionendpoint", &endpoint]);
 }
 
 #[test]
@@ -103,32 +103,32 @@ fn endpoint_that_is_not_s3() {
     // A registry serves HTTP but not the S3 API.
     let other = Registry::start(Setup::default());
     let endpoint = format!("http://{}", other.address());
-    let setup = told(|bucket| endpoint.clone_into(&mut bucket.endpoint));
-    is_refused(setup, &["storage.s3.regionendpoint", "S3"]);
+    let setup = setup_with(|bucket| endpoint.clone_into(&mut bucket.endpoint));
+    assert_start_fails(setup, &["storage.s3.regionendpoint", "S3"]);
 }
 
 #[test]
-fn tls_that_does_not_verify() {
+fn untrusted_certificate_fails_the_start() {
     let endpoint = tls("ENDPOINT");
-    let setup = told(|bucket| endpoint.clone_into(&mut bucket.endpoint));
-    is_refused(setup, &["certificate", "storage.s3.skipverify"]);
+    let setup = setup_with(|bucket| endpoint.clone_into(&mut bucket.endpoint));
+    assert_start_fails(setup, &["certificate", "storage.s3.skipverify"]);
 }
 
 #[test]
-fn tls_that_is_not_verified() {
+fn skipverify_or_a_trusted_ca_allows_the_start() {
     let set = |lines: &[&str]| {
-        let place = Place::fresh();
-        let mut bucket = place.bucket.clone();
+        let bucket_root = BucketRoot::fresh();
+        let mut bucket = bucket_root.bucket.clone();
         bucket.endpoint = tls("ENDPOINT");
-        place.setup_by(&bucket, lines)
+        bucket_root.setup_via(&bucket, lines)
     };
-    Registry::start(set(&["skipverify: true"])).serves();
+    Registry::start(set(&["skipverify: true"])).assert_serving();
     // Verification succeeds if the CA is among the trusted roots.
     let authority = tls("AUTHORITY");
     for variable in ["SSL_CERT_FILE", "AWS_CA_BUNDLE"] {
-        Registry::start(set(&[]).variable(variable, &authority)).serves();
+        Registry::start(set(&[]).variable(variable, &authority)).assert_serving();
     }
-    is_refused(
+    assert_start_fails(
         set(&[]).variable("AWS_CA_BUNDLE", "/dev/null"),
         &["AWS_CA_BUNDLE", "no PEM"],
     );
@@ -139,13 +139,13 @@ fn tls_that_is_not_verified() {
 /// Either the SDK learns the store's time from its responses and everything works, including
 /// redirect URLs, or startup fails with an error that mentions the clock.
 #[test]
-fn clock_that_is_off() {
-    let folder = tempfile::tempdir().unwrap();
-    let clock = folder.path().join("clock");
+fn skewed_clock_is_corrected_or_reported() {
+    let directory = tempfile::tempdir().unwrap();
+    let clock = directory.path().join("clock");
     // Garage tolerates a skew of up to one day.
     std::fs::write(&clock, "-2d\n").unwrap();
-    let place = Place::fresh();
-    let setup = place.redirecting().with_clock(&clock);
+    let bucket_root = BucketRoot::fresh();
+    let setup = bucket_root.redirecting().with_clock(&clock);
     let mut registry = Registry::prepare(setup);
     if let Err(reason) = registry.try_run() {
         assert!(reason.contains("clock"), "{reason}");
@@ -154,28 +154,29 @@ fn clock_that_is_off() {
     let repository = registry.repository("clock/app");
     let content = random(1, 1000);
     let digest = repository.push_blob(&content);
-    let answer = repository.get_blob(&digest).expect(307);
-    let answer = registry
+    let response = repository.get_blob(&digest).expect(307);
+    let response = registry
         .client()
-        .request_to("GET", answer.header("location"));
-    assert_eq!(answer.send().expect(200).body, content);
+        .request_to("GET", response.header("location"));
+    assert_eq!(response.send().expect(200).body, content);
 }
 
 #[test]
 fn credentials_come_from_a_process_or_are_reported_missing() {
     let directory = tempfile::tempdir().unwrap();
     let profile = directory.path().join("config");
-    let mut setup = told(|bucket| (bucket.access_key, bucket.secret_key) = Default::default())
-        .variable("AWS_EC2_METADATA_DISABLED", "true")
-        .variable("AWS_PROFILE", "default");
+    let mut setup =
+        setup_with(|bucket| (bucket.access_key, bucket.secret_key) = Default::default())
+            .variable("AWS_EC2_METADATA_DISABLED", "true")
+            .variable("AWS_PROFILE", "default");
     for variable in ["AWS_CONFIG_FILE", "AWS_SHARED_CREDENTIALS_FILE"] {
         setup = setup.variable(variable, profile.to_str().unwrap());
     }
-    is_refused(
+    assert_start_fails(
         setup.clone(),
         &["no credentials found", "storage.s3.accesskey"],
     );
-    let bucket = Bucket::given();
+    let bucket = Bucket::from_env();
     let output = serde_json::json!({
         "Version": 1, "AccessKeyId": bucket.access_key, "SecretAccessKey": bucket.secret_key,
     });
@@ -184,5 +185,5 @@ fn credentials_come_from_a_process_or_are_reported_missing() {
         format!("[default]\ncredential_process = echo '{output}'\n"),
     )
     .unwrap();
-    Registry::start(setup).serves();
+    Registry::start(setup).assert_serving();
 }

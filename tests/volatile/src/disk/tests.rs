@@ -7,7 +7,7 @@ fn name(text: &str) -> &OsStr {
 }
 
 impl Disk {
-    fn new_file(&mut self, parent: Number, text: &str, bytes: &[u8]) -> Number {
+    fn new_file(&mut self, parent: Inode, text: &str, bytes: &[u8]) -> Inode {
         let content = Content::File(File::default());
         let number = self.create(parent, name(text), content, 0o644, (0, 0));
         let number = number.unwrap();
@@ -15,8 +15,8 @@ impl Disk {
         number
     }
 
-    fn new_folder(&mut self, parent: Number, text: &str) -> Number {
-        let content = Content::Folder(Folder::default());
+    fn new_directory(&mut self, parent: Inode, text: &str) -> Inode {
+        let content = Content::Directory(Directory::default());
         let number = self.create(parent, name(text), content, 0o755, (0, 0));
         number.unwrap()
     }
@@ -26,14 +26,14 @@ impl Disk {
         let mut lines = Vec::new();
         let mut left = vec![(ROOT, String::new())];
         while let Some((parent, path)) = left.pop() {
-            for (name, number) in self.folder(parent).unwrap().names() {
+            for (name, number) in self.directory(parent).unwrap().names() {
                 let path = format!("{path}{}", name.to_string_lossy());
                 match &self.node(number).unwrap().content {
                     Content::File(file) => {
                         let text = String::from_utf8_lossy(file.read(0, usize::MAX));
                         lines.push(format!("{path}={text}"));
                     }
-                    Content::Folder(_) => {
+                    Content::Directory(_) => {
                         lines.push(format!("{path}/"));
                         left.push((number, format!("{path}/")));
                     }
@@ -51,7 +51,7 @@ impl Disk {
 }
 
 #[test]
-fn name_stays_with_its_folder_and_bytes_with_their_file() {
+fn directory_sync_keeps_names_and_file_sync_keeps_content() {
     let mut disk = Disk::default();
     let both = disk.new_file(ROOT, "both", b"1");
     let named = disk.new_file(ROOT, "named", b"1");
@@ -66,23 +66,23 @@ fn name_stays_with_its_folder_and_bytes_with_their_file() {
 }
 
 #[test]
-fn file_in_a_folder_without_a_durable_name_is_lost() {
+fn file_is_lost_unless_its_whole_path_is_synced() {
     let mut disk = Disk::default();
-    let folder = disk.new_folder(ROOT, "a");
-    let file = disk.new_file(folder, "b", b"1");
+    let directory = disk.new_directory(ROOT, "a");
+    let file = disk.new_file(directory, "b", b"1");
     disk.sync(file).unwrap();
-    disk.sync(folder).unwrap();
+    disk.sync(directory).unwrap();
     assert_eq!(disk.after_loss(), "");
 
-    let folder = disk.new_folder(ROOT, "a");
-    let file = disk.new_file(folder, "b", b"1");
+    let directory = disk.new_directory(ROOT, "a");
+    let file = disk.new_file(directory, "b", b"1");
     disk.sync(file).unwrap();
     disk.sync(ROOT).unwrap();
     assert_eq!(disk.after_loss(), "a/");
 }
 
 #[test]
-fn rename_happens_whole_or_not_at_all() {
+fn rename_is_atomic() {
     let mut disk = Disk::default();
     let old = disk.new_file(ROOT, "a", b"old");
     disk.sync(old).unwrap();
@@ -100,10 +100,10 @@ fn rename_happens_whole_or_not_at_all() {
 }
 
 #[test]
-fn rename_to_another_folder_is_durable_in_both_at_once() {
+fn rename_across_directories_is_atomic() {
     for synced in [false, true] {
         let mut disk = Disk::default();
-        let (a, b) = (disk.new_folder(ROOT, "a"), disk.new_folder(ROOT, "b"));
+        let (a, b) = (disk.new_directory(ROOT, "a"), disk.new_directory(ROOT, "b"));
         let file = disk.new_file(a, "x", b"1");
         for number in [file, a, b, ROOT] {
             disk.sync(number).unwrap();
@@ -118,20 +118,20 @@ fn rename_to_another_folder_is_durable_in_both_at_once() {
 }
 
 #[test]
-fn removed_names_come_back_unless_the_folder_is_synced() {
+fn removed_names_return_unless_the_directory_is_synced() {
     let mut disk = Disk::default();
-    let folder = disk.new_folder(ROOT, "a");
-    let file = disk.new_file(folder, "b", b"1");
-    for number in [file, folder, ROOT] {
+    let directory = disk.new_directory(ROOT, "a");
+    let file = disk.new_file(directory, "b", b"1");
+    for number in [file, directory, ROOT] {
         disk.sync(number).unwrap();
     }
-    disk.unlink(folder, name("b")).unwrap();
+    disk.unlink(directory, name("b")).unwrap();
     assert_eq!(disk.file(file).unwrap().read(0, 9), b"1", "it may be open");
-    disk.remove_folder(ROOT, name("a")).unwrap();
+    disk.remove_directory(ROOT, name("a")).unwrap();
     assert_eq!(disk.tree(), "");
     assert_eq!(disk.after_loss(), "a/ a/b=1");
-    disk.unlink(folder, name("b")).unwrap();
-    disk.sync(folder).unwrap();
+    disk.unlink(directory, name("b")).unwrap();
+    disk.sync(directory).unwrap();
     assert_eq!(disk.after_loss(), "a/");
 }
 
@@ -149,25 +149,25 @@ fn links_share_bytes_and_have_names_of_their_own() {
 }
 
 #[test]
-fn what_cannot_be_done_is_refused() {
+fn invalid_operations_return_the_right_errno() {
     let mut disk = Disk::default();
-    let folder = disk.new_folder(ROOT, "a");
-    let file = disk.new_file(folder, "b", b"1");
+    let directory = disk.new_directory(ROOT, "a");
+    let file = disk.new_file(directory, "b", b"1");
     let refused = |result: Result<(), Errno>, expected: Errno| {
         assert_eq!(result.unwrap_err().code(), expected.code());
     };
-    refused(disk.remove_folder(ROOT, name("a")), Errno::ENOTEMPTY);
+    refused(disk.remove_directory(ROOT, name("a")), Errno::ENOTEMPTY);
     refused(disk.unlink(ROOT, name("a")), Errno::EISDIR);
-    refused(disk.link(folder, ROOT, name("c")), Errno::EISDIR);
+    refused(disk.link(directory, ROOT, name("c")), Errno::EISDIR);
     refused(disk.link(file, ROOT, name("a")), Errno::EEXIST);
     refused(disk.sync(99), Errno::ENOENT);
-    let from = (folder, name("b"));
+    let from = (directory, name("b"));
     refused(disk.rename(from, (ROOT, name("a")), true), Errno::EISDIR);
     refused(disk.rename(from, (ROOT, name("a")), false), Errno::EEXIST);
 }
 
 #[test]
-fn some_loss_keeps_the_first_changes_of_a_folder() {
+fn partial_loss_keeps_a_prefix_of_directory_changes() {
     let mut seen = BTreeSet::new();
     for seed in 0..100 {
         let mut disk = Disk::default();
@@ -182,25 +182,25 @@ fn some_loss_keeps_the_first_changes_of_a_folder() {
 }
 
 #[test]
-fn mistaken_sync_does_nothing_and_is_counted() {
+fn ignored_sync_does_nothing_and_is_counted() {
     let mut disk = Disk::default();
-    let folder = disk.new_folder(ROOT, "log");
+    let directory = disk.new_directory(ROOT, "log");
     disk.sync(ROOT).unwrap();
-    disk.ignore(Mistake {
-        is_folder: false,
+    disk.ignore(IgnoredSync {
+        is_directory: false,
         pattern: "log/*.log".to_owned(),
     });
     for text in ["1.log", "1.sst"] {
-        let number = disk.new_file(folder, text, b"x");
+        let number = disk.new_file(directory, text, b"x");
         disk.sync(number).unwrap();
     }
-    disk.sync(folder).unwrap();
+    disk.sync(directory).unwrap();
     assert_eq!(disk.ignored(), 1);
     assert_eq!(disk.after_loss(), "log/ log/1.log= log/1.sst=x");
 }
 
 #[test]
-fn patterns_fit() {
+fn wildcard_patterns_match() {
     for (pattern, text, expected) in [
         ("a", "a", true),
         ("a", "ab", false),
@@ -210,6 +210,6 @@ fn patterns_fit() {
         ("*/MANIFEST-*", "state/1/MANIFEST-5", true),
         ("log/*", "state/log", false),
     ] {
-        assert_eq!(fits(pattern, text), expected, "{pattern} {text}");
+        assert_eq!(matches_pattern(pattern, text), expected, "{pattern} {text}");
     }
 }

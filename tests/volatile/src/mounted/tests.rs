@@ -7,10 +7,10 @@ use std::os::unix::fs::{FileExt, MetadataExt};
 use super::*;
 
 fn scratch() -> (tempfile::TempDir, Mounted) {
-    let folder = tempfile::tempdir().unwrap();
-    let mounted = Mounted::mount(folder.path());
+    let directory = tempfile::tempdir().unwrap();
+    let mounted = Mounted::mount(directory.path());
     let mounted = mounted.expect("FUSE can be mounted here: /dev/fuse, and root or fusermount3");
-    (folder, mounted)
+    (directory, mounted)
 }
 
 impl Drop for Mounted {
@@ -24,9 +24,9 @@ fn sync(path: &Path) {
 }
 
 #[test]
-fn is_a_file_system() {
-    let (folder, _mounted) = scratch();
-    let root = folder.path();
+fn supports_common_file_operations() {
+    let (directory, _mounted) = scratch();
+    let root = directory.path();
     fs::create_dir_all(root.join("a/b")).unwrap();
     let path = root.join("a/b/file");
     let content: Vec<u8> = (0..300_000u32).map(|n| n as u8).collect();
@@ -67,21 +67,21 @@ fn is_a_file_system() {
 }
 
 #[test]
-fn folder_with_many_names_is_listed_whole() {
-    let (folder, _mounted) = scratch();
+fn large_directory_is_listed_completely() {
+    let (directory, _mounted) = scratch();
     for number in 0..2000 {
-        fs::write(folder.path().join(format!("file-{number}")), "").unwrap();
+        fs::write(directory.path().join(format!("file-{number}")), "").unwrap();
     }
-    assert_eq!(fs::read_dir(folder.path()).unwrap().count(), 2000);
+    assert_eq!(fs::read_dir(directory.path()).unwrap().count(), 2000);
 }
 
 #[test]
-fn loss_of_power_is_seen_by_processes() {
-    let (folder, mut mounted) = scratch();
-    let (kept, lost) = (folder.path().join("kept"), folder.path().join("lost"));
+fn power_failure_is_visible_to_processes() {
+    let (directory, mut mounted) = scratch();
+    let (kept, lost) = (directory.path().join("kept"), directory.path().join("lost"));
     fs::write(&kept, "kept").unwrap();
     sync(&kept);
-    sync(folder.path());
+    sync(directory.path());
     let mut file = fs::File::options().append(true).open(&kept).unwrap();
     file.write_all(b" and lost").unwrap();
     drop(file);
@@ -96,11 +96,11 @@ fn loss_of_power_is_seen_by_processes() {
 }
 
 #[test]
-fn data_alone_can_be_synced_too() {
-    let (folder, mut mounted) = scratch();
-    let path = folder.path().join("a");
+fn fdatasync_makes_content_durable() {
+    let (directory, mut mounted) = scratch();
+    let path = directory.path().join("a");
     let mut file = fs::File::create(&path).unwrap();
-    sync(folder.path());
+    sync(directory.path());
     file.write_all(b"one").unwrap();
     file.sync_data().unwrap();
     file.write_all(b"two").unwrap();

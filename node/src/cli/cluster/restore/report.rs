@@ -7,7 +7,7 @@ use crate::archive::{Position, Span, timestamp};
 use crate::cli::cluster::backup::{RETENTION_SOURCE, facts};
 use crate::cli::format::{age, count};
 use crate::cli::limits::MISSING_SHOWN;
-use crate::cli::remote::{Failure, Output, print, print_either, print_json};
+use crate::cli::remote::{CliError, Output, print, print_either, print_json};
 use crate::cli::table::{Table, left, right};
 use crate::config::Config;
 use crate::integrity::ownership;
@@ -15,7 +15,7 @@ use crate::server::restore::explicit::Outcome;
 use crate::server::restore::is_too_old;
 use crate::server::restore::preview::{Preview, Tags};
 
-pub(super) fn points(output: Output, spans: &[Span]) -> Result<(), Failure> {
+pub(super) fn points(output: Output, spans: &[Span]) -> Result<(), CliError> {
     let mut table = Table::new(&[
         left("FROM"),
         left("TO"),
@@ -34,7 +34,7 @@ pub(super) fn points(output: Output, spans: &[Span]) -> Result<(), Failure> {
         ]);
         documents.push(json!({ "from": position(*first), "to": position(*last) }));
     }
-    let words = if spans.is_empty() {
+    let text = if spans.is_empty() {
         "the archive has no restore points".to_owned()
     } else {
         format!(
@@ -43,7 +43,7 @@ pub(super) fn points(output: Output, spans: &[Span]) -> Result<(), Failure> {
             table.to_string().trim_end()
         )
     };
-    print_either(output, &json!({ "restore_points": documents }), &words)
+    print_either(output, &json!({ "restore_points": documents }), &text)
 }
 
 fn position(position: Position) -> Value {
@@ -108,7 +108,7 @@ pub(super) struct Context<'a> {
     pub(super) is_rehearsal: bool,
 }
 
-pub(super) fn show(output: Output, context: &Context, outcome: &Outcome) -> Result<(), Failure> {
+pub(super) fn show(output: Output, context: &Context, outcome: &Outcome) -> Result<(), CliError> {
     let Outcome { head, preview, .. } = outcome;
     let blobs = &preview.blobs;
     let mut warnings = preview.warnings.clone();
@@ -126,16 +126,16 @@ pub(super) fn show(output: Output, context: &Context, outcome: &Outcome) -> Resu
     }
     let mut table = facts(head);
     if let Some(incarnation) = outcome.incarnation {
-        table.fact("incarnation", incarnation.to_string());
+        table.field("incarnation", incarnation.to_string());
     }
     let (total, missing) = (blobs.total, blobs.missing);
-    table.fact("blobs", format!("{total}, of which {missing} are missing"));
+    table.field("blobs", format!("{total}, of which {missing} are missing"));
     if blobs.unreadable > 0 {
-        table.fact("unreadable", count(blobs.unreadable, "blob"));
+        table.field("unreadable", count(blobs.unreadable, "blob"));
     }
     if blobs.unneeded > 0 {
         let unneeded = format!("{} of these; no image needs them", blobs.unneeded);
-        table.fact("garbage", unneeded);
+        table.field("garbage", unneeded);
     }
     print(&table.to_string())?;
     for (digest, repositories) in &blobs.first_missing {

@@ -9,7 +9,7 @@ use roadstead_proto::rpc::admin::{CreateRobotRequest, RobotCredential, RobotGran
 
 use crate::browse::Batch;
 use crate::http::ui::confirm::Question;
-use crate::http::ui::{Failure, Layout, Visit, format, render, with_status};
+use crate::http::ui::{Layout, Visit, WebError, format, render, with_status};
 use crate::http::web::console::{Console, Robot};
 
 const DAY_MS: u64 = 24 * 60 * 60 * 1_000;
@@ -34,7 +34,7 @@ pub(super) async fn list(
     visit: &Visit<'_>,
     console: &Console<'_>,
     error: Option<String>,
-) -> Result<HttpResponse, Failure> {
+) -> Result<HttpResponse, WebError> {
     let robots = console.robots(&visit.query.paging()).await?;
     render(&RobotsPage {
         layout: visit.layout("Robot accounts"),
@@ -47,7 +47,7 @@ pub(super) async fn list(
 pub(super) async fn create(
     visit: &Visit<'_>,
     console: &Console<'_>,
-) -> Result<HttpResponse, Failure> {
+) -> Result<HttpResponse, WebError> {
     let created = async { console.create_robot(parse_form(visit)?).await };
     match created.await {
         Ok(credential) => render(&SecretPage {
@@ -61,11 +61,10 @@ pub(super) async fn create(
     }
 }
 
-fn parse_form(visit: &Visit<'_>) -> Result<CreateRobotRequest, Failure> {
-    let days: NonZeroU16 = visit
-        .field("days")
-        .parse()
-        .map_err(|_| Failure::BadRequest("the lifetime must be from 1 to 65535 days".to_owned()))?;
+fn parse_form(visit: &Visit<'_>) -> Result<CreateRobotRequest, WebError> {
+    let days: NonZeroU16 = visit.field("days").parse().map_err(|_| {
+        WebError::BadRequest("the lifetime must be from 1 to 65535 days".to_owned())
+    })?;
     // Take one more than each limit, so that the service reports the excess.
     let actions = visit
         .field("actions")
@@ -93,7 +92,7 @@ pub(super) async fn rotate(
     visit: &Visit<'_>,
     console: &Console<'_>,
     name: &str,
-) -> Result<HttpResponse, Failure> {
+) -> Result<HttpResponse, WebError> {
     let question = question("Rotate secret", name);
     if !question.is_confirmed(visit) {
         return question.ask(visit);
@@ -108,7 +107,7 @@ pub(super) async fn revoke(
     visit: &Visit<'_>,
     console: &Console<'_>,
     name: &str,
-) -> Result<HttpResponse, Failure> {
+) -> Result<HttpResponse, WebError> {
     let question = question("Revoke account", name);
     if !question.is_confirmed(visit) {
         return question.ask(visit);

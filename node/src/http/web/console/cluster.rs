@@ -5,7 +5,7 @@ use roadstead_proto::rpc::admin::administration_client::AdministrationClient;
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use super::{Console, Failure};
+use super::{Console, WebError};
 use crate::browse::present;
 use crate::telemetry::warnings::member_warnings;
 
@@ -46,7 +46,7 @@ pub(crate) struct MemberStatus {
 }
 
 impl Console<'_> {
-    pub(crate) async fn cluster(&self) -> Result<Cluster, Failure> {
+    pub(crate) async fn cluster(&self) -> Result<Cluster, WebError> {
         let mut client = AdministrationClient::new(self.web.admin.clone());
         let status = client
             .get_cluster_status(GetClusterStatusRequest {})

@@ -5,7 +5,7 @@ use roadstead_proto::rpc::events::{ListAuditEntriesRequest, ListEndpointsRequest
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use super::{Console, Failure};
+use super::{Console, WebError};
 use crate::browse::{Batch, present};
 use crate::http::limits::AUDIT_WINDOWS_MAX;
 use crate::http::request::Query;
@@ -43,7 +43,7 @@ pub(crate) struct AuditEntry {
 }
 
 impl Console<'_> {
-    pub(crate) async fn webhooks(&self) -> Result<Vec<Queue>, Failure> {
+    pub(crate) async fn webhooks(&self) -> Result<Vec<Queue>, WebError> {
         let mut client = EventsClient::new(self.web.admin.clone());
         let response = client
             .list_endpoints(ListEndpointsRequest {})
@@ -61,7 +61,7 @@ impl Console<'_> {
         Ok(queues.collect())
     }
 
-    pub(crate) async fn replication(&self) -> Result<Vec<Queue>, Failure> {
+    pub(crate) async fn replication(&self) -> Result<Vec<Queue>, WebError> {
         let Some(replicator) = &self.shared.replicator else {
             return Ok(Vec::new());
         };
@@ -77,7 +77,10 @@ impl Console<'_> {
         Ok(queues.collect())
     }
 
-    pub(in crate::http) async fn audit(&self, query: &Query) -> Result<Batch<AuditEntry>, Failure> {
+    pub(in crate::http) async fn audit(
+        &self,
+        query: &Query,
+    ) -> Result<Batch<AuditEntry>, WebError> {
         let mut client = EventsClient::new(self.web.admin.clone());
         let (mut before, limit) = (query.paging().sequence()?, query.paging().limit()?);
         let mut items = Vec::new();

@@ -9,7 +9,7 @@ use serde::Serialize;
 use tonic::service::Routes;
 use utoipa::ToSchema;
 
-use super::{Console, Failure, audited};
+use super::{Console, WebError, audited};
 use crate::browse::{Batch, Parameters, present};
 
 #[derive(Debug, Serialize, ToSchema)]
@@ -33,7 +33,7 @@ impl Console<'_> {
     pub(crate) async fn robots(
         &self,
         parameters: &Parameters<'_>,
-    ) -> Result<Batch<Robot>, Failure> {
+    ) -> Result<Batch<Robot>, WebError> {
         let request = ListRobotsRequest {
             last: parameters.cursor.to_owned(),
             limit: parameters.limit()? as u32,
@@ -63,7 +63,7 @@ impl Console<'_> {
     pub(crate) async fn create_robot(
         &self,
         request: CreateRobotRequest,
-    ) -> Result<RobotCredential, Failure> {
+    ) -> Result<RobotCredential, WebError> {
         Ok(self
             .accounts()
             .create_robot(audited(request))
@@ -71,7 +71,7 @@ impl Console<'_> {
             .into_inner())
     }
 
-    pub(crate) async fn rotate_robot(&self, name: &str) -> Result<RobotCredential, Failure> {
+    pub(crate) async fn rotate_robot(&self, name: &str) -> Result<RobotCredential, WebError> {
         let request = RotateRobotRequest {
             name: name.to_owned(),
             lifetime_ms: None,
@@ -83,7 +83,7 @@ impl Console<'_> {
             .into_inner())
     }
 
-    pub(crate) async fn revoke_robot(&self, name: &str) -> Result<(), Failure> {
+    pub(crate) async fn revoke_robot(&self, name: &str) -> Result<(), WebError> {
         let request = RevokeRobotRequest {
             name: name.to_owned(),
         };

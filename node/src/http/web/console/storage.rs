@@ -12,7 +12,7 @@ use serde::Serialize;
 use tokio::time::timeout;
 use utoipa::ToSchema;
 
-use super::{Console, Failure, audited};
+use super::{Console, WebError, audited};
 use crate::browse::present;
 
 /// Time after which a requested cycle that has not failed counts as started.
@@ -47,7 +47,7 @@ pub(crate) struct Quota {
 }
 
 impl Console<'_> {
-    pub(crate) async fn collection(&self) -> Result<Collection, Failure> {
+    pub(crate) async fn collection(&self) -> Result<Collection, WebError> {
         let mut client = AdministrationClient::new(self.web.admin.clone());
         let status = client
             .get_collection_status(GetCollectionStatusRequest {})
@@ -69,7 +69,7 @@ impl Console<'_> {
         })
     }
 
-    pub(crate) async fn control_collection(&self, action: &str) -> Result<(), Failure> {
+    pub(crate) async fn control_collection(&self, action: &str) -> Result<(), WebError> {
         let mut client = AdministrationClient::new(self.web.admin.clone());
         match action {
             "pause" => drop(
@@ -91,16 +91,16 @@ impl Console<'_> {
                 let mut progress = progress.into_inner();
                 let ended = async {
                     while progress.message().await?.is_some() {}
-                    Ok::<_, Failure>(())
+                    Ok::<_, WebError>(())
                 };
                 timeout(REFUSAL_TIMEOUT, ended).await.unwrap_or(Ok(()))?;
             }
-            _ => return Err(Failure::BadRequest("unknown action".to_owned())),
+            _ => return Err(WebError::BadRequest("unknown action".to_owned())),
         }
         Ok(())
     }
 
-    pub(crate) async fn quotas(&self) -> Result<Vec<Quota>, Failure> {
+    pub(crate) async fn quotas(&self) -> Result<Vec<Quota>, WebError> {
         let quotas = self.web.metadata.read(|view| {
             let is_counted = usage::is_complete(view)?;
             let mut rows = usage::quotas(view)?;

@@ -6,11 +6,11 @@ use roadstead_storage::{Filesystem, Marker};
 use super::*;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_was_acknowledged_goes_on_where_the_store_was_full() {
+async fn acknowledged_data_survives_a_full_local_store() {
     let mut node = node().await;
-    let folder = tempfile::tempdir().expect("a temporary folder");
-    let store = Filesystem::open(folder.path()).await.expect("it opens");
-    let full = Fault::Fail(faulty::Failure::NoSpace);
+    let directory = tempfile::tempdir().expect("a temporary folder");
+    let store = Filesystem::open(directory.path()).await.expect("it opens");
+    let full = Fault::Fail(faulty::InjectedError::NoSpace);
     let plan = Plan::none().on(StoreAction::Write, 2, full);
     let plan = plan.on(StoreAction::Finish, 1, full);
     node.tools.store = Arc::new(Faulty::new(Arc::new(store), plan));
@@ -21,7 +21,7 @@ async fn what_was_acknowledged_goes_on_where_the_store_was_full() {
     assert!(matches!(failure.error, RegistryError::NoSpace(_)));
     assert!(failure.is_usable, "{}", failure.error);
     assert_eq!(upload.acknowledge().await.expect("nothing to do"), 3);
-    take_in(&mut upload, Some(3), b"def").await;
+    append_chunk(&mut upload, Some(3), b"def").await;
     assert_eq!(upload.acknowledge().await.expect("it is durable"), 6);
 
     let digest = Algorithm::Sha256.digest(b"abcdef");
@@ -38,9 +38,9 @@ async fn what_was_acknowledged_goes_on_where_the_store_was_full() {
 
 /// A remote store may still complete a write that it refused, and a key must be written only once.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_service_that_was_full_gets_another_key() {
+async fn upload_moves_to_a_new_key_after_a_remote_store_was_full() {
     let mut node = node().await;
-    let full = Fault::Fail(faulty::Failure::NoSpace);
+    let full = Fault::Fail(faulty::InjectedError::NoSpace);
     let plan = Plan::none().on(StoreAction::Finish, 1, full);
     node.tools.store = Arc::new(Faulty::new(Arc::clone(&node.tools.store), plan));
     let upload = node.acknowledged().await;
@@ -54,7 +54,7 @@ async fn a_service_that_was_full_gets_another_key() {
 
 /// An unmounted store exposes a different, empty directory, and a request may take hours.
 #[tokio::test(flavor = "multi_thread")]
-async fn bytes_that_went_to_the_store_of_others_become_no_blob() {
+async fn commit_fails_if_the_store_belongs_to_another_cluster() {
     let node = node().await;
     let upload = node.acknowledged().await;
     let id = upload.id();
@@ -64,15 +64,15 @@ async fn bytes_that_went_to_the_store_of_others_become_no_blob() {
     };
     let written = node.store.write_marker(&marker).await;
     written.expect("others take the store");
-    let looked = node.tools.guard.look().await;
-    looked.expect_err("it is theirs");
+    let checked = node.tools.guard.recheck().await;
+    checked.expect_err("it is theirs");
     let refused = upload.commit(&Algorithm::Sha256.digest(b"abc")).await;
     assert!(matches!(refused, Err(RegistryError::StoreChanged)));
     assert!(node.row(id).await.is_some(), "the client can try again");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_repeated_commit_of_a_damaged_blob_is_no_success() {
+async fn repeated_commit_of_a_damaged_blob_fails() {
     let node = node().await;
     let upload = node.acknowledged().await;
     let (id, object_key) = (upload.id(), upload.object_key.to_string());

@@ -18,7 +18,7 @@ impl Node {
     /// Starts an upload whose first bytes are acknowledged, which seals it.
     async fn sealed(&self) -> Upload {
         let mut upload = self.begin().await;
-        take_in(&mut upload, None, b"abc").await;
+        append_chunk(&mut upload, None, b"abc").await;
         assert_eq!(upload.acknowledge().await.expect("it is durable"), 3);
         assert!(is_sealed(&upload));
         let size = self.store.size(&upload.object_key).await;
@@ -33,8 +33,8 @@ impl Node {
     }
 
     async fn state(&self, key: &ObjectKey) -> Option<State> {
-        let look = |view: &dyn View| garbage::object(view, key.as_str());
-        let row = self.tools.metadata.read(look).await;
+        let query = |view: &dyn View| garbage::object(view, key.as_str());
+        let row = self.tools.metadata.read(query).await;
         row.expect("the state can be read")?.state
     }
 
@@ -72,7 +72,7 @@ fn is_sealed(upload: &Upload) -> bool {
 }
 
 /// Appends a chunk whose body is interrupted.
-async fn break_off(upload: &mut Upload, start: Option<u64>, data: &'static [u8]) {
+async fn append_interrupted(upload: &mut Upload, start: Option<u64>, data: &'static [u8]) {
     let failure = upload.append(chunk(start, data, false).await).await;
     assert!(failure.expect_err("the body broke off").is_usable);
 }
@@ -82,7 +82,7 @@ async fn a_small_blob_is_stored_by_its_checkpoint() {
     let node = sealing_node().await;
     let mut upload = node.sealed().await;
     let key = upload.object_key.clone();
-    take_in(&mut upload, Some(3), b"").await;
+    append_chunk(&mut upload, Some(3), b"").await;
     assert_eq!(upload.acknowledge().await.expect("nothing to do"), 3);
     assert_eq!((&upload.object_key, upload.epoch), (&key, 1), "no move");
     node.commit(upload, b"abc", &[]).await;
@@ -97,7 +97,7 @@ async fn bytes_after_a_seal_go_to_a_fresh_key_once() {
     let node = sealing_node().await;
     let mut upload = node.sealed().await;
     let former = upload.object_key.clone();
-    take_in(&mut upload, Some(3), b"def").await;
+    append_chunk(&mut upload, Some(3), b"def").await;
     let key = upload.object_key.clone();
     assert_ne!(key, former);
     let row = node.row(upload.id()).await.expect("a row");
@@ -113,7 +113,7 @@ async fn bytes_after_a_seal_go_to_a_fresh_key_once() {
     assert_eq!(upload.acknowledge().await.expect("it is durable"), 6);
     let state = node.state(&former).await;
     assert!(matches!(state, Some(State::Reclaimed(_))), "{state:?}");
-    take_in(&mut upload, Some(6), b"ghi").await;
+    append_chunk(&mut upload, Some(6), b"ghi").await;
     assert_eq!(upload.acknowledge().await.expect("it is durable"), 9);
     assert!(!is_sealed(&upload));
     assert_eq!(upload.object_key, key);
@@ -125,69 +125,69 @@ async fn a_commit_right_after_the_move_reclaims_the_former_key() {
     let node = sealing_node().await;
     let mut upload = node.sealed().await;
     let former = upload.object_key.clone();
-    take_in(&mut upload, Some(3), b"def").await;
+    append_chunk(&mut upload, Some(3), b"def").await;
     node.commit(upload, b"abcdef", &[former]).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_broke_off_after_the_move_is_dropped_or_kept() {
+async fn interrupted_data_after_a_move_is_dropped_or_kept() {
     for is_acknowledged in [false, true] {
         let node = sealing_node().await;
         let mut upload = node.sealed().await;
         let mut reclaimed = vec![upload.object_key.clone()];
         // Each attempt gets its own key, and the acknowledged data stays under the first.
         for _ in 0..2 {
-            break_off(&mut upload, None, b"zzz").await;
+            append_interrupted(&mut upload, None, b"zzz").await;
             reclaimed.push(upload.object_key.clone());
             assert!(node.is_uploading(&upload, &reclaimed[0]).await);
         }
-        take_in(&mut upload, None, b"def").await;
+        append_chunk(&mut upload, None, b"def").await;
         assert!(!reclaimed.contains(&upload.object_key));
         if is_acknowledged {
             assert_eq!(upload.acknowledge().await.expect("it is durable"), 6);
-            break_off(&mut upload, None, b"zzz").await;
-            take_in(&mut upload, None, b"").await;
+            append_interrupted(&mut upload, None, b"zzz").await;
+            append_chunk(&mut upload, None, b"").await;
         }
         node.commit(upload, b"abcdef", &reclaimed).await;
     }
     let node = sealing_node().await;
     let mut upload = node.sealed().await;
     let former = upload.object_key.clone();
-    break_off(&mut upload, Some(3), b"def").await;
+    append_interrupted(&mut upload, Some(3), b"def").await;
     assert_eq!(upload.acknowledge().await.expect("it is durable"), 6);
     node.commit(upload, b"abcdef", &[former]).await;
 }
 
 /// Nothing has been acknowledged yet, so the row has no checkpoint for any of the attempts.
 #[tokio::test(flavor = "multi_thread")]
-async fn attempts_that_broke_off_are_not_mixed_up() {
+async fn interrupted_attempts_are_not_mixed_up() {
     let node = sealing_node().await;
     let mut upload = node.begin().await;
-    break_off(&mut upload, None, b"abc").await;
+    append_interrupted(&mut upload, None, b"abc").await;
     let mut keys = vec![upload.object_key.clone()];
-    break_off(&mut upload, None, b"xyz").await;
+    append_interrupted(&mut upload, None, b"xyz").await;
     keys.push(upload.object_key.clone());
-    take_in(&mut upload, Some(3), b"!").await;
+    append_chunk(&mut upload, Some(3), b"!").await;
     node.commit(upload, b"xyz!", &keys).await;
 
     let mut upload = node.begin().await;
-    break_off(&mut upload, None, b"ABC").await;
-    break_off(&mut upload, Some(3), b"D").await;
+    append_interrupted(&mut upload, None, b"ABC").await;
+    append_interrupted(&mut upload, Some(3), b"D").await;
     // Continuing after the first three bytes has acknowledged them, so this request starts at
     // offset 3.
-    break_off(&mut upload, None, b"XYZ").await;
-    take_in(&mut upload, Some(6), b"!").await;
+    append_interrupted(&mut upload, None, b"XYZ").await;
+    append_chunk(&mut upload, Some(6), b"!").await;
     node.commit(upload, b"ABCXYZ!", &[]).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_owner_that_is_gone_is_succeeded_wherever_it_was() {
+async fn takeover_works_before_and_after_a_move() {
     for has_moved in [false, true] {
         let node = sealing_node().await;
         let mut first = node.sealed().await;
         let mut reclaimed = vec![first.object_key.clone()];
         if has_moved {
-            take_in(&mut first, Some(3), b"lost").await;
+            append_chunk(&mut first, Some(3), b"lost").await;
             reclaimed.push(first.object_key.clone());
         }
         let id = first.id();
@@ -195,13 +195,13 @@ async fn an_owner_that_is_gone_is_succeeded_wherever_it_was() {
         let mut second = node.claim(id).await;
         assert!(!is_sealed(&second) && !reclaimed.contains(&second.object_key));
         assert_eq!(second.acknowledge().await.expect("nothing to do"), 3);
-        take_in(&mut second, Some(3), b"def").await;
+        append_chunk(&mut second, Some(3), b"def").await;
         node.commit(second, b"abcdef", &reclaimed).await;
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_release_hands_over_what_was_acknowledged() {
+async fn release_hands_over_the_acknowledged_data() {
     let node = sealing_node().await;
     // Sealed: the next owner continues under the same key, still sealed.
     let first = node.sealed().await;
@@ -209,7 +209,7 @@ async fn a_release_hands_over_what_was_acknowledged() {
     first.release().await.expect("it lets go");
     let mut second = node.claim(id).await;
     assert!(is_sealed(&second) && second.object_key == key);
-    take_in(&mut second, Some(3), b"def").await;
+    append_chunk(&mut second, Some(3), b"def").await;
     node.commit(second, b"abcdef", &[key]).await;
 
     // Moved, with nothing acknowledged under the new key: the next owner also takes over the former
@@ -217,32 +217,32 @@ async fn a_release_hands_over_what_was_acknowledged() {
     let node = sealing_node().await;
     let mut first = node.sealed().await;
     let (id, former) = (first.id(), first.object_key.clone());
-    break_off(&mut first, Some(3), b"lost").await;
+    append_interrupted(&mut first, Some(3), b"lost").await;
     let moved = first.object_key.clone();
     first.release().await.expect("it lets go");
     assert!(!node.row(id).await.expect("a row").released);
     let mut second = node.claim(id).await;
-    take_in(&mut second, Some(3), b"def").await;
+    append_chunk(&mut second, Some(3), b"def").await;
     node.commit(second, b"abcdef", &[former, moved]).await;
 
     // Moved, then rewound to the acknowledged offset: the checkpoint of the new key is equivalent.
     let node = sealing_node().await;
     let mut first = node.sealed().await;
     let (id, former) = (first.id(), first.object_key.clone());
-    break_off(&mut first, Some(3), b"lost").await;
-    take_in(&mut first, None, b"").await;
+    append_interrupted(&mut first, Some(3), b"lost").await;
+    append_chunk(&mut first, None, b"").await;
     let key = first.object_key.clone();
     first.release().await.expect("it lets go");
     let row = node.row(id).await.expect("a row");
     assert!(row.released && row.former_key.is_empty() && row.offset == 3);
     let mut second = node.claim(id).await;
     assert_eq!(second.object_key, key);
-    take_in(&mut second, Some(3), b"def").await;
+    append_chunk(&mut second, Some(3), b"def").await;
     node.commit(second, b"abcdef", &[former]).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_owner_that_wakes_up_sealed_finds_that_it_was_succeeded() {
+async fn stale_owner_of_a_sealed_upload_detects_the_takeover() {
     let node = sealing_node().await;
     let mut late = node.sealed().await;
     let former = late.object_key.clone();
@@ -251,6 +251,6 @@ async fn an_owner_that_wakes_up_sealed_finds_that_it_was_succeeded() {
     let failure = failure.expect_err("its epoch is over");
     assert!(matches!(failure.error, RegistryError::UploadMoving));
     assert!(!failure.is_usable);
-    take_in(&mut second, Some(3), b"def").await;
+    append_chunk(&mut second, Some(3), b"def").await;
     node.commit(second, b"abcdef", &[former]).await;
 }

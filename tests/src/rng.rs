@@ -2,9 +2,9 @@
 
 /// A deterministic pseudorandom number generator.
 #[derive(Debug, Clone)]
-pub struct Chance(u64);
+pub struct Rng(u64);
 
-impl Chance {
+impl Rng {
     /// Creates a generator from a seed.
     pub fn new(seed: u64) -> Self {
         Self(seed)
@@ -44,14 +44,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn choices_depend_on_the_seed_alone() {
+    fn same_seed_gives_the_same_sequence() {
         let sequence = |seed| {
-            let mut chance = Chance::new(seed);
-            [0; 20].map(|_| chance.below(100))
+            let mut rng = Rng::new(seed);
+            [0; 20].map(|_| rng.below(100))
         };
         assert_eq!(sequence(1), sequence(1));
         assert_ne!(sequence(1), sequence(2));
         assert!(sequence(3).iter().all(|number| *number < 100));
-        assert_eq!(Chance::new(1).pick::<u8>(&[]), None);
+        assert_eq!(Rng::new(1).pick::<u8>(&[]), None);
     }
 }

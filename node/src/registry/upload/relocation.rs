@@ -11,12 +11,12 @@ use roadstead_proto::rpc::state;
 use roadstead_storage::Checkpoint;
 
 use super::claim::{claim_of, claimed_row, parse_key};
-use super::{Failure, Upload};
+use super::{Upload, UploadError};
 use crate::error::RegistryError;
 
 impl Upload {
     /// Discards the data that was not acknowledged.
-    pub(super) async fn rewind(&mut self) -> Result<(), Failure> {
+    pub(super) async fn rewind(&mut self) -> Result<(), UploadError> {
         let Some(checkpoint) = self.acknowledged.checkpoint.clone() else {
             return self.start_over().await;
         };
@@ -36,7 +36,7 @@ impl Upload {
     }
 
     /// Restarts at offset zero under a new key, for an upload with no acknowledged data.
-    async fn start_over(&mut self) -> Result<(), Failure> {
+    async fn start_over(&mut self) -> Result<(), UploadError> {
         drop(self.writer.take());
         self.claim_fresh_key().await?;
         self.hasher = Some(Hasher::new(self.algorithm));
@@ -50,12 +50,12 @@ impl Upload {
     /// The row must name the key that holds the data before the data is moved. Data left by an
     /// interrupted body was never recorded, so the row may still name the key of an earlier
     /// attempt.
-    pub(super) async fn move_on(&mut self) -> Result<(), Failure> {
+    pub(super) async fn continue_after_seal(&mut self) -> Result<(), UploadError> {
         if self.offset != self.acknowledged.offset {
             self.checkpoint().await?;
         }
         let Some(mut writer) = self.writer.take() else {
-            return Err(Failure::broken(RegistryError::internal(
+            return Err(UploadError::broken(RegistryError::internal(
                 "cannot move an upload without a writer",
             )));
         };
@@ -66,7 +66,7 @@ impl Upload {
     }
 
     /// Moves the data before `checkpoint` from the key that holds it to a new key.
-    async fn take_over(&mut self, checkpoint: &Checkpoint) -> Result<(), Failure> {
+    async fn take_over(&mut self, checkpoint: &Checkpoint) -> Result<(), UploadError> {
         let former = self.former_key.as_ref().unwrap_or(&self.object_key).clone();
         let row = self.claim_fresh_key().await?;
         if row.former_key != former.as_str() {
@@ -74,7 +74,7 @@ impl Upload {
                 "cannot move upload {}: it does not own key {former}",
                 self.id
             );
-            return Err(Failure::broken(RegistryError::internal(reason)));
+            return Err(UploadError::broken(RegistryError::internal(reason)));
         }
         let store = &self.tools.store;
         let taken = store.take_over(&former, checkpoint, &self.object_key).await;
@@ -84,19 +84,20 @@ impl Upload {
     }
 
     /// Claims a key that was never used, like every claim of an upload that was not released.
-    async fn claim_fresh_key(&mut self) -> Result<state::Upload, Failure> {
+    async fn claim_fresh_key(&mut self) -> Result<state::Upload, UploadError> {
         let claim = claim_of(&self.tools, self.id, self.epoch);
         let claimed = self
             .tools
             .propose(self.id, Action::ClaimUpload(claim))
             .await;
-        let row = claimed_row(claimed.map_err(Failure::broken)?).map_err(Failure::broken)?;
-        self.object_key = parse_key(&row.object_key).map_err(Failure::broken)?;
+        let row =
+            claimed_row(claimed.map_err(UploadError::broken)?).map_err(UploadError::broken)?;
+        self.object_key = parse_key(&row.object_key).map_err(UploadError::broken)?;
         self.epoch = row.epoch;
         Ok(row)
     }
 }
 
-fn store_failed(error: roadstead_storage::Error) -> Failure {
-    Failure::broken(RegistryError::store(error))
+fn store_failed(error: roadstead_storage::Error) -> UploadError {
+    UploadError::broken(RegistryError::store(error))
 }

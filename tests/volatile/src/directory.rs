@@ -7,30 +7,30 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::{OsStr, OsString};
 
-use crate::chance::Chance;
-use crate::disk::Number;
+use crate::disk::Inode;
+use crate::rng::Rng;
 
 /// One atomic change: the new inode of each affected name, or `None` to remove the name.
-pub(crate) type Step = Vec<(OsString, Option<Number>)>;
+pub(crate) type Step = Vec<(OsString, Option<Inode>)>;
 
 /// The visible and durable entries of a directory.
 #[derive(Debug, Default)]
-pub(crate) struct Folder {
-    visible: BTreeMap<OsString, Number>,
-    durable: BTreeMap<OsString, Number>,
+pub(crate) struct Directory {
+    visible: BTreeMap<OsString, Inode>,
+    durable: BTreeMap<OsString, Inode>,
     // The changes that lead from `durable` to `visible`, in order.
     pending: Vec<Step>,
     /// The source and target directories of pending renames. They become durable together with this
     /// one.
-    pub(crate) joined: BTreeSet<Number>,
+    pub(crate) joined: BTreeSet<Inode>,
 }
 
-impl Folder {
-    pub(crate) fn get(&self, name: &OsStr) -> Option<Number> {
+impl Directory {
+    pub(crate) fn get(&self, name: &OsStr) -> Option<Inode> {
         self.visible.get(name).copied()
     }
 
-    pub(crate) fn names(&self) -> impl Iterator<Item = (&OsString, Number)> {
+    pub(crate) fn names(&self) -> impl Iterator<Item = (&OsString, Inode)> {
         self.visible.iter().map(|(name, number)| (name, *number))
     }
 
@@ -61,9 +61,9 @@ impl Folder {
 
     /// Simulates a power failure that keeps a prefix of the unsynced changes. Keeps none if a
     /// rename across directories is pending.
-    pub(crate) fn lose_some(&mut self, chance: &mut Chance) {
+    pub(crate) fn lose_some(&mut self, rng: &mut Rng) {
         if self.joined.is_empty() {
-            let kept = chance.below(self.pending.len() + 1);
+            let kept = rng.below(self.pending.len() + 1);
             self.pending.truncate(kept);
             self.sync();
         }
@@ -71,7 +71,7 @@ impl Folder {
     }
 }
 
-fn apply(names: &mut BTreeMap<OsString, Number>, step: &Step) {
+fn apply(names: &mut BTreeMap<OsString, Inode>, step: &Step) {
     for (name, number) in step {
         match number {
             Some(number) => names.insert(name.clone(), *number),

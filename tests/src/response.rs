@@ -16,7 +16,7 @@ const SHOWN_BYTES_MAX: usize = 2000;
 
 /// A complete HTTP response.
 #[derive(Debug, Clone)]
-pub struct Answer {
+pub struct Response {
     /// A description of the request, for failure messages.
     pub request: String,
     /// The status code.
@@ -31,7 +31,7 @@ pub struct Answer {
 
 /// The first error of an OCI error body.
 #[derive(Debug, Clone)]
-pub struct Refusal {
+pub struct OciError {
     /// A description of the rejected request.
     pub request: String,
     /// The OCI error code.
@@ -42,7 +42,7 @@ pub struct Refusal {
     pub detail: Value,
 }
 
-impl Answer {
+impl Response {
     /// Asserts that the response has this status.
     #[track_caller]
     pub fn expect(self, status: u16) -> Self {
@@ -52,33 +52,33 @@ impl Answer {
 
     /// Asserts that the response has this status and an OCI error body with this code.
     #[track_caller]
-    pub fn refused(self, status: u16, code: &str) -> Refusal {
-        let refusal = self.refused_somehow(status);
+    pub fn expect_error(self, status: u16, code: &str) -> OciError {
+        let refusal = self.expect_any_error(status);
         assert_eq!(refusal.code, code, "{refusal}");
         refusal
     }
 
     /// Asserts that the response has this status and an OCI error body with any code.
     #[track_caller]
-    pub fn refused_somehow(self, status: u16) -> Refusal {
-        let answer = self.expect(status);
+    pub fn expect_any_error(self, status: u16) -> OciError {
+        let response = self.expect(status);
         assert!(
-            answer
+            response
                 .header("content-type")
                 .starts_with("application/json"),
-            "{answer}"
+            "{response}"
         );
-        let errors = &answer.json()["errors"];
+        let errors = &response.json()["errors"];
         let error = errors
             .get(0)
-            .unwrap_or_else(|| panic!("no error in {answer}"));
+            .unwrap_or_else(|| panic!("no error in {response}"));
         let text = |key: &str| error[key].as_str().unwrap_or_default().to_owned();
         let (code, message) = (text("code"), text("message"));
         let is_code = !code.is_empty() && code.bytes().all(|b| b.is_ascii_uppercase() || b == b'_');
-        assert!(is_code, "the code is not one: {answer}");
-        assert!(!message.is_empty(), "no message in {answer}");
-        Refusal {
-            request: answer.request,
+        assert!(is_code, "the code is not one: {response}");
+        assert!(!message.is_empty(), "no message in {response}");
+        OciError {
+            request: response.request,
             code,
             message,
             detail: error["detail"].clone(),
@@ -147,7 +147,7 @@ impl Answer {
     /// - `Docker-Content-Digest` is a valid digest.
     /// - Warnings have the format that the specification requires.
     #[track_caller]
-    pub(crate) fn check_promises(&self) {
+    pub(crate) fn check_invariants(&self) {
         assert_eq!(
             self.header("docker-distribution-api-version"),
             "registry/2.0",
@@ -167,7 +167,7 @@ impl Answer {
         }
         assert_ne!(self.status, 500, "a defect of the registry: {self}");
         if self.status >= 400 && !self.request.starts_with("HEAD ") {
-            self.clone().refused_somehow(self.status);
+            self.clone().expect_any_error(self.status);
         }
         for warning in self.headers.get_all("warning") {
             let text = warning.to_str().unwrap_or_default();
@@ -176,17 +176,17 @@ impl Answer {
     }
 }
 
-impl Refusal {
+impl OciError {
     /// Asserts that the message or the detail contains `what`.
     #[track_caller]
-    pub fn names(&self, what: &str) -> &Self {
+    pub fn mentions(&self, what: &str) -> &Self {
         let is_named = self.message.contains(what) || self.detail.to_string().contains(what);
         assert!(is_named, "{what} is not named: {self}");
         self
     }
 }
 
-impl fmt::Display for Refusal {
+impl fmt::Display for OciError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self {
             request,
@@ -198,7 +198,7 @@ impl fmt::Display for Refusal {
     }
 }
 
-impl fmt::Display for Answer {
+impl fmt::Display for Response {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(f, "{}\n  {}", self.request, self.status)?;
         for (name, value) in &self.headers {

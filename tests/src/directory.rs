@@ -30,7 +30,10 @@ pub struct Objects {
 pub fn objects(root: &Path) -> Objects {
     let mut objects = Objects::default();
     for path in files(&root.join(OBJECTS)) {
-        if path.extension().is_some_and(|ending| ending == PARTIAL) {
+        if path
+            .extension()
+            .is_some_and(|extension| extension == PARTIAL)
+        {
             objects.partial += 1;
         } else {
             objects.finished += 1;
@@ -42,7 +45,10 @@ pub fn objects(root: &Path) -> Objects {
 /// Reads every complete object in the store at `root`, and returns its path and digest.
 pub fn digests(root: &Path) -> Vec<(PathBuf, Digest)> {
     let paths = files(&root.join(OBJECTS)).into_iter();
-    let whole = paths.filter(|path| path.extension().is_none_or(|ending| ending != PARTIAL));
+    let whole = paths.filter(|path| {
+        path.extension()
+            .is_none_or(|extension| extension != PARTIAL)
+    });
     let hashed = whole.filter_map(|path| {
         let content = fs::read(&path).ok()?;
         Some((path, Algorithm::Sha256.digest(&content)))
@@ -71,19 +77,19 @@ pub fn snapshot(root: &Path) -> BTreeMap<PathBuf, String> {
 }
 
 /// Lists the files under a directory recursively. Files deleted during the scan may be omitted.
-pub fn files(folder: &Path) -> Vec<PathBuf> {
+pub fn files(directory: &Path) -> Vec<PathBuf> {
     let mut found = Vec::new();
-    let mut folders = vec![folder.to_path_buf()];
-    while let Some(folder) = folders.pop() {
-        let entries = match fs::read_dir(&folder) {
+    let mut directories = vec![directory.to_path_buf()];
+    while let Some(directory) = directories.pop() {
+        let entries = match fs::read_dir(&directory) {
             Ok(entries) => entries,
             Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
-            Err(error) => panic!("cannot list {}: {error}", folder.display()),
+            Err(error) => panic!("cannot list {}: {error}", directory.display()),
         };
         for entry in entries.flatten() {
             let path = entry.path();
             if path.is_dir() {
-                folders.push(path);
+                directories.push(path);
             } else {
                 found.push(path);
             }
@@ -105,12 +111,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn counts_whole_objects_and_unfinished_writes() {
+    fn counts_complete_objects_and_unfinished_writes() {
         let root = tempfile::tempdir().unwrap();
-        let folder = root.path().join(OBJECTS).join("3f");
-        fs::create_dir_all(&folder).unwrap();
+        let directory = root.path().join(OBJECTS).join("3f");
+        fs::create_dir_all(&directory).unwrap();
         for name in ["3f01", "3f02", "3f03.partial"] {
-            fs::write(folder.join(name), name).unwrap();
+            fs::write(directory.join(name), name).unwrap();
         }
         fs::write(root.path().join("other"), "").unwrap();
         let expected = Objects {
@@ -124,7 +130,7 @@ mod tests {
     }
 
     #[test]
-    fn snapshot_shows_every_change_but_locks_and_logs() {
+    fn snapshot_detects_changes_except_in_locks_and_logs() {
         let root = tempfile::tempdir().unwrap();
         let file = root.path().join("a");
         fs::write(&file, "one").unwrap();

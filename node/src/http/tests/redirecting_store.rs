@@ -11,10 +11,10 @@ use roadstead_storage::{
 use url::Url;
 
 #[derive(Debug, Default)]
-pub(super) struct Elsewhere(Memory);
+pub(super) struct RedirectingStore(Memory);
 
 #[async_trait]
-impl BlobStore for Elsewhere {
+impl BlobStore for RedirectingStore {
     fn name(&self) -> &'static str {
         "elsewhere"
     }

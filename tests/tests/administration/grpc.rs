@@ -5,16 +5,16 @@ use roadstead_tests::Registry;
 use tonic::transport::{Channel, Endpoint};
 
 /// Runs a future to completion on a new runtime.
-pub(super) fn wait<T>(asking: impl Future<Output = T>) -> T {
+pub(super) fn wait<T>(future: impl Future<Output = T>) -> T {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build();
-    runtime.expect("a runtime").block_on(asking)
+    runtime.expect("a runtime").block_on(future)
 }
 
 /// Connects to a node's admin API.
 pub(super) async fn channel(registry: &Registry) -> Channel {
-    let uri = format!("http://{}", registry.administration());
+    let uri = format!("http://{}", registry.admin_address());
     let endpoint = Endpoint::from_shared(uri).expect("an address");
     endpoint.connect().await.expect("it answers")
 }

@@ -8,69 +8,69 @@ use crate::{Registry, process};
 
 /// The result of a CLI command.
 #[derive(Debug)]
-pub struct Asked {
+pub struct CliOutput {
     /// The exit code, or `None` if the process was killed by a signal.
     pub code: Option<i32>,
     /// The standard output.
-    pub out: String,
+    pub stdout: String,
     /// The standard error.
-    pub error: String,
+    pub stderr: String,
 }
 
-impl From<Output> for Asked {
+impl From<Output> for CliOutput {
     fn from(output: Output) -> Self {
         let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
         Self {
             code: output.status.code(),
-            out: text(&output.stdout),
-            error: text(&output.stderr),
+            stdout: text(&output.stdout),
+            stderr: text(&output.stderr),
         }
     }
 }
 
-impl Asked {
+impl CliOutput {
     /// Asserts that the command exited with `code` and did not panic.
     #[track_caller]
-    pub fn ended(self, code: i32) -> Self {
+    pub fn expect_exit(self, code: i32) -> Self {
         assert_eq!(self.code, Some(code), "{self:?}");
-        assert!(!self.error.contains("panicked"), "{self:?}");
+        assert!(!self.stderr.contains("panicked"), "{self:?}");
         self
     }
 
     /// Asserts that the command exited with `code`, wrote all of `words` to standard error, and
     /// wrote nothing to standard output.
     #[track_caller]
-    pub fn failed(self, code: i32, words: &[&str]) {
-        let asked = self.ended(code);
+    pub fn expect_failure(self, code: i32, words: &[&str]) {
+        let output = self.expect_exit(code);
         for word in words {
-            assert!(asked.error.contains(word), "{word}: {asked:?}");
+            assert!(output.stderr.contains(word), "{word}: {output:?}");
         }
-        assert_eq!(asked.out, "", "a failure prints nothing");
+        assert_eq!(output.stdout, "", "a failure prints nothing");
     }
 }
 
 /// Runs a CLI command against a node's admin API.
-pub fn ask(registry: &Registry, arguments: &[&str]) -> Asked {
+pub fn run_cli(registry: &Registry, arguments: &[&str]) -> CliOutput {
     let mut command = process::clean(registry.program(&registry.binary()));
     command.args(arguments);
-    command.args(["--address", &registry.administration()]);
+    command.args(["--address", &registry.admin_address()]);
     let output = command.output().expect("the binary can be started");
     output.into()
 }
 
 /// Runs a CLI command that must succeed, and parses its JSON output.
 #[track_caller]
-pub fn ask_json(registry: &Registry, arguments: &[&str]) -> Value {
+pub fn run_cli_json(registry: &Registry, arguments: &[&str]) -> Value {
     let arguments = [arguments, &["--output", "json"]].concat();
-    let asked = ask(registry, &arguments).ended(0);
-    serde_json::from_str(&asked.out).expect("one document")
+    let output = run_cli(registry, &arguments).expect_exit(0);
+    serde_json::from_str(&output.stdout).expect("one document")
 }
 
 /// Runs a CLI command that must succeed, and parses its output as one JSON event per line.
 #[track_caller]
-pub fn ask_events(registry: &Registry, arguments: &[&str]) -> Vec<Value> {
+pub fn run_cli_events(registry: &Registry, arguments: &[&str]) -> Vec<Value> {
     let arguments = [arguments, &["--output", "json"]].concat();
-    let asked = ask(registry, &arguments).ended(0);
+    let output = run_cli(registry, &arguments).expect_exit(0);
     let event = |line| serde_json::from_str(line).expect("one document on a line");
-    asked.out.lines().map(event).collect()
+    output.stdout.lines().map(event).collect()
 }

@@ -4,7 +4,7 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
-use roadstead_tests::folder::{files, snapshot};
+use roadstead_tests::directory::{files, snapshot};
 use roadstead_tests::{Registry, Setup};
 
 /// Returns a stopped registry that contains one image.
@@ -24,18 +24,18 @@ fn check_refused(registry: &mut Registry, words: &[&str]) {
 
 /// Checks that startup fails with these words and leaves these directories unchanged.
 #[track_caller]
-fn check_refused_at(registry: &mut Registry, words: &[&str], folders: &[&Path]) {
-    let look = || {
-        folders
+fn check_refused_at(registry: &mut Registry, words: &[&str], directories: &[&Path]) {
+    let snapshots = || {
+        directories
             .iter()
-            .map(|folder| snapshot(folder))
+            .map(|directory| snapshot(directory))
             .collect::<Vec<_>>()
     };
-    let before = look();
-    let ended = registry.run_to_end();
-    ended.failed_saying(words);
+    let before = snapshots();
+    let ended = registry.run_until_exit();
+    ended.expect_failure(words);
     assert_eq!(ended.status.code(), Some(4), "{}", ended.stderr);
-    for (before, after) in before.iter().zip(look()) {
+    for (before, after) in before.iter().zip(snapshots()) {
         for (path, content) in before {
             let found = after.get(path);
             assert_eq!(found, Some(content), "{} was changed", path.display());
@@ -52,12 +52,12 @@ fn check_recovered(registry: &mut Registry) {
     registry.run();
     let repository = registry.repository("start/image");
     repository.get_manifest("latest").expect(200);
-    registry.serves();
+    registry.assert_serving();
 }
 
 /// Grants or revokes write permission on a directory tree.
-fn set_writable(folder: &Path, is_writable: bool) {
-    let bits = |is_folder: bool| match (is_folder, is_writable) {
+fn set_writable(directory: &Path, is_writable: bool) {
+    let bits = |is_directory: bool| match (is_directory, is_writable) {
         (true, true) => 0o755,
         (true, false) => 0o555,
         (false, true) => 0o644,
@@ -67,29 +67,29 @@ fn set_writable(folder: &Path, is_writable: bool) {
         let set = fs::set_permissions(path, fs::Permissions::from_mode(bits));
         set.expect("the owner can change rights");
     };
-    for file in files(folder) {
+    for file in files(directory) {
         set(&file, bits(false));
         let mut parent = file.parent();
-        while let Some(path) = parent.filter(|path| path.starts_with(folder)) {
+        while let Some(path) = parent.filter(|path| path.starts_with(directory)) {
             set(path, bits(true));
             parent = path.parent();
         }
     }
-    set(folder, bits(true));
+    set(directory, bits(true));
 }
 
 #[test]
-fn data_folder_read_only() {
+fn data_directory_read_only() {
     // Run as a user who does not own the directory, because root bypasses permission checks.
     let mut registry = Registry::prepare(Setup::default().unprivileged());
     fs::create_dir(registry.data()).expect("it can be made");
     set_writable(&registry.data(), false);
-    let folder = registry.data().display().to_string();
-    check_refused(&mut registry, &[&folder, "denied"]);
+    let directory = registry.data().display().to_string();
+    check_refused(&mut registry, &[&directory, "denied"]);
 }
 
 #[test]
-fn data_folder_with_content_read_only() {
+fn data_directory_with_content_read_only() {
     let mut registry = Registry::start_unprivileged(Setup::default());
     registry.repository("start/image").push_image("latest", 1);
     registry.stop();
@@ -99,68 +99,68 @@ fn data_folder_with_content_read_only() {
         for path in files(&registry.data()) {
             std::os::unix::fs::chown(&path, Some(0), Some(0)).expect("root can");
         }
-        let mut folders: Vec<_> = files(&registry.data());
-        folders.retain_mut(std::path::PathBuf::pop);
-        for path in folders.iter().flat_map(|path| path.ancestors()) {
+        let mut directories: Vec<_> = files(&registry.data());
+        directories.retain_mut(std::path::PathBuf::pop);
+        for path in directories.iter().flat_map(|path| path.ancestors()) {
             if path.starts_with(registry.data()) {
                 std::os::unix::fs::chown(path, Some(0), Some(0)).expect("root can");
             }
         }
     }
     set_writable(&registry.data(), false);
-    let folder = registry.data().display().to_string();
-    check_refused(&mut registry, &[&folder, "denied"]);
+    let directory = registry.data().display().to_string();
+    check_refused(&mut registry, &[&directory, "denied"]);
     set_writable(&registry.data(), true);
 }
 
 #[test]
-fn data_folder_that_is_a_file() {
+fn data_directory_that_is_a_file() {
     let mut registry = Registry::prepare(Setup::default());
     fs::write(registry.data(), "a file").expect("it can be written");
-    let ended = registry.run_to_end();
-    ended.failed_saying(&[&registry.data().display().to_string(), "file"]);
+    let ended = registry.run_until_exit();
+    ended.expect_failure(&[&registry.data().display().to_string(), "file"]);
     assert_eq!(fs::read(registry.data()).expect("it is there"), b"a file");
 }
 
 #[test]
-fn data_folder_locked_by_another_process() {
+fn data_directory_locked_by_another_process() {
     let registry = Registry::start(Setup::default());
     let text = fs::read_to_string(registry.config()).expect("it is there");
     let mut second = Registry::prepare(Setup::default());
     // Use the first registry's directory with the second one's port.
     let own = second.address();
     second.write_config(&text.replace(&registry.address(), &own));
-    let ended = second.run_to_end();
-    let folder = registry.metadata().display().to_string();
-    ended.failed_saying(&[&folder, "in use by another process", "cluster.datadir"]);
+    let ended = second.run_until_exit();
+    let directory = registry.metadata().display().to_string();
+    ended.expect_failure(&[&directory, "in use by another process", "cluster.datadir"]);
     assert_eq!(ended.status.code(), Some(4), "{}", ended.stderr);
-    registry.serves();
+    registry.assert_serving();
 }
 
 #[test]
-fn data_folder_of_a_newer_format() {
+fn data_directory_of_a_newer_format() {
     let mut registry = stopped(Setup::default());
     let identity = registry.metadata().join("identity");
     let text = fs::read_to_string(&identity).expect("it is there");
     let newer = text.replace("format 3", "format 4");
     assert_ne!(newer, text, "the file has changed its form");
     fs::write(&identity, newer).expect("it can be written");
-    let folder = registry.metadata().display().to_string();
-    check_refused(&mut registry, &[&folder, "format 4", "that wrote it"]);
+    let directory = registry.metadata().display().to_string();
+    check_refused(&mut registry, &[&directory, "format 4", "that wrote it"]);
     fs::write(&identity, text).expect("it can be written");
     check_recovered(&mut registry);
 }
 
 /// Overwrites the database files whose names match, and returns their original content.
-fn damage(folder: &Path, is_meant: impl Fn(&str) -> bool) -> Vec<(std::path::PathBuf, Vec<u8>)> {
+fn damage(directory: &Path, is_match: impl Fn(&str) -> bool) -> Vec<(std::path::PathBuf, Vec<u8>)> {
     let mut saved = Vec::new();
-    for path in files(folder) {
+    for path in files(directory) {
         let name = path
             .file_name()
             .unwrap_or_default()
             .to_string_lossy()
             .into_owned();
-        if is_meant(&name) {
+        if is_match(&name) {
             let content = fs::read(&path).expect("it can be read");
             fs::write(&path, vec![0x5a; content.len().max(64)]).expect("it can be written");
             saved.push((path, content));
@@ -169,7 +169,7 @@ fn damage(folder: &Path, is_meant: impl Fn(&str) -> bool) -> Vec<(std::path::Pat
     assert!(
         !saved.is_empty(),
         "nothing to damage in {}",
-        folder.display()
+        directory.display()
     );
     saved
 }
@@ -183,15 +183,15 @@ fn restore(saved: Vec<(std::path::PathBuf, Vec<u8>)>) {
 /// The damaged database and the blobs are left unchanged. The other database may complete pending
 /// work, which is harmless if both open correctly once the damage is undone.
 #[test]
-fn data_folder_with_a_corrupt_database() {
+fn data_directory_with_a_corrupt_database() {
     let mut registry = stopped(Setup::default());
-    let folder = registry.metadata();
+    let directory = registry.metadata();
     let store = registry.data().join("roadstead").join("v1");
     for part in ["log", "state"] {
-        let part = folder.join(part);
+        let part = directory.join(part);
         for pattern in ["MANIFEST-", "CURRENT"] {
             let saved = damage(&part, |file| file.starts_with(pattern));
-            let name = folder.display().to_string();
+            let name = directory.display().to_string();
             let words = [name.as_str(), "damaged", "backup"];
             check_refused_at(&mut registry, &words, &[&part, &store]);
             restore(saved);
@@ -201,18 +201,18 @@ fn data_folder_with_a_corrupt_database() {
 }
 
 #[test]
-fn data_folder_whose_identity_is_damaged_or_gone() {
+fn data_directory_with_a_damaged_or_missing_identity() {
     let mut registry = stopped(Setup::default());
     let identity = registry.metadata().join("identity");
     let text = fs::read_to_string(&identity).expect("it is there");
-    let folder = registry.metadata().display().to_string();
-    let nobody = text.replace("instance ", "instance x");
-    for damaged in [b"", &b"\xff\xff"[..], nobody.as_bytes()] {
+    let directory = registry.metadata().display().to_string();
+    let malformed = text.replace("instance ", "instance x");
+    for damaged in [b"", &b"\xff\xff"[..], malformed.as_bytes()] {
         fs::write(&identity, damaged).expect("it can be written");
-        check_refused(&mut registry, &[&folder, "identity"]);
+        check_refused(&mut registry, &[&directory, "identity"]);
     }
     fs::remove_file(&identity).expect("it can be removed");
-    check_refused(&mut registry, &[&folder, "identity"]);
+    check_refused(&mut registry, &[&directory, "identity"]);
     fs::write(&identity, text).expect("it can be written");
     check_recovered(&mut registry);
 }

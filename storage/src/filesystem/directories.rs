@@ -10,16 +10,16 @@ use roadstead_crash::{Point, point};
 use uuid::Uuid;
 
 use crate::error::{Error, Result};
-use crate::limits::KNOWN_FOLDERS_MAX;
+use crate::limits::KNOWN_DIRECTORIES_MAX;
 
 /// The directories under the root that are known to be durable.
 #[derive(Debug)]
-pub(super) struct Folders {
+pub(super) struct Directories {
     root: PathBuf,
     durable: Mutex<HashSet<PathBuf>>,
 }
 
-impl Folders {
+impl Directories {
     pub(super) fn new(root: &Path) -> Self {
         Self {
             root: root.to_path_buf(),
@@ -28,40 +28,40 @@ impl Folders {
     }
 
     /// Ensures that the directory exists and will survive a power failure.
-    pub(super) fn ensure(&self, folder: &Path) -> Result<()> {
-        if folder == self.root || self.durable().contains(folder) {
+    pub(super) fn ensure(&self, directory: &Path) -> Result<()> {
+        if directory == self.root || self.durable().contains(directory) {
             return Ok(());
         }
-        let Some(parent) = folder.parent() else {
+        let Some(parent) = directory.parent() else {
             return Ok(());
         };
         self.ensure(parent)?;
-        match fs::create_dir(folder) {
+        match fs::create_dir(directory) {
             Ok(()) => {}
             // The creator may not have reached its fsync yet, so fsync here too, once per directory
             // and process.
             Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {}
-            Err(error) => return Err(vanished("create directory", folder, error)),
+            Err(error) => return Err(unavailable_if_missing("create directory", directory, error)),
         }
         sync(parent)?;
         let mut durable = self.durable();
-        if durable.len() >= KNOWN_FOLDERS_MAX {
+        if durable.len() >= KNOWN_DIRECTORIES_MAX {
             durable.clear();
         }
-        durable.insert(folder.to_path_buf());
+        durable.insert(directory.to_path_buf());
         Ok(())
     }
 
     /// Creates a file that must not exist yet, and its parent directories.
     pub(super) fn create_file(&self, path: &Path) -> Result<File> {
-        let folder = path.parent().unwrap_or(&self.root);
+        let directory = path.parent().unwrap_or(&self.root);
         let create = || {
-            self.ensure(folder)?;
-            create_new(path).map_err(|error| vanished("create", path, error))
+            self.ensure(directory)?;
+            create_new(path).map_err(|error| unavailable_if_missing("create", path, error))
         };
         match create() {
             // A directory cached as durable may have been removed externally.
-            Err(Error::Unavailable { .. }) if !folder.is_dir() => {
+            Err(Error::Unavailable { .. }) if !directory.is_dir() => {
                 self.durable().clear();
                 create()
             }
@@ -86,7 +86,7 @@ impl Folders {
         if let Err(error) = written {
             // Best effort: a leftover file shows up in listings.
             let _ = fs::remove_file(&temporary);
-            return Err(vanished("write", path, error));
+            return Err(unavailable_if_missing("write", path, error));
         }
         point(Point::MarkerRenamed);
         sync(path.parent().unwrap_or(&self.root))
@@ -107,15 +107,15 @@ fn create_new(path: &Path) -> io::Result<File> {
 }
 
 /// Fsyncs a directory, which makes its entries durable.
-pub(super) fn sync(folder: &Path) -> Result<()> {
-    File::open(folder)
+pub(super) fn sync(directory: &Path) -> Result<()> {
+    File::open(directory)
         .and_then(|opened| opened.sync_all())
-        .map_err(|error| vanished("fsync directory", folder, error))
+        .map_err(|error| unavailable_if_missing("fsync directory", directory, error))
 }
 
 /// Converts the error of an operation that needs only the root to exist. A missing root means that
 /// the store was unmounted and its contents are unknown, so `NotFound` becomes `Unavailable`.
-fn vanished(action: &str, path: &Path, error: io::Error) -> Error {
+fn unavailable_if_missing(action: &str, path: &Path, error: io::Error) -> Error {
     if error.kind() == io::ErrorKind::NotFound {
         let subject = format!("{action} {}", path.display());
         return Error::Unavailable {
@@ -131,35 +131,37 @@ mod tests {
     use super::*;
 
     #[test]
-    fn removed_folder_is_made_again() {
+    fn removed_directory_is_recreated() {
         let root = tempfile::tempdir().unwrap();
-        let folders = Folders::new(root.path());
+        let directories = Directories::new(root.path());
         let path = root.path().join("a/b/c");
-        drop(folders.create_file(&path).unwrap());
+        drop(directories.create_file(&path).unwrap());
         for path in [path, root.path().join("a/another/c")] {
             fs::remove_dir_all(root.path().join("a")).unwrap();
-            assert!(folders.create_file(&path).is_ok(), "{}", path.display());
+            assert!(directories.create_file(&path).is_ok(), "{}", path.display());
         }
     }
 
     #[test]
     fn missing_root_is_unavailable() {
         let root = tempfile::tempdir().unwrap();
-        let folders = Folders::new(&root.path().join("gone"));
-        let error = folders
+        let directories = Directories::new(&root.path().join("gone"));
+        let error = directories
             .create_file(&root.path().join("gone/a"))
             .unwrap_err();
         assert_eq!(error.kind(), "unavailable");
     }
 
     #[test]
-    fn known_folders_are_bounded() {
+    fn directory_cache_is_bounded() {
         let root = tempfile::tempdir().unwrap();
-        let folders = Folders::new(root.path());
-        for name in 0..KNOWN_FOLDERS_MAX {
-            folders.durable().insert(root.path().join(name.to_string()));
+        let directories = Directories::new(root.path());
+        for name in 0..KNOWN_DIRECTORIES_MAX {
+            directories
+                .durable()
+                .insert(root.path().join(name.to_string()));
         }
-        folders.ensure(&root.path().join("a")).unwrap();
-        assert_eq!(folders.durable().len(), 1);
+        directories.ensure(&root.path().join("a")).unwrap();
+        assert_eq!(directories.durable().len(), 1);
     }
 }

@@ -11,21 +11,21 @@ use roadstead_proto::Digest;
 
 use crate::Bucket;
 use crate::bucket::Object;
+use crate::directory::Objects;
 use crate::fixture;
-use crate::folder::Objects;
 
 const CHOICE: &str = "ROADSTEAD_SUITE_STORE";
 
 /// A key prefix in the bucket that no other test uses.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Place {
+pub struct BucketRoot {
     /// The bucket.
     pub bucket: Bucket,
     /// The key prefix, without leading or trailing slashes.
     pub root: String,
 }
 
-impl Place {
+impl BucketRoot {
     /// Allocates a new root in the bucket that the environment specifies.
     ///
     /// # Panics
@@ -34,7 +34,7 @@ impl Place {
     pub fn fresh() -> Self {
         static NEXT: AtomicU32 = AtomicU32::new(0);
         let number = NEXT.fetch_add(1, Ordering::Relaxed);
-        let bucket = Bucket::given();
+        let bucket = Bucket::from_env();
         let suffix = if bucket.driver() == "swift" {
             "/files"
         } else {
@@ -52,7 +52,7 @@ impl Place {
     /// # Panics
     /// If the variable has an invalid value, or no bucket is specified.
     #[track_caller]
-    pub fn if_chosen() -> Option<Self> {
+    pub fn if_enabled() -> Option<Self> {
         match env::var(CHOICE) {
             Err(_) => None,
             Ok(choice) if choice == "filesystem" => None,
@@ -79,7 +79,7 @@ impl Place {
 
     /// Counts the objects and the open multipart uploads.
     #[track_caller]
-    pub fn counted(&self) -> Objects {
+    pub fn count_objects(&self) -> Objects {
         Objects {
             finished: self.objects().len(),
             partial: self.bucket.uploads(&self.prefix()).len(),
@@ -92,8 +92,8 @@ impl Place {
         let objects = self.objects().into_iter();
         let hashed = objects.filter_map(|Object { key, .. }| {
             // The object may have been deleted since the listing.
-            let told = self.bucket.ask("GET", &key, &[], b"");
-            let digest = (told.status == 200).then(|| fixture::digest(&told.body))?;
+            let response = self.bucket.request("GET", &key, &[], b"");
+            let digest = (response.status == 200).then(|| fixture::digest(&response.body))?;
             Some((key, digest))
         });
         hashed.collect()

@@ -6,20 +6,25 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::timeout;
 
 use crate::error::RegistryError;
-use crate::registry::limits::ROOM_TIME;
+use crate::registry::limits::CAPACITY_TIMEOUT;
 
-/// Acquires `amount` permits, waiting at most [`ROOM_TIME`].
+/// Acquires `amount` permits, waiting at most [`CAPACITY_TIMEOUT`].
 ///
 /// # Errors
 /// Returns [`RegistryError::TooMany`] on timeout, with `what` as the name of the resource.
-pub(super) async fn take(
-    room: &Arc<Semaphore>,
+pub(super) async fn acquire(
+    semaphore: &Arc<Semaphore>,
     amount: u64,
     what: &'static str,
 ) -> Result<OwnedSemaphorePermit, RegistryError> {
     let amount = u32::try_from(amount).unwrap_or(u32::MAX);
-    match timeout(ROOM_TIME, Arc::clone(room).acquire_many_owned(amount)).await {
-        Ok(Ok(taken)) => Ok(taken),
+    match timeout(
+        CAPACITY_TIMEOUT,
+        Arc::clone(semaphore).acquire_many_owned(amount),
+    )
+    .await
+    {
+        Ok(Ok(permit)) => Ok(permit),
         _ => Err(RegistryError::TooMany(what)),
     }
 }

@@ -5,7 +5,7 @@ use roadstead_proto::rpc::metadata::command::Action;
 use roadstead_proto::rpc::metadata::{CancelUpload, ReleaseUpload};
 use tokio::time::timeout;
 
-use super::{Failure, Upload};
+use super::{Upload, UploadError};
 use crate::error::RegistryError;
 use crate::integrity::divergence;
 use crate::registry::limits::CANCEL_WAIT;
@@ -18,7 +18,10 @@ impl Upload {
     /// Otherwise cleanup is left to GC so that the client does not wait for it, and the next owner
     /// continues under a new key, because a remote store may still complete a write that it
     /// reported as failed.
-    pub(super) async fn lost(&mut self, error: roadstead_storage::Error) -> Failure {
+    pub(super) async fn handle_write_error(
+        &mut self,
+        error: roadstead_storage::Error,
+    ) -> UploadError {
         use roadstead_storage::Error as E;
         let is_acknowledged = self.acknowledged.checkpoint.is_some() && self.former_key.is_none();
         let is_full = matches!(error, E::NoSpace { .. });
@@ -33,17 +36,17 @@ impl Upload {
             // Drop the failed writer, so that `rewind` does not request a checkpoint from it.
             drop(self.writer.take());
             if self.rewind().await.is_ok() {
-                return Failure::usable(error);
+                return UploadError::usable(error);
             }
         } else if is_full && !is_acknowledged {
-            self.make_room().await;
+            self.discard_data().await;
         }
-        Failure::broken(error)
+        UploadError::broken(error)
     }
 
     /// Deletes the written data immediately, unless the store is slow. GC deletes it again before
     /// it removes the key's record.
-    async fn make_room(&mut self) {
+    async fn discard_data(&mut self) {
         drop(self.writer.take());
         // A cancel request waits for this, so stay below the time that it would wait for a busy
         // upload.
@@ -72,7 +75,7 @@ impl Upload {
 
     /// Gives up an unfinished upload after an error. Releases it if it is still usable, so that a
     /// retry needs no copy.
-    pub(super) async fn let_go(self, failure: Failure) -> RegistryError {
+    pub(super) async fn release_after_error(self, failure: UploadError) -> RegistryError {
         let id = self.id;
         if failure.is_usable
             && let Err(error) = self.release().await
@@ -91,7 +94,7 @@ impl Upload {
         self.tools
             .propose(self.id, Action::CancelUpload(cancel))
             .await?;
-        self.make_room().await;
+        self.discard_data().await;
         Ok(())
     }
 
