@@ -75,7 +75,7 @@ dist: $(if $(BINARY),,build) ## Build a tarball and a .deb in dist/ (BINARY=file
 
 test: ## Run all tests except the slow suites (SUITE=name, ONLY=filter, OPT_LEVEL=0..3)
 	@deploy/setup test
-	$(build_test) $(if $(SUITE),--test $(SUITE),--bins --tests)
+	$(build_test) $(if $(SUITE),--test $(SUITE),--tests)
 	$(cargo_test) $(if $(SUITE),--test $(SUITE)) --no-fail-fast -- $(ONLY)
 
 verify: lint ## Check formatting, lints, documentation, layout and dependencies
@@ -241,10 +241,20 @@ fuzz: ## Fuzz the parsers with seeded mutations (CASES=50000 per target, SEED=n,
 	ROADSTEAD_FUZZ_CASES=$(or $(CASES),50000) ROADSTEAD_FUZZ_SEED=$(or $(SEED),$$(date +%s)) \
 		$(cargo_test) --lib -- fuzz_$(ONLY)
 
+# tests/fuzz/instrument adds coverage counters to these packages. All others are reused as compiled.
+instrumented := roadstead roadstead-cluster roadstead-fuzz roadstead-proto roadstead-storage coset saphyr-parser
+fuzz_targets = $(or $(ONLY),$(shell sed -n 's|^path = "fuzz_targets/\(.*\)\.rs"|\1|p' tests/fuzz/Cargo.toml))
+fuzz-guided: ## Fuzz the parsers with libFuzzer (SECONDS=300 per target, ONLY=targets)
+	@deploy/setup build
+	RUSTC_WRAPPER="$(CURDIR)/tests/fuzz/instrument" $(cargo) build $(selection) $(addprefix --bin ,$(fuzz_targets)) \
+		$(foreach crate,$(instrumented),--config 'profile.release.package.$(crate).debug="line-tables-only"')
+	tests/fuzz/run $(or $(SECONDS),300) $(foreach target,$(fuzz_targets),"$(CARGO_TARGET_DIR)/release/$(target)")
+
 nightly: export OPT_LEVEL := 3
 nightly: ## Run every slow suite in full on an optimized build; takes hours
 	$(MAKE) models
 	$(MAKE) fuzz CASES=1000000
+	$(MAKE) fuzz-guided
 	ROADSTEAD_CRASH_KILLS=3000 $(MAKE) crash
 	ROADSTEAD_COLLECT_OPERATIONS=500000 ROADSTEAD_COLLECT_KILLS=100 $(MAKE) collect
 	$(MAKE) pressure

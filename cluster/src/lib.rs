@@ -44,3 +44,6 @@ pub use network::{Connection, Connector, Tls, TlsError, TlsFiles};
 pub use outcome::{CommandError, FromOutcome, expect as expect_outcome};
 pub use statistics::{LatencyObserver, Statistics};
 pub use store::directory::create as create_directory;
+#[cfg(any(test, fuzzing))]
+#[doc(hidden)]
+pub use store::fuzzing;

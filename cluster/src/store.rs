@@ -15,6 +15,9 @@ use rocksdb::DB;
 use rocksdb::properties::LIVE_SST_FILES_SIZE;
 
 pub(crate) mod directory;
+#[cfg(any(test, fuzzing))]
+#[doc(hidden)]
+pub mod fuzzing;
 pub(crate) mod log;
 pub(crate) mod machine;
 mod memo;

@@ -11,6 +11,8 @@ mod base;
 mod catalog;
 mod comparison;
 mod error;
+#[cfg(any(test, fuzzing))]
+pub(crate) mod fuzzing;
 mod layout;
 pub(crate) mod limits;
 mod maintenance;

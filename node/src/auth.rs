@@ -13,6 +13,8 @@ mod credentials;
 pub(crate) mod enforcement;
 mod error;
 mod external;
+#[cfg(any(test, fuzzing))]
+pub(crate) mod fuzzing;
 mod guessing;
 mod htpasswd;
 mod issuer;

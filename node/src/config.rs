@@ -24,6 +24,8 @@ mod collection;
 mod duration;
 mod environment;
 mod error;
+#[cfg(any(test, fuzzing))]
+pub(crate) mod fuzzing;
 mod gcs;
 mod group;
 mod headers;

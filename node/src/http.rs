@@ -39,3 +39,9 @@ pub(crate) use web::Web;
 pub use crate::compat::renamed::http::Anteroom;
 
 pub use crate::compat::moved::Bound;
+
+#[cfg(any(test, fuzzing))]
+pub(crate) mod fuzzing {
+    pub(crate) use super::transport::fuzzing::{FIRST_REQUEST, FRAMES};
+    pub(crate) use super::v2::fuzzing::{BLOB_RANGES, PATHS};
+}

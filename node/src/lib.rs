@@ -6,6 +6,9 @@
 
 // Entry
 pub mod cli;
+#[cfg(any(test, fuzzing))]
+#[doc(hidden)]
+pub mod fuzzing;
 
 // Process
 pub mod server;

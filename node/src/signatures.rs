@@ -8,6 +8,8 @@ mod certificates;
 mod cosign;
 mod discovery;
 mod document;
+#[cfg(any(test, fuzzing))]
+pub(crate) mod fuzzing;
 mod gate;
 mod limits;
 pub(crate) mod metrics;

@@ -3,6 +3,8 @@
 //! Anyone who can push can attach a report, so its size and every field are untrusted.
 
 mod formats;
+#[cfg(any(test, fuzzing))]
+pub(crate) mod fuzzing;
 mod limits;
 mod report;
 #[cfg(test)]

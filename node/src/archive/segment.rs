@@ -12,9 +12,9 @@ use super::Error;
 use super::layout::{Segment, Timeline};
 use super::limits::SEGMENT_BYTES_MAX;
 
-const FIRST_LINE: &[u8] = b"roadstead log segment 1\n";
+pub(super) const FIRST_LINE: &[u8] = b"roadstead log segment 1\n";
 
-fn checksum(content: &[u8]) -> String {
+pub(super) fn checksum(content: &[u8]) -> String {
     Algorithm::Sha256.digest(content).hex()[..32].to_owned()
 }
 
@@ -54,7 +54,7 @@ pub(super) async fn read(store: &dyn BlobStore, segment: &Segment) -> Result<Vec
     decode(segment, &content).map_err(|reason| Error::Damaged(format!("{} {reason}", segment.key)))
 }
 
-fn decode(segment: &Segment, content: &Bytes) -> Result<Vec<Entry>, &'static str> {
+pub(super) fn decode(segment: &Segment, content: &Bytes) -> Result<Vec<Entry>, &'static str> {
     if !segment.key.as_str().ends_with(&checksum(content)) {
         return Err("is corrupt (checksum mismatch)");
     }

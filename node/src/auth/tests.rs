@@ -150,18 +150,6 @@ proptest! {
 }
 
 #[test]
-fn fuzz_authorization() {
-    crate::testing::fuzz::run(&["Basic YTpi", "Bearer a.b.c"], |bytes| {
-        let credentials = Credentials::parse(bytes);
-        if let Credentials::Basic { user, password } = &credentials {
-            assert!(!user.is_empty() && !password.is_empty());
-            assert!(!user.contains(|c: char| c == ':' || c.is_control()));
-        }
-        credentials != Credentials::Malformed
-    });
-}
-
-#[test]
 fn cache_does_not_extend_the_lifetime_of_a_token() {
     let (verifier, secret, now) = (Verifier::new("i", "a"), [7; 32], get_current_timestamp());
     for exp in [now - 1, now + 600] {

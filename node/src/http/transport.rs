@@ -4,6 +4,8 @@ pub(super) mod accept;
 mod connection;
 pub(super) mod file_body;
 mod frames;
+#[cfg(any(test, fuzzing))]
+pub(super) mod fuzzing;
 mod goaway;
 mod http10;
 pub(super) mod idle;

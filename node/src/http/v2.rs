@@ -3,6 +3,8 @@
 pub(super) mod base;
 pub(super) mod blobs;
 pub(super) mod cache;
+#[cfg(any(test, fuzzing))]
+pub(super) mod fuzzing;
 pub(super) mod lists;
 pub(super) mod location;
 pub(super) mod manifests;

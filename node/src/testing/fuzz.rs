@@ -1,18 +1,11 @@
 //! A seeded mutation fuzzer for parsers. It runs on stable Rust and has no coverage feedback:
 //! inputs that a parser accepts join the corpus instead.
 //!
-//! Targets are unit tests named `fuzz_*`. `make test` runs a few cases with a fixed seed;
-//! `make fuzz` sets `ROADSTEAD_FUZZ_CASES` and `ROADSTEAD_FUZZ_SEED`.
+//! `fuzzing.rs` declares a unit test named `fuzz_*` for each parser. `make test` runs a few cases
+//! with a fixed seed; `make fuzz` sets `ROADSTEAD_FUZZ_CASES` and `ROADSTEAD_FUZZ_SEED`.
 
 use std::env;
-use std::fmt::{Debug, Display};
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::str::FromStr;
-
-use roadstead_proto::{ContentRange, Digest, Manifest, MediaType, Reference, RepositoryName};
-use serde_json::json;
-
-use crate::config::Config;
 
 const CORPUS_MAX: usize = 512;
 const INPUT_BYTES_MAX: usize = 16 * 1024;
@@ -91,108 +84,11 @@ pub(crate) fn run(samples: &[impl AsRef<[u8]>], check: impl Fn(&[u8]) -> bool) {
     }
 }
 
-/// Like [`run`], but for a parser of strings.
-pub(crate) fn run_text(samples: &[&str], check: impl Fn(&str) -> bool) {
-    run(samples, |input| check(&String::from_utf8_lossy(input)));
-}
-
 #[test]
 #[should_panic(expected = "fails at case")]
 fn a_planted_bug_is_found() {
-    run_text(&["abc"], |text| text.is_empty() || !text[..1].is_empty());
-}
-
-const DIGEST: &str = "sha256:e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855";
-
-/// Returns whether `text` parses. A parsed value must survive formatting, and an error must have a
-/// message.
-fn round_trips<T: FromStr<Err: Display> + Display + Debug + PartialEq>(text: &str) -> bool {
-    let parsed = text.parse::<T>();
-    match &parsed {
-        Ok(value) => assert_eq!(value.to_string().parse::<T>().ok().as_ref(), Some(value)),
-        Err(error) => assert!(!error.to_string().is_empty()),
-    }
-    parsed.is_ok()
-}
-
-#[test]
-fn fuzz_names() {
-    run_text(&["library/alpine", "a.b__c--d/0"], |text| {
-        let is_accepted = round_trips::<RepositoryName>(text);
-        let is_safe = text.bytes().all(|byte| byte.is_ascii_graphic())
-            && text.split('/').all(|part| !matches!(part, "" | "." | ".."));
-        assert!(is_safe || !is_accepted);
-        is_accepted
-    });
-    run_text(&["v1.0-RC_1", DIGEST], round_trips::<Reference>);
-    run_text(&[DIGEST], round_trips::<Digest>);
-    run_text(
-        &["application/vnd.a+json; charset=utf-8"],
-        round_trips::<MediaType>,
-    );
-}
-
-#[test]
-fn fuzz_upload_ranges() {
-    run_text(&["0-99", "bytes 0-99/100", "bytes=5-5"], |text| {
-        let Ok(range) = text.parse::<ContentRange>() else {
-            return false;
-        };
-        let canonical = format!("{}-{}", range.start, range.start + range.length() - 1);
-        assert_eq!(canonical.parse(), Ok(range));
-        true
-    });
-}
-
-#[test]
-fn fuzz_manifests() {
-    let blob = json!({"mediaType": "a/b", "digest": DIGEST, "size": 7, "urls": ["https://a.test"]});
-    let child = json!({
-        "mediaType": "application/vnd.oci.image.manifest.v1+json",
-        "digest": DIGEST,
-        "size": 7,
-        "platform": {"os": "linux", "architecture": "arm64"},
-    });
-    let image = json!({
-        "schemaVersion": 2,
-        "mediaType": child["mediaType"],
-        "config": blob,
-        "layers": [blob],
-        "subject": child,
-        "annotations": {"a": "b"},
-    });
-    let index = json!({
-        "schemaVersion": 2,
-        "mediaType": "application/vnd.oci.image.index.v1+json",
-        "manifests": [child],
-    });
-    run(&[image.to_string(), index.to_string()], |body| {
-        let parsed = Manifest::parse(body, None);
-        match &parsed {
-            Ok(manifest) => {
-                serde_json::from_slice::<serde::de::IgnoredAny>(body).unwrap();
-                assert!(manifest.requirements().len() <= body.len() / DIGEST.len());
-            }
-            Err(error) => assert!(!error.to_string().is_empty()),
-        }
-        parsed.is_ok()
-    });
-}
-
-#[test]
-fn fuzz_configuration() {
-    let samples = [
-        include_str!("../config/tests/samples/everything.yml"),
-        "version: 0.1\nstorage: {filesystem: }\nhttp:\n  net: unix\n  addr: &a s\n  tls:\n    \
-         clientcas: [*a]\n    ciphersuites: [TLS_AES_128_GCM_SHA256]\n    \
-         letsencrypt: {cachefile: d, hosts: [a.test]}\n",
-    ];
-    run(&samples, |text| {
-        let mut file = tempfile::NamedTempFile::new().unwrap();
-        std::io::Write::write_all(&mut file, text).unwrap();
-        let loaded = Config::load(Some(file.path()), std::iter::empty());
-        loaded
-            .inspect_err(|error| assert!(!error.to_string().is_empty()))
-            .is_ok()
+    run(&["abc"], |input| {
+        let text = String::from_utf8_lossy(input);
+        text.is_empty() || !text[..1].is_empty()
     });
 }

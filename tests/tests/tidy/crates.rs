@@ -7,10 +7,11 @@ use serde_json::{Value, json};
 use super::source::{assert_none, root};
 
 /// Each package, with the workspace packages that it may depend on.
-const ALLOWED_DEPENDENCIES: [(&str, &[&str]); 10] = [
+const ALLOWED_DEPENDENCIES: [(&str, &[&str]); 11] = [
     // This replaces a dependency of openraft; see decision 0012.
     ("base2histogram", &[]),
     ("roadstead-crash", &[]),
+    ("roadstead-fuzz", &["roadstead"]),
     ("roadstead-malloc", &[]),
     ("roadstead-proto", &["roadstead-sha256"]),
     ("roadstead-sha256", &[]),
@@ -123,6 +124,7 @@ fn forbidden_dependencies_are_detected() {
         json!({ "packages": [
             package("base2histogram", &[]),
             package("roadstead-crash", &[]),
+            package("roadstead-fuzz", &["roadstead"]),
             package("roadstead-malloc", &[]),
             package("roadstead-proto", proto),
             package("roadstead-sha256", &[]),

@@ -83,6 +83,7 @@ impl File {
         path.starts_with("tests/")
             || path.contains("/tests/")
             || path.ends_with("/tests.rs")
+            || path.ends_with("/fuzzing.rs")
             || path.contains("/contract/")
             || path.ends_with("/contract.rs")
     }

@@ -7,20 +7,20 @@
 use crate::http::limits::{TINY_FRAME_BYTES, TINY_FRAMES_MAX};
 
 /// Length of the client connection preface (RFC 9113, 3.4), in bytes.
-const PREFACE: usize = 24;
+pub(super) const PREFACE: usize = 24;
 
 /// Length of a frame header (RFC 9113, 4.1), in bytes.
-const HEAD: usize = 9;
+pub(super) const HEAD: usize = 9;
 
 /// The type of a DATA frame.
-const DATA: u8 = 0;
+pub(super) const DATA: u8 = 0;
 
 /// The flag that marks the last frame of a body.
 const END_STREAM: u8 = 1;
 
 /// The flag that marks a padded frame. h2 does not count padding against the window. `PADDING_MAX`
 /// is the maximum length of the padding, in bytes.
-const PADDED: u8 = 8;
+pub(super) const PADDED: u8 = 8;
 const PADDING_MAX: usize = 256;
 
 /// The frame parser state of one connection.
@@ -30,7 +30,7 @@ pub(crate) struct Frames {
     skipped: usize,
     head: Vec<u8>,
     // The number of tiny frames. Each larger frame cancels one.
-    tiny: usize,
+    pub(super) tiny: usize,
 }
 
 impl Frames {
@@ -80,29 +80,7 @@ impl Frames {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    fn frame(kind: u8, flags: u8, length: u16) -> Vec<u8> {
-        let [high, low] = length.to_be_bytes();
-        let mut frame = vec![0, high, low, kind, flags, 0, 0, 0, 1];
-        frame.resize(HEAD + usize::from(length), b'x');
-        frame
-    }
-
-    /// Returns the count of tiny frames, and asserts that it does not depend on how the bytes are
-    /// split.
-    fn tiny(sent: &[Vec<u8>]) -> usize {
-        let bytes = [vec![b'p'; PREFACE], sent.concat()].concat();
-        let counted = [1, 7, 10, bytes.len()].map(|size| {
-            let mut frames = Frames::new();
-            assert!(bytes.chunks(size).all(|part| frames.scan(part)));
-            frames.tiny
-        });
-        assert!(
-            counted.iter().all(|count| *count == counted[0]),
-            "{counted:?}"
-        );
-        counted[0]
-    }
+    use crate::http::transport::fuzzing::{frame, tiny};
 
     #[test]
     fn counts_tiny_data_frames() {
@@ -129,20 +107,5 @@ mod tests {
             assert!(frames.scan(&frame(DATA, 0, 1)));
         }
         assert!(!frames.scan(&frame(DATA, 0, 1)));
-    }
-
-    #[test]
-    fn fuzz_frames() {
-        let sample = [
-            frame(1, 4, 5),
-            frame(DATA, 0, 1),
-            frame(DATA, PADDED, 3),
-            frame(DATA, 0, 130),
-        ];
-        crate::testing::fuzz::run(&[sample.concat()], |input| {
-            let counted = tiny(&[input.to_vec()]);
-            assert!(counted <= input.len() / HEAD);
-            counted > 0
-        });
     }
 }

@@ -80,23 +80,7 @@ impl FirstRequest {
 
 #[cfg(test)]
 mod tests {
-    use std::task::Waker;
-
-    use super::*;
-
-    fn filter(mut input: &[u8], read_size: usize) -> Vec<u8> {
-        let (mut first, mut output) = (FirstRequest::default(), Vec::new());
-        let mut storage = vec![0; read_size];
-        loop {
-            let mut buffer = ReadBuf::new(&mut storage);
-            let context = &mut Context::from_waker(Waker::noop());
-            assert!(first.poll_read(&mut input, context, &mut buffer).is_ready());
-            if buffer.filled().is_empty() {
-                return output;
-            }
-            output.extend_from_slice(buffer.filled());
-        }
-    }
+    use crate::http::transport::fuzzing::filter;
 
     #[test]
     fn only_a_first_http10_post_without_a_length_changes() {
@@ -116,17 +100,5 @@ mod tests {
                 assert_eq!(filter(unchanged.as_bytes(), size), unchanged.as_bytes());
             }
         }
-    }
-
-    #[test]
-    fn fuzz_first_request() {
-        crate::testing::fuzz::run(&["POST / HTTP/1.0\r\nHost: a\r\n\r\nnext"], |input| {
-            let output = filter(input, 4096);
-            assert_eq!(filter(input, 3), output);
-            assert_eq!(filter(&output, 4096), output);
-            let rest = |bytes| String::from_utf8_lossy(bytes).replace("Content-Length: 0\r\n", "");
-            assert_eq!(rest(&output), rest(input));
-            output != input
-        });
     }
 }

@@ -146,16 +146,4 @@ mod tests {
         };
         assert_eq!((count(RANGES_MAX), count(RANGES_MAX + 1)), (RANGES_MAX, 0));
     }
-
-    #[test]
-    fn fuzz_blob_ranges() {
-        crate::testing::fuzz::run_text(&["bytes=0-9,20-29", "bytes=-10", "bytes=90-"], |text| {
-            for size in [0, 1, 100, u64::MAX] {
-                for range in parse(text, size).into_iter().flatten() {
-                    assert!(range.start < range.end && range.end <= size);
-                }
-            }
-            parse(text, 100).is_ok()
-        });
-    }
 }

@@ -1,0 +1,78 @@
+//! Fuzz checks of credentials and of the headers that identify a client.
+
+use std::net::IpAddr;
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+
+use super::htpasswd::Htpasswd;
+use super::{Clients, Credentials, Scope};
+use crate::config::{self, ROBOT_PREFIX};
+use crate::fuzzing::{Parser, accepted, samples};
+
+pub(crate) const AUTHORIZATION: Parser = Parser {
+    seeds: || samples(&["Basic YTpi", "Bearer a.b.c"]),
+    check: |input| {
+        let credentials = Credentials::parse(input);
+        if let Credentials::Basic { user, password } = &credentials {
+            assert!(!user.is_empty() && !password.is_empty());
+            assert!(!user.contains(|c: char| c == ':' || c.is_control()));
+            let pair = STANDARD.encode([user.as_bytes(), b":", password].concat());
+            assert!(input.trim_ascii_end().ends_with(pair.as_bytes()));
+        }
+        credentials != Credentials::Malformed
+    },
+};
+
+/// A scope covers only what was requested, and is the same after it has been put in a token.
+pub(crate) const SCOPES: Parser = Parser {
+    seeds: || samples(&["repository(plugin):a/b:pull,push", "registry:catalog:*"]),
+    check: |input| {
+        let text = String::from_utf8_lossy(input);
+        let Some(scope) = Scope::parse(&text) else {
+            return false;
+        };
+        let name = text.split(':').nth(1).expect("a scope has a name");
+        if scope.covers("repository", name, "delete") {
+            assert!(text.contains("delete") || text.contains('*'));
+        }
+        let claim = serde_json::to_string(&scope).expect("a scope is JSON");
+        assert_eq!(serde_json::from_str(&claim).ok(), Some(scope));
+        true
+    },
+};
+
+/// Nothing that a client puts in `X-Forwarded-For` changes the address that a proxy appended.
+pub(crate) const FORWARDED_FOR: Parser = Parser {
+    seeds: || samples(&["192.0.2.7, 10.0.0.3:80", "[2001:db8::1]:80,::ffff:10.0.0.3"]),
+    check: |input| {
+        let clients = Clients::new(&config::Clients {
+            trusted_proxies: vec!["10.0.0.0/8".parse().expect("a network")],
+            rate_limit: None,
+        });
+        let (proxy, client) = (IpAddr::from([10, 0, 0, 1]), IpAddr::from([192, 0, 2, 1]));
+        let resolve = |peer, header: &[u8]| clients.resolve(peer, [header].into_iter()).0;
+        assert_eq!(resolve(client, input), client);
+        assert_eq!(resolve(proxy, &[input, b", 192.0.2.1"].concat()), client);
+        resolve(proxy, input) != proxy
+    },
+};
+
+pub(crate) const HTPASSWD: Parser = Parser {
+    seeds: || {
+        let hash = "$2y$04$unkpeBr4.6j2dGl3RoFqheJOs/iqJINwQMPLtYo0/3izzn0Q.8Jce";
+        samples(&[format!("# users\na:{hash}:note\r\nb:$apr1$x\n")])
+    },
+    check: |input| {
+        let Some(users) = accepted(Htpasswd::parse(input)) else {
+            return false;
+        };
+        for name in config::text::decode(input).split([':', '\n']) {
+            if let Some(hash) = users.hash(name.trim()) {
+                assert!(!name.trim().starts_with(ROBOT_PREFIX));
+                assert!(hash.parse::<bcrypt::HashParts>().is_ok());
+            }
+        }
+        true
+    },
+};

@@ -1,0 +1,107 @@
+//! Fuzz checks of the configuration and the policy document.
+
+use std::sync::LazyLock;
+
+use roadstead_proto::rpc::policy::Policy;
+
+use super::error::Report;
+use super::schema::Shape;
+use super::tree::{Origin, Value};
+use super::{Config, ROOT, duration, policy_document, size, text, yaml};
+use crate::fuzzing::{Parser, accepted, file_with, samples};
+
+pub(crate) const FILES: Parser = Parser {
+    seeds: || {
+        samples(&[
+            include_str!("tests/samples/everything.yml"),
+            "version: 0.1\nstorage: {filesystem: }\nhttp:\n  net: unix\n  addr: &a s\n  tls:\n    \
+             clientcas: [*a]\n    ciphersuites: [TLS_AES_128_GCM_SHA256]\n    \
+             letsencrypt: {cachefile: d, hosts: [a.test]}\n",
+        ])
+    },
+    check: |input| {
+        let file = file_with(input);
+        accepted(Config::load(Some(file.path()), std::iter::empty())).is_some()
+    },
+};
+
+/// Lines of `NAME=VALUE`. A number in place of the name selects one of the declared keys, so that
+/// mutations reach every section.
+pub(crate) const VARIABLES: Parser = Parser {
+    seeds: || {
+        samples(&[
+            "REGISTRY_HTTP_ADDR=:5000\nREGISTRY_GC_GRACE=12h\nREGISTRY_HTTP_HEADERS_A=[b]",
+            "REGISTRY_STORAGE_S3={region: a, bucket: b}",
+            "REGISTRY_NOTIFICATIONS_ENDPOINTS_0={name: a, url: 'https://a.test/b'}",
+            "REGISTRY_PROXY_REMOTEURL=https://a.test",
+            "0=0.1",
+        ])
+    },
+    check: |input| {
+        static NAMES: LazyLock<Vec<String>> = LazyLock::new(|| variable_names("REGISTRY", &ROOT));
+        let text = String::from_utf8_lossy(input);
+        let pairs = text.lines().filter_map(|line| line.split_once('='));
+        let variables = pairs.map(|(name, value)| {
+            let number = name.parse::<usize>();
+            let name = number.map_or(name, |number| &NAMES[number % NAMES.len()]);
+            (name.to_owned(), value.to_owned())
+        });
+        accepted(Config::load(None, variables)).is_some()
+    },
+};
+
+fn variable_names(name: &str, shape: &Shape) -> Vec<String> {
+    let below = |segment: &str, shape| variable_names(&format!("{name}_{segment}"), shape);
+    match shape {
+        Shape::Value(_) | Shape::Any => vec![name.to_uppercase()],
+        Shape::Section(keys) => keys
+            .iter()
+            .flat_map(|key| below(key.field, &key.shape))
+            .collect(),
+        Shape::List(item) => below("0", item),
+        Shape::Names(item) | Shape::NamesAsGiven(item) => below("a", item),
+    }
+}
+
+/// The server accepts every document that the reader accepts, and `policy show` preserves it.
+pub(crate) const POLICIES: Parser = Parser {
+    seeds: || {
+        samples(&[
+            "immutability:\n  - repositories: ['a/**']\n    tags: [v*]\n    except: [v?]\n",
+            "retention:\n  - repositories: [a]\n    keep: {last: 3, undated: created, \
+             pushedwithin: 48h, pulledwithin: 1h30m, tags: [b]}\n",
+            "retention: [{repositories: [a], keep: {nothing: true}}]\n\
+             quotas: [{prefix: a/b/, size: 5GiB}]\n",
+        ])
+    },
+    check: |input| {
+        let Some(policy) = load_policy(input) else {
+            return false;
+        };
+        assert_eq!(policy_document::validate(&policy), Ok(()));
+        let shown = policy_document::to_yaml(&policy);
+        assert_eq!(load_policy(shown.as_bytes()), Some(policy), "{shown}");
+        true
+    },
+};
+
+/// Skips documents with signature rules, which would open whatever files the input names.
+fn load_policy(input: &[u8]) -> Option<Policy> {
+    let tree = yaml::parse(&text::decode(input), &Origin::Line, &Report::new(None))?;
+    if matches!(&tree.value, Value::Map(map) if map.get(&map.spelling("signatures")).is_some()) {
+        return None;
+    }
+    accepted(policy_document::load(file_with(input).path()))
+}
+
+pub(crate) const QUANTITIES: Parser = Parser {
+    seeds: || samples(&["1h30m", "+.5s1us", "10 MiB"]),
+    check: |input| {
+        let text = String::from_utf8_lossy(input);
+        let time = duration::parse(&text)
+            .inspect(|time| assert_eq!(duration::parse(&duration::show(*time)), Some(*time)));
+        let bytes = size::bytes(&text)
+            .inspect(|bytes| assert_eq!(size::bytes(&size::show(*bytes)), Some(*bytes)));
+        time.is_some() || bytes.is_some()
+    },
+};

@@ -1,0 +1,138 @@
+//! The parsers that are fuzzed, grouped into the targets of `tests/fuzz`.
+//!
+//! Each [`Parser`] is declared in a `fuzzing` module next to the code that it checks. It runs under
+//! libFuzzer, and as a unit test under the mutator in `testing/fuzz.rs`.
+
+mod proto;
+mod storage;
+
+use std::fmt::Display;
+use std::io::Write;
+
+use tempfile::NamedTempFile;
+
+use crate::{archive, auth, config, http, signatures, vulnerabilities};
+
+pub(crate) const DIGEST: &str =
+    "sha256:e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855";
+
+/// The samples and invariants of one parser.
+pub(crate) struct Parser {
+    /// Returns inputs that `check` accepts.
+    pub(crate) seeds: fn() -> Vec<Vec<u8>>,
+    /// Asserts the invariants, and returns whether the parser accepted the input.
+    pub(crate) check: fn(&[u8]) -> bool,
+}
+
+/// Declares the parsers of each target, and a unit test for each parser.
+macro_rules! targets {
+    ($($target:literal { $($(#[$attribute:meta])* $test:ident: $parser:expr,)+ })+) => {
+        fn parsers(target: &str) -> &'static [Parser] {
+            match target {
+                $($target => const { &[$($(#[$attribute])* $parser),+] },)+
+                _ => panic!("unknown fuzz target {target}"),
+            }
+        }
+
+        $($(
+            #[test]
+            $(#[$attribute])*
+            fn $test() {
+                crate::testing::fuzz::run(&($parser.seeds)(), $parser.check);
+            }
+        )+)+
+    };
+}
+
+targets! {
+    "archive" {
+        fuzz_segments: archive::fuzzing::SEGMENTS,
+        fuzz_archive_keys: archive::fuzzing::KEYS,
+        fuzz_backups: archive::fuzzing::BACKUPS,
+        fuzz_markers: storage::MARKERS,
+        fuzz_checkpoints: storage::CHECKPOINTS,
+        fuzz_hash_states: proto::HASH_STATES,
+    }
+    "configuration" {
+        fuzz_configuration: config::fuzzing::FILES,
+        fuzz_environment: config::fuzzing::VARIABLES,
+        fuzz_policies: config::fuzzing::POLICIES,
+        fuzz_quantities: config::fuzzing::QUANTITIES,
+        fuzz_htpasswd: auth::fuzzing::HTPASSWD,
+    }
+    "manifests" {
+        fuzz_manifests: proto::MANIFESTS,
+    }
+    "reports" {
+        fuzz_reports: vulnerabilities::fuzzing::REPORTS,
+    }
+    "requests" {
+        fuzz_names: proto::NAMES,
+        fuzz_patterns: proto::PATTERNS,
+        fuzz_upload_ranges: proto::UPLOAD_RANGES,
+        fuzz_blob_ranges: http::fuzzing::BLOB_RANGES,
+        fuzz_paths: http::fuzzing::PATHS,
+        fuzz_authorization: auth::fuzzing::AUTHORIZATION,
+        fuzz_scopes: auth::fuzzing::SCOPES,
+        fuzz_forwarded_for: auth::fuzzing::FORWARDED_FOR,
+    }
+    "signatures" {
+        fuzz_cosign_bundles: signatures::fuzzing::COSIGN_BUNDLES,
+        fuzz_cosign_payloads: signatures::fuzzing::COSIGN_PAYLOADS,
+        fuzz_notation_envelopes: signatures::fuzzing::NOTATION_ENVELOPES,
+        fuzz_notation_headers: signatures::fuzzing::NOTATION_HEADERS,
+        fuzz_trust: signatures::fuzzing::TRUST,
+        fuzz_documents: signatures::fuzzing::DOCUMENTS,
+    }
+    "torn" {
+        // A dependency is not compiled with `cfg(test)`, so the cluster crate has its own test.
+        #[cfg(fuzzing)]
+        fuzz_torn_logs: Parser {
+            seeds: roadstead_cluster::fuzzing::seeds,
+            check: |input| {
+                let directory = tempfile::tempdir().expect("a temporary directory");
+                roadstead_cluster::fuzzing::check(directory.path(), input)
+            },
+        },
+    }
+    "transport" {
+        fuzz_frames: http::fuzzing::FRAMES,
+        fuzz_first_request: http::fuzzing::FIRST_REQUEST,
+    }
+}
+
+/// Returns the initial corpus of a target.
+pub fn seeds(target: &str) -> Vec<Vec<u8>> {
+    let numbered = parsers(target).iter().zip(0_u8..);
+    numbered
+        .flat_map(|(parser, number)| {
+            let seeds = (parser.seeds)().into_iter();
+            seeds.map(move |seed| [vec![number], seed].concat())
+        })
+        .collect()
+}
+
+/// Checks one input of a target. Its first byte selects the parser.
+pub fn check(target: &str, input: &[u8]) {
+    let parsers = parsers(target);
+    if let Some((number, input)) = input.split_first() {
+        (parsers[usize::from(*number) % parsers.len()].check)(input);
+    }
+}
+
+pub(crate) fn samples(samples: &[impl AsRef<[u8]>]) -> Vec<Vec<u8>> {
+    samples.iter().map(|it| it.as_ref().to_vec()).collect()
+}
+
+/// Returns the parsed value, and asserts that an error has a message.
+pub(crate) fn accepted<T>(result: Result<T, impl Display>) -> Option<T> {
+    result
+        .inspect_err(|error| assert!(!error.to_string().is_empty()))
+        .ok()
+}
+
+pub(crate) fn file_with(content: &[u8]) -> NamedTempFile {
+    let mut file = NamedTempFile::new().expect("a temporary file");
+    file.write_all(content).expect("a writable file");
+    file
+}

@@ -1,0 +1,30 @@
+//! Fuzz checks of the formats in `roadstead_storage`. Each value has exactly one encoding.
+
+use roadstead_storage::{Checkpoint, Marker};
+use uuid::Uuid;
+
+use super::{Parser, accepted};
+
+pub(super) const MARKERS: Parser = Parser {
+    seeds: || {
+        let marker = Marker {
+            cluster_id: Uuid::from_u128(7),
+            incarnation: 2,
+        };
+        vec![marker.encode().into()]
+    },
+    check: |input| {
+        accepted(Marker::decode(input))
+            .inspect(|marker| assert_eq!(marker.encode().as_bytes(), input))
+            .is_some()
+    },
+};
+
+pub(super) const CHECKPOINTS: Parser = Parser {
+    seeds: || vec![Checkpoint::new(7, "tag").expect("a short payload").encode()],
+    check: |input| {
+        accepted(Checkpoint::decode(input))
+            .inspect(|checkpoint| assert_eq!(checkpoint.encode(), input))
+            .is_some()
+    },
+};
