@@ -242,13 +242,21 @@ impl Hasher {
     /// Restores a hasher from a saved state. Returns `None` if the state is damaged or has an
     /// unsupported version, in which case the caller must hash the content again.
     pub fn restore(encoded: &[u8]) -> Option<Self> {
+        // The little-endian count of blocks follows the hash's eight words. No upload has 2^48
+        // blocks, and `sha2` would panic on overflow when it converts a huge count to bits.
+        let is_plausible =
+            |count: Option<&[u8]>| count.is_some_and(|it| it[6..].iter().all(|byte| *byte == 0));
         match encoded {
-            [HASH_STATE_VERSION, 0, state @ ..] => Sha256::deserialize(state.try_into().ok()?)
-                .ok()
-                .map(Self::Sha256),
-            [HASH_STATE_VERSION, 1, state @ ..] => Sha512::deserialize(state.try_into().ok()?)
-                .ok()
-                .map(Self::Sha512),
+            [HASH_STATE_VERSION, 0, state @ ..] if is_plausible(state.get(32..40)) => {
+                Sha256::deserialize(state.try_into().ok()?)
+                    .ok()
+                    .map(Self::Sha256)
+            }
+            [HASH_STATE_VERSION, 1, state @ ..] if is_plausible(state.get(64..80)) => {
+                Sha512::deserialize(state.try_into().ok()?)
+                    .ok()
+                    .map(Self::Sha512)
+            }
             _ => None,
         }
     }
@@ -350,6 +358,19 @@ mod tests {
         assert!(Hasher::restore(&saved[..saved.len() - 1]).is_none());
         assert!(Hasher::restore(&[&saved[..], &[0]].concat()).is_none());
         assert!(Hasher::restore(&[&[9], &saved[1..]].concat()).is_none());
+    }
+
+    #[test]
+    fn rejects_a_block_count_that_would_overflow() {
+        for (algorithm, count) in [(Algorithm::Sha256, 34..42), (Algorithm::Sha512, 66..82)] {
+            let mut saved = Hasher::new(algorithm).save();
+            saved[count.start..count.start + 6].fill(0xff);
+            let mut hasher = Hasher::restore(&saved).unwrap();
+            hasher.update(&[0; 2048]);
+            assert_eq!(hasher.finish().algorithm(), algorithm);
+            saved[count].fill(0xff);
+            assert!(Hasher::restore(&saved).is_none());
+        }
     }
 
     /// Saved states stay on disk for the lifetime of an upload, so the encoding must not change
