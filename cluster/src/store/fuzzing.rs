@@ -34,7 +34,14 @@ pub fn seeds() -> Vec<Vec<u8>> {
     let faults = [TRUNCATION, LOST_SECTORS, LOST_WRITE, BIT_FLIP];
     let described = faults.map(|fault| [&[fault, 0, 4, 0, 1][..], &writes].concat());
     let raw = [vec![RAW], Log::new(1, &writes[..3]).bytes].concat();
-    described.into_iter().chain([raw]).collect()
+    // The second record's header spans two sectors, or would span two blocks.
+    let straddling = [[235, 1], [233, 127]]
+        .map(|[low, high]| vec![BIT_FLIP, 20, 2, 0, 0, low, high, 1, 21, 0, 1]);
+    described
+        .into_iter()
+        .chain(straddling)
+        .chain([raw])
+        .collect()
 }
 
 /// Repairs a log in the empty `directory` and asserts what must survive. Returns whether the input
@@ -54,8 +61,7 @@ pub fn check(directory: &Path, input: &[u8]) -> bool {
     let log = Log::new(1, writes);
     let damaged = log.damage(fault, position % (log.bytes.len() + 1), extent);
     let repaired = repair(directory, &damaged);
-    let pairs = log.bytes.iter().zip(&damaged);
-    let intact = pairs.take_while(|(a, b)| a == b).count();
+    let intact = common_prefix(&log.bytes, &damaged);
     let survivors = log.ends.iter().take_while(|end| **end <= intact);
     assert!(
         survivors.last().is_none_or(|end| *end <= repaired.len()),
@@ -75,13 +81,21 @@ pub fn check(directory: &Path, input: &[u8]) -> bool {
     true
 }
 
+/// Compares whole sectors first, because an instrumented loop over bytes would dominate the run.
+fn common_prefix(left: &[u8], right: &[u8]) -> usize {
+    let sectors = left.chunks_exact(SECTOR).zip(right.chunks_exact(SECTOR));
+    let start = SECTOR * sectors.take_while(|(a, b)| a == b).count();
+    let bytes = left[start..].iter().zip(&right[start..]);
+    start + bytes.take_while(|(a, b)| a == b).count()
+}
+
 /// Returns the repaired log. What was cut off must be kept, and a second repair must do nothing.
 fn repair(directory: &Path, log: &[u8]) -> Vec<u8> {
     let path = directory.join("000001.log");
     fs::write(directory.join("CURRENT"), "MANIFEST-000001\n").expect("a writable directory");
     fs::write(&path, log).expect("a writable directory");
     let [first, second] = [(); 2].map(|()| {
-        torn::mend(directory).expect("a repair never fails on content");
+        torn::repair(directory).expect("a repair never fails on content");
         fs::read(&path).expect("the log remains")
     });
     let removed = fs::read(directory.join("torn")).unwrap_or_default();
@@ -160,5 +174,22 @@ fn fuzz_torn_logs() {
             seed[2] = position;
             assert!(check(tempfile::tempdir().unwrap().path(), &seed));
         }
+    }
+}
+
+#[test]
+fn a_checksum_byte_that_is_zero_by_chance_is_no_gap() {
+    // The second record starts in the last byte of the first sector.
+    let writes = |byte| [235, 1, 1, 21, 0, byte, 9, 0, 1];
+    let (zero, nonzero) = (writes(131), writes(132));
+    let log = Log::new(1, &zero);
+    assert_eq!((log.ends[0], log.bytes[SECTOR - 1]), (SECTOR - 1, 0));
+    assert_ne!(Log::new(1, &nonzero).bytes[SECTOR - 1], 0);
+    for input in [
+        [&[BIT_FLIP, 20, 2, 0, 0][..], &zero].concat(),
+        [&[LOST_WRITE, 0, 0, 0, 0][..], &nonzero].concat(),
+        [&[LOST_WRITE, 0, 0, 0, 1][..], &nonzero].concat(),
+    ] {
+        assert!(check(tempfile::tempdir().unwrap().path(), &input));
     }
 }

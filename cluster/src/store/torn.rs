@@ -218,6 +218,12 @@ fn masked_checksum(bytes: &[u8]) -> [u8; 4] {
 fn is_torn(block: &[u8], at: usize) -> bool {
     let end = (at + HEADER + length(&block[at..])).min(block.len());
     let sectors = (at / SECTOR..end.div_ceil(SECTOR)).map(|number| number * SECTOR);
-    let mut parts = sectors.map(|start| &block[start.max(at)..block.len().min(start + SECTOR)]);
+    let parts = sectors.map(|start| &block[start.max(at)..block.len().min(start + SECTOR)]);
+    // A first sector that holds only part of the checksum may be zero by chance. Its loss explains
+    // the mismatch only if the rest of the checksum is correct.
+    let lead = SECTOR - at % SECTOR;
+    let is_damaged_later = lead < 4
+        && masked_checksum(&block[at + HEADER - 1..end])[lead..] != block[at + lead..at + 4];
+    let mut parts = parts.skip(usize::from(is_damaged_later));
     parts.any(|part| part.iter().all(|byte| *byte == 0))
 }
