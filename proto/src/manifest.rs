@@ -4,6 +4,8 @@
 //! registry needs, once, when the manifest is pushed.
 //! <https://github.com/opencontainers/image-spec/blob/main/manifest.md>
 
+mod spelling;
+
 use std::collections::BTreeMap;
 
 use serde::de::{Error as _, IgnoredAny};
@@ -146,21 +148,6 @@ fn own_media_type<'de, D: Deserializer<'de>>(
         .transpose()
 }
 
-/// Refuses a list that Go clients would read but [`Document`] did not: its content would look
-/// unreferenced and be collected.
-fn refuse_hidden_list(body: &[u8]) -> Result<(), ManifestError> {
-    let fields: BTreeMap<String, Option<IgnoredAny>> = serde_json::from_slice(body)
-        .map_err(|error| ManifestError::Malformed(shorten(&error.to_string())))?;
-    for (name, value) in fields {
-        if value.is_some() && matches!(name.to_uppercase().as_str(), "LAYERS" | "MANIFESTS") {
-            return Err(ManifestError::Malformed(format!(
-                "`{name}` must be in lower case"
-            )));
-        }
-    }
-    Ok(())
-}
-
 impl Manifest {
     /// Parses `body`. `declared` is the request's `Content-Type`, if it had one.
     ///
@@ -187,9 +174,21 @@ impl Manifest {
             ));
         }
         if document.layers.is_none() && document.manifests.is_none() {
-            refuse_hidden_list(body)?;
+            spelling::check_lists(body)?;
         }
         document.into_manifest(media_type)
+    }
+
+    /// Parses a manifest that is being pushed. Use [`Self::parse`] for stored manifests, which
+    /// earlier releases checked less strictly.
+    ///
+    /// # Errors
+    /// Like [`Self::parse`], and also if clients could read other content from it than the
+    /// registry, because a field appears in another letter case.
+    pub fn parse_pushed(body: &[u8], declared: Option<&MediaType>) -> Result<Self, ManifestError> {
+        let manifest = Self::parse(body, declared)?;
+        spelling::check_all(body)?;
+        Ok(manifest)
     }
 
     /// Returns all referenced content in order, including duplicates but excluding the subject.

@@ -103,7 +103,7 @@ pub(super) const HASH_STATES: Parser = Parser {
 pub(super) const MANIFESTS: Parser = Parser {
     seeds: manifests,
     check: |body| {
-        let Some(manifest) = accepted(Manifest::parse(body, None)) else {
+        let Some(manifest) = accepted(Manifest::parse_pushed(body, None)) else {
             return false;
         };
         serde_json::from_slice::<IgnoredAny>(body).expect("a manifest is JSON");
@@ -163,7 +163,8 @@ fn manifests() -> Vec<Vec<u8>> {
         "SchemaVersion": 2,
         "MediaType": "application/vnd.docker.distribution.manifest.v2+json",
         "Config": {"Digest": digest("other config"), "Size": -1},
-        "Layers": [{"Digest": digest("other layer")}],
+        "Layers": [{"Digest": digest("other layer"), "URLs": null}],
+        "MANIFESTS": null,
     });
     samples(&[image, index, capitalized].map(|document| document.to_string()))
 }

@@ -237,7 +237,7 @@ impl Push<'_> {
             let (expected, actual) = (expected.clone(), digest);
             return Err(RegistryError::DigestMismatch { expected, actual });
         }
-        let manifest = Manifest::parse(&body, declared)?;
+        let manifest = Manifest::parse_pushed(&body, declared)?;
         registry.policy.check_urls(&manifest)?;
         let subject = manifest
             .subject

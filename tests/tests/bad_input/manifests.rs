@@ -242,6 +242,44 @@ fn manifest_with_invalid_digests() {
     check_refused(&registry, &repository);
 }
 
+/// Go reads the last field of a name in any letter case. A client would pull content that garbage
+/// collection does not keep, or follow URLs that were not checked.
+#[test]
+fn manifest_with_a_field_in_another_letter_case() {
+    let (registry, repository, image) = with_content("manifests/case");
+    let layer = &image.value["layers"][0];
+    let with_layer = |name: &str, value: &Value| {
+        let mut layer = layer.clone();
+        layer[name] = value.clone();
+        image.clone().with("layers", json!([layer]))
+    };
+    let mut manifests = Vec::new();
+    for (name, value) in [
+        ("LAYERS", json!([layer])),
+        ("layer\u{17f}", json!([layer])),
+        ("MANIFESTS", json!([layer])),
+        ("CONFIG", layer.clone()),
+        ("mediatype", json!(DOCKER_MANIFEST)),
+    ] {
+        manifests.push((name, image.clone().with(name, value)));
+    }
+    for (name, value) in [
+        ("DIGEST", json!(fixture::unknown(1))),
+        ("URLs", json!(["https://layers.test/a"])),
+        ("MEDIATYPE", json!(CONFIG)),
+    ] {
+        manifests.push((name, with_layer(name, &value)));
+    }
+    for (name, manifest) in manifests {
+        let refusal = push(&repository, OCI_IMAGE_MANIFEST, manifest.bytes());
+        refusal.refused(400, "MANIFEST_INVALID").names(name);
+    }
+    check_refused(&registry, &repository);
+    // Go writes this for a structure without field tags.
+    let untagged = with_layer("URLs", &Value::Null);
+    push(&repository, OCI_IMAGE_MANIFEST, untagged.bytes()).expect(201);
+}
+
 #[test]
 fn more_tags_than_one_push_may_set() {
     const TAGS_MAX: usize = 64;
