@@ -58,6 +58,7 @@ fn the_archive_restores_at_its_level() {
 fn a_robot_keeps_its_secret_and_its_grants() {
     for release in RELEASES.into_iter().filter(|it| it.level >= 2) {
         let mut registry = release.unpack();
+        fs::write(registry.directory().join("htpasswd"), "").unwrap();
         let auth = "htpasswd: {realm: test, path: '{folder}/htpasswd'}";
         registry.variable("REGISTRY_AUTH", &registry.expand_placeholders(auth));
         registry.run();

@@ -132,7 +132,7 @@ fn forbidden_dependencies_are_detected() {
             package("roadstead-storage", storage),
             package("roadstead-cluster", &["roadstead-proto", "openraft", "rocksdb"]),
             package("roadstead", &["roadstead-storage", "roadstead-cluster", "actix-web"]),
-            package("roadstead-tests", &["roadstead", "reqwest"]),
+            package("roadstead-tests", &["roadstead-proto", "reqwest"]),
         ]})
     };
     assert!(dependency_violations(&with(&["roadstead-proto", "tokio"], &["serde"])).is_empty());

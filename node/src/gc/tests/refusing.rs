@@ -90,7 +90,8 @@ async fn a_turn_continues_past_refused_deletes() {
     node.push_garbage(b"last").await;
     let counts = node.collect_once().await.expect("a cycle");
     assert_eq!((counts.objects, counts.failures), (1, refusals));
-    let _ = tokio::time::timeout(DELETE_BACKOFF_MIN, std::future::pending::<()>()).await;
+    // Longer than the first backoff with its jitter.
+    let _ = tokio::time::timeout(DELETE_BACKOFF_MIN * 3 / 2, std::future::pending::<()>()).await;
     let counts = node.collect_once().await.expect("a cycle");
     assert_eq!(counts.failures, refusals, "each is tried again");
 }
