@@ -104,6 +104,7 @@ pub(super) async fn stream_progress(mut running: Running, sender: EventSender<Co
     let ended = loop {
         tokio::select! {
             ended = &mut running.ended => break ended,
+            () = sender.closed() => return,
             _ = ticks.tick() => {
                 if sender.send(Ok(progress(&running, false))).await.is_err() {
                     return;

@@ -51,9 +51,13 @@ impl Space for Service {
             super::migration::check_no_unfinished_import(&self.tools).await?;
         }
         let running = self.tools.collector.force(request);
-        let running = running.map_err(|error| status::of(&error))?;
-        Ok(Response::new(events(&self.stopped, move |sender| {
-            collection::stream_progress(running, sender)
-        })))
+        let (running, guard) = running.map_err(|error| status::of(&error))?;
+        Ok(Response::new(events(
+            &self.stopped,
+            move |sender| async move {
+                collection::stream_progress(running, sender).await;
+                drop(guard);
+            },
+        )))
     }
 }

@@ -7,6 +7,7 @@ use actix::Actor;
 use roadstead_proto::rpc::admin::FreeSpaceRequest;
 use roadstead_proto::rpc::metadata::ChangeSettings;
 use tokio::runtime;
+use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::actor::{Collect, Force, GarbageCollector, GetStatus};
 use super::limits::{COLLECTOR_MAILBOX, STATUS_MAILBOX};
@@ -81,18 +82,30 @@ impl Collector {
     }
 
     /// Starts a forced collection. It occupies the deleter, so forced runs do not overlap.
-    pub(crate) fn force(&self, request: FreeSpaceRequest) -> Result<Running, RegistryError> {
+    ///
+    /// Dropping the guard cancels the run. Otherwise a run that the operator has interrupted would
+    /// remove content that is pushed afterwards.
+    pub(crate) fn force(
+        &self,
+        request: FreeSpaceRequest,
+    ) -> Result<(Running, DropGuard), RegistryError> {
         if self.is_read_only && !request.dry_run && !request.ignore_read_only {
             return Err(RegistryError::ReadOnly);
         }
-        Ok(
-            self.start_run(request.dry_run, |mailbox, progress| async move {
-                mailbox.ask(Force { request, progress }).await
-            }),
-        )
+        let cancellation = CancellationToken::new();
+        let guard = cancellation.clone().drop_guard();
+        let running = self.start_run(request.dry_run, |mailbox, progress| async move {
+            let force = Force {
+                request,
+                progress,
+                cancellation,
+            };
+            mailbox.ask(force).await
+        });
+        Ok((running, guard))
     }
 
-    /// Sends a request from a task of its own, so that the run continues if the client disconnects.
+    /// Sends a request from a task of its own, so that it does not depend on the caller's future.
     /// A dry run does not count towards the node's totals.
     fn start_run<F>(
         &self,

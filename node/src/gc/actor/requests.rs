@@ -6,6 +6,7 @@ use actix::{Context, Handler, Message, ResponseFuture};
 use futures::future::BoxFuture;
 use roadstead_proto::rpc::admin::FreeSpaceRequest;
 use tokio::sync::oneshot;
+use tokio_util::sync::CancellationToken;
 
 use super::GarbageCollector;
 use super::slot::Role;
@@ -31,6 +32,7 @@ pub(in crate::gc) struct Collect {
 pub(in crate::gc) struct Force {
     pub(in crate::gc) request: FreeSpaceRequest,
     pub(in crate::gc) progress: Arc<Progress>,
+    pub(in crate::gc) cancellation: CancellationToken,
 }
 
 /// Requests the state of collection. It needs no worker.
@@ -87,14 +89,23 @@ impl Handler<Force> for GarbageCollector {
     type Result = ResponseFuture<RunResult>;
 
     fn handle(&mut self, force: Force, context: &mut Context<Self>) -> Self::Result {
-        let Force { request, progress } = force;
+        let Force {
+            request,
+            progress,
+            cancellation,
+        } = force;
         let (pending, response) = Pending::new(progress);
         self.stage(
             context,
             pending,
             move |deleter: &mut Deleter, progress| {
                 Box::pin(async move {
-                    let result = deleter.force(request, progress).await;
+                    // Like a crash, cancellation leaves only work that later cycles complete.
+                    let result = tokio::select! {
+                        biased;
+                        () = cancellation.cancelled() => Err(CollectionError::Stopping),
+                        result = deleter.force(request, progress) => result,
+                    };
                     progress.enter(Phase::Idle);
                     result
                 })

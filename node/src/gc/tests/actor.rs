@@ -1,6 +1,7 @@
 //! Tests how the actor shares its workers between scheduled jobs and requested runs.
 
 use actix_rt::{Arbiter, System};
+use roadstead_proto::rpc::admin::FreeSpaceRequest;
 use tokio::runtime::Builder;
 
 use super::*;
@@ -191,6 +192,40 @@ fn a_failed_run_returns_its_worker_and_a_stopped_collector_takes_no_step() {
             node.push_garbage(b"late").await;
             assert_fails(CollectionError::Stopping).await;
             assert_eq!(node.stored().await.len(), 1);
+        },
+    );
+}
+
+#[test]
+fn an_abandoned_forced_run_does_not_start() {
+    with_collector(
+        NEVER,
+        |_| {},
+        async |node, collector| {
+            let gate = node.store.hold_deletes();
+            node.push_garbage(b"stuck").await;
+            node.store.wait_for_deletes(1).await;
+            let force = || {
+                collector
+                    .force(FreeSpaceRequest::default())
+                    .expect("a writable node")
+            };
+            let (queued, guard) = force();
+            until("it waits", async || {
+                queued.progress.phase() == Phase::AwaitDeletes
+            })
+            .await;
+            drop(guard);
+            gate.release();
+            assert!(queued.ended.await.expect("it does not panic").is_err());
+            assert_eq!(queued.progress.counts(), Counts::default());
+
+            let (attended, _guard) = force();
+            attended
+                .ended
+                .await
+                .expect("it does not panic")
+                .expect("a run");
         },
     );
 }
