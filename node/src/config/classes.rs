@@ -8,7 +8,8 @@ pub(super) const KEY: Key = Key::section(
     "repository",
     &[Key::strings(
         "classes",
-        "Accept only these kinds of manifest: `image`, `plugin`.",
+        "Accept only these kinds of manifest from clients: `image`, `plugin`. The cache and pull \
+         rules are not restricted.",
     )
     .default("any artifact")],
 );

@@ -53,10 +53,7 @@ impl Transfers {
         let found = self
             .metadata()
             .read(|view| read::blob(view, name.as_str(), digest.as_str()));
-        let found = found
-            .await
-            .map_err(RegistryError::metadata)?
-            .filter(|it| !it.blob.damaged);
+        let found = found.await.map_err(RegistryError::metadata)?;
         let found = found.ok_or_else(|| RegistryError::BlobUnknown(digest.clone()))?;
         let is_local = false;
         let opened = self
