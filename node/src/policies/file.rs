@@ -60,7 +60,8 @@ pub(crate) async fn watch(policies: Policies, path: PathBuf) {
         match changes.current().clone().filter(|_| !changes.is_pending()) {
             None => {}
             Some(Err(error)) => {
-                if status.failed(&error.to_string()) {
+                let is_new = status.failed(&error.to_string());
+                if is_new {
                     tracing::error!(%error, "policy.file is invalid; keeping the current policy");
                 }
             }
