@@ -272,7 +272,7 @@ fn manifest_with_a_field_in_another_letter_case() {
     }
     for (name, manifest) in manifests {
         let refusal = push(&repository, OCI_IMAGE_MANIFEST, manifest.bytes());
-        refusal.expect_error(400, "MANIFEST_INVALID").names(name);
+        refusal.expect_error(400, "MANIFEST_INVALID").mentions(name);
     }
     check_refused(&registry, &repository);
     // Go writes this for a structure without field tags.
