@@ -72,7 +72,7 @@ fn a_hanging_sweep_blocks_only_other_sweeps() {
             })
             .await;
             let listings = node.store.listings();
-            node.push_garbage(b"let go of").await;
+            node.push_garbage(b"unreferenced").await;
             until("it is collected", async || {
                 let result = collector.collect(Run::default()).ended.await;
                 result.expect("it does not panic").expect("a cycle");

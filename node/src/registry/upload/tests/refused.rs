@@ -30,7 +30,7 @@ async fn acknowledged_data_survives_a_full_local_store() {
     // The retry does not need to copy the data.
     let row = node.row(id).await.expect("it is under way");
     let again = Upload::claim(&node.tools, id, &repository(), &row).await;
-    let again = again.expect("it was let go of");
+    let again = again.expect("the upload was released");
     assert_eq!((again.offset, &again.object_key), (6, &key));
     again.commit(&digest).await.expect("there is room again");
     assert_eq!(node.blob(&digest).await.unwrap(), "abcdef");
