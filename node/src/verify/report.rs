@@ -1,0 +1,86 @@
+//! The findings and totals that a verification reports.
+
+/// The running totals of a verification.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Report {
+    /// Blobs that were checked.
+    pub blobs: u64,
+    /// The total size of the checked blobs: the bytes read, or the recorded sizes.
+    pub bytes: u64,
+    /// Objects and unfinished writes that the store listed.
+    pub objects: u64,
+    /// Blobs without an object.
+    pub missing: u64,
+    /// Blobs whose object has the wrong size.
+    pub wrong_size: u64,
+    /// Blobs whose object has the wrong digest, or data that the disk has lost.
+    pub wrong_hash: u64,
+    /// Blobs that could not be checked because of a store error.
+    pub unreadable: u64,
+    /// Blobs that were already marked damaged and remain so, although their object has the right
+    /// size. Only hashing clears the mark.
+    pub marked_before: u64,
+    /// Objects that the metadata does not refer to.
+    pub orphans: u64,
+    /// Blobs that this verification marked damaged.
+    pub marked_now: u64,
+}
+
+/// The kind of problem found with an object.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[allow(missing_docs, reason = "each name says it")]
+pub enum Kind {
+    Missing,
+    WrongSize,
+    WrongHash,
+    Unreadable,
+    /// The blob was already marked damaged, but no problem was found now.
+    Marked,
+    Orphan,
+}
+
+/// A problem found by a verification.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Finding {
+    /// The kind of problem.
+    pub kind: Kind,
+    /// The digest of the blob, or empty for an orphan.
+    pub digest: String,
+    /// The key of the object.
+    pub object_key: String,
+    /// A human-readable description.
+    pub detail: String,
+    /// The first few repositories that contain the blob.
+    pub repositories: Vec<String>,
+}
+
+/// An update that is streamed to the caller of a verification.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Event {
+    /// The current phase and the totals so far.
+    Progress(&'static str, Report),
+    /// A problem was found.
+    Finding(Finding),
+    /// The verification has finished with these totals.
+    Report(Report),
+}
+
+impl Kind {
+    /// Returns whether this is damage that a push of the digest repairs.
+    pub(super) fn is_damage(self) -> bool {
+        matches!(self, Self::Missing | Self::WrongSize | Self::WrongHash)
+    }
+}
+
+impl Report {
+    pub(super) fn count(&mut self, kind: Kind) {
+        *match kind {
+            Kind::Missing => &mut self.missing,
+            Kind::WrongSize => &mut self.wrong_size,
+            Kind::WrongHash => &mut self.wrong_hash,
+            Kind::Unreadable => &mut self.unreadable,
+            Kind::Marked => &mut self.marked_before,
+            Kind::Orphan => &mut self.orphans,
+        } += 1;
+    }
+}
