@@ -6,10 +6,11 @@ use std::error::Error;
 use std::fs;
 use std::path::PathBuf;
 
-const FILES: [&str; 14] = [
+const FILES: [&str; 15] = [
     "proto/admin.proto",
     "proto/browse.proto",
     "proto/events.proto",
+    "proto/images.proto",
     "proto/metadata.proto",
     "proto/migration.proto",
     "proto/peer.proto",
@@ -40,6 +41,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     compiler.open_file("proto/admin.proto")?;
     compiler.open_file("proto/browse.proto")?;
     compiler.open_file("proto/events.proto")?;
+    compiler.open_file("proto/images.proto")?;
     compiler.open_file("proto/migration.proto")?;
     compiler.open_file("proto/policy.proto")?;
     compiler.open_file("proto/replication.proto")?;

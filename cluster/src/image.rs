@@ -1,14 +1,19 @@
 //! An image is a manifest with its platform manifests, signatures and other attachments.
 //!
-//! Retention, untagged expiry, cache eviction and replicated deletes all decide here what a
-//! remaining image still needs, so that none of them leaves an image incomplete or unsigned.
+//! Retention, untagged expiry, cache eviction, replicated deletes and `image delete` all decide here
+//! what a remaining image still needs, so that none of them leaves an image incomplete or unsigned.
 
+mod deletion;
 pub(crate) mod graph;
+mod protection;
 
 use roadstead_proto::rpc::metadata::Removal;
 use roadstead_proto::rpc::state::Activity;
 
+pub use self::deletion::{Deletion, Obstacle, plan_deletion};
 use self::graph::Graph;
+pub(crate) use self::protection::is_protected_from;
+pub use self::protection::{is_protected, users};
 use crate::metadata::{Fault, View};
 
 /// The reasons for which a manifest is still needed.
@@ -23,6 +28,8 @@ pub struct Holds {
     pub by_subject: bool,
     /// It is a signed index, and its signature may be the only one of a tagged platform manifest.
     pub by_platform: bool,
+    /// It or one of its platform manifests is in use, or it was restored recently.
+    pub by_use: bool,
 }
 
 impl Holds {

@@ -21,7 +21,7 @@ mod blob;
 mod collection;
 mod deletion;
 mod hold;
-mod immutability;
+pub(crate) mod immutability;
 pub(crate) mod level;
 pub(crate) mod manifest;
 mod membership;
@@ -35,15 +35,18 @@ mod upload;
 
 pub mod accounts;
 pub mod activity;
+pub mod digests;
 pub mod events;
 pub mod forced;
 pub mod garbage;
 pub mod import;
+pub mod in_use;
 pub mod invariant;
 pub mod limits;
 pub mod policy;
 pub mod read;
 pub mod removed;
+pub mod trash;
 pub mod usage;
 
 pub use apply::apply;

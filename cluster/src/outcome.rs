@@ -3,7 +3,8 @@
 use roadstead_proto::rpc::metadata::refusal::Reason;
 use roadstead_proto::rpc::metadata::response::Outcome;
 use roadstead_proto::rpc::metadata::{
-    Admitted, Claimed, Condemned, Deletion, Done, Expired, Refusal, Response, Started,
+    Admitted, Claimed, Condemned, Deletion, Done, Expired, Refusal, ReportBegun, Response, Started,
+    TrashChanged,
 };
 use roadstead_proto::rpc::policy::RetentionTotals;
 
@@ -73,7 +74,9 @@ from_outcome!(
     Done(Done),
     Expired(Expired),
     Removed(RetentionTotals),
+    ReportBegun(ReportBegun),
     Started(Started),
+    TrashChanged(TrashChanged),
 );
 
 /// Returns the outcome in a response as `T`, like [`Metadata::execute`](crate::Metadata::execute).

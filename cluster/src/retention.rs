@@ -2,6 +2,7 @@
 
 mod copies;
 mod order;
+mod rules;
 
 use std::collections::{HashMap, HashSet};
 
@@ -10,9 +11,11 @@ use roadstead_proto::rpc::policy::{ExpiredTag, Policy, RetentionRule};
 use roadstead_proto::wildcard;
 
 pub use self::copies::{USER, caused, has_expired};
-use self::order::drop_newest;
 pub use self::order::push_time;
-use crate::image::graph::Graph;
+use self::order::{drop_newest, drop_newest_images};
+use self::rules::{groups, selects};
+pub use self::rules::{keeps_tags, needs_level_3, rule_for, rule_for_tag};
+use crate::image::graph::{Graph, Tagged};
 use crate::metadata::policy::Immutability;
 use crate::metadata::{Fault, View, activity, read};
 
@@ -28,7 +31,7 @@ pub struct Now {
     pub unix_ms: u64,
 }
 
-/// A tag that no rule keeps.
+/// A tag or untagged image that no rule keeps.
 #[derive(Debug, Clone)]
 pub struct Expiry {
     /// The tag and the effect of its removal.
@@ -52,38 +55,10 @@ pub struct Facts {
 #[derive(Debug, Clone, Default)]
 #[non_exhaustive]
 pub struct Plan {
-    /// The expired tags, oldest first.
+    /// The expired tags, oldest first, and then the expired untagged images.
     pub expired: Vec<Expiry>,
     /// The digest of each tag that `last` keeps because its push time is unknown.
     pub undated: Vec<String>,
-}
-
-/// Returns the union of the rules that match a repository, or `None` if none matches.
-pub fn rule_for(policy: &Policy, repository: &str) -> Option<RetentionRule> {
-    let matches = |pattern: &String| wildcard::matches_repository(pattern, repository);
-    let mut union = None::<RetentionRule>;
-    for rule in policy
-        .retention
-        .iter()
-        .filter(|rule| rule.repositories.iter().any(matches))
-    {
-        let union = union.get_or_insert_default();
-        // A new tag must stay long enough to be pulled for the first time.
-        let pushed_ms = match rule.keep_pushed_within_ms {
-            0 => rule.keep_pulled_within_ms,
-            window => window,
-        };
-        if rule.keep_last > 0 {
-            // A rule that has not opted in keeps every tag of unknown push time.
-            union.uses_creation_time =
-                rule.uses_creation_time && (union.keep_last == 0 || union.uses_creation_time);
-        }
-        union.keep_last = union.keep_last.max(rule.keep_last);
-        union.keep_pushed_within_ms = union.keep_pushed_within_ms.max(pushed_ms);
-        union.keep_pulled_within_ms = union.keep_pulled_within_ms.max(rule.keep_pulled_within_ms);
-        union.keep_tags.extend_from_slice(&rule.keep_tags);
-    }
-    union
 }
 
 fn is_pinned(rule: &RetentionRule, immutability: &Immutability, tag: &str) -> bool {
@@ -116,47 +91,80 @@ pub fn plan_with(
     ) else {
         return Ok(Plan::default());
     };
-    if row.tags <= u64::from(rule.keep_last) {
+    let groups = groups(policy, repository);
+    if rule.untagged_ms == 0 && groups.iter().all(|it| row.tags <= u64::from(it.keep_last)) {
         return Ok(Plan::default());
     }
+
     let immutability = Immutability::new(policy.immutability.clone(), repository);
-    let is_pinned = |tag: &str| is_pinned(&rule, &immutability, tag);
-    let (mut graph, mut tags) = Graph::load(view, repository, is_pinned)?;
+    let (mut graph, mut tags) =
+        Graph::load(view, repository, |tag| is_pinned(&rule, &immutability, tag))?;
     let mut undated = Vec::new();
     for tag in tags.iter_mut().filter(|tag| tag.push_time.is_none()) {
         let digest = graph.digest(tag);
         tag.push_time = facts.created_unix_ms.get(digest).copied();
-        if tag.push_time.is_none() && rule.keep_last > 0 {
+        if tag.push_time.is_none()
+            && groups
+                .iter()
+                .any(|it| it.keep_last > 0 && selects(it, &tag.name))
+        {
             undated.push(digest.to_owned());
         }
     }
-    drop_newest(&mut tags, rule.keep_last as usize);
 
-    let age = |at_ms: u64| now.cluster_ms.saturating_sub(at_ms);
-    // A client that pushed a manifest by digest may be about to push its index.
     let grace_ms = read::settings(view)?.unwrap_or_default().grace_ms;
-    let repush_window = rule.keep_pushed_within_ms.max(grace_ms);
     let recorded_since = activity::recorded_since_ms(view)?;
-    let pull_window = match rule.keep_pulled_within_ms {
-        0 => 0,
-        window => window.saturating_add(activity::pull_resolution_ms(policy)),
-    };
-    tags.retain(|tag| {
+    let resolution_ms = activity::pull_resolution_ms(policy);
+    let age = |at_ms: u64| now.cluster_ms.saturating_sub(at_ms);
+    let is_kept = |rule: &RetentionRule, tag: &Tagged| {
         let wall_age = now.unix_ms.saturating_sub(tag.updated_at_unix_ms);
-        if is_pinned(&tag.name)
+        if is_pinned(rule, &immutability, &tag.name)
             || facts.used_elsewhere.contains(&tag.name)
             || tag.arrived_at_ms.map_or(wall_age, age) < rule.keep_pushed_within_ms
+            || graph.is_protected(tag)
         {
-            return false;
+            return true;
         }
+        // A client that pushed a manifest by digest may be about to push its index.
+        let repush_window = rule.keep_pushed_within_ms.max(grace_ms);
+        let pull_window = match rule.keep_pulled_within_ms {
+            0 => 0,
+            window => window.saturating_add(resolution_ms),
+        };
         let used = graph.image_activity(tag);
-        let is_repushed = used.repushed_at_ms > 0 && age(used.repushed_at_ms) < repush_window;
-        !is_repushed && age(used.pulled_at_ms.max(recorded_since)) >= pull_window
+        used.repushed_at_ms > 0 && age(used.repushed_at_ms) < repush_window
+            || age(used.pulled_at_ms.max(recorded_since)) < pull_window
+    };
+
+    // A tag expires if it does so under every rule that selects it.
+    let mut votes = HashMap::<String, usize>::new();
+    for group in &groups {
+        let mut selected =
+            Vec::from_iter(tags.iter().filter(|tag| selects(group, &tag.name)).cloned());
+        if group.counts_images {
+            drop_newest_images(&mut selected, group.keep_last as usize, &graph);
+        } else {
+            drop_newest(&mut selected, group.keep_last as usize);
+        }
+        for tag in selected.into_iter().filter(|tag| !is_kept(group, tag)) {
+            *votes.entry(tag.name).or_default() += 1;
+        }
+    }
+    drop_newest(&mut tags, 0);
+    tags.retain(|tag| {
+        votes.get(&tag.name) == Some(&groups.iter().filter(|it| selects(it, &tag.name)).count())
     });
     graph.keep_signed_indexes(&mut tags);
+
     let expired = tags.iter().map(|tag| graph.remove(view, repository, tag));
-    Ok(Plan {
-        expired: expired.collect::<Result<_, _>>()?,
-        undated,
-    })
+    let mut expired: Vec<_> = expired.collect::<Result<_, _>>()?;
+    // As with `gc.untagged`, a client that has seen a manifest can use it for one grace period.
+    let untagged_ms = rule
+        .untagged_ms
+        .max(grace_ms.saturating_mul(2))
+        .saturating_add(resolution_ms);
+    if rule.untagged_ms > 0 && age(recorded_since) >= untagged_ms {
+        expired.extend(graph.remove_untagged(view, repository, now.cluster_ms - untagged_ms)?);
+    }
+    Ok(Plan { expired, undated })
 }

@@ -14,6 +14,8 @@ mod collection;
 mod connections;
 mod event_log;
 mod events;
+mod images;
+mod in_use;
 pub(crate) mod limits;
 mod migration;
 mod policies;
@@ -22,6 +24,7 @@ mod repositories;
 mod robots;
 mod space;
 mod status;
+mod trash;
 mod uploads;
 mod users;
 mod verify;
@@ -69,6 +72,7 @@ use tonic_reflection::pb::{v1 as reflection_v1, v1alpha as reflection_v1alpha};
 use self::audit::Audited;
 use self::limits::{
     ADMINISTRATION_CALLS, ADMINISTRATION_IDLE_TIMEOUT, ADMINISTRATION_PAGE, ADMINISTRATION_STOP,
+    REPORT_MESSAGE_BYTES_MAX,
 };
 use crate::browse::Browser;
 use crate::gc::Collector;
@@ -82,6 +86,9 @@ use crate::replication::Replicator;
 use crate::telemetry::{Metrics, logs};
 use crate::verify::Verifier;
 use events::Events;
+use roadstead_proto::rpc::admin::images_server::{self, ImagesServer};
+use roadstead_proto::rpc::admin::in_use_server::{self, InUseServer};
+use roadstead_proto::rpc::admin::trash_server::{self, TrashServer};
 
 /// The service's name in health checks.
 const SERVICE: &str = <AdministrationServer<Service> as NamedService>::NAME;
@@ -204,6 +211,14 @@ impl Administration {
             policies,
             stopped: stopped.clone(),
         });
+        let images = ImagesServer::new(images::Service(tools.clone()));
+        let in_use = InUseServer::new(in_use::Service(tools.clone()))
+            .max_decoding_message_size(REPORT_MESSAGE_BYTES_MAX);
+        let trash = TrashServer::new(trash::Service {
+            tools: tools.clone(),
+            replicator: replicator.clone(),
+            stopped: stopped.clone(),
+        });
         let service = AdministrationServer::new(Service {
             tools,
             stopped: stopped.clone(),
@@ -219,6 +234,9 @@ impl Administration {
             .add_service(Audited::new(event_log, &metadata))
             .add_service(Audited::new(policies, &metadata))
             .add_service(Audited::new(space, &metadata))
+            .add_service(Audited::new(images, &metadata))
+            .add_service(Audited::new(in_use, &metadata))
+            .add_service(Audited::new(trash, &metadata))
             .add_service(Audited::new(replication, &metadata))
             .add_service(Audited::new(robots, &metadata))
             .add_service(Audited::new(users, &metadata));
@@ -226,7 +244,7 @@ impl Administration {
             routes = routes.add_service(Audited::new(MigrationServer::new(service), &metadata));
         }
         if let Some(browser) = browser {
-            let service = BrowseServer::new(browse::Service(browser));
+            let service = BrowseServer::new(browse::Service(browser, metadata.clone()));
             routes = routes.add_service(Audited::new(service, &metadata));
         }
         let services = routes.clone();
@@ -302,6 +320,9 @@ fn reflection() -> tonic_reflection::server::Builder<'static> {
         .with_service_name(SERVICE)
         .with_service_name(browse_server::SERVICE_NAME)
         .with_service_name(events_server::SERVICE_NAME)
+        .with_service_name(images_server::SERVICE_NAME)
+        .with_service_name(in_use_server::SERVICE_NAME)
+        .with_service_name(trash_server::SERVICE_NAME)
         .with_service_name(policies_server::SERVICE_NAME)
         .with_service_name(migration_server::SERVICE_NAME)
         .with_service_name(replication_server::SERVICE_NAME)
@@ -388,9 +409,10 @@ impl Rpc for Service {
         &self,
         request: Request<DeleteRepositoryRequest>,
     ) -> RpcResult<Self::DeleteRepositoryStream> {
-        audit::arguments(format!("repository={}", request.get_ref().repository));
-        let name = &request.get_ref().repository;
-        let events = repositories::delete(&self.tools, &self.stopped, name);
+        let DeleteRepositoryRequest { repository, purge } = request.get_ref();
+        let purge = if *purge { " purge=true" } else { "" };
+        audit::arguments(format!("repository={repository}{purge}"));
+        let events = repositories::delete(&self.tools, &self.stopped, request.get_ref());
         events.await.map(Response::new)
     }
 

@@ -2,7 +2,8 @@
 //!
 //! Exit codes: 0 success; 1 runtime failure; 2 invalid command line; 3 invalid configuration; 4 the
 //! node could not start. Commands that contact a running node also use: 5 not found; 6 the node is
-//! unreachable; 7 the node refused the request; 8 `verify` found a problem.
+//! unreachable; 7 the node refused the request; 8 `verify` found a problem, or a restore was
+//! partial.
 
 mod access;
 mod audit;
@@ -14,7 +15,9 @@ mod format;
 mod garbage_collect;
 mod health;
 mod htpasswd;
+mod images;
 mod import;
+mod in_use;
 pub(crate) mod limits;
 mod notifications;
 mod policy;
@@ -29,6 +32,7 @@ mod retention;
 mod robots;
 mod table;
 mod tags;
+mod trash;
 mod uploads;
 mod upstream;
 mod usage;
@@ -84,6 +88,12 @@ enum Command {
     Repository(repositories::Arguments),
     /// List tags, show the history of a tag, or restore an earlier value.
     Tag(tags::Arguments),
+    /// List, inspect and delete images.
+    Image(images::Arguments),
+    /// List, restore and purge deleted tags, images and repositories.
+    Trash(trash::Arguments),
+    /// Report the images that clusters run, so that the registry keeps them.
+    InUse(in_use::Arguments),
     /// Search repositories by name, tag or digest.
     Search(browse::Search),
     /// Apply or show the repository policy: immutability, retention, quotas and signatures.
@@ -167,6 +177,9 @@ pub fn run(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
         Command::User(arguments) => remote::run(users::run(arguments)),
         Command::Access(arguments) => remote::run(access::run(arguments)),
         Command::Tag(arguments) => remote::run(tags::run(arguments)),
+        Command::Image(arguments) => remote::run(images::run(arguments)),
+        Command::Trash(arguments) => remote::run(trash::run(arguments)),
+        Command::InUse(arguments) => remote::run(in_use::run(arguments)),
         Command::Policy(arguments) => remote::run(policy::run(arguments)),
         Command::Retention(arguments) => remote::run(retention::run(arguments)),
         Command::Usage(arguments) => remote::run(usage::run(arguments)),

@@ -12,6 +12,7 @@ use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
 mod access;
+mod additions;
 mod address;
 mod archive;
 mod audit;
@@ -321,6 +322,7 @@ impl Config {
         let mut policy = root.section("policy");
         let http = Http::read(&mut root, defaults);
         let cluster = Cluster::read(&mut root, &storage.driver);
+        let mut additions = additions::Additions::default();
         Self {
             log: Log::read(&mut root),
             access: Access::read(&mut root, &auth, &sign_in, &http),
@@ -333,7 +335,7 @@ impl Config {
             tags,
             archive: Archive::read(&mut root, &storage, &cluster),
             cluster,
-            collection: Collection::read(&mut root, &storage),
+            collection: Collection::read(&mut root, &storage, &mut additions),
             notifications: Notifications::read(&mut root),
             audit: Audit::read(&mut root),
             proxy: Proxy::read(&mut root),
@@ -341,7 +343,7 @@ impl Config {
             ui: Ui::read(&mut root),
             import: ImportMode::read(&mut root),
             classes: classes::read(&mut policy),
-            policies: Policies::read(&mut policy),
+            policies: Policies::read(&mut policy, additions),
             storage,
         }
     }

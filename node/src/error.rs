@@ -8,6 +8,7 @@ pub(crate) mod limits;
 
 mod collection;
 mod free_space;
+mod operation;
 mod policy;
 
 use std::error::Error;
@@ -27,6 +28,7 @@ use roadstead_proto::{Digest, RepositoryName};
 pub use self::collection::CollectionError;
 pub use self::free_space::FreeSpace;
 use self::limits::{MANIFEST_BYTES_MAX, TAGS_PER_PUT_MAX};
+pub(crate) use self::operation::OperationError;
 
 pub use crate::compat::renamed::error::Room;
 
@@ -298,6 +300,10 @@ impl From<Refusal> for RegistryError {
         match reason {
             Reason::Deleting => Self::Deleting,
             Reason::Immutable => policy::immutable(&refusal.digests),
+            Reason::ImmutableSignature => policy::immutable_signature(&refusal.digests),
+            Reason::Protected => {
+                Self::Denied("the image is in use, or was restored recently".to_owned())
+            }
             Reason::QuotaExceeded => {
                 match refusal
                     .quota
@@ -327,6 +333,9 @@ impl From<Refusal> for RegistryError {
             | Reason::RobotUnknown
             | Reason::CredentialUnknown
             | Reason::LimitExceeded
+            | Reason::TagMoved
+            | Reason::SourceUnknown
+            | Reason::ReportSuperseded
             | Reason::Invalid => Self::internal(format!("unexpected refusal: {reason:?}")),
         }
     }

@@ -35,6 +35,7 @@ mod sweeper;
 #[cfg(test)]
 mod tests;
 mod throttle;
+mod trash;
 mod untagged;
 mod worker;
 
@@ -46,6 +47,7 @@ pub(crate) use pending::pending;
 pub(crate) use policy::Policy;
 pub use progress::{BacklogSnapshot, Counts, Phase, Progress, SweepReport};
 pub use settings::sync_settings;
+pub(crate) use settings::{sync_trash, sync_trash_later};
 pub use status::Status;
 pub(crate) use sweeper::Orphans;
 pub use throttle::Throttle;

@@ -9,6 +9,7 @@ mod error;
 mod events;
 mod guard;
 mod importing;
+mod in_use;
 pub(crate) mod limits;
 mod observed;
 mod permits;

@@ -21,13 +21,16 @@ pub mod http;
 mod audit;
 mod browse;
 mod export;
+mod images;
 mod import;
+mod in_use;
 mod notifications;
 mod policies;
 mod proxy;
 mod pull;
 mod replication;
 mod signatures;
+mod trash;
 pub mod verify;
 mod vulnerabilities;
 

@@ -13,7 +13,7 @@ pub(crate) mod usage;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use roadstead_cluster::retention::PUSH_TIME_LEVEL;
+use roadstead_cluster::retention::{PUSH_TIME_LEVEL, needs_level_3};
 use roadstead_cluster::{Metadata, RequestContext, policy};
 use roadstead_proto::rpc::metadata::command::Action;
 use roadstead_proto::rpc::policy::{Policy, StoredPolicy};
@@ -63,7 +63,7 @@ impl Policies {
 
     /// Replaces the document with a validated one, and returns the revision in effect.
     pub(crate) async fn replace(&self, document: Policy) -> Result<u64, RegistryError> {
-        if document.retention.iter().any(|it| it.uses_creation_time) {
+        if needs_level_3(&document) {
             let level = self.metadata.require_feature_level(PUSH_TIME_LEVEL).await;
             level.map_err(RegistryError::metadata)?;
         }

@@ -16,6 +16,7 @@ mod push;
 pub(crate) mod replicas;
 pub(crate) mod repositories;
 mod repository_actor;
+mod signature_tags;
 mod transfer;
 pub mod upload;
 mod visibility;
@@ -168,6 +169,10 @@ impl Registry {
         };
         let settings = self.read_rows(|view| read::settings(view))?;
         Ok((now_ms, settings.unwrap_or_default().grace_ms))
+    }
+
+    pub(crate) fn metadata(&self) -> &Metadata {
+        &self.metadata
     }
 
     /// Returns the recorder of last-pull times.

@@ -177,6 +177,22 @@ impl Replicator {
         Self { metadata, rules }
     }
 
+    /// Describes the other sites that may have copies of a repository, one sentence for each rule.
+    pub(crate) fn describe_copies(&self, repository: &str) -> Vec<String> {
+        let describe = |rule: &Arc<Rule>| {
+            let config = &rule.config;
+            let remote = match config.direction {
+                Direction::Push => config.target_of(repository)?,
+                Direction::Pull => config.source_of(repository)?,
+            };
+            Some(format!(
+                "the remote of replication rule `{}` may have it in {remote}, or in its own trash",
+                config.name
+            ))
+        };
+        self.rules.iter().filter_map(describe).collect()
+    }
+
     /// The configured rule with this name, or all of them if it is empty.
     pub(crate) fn rules(&self, name: &str) -> Vec<Arc<Rule>> {
         self.rules

@@ -433,7 +433,13 @@ async fn cluster_of(
 /// Applies the configured ages to the cluster settings, waiting for a quorum if necessary.
 async fn apply_ages(metadata: &Metadata, config: &Config) -> Result<(), gc::CollectionError> {
     let purging = &config.storage.upload_purging;
-    with_quorum(|| gc::sync_settings(metadata, &config.collection, purging)).await
+    with_quorum(|| gc::sync_settings(metadata, &config.collection, purging)).await?;
+    if let Some(period) = config.additions().trash
+        && !with_quorum(|| gc::sync_trash(metadata, period)).await?
+    {
+        tokio::spawn(gc::sync_trash_later(metadata.clone(), period));
+    }
+    Ok(())
 }
 
 /// Applies `import.mode`, waiting for a quorum if necessary.

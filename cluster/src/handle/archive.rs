@@ -128,6 +128,7 @@ pub(super) fn is_acknowledged(action: &Action) -> bool {
             | Action::AdvanceCursor(_)
             | Action::TrimEvents(_)
             | Action::EvictEvents(_)
+            | Action::ExpireTrash(_)
             | Action::RecordAdminCall(_)
     )
 }

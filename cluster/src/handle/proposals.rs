@@ -173,6 +173,7 @@ fn needs_origin(action: &Action) -> bool {
         | Action::ImportEntries(_)
         | Action::ReleaseImported(_)
         | Action::EvictEvents(_)
+        | Action::ExpireTrash(_)
         | Action::TrimEvents(_) => false,
         Action::ChangeSettings(_)
         | Action::RaiseFeatureLevel(_)
@@ -191,6 +192,9 @@ fn needs_origin(action: &Action) -> bool {
         | Action::ChangeAccount(_)
         | Action::DeleteCursor(_)
         | Action::RecordAdminCall(_)
+        | Action::RestoreTrash(_)
+        | Action::PurgeTrash(_)
+        | Action::ChangeInUse(_)
         | Action::SetTag(_) => true,
     }
 }

@@ -55,6 +55,7 @@ impl Changes {
             Action::DeleteRepository(delete) => (&delete.repository, Vec::new()),
             Action::ContinueDeletion(step) => (&step.repository, Vec::new()),
             Action::ApplyRetention(apply) => (&apply.repository, Vec::new()),
+            Action::PurgeTrash(purge) => (&purge.repository, Vec::new()),
             action if !is_acknowledged(action) || leaves_content(action) => return,
             _ => return self.record_unscoped(index),
         };
@@ -100,6 +101,7 @@ fn leaves_content(action: &Action) -> bool {
             | Action::RevokeRobot(_)
             | Action::PublishSigningKey(_)
             | Action::ChangeAccount(_)
+            | Action::ChangeInUse(_)
     )
 }
 

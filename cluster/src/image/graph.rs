@@ -9,9 +9,9 @@ use roadstead_proto::rpc::metadata::Removal;
 use roadstead_proto::rpc::policy::ExpiredTag;
 use roadstead_proto::rpc::state::Activity;
 
-use super::{Holds, Image};
+use super::{Deletion, Holds, Image};
 use crate::limits::REMOVALS_PER_TAG_MAX;
-use crate::metadata::view::ViewExt;
+use crate::metadata::view::{ViewExt, for_each};
 use crate::metadata::{Fault, View, keys};
 use crate::retention::Expiry;
 
@@ -19,6 +19,7 @@ use crate::retention::Expiry;
 type Id = usize;
 
 /// A tag and its manifest.
+#[derive(Clone)]
 pub(crate) struct Tagged {
     pub(crate) name: String,
     /// The tag's arrival in cluster time. Absent if the tag was imported, or pushed at feature
@@ -40,6 +41,10 @@ struct Node {
     has_subject: bool,
     /// Whether it has a referrer or an attached tag, either of which may be a signature.
     has_attachment: bool,
+    is_in_use: bool,
+    is_restored: bool,
+    unheld_since_ms: Option<u64>,
+    pushed_at_unix_ms: u64,
     tags: u32,
     /// The number of its tags that are not attached to another manifest.
     ordinary_tags: u32,
@@ -93,7 +98,28 @@ impl Graph {
             by_index: node.references > 0,
             by_subject: node.has_subject,
             by_platform: node.has_attachment && self.image(id).iter().any(is_tagged),
+            by_use: self.is_in_use(id),
         }
+    }
+
+    fn is_in_use(&self, id: Id) -> bool {
+        self.nodes[id].is_restored
+            || self
+                .image(id)
+                .iter()
+                .any(|part| self.nodes[*part].is_in_use)
+    }
+
+    /// Returns whether a tag's image is in use or was restored recently.
+    pub(crate) fn is_protected(&self, tag: &Tagged) -> bool {
+        self.is_in_use(tag.manifest)
+    }
+
+    /// Lets recently restored manifests be removed.
+    pub(super) fn forget_restores(&mut self) {
+        self.nodes
+            .iter_mut()
+            .for_each(|node| node.is_restored = false);
     }
 
     pub(super) fn describe(&self, root: Id) -> Option<Image> {
@@ -157,19 +183,132 @@ impl Graph {
         repository: &str,
         tag: &Tagged,
     ) -> Result<Expiry, Fault> {
-        let mut summary = ExpiredTag {
+        let summary = ExpiredTag {
             tag: tag.name.clone(),
-            digest: self.nodes[tag.manifest].digest.to_string(),
             pushed_at_unix_ms: tag.push_time.unwrap_or(tag.updated_at_unix_ms),
-            pulled_at_unix_ms: self.image_activity(tag).pulled_at_unix_ms,
-            ..ExpiredTag::default()
+            ..self.summary(tag.manifest)
         };
-        let mut pending = vec![tag.manifest];
-        let mut removals = vec![self.untag(tag)];
+        let removals = vec![self.untag(tag)];
+        self.release(
+            view,
+            repository,
+            tag.manifest,
+            false,
+            Expiry {
+                tag: summary,
+                removals,
+            },
+        )
+    }
+
+    /// Removes the images that nothing has held or used since the cluster time `before_ms`.
+    pub(crate) fn remove_untagged(
+        &mut self,
+        view: &dyn View,
+        repository: &str,
+        before_ms: u64,
+    ) -> Result<Vec<Expiry>, Fault> {
+        let mut expired = Vec::new();
+        for id in 0..self.nodes.len() {
+            let node = &self.nodes[id];
+            let Some(since_ms) = node
+                .unheld_since_ms
+                .filter(|it| node.is_manifest && *it <= before_ms)
+            else {
+                continue;
+            };
+            let used = self.activity_of(id);
+            if self.holds(id).any() || used.pulled_at_ms.max(used.repushed_at_ms) > before_ms {
+                continue;
+            }
+            let start = Expiry {
+                tag: self.summary(id),
+                removals: Vec::new(),
+            };
+            let mut expiry = self.release(view, repository, id, false, start)?;
+            if let Some(own) = expiry.removals.first_mut() {
+                own.is_untagged = true;
+                own.used_at_ms = own.used_at_ms.max(since_ms);
+            }
+            expired.push(expiry);
+        }
+        Ok(expired)
+    }
+
+    /// Removes an image with all its tags, whatever holds it. Returns `None` if it is already gone.
+    pub(super) fn delete(
+        &mut self,
+        view: &dyn View,
+        repository: &str,
+        digest: &str,
+    ) -> Result<Option<Deletion>, Fault> {
+        let id = self.id(digest);
+        if !self.nodes[id].is_manifest {
+            return Ok(None);
+        }
+        let mut tags = Vec::new();
+        for_each(
+            view,
+            &keys::tags_of(repository, digest),
+            Vec::new(),
+            |key, _| {
+                let tag = keys::last_part(key);
+                let row = view.row(&keys::tag(repository, &tag))?.unwrap_or_default();
+                tags.push(Removal {
+                    tag,
+                    used_at_ms: row.pushed_at_ms.unwrap_or(0),
+                    ..self.removal(id)
+                });
+                Ok(())
+            },
+        )?;
+        self.aliases.remove(&id);
+        self.attached
+            .values_mut()
+            .for_each(|all| all.retain(|tag| tag.manifest != id));
+        (self.nodes[id].tags, self.nodes[id].ordinary_tags) = (0, 0);
+        let start = Expiry {
+            tag: ExpiredTag::default(),
+            removals: Vec::new(),
+        };
+        let Expiry { tag, removals } = self.release(view, repository, id, true, start)?;
+        Ok(Some(Deletion {
+            digest: digest.to_owned(),
+            tags,
+            parts: removals,
+            manifests: tag.manifests,
+            size: tag.size,
+        }))
+    }
+
+    fn summary(&self, id: Id) -> ExpiredTag {
+        ExpiredTag {
+            digest: self.nodes[id].digest.to_string(),
+            pushed_at_unix_ms: self.nodes[id].pushed_at_unix_ms,
+            pulled_at_unix_ms: self.activity_of(id).pulled_at_unix_ms,
+            ..ExpiredTag::default()
+        }
+    }
+
+    /// Removes `root` if it is forced or nothing holds it, and then each manifest that loses its
+    /// last hold. Adds the removals to `expiry`.
+    fn release(
+        &mut self,
+        view: &dyn View,
+        repository: &str,
+        root: Id,
+        is_forced: bool,
+        expiry: Expiry,
+    ) -> Result<Expiry, Fault> {
+        let Expiry {
+            tag: mut summary,
+            mut removals,
+        } = expiry;
+        let mut pending = vec![root];
         while removals.len() < REMOVALS_PER_TAG_MAX
             && let Some(id) = pending.pop()
         {
-            if !self.nodes[id].is_manifest || self.holds(id).any() {
+            if !self.nodes[id].is_manifest || !(is_forced && id == root) && self.holds(id).any() {
                 continue;
             }
             if let Some(alias) = self.aliases.remove(&id) {
@@ -227,6 +366,7 @@ impl Graph {
             tag: String::new(),
             digest: self.nodes[id].digest.to_string(),
             used_at_ms: used.map_or(0, |row| row.pulled_at_ms.max(row.repushed_at_ms)),
+            is_untagged: false,
         }
     }
 }

@@ -32,7 +32,7 @@ pub fn pull_resolution_ms(policy: &Policy) -> u64 {
     let windows = policy
         .retention
         .iter()
-        .map(|rule| rule.keep_pulled_within_ms);
+        .flat_map(|rule| [rule.keep_pulled_within_ms, rule.untagged_ms]);
     let resolutions = windows
         .filter(|window| *window > 0)
         .map(|window| window / 10);

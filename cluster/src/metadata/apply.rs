@@ -9,8 +9,9 @@ use super::refusal::refuse;
 use super::transaction::Transaction;
 use super::view::{Fault, View, ViewExt};
 use super::{
-    accounts, activity, blob, collection, deletion, events, forced, import, keys, level, manifest,
-    membership, policy, read, repository, request, retention, robot, signing_key, upload, usage,
+    accounts, activity, blob, collection, deletion, events, forced, import, in_use, keys, level,
+    manifest, membership, policy, read, repository, request, retention, robot, signing_key, trash,
+    upload, usage,
 };
 
 /// The time at which a command is applied. It is the same on every replica.
@@ -38,6 +39,8 @@ pub fn apply<V: View + ?Sized>(
         return Ok(refuse(Reason::FeatureLevel));
     }
     let moment = advance_clock(transaction, command)?;
+    let user = command.caller.as_ref().map(|caller| caller.user.clone());
+    (transaction.user, transaction.removal) = (user.unwrap_or_default(), None);
     let response = execute_once(transaction, moment, command, action)?;
     events::append(transaction, moment, command.caller.as_deref())?;
     // Members on an older release would not write these rows, and the replicas would diverge.
@@ -141,6 +144,10 @@ fn dispatch<V: View + ?Sized>(
         Action::RecordPulls(pulls) => activity::record_pulls(transaction, moment, pulls),
         Action::ApplyRetention(plan) => retention::apply(transaction, moment, plan),
         Action::BackfillUsage(_) => usage::backfill::step(transaction),
+        Action::RestoreTrash(items) => trash::restore::apply(transaction, moment, items),
+        Action::PurgeTrash(items) => trash::destroy::purge(transaction, moment, items),
+        Action::ExpireTrash(expire) => trash::destroy::expire(transaction, moment, expire),
+        Action::ChangeInUse(change) => in_use::change(transaction, moment, change),
     }
 }
 

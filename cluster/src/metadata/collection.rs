@@ -6,6 +6,7 @@ use roadstead_proto::rpc::metadata::{
     Condemn, Condemned, ExpireManifests, ExpireUploads, Expired, Forget, LinkName, ManifestName,
     Response,
 };
+use roadstead_proto::rpc::state::trash_record::Cause;
 use roadstead_proto::rpc::state::{Link, Manifest, Settings, object};
 
 use super::apply::Moment;
@@ -14,7 +15,8 @@ use super::read::is_deleting;
 use super::refusal::{done, respond};
 use super::transaction::Transaction;
 use super::view::{Fault, View, ViewExt};
-use super::{deletion, keys, removed, upload};
+use super::{deletion, keys, removed, trash, upload};
+use crate::image;
 
 /// Removes the given links if no manifest references them and their hold has expired.
 pub(super) fn condemn<V: View + ?Sized>(
@@ -114,6 +116,7 @@ pub(super) fn expire_unheld<V: View + ?Sized>(
     before_ms: Option<u64>,
 ) -> Result<Response, Fault> {
     removed::trim(transaction, moment)?;
+    trash::begin(transaction, moment, Cause::UntaggedExpiry, 0, false)?;
     let mut expired = Expired::default();
     for name in manifests {
         let (repository, digest) = (&name.repository, &name.digest);
@@ -126,6 +129,7 @@ pub(super) fn expire_unheld<V: View + ?Sized>(
         };
         if before_ms.is_none_or(|before_ms| since_ms > before_ms)
             || is_deleting(transaction, repository)?
+            || image::is_protected(transaction, repository, digest)?
         {
             continue;
         }

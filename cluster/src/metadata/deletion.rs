@@ -16,7 +16,7 @@ use super::read::is_deleting;
 use super::refusal::{deletion, refuse};
 use super::transaction::Transaction;
 use super::view::{Fault, View, ViewExt};
-use super::{immutability, keys, repository};
+use super::{immutability, keys, repository, trash};
 
 /// Deletes a manifest and the repository's tags that point to it (OCI end-9, by digest).
 pub(super) fn delete_manifest<V: View + ?Sized>(
@@ -35,6 +35,11 @@ pub(super) fn delete_manifest<V: View + ?Sized>(
     if let Some(refusal) = immutability::check_manifest_deletion(transaction, repository, digest)? {
         return Ok(refusal);
     }
+    if let Some(refusal) =
+        trash::begin_deletion(transaction, moment, delete.cause(), repository, digest)?
+    {
+        return Ok(refusal);
+    }
     begin(transaction, moment, repository, digest, row)
 }
 
@@ -50,7 +55,16 @@ pub(super) fn begin<V: View + ?Sized>(
     transaction.emit(event(Kind::ManifestDelete, repository, digest));
     row.deleting = true;
     transaction.put(&keys::manifest(repository, digest), &row);
-    step(transaction, moment, repository, digest, Deletion::default())
+    let progress = new_progress(transaction);
+    step(transaction, moment, repository, digest, progress)
+}
+
+/// Returns the row of a deletion that begins in this command.
+pub(super) fn new_progress<V: View + ?Sized>(transaction: &Transaction<'_, V>) -> Deletion {
+    Deletion {
+        record: transaction.removal.clone(),
+        ..Deletion::default()
+    }
 }
 
 /// Runs the next step of a deletion. Reports the deletion as finished if it is not in progress.
@@ -63,6 +77,7 @@ pub(super) fn resume<V: View + ?Sized>(
     let Some(row) = transaction.row(&keys::deletion(repository, digest))? else {
         return Ok(deletion(true));
     };
+    trash::resume(transaction, row.record.as_ref())?;
     if digest.is_empty() {
         repository::step(transaction, moment, repository, row)
     } else {

@@ -11,7 +11,7 @@ use super::apply::Moment;
 use super::collection::{condemn_if, expire_unheld, has_live_subject};
 use super::transaction::Transaction;
 use super::view::{Fault, View, ViewExt};
-use super::{import, keys, read};
+use super::{import, keys, read, trash};
 
 /// The feature level of forced collection.
 pub const LEVEL: u64 = 2;
@@ -71,7 +71,7 @@ pub fn removable_link<V: View + ?Sized>(
 pub struct UnreferencedBlob {
     /// Its size in bytes.
     pub size: u64,
-    /// The cluster time at which its last hold ends.
+    /// The cluster time at which its last hold ends, or its last image expires from the trash.
     pub held_until_ms: u64,
 }
 
@@ -93,7 +93,11 @@ pub fn removable_blob<V: View + ?Sized>(
     if blob.links > HOLDERS_CHECKED_MAX as u64 || import::protects(view, &blob.object_key)? {
         return Ok(None);
     }
-    let mut held_until_ms = 0;
+    let period_ms = trash::period_ms(&read::settings(view)?.unwrap_or_default());
+    let mut held_until_ms = match trash::pinned_since_ms(view, &link.digest)? {
+        Some(since_ms) if since_ms > before_ms => return Ok(None),
+        since_ms => since_ms.map_or(0, |it| it.saturating_add(period_ms)),
+    };
     for key in holders(HOLDERS_CHECKED_MAX)? {
         match removable_link(view, &keys::last_part(&key), &link.digest, before_ms)? {
             Some(link) => held_until_ms = link.hold_until_ms.max(held_until_ms),

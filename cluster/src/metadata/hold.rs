@@ -5,7 +5,7 @@
 //! has no such row. Every function in this module maintains that invariant.
 
 use bytes::Bytes;
-use roadstead_proto::rpc::state::{Link, Object, Presence, Reclaimed, Repository, object};
+use roadstead_proto::rpc::state::{Blob, Link, Object, Presence, Reclaimed, Repository, object};
 
 use super::apply::Moment;
 use super::read::linked_blob;
@@ -120,8 +120,8 @@ pub(super) fn retain<V: View + ?Sized>(
     Ok(())
 }
 
-/// Removes an unreferenced link. Removing a blob's last link also deletes the blob record and
-/// reclaims its object. Returns whether an object was queued for deletion.
+/// Removes an unreferenced link, and then the blob if nothing else has it. Returns whether an object
+/// was queued for deletion.
 pub(super) fn unlink<V: View + ?Sized>(
     transaction: &mut Transaction<'_, V>,
     moment: Moment,
@@ -143,12 +143,23 @@ pub(super) fn unlink<V: View + ?Sized>(
     let mut blob = linked_blob(transaction, digest)?;
     let miscounted = || Fault::Corrupt(format!("the link count of blob {digest} is too low"));
     blob.links = blob.links.checked_sub(1).ok_or_else(miscounted)?;
-    if blob.links > 0 {
-        transaction.put(&keys::blob(digest), &blob);
+    transaction.put(&keys::blob(digest), &blob);
+    release_blob(transaction, moment, digest, &blob)
+}
+
+/// Deletes a blob's record and reclaims its object, unless a repository or the trash has the blob.
+/// Returns whether an object was queued for deletion.
+pub(super) fn release_blob<V: View + ?Sized>(
+    transaction: &mut Transaction<'_, V>,
+    moment: Moment,
+    digest: &str,
+    blob: &Blob,
+) -> Result<bool, Fault> {
+    if blob.links > 0 || transaction.any(&keys::trash::pins(digest))? {
         return Ok(false);
     }
     transaction.delete(&keys::blob(digest));
-    import::reclaim_unless_protected(transaction, moment, &blob)
+    import::reclaim_unless_protected(transaction, moment, blob)
 }
 
 /// Queues an object that nothing references for deletion. `size` is the number of bytes that the

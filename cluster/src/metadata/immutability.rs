@@ -1,6 +1,8 @@
 //! Immutable tags. Each `check_` function returns the refusal for a command that would move or
 //! delete one, or delete a manifest that one needs.
 
+mod signatures;
+
 use std::collections::BTreeSet;
 
 use roadstead_proto::rpc::metadata::refusal::Reason;
@@ -8,6 +10,7 @@ use roadstead_proto::rpc::metadata::{PutManifest, Response};
 use roadstead_proto::rpc::policy::ImmutabilityRule;
 use roadstead_proto::wildcard;
 
+pub use self::signatures::check_tag as check_signature_tag;
 use super::limits::{IMMUTABILITY_INDEXES_MAX, IMMUTABILITY_TAGS_MAX, ROWS_PER_SCAN};
 use super::refusal::{refuse, refuse_with_details};
 use super::view::{Fault, View, ViewExt};
@@ -71,11 +74,26 @@ pub(super) fn check_tag_deletion<V: View + ?Sized>(
     repository: &str,
     tag: &str,
 ) -> Result<Option<Response>, Fault> {
-    Ok(is_immutable(view, repository, tag)?.then(|| refusal(tag)))
+    if is_immutable(view, repository, tag)? {
+        return Ok(Some(refusal(tag)));
+    }
+    signatures::check_tag(view, repository, tag)
+}
+
+/// Like [`check_image_deletion`], and also protects the signatures of immutable images.
+pub(crate) fn check_manifest_deletion<V: View + ?Sized>(
+    view: &V,
+    repository: &str,
+    digest: &str,
+) -> Result<Option<Response>, Fault> {
+    match check_image_deletion(view, repository, digest)? {
+        None => signatures::check_manifest(view, repository, digest),
+        refusal => Ok(refusal),
+    }
 }
 
 /// Examines the tags of the manifest and of every index that contains it, at any depth.
-pub(super) fn check_manifest_deletion<V: View + ?Sized>(
+pub(crate) fn check_image_deletion<V: View + ?Sized>(
     view: &V,
     repository: &str,
     digest: &str,

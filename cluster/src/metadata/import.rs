@@ -15,6 +15,7 @@ use roadstead_proto::rpc::metadata::{
     SetTag,
 };
 use roadstead_proto::rpc::state::import::Phase;
+use roadstead_proto::rpc::state::trash_record::Cause;
 use roadstead_proto::rpc::state::{Blob, Import, ImportMark, Object, Tag, object};
 
 use super::apply::Moment;
@@ -142,7 +143,11 @@ fn import_entry<V: View + ?Sized>(
         if is_done(&manifest::delete_tag(
             transaction,
             moment,
-            &DeleteTag { repository, tag },
+            &DeleteTag {
+                repository,
+                tag,
+                cause: Cause::Import.into(),
+            },
         )?) {
             transaction.delete(&key);
         }

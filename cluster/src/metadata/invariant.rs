@@ -25,6 +25,8 @@ pub fn check<V: View + ?Sized>(view: &V) -> Result<Vec<String>, Fault> {
     super::import::check(view, &mut violations)?;
     super::events::check(view, &mut violations)?;
     super::usage::invariant::check(view, &mut violations)?;
+    super::trash::invariant::check(view, &mut violations)?;
+    super::in_use::check(view, &mut violations)?;
     Ok(violations)
 }
 
@@ -64,7 +66,7 @@ fn check_blobs<V: View + ?Sized>(view: &V, violations: &mut Vec<String>) -> Resu
     for (key, blob) in all::<_, state::Blob>(view, keys::Table::Blobs)? {
         let digest = keys::last_part(&key);
         let links = linked.get(&digest).copied().unwrap_or_default();
-        if links == 0 || links != blob.links {
+        if links != blob.links || links == 0 && !view.any(&keys::trash::pins(&digest))? {
             violations.push(format!(
                 "blob {digest} has {links} links and counts {}",
                 blob.links

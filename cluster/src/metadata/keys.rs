@@ -7,7 +7,9 @@
 
 pub mod accounts;
 pub mod import;
+pub(crate) mod in_use;
 pub mod policy;
+pub(crate) mod trash;
 
 mod table;
 
@@ -223,6 +225,11 @@ pub fn manifest(repository: &str, digest: &str) -> Key<state::Manifest> {
 /// Returns the prefix of a repository's manifests.
 pub fn manifests(repository: &str) -> Prefix<state::Manifest> {
     Prefix::new(Table::Manifests, join_prefix([repository]))
+}
+
+/// Returns the prefix of a repository's manifests whose digests begin with `start`.
+pub fn manifests_beginning(repository: &str, start: &str) -> Prefix<state::Manifest> {
+    Prefix::new(Table::Manifests, join([repository, start]))
 }
 
 /// Returns the key of the reverse index entry from a manifest to a repository that contains it.

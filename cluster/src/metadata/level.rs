@@ -16,7 +16,17 @@ pub const FEATURE_LEVEL: u64 = 3;
 /// Returns the feature level that introduced a command.
 pub(crate) fn required_by(action: &Action) -> u64 {
     match action {
-        Action::EvictEvents(_) => 3,
+        Action::EvictEvents(_)
+        | Action::RestoreTrash(_)
+        | Action::PurgeTrash(_)
+        | Action::ExpireTrash(_)
+        | Action::ChangeInUse(_) => 3,
+        Action::ChangeSettings(change) if change.trash_ms.is_some() => 3,
+        Action::ApplyRetention(plan)
+            if !plan.requested.is_empty() || plan.removals.iter().any(|it| it.is_untagged) =>
+        {
+            3
+        }
         Action::ChangeAccount(change) => super::accounts::required_level(change),
 
         Action::FoundCluster(_)

@@ -98,3 +98,19 @@ pub const REMOVED_PER_TRIM: usize = 512;
 
 /// Events that are searched for removed content below feature level 3.
 pub const REMOVED_EVENTS_SEARCHED: usize = 10_000;
+
+/// Rows after which a command that restores, purges or expires trash ends. Its last image may exceed
+/// the limit.
+pub const TRASH_ROWS_PER_STEP: usize = 1_024;
+
+/// Manifests and attached tags of one image that are restored together.
+pub const TRASH_PARTS_MAX: usize = 16_384;
+
+/// In-use sources in a cluster.
+pub const IN_USE_SOURCES_MAX: usize = 1_024;
+
+/// Digests that one command adds to or removes from a source.
+pub const IN_USE_IMAGES_PER_STEP: usize = 2_048;
+
+/// Digests that one source protects. During a report, it may have twice as many.
+pub const IN_USE_IMAGES_MAX: usize = 250_000;

@@ -16,7 +16,7 @@ use super::read::{self, is_deleting};
 use super::refusal::{done, refuse, refuse_with_details};
 use super::transaction::Transaction;
 use super::view::{Fault, View, ViewExt};
-use super::{activity, immutability, keys, policy, removed, usage};
+use super::{activity, immutability, keys, policy, removed, trash, usage};
 
 /// The feature level from which replicas record their push time and origin.
 pub(crate) const ORIGIN_LEVEL: u64 = 3;
@@ -64,6 +64,7 @@ pub(super) fn put<V: View + ?Sized>(
     if let Some(refusal) = usage::check_quotas(transaction, repository, &uncounted)? {
         return Ok(refusal);
     }
+    let is_new = stored.is_none();
     let row = match stored {
         Some(mut row) if !put.is_cached && (row.is_cached || row.is_replica && !has_origin) => {
             row.is_cached = false;
@@ -98,6 +99,9 @@ pub(super) fn put<V: View + ?Sized>(
     transaction.put(&keys::repository(repository), &counters);
     for (blob, _) in uncounted {
         usage::count(transaction, repository, blob)?;
+    }
+    if is_new {
+        trash::rows::drop_manifest(transaction, moment, repository, digest)?;
     }
     // A tag in this push holds the manifest, which saves a lookup. A manifest that nothing holds
     // counts as unheld from now.
@@ -179,7 +183,7 @@ pub(super) fn tag_existing<V: View + ?Sized>(
     put(transaction, moment, &again)
 }
 
-fn pushed(repository: &str, manifest: &Tag) -> Event {
+pub(super) fn pushed(repository: &str, manifest: &Tag) -> Event {
     Event {
         media_type: manifest.media_type.clone(),
         size: manifest.size,
@@ -219,7 +223,7 @@ fn missing_contents<V: View + ?Sized>(
 }
 
 /// Writes the rows of a manifest that is new to the repository, and returns its `Manifest` row.
-fn store<V: View + ?Sized>(
+pub(super) fn store<V: View + ?Sized>(
     transaction: &mut Transaction<'_, V>,
     moment: Moment,
     put: &PutManifest,
@@ -270,7 +274,7 @@ fn store<V: View + ?Sized>(
 
 /// Points a tag to a manifest of the repository, and returns whether the tag is new. The caller
 /// must update that manifest's unheld state and the repository's tag count.
-fn set_tag<V: View + ?Sized>(
+pub(super) fn set_tag<V: View + ?Sized>(
     transaction: &mut Transaction<'_, V>,
     moment: Moment,
     repository: &str,
@@ -286,6 +290,7 @@ fn set_tag<V: View + ?Sized>(
         ..pushed(repository, row)
     });
     transaction.put(&key, row);
+    trash::rows::drop_tag(transaction, repository, tag, digest)?;
     transaction.put(&keys::tagged_by(repository, digest, tag), &Presence {});
     let Some(former) = former else {
         return Ok(true);
@@ -320,6 +325,7 @@ pub(super) fn remove_tag<V: View + ?Sized>(
     tag: &str,
     digest: &str,
 ) -> Result<(), Fault> {
+    trash::rows::add_tag(transaction, repository, tag)?;
     transaction.delete(&keys::tag(repository, tag));
     transaction.emit(Event {
         tag: tag.to_owned(),
@@ -417,12 +423,17 @@ pub(super) fn delete_tag<V: View + ?Sized>(
     if let Some(refusal) = immutability::check_tag_deletion(transaction, repository, tag)? {
         return Ok(refusal);
     }
+    if let Some(refusal) =
+        trash::begin_deletion(transaction, moment, delete.cause(), repository, &row.digest)?
+    {
+        return Ok(refusal);
+    }
     remove_tag(transaction, moment, repository, tag, &row.digest)?;
     Ok(done())
 }
 
-/// Removes the rows of an untagged manifest and releases the content that it references. Returns
-/// the number of references.
+/// Moves an untagged manifest to the trash and releases the content that it references. Returns the
+/// number of references.
 pub(super) fn remove<V: View + ?Sized>(
     transaction: &mut Transaction<'_, V>,
     moment: Moment,
@@ -432,6 +443,7 @@ pub(super) fn remove<V: View + ?Sized>(
     let key = keys::manifest(repository, digest);
     let absent = || Fault::Corrupt(format!("manifest {digest} of {repository} has no row"));
     let row = transaction.row(&key)?.ok_or_else(absent)?;
+    trash::rows::add_manifest(transaction, repository, digest, &row)?;
     transaction.delete(&key);
     if let Some(since_ms) = row.unheld_since_ms {
         transaction.delete(&keys::unheld(since_ms, repository, digest));

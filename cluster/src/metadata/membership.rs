@@ -220,6 +220,7 @@ pub(super) fn change_settings<V: View + ?Sized>(
     if let Some(backup_retention_ms) = change.backup_retention_ms {
         settings.backup_retention_ms = backup_retention_ms;
     }
+    settings.trash_ms = change.trash_ms.or(settings.trash_ms);
     if change.outrun {
         settings.verify_due = true;
         settings.outruns += 1;

@@ -7,7 +7,7 @@ use roadstead_proto::rpc::policy::{Policy, StoredPolicy};
 use roadstead_proto::rpc::state::Counter;
 
 use super::apply::Moment;
-pub use super::immutability::{Immutability, immutability, is_immutable};
+pub use super::immutability::{Immutability, check_signature_tag, immutability, is_immutable};
 use super::keys::policy as keys;
 use super::limits::POLICY_BYTES_MAX;
 use super::refusal::{done, refuse};

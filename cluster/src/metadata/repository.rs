@@ -4,8 +4,10 @@ use roadstead_proto::rpc::metadata::refusal::Reason;
 use roadstead_proto::rpc::metadata::{DeleteRepository, Response};
 use roadstead_proto::rpc::state::Deletion;
 use roadstead_proto::rpc::state::event::Kind;
+use roadstead_proto::rpc::state::trash_record::Cause;
 
 use super::apply::Moment;
+use super::deletion::new_progress;
 use super::events::event;
 use super::hold::unlink;
 use super::limits::{
@@ -16,7 +18,7 @@ use super::manifest::{remove, remove_tag};
 use super::refusal::{deletion, refuse};
 use super::transaction::Transaction;
 use super::view::{Fault, View, ViewExt};
-use super::{immutability, keys, removed};
+use super::{immutability, keys, removed, trash};
 
 /// Marks a repository as being deleted and runs the first step. From then on, the repository reads
 /// as absent and refuses writes.
@@ -34,9 +36,18 @@ pub(super) fn delete<V: View + ?Sized>(
         return Ok(refusal);
     }
     transaction.emit(event(Kind::RepositoryDelete, &delete.repository, ""));
+    trash::begin(
+        transaction,
+        moment,
+        Cause::RepositoryDeletion,
+        0,
+        delete.purge,
+    )?;
+    trash::rows::add_repository(transaction, &delete.repository, &row);
     row.deleting = true;
     transaction.put(&key, &row);
-    step(transaction, moment, &delete.repository, Deletion::default())
+    let progress = new_progress(transaction);
+    step(transaction, moment, &delete.repository, progress)
 }
 
 /// Runs one bounded step. A deletion removes all tags, then all manifests, then all links, and

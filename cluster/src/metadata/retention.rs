@@ -3,13 +3,15 @@
 use roadstead_proto::rpc::metadata::response::Outcome;
 use roadstead_proto::rpc::metadata::{ApplyRetention, Removal, Response};
 use roadstead_proto::rpc::policy::RetentionTotals;
+use roadstead_proto::rpc::state::trash_record::Cause;
 
 use super::apply::Moment;
 use super::collection::has_live_subject;
 use super::refusal::respond;
 use super::transaction::Transaction;
 use super::view::{Fault, View, ViewExt};
-use super::{activity, deletion, keys, manifest, policy, read, removed};
+use super::{activity, deletion, keys, manifest, policy, read, removed, trash};
+use crate::image;
 
 /// Returns the digest that a tag such as `sha256-<hex>.sig` is attached to. Cosign and the OCI
 /// referrers tag schema use such tags.
@@ -51,28 +53,44 @@ pub(super) fn apply<V: View + ?Sized>(
     plan: &ApplyRetention,
 ) -> Result<Response, Fault> {
     let mut totals = RetentionTotals::default();
-    if plan.revision != policy::revision(transaction)? {
+    let is_requested = !plan.requested.is_empty();
+    if !is_requested && plan.revision != policy::revision(transaction)? {
         return Ok(respond(Outcome::Removed(totals)));
     }
     removed::trim(transaction, moment)?;
+    let cause = match plan.run {
+        _ if is_requested => Cause::Request,
+        // Untagged expiry removes attached tags with this command.
+        0 => Cause::UntaggedExpiry,
+        _ => Cause::Retention,
+    };
+    trash::begin(transaction, moment, cause, plan.run, false)?;
     let repository = &plan.repository;
     let immutability = policy::immutability(transaction, repository)?;
     for removal in &plan.removals {
         let (tag, digest) = (&removal.tag, &removal.digest);
+        let is_target = *digest == plan.requested;
         let used = activity::of(transaction, repository, digest)?;
-        if used.pulled_at_ms.max(used.repushed_at_ms) > removal.used_at_ms {
+        let is_used =
+            !is_requested && used.pulled_at_ms.max(used.repushed_at_ms) > removal.used_at_ms;
+        if is_used
+            || !is_target && image::is_protected_from(transaction, repository, digest, cause)?
+        {
             continue;
         }
         if !tag.is_empty() {
-            if !immutability.covers(tag) && is_still_expired(transaction, repository, removal)? {
+            if !immutability.covers(tag)
+                && is_still_expired(transaction, repository, removal, is_target)?
+            {
                 manifest::remove_tag(transaction, moment, repository, tag, digest)?;
                 totals.tags += 1;
             }
         } else if let Some(row) = read::manifest(transaction, repository, digest)?
-            // Delete only manifests that this command made unheld. Any other has changed since the
-            // plan was made.
-            && row.unheld_since_ms == Some(moment.now_ms)
-            && !has_live_subject(transaction, repository, &row)?
+            // A manifest that became unheld at any other time has changed since the plan was made.
+            && row.unheld_since_ms.is_some_and(|since_ms| {
+                is_target || since_ms == moment.now_ms || removal.is_untagged && since_ms <= removal.used_at_ms
+            })
+            && (is_target || !has_live_subject(transaction, repository, &row)?)
         {
             removed::note(transaction, moment, repository, digest)?;
             deletion::begin(transaction, moment, repository, digest, row)?;
@@ -86,8 +104,10 @@ fn is_still_expired<V: View + ?Sized>(
     view: &V,
     repository: &str,
     removal: &Removal,
+    is_requested: bool,
 ) -> Result<bool, Fault> {
-    if let Some(subject) = attached_to(&removal.tag)
+    if !is_requested
+        && let Some(subject) = attached_to(&removal.tag)
         && let Some(row) = read::manifest(view, repository, &subject)?
     {
         // An alias is removed just before its manifest, once nothing else holds the manifest.

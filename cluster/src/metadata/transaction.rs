@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use prost::Message;
-use roadstead_proto::rpc::state::Event;
+use roadstead_proto::rpc::state::{Event, TrashRecord};
 
 use super::keys::{Key, Table};
 use super::view::{Fault, Row, View};
@@ -21,6 +21,10 @@ pub struct Transaction<'a, V: View + ?Sized> {
     changes: Changes,
     written_level: u64,
     emitted: Vec<Event>,
+    /// The user who proposed the current command.
+    pub(super) user: String,
+    /// Describes what the current command removes. Without it, nothing enters the trash.
+    pub(super) removal: Option<TrashRecord>,
 }
 
 impl<'a, V: View + ?Sized> Transaction<'a, V> {
@@ -31,6 +35,8 @@ impl<'a, V: View + ?Sized> Transaction<'a, V> {
             changes: Changes::new(),
             written_level: 0,
             emitted: Vec::new(),
+            user: String::new(),
+            removal: None,
         }
     }
 

@@ -7,7 +7,8 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use prost::Message;
 
-use super::keys::{Key, Prefix, Table};
+use super::keys::{self, Key, Prefix, Table};
+use super::limits::ROWS_PER_SCAN;
 
 /// One key and its encoded row.
 pub type Row = (Vec<u8>, Vec<u8>);
@@ -132,6 +133,27 @@ pub trait ViewExt: View {
 }
 
 impl<V: View + ?Sized> ViewExt for V {}
+
+/// Visits each row whose key begins with `prefix` and is at least `from`, in constant memory.
+pub(crate) fn for_each<V: View + ?Sized, R: Message + Default>(
+    view: &V,
+    prefix: &Prefix<R>,
+    mut from: Vec<u8>,
+    mut visit: impl FnMut(&[u8], R) -> Result<(), Fault>,
+) -> Result<(), Fault> {
+    loop {
+        let page = view.rows(prefix, &from, ROWS_PER_SCAN)?;
+        let last = page.last().filter(|_| page.len() == ROWS_PER_SCAN);
+        let next = last.map(|(key, _)| keys::after(key));
+        for (key, row) in page {
+            visit(&key, row)?;
+        }
+        match next {
+            Some(next) => from = next,
+            None => return Ok(()),
+        }
+    }
+}
 
 /// Decodes a row. Takes ownership of the buffer, so that byte fields share it instead of copying.
 fn decode<R: Message + Default>(table: Table, row: Vec<u8>) -> Result<R, Fault> {

@@ -1,9 +1,12 @@
 //! Keeps replication from bringing back the tags that retention removed.
 
+use std::collections::HashSet;
+
+use roadstead_proto::rpc::policy::RetentionRule;
 use roadstead_proto::rpc::state::Event;
 use roadstead_proto::rpc::state::event::Kind;
 
-use super::{is_pinned, push_time, rule_for};
+use super::{groups, is_pinned, push_time, selects};
 use crate::metadata::limits::ROWS_PER_SCAN;
 use crate::metadata::retention::attached_to;
 use crate::metadata::view::ViewExt;
@@ -40,23 +43,45 @@ pub fn has_expired(
         return Ok(false);
     }
     let document = policy::current(view)?.policy.unwrap_or_default();
-    let Some(rule) = rule_for(&document, repository) else {
-        return Ok(false);
-    };
-    if is_pinned(&rule, &policy::immutability(view, repository)?, tag) {
-        return Ok(false);
+    let mut rules = groups(&document, repository);
+    rules.retain(|rule| selects(rule, tag));
+    let immutability = policy::immutability(view, repository)?;
+    for rule in &rules {
+        if is_pinned(rule, &immutability, tag)
+            || has_free_slot(view, repository, rule, digest, pushed_unix_ms)?
+        {
+            return Ok(false);
+        }
     }
-    let (tags, mut last, mut newer) = (keys::tags(repository), String::new(), 0);
-    while newer < rule.keep_last {
+    Ok(!rules.is_empty())
+}
+
+/// Returns whether `last` would keep a tag of this digest and push time.
+fn has_free_slot(
+    view: &dyn View,
+    repository: &str,
+    rule: &RetentionRule,
+    digest: &str,
+    pushed_unix_ms: Option<u64>,
+) -> Result<bool, Fault> {
+    let (tags, mut last, mut newer) = (keys::tags(repository), String::new(), HashSet::new());
+    while newer.len() < rule.keep_last as usize {
         let page = view.rows(&tags, &tags.start_after(&last), ROWS_PER_SCAN)?;
         if page.is_empty() {
-            return Ok(false);
+            return Ok(true);
         }
         for (key, row) in page {
             last = keys::last_part(&key);
             let is_newer = pushed_unix_ms.is_none() || push_time(&row) > pushed_unix_ms;
-            newer += u32::from(is_newer && attached_to(&last).is_none());
+            if !is_newer || attached_to(&last).is_some() || !selects(rule, &last) {
+                continue;
+            }
+            if !rule.counts_images {
+                newer.insert(last.clone());
+            } else if row.digest != digest {
+                newer.insert(row.digest);
+            }
         }
     }
-    Ok(true)
+    Ok(false)
 }

@@ -1,8 +1,10 @@
 //! The order of tags for `keep.last`.
 
+use std::collections::HashSet;
+
 use roadstead_proto::rpc::state::Tag;
 
-use crate::image::graph::Tagged;
+use crate::image::graph::{Graph, Tagged};
 
 /// Returns when a tag was pushed to its first registry, in Unix milliseconds, or `None` if that is
 /// unknown.
@@ -40,4 +42,21 @@ pub(super) fn drop_newest(tags: &mut Vec<Tagged>, count: usize) {
         });
     }
     tags.extend(ranked.into_iter().map(|(.., tag)| tag));
+}
+
+/// Like [`drop_newest`], but counts images. An image is as new as its newest tag.
+pub(super) fn drop_newest_images(tags: &mut Vec<Tagged>, count: usize, graph: &Graph) {
+    drop_newest(tags, 0);
+    // A tag of unknown push time keeps its image.
+    let undated = tags.iter().filter(|tag| tag.push_time.is_none());
+    let mut seen = HashSet::<&str>::from_iter(undated.map(|tag| graph.digest(tag)));
+    let mut newest = Vec::from_iter(
+        tags.iter()
+            .rev()
+            .filter(|tag| seen.insert(graph.digest(tag)))
+            .cloned(),
+    );
+    drop_newest(&mut newest, count);
+    let expired = HashSet::<&str>::from_iter(newest.iter().map(|tag| graph.digest(tag)));
+    tags.retain(|tag| expired.contains(graph.digest(tag)));
 }

@@ -1,59 +1,105 @@
-//! The `Browse` service: tag listings and search for operators, who see every repository.
+//! The `Browse` service: tags, images and search for operators, who see every repository.
 
 use std::sync::Arc;
 
+use roadstead_cluster::Metadata;
 use roadstead_proto::rpc::admin::browse_server::Browse;
 use roadstead_proto::rpc::admin::{
+    GetImageRequest, ImageDetails, ImagePage, ImageSummary, ListImagesRequest,
     ListSearchResultsRequest, ListTagsRequest, SearchPage, SearchResult, TagPage, TagSummary,
 };
+use roadstead_proto::{Reference, RepositoryName};
+use serde_json::json;
 use tonic::{Request, Response, Status};
 
 use super::{RpcResult, status};
 use crate::auth::Principal;
-use crate::browse::{Browser, Error, Parameters, Sort, present};
+use crate::browse::{Browser, Error, Images, Listing, Parameters, Sort, Summary, present};
 use crate::error::RegistryError;
+use crate::images::{Target, Version};
 
 #[derive(Debug)]
-pub(super) struct Service(pub(super) Arc<Browser>);
+pub(super) struct Service(pub(super) Arc<Browser>, pub(super) Metadata);
 
 #[tonic::async_trait]
 impl Browse for Service {
     async fn list_tags(&self, request: Request<ListTagsRequest>) -> RpcResult<TagPage> {
-        let request = request.into_inner();
-        let name = request
-            .repository
-            .parse()
-            .map_err(|error| status::of(&RegistryError::NameInvalid(error)))?;
-        let parameters = Parameters {
-            text: &request.filter,
-            sort: &request.sort,
-            order: &request.order,
-            cursor: &request.cursor,
-            limit: present(request.limit as usize),
-        };
-        let listing = parameters.listing(Sort::TAGS).map_err(failed)?;
+        let (name, listing) = parse(request.get_ref())?;
         let page = self
             .0
             .tags(&Principal::UNRESTRICTED, &name, listing, true)
             .await
             .map_err(failed)?;
-        let tags = page.items.into_iter().map(|item| TagSummary {
-            tag: item.tag.unwrap_or_default(),
-            digest: item.digest,
-            kind: format!("{:?}", item.kind).to_lowercase(),
-            platforms: item.platforms,
-            size: item.size,
-            pushed_at_unix_ms: item.pushed_at_unix_ms,
-            pulled_at_unix_ms: item.pulled_at_unix_ms,
-            signature: item.signature.to_owned(),
-            is_immutable: item.is_immutable,
-            arrived_at_unix_ms: item.arrived_at_unix_ms,
-        });
         Ok(Response::new(TagPage {
-            tags: tags.collect(),
+            tags: page.items.into_iter().map(summary).collect(),
             total: page.total,
             next: page.next,
         }))
+    }
+
+    async fn list_images(&self, request: Request<ListImagesRequest>) -> RpcResult<ImagePage> {
+        let ListImagesRequest {
+            listing,
+            only_untagged,
+        } = request.into_inner();
+        let (name, listing) = parse(&listing.unwrap_or_default())?;
+        let which = Images {
+            tagged: !only_untagged,
+            untagged: true,
+            attachments: false,
+        };
+        let page = self
+            .0
+            .images(&Principal::UNRESTRICTED, &name, listing, which)
+            .await
+            .map_err(failed)?;
+        let images = page.items.into_iter().map(|image| ImageSummary {
+            tags: image
+                .summary
+                .tag
+                .iter()
+                .cloned()
+                .chain(image.other_tags)
+                .collect(),
+            summary: Some(summary(image.summary)),
+            tag_count: image.tag_count,
+            is_in_use: image.is_in_use,
+        });
+        Ok(Response::new(ImagePage {
+            images: images.collect(),
+            total: page.total,
+            next: page.next,
+        }))
+    }
+
+    async fn get_image(&self, request: Request<GetImageRequest>) -> RpcResult<ImageDetails> {
+        let (name, version) = Target::image(&request.get_ref().image)?;
+        let digest = version.resolve(&self.1, &name).await?;
+        let reference = match version {
+            Version::Tag(tag) => Reference::Tag(tag),
+            Version::Digest(_) => digest
+                .parse()
+                .map_err(|error| status::of(&RegistryError::reference(error)))?,
+        };
+        let operator = &Principal::UNRESTRICTED;
+        let artifact = self
+            .0
+            .artifact(operator, &name, &reference)
+            .await
+            .map_err(failed)?;
+        let users = self
+            .0
+            .users(operator, &name, &artifact.summary.digest)
+            .await
+            .map_err(failed)?;
+        let mut document = json!(artifact);
+        document["repository"] = name.as_str().into();
+        document["used_by"] = users
+            .into_iter()
+            .map(|(source, it)| json!({ "source": source, "workloads": it.workloads }))
+            .collect();
+        let json = document.to_string();
+        Ok(Response::new(ImageDetails { json }))
     }
 
     async fn list_search_results(
@@ -89,7 +135,37 @@ impl Browse for Service {
     }
 }
 
-fn failed(error: Error) -> Status {
+fn parse(request: &ListTagsRequest) -> Result<(RepositoryName, Listing), Status> {
+    let name = request
+        .repository
+        .parse()
+        .map_err(|error| status::of(&RegistryError::NameInvalid(error)))?;
+    let parameters = Parameters {
+        text: &request.filter,
+        sort: &request.sort,
+        order: &request.order,
+        cursor: &request.cursor,
+        limit: present(request.limit as usize),
+    };
+    Ok((name, parameters.listing(Sort::TAGS).map_err(failed)?))
+}
+
+fn summary(item: Summary) -> TagSummary {
+    TagSummary {
+        tag: item.tag.unwrap_or_default(),
+        digest: item.digest,
+        kind: format!("{:?}", item.kind).to_lowercase(),
+        platforms: item.platforms,
+        size: item.size,
+        pushed_at_unix_ms: item.pushed_at_unix_ms,
+        pulled_at_unix_ms: item.pulled_at_unix_ms,
+        signature: item.signature.to_owned(),
+        is_immutable: item.is_immutable,
+        arrived_at_unix_ms: item.arrived_at_unix_ms,
+    }
+}
+
+pub(super) fn failed(error: Error) -> Status {
     match error {
         Error::Invalid(message) => Status::invalid_argument(message),
         Error::Registry(error) => status::of(&error),

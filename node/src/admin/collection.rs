@@ -1,8 +1,9 @@
 //! Admin calls for garbage collection: status, run, pause, resume and explain.
 
-use roadstead_cluster::metadata::{View, untagged_age_ms};
-use roadstead_cluster::{garbage, milliseconds, read};
-use roadstead_proto::Digest;
+use std::collections::HashMap;
+
+use roadstead_cluster::metadata::{View, digests, untagged_age_ms};
+use roadstead_cluster::{garbage, image, milliseconds, read, trash};
 use roadstead_proto::rpc::admin::{
     Backlog, BlobRecord, Collected, CollectionProgress, CollectionStatus, Explanation, Kept,
     RunCollectionRequest, Sweep,
@@ -18,6 +19,7 @@ use crate::error::RegistryError;
 use crate::gc::Running;
 use crate::gc::limits::BACKLOG_COUNTED;
 use crate::gc::{Counts, Policy, Run, SweepReport};
+use crate::images::ShortDigest;
 
 pub(super) async fn status(tools: &Tools) -> Result<CollectionStatus, Status> {
     let status = tools.collector.status().await;
@@ -123,7 +125,10 @@ pub(super) async fn stream_progress(mut running: Running, sender: EventSender<Co
 
 fn progress(running: &Running, is_finished: bool) -> CollectionProgress {
     let progress = &running.progress;
+    let (trashed_tags, trashed_manifests) = progress.trashed();
     CollectionProgress {
+        trashed_tags,
+        trashed_manifests,
         phase: progress.phase().as_str().to_owned(),
         collected: Some(collected(&progress.counts())),
         is_finished,
@@ -139,20 +144,34 @@ pub(super) async fn set_paused(tools: &Tools, is_paused: bool) -> Result<(), Sta
 }
 
 pub(super) async fn explain(tools: &Tools, digest: &str) -> Result<Explanation, Status> {
-    let parsed: Result<Digest, _> = digest.parse();
-    let digest = parsed
-        .map_err(|error| status::of(&RegistryError::DigestInvalid(error)))?
-        .to_string();
+    let digest = digest.parse::<ShortDigest>()?;
+    let digest = digest
+        .expand(&tools.metadata, digests::anywhere, "this registry")
+        .await?;
     let query = |view: &dyn View| {
         let explained = garbage::explain(view, &digest, EXPLANATION_ITEMS_MAX)?;
-        Ok((explained, read::settings(view)?.unwrap_or_default()))
+        let mut used_by = HashMap::new();
+        for name in explained.kept.iter().map(|kept| &kept.repository) {
+            let users = image::users(view, name, &digest)?.into_iter();
+            used_by.insert(
+                name.clone(),
+                Vec::from_iter(users.map(|(source, _)| source)),
+            );
+        }
+        let trashed = trash::holders_of(view, &digest, EXPLANATION_ITEMS_MAX)?;
+        Ok((
+            explained,
+            used_by,
+            trashed,
+            read::settings(view)?.unwrap_or_default(),
+        ))
     };
     let explained = tools.metadata.read(query).await;
-    let (explained, settings) = explained.map_err(status::of_metadata)?;
+    let (explained, mut used_by, mut trashed, settings) = explained.map_err(status::of_metadata)?;
     if explained.blob.is_none() && explained.kept.is_empty() {
         return Err(Status::not_found(format!(
-            "{digest} not found; it was never pushed, or it was collected and its data is \
-             deleted after the reading delay"
+            "{digest} not found; it was never pushed, it is a manifest in the trash, or it was \
+             collected and its data is deleted after the reading delay"
         )));
     }
     let now_ms = tools.now_ms().await?;
@@ -166,6 +185,11 @@ pub(super) async fn explain(tools: &Tools, digest: &str) -> Result<Explanation, 
     };
     let kept = explained.kept.into_iter().map(|kept| Kept {
         expires_in_ms: expires_in_ms(&kept),
+        is_trashed: trashed
+            .extract_if(.., |name| *name == kept.repository)
+            .count()
+            > 0,
+        used_by: used_by.remove(&kept.repository).unwrap_or_default(),
         repository: kept.repository,
         tags: kept.tags,
         referenced_by: kept.referenced_by,
@@ -176,6 +200,12 @@ pub(super) async fn explain(tools: &Tools, digest: &str) -> Result<Explanation, 
         subject: kept.subject.unwrap_or_default(),
         is_deleting: kept.is_deleting,
     });
+    let mut kept: Vec<_> = kept.collect();
+    kept.extend(trashed.into_iter().map(|repository| Kept {
+        repository,
+        is_trashed: true,
+        ..Kept::default()
+    }));
     Ok(Explanation {
         digest,
         is_manifest: explained.is_manifest,
@@ -185,7 +215,7 @@ pub(super) async fn explain(tools: &Tools, digest: &str) -> Result<Explanation, 
             is_damaged: blob.damaged,
             committed_at_unix_ms: blob.committed_at_unix_ms,
         }),
-        kept: kept.collect(),
+        kept,
         has_more: explained.has_more,
     })
 }

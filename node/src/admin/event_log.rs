@@ -3,7 +3,6 @@
 use std::fmt::Display;
 use std::str::FromStr;
 
-use roadstead_proto::Digest;
 use roadstead_proto::rpc::events::events_server::Events;
 use roadstead_proto::rpc::events::{
     AuditEntry, AuditPage, Endpoint, ListAuditEntriesRequest, ListEndpointsRequest,
@@ -16,6 +15,7 @@ use tonic::{Request, Response, Status};
 use super::audit::arguments;
 use super::{RpcResult, Tools, page_length, status};
 use crate::audit::{self, Filter, Page};
+use crate::images::ShortDigest;
 use crate::notifications::{Error, Notifier};
 
 #[derive(Debug)]
@@ -98,8 +98,8 @@ impl Events for Service {
         arguments(format!("tag={repository}:{tag}"));
         let access = self.tools.write_access()?;
         let metadata = &self.tools.metadata;
-        let digest = match parse_optional::<Digest>(&request.digest)? {
-            Some(digest) => digest.to_string(),
+        let digest = match parse_optional::<ShortDigest>(&request.digest)? {
+            Some(digest) => digest.in_repository(metadata, &repository).await?,
             None => audit::previous_digest(metadata, &repository, &tag)
                 .await
                 .map_err(status::of_metadata)?

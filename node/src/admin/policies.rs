@@ -1,6 +1,7 @@
 //! The gRPC service for the policy document, usage and retention.
 
 use prost::Message;
+use roadstead_cluster::retention::Expiry;
 use roadstead_cluster::{policy, retention};
 use roadstead_proto::RepositoryGlob;
 use roadstead_proto::rpc::policy::{
@@ -150,19 +151,30 @@ async fn preview(
     client: &EventSender<ExpiredTags>,
 ) -> Result<(), RegistryError> {
     while let Some((repository, plan)) = pass.next().await? {
-        let rule = retention::rule_for(document, &repository).unwrap_or_default();
-        let (mut expired, mut undated) = (plan.expired.into_iter(), plan.undated.len() as u64);
+        let reason = |expiry: &Expiry| match expiry.tag.tag.as_str() {
+            "" => policy_document::untagged_reason(
+                &retention::rule_for(document, &repository).unwrap_or_default(),
+            ),
+            tag => policy_document::retention_reason(
+                &retention::rule_for_tag(document, &repository, tag).unwrap_or_default(),
+            ),
+        };
+        let mut expired = Vec::from_iter(plan.expired.into_iter().map(|it| (reason(&it), it.tag)));
+        expired.sort_by(|a, b| a.0.cmp(&b.0));
+        let (mut expired, mut undated) =
+            (expired.into_iter().peekable(), plan.undated.len() as u64);
         while expired.len() > 0 || undated > 0 {
+            let reason = expired.peek().map(|it| it.0.clone()).unwrap_or_default();
             let (mut tags, mut bytes) = (Vec::new(), 0);
             while bytes < EXPIRED_TAGS_BYTES
-                && let Some(expiry) = expired.next()
+                && let Some((_, tag)) = expired.next_if(|it| it.0 == reason)
             {
-                bytes += expiry.tag.encoded_len();
-                tags.push(expiry.tag);
+                bytes += tag.encoded_len();
+                tags.push(tag);
             }
             let message = ExpiredTags {
                 repository: repository.clone(),
-                reason: policy_document::retention_reason(&rule),
+                reason,
                 tags,
                 undated_tags: std::mem::take(&mut undated),
             };

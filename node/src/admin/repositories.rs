@@ -3,7 +3,7 @@
 use roadstead_cluster::RequestContext;
 use roadstead_proto::RepositoryName;
 use roadstead_proto::rpc::admin::{
-    DeletionProgress, ListRepositoriesRequest, Repository, RepositoryPage,
+    DeleteRepositoryRequest, DeletionProgress, ListRepositoriesRequest, Repository, RepositoryPage,
 };
 use roadstead_proto::rpc::state;
 use tokio::sync::watch;
@@ -40,13 +40,14 @@ pub(super) async fn list(
 pub(super) async fn delete(
     tools: &Tools,
     stopped: &watch::Receiver<bool>,
-    name: &str,
+    request: &DeleteRepositoryRequest,
 ) -> Result<Events<DeletionProgress>, Status> {
     let access = tools.write_access()?;
-    let name: RepositoryName = name
+    let name: RepositoryName = request
+        .repository
         .parse()
         .map_err(|error| status::of(&RegistryError::NameInvalid(error)))?;
-    let deletion = Deletion::begin(access, tools.metadata.clone(), name).await;
+    let deletion = Deletion::begin(access, tools.metadata.clone(), name, request.purge).await;
     let deletion = deletion.map_err(|error| match error {
         RegistryError::NameUnknown(name) => Status::not_found(format!(
             "repository `{name}` not found; see `roadstead repository list`"

@@ -6,7 +6,7 @@ use roadstead_cluster::CommandError;
 use roadstead_cluster::Error;
 use tonic::{Code, Status};
 
-use crate::error::{RegistryError, with_causes};
+use crate::error::{OperationError, RegistryError, with_causes};
 
 /// Converts a registry error to a gRPC status.
 pub(super) fn of(error: &RegistryError) -> Status {
@@ -21,6 +21,18 @@ pub(super) fn of_metadata(error: Error) -> Status {
             Status::unavailable(format!("{}; {}", with_causes(&error), Error::QUORUM_HINT))
         }
         error => of(&RegistryError::metadata(error)),
+    }
+}
+
+impl From<OperationError> for Status {
+    fn from(error: OperationError) -> Self {
+        match error {
+            OperationError::Invalid(message) => Self::invalid_argument(message),
+            OperationError::NotFound(message) => Self::not_found(message),
+            OperationError::Conflict(message) => Self::failed_precondition(message),
+            OperationError::Registry(error) => of(&error),
+            OperationError::Metadata(error) => of_metadata(error),
+        }
     }
 }
 

@@ -139,6 +139,11 @@ impl Principal {
             || matches!(self.proof, Proof::PersonalToken(_) | Proof::Workload { .. })
     }
 
+    /// Whether the client presented a registry token, which grants only its scopes.
+    pub(crate) fn is_scoped(&self) -> bool {
+        self.token.is_some()
+    }
+
     pub(crate) fn may(&self, action: Action, repository: &str) -> bool {
         self.is_granted(action, repository) && self.is_in_scope(action, repository)
     }

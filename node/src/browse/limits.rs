@@ -52,3 +52,6 @@ pub(super) const REPORTS_MAX: usize = 16;
 
 pub(super) const PLATFORMS_CACHED: NonZeroUsize = NonZeroUsize::new(10_000).unwrap();
 pub(super) const REPORTS_CACHED: NonZeroUsize = NonZeroUsize::new(REPORTS_MAX).unwrap();
+
+/// Tags shown for one image in a listing.
+pub(super) const IMAGE_TAGS_MAX: usize = 10;

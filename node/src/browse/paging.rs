@@ -12,6 +12,7 @@ use utoipa::ToSchema;
 
 use super::Error;
 use super::limits::{PAGE_DEFAULT, PAGE_MAX, QUERY_BYTES_MAX};
+use super::text::compare_versions;
 
 /// One page of a counted list.
 #[derive(Debug, Serialize, ToSchema)]
@@ -44,6 +45,8 @@ pub(crate) struct Batch<T> {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Sort {
     Name,
+    /// By name, comparing numbers by their value.
+    Version,
     Pushed,
     Pulled,
     Size,
@@ -53,12 +56,20 @@ pub(crate) enum Sort {
 impl Sort {
     /// The orders of each listing. The first is its default.
     pub(crate) const REPOSITORIES: &[Self] = &[Self::Name, Self::Pushed, Self::Size, Self::Tags];
-    pub(crate) const TAGS: &[Self] = &[Self::Pushed, Self::Name, Self::Size, Self::Pulled];
+    pub(crate) const TAGS: &[Self] = &[
+        Self::Pushed,
+        Self::Name,
+        Self::Version,
+        Self::Size,
+        Self::Pulled,
+    ];
+    pub(crate) const TRASH: &[Self] = &[Self::Pushed];
     pub(crate) const SEARCH: &[Self] = &[Self::Name];
 
     pub(crate) fn as_str(self) -> &'static str {
         match self {
             Self::Name => "name",
+            Self::Version => "version",
             Self::Pushed => "pushed",
             Self::Pulled => "pulled",
             Self::Size => "size",
@@ -116,7 +127,7 @@ impl Parameters<'_> {
             text: self.text.trim().to_ascii_lowercase(),
             sort,
             is_descending: match self.order {
-                "" => sort != Sort::Name,
+                "" => !matches!(sort, Sort::Name | Sort::Version),
                 "asc" => false,
                 "desc" => true,
                 _ => return Err(Error::Invalid("order must be asc or desc".to_owned())),
@@ -155,9 +166,21 @@ pub(crate) struct Listing {
 }
 
 impl Listing {
+    fn ascending(&self, number: u64, name: &str, other: &Key) -> Ordering {
+        match self.sort {
+            Sort::Version => compare_versions(name, &other.1),
+            _ => (number, name).cmp(&(other.0, other.1.as_str())),
+        }
+    }
+
+    /// Returns whether a row is listed before another, whichever page is requested.
+    pub(super) fn precedes(&self, number: u64, name: &str, other: &Key) -> bool {
+        self.ascending(number, name, other).is_gt() == self.is_descending
+    }
+
     /// Compares keys in the direction of travel.
     fn compare(&self, number: u64, name: &str, other: &Key) -> Ordering {
-        let ascending = (number, name).cmp(&(other.0, other.1.as_str()));
+        let ascending = self.ascending(number, name, other);
         if self.is_descending == self.is_backward {
             ascending
         } else {
@@ -172,7 +195,7 @@ impl Listing {
 }
 
 /// Counts all rows and keeps those nearest to the cursor, at most two pages of them.
-pub(super) struct Selection<'a> {
+pub(crate) struct Selection<'a> {
     listing: &'a Listing,
     kept: Vec<Key>,
     /// The nearest row that is known not to fit on the page.
@@ -183,7 +206,7 @@ pub(super) struct Selection<'a> {
 }
 
 impl<'a> Selection<'a> {
-    pub(super) fn new(listing: &'a Listing) -> Self {
+    pub(crate) fn new(listing: &'a Listing) -> Self {
         Self {
             listing,
             kept: Vec::new(),
@@ -193,7 +216,7 @@ impl<'a> Selection<'a> {
         }
     }
 
-    pub(super) fn offer(&mut self, number: u64, name: &str) {
+    pub(crate) fn offer(&mut self, number: u64, name: &str) {
         let listing = self.listing;
         let precedes = |key: &Key| listing.compare(number, name, key).is_le();
         self.total += 1;
@@ -214,7 +237,7 @@ impl<'a> Selection<'a> {
     }
 
     /// Loads the selected rows.
-    pub(super) fn finish<T>(
+    pub(crate) fn finish<T>(
         mut self,
         mut load: impl FnMut(u64, &str) -> Result<Option<T>, Fault>,
     ) -> Result<Page<T>, Fault> {

@@ -1,5 +1,7 @@
 //! The repository list.
 
+use std::collections::BTreeMap;
+
 use roadstead_cluster::metadata::{Fault, Table, View};
 use roadstead_cluster::{read, usage};
 use roadstead_proto::RepositoryName;
@@ -7,6 +9,7 @@ use roadstead_proto::rpc::state;
 use serde::Serialize;
 use utoipa::ToSchema;
 
+use super::limits::ENTRIES_MAX;
 use super::paging::Selection;
 use super::{Browser, Error, Listing, Page, Sort, authorize, decode, present, walk};
 use crate::auth::Principal;
@@ -51,26 +54,54 @@ impl Browser {
         principal: &Principal,
         listing: Listing,
     ) -> Result<Page<Repository>, Error> {
+        Ok(self.namespace(principal, "", listing).await?.0)
+    }
+
+    /// Lists the repositories below a namespace, and the first of its direct child namespaces with
+    /// the number of repositories in each. The empty namespace is the whole registry.
+    pub(crate) async fn namespace(
+        &self,
+        principal: &Principal,
+        namespace: &str,
+        listing: Listing,
+    ) -> Result<(Page<Repository>, BTreeMap<String, u64>), Error> {
         let principal = principal.clone();
+        let prefix = present(namespace)
+            .map(|it| format!("{it}/"))
+            .unwrap_or_default();
         self.read(move |view| {
             let mut selection = Selection::new(&listing);
-            walk(view, Table::Repositories, &[], |[name], row| {
-                if !name.contains(&listing.text) || !principal.may(Action::Pull, name) {
-                    return Ok(());
-                }
-                let row: state::Repository = decode(row)?;
-                let value = match listing.sort {
-                    Sort::Name | Sort::Pulled => 0,
-                    Sort::Pushed => row.pushed_at_unix_ms,
-                    Sort::Size => row.size,
-                    Sort::Tags => row.tags,
-                };
-                if !row.deleting {
-                    selection.offer(value, name);
-                }
-                Ok(())
-            })?;
-            selection.finish(|_, name| load(view, name))
+            let mut children = BTreeMap::new();
+            walk(
+                view,
+                Table::Repositories,
+                prefix.as_bytes(),
+                |[name], row| {
+                    if !name.contains(&listing.text) || !principal.may(Action::Pull, name) {
+                        return Ok(());
+                    }
+                    let row: state::Repository = decode(row)?;
+                    let value = match listing.sort {
+                        Sort::Name | Sort::Version | Sort::Pulled => 0,
+                        Sort::Pushed => row.pushed_at_unix_ms,
+                        Sort::Size => row.size,
+                        Sort::Tags => row.tags,
+                    };
+                    if !row.deleting {
+                        selection.offer(value, name);
+                        let rest = name
+                            .strip_prefix(&prefix)
+                            .and_then(|rest| rest.split_once('/'));
+                        if let Some((child, _)) = rest
+                            && (children.len() < ENTRIES_MAX || children.contains_key(child))
+                        {
+                            *children.entry(child.to_owned()).or_default() += 1;
+                        }
+                    }
+                    Ok(())
+                },
+            )?;
+            Ok((selection.finish(|_, name| load(view, name))?, children))
         })
         .await
     }

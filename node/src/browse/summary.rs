@@ -82,7 +82,11 @@ impl Summary {
         )
     }
 
-    fn of_digest(view: &dyn View, repository: &str, digest: &str) -> Result<Option<Self>, Fault> {
+    pub(super) fn of_digest(
+        view: &dyn View,
+        repository: &str,
+        digest: &str,
+    ) -> Result<Option<Self>, Fault> {
         let Some(row) = read::manifest(view, repository, digest)? else {
             return Ok(None);
         };
@@ -115,9 +119,13 @@ impl Summary {
 
 impl Browser {
     /// Adds what depends on the object store. A failing or slow store leaves it unknown.
-    pub(super) async fn complete(&self, name: &RepositoryName, summaries: &mut [Summary]) {
+    pub(super) async fn complete(
+        &self,
+        name: &RepositoryName,
+        summaries: impl IntoIterator<Item = &mut Summary>,
+    ) {
         let pending: Vec<_> = summaries
-            .iter_mut()
+            .into_iter()
             .map(|it| self.complete_one(name, it))
             .collect();
         let all = stream::iter(pending)

@@ -53,7 +53,7 @@ fn select(
             }
             let row = || decode::<Tag>(row);
             let value = match listing.sort {
-                Sort::Name | Sort::Tags => 0,
+                Sort::Name | Sort::Version | Sort::Tags => 0,
                 Sort::Pushed => pushed_at(&row()?),
                 Sort::Size | Sort::Pulled if selection.total == COMPUTED_SORT_MAX => {
                     is_sortable = false;

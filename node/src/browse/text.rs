@@ -1,5 +1,6 @@
 //! Matches and bounds untrusted text.
 
+use std::cmp::Ordering;
 use std::collections::BTreeSet;
 
 use serde::Serialize;
@@ -31,6 +32,21 @@ pub(super) fn contains(text: &str, part: &str) -> bool {
             .as_bytes()
             .windows(part.len())
             .any(|window| window.eq_ignore_ascii_case(part.as_bytes()))
+}
+
+/// Orders text so that `2.3.12` follows `2.3.9`.
+pub(super) fn compare_versions(a: &str, b: &str) -> Ordering {
+    fn parts(text: &str) -> impl Iterator<Item = (usize, &[u8])> {
+        let runs = text
+            .as_bytes()
+            .chunk_by(|a, b| a.is_ascii_digit() == b.is_ascii_digit());
+        runs.map(|run| match run.iter().position(|byte| *byte != b'0') {
+            _ if !run[0].is_ascii_digit() => (usize::MAX, run),
+            Some(start) => (run.len() - start, &run[start..]),
+            None => (0, &[][..]),
+        })
+    }
+    parts(a).cmp(parts(b)).then_with(|| a.cmp(b))
 }
 
 pub(super) fn short_name(text: &str) -> String {

@@ -33,17 +33,30 @@ pub(super) struct TagList {
     #[arg(long, value_name = "TEXT")]
     filter: Option<String>,
     /// Column to sort by.
-    #[arg(long, default_value = "pushed", value_parser = ["pushed", "name", "size", "pulled"])]
+    #[arg(long, default_value = "pushed", value_parser = ["pushed", "name", "version", "size", "pulled"])]
     sort: String,
     /// Sort direction. By default, names ascend and other columns descend.
     #[arg(long, value_parser = ["asc", "desc"])]
     order: Option<String>,
     #[command(flatten)]
-    limit: Limit,
+    pub(super) limit: Limit,
+}
+
+impl TagList {
+    pub(super) fn request(&self, cursor: String, limit: u32) -> ListTagsRequest {
+        ListTagsRequest {
+            repository: self.repository.to_string(),
+            filter: self.filter.clone().unwrap_or_default(),
+            sort: self.sort.clone(),
+            order: self.order.clone().unwrap_or_default(),
+            cursor,
+            limit,
+        }
+    }
 }
 
 #[derive(Debug, Args)]
-struct Limit {
+pub(super) struct Limit {
     /// Maximum number of rows; 0 lists all.
     #[arg(long, default_value_t = 100)]
     limit: usize,
@@ -51,7 +64,7 @@ struct Limit {
 
 impl Limit {
     /// Follows cursors up to the limit. Returns the rows and the total number of matches.
-    async fn collect<T>(
+    pub(super) async fn collect<T>(
         &self,
         mut fetch: impl AsyncFnMut(String, u32) -> Result<(Vec<T>, u64, Option<String>), Status>,
     ) -> Result<(Vec<T>, u64), Status> {
@@ -125,14 +138,7 @@ pub(super) async fn search(
 pub(super) async fn list_tags(node: Node, output: Output, list: TagList) -> Result<(), CliError> {
     let mut client = BrowseClient::new(node.channel.clone()).max_decoding_message_size(usize::MAX);
     let found = list.limit.collect(async |cursor, limit| {
-        let request = ListTagsRequest {
-            repository: list.repository.to_string(),
-            filter: list.filter.clone().unwrap_or_default(),
-            sort: list.sort.clone(),
-            order: list.order.clone().unwrap_or_default(),
-            cursor,
-            limit,
-        };
+        let request = list.request(cursor, limit);
         let page = client.list_tags(request).await?.into_inner();
         Ok((page.tags, page.total, page.next))
     });
@@ -175,7 +181,7 @@ pub(super) async fn list_tags(node: Node, output: Output, list: TagList) -> Resu
     print(output, "tags", &items, total, &table)
 }
 
-fn print(
+pub(super) fn print(
     output: Output,
     noun: &str,
     items: &[Value],

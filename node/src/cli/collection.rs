@@ -39,7 +39,7 @@ enum Command {
     /// Show the references and holds that keep a digest from being collected.
     #[command(after_help = EXIT_CODES)]
     Explain {
-        /// Blob or manifest digest, such as `sha256:…`.
+        /// Blob or manifest digest, in full or as its first digits.
         digest: String,
     },
 }
@@ -253,6 +253,7 @@ fn progress_json(event: &CollectionProgress) -> Value {
         "phase": event.phase,
         "collected": collected_json(&event.collected.unwrap_or_default()),
         "is_finished": event.is_finished,
+        "trash": { "tags": event.trashed_tags, "manifests": event.trashed_manifests },
         "sweep": event.sweep.as_ref().map(sweep_json),
     })
 }
@@ -266,6 +267,13 @@ fn run_table(last: &CollectionProgress, is_dry: bool) -> String {
         );
     }
     collected_facts(&mut table, &last.collected.unwrap_or_default());
+    if last.trashed_tags + last.trashed_manifests > 0 {
+        let (tags, manifests) = (
+            count(last.trashed_tags, "tag"),
+            count(last.trashed_manifests, "manifest"),
+        );
+        table.field("trash destroyed", format!("{tags} and {manifests}"));
+    }
     if let Some(sweep) = &last.sweep {
         sweep_facts(&mut table, sweep);
     }
@@ -313,6 +321,8 @@ fn explanation_json(explanation: &Explanation) -> Value {
             "expires_in_ms": kept.expires_in_ms,
             "subject": (!kept.subject.is_empty()).then_some(&kept.subject),
             "is_deleting": kept.is_deleting,
+            "is_trashed": kept.is_trashed,
+            "used_by": kept.used_by,
         })
     });
     json!({
@@ -372,6 +382,12 @@ fn reasons(kept: &Kept, is_manifest: bool) -> Vec<String> {
     }
     for manifest in &kept.referenced_by {
         reasons.push(format!("referenced by the manifest {manifest}"));
+    }
+    for source in &kept.used_by {
+        reasons.push(format!("in use by {source}"));
+    }
+    if kept.is_trashed {
+        reasons.push("referenced by a manifest in the trash".to_owned());
     }
     if !kept.subject.is_empty() {
         reasons.push(format!("held by its subject {}", kept.subject));

@@ -3,6 +3,9 @@
 use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
+use roadstead_cluster::retention::needs_level_3;
+use roadstead_proto::rpc::admin::ListSourcesRequest;
+use roadstead_proto::rpc::admin::in_use_client::InUseClient;
 use roadstead_proto::rpc::policy::policies_client::PoliciesClient;
 use roadstead_proto::rpc::policy::{
     ApplyPolicyRequest, GetPolicyRequest, ListExpiredTagsRequest, Policy,
@@ -53,8 +56,22 @@ pub(super) fn load(file: &Path) -> Result<Policy, CliError> {
     policy_document::load(file).map_err(|error| CliError::config(error.to_string()))
 }
 
+/// Fails if the node would ignore fields of the document. Without its selector, a rule would apply
+/// to every tag.
+pub(super) async fn check_support(node: &Node, policy: &Policy) -> Result<(), CliError> {
+    if needs_level_3(policy) {
+        // Only releases that know these fields have this call.
+        let probe = InUseClient::new(node.channel.clone())
+            .list_sources(ListSourcesRequest {})
+            .await;
+        probe.map_err(|status| node.failed(&status))?;
+    }
+    Ok(())
+}
+
 async fn apply(options: &Options, policy: Policy, dry_run: bool) -> Result<(), CliError> {
     let node = Node::connect(options).await?;
+    check_support(&node, &policy).await?;
     let request = ApplyPolicyRequest {
         policy: Some(policy.clone()),
         dry_run,

@@ -2,6 +2,8 @@
 
 use std::io::{self, BufRead, IsTerminal, Write};
 
+use super::remote::CliError;
+
 /// Returns whether standard input and standard error are both terminals.
 pub(super) fn is_interactive() -> bool {
     io::stdin().is_terminal() && io::stderr().is_terminal()
@@ -14,4 +16,17 @@ pub(super) fn confirm(question: &str) -> bool {
     let asked = write!(error, "{question} [y/N] ").and_then(|()| error.flush());
     let answered = asked.and_then(|()| io::stdin().lock().read_line(&mut answer));
     answered.is_ok() && matches!(answer.trim().to_lowercase().as_str(), "y" | "yes")
+}
+
+/// Prompts unless `--yes` was passed. Fails if the operator declines or there is no terminal.
+pub(super) fn require(is_confirmed: bool, question: &str) -> Result<(), CliError> {
+    if is_confirmed || is_interactive() && confirm(question) {
+        Ok(())
+    } else if is_interactive() {
+        Err(CliError::general("nothing was changed"))
+    } else {
+        Err(CliError::usage(
+            "cannot prompt for confirmation without a terminal; pass `--yes` to continue",
+        ))
+    }
 }

@@ -131,6 +131,11 @@ impl CliError {
         }
     }
 
+    /// Returns whether the node reported that something does not exist.
+    pub(super) fn is_not_found(&self) -> bool {
+        self.code == 5
+    }
+
     fn unreachable(address: &Address, reason: &str) -> Self {
         Self {
             message: format!(

@@ -3,8 +3,10 @@
 use std::io::{self, BufRead, IsTerminal, Write};
 
 use clap::{Args, Subcommand};
+use roadstead_cluster::trash;
 use roadstead_proto::rpc::admin::{
-    DeleteRepositoryRequest, DeletionProgress, ListRepositoriesRequest, RepositoryPage,
+    DeleteRepositoryRequest, DeletionProgress, GetClusterStatusRequest, ListRepositoriesRequest,
+    RepositoryPage,
 };
 use serde_json::{Value, json};
 
@@ -48,7 +50,7 @@ enum Command {
         #[command(flatten)]
         page: Page,
     },
-    /// Delete a repository and all its content, and wait for completion.
+    /// Move a repository and all its content to the trash, and wait for completion.
     #[command(after_help = EXIT_CODES)]
     Delete {
         /// Repository name.
@@ -56,6 +58,9 @@ enum Command {
         /// Skip the confirmation prompt.
         #[arg(long)]
         yes: bool,
+        /// Skip the trash, and destroy what it already has of the repository.
+        #[arg(long)]
+        purge: bool,
     },
 }
 
@@ -63,11 +68,11 @@ pub(super) async fn run(arguments: Arguments) -> Result<(), CliError> {
     let Arguments { options, command } = arguments;
     match command {
         Command::List { page } => list(Node::connect(&options).await?, options.output, page).await,
-        Command::Delete { name, yes } => {
+        Command::Delete { name, yes, purge } => {
             if !yes {
                 confirm(&name)?;
             }
-            delete(Node::connect(&options).await?, options.output, name).await
+            delete(Node::connect(&options).await?, options.output, name, purge).await
         }
     }
 }
@@ -170,8 +175,9 @@ fn page_table(page: &RepositoryPage) -> String {
     table.to_string()
 }
 
-async fn delete(mut node: Node, output: Output, name: String) -> Result<(), CliError> {
+async fn delete(mut node: Node, output: Output, name: String, purge: bool) -> Result<(), CliError> {
     let request = DeleteRepositoryRequest {
+        purge,
         repository: name.clone(),
     };
     let answer = node.client.delete_repository(request).await;
@@ -200,10 +206,32 @@ async fn delete(mut node: Node, output: Output, name: String) -> Result<(), CliE
         print_error("the deletion continues in the background");
     }
     ended?;
+    if purge && has_trash(&mut node).await? {
+        match super::trash::purge(&node, output, &name, false).await {
+            Ok(totals) => drop(write_line(
+                io::stderr(),
+                &format!("trash: {}", super::trash::purge_text(&totals, false)),
+            )),
+            Err(error) if error.is_not_found() => {}
+            Err(error) => return Err(error),
+        }
+    }
     match output {
         Output::Json => Ok(()),
         Output::Table => print(&format!("deleted {name}")),
     }
+}
+
+async fn has_trash(node: &mut Node) -> Result<bool, CliError> {
+    let status = node
+        .client
+        .get_cluster_status(GetClusterStatusRequest {})
+        .await;
+    Ok(status
+        .map_err(|error| node.failed(&error))?
+        .get_ref()
+        .feature_level
+        >= trash::LEVEL)
 }
 
 fn deletion_json(event: &DeletionProgress) -> Value {

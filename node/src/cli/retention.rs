@@ -79,6 +79,9 @@ pub(super) async fn run(Arguments { options, command }: Arguments) -> Result<(),
         policy: policy.as_deref().map(super::policy::load).transpose()?,
     };
     let node = Node::connect(&options).await?;
+    if let Some(document) = &request.policy {
+        super::policy::check_support(&node, document).await?;
+    }
     if options.output == Output::Table {
         return print(
             &visit_expired(&node, request, print_table)
@@ -125,7 +128,7 @@ pub(super) async fn visit_expired(
     let mut totals = Totals::default();
     while let Some(expired) = stream.message().await.map_err(failed)? {
         for tag in &expired.tags {
-            totals.tags += 1 + tag.attached_tags.len() as u64;
+            totals.tags += u64::from(!tag.tag.is_empty()) + tag.attached_tags.len() as u64;
             totals.manifests += tag.manifests;
             totals.bytes += tag.size;
         }
@@ -155,7 +158,10 @@ fn print_table(expired: ExpiredTags) -> Result<(), CliError> {
         right("MANIFESTS"),
         right("SIZE"),
     ]);
-    for tag in expired.tags {
+    for mut tag in expired.tags {
+        if tag.tag.is_empty() {
+            "(untagged)".clone_into(&mut tag.tag);
+        }
         let name = match tag.attached_tags.len() {
             0 => tag.tag,
             attached => format!("{} (+{attached} attached)", tag.tag),
@@ -189,15 +195,21 @@ async fn remove(options: &Options) -> Result<(), CliError> {
     while let Some(so_far) = stream.message().await.map_err(failed)? {
         totals = so_far;
     }
-    let RetentionTotals { tags, manifests } = totals;
-    let text = format!(
+    let RetentionTotals {
+        tags,
+        manifests,
+        run,
+    } = totals;
+    let run = (run > 0 && tags + manifests > 0).then_some(run);
+    let mut text = format!(
         "removed {} and {}",
         count(tags, "tag"),
         count(manifests, "manifest")
     );
-    print_either(
-        options.output,
-        &json!({ "tags": tags, "manifests": manifests }),
-        &text,
-    )
+    let mut document = json!({ "tags": tags, "manifests": manifests });
+    if let Some(run) = run {
+        text += &format!("\nto undo, run `roadstead trash restore --run {run}`");
+        document["run"] = run.into();
+    }
+    print_either(options.output, &document, &text)
 }

@@ -1,7 +1,6 @@
 //! `roadstead tag`: list tags, show the history of one, and restore an earlier value.
 
 use clap::{Args, Subcommand};
-use roadstead_proto::Digest;
 use roadstead_proto::rpc::events::events_client::EventsClient;
 use roadstead_proto::rpc::events::{ListTagHistoryRequest, RestoreTagRequest};
 use serde_json::json;
@@ -11,6 +10,7 @@ use super::browse::{TagList, list_tags};
 use super::format::time;
 use super::remote::{CliError, EXIT_CODES, Node, Options, Output, print_either};
 use super::table::{Table, left};
+use crate::images::ShortDigest;
 
 #[derive(Debug, Args)]
 #[command(after_help = EXIT_CODES)]
@@ -38,8 +38,8 @@ enum Command {
         /// The tag, such as team/app:latest.
         #[arg(value_name = "REPOSITORY:TAG", value_parser = parse_name)]
         name: Name,
-        /// Manifest digest. Defaults to the tag's previous value.
-        digest: Option<Digest>,
+        /// Manifest digest, in full or as its first digits. Defaults to the tag's previous value.
+        digest: Option<ShortDigest>,
     },
 }
 
@@ -95,7 +95,7 @@ async fn restore(
     node: Node,
     output: Output,
     (repository, tag): Name,
-    digest: Option<Digest>,
+    digest: Option<ShortDigest>,
 ) -> Result<(), CliError> {
     let request = RestoreTagRequest {
         repository: repository.clone(),

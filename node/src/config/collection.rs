@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use regex::RegexSet;
 
+use super::additions::Additions;
 use super::duration;
 use super::limits::REDIRECT_LIFETIME;
 use super::reader::{Expected, Section, expected};
@@ -30,6 +31,12 @@ pub(super) const KEYS: &[Key] = &[
          The longer of this and `readingdelay` applies. Cluster-wide.",
     )
     .default("`0s` in a new cluster"),
+    Key::duration(
+        "trash",
+        "Time removed tags, images and repositories stay restorable; `0s` disables the trash. \
+         Cluster-wide.",
+    )
+    .default("twice `gc.grace`"),
     Key::integer(
         "rate",
         "Maximum objects collected per second, up to 100000.",
@@ -120,11 +127,16 @@ enum Policy {
 
 impl Collection {
     /// Reads `gc` from the root section.
-    pub(super) fn read(root: &mut Section<'_>, storage: &Storage) -> Self {
+    pub(super) fn read(
+        root: &mut Section<'_>,
+        storage: &Storage,
+        additions: &mut Additions,
+    ) -> Self {
         const DAY: Duration = Duration::from_secs(24 * 60 * 60);
         let mut section = root.section("gc");
         let reading_delay = optional_duration(&mut section, "readingdelay", Duration::ZERO);
         let backup_retention = optional_duration(&mut section, "backupretention", Duration::ZERO);
+        additions.trash = optional_duration(&mut section, "trash", Duration::ZERO);
         if storage.may_redirect() {
             reject_short_reading_delay(&mut section, reading_delay.max(backup_retention));
         }

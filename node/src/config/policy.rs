@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
+use super::additions::Additions;
 use super::classes;
 use super::reader::{Section, expected};
 use super::schema::Key;
@@ -25,13 +26,15 @@ pub(super) const KEYS: &[Key] = &[
 pub struct Policies {
     pub(crate) file: Option<PathBuf>,
     pub(crate) retention_interval: Duration,
+    pub(super) additions: Box<Additions>,
 }
 
 impl Policies {
-    pub(super) fn read(section: &mut Section<'_>) -> Self {
+    pub(super) fn read(section: &mut Section<'_>, additions: Additions) -> Self {
         let file = section.string("file", expected("a path", "/etc/roadstead/policy.yml"));
         Self {
             file: file.map(PathBuf::from),
+            additions: Box::new(additions),
             retention_interval: section.duration(
                 "retentioninterval",
                 Duration::from_secs(1),

@@ -10,7 +10,7 @@ use std::time::Duration;
 use roadstead_cluster::milliseconds;
 use roadstead_proto::rpc::policy::{ImmutabilityRule, Policy, Quota, RetentionRule};
 
-pub(crate) use self::render::{retention_reason, to_json, to_yaml};
+pub(crate) use self::render::{retention_reason, to_json, to_yaml, untagged_reason};
 pub(crate) use self::validate::{prefix as validate_prefix, validate};
 use super::error::{ConfigError, Report};
 use super::limits::{CONFIG_BYTES_MAX, POLICY_RULES_MAX};
@@ -38,10 +38,23 @@ const IMMUTABILITY: &[Key] = &[
     Key::strings("except", "Patterns of tags that the rule does not cover."),
 ];
 
-const RETENTION: &[Key] = &[REPOSITORIES, Key::section("keep", KEEP)];
+const RETENTION: &[Key] = &[
+    REPOSITORIES,
+    Key::strings(
+        "exclude",
+        "Patterns of repositories that the rule does not apply to.",
+    ),
+    Key::strings("tags", "Patterns of the tags that the rule applies to."),
+    Key::section("keep", KEEP),
+    Key::duration(
+        "untagged",
+        "Remove images that have been untagged and not pulled for this long.",
+    ),
+];
 
 const KEEP: &[Key] = &[
     Key::integer("last", "Keep this many of the most recently pushed tags."),
+    Key::string("count", "What `last` counts: `tags` or `images`."),
     Key::string(
         "undated",
         "How `last` treats tags of unknown push time: `keep` them, or order them by `created`.",
@@ -122,6 +135,17 @@ fn immutability(rule: &mut Section<'_>) -> ImmutabilityRule {
 }
 
 fn retention(section: &mut Section<'_>) -> RetentionRule {
+    // An empty selector would select every tag, and an empty exclusion nothing.
+    for key in ["tags", "exclude", "untagged"] {
+        let is_empty =
+            |node: &Node| node.is_null() || key == "tags" && node.value == Value::List(Vec::new());
+        if section
+            .entry(key)
+            .is_some_and(|entry| is_empty(&entry.node))
+        {
+            invalid(section, key, "has no value; set one or remove the key");
+        }
+    }
     let mut keep = section.section("keep");
     // An unset template variable leaves an empty value. Ignoring it would remove more tags.
     for key in ["last", "pushedwithin", "pulledwithin", "tags"] {
@@ -135,6 +159,16 @@ fn retention(section: &mut Section<'_>) -> RetentionRule {
         keep_pushed_within_ms: window_ms(&mut keep, "pushedwithin"),
         keep_pulled_within_ms: window_ms(&mut keep, "pulledwithin"),
         keep_tags: patterns(&mut keep, "tags", validate::tag_pattern),
+        tags: patterns(section, "tags", validate::tag_pattern),
+        excluded_repositories: patterns(section, "exclude", validate::repository_pattern),
+        untagged_ms: window_ms(section, "untagged"),
+        counts_images: keep
+            .parsed("count", expected("tags or images", "images"), |text| {
+                ["tags", "images"]
+                    .contains(&text)
+                    .then_some(text == "images")
+            })
+            .unwrap_or(false),
         keep_nothing: keep.boolean("nothing", false),
         uses_creation_time: keep
             .parsed("undated", expected("keep or created", "created"), |text| {

@@ -18,12 +18,23 @@ pub(super) fn immutable(details: &[String]) -> RegistryError {
     })
 }
 
+/// Builds the error for `Reason::ImmutableSignature`.
+pub(super) fn immutable_signature(details: &[String]) -> RegistryError {
+    match details.first() {
+        Some(tag) => RegistryError::Denied(format!(
+            "this would remove a signature of `{tag}`, which is immutable; an operator can revoke \
+             the signature with `roadstead image delete`"
+        )),
+        None => immutable(details),
+    }
+}
+
 /// Builds the error for `Reason::QuotaExceeded`.
 pub(super) fn quota_exceeded(excess: &QuotaExcess) -> RegistryError {
     let (prefix, used, limit) = (&excess.prefix, excess.used_bytes, excess.limit_bytes);
     RegistryError::Denied(format!(
         "quota exceeded for `{prefix}`: {} of {} used ({used} of {limit} bytes), and this push \
-         needs {} more; delete images by digest or ask for a larger quota",
+         needs {} more; delete images or ask for a larger quota",
         HumanBytes(used),
         HumanBytes(limit),
         HumanBytes(excess.added_bytes),

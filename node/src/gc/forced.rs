@@ -50,6 +50,9 @@ impl Deleter {
             return Ok(());
         };
         progress.enter(Phase::Condemn);
+        self.worker
+            .expire_trash(run, Some(before_ms), progress)
+            .await?;
         let is_estimated = run.is_dry && !self.backups_may_need_blobs(request).await?;
         self.force_links(run, before_ms, is_estimated, progress)
             .await?;

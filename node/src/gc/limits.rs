@@ -74,3 +74,6 @@ pub(crate) const UNTAGGED_DEPTH_MAX: usize = 8;
 
 /// Events that a forced run reads at a time, in search of recent deletions.
 pub(crate) const EVENTS_PER_STEP: u64 = 256;
+
+/// How often a node with `gc.trash` checks whether the feature level has been raised.
+pub(crate) const LEVEL_POLL_INTERVAL: Duration = Duration::from_secs(1);

@@ -2,7 +2,7 @@
 
 use roadstead_cluster::garbage::{self, Page};
 use roadstead_cluster::metadata::{Fault, View, forced};
-use roadstead_cluster::{Error, Metadata, read};
+use roadstead_cluster::{Error, Metadata, read, trash};
 use roadstead_proto::rpc::admin::{Pending, PendingGarbage};
 
 use super::limits::COLLECTED_PER_STEP as PAGE;
@@ -43,7 +43,17 @@ pub(crate) async fn pending(metadata: &Metadata) -> Result<PendingGarbage, Error
     })
     .await?;
 
+    let (mut trashed, period_ms) = (Pending::default(), trash::period_ms(&settings));
+    for_each(metadata, trashed_blobs, |(bytes, since_ms)| {
+        add(
+            &mut trashed,
+            bytes,
+            Some(since_ms.saturating_add(period_ms).max(now_ms)),
+        );
+    })
+    .await?;
     Ok(PendingGarbage {
+        trash: Some(trashed),
         held: Some(held),
         delayed: Some(delayed),
         uploads: Some(uploads),
@@ -59,6 +69,20 @@ fn unreferenced_blobs(
     let mut items = Vec::new();
     for link in links {
         items.extend(forced::removable_blob(view, &link.name, u64::MAX)?);
+    }
+    Ok(Page { items, next })
+}
+
+/// Returns the sizes of blobs that only the trash keeps, with the time of their last removal.
+fn trashed_blobs(view: &dyn View, from: &[u8]) -> Result<Page<(u64, u64)>, Fault> {
+    let Page {
+        items: entries,
+        next,
+    } = trash::entries(view, from, u64::MAX)?;
+    let mut items = Vec::new();
+    for entry in &entries {
+        let blobs = trash::unlinked_blobs(view, entry)?.into_iter();
+        items.extend(blobs.map(|(blob, since_ms)| (blob.size, since_ms)));
     }
     Ok(Page { items, next })
 }

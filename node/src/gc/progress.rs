@@ -134,6 +134,8 @@ struct State {
     // The phases that run concurrently with `phase`.
     concurrent: BTreeSet<Phase>,
     counts: Counts,
+    // The tags and manifests in the trash that were destroyed.
+    trashed: (u64, u64),
     swept: Option<SweepReport>,
     waits: Option<BacklogSnapshot>,
 }
@@ -209,6 +211,16 @@ impl Progress {
         if let Some(node) = &self.node {
             node.count(add);
         }
+    }
+
+    /// Returns how many tags and manifests in the trash were destroyed.
+    pub(crate) fn trashed(&self) -> (u64, u64) {
+        self.state().trashed
+    }
+
+    pub(super) fn count_trash(&self, tags: u64, manifests: u64) {
+        let trashed = &mut self.state().trashed;
+        *trashed = (trashed.0 + tags, trashed.1 + manifests);
     }
 
     pub(super) fn record_sweep(&self, swept: &SweepReport) {

@@ -105,6 +105,7 @@ impl Scanner {
             self.cursors.uploads = self.expire_uploads(run, cursor, progress).await?;
         }
         progress.enter(Phase::Condemn);
+        self.worker.expire_trash(run, None, progress).await?;
         let cursor = self.cursors.links.clone();
         self.cursors.links = self.condemn(run, cursor, progress).await?;
         if run.manifests || self.cursors.manifests.is_some() {

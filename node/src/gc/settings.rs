@@ -6,10 +6,11 @@
 
 use std::time::Duration;
 
-use roadstead_cluster::{Metadata, milliseconds};
+use roadstead_cluster::{Metadata, milliseconds, trash};
 use roadstead_proto::rpc::metadata::ChangeSettings;
 use roadstead_proto::rpc::state::{self, Settings};
 
+use super::limits::LEVEL_POLL_INTERVAL;
 use super::{CollectionError, change_settings};
 use crate::config::{Collection, Untagged, UploadPurging};
 use crate::registry::limits::READING_DELAY;
@@ -74,6 +75,34 @@ fn settings_change(
         collection_paused: None,
         heartbeat: None,
         outrun: false,
+        trash_ms: None,
+    }
+}
+
+/// Applies `gc.trash`. Returns `false` if the feature level has no trash yet.
+pub(crate) async fn sync_trash(
+    metadata: &Metadata,
+    period: Duration,
+) -> Result<bool, CollectionError> {
+    let (settings, trash_ms) = (metadata.settings().await?, Some(milliseconds(period)));
+    let has_trash = settings.feature_level >= trash::LEVEL;
+    if has_trash && settings.trash_ms != trash_ms {
+        let change = ChangeSettings {
+            trash_ms,
+            ..ChangeSettings::default()
+        };
+        change_settings(metadata, change).await?;
+    }
+    Ok(has_trash)
+}
+
+/// Applies `gc.trash` once the feature level has been raised.
+pub(crate) async fn sync_trash_later(metadata: Metadata, period: Duration) {
+    while let Ok(level) = metadata.feature_level() {
+        if level >= trash::LEVEL && sync_trash(&metadata, period).await.is_ok() {
+            return;
+        }
+        tokio::time::sleep(LEVEL_POLL_INTERVAL).await;
     }
 }
 

@@ -25,7 +25,7 @@ pub(super) struct Selection {
 
 impl Selection {
     /// Divides the manifests, keeping those that were pulled after the cluster time `pulled_ms` or
-    /// that a tagged image needs.
+    /// that are in use or that a tagged image needs.
     pub(super) fn new(
         view: &dyn View,
         manifests: Vec<ManifestName>,
@@ -36,7 +36,10 @@ impl Selection {
             let Some(image) = image::find(view, &name.repository, &name.digest)? else {
                 continue;
             };
-            if image.holds.by_platform || image.needed.pulled_at_ms > pulled_ms {
+            if image.holds.by_platform
+                || image.holds.by_use
+                || image.needed.pulled_at_ms > pulled_ms
+            {
                 let kept = selection.kept.entry(name.repository).or_default();
                 kept.push(name.digest);
                 continue;
@@ -100,6 +103,7 @@ impl Worker {
                     revision,
                     repository,
                     removals,
+                    ..ApplyRetention::default()
                 }))
                 .await?;
             }

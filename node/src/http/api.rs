@@ -45,22 +45,28 @@ pub(super) async fn serve(
             .insert_header((CACHE_CONTROL, "no-store"))
             .insert_header((X_CONTENT_TYPE_OPTIONS, "nosniff"))
             .body(body)),
-        Err(WebError::Registry(error)) => Err(error),
         Err(WebError::SignIn) => refuse(AuthError::Required),
-        Err(failure) => {
-            let code = match failure.status() {
-                StatusCode::BAD_REQUEST => "PARAMETER_INVALID",
-                StatusCode::FORBIDDEN => "DENIED",
-                StatusCode::NOT_FOUND | StatusCode::CONFLICT => "UNSUPPORTED",
-                StatusCode::SERVICE_UNAVAILABLE => "UNAVAILABLE",
-                _ => "UNKNOWN",
-            };
-            let errors = vec![Problem {
-                code,
-                message: failure.to_string(),
-                detail: Value::Null,
-            }];
-            Ok(HttpResponse::build(failure.status()).json(Problems { errors }))
-        }
+        Err(failure) => problem(failure),
     }
+}
+
+/// Returns the response for a failure, in the format of the registry API.
+pub(super) fn problem(failure: WebError) -> Result<HttpResponse, RegistryError> {
+    let code = match (failure.status(), &failure) {
+        (_, WebError::Unknown(_)) => "NOT_FOUND",
+        (StatusCode::BAD_REQUEST, _) => "PARAMETER_INVALID",
+        (StatusCode::FORBIDDEN, _) => "DENIED",
+        (StatusCode::NOT_FOUND | StatusCode::CONFLICT, _) => "UNSUPPORTED",
+        (StatusCode::SERVICE_UNAVAILABLE, _) => "UNAVAILABLE",
+        _ => "UNKNOWN",
+    };
+    if let WebError::Registry(error) = failure {
+        return Err(error);
+    }
+    let errors = vec![Problem {
+        code,
+        message: failure.to_string(),
+        detail: Value::Null,
+    }];
+    Ok(HttpResponse::build(failure.status()).json(Problems { errors }))
 }

@@ -143,7 +143,7 @@ fn requirement<'a>(
         // The UI and JSON API also accept a session, and apply the access rules to each row that
         // they show.
         (E::Ui(_) | E::Api(_), "GET" | "HEAD") | (E::Ui(_), "POST") => return Ok(None),
-        (E::Base, "GET" | "HEAD") => Requirement::Login,
+        (E::Base, "GET" | "HEAD") | (E::InUse(_), "PUT") => Requirement::Login,
         (E::Catalog, "GET" | "HEAD") => Requirement::Catalog,
         (
             E::Blob(name, _) | E::Manifest(name, _) | E::Tags(name) | E::Referrers(name, _),

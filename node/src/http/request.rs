@@ -19,6 +19,7 @@ use uuid::Uuid;
 
 use super::body::drain;
 use super::importing::Importing;
+use super::in_use;
 use super::limits::{QUOTED_METHOD_MAX, REQUEST_ID_BYTES_MAX};
 use super::observed::{Finished, Observed};
 use super::response::{API_VERSION, NO_CACHE, REQUEST_ID, in_pieces};
@@ -327,6 +328,9 @@ async fn dispatch(
         (Endpoint::Api(path), "GET" | "HEAD") => {
             Box::pin(api::serve(shared, request, path)).await?
         }
+        (Endpoint::InUse(source), "PUT") => {
+            Box::pin(in_use::report(shared, request, payload, source)).await?
+        }
         (Endpoint::Catalog, "GET" | "HEAD") => Box::pin(lists::catalog(shared, request)).await?,
         (Endpoint::Tags(name), "GET" | "HEAD") => {
             Box::pin(lists::tags(shared, request, name)).await?
@@ -351,7 +355,7 @@ async fn dispatch(
             Box::pin(manifests::put(shared, request, payload, name, reference)).await?
         }
         (Endpoint::Manifest(name, reference), "DELETE") => {
-            Box::pin(manifests::delete(shared, name, reference)).await?
+            Box::pin(manifests::delete(shared, request, name, reference)).await?
         }
         (Endpoint::Uploads(name), "POST") => {
             Box::pin(uploads::begin(shared, request, payload, name)).await?

@@ -38,6 +38,8 @@ pub(super) enum Endpoint {
     Ui(String),
     /// The JSON API, with the path after `api/v1/`.
     Api(String),
+    /// The report of an in-use source. It works without the rest of the JSON API.
+    InUse(String),
 }
 
 impl Endpoint {
@@ -67,6 +69,9 @@ impl Endpoint {
             .filter(|it| it.is_empty() || it.starts_with('/'))
         {
             return Ok(Self::Ui(page.to_owned()));
+        }
+        if let Some(source) = below.strip_prefix("api/v1/in-use/") {
+            return Ok(Self::InUse(source.to_owned()));
         }
         if let Some(operation) = below.strip_prefix("api/v1/") {
             return Ok(Self::Api(operation.to_owned()));
@@ -119,6 +124,7 @@ impl Endpoint {
             Self::Token => "GET, POST",
             Self::Ui(_) => "GET, HEAD, POST",
             Self::Api(_) => "GET, HEAD",
+            Self::InUse(_) => "PUT",
             Self::Upload(..) => "GET, HEAD, PATCH, PUT, DELETE",
         }
     }
@@ -147,7 +153,7 @@ impl Endpoint {
     pub(super) fn handler(&self) -> Handler {
         match self {
             Self::Alive | Self::Live | Self::Ready | Self::Token => Handler::Other,
-            Self::Ui(_) | Self::Api(_) => Handler::Other,
+            Self::Ui(_) | Self::Api(_) | Self::InUse(_) => Handler::Other,
             Self::Base => Handler::Base,
             Self::Catalog => Handler::Catalog,
             Self::Blob(..) => Handler::Blob,

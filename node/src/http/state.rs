@@ -17,6 +17,7 @@ use crate::browse::Browser;
 use crate::config::Http;
 use crate::health::Health;
 use crate::import::Importer;
+use crate::in_use::limits::REPORTS_MAX;
 use crate::proxy::Cache;
 use crate::pull::Puller;
 use crate::registry::Registry;
@@ -45,6 +46,8 @@ pub struct Shared {
     pub(super) streams: Arc<Semaphore>,
     // Permits for blobs that are streamed in chunks.
     pub(super) streaming_permits: Arc<Semaphore>,
+    // Permits for in-use reports.
+    pub(super) report_permits: Semaphore,
     pub(super) access_log: AccessLog,
     /// Headers added to every response (`http.headers`).
     pub(super) headers: Vec<(HeaderName, HeaderValue)>,
@@ -89,6 +92,7 @@ impl Shared {
             blob_check_permit: Arc::new(Semaphore::new(1)),
             streams: Arc::new(Semaphore::new(STREAMS_MAX)),
             streaming_permits: Arc::new(Semaphore::new(capacity.in_chunks)),
+            report_permits: Semaphore::new(REPORTS_MAX),
             access_log,
             headers: pairs.collect(),
             capacity,

@@ -13,6 +13,7 @@ mod layout;
 mod lists;
 mod sign_in;
 mod tokens;
+mod trash;
 mod visit;
 
 use actix_web::dev::Payload;
@@ -101,8 +102,14 @@ async fn dispatch(visit: &Visit<'_>) -> Result<HttpResponse, WebError> {
         ("delete", target) => match parse_target(target)? {
             (name, None) => delete::repository(visit, name).await,
             (name, Some(tag @ Reference::Tag(_))) => delete::tag(visit, &name, &tag).await,
-            (_, Some(Reference::Digest(_))) => Err(WebError::NotFound),
+            (name, Some(Reference::Digest(digest))) => {
+                delete::images(visit, &name, [digest.as_str()]).await
+            }
         },
+        ("delete-images", name) => {
+            delete::images(visit, &name.parse()?, visit.query.all("digest")).await
+        }
+        ("trash", page) => Box::pin(trash::serve(visit, page)).await,
         _ if visit.is_post() => Err(WebError::NotFound),
         ("", "") => lists::repositories(visit).await,
         ("search", "") => lists::search(visit).await,

@@ -17,6 +17,7 @@ use tokio::time::{Instant, sleep};
 use super::limits::{COMMAND_PAUSE, POLL_INTERVAL, REMOVALS_PER_COMMAND, REPOSITORIES_PER_PAGE};
 use super::{Policies, acting_as, creation};
 use crate::error::{RegistryError, Source};
+use crate::images;
 use crate::integrity::ownership;
 use crate::registry::WriteAccess;
 use crate::registry::limits::PULLS_FLUSH_INTERVAL;
@@ -110,8 +111,9 @@ impl Pass {
         };
         if windows.pushed_ms > 0 || windows.pulled_ms > 0 {
             let result: HashSet<_> = plan.expired.iter().map(|it| it.tag.tag.clone()).collect();
+            let tagged = plan.expired.partition_point(|it| !it.tag.tag.is_empty());
             facts.used_elsewhere = replicator
-                .used_elsewhere(name, &plan.expired, windows)
+                .used_elsewhere(name, &plan.expired[..tagged], windows)
                 .await;
             if !facts.used_elsewhere.is_empty() {
                 plan = self.plan(name, &facts).await?;
@@ -165,6 +167,9 @@ impl Policies {
             // Lets every node record the pulls that preceded this run.
             sleep(2 * PULLS_FLUSH_INTERVAL).await;
         }
+        totals.run = images::new_run(&self.metadata)
+            .await
+            .map_err(RegistryError::metadata)?;
         let mut pass = Pass::new(self.clone(), document, None);
         while let Some((repository, plan)) = pass.next().await? {
             let mut expired = plan.expired.into_iter();
@@ -181,6 +186,8 @@ impl Policies {
                         revision,
                         repository,
                         removals,
+                        run: totals.run,
+                        requested: String::new(),
                     })
                     .await?;
                 totals.tags += removed.tags;
@@ -189,10 +196,11 @@ impl Policies {
                 sleep(COMMAND_PAUSE).await;
             }
         }
-        if totals.tags > 0 {
+        if totals.tags + totals.manifests > 0 {
             tracing::info!(
                 tags = totals.tags,
                 manifests = totals.manifests,
+                run = totals.run,
                 "retention run finished"
             );
         }

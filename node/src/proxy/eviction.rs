@@ -1,7 +1,7 @@
 //! Evicts cached manifests by age and total size. Garbage collection then frees their blobs.
 //!
 //! A manifest counts as used when its index or its subject is. Manifests that were pushed, and
-//! everything they need, are never evicted: they may be the only copy.
+//! everything they need, are never evicted: they may be the only copy. Nor are images in use.
 
 use std::cmp::Reverse;
 use std::collections::{BinaryHeap, HashMap};
@@ -12,6 +12,7 @@ use roadstead_cluster::metadata::view::ViewExt;
 use roadstead_cluster::metadata::{Fault, View, keys};
 use roadstead_cluster::{image, milliseconds, read, unix_ms};
 use roadstead_proto::Reference;
+use roadstead_proto::rpc::state::trash_record::Cause;
 use tokio::task::yield_now;
 use tokio::time::Instant;
 
@@ -80,8 +81,9 @@ impl Graph {
                 self.needs.entry(subject).or_default().push(digest.clone());
             }
             let image = image::find(view, name, &digest)?;
+            let is_in_use = image.as_ref().is_some_and(|it| it.holds.by_use);
             let pulled = image.map_or(0, |it| it.needed.pulled_at_unix_ms);
-            let used = if row.is_cached {
+            let used = if row.is_cached && !is_in_use {
                 pulled.max(row.pushed_at_unix_ms)
             } else {
                 PINNED
@@ -238,12 +240,16 @@ impl LeaderWorker for Evictor {
                 candidate.repository.parse()?,
                 Reference::Digest(candidate.digest.parse()?),
             );
-            match transfers.registry.delete_copy(&name, &reference).await {
+            match transfers
+                .registry
+                .delete_copy(&name, &reference, Cause::CacheEviction)
+                .await
+            {
                 Ok(()) | Err(RegistryError::ManifestUnknown(_)) => {
                     total -= candidate.bytes;
                     counters.evicted.inc();
                 }
-                // It has an immutable tag.
+                // It has an immutable tag, or has come into use.
                 Err(RegistryError::Denied(_)) => {}
                 Err(error) => return Err(error.into()),
             }

@@ -1,6 +1,7 @@
 //! Fetches manifests, and shares one fetch between concurrent requests.
 
 use roadstead_cluster::read;
+use roadstead_proto::rpc::state::trash_record::Cause;
 use roadstead_proto::{Digest, MediaType, Reference, Tag};
 use tokio::time::timeout_at;
 
@@ -117,7 +118,15 @@ impl CachedRepository {
             .map_err(RegistryError::metadata)?
             .is_some_and(|row| row.is_cached);
         if is_cached && client.confirms_absence(&name, reference).await? {
-            self.registry().delete_copy(&self.name, reference).await?;
+            match self
+                .registry()
+                .delete_copy(&self.name, reference, Cause::CacheEviction)
+                .await
+            {
+                // An image that is in use or immutable outlives its upstream.
+                Ok(()) | Err(RegistryError::Denied(_)) => {}
+                Err(error) => return Err(error.into()),
+            }
         }
         Ok(())
     }

@@ -3,9 +3,10 @@
 use bytes::Bytes;
 use roadstead_cluster::metadata::{View, removed};
 use roadstead_cluster::retention::PUSH_TIME_LEVEL;
-use roadstead_cluster::{CommandError, Seen, events, expect_outcome, read};
+use roadstead_cluster::{CommandError, Seen, events, expect_outcome, read, trash};
 use roadstead_proto::rpc::metadata::refusal::Reason;
 use roadstead_proto::rpc::metadata::{Content, DeleteManifest, DeleteTag, PutManifest};
+use roadstead_proto::rpc::state::trash_record::Cause;
 use roadstead_proto::{Algorithm, Digest, Manifest, MediaType, Reference, RepositoryName, Tag};
 
 use super::{Policy, Push, Registry, found_or, outage};
@@ -173,23 +174,35 @@ impl Registry {
         reference: &Reference,
     ) -> Result<(), RegistryError> {
         self.policy.check_delete()?;
-        self.delete_copy(repository, reference).await
+        self.delete_copy(repository, reference, Cause::Request)
+            .await
     }
 
     /// Like [`Self::delete_manifest`], for the cache and for replication rules.
-    /// `storage.delete.enabled` restricts only clients.
+    /// `storage.delete.enabled` restricts only clients. Denies the deletion of an image in use.
     pub(crate) async fn delete_copy(
         &self,
         repository: &RepositoryName,
         reference: &Reference,
+        cause: Cause,
     ) -> Result<(), RegistryError> {
         self.policy.check_write()?;
+        let level = self
+            .metadata
+            .feature_level()
+            .map_err(RegistryError::metadata)?;
+        let cause = if level >= trash::LEVEL {
+            cause.into()
+        } else {
+            0
+        };
         let name = repository.to_string();
         let response = match reference {
             Reference::Tag(tag) => {
                 let delete = DeleteTag {
                     repository: name,
                     tag: tag.to_string(),
+                    cause,
                 };
                 self.repositories.delete_tag(repository, delete).await?
             }
@@ -197,6 +210,7 @@ impl Registry {
                 let delete = DeleteManifest {
                     repository: name,
                     digest: digest.to_string(),
+                    cause,
                 };
                 self.repositories
                     .delete_manifest(repository, delete)
@@ -272,6 +286,9 @@ impl Push<'_> {
                     put.origin_unix_ms = times.push.unwrap_or(0);
                 }
             }
+        }
+        if !put.is_cached {
+            registry.check_signatures_kept(&put).await?;
         }
         if !put.is_cached && put.contents.iter().any(|content| !content.is_required) {
             registry

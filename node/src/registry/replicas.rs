@@ -46,7 +46,8 @@ pub(crate) fn head(
             Some(tag) => Some(tag.is_replica),
             None => (level >= PUSH_TIME_LEVEL).then_some(manifest.is_replica),
         },
-        is_needed: holds.by_tag || holds.by_index || holds.by_platform,
+        is_needed: holds.by_tag || holds.by_index || holds.by_platform || holds.by_use,
+        is_protected: holds.by_use,
         members: Algorithm::Sha256
             .digest(image.members.concat().as_bytes())
             .to_string(),

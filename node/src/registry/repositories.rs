@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use roadstead_cluster::{Metadata, garbage, read};
+use roadstead_cluster::{Metadata, garbage, read, trash};
 use roadstead_proto::RepositoryName;
 use roadstead_proto::rpc::metadata::command::Action;
 use roadstead_proto::rpc::metadata::refusal::Reason;
@@ -52,11 +52,13 @@ pub(crate) struct Deletion {
 }
 
 impl Deletion {
-    /// Starts the deletion, or joins one in progress. The repository then reads as absent.
+    /// Starts the deletion, or joins one in progress. The repository then reads as absent. With
+    /// `purge`, its content skips the trash.
     pub(crate) async fn begin(
         _: WriteAccess,
         metadata: Metadata,
         name: RepositoryName,
+        purge: bool,
     ) -> Result<Self, RegistryError> {
         let Some(before) = find(&metadata, &name).await? else {
             let confirmed = metadata.confirm_repository(name.as_str()).await;
@@ -66,7 +68,10 @@ impl Deletion {
         if !before.deleting {
             tracing::info!(repository = %name, "deleting repository");
             let repository = name.to_string();
-            let action = Action::DeleteRepository(DeleteRepository { repository });
+            // Below that level, every deletion skips the trash.
+            let purge =
+                purge && metadata.feature_level().map_err(RegistryError::metadata)? >= trash::LEVEL;
+            let action = Action::DeleteRepository(DeleteRepository { repository, purge });
             // An unknown repository means that a concurrent deletion finished first.
             if let Err(error) = metadata.execute::<()>(action).await
                 && error.reason() != Some(Reason::RepositoryUnknown)

@@ -54,6 +54,8 @@ pub(crate) struct State {
     pub(crate) is_replica: Option<bool>,
     /// Whether a tag or another image needs the manifest.
     pub(crate) is_needed: bool,
+    /// Whether the image is in use or was restored recently, so that the site keeps it and its tags.
+    pub(crate) is_protected: bool,
     /// A digest of the image's manifests and referrers. Sites agree on it if they have the same.
     pub(crate) members: String,
 }

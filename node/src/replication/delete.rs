@@ -92,7 +92,7 @@ impl Pass<'_> {
             };
             has_progressed |= matches!(result, Ok(Outcome::Deleted));
             match result {
-                // A local immutable tag is kept on purpose, and would fail in every reconciliation.
+                // An immutable tag is kept on purpose, and would fail in every reconciliation.
                 Ok(Outcome::Kept) | Err(Error::Local(RegistryError::Denied(_))) => kept.push(item),
                 // The parts of an image are not reported on their own.
                 Ok(_) if matches!(item.cause, Cause::Part | Cause::Referrer) => {}
@@ -140,6 +140,7 @@ impl Deletions<'_> {
         };
         match &item.reference {
             _ if is_own => Ok(Outcome::Unchanged),
+            _ if head.state.as_ref().is_some_and(|it| it.is_protected) => Ok(Outcome::Kept),
             Reference::Tag(tag) => self.tag(tag, head).await,
             Reference::Digest(_) => self.manifest(item.cause, head).await,
         }

@@ -7,6 +7,7 @@ use async_trait::async_trait;
 use futures::{StreamExt, TryStreamExt};
 use roadstead_cluster::metadata::keys;
 use roadstead_cluster::metadata::view::ViewExt;
+use roadstead_proto::rpc::state::trash_record::Cause;
 use roadstead_proto::{Digest, Manifest, Reference, RepositoryName, Tag};
 use tokio::task::yield_now;
 
@@ -56,7 +57,13 @@ async fn delete(
     name: &RepositoryName,
     reference: Reference,
 ) -> Result<(), Error> {
-    optional(local.registry.delete_copy(name, &reference).await).map(drop)
+    optional(
+        local
+            .registry
+            .delete_copy(name, &reference, Cause::Replication)
+            .await,
+    )
+    .map(drop)
 }
 
 #[async_trait]

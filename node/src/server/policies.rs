@@ -57,6 +57,7 @@ pub(super) fn start(
     let policies = Policies::new(metadata.clone(), config.policies.file.clone())
         .with_images(registry, replicator);
     policies.export_metrics(&environment.metrics);
+    crate::in_use::metrics::register(&environment.metrics, metadata.clone());
     runtime.spawn(leader::run(metadata.clone(), Backfill(metadata.clone())));
     if let Some(path) = &config.policies.file {
         runtime.spawn(file::watch(policies.clone(), path.clone()));

@@ -7,12 +7,12 @@ use roadstead_proto::media_type::{DOCKER_MANIFEST, OCI_IMAGE_MANIFEST};
 use roadstead_proto::rpc::state::Tag;
 
 use super::{Graph, Id, Tagged};
+use crate::image::protection::is_restored;
 use crate::limits::IMAGE_PARTS_MAX;
 use crate::metadata::keys::{self, Prefix};
-use crate::metadata::limits::ROWS_PER_SCAN;
 use crate::metadata::retention::{attached_to, is_alias};
 use crate::metadata::view::ViewExt;
-use crate::metadata::{Fault, View, activity, read};
+use crate::metadata::{Fault, View, activity, in_use, read, view};
 use crate::retention::push_time;
 
 /// The maximum number of tags read for each manifest of an image.
@@ -28,7 +28,10 @@ impl Graph {
         let mut graph = Self::default();
         for_each(view, &keys::manifests(repository), |digest, row| {
             let id = graph.id(digest);
-            graph.nodes[id].is_manifest = !row.deleting;
+            let node = &mut graph.nodes[id];
+            node.is_manifest = !row.deleting;
+            node.unheld_since_ms = row.unheld_since_ms;
+            node.pushed_at_unix_ms = row.pushed_at_unix_ms;
             if !row.subject.is_empty() {
                 let subject = graph.id(&row.subject);
                 graph.add_referrer(subject, id);
@@ -59,6 +62,7 @@ impl Graph {
                 graph.activity.insert(id, row);
             },
         )?;
+        graph.read_protection(view, repository)?;
         let mut tags = Vec::new();
         for_each(view, &keys::tags(repository), |name, row| {
             tags.extend(graph.add_tag(name, &row, &is_pinned));
@@ -83,7 +87,21 @@ impl Graph {
                 pending.extend(graph.read_manifest(view, repository, id)?);
             }
         }
+        graph.read_protection(view, repository)?;
         Ok((graph, root))
+    }
+
+    /// Marks the manifests that are in use or were restored recently.
+    fn read_protection(&mut self, view: &dyn View, repository: &str) -> Result<(), Fault> {
+        for (id, activity) in &self.activity {
+            self.nodes[*id].is_restored = is_restored(view, activity)?;
+        }
+        if in_use::has_sources(view)? {
+            for node in self.nodes.iter_mut().filter(|node| node.is_manifest) {
+                node.is_in_use = !in_use::users(view, repository, &node.digest)?.is_empty();
+            }
+        }
+        Ok(())
     }
 
     /// Adds a manifest to the graph and returns its children and referrers.
@@ -204,16 +222,8 @@ fn for_each<R: Message + Default>(
     prefix: &Prefix<R>,
     mut visit: impl FnMut(&str, R),
 ) -> Result<(), Fault> {
-    let mut last = String::new();
-    loop {
-        let page = view.rows(prefix, &prefix.start_after(&last), ROWS_PER_SCAN)?;
-        let is_last = page.len() < ROWS_PER_SCAN;
-        for (key, row) in page {
-            last = keys::last_part(&key);
-            visit(&last, row);
-        }
-        if is_last {
-            return Ok(());
-        }
-    }
+    view::for_each(view, prefix, Vec::new(), |key, row| {
+        visit(&keys::last_part(key), row);
+        Ok(())
+    })
 }

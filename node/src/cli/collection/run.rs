@@ -82,6 +82,7 @@ pub(in crate::cli) fn consequences(request: FreeSpaceRequest) -> String {
     };
     format!(
         "Deleting content that has been unreferenced for {limit} or longer has these effects:\n  \
+         - whatever was moved to the trash that long ago can no longer be restored\n  \
          - pulls in progress of deleted images may fail\n  \
          - pushes in progress that rely on such content fail, and succeed when retried\n  \
          - backups and restore points from before {now} may lack it; the latest state stays \
@@ -168,16 +169,22 @@ fn pending_json(pending: &PendingGarbage) -> Value {
         "held": group(pending.held),
         "delayed": group(pending.delayed),
         "uploads": group(pending.uploads),
+        "trash": group(pending.trash),
         "untagged_manifests": pending.untagged_manifests,
     })
 }
 
 fn pending_text(pending: &PendingGarbage) -> String {
-    let [held, delayed, uploads] =
-        [pending.held, pending.delayed, pending.uploads].map(Option::unwrap_or_default);
+    let [held, delayed, uploads, trash] = [
+        pending.held,
+        pending.delayed,
+        pending.uploads,
+        pending.trash,
+    ]
+    .map(Option::unwrap_or_default);
     let mut lines = vec![format!(
         "Waiting to be freed: {}",
-        size(held.bytes + delayed.bytes + uploads.bytes)
+        size(held.bytes + delayed.bytes + uploads.bytes + trash.bytes)
     )];
     for (group, noun, reason) in [
         (
@@ -185,6 +192,7 @@ fn pending_text(pending: &PendingGarbage) -> String {
             "unreferenced blob",
             "held for pushes that may reuse them (gc.grace)",
         ),
+        (trash, "blob", "kept for the trash (gc.trash)"),
         (
             delayed,
             "deleted object",
@@ -218,7 +226,7 @@ fn pending_text(pending: &PendingGarbage) -> String {
             "  not counted: the blobs of {manifests} (gc.untagged, `--delete-untagged`)"
         ));
     }
-    if held.objects + delayed.objects > 0 {
+    if held.objects + delayed.objects + trash.objects > 0 {
         lines.push("To free space now, run `roadstead gc run --older-than 0s --yes`.".to_owned());
     }
     lines.join("\n")

@@ -26,6 +26,7 @@ fn sample() -> Arc<Metrics> {
     sample_core(&metrics);
     crate::archive::metrics::sample_metrics(&metrics);
     crate::notifications::metrics::sample_metrics(&metrics);
+    crate::in_use::metrics::sample_metrics(&metrics);
     crate::policies::metrics::sample_metrics(&metrics);
     crate::telemetry::cluster::sample_metrics(&metrics);
     crate::proxy::metrics::sample_metrics(&metrics);

@@ -15,13 +15,20 @@ pub(crate) fn to_json(policy: &Policy) -> Value {
     let retention = policy.retention.iter().map(|rule| {
         let keep = json!({
             "last": (rule.keep_last > 0).then_some(rule.keep_last),
+            "count": rule.counts_images.then_some("images"),
             "undated": rule.uses_creation_time.then_some("created"),
             "pushedwithin": window(rule.keep_pushed_within_ms),
             "pulledwithin": window(rule.keep_pulled_within_ms),
             "tags": rule.keep_tags,
             "nothing": rule.keep_nothing.then_some(true),
         });
-        json!({ "repositories": rule.repositories, "keep": keep })
+        json!({
+            "repositories": rule.repositories,
+            "exclude": rule.excluded_repositories,
+            "tags": rule.tags,
+            "keep": keep,
+            "untagged": window(rule.untagged_ms),
+        })
     });
     let quotas = policy
         .quotas
@@ -68,7 +75,12 @@ pub(crate) fn to_yaml(policy: &Policy) -> String {
 
 fn block(map: &Value, indent: usize) -> String {
     let mut fields = Vec::from_iter(map.as_object().into_iter().flatten());
-    fields.sort_by_key(|(key, _)| (*key != "repositories", *key == "except"));
+    fields.sort_by_key(|(key, _)| {
+        (
+            *key != "repositories",
+            matches!(key.as_str(), "except" | "keep" | "untagged"),
+        )
+    });
     let (margin, mut text) = (" ".repeat(indent), String::new());
     for (key, value) in fields {
         text += &format!("{margin}{key}:");
@@ -84,11 +96,24 @@ fn block(map: &Value, indent: usize) -> String {
     text
 }
 
+/// Explains why an untagged image expires under a rule.
+pub(crate) fn untagged_reason(rule: &RetentionRule) -> String {
+    format!(
+        "untagged and not pulled for {}",
+        window(rule.untagged_ms).unwrap_or_default()
+    )
+}
+
 /// Explains why a tag expires under a rule, by listing the conditions that it does not meet.
 pub(crate) fn retention_reason(rule: &RetentionRule) -> String {
     let (last, tags) = (rule.keep_last, rule.keep_tags.join(" or "));
     let reasons = [
-        (last > 0).then(|| format!("not among the last {last}")),
+        (last > 0).then(|| {
+            format!(
+                "not among the last {last}{}",
+                if rule.counts_images { " images" } else { "" }
+            )
+        }),
         window(rule.keep_pushed_within_ms).map(|it| format!("not pushed within {it}")),
         window(rule.keep_pulled_within_ms).map(|it| format!("not pulled within {it}")),
         (!tags.is_empty()).then(|| format!("not named {tags}")),

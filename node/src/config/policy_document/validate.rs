@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use prost::Message;
 use roadstead_cluster::metadata::limits::{POLICY_BYTES_MAX, PREFIX_DEPTH_MAX};
+use roadstead_cluster::retention::keeps_tags;
 use roadstead_proto::rpc::policy::{Policy, RetentionRule};
 use roadstead_proto::{RepositoryGlob, RepositoryName, Tag};
 
@@ -27,7 +28,13 @@ pub(crate) fn validate(policy: &Policy) -> Checked {
     })?;
     each("retention", &policy.retention, |rule| {
         repositories(&rule.repositories)?;
-        rule.keep_tags.iter().try_for_each(|it| tag_pattern(it))?;
+        rule.excluded_repositories
+            .iter()
+            .try_for_each(|it| repository_pattern(it))?;
+        rule.keep_tags
+            .iter()
+            .chain(&rule.tags)
+            .try_for_each(|it| tag_pattern(it))?;
         keep(rule)
     })?;
     each("signatures", &policy.signatures, signatures::validate)?;
@@ -57,10 +64,14 @@ pub(super) fn size(policy: &Policy) -> Checked {
         .immutability
         .iter()
         .flat_map(|it| [&it.repositories, &it.tags, &it.except]);
-    let retention = policy
-        .retention
-        .iter()
-        .flat_map(|it| [&it.repositories, &it.keep_tags]);
+    let retention = policy.retention.iter().flat_map(|it| {
+        [
+            &it.repositories,
+            &it.keep_tags,
+            &it.tags,
+            &it.excluded_repositories,
+        ]
+    });
     if immutability.chain(retention).flatten().count() > POLICY_PATTERNS_MAX {
         return Err(format!(
             "immutability and retention have more than {POLICY_PATTERNS_MAX} patterns"
@@ -94,11 +105,13 @@ pub(super) fn tag_pattern(pattern: &str) -> Checked {
 }
 
 pub(super) fn keep(rule: &RetentionRule) -> Checked {
-    let keeps_some = rule.keep_last > 0
-        || rule.keep_pushed_within_ms > 0
-        || rule.keep_pulled_within_ms > 0
-        || !rule.keep_tags.is_empty();
-    let reason = match (keeps_some, rule.keep_nothing) {
+    let reason = match (keeps_tags(rule), rule.keep_nothing) {
+        _ if rule.counts_images && rule.keep_last == 0 => "`count` applies only to `last`",
+        (false, false)
+            if rule.untagged_ms > 0 && rule.tags.is_empty() && !rule.uses_creation_time =>
+        {
+            return Ok(());
+        }
         (false, false) => {
             "the rule keeps nothing and would remove every tag; set last, pushedwithin, \
              pulledwithin or tags, or confirm with `keep: { nothing: true }`"

@@ -2,11 +2,13 @@
 
 use actix_web::HttpResponse;
 use askama::Template;
+use roadstead_proto::rpc::state::InUseImage;
 use roadstead_proto::{Reference, RepositoryName};
 
 use super::format::{DigestText, Number};
-use super::{Layout, Visit, WebError, render};
+use super::{Layout, Visit, WebError, delete, render};
 use crate::browse::{Artifact, Batch, Child, Kind, Layer, Pair, Scan, TagChange};
+use crate::config::Action;
 use crate::error::RegistryError;
 
 #[derive(Template)]
@@ -19,6 +21,9 @@ struct ArtifactPage<'a> {
     scans: Vec<Scan>,
     history: Batch<TagChange>,
     manifest: Option<String>,
+    /// The sources that run the image.
+    users: Vec<(String, InUseImage)>,
+    may_delete: bool,
 }
 
 pub(super) async fn show(
@@ -38,7 +43,12 @@ pub(super) async fn show(
             next: None,
         },
         manifest: None,
+        users: Vec::new(),
+        may_delete: delete::authorize(visit, Action::Delete, name).is_ok(),
     };
+    page.users = browser
+        .users(principal, name, &page.artifact.summary.digest)
+        .await?;
     // Use the digest from here on, because the tag may move while the page is assembled.
     let digest = page
         .artifact

@@ -6,10 +6,14 @@ use askama::Template;
 
 use super::{Layout, Visit, WebError, render, with_status};
 
+#[derive(Default)]
 pub(super) struct Question<'a> {
     pub(super) action: &'a str,
     pub(super) subject: &'a str,
     pub(super) consequence: &'a str,
+    /// Facts that the user should read first.
+    pub(super) details: Vec<String>,
+    pub(super) warnings: Vec<String>,
     /// Whether the user must type the subject.
     pub(super) is_typed: bool,
     /// Where Cancel leads, relative to the UI's root.

@@ -1,17 +1,31 @@
-//! Deletes tags and repositories.
+//! Deletes tags, images and repositories.
 
 use actix_web::HttpResponse;
-use roadstead_cluster::RequestContext;
+use roadstead_cluster::{RequestContext, image, read, trash};
+use roadstead_proto::rpc::state::InUseImage;
 use roadstead_proto::{Reference, RepositoryName};
 
 use super::confirm::Question;
+use super::format::{DigestText, Number};
 use super::{Visit, WebError};
+use crate::browse::present;
 use crate::config::Action;
 use crate::error::with_causes;
+use crate::images::{Plan, Version};
 use crate::registry::repositories::Deletion;
 
 /// Anonymous clients cannot delete through the UI, even where the registry API allows it.
 pub(super) fn authorize(
+    visit: &Visit<'_>,
+    action: Action,
+    name: &RepositoryName,
+) -> Result<(), WebError> {
+    identify(visit, action, name)?;
+    Ok(visit.shared.registry.policy().check_delete()?)
+}
+
+/// Checks that the client is a user who may perform an action.
+pub(super) fn identify(
     visit: &Visit<'_>,
     action: Action,
     name: &RepositoryName,
@@ -25,7 +39,7 @@ pub(super) fn authorize(
             action.as_str()
         )));
     }
-    Ok(visit.shared.registry.policy().check_delete()?)
+    Ok(())
 }
 
 pub(super) async fn tag(
@@ -34,10 +48,25 @@ pub(super) async fn tag(
     tag: &Reference,
 ) -> Result<HttpResponse, WebError> {
     authorize(visit, Action::Delete, name)?;
+    let metadata = &visit.web.metadata;
+    let row = metadata
+        .read(|view| read::tag(view, name.as_str(), &tag.to_string()))
+        .await?;
+    let users = metadata
+        .read(|view| image::users(view, name.as_str(), &row.unwrap_or_default().digest))
+        .await?;
     let question = Question {
         action: "Delete tag",
         subject: &format!("{name}:{tag}"),
-        consequence: "Clients can no longer pull this tag. Other tags of the same image are kept.",
+        consequence: &format!(
+            "Clients can no longer pull this tag. The image and its other tags are kept, so this frees no space. {}",
+            undo(visit).await?
+        ),
+        details: Vec::new(),
+        warnings: users
+            .iter()
+            .map(|user| in_use("This image", user))
+            .collect(),
         is_typed: false,
         back: &format!("r/{name}"),
     };
@@ -48,15 +77,104 @@ pub(super) async fn tag(
     Ok(visit.redirect(question.back))
 }
 
+pub(super) async fn images<'d>(
+    visit: &Visit<'_>,
+    name: &RepositoryName,
+    digests: impl IntoIterator<Item = &'d str>,
+) -> Result<HttpResponse, WebError> {
+    authorize(visit, Action::Delete, name)?;
+    let (metadata, principal) = (&visit.web.metadata, visit.principal()?);
+    let versions = digests
+        .into_iter()
+        .map(|it| it.parse().map(Version::Digest));
+    let versions: Vec<_> = versions.collect::<Result<_, _>>()?;
+    let plan = Plan::new(metadata, name, &versions, principal.is_admin()).await?;
+    let (mut details, mut warnings) = (Vec::new(), Vec::new());
+    for image in &plan.images {
+        let (deletion, mut tags) = (&image.deletion, image.tags());
+        if deletion.tags.len() > tags.len() {
+            tags.push(format!("{} more", deletion.tags.len() - tags.len()));
+        }
+        let label = format!(
+            "{} ({})",
+            deletion.digest.short(),
+            present(tags.join(", ")).as_deref().unwrap_or("untagged")
+        );
+        details.push(format!("{label} frees {}", deletion.size.size()));
+        warnings.extend(image.users.iter().map(|user| in_use(&label, user)));
+    }
+    let question = Question {
+        action: if plan.images.len() == 1 {
+            "Delete image"
+        } else {
+            "Delete images"
+        },
+        subject: name.as_str(),
+        consequence: &format!(
+            "Tags, platforms and signatures are deleted with their image. This frees {} in the repository. {}",
+            plan.size().size(),
+            undo(visit).await?
+        ),
+        is_typed: !warnings.is_empty(),
+        details,
+        warnings,
+        back: &format!("r/{name}"),
+    };
+    if !question.is_confirmed(visit) {
+        return question.ask(visit);
+    }
+    plan.execute(visit.shared.registry.policy().write_access()?, metadata)
+        .await?;
+    Ok(visit.redirect(question.back))
+}
+
+fn in_use(what: &str, (source, image): &(String, InUseImage)) -> String {
+    match image.workloads.join(", ").as_str() {
+        "" => format!("{what} is in use by {source}."),
+        workloads => format!("{what} is in use by {source}: {workloads}."),
+    }
+}
+
+/// Returns a sentence on whether a deletion can be undone.
+async fn undo(visit: &Visit<'_>) -> Result<String, WebError> {
+    Ok(
+        match trash::period_ms(&visit.web.metadata.settings().await?) {
+            0 => "This cannot be undone.".to_owned(),
+            period_ms => format!(
+                "You can restore it from the trash for {}.",
+                period_ms.duration()
+            ),
+        },
+    )
+}
+
 pub(super) async fn repository(
     visit: &Visit<'_>,
     name: RepositoryName,
 ) -> Result<HttpResponse, WebError> {
     authorize(visit, Action::Admin, &name)?;
+    let repository = visit
+        .web
+        .metadata
+        .read(|view| read::repository(view, name.as_str()))
+        .await?;
+    let sources = visit.web.browser.sources_using(&name).await?;
     let question = Question {
         action: "Delete repository",
         subject: name.as_str(),
-        consequence: "All of its tags, images and signatures are deleted. This cannot be undone.",
+        consequence: &format!(
+            "All of its tags, images and signatures are deleted. {}",
+            undo(visit).await?
+        ),
+        details: Vec::from_iter(
+            repository
+                .and_then(|it| present(it.size))
+                .map(|size| format!("This frees {}.", size.size())),
+        ),
+        warnings: sources
+            .iter()
+            .map(|source| format!("Images of this repository are in use by {source}."))
+            .collect(),
         is_typed: true,
         back: &format!("r/{name}"),
     };
@@ -64,7 +182,7 @@ pub(super) async fn repository(
         return question.ask(visit);
     }
     let access = visit.shared.registry.policy().write_access()?;
-    let deletion = Deletion::begin(access, visit.web.metadata.clone(), name).await?;
+    let deletion = Deletion::begin(access, visit.web.metadata.clone(), name, false).await?;
     actix_rt::spawn(RequestContext::current().scope(async move {
         if let Err(error) = deletion.finish(|_| ()).await {
             tracing::warn!(

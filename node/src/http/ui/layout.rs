@@ -1,5 +1,6 @@
 //! The values and links that every page needs.
 
+use roadstead_cluster::trash;
 use url::form_urlencoded::Serializer;
 use url::{Position, Url};
 
@@ -10,12 +11,14 @@ use crate::http::request::Query;
 use crate::http::session;
 
 /// The parameters that links to the same page keep. A cursor is never kept.
-const KEPT: [&str; 8] = [
+const KEPT: [&str; 10] = [
     "q",
     "sort",
     "order",
     "limit",
     "attachments",
+    "untagged",
+    "namespace",
     "tab",
     "repository",
     "user",
@@ -37,6 +40,7 @@ pub(super) struct Layout {
     pub(super) is_signed_in: bool,
     pub(super) is_admin: bool,
     pub(super) may_browse: bool,
+    pub(super) has_trash: bool,
     query: Query,
 }
 
@@ -62,6 +66,12 @@ impl Visit<'_> {
             is_signed_in: session::is_signed_in(request),
             is_admin: self.principal.as_ref().is_some_and(Principal::is_admin),
             may_browse: self.principal.is_some(),
+            has_trash: !self.offers_sign_in()
+                && self
+                    .web
+                    .metadata
+                    .feature_level()
+                    .is_ok_and(|level| level >= trash::LEVEL),
             query: Query::of(request),
         }
     }

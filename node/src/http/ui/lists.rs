@@ -1,5 +1,7 @@
 //! The repository list, the tag list and search results.
 
+use std::collections::BTreeMap;
+
 use actix_web::HttpResponse;
 use askama::Template;
 use roadstead_proto::RepositoryName;
@@ -7,7 +9,7 @@ use roadstead_proto::RepositoryName;
 use super::format::{DigestText, Number};
 use super::{Layout, Visit, WebError, delete, render};
 use crate::browse::limits::COMPUTED_SORT_MAX;
-use crate::browse::{Hit, Listing, Page, Repository, Sort, Summary};
+use crate::browse::{Hit, Image, Images, Listing, Page, Repository, Sort};
 use crate::config::Action;
 
 #[derive(Template)]
@@ -16,17 +18,45 @@ struct Repositories {
     layout: Layout,
     listing: Listing,
     page: Page<Repository>,
+    /// The namespace that is shown, or an empty string.
+    namespace: String,
+    /// Its child namespaces, with the number of repositories in each.
+    children: BTreeMap<String, u64>,
+}
+
+impl Repositories {
+    /// Returns the last component and the full name of the namespace and of each of its parents.
+    fn ancestors(&self) -> Vec<(&str, &str)> {
+        let name = self.namespace.as_str();
+        let ends = name
+            .match_indices('/')
+            .map(|(end, _)| end)
+            .chain([name.len()]);
+        ends.map(|end| {
+            (
+                name[..end].rsplit('/').next().unwrap_or_default(),
+                &name[..end],
+            )
+        })
+        .collect()
+    }
 }
 
 pub(super) async fn repositories(visit: &Visit<'_>) -> Result<HttpResponse, WebError> {
     let listing = visit.query.paging().listing(Sort::REPOSITORIES)?;
-    let page = visit
+    let namespace = visit.query.text("namespace").trim_end_matches('/');
+    if !namespace.is_empty() {
+        namespace.parse::<RepositoryName>()?;
+    }
+    let (page, children) = visit
         .web
         .browser
-        .repositories(visit.principal()?, listing.clone())
+        .namespace(visit.principal()?, namespace, listing.clone())
         .await?;
     render(&Repositories {
         layout: visit.layout("Repositories"),
+        namespace: namespace.to_owned(),
+        children,
         listing,
         page,
     })
@@ -38,7 +68,8 @@ struct Tags {
     layout: Layout,
     listing: Listing,
     repository: Repository,
-    page: Page<Summary>,
+    page: Page<Image>,
+    which: Images,
     has_all_sorts: bool,
     may_delete_tags: bool,
     may_delete_repository: bool,
@@ -50,13 +81,19 @@ pub(super) async fn tags(
 ) -> Result<HttpResponse, WebError> {
     let (browser, principal) = (&visit.web.browser, visit.principal()?);
     let listing = visit.query.paging().listing(Sort::TAGS)?;
-    let with_attachments = visit.query.text("attachments") == "true";
+    let untagged = visit.query.text("untagged") == "true";
+    let which = Images {
+        tagged: !untagged,
+        untagged,
+        attachments: visit.query.text("attachments") == "true",
+    };
     let page = browser
-        .tags(principal, name, listing.clone(), with_attachments)
+        .images(principal, name, listing.clone(), which)
         .await?;
     render(&Tags {
         layout: visit.layout(name.as_str()),
         repository: browser.repository(principal, name).await?,
+        which,
         has_all_sorts: page.total <= COMPUTED_SORT_MAX,
         may_delete_tags: delete::authorize(visit, Action::Delete, name).is_ok(),
         may_delete_repository: delete::authorize(visit, Action::Admin, name).is_ok(),

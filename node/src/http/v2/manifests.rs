@@ -6,6 +6,7 @@ use actix_web::http::header::{
     CACHE_CONTROL, CONTENT_TYPE, ETAG, IF_NONE_MATCH, LOCATION, USER_AGENT,
 };
 use actix_web::{HttpRequest, HttpResponse, HttpResponseBuilder};
+use roadstead_proto::rpc::state::trash_record::Cause;
 use roadstead_proto::{MediaType, Reference, RepositoryName, Tag};
 
 use super::sites;
@@ -190,10 +191,17 @@ pub(crate) async fn put(
 /// Handles `DELETE` for a manifest or tag (end-9).
 pub(crate) async fn delete(
     shared: &Shared,
+    request: &HttpRequest,
     name: &RepositoryName,
     reference: &Reference,
 ) -> Result<HttpResponse, RegistryError> {
-    shared.registry.delete_manifest(name, reference).await?;
+    shared.registry.policy().check_delete()?;
+    let cause = if super::sites::is_replication(request) {
+        Cause::Replication
+    } else {
+        Cause::Request
+    };
+    shared.registry.delete_copy(name, reference, cause).await?;
     Ok(HttpResponse::Accepted().finish())
 }
 

@@ -7,7 +7,7 @@ use tonic::{Code, Status};
 
 use crate::auth::AuthError;
 use crate::browse;
-use crate::error::RegistryError;
+use crate::error::{OperationError, RegistryError};
 use crate::http::guard;
 
 #[derive(Debug, thiserror::Error)]
@@ -16,6 +16,8 @@ pub(crate) enum WebError {
     SignIn,
     #[error("there is nothing at this address")]
     NotFound,
+    #[error("{0}")]
+    Unknown(String),
     #[error("{0}")]
     Forbidden(String),
     #[error("{0}")]
@@ -36,7 +38,7 @@ impl WebError {
     pub(crate) fn status(&self) -> StatusCode {
         match self {
             Self::SignIn => StatusCode::UNAUTHORIZED,
-            Self::NotFound => StatusCode::NOT_FOUND,
+            Self::NotFound | Self::Unknown(_) => StatusCode::NOT_FOUND,
             Self::Forbidden(_) => StatusCode::FORBIDDEN,
             Self::BadRequest(_) => StatusCode::BAD_REQUEST,
             Self::Conflict(_) => StatusCode::CONFLICT,
@@ -85,6 +87,18 @@ impl From<browse::Error> for WebError {
             browse::Error::Invalid(message) => Self::BadRequest(message),
             browse::Error::Registry(error) => error.into(),
             browse::Error::Metadata(error) => error.into(),
+        }
+    }
+}
+
+impl From<OperationError> for WebError {
+    fn from(error: OperationError) -> Self {
+        match error {
+            OperationError::Invalid(message) => Self::BadRequest(message),
+            OperationError::NotFound(message) => Self::Unknown(message),
+            OperationError::Conflict(message) => Self::Conflict(message),
+            OperationError::Registry(error) => error.into(),
+            OperationError::Metadata(error) => error.into(),
         }
     }
 }

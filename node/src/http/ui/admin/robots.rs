@@ -123,5 +123,6 @@ fn question<'a>(action: &'a str, name: &'a str) -> Question<'a> {
         consequence: "The current secret and its tokens stop working immediately.",
         is_typed: false,
         back: "admin/robots",
+        ..Question::default()
     }
 }

@@ -1,0 +1,207 @@
+//! The images that clusters and other *sources* report as running.
+//!
+//! A report changes only the digests that differ from the previous one. It adds before it removes,
+//! so an interrupted report protects at least the old or the new set.
+
+use roadstead_proto::rpc::metadata::change_in_use::{Bind, Change, Step};
+use roadstead_proto::rpc::metadata::refusal::Reason;
+use roadstead_proto::rpc::metadata::response::Outcome;
+use roadstead_proto::rpc::metadata::{ChangeInUse, ReportBegun, Response};
+use roadstead_proto::rpc::state::{InUseImage, InUseSource, Presence};
+use roadstead_proto::wildcard;
+
+use super::apply::Moment;
+use super::keys::{self as all, in_use as keys};
+use super::limits::{IN_USE_IMAGES_MAX, IN_USE_IMAGES_PER_STEP, IN_USE_SOURCES_MAX};
+use super::refusal::{deletion, done, refuse, respond};
+use super::transaction::Transaction;
+use super::view::{Fault, View, ViewExt, for_each};
+
+/// The feature level of in-use reports.
+pub const LEVEL: u64 = 3;
+
+/// Returns a source.
+pub fn source<V: View + ?Sized>(view: &V, name: &str) -> Result<Option<InUseSource>, Fault> {
+    view.row(&keys::source(name))
+}
+
+/// Returns all sources, ordered by name.
+pub fn sources<V: View + ?Sized>(view: &V) -> Result<Vec<(String, InUseSource)>, Fault> {
+    let rows = view.rows(&keys::sources(), &[], IN_USE_SOURCES_MAX)?;
+    Ok(rows
+        .into_iter()
+        .map(|(key, row)| (all::last_part(&key), row))
+        .collect())
+}
+
+/// Returns whether a source's reports apply to a repository.
+pub fn covers(source: &InUseSource, repository: &str) -> bool {
+    source
+        .repositories
+        .iter()
+        .any(|it| wildcard::matches_repository(it, repository))
+}
+
+/// Visits the digests of a source in order.
+pub fn for_each_image(
+    view: &dyn View,
+    source: &str,
+    mut visit: impl FnMut(String, InUseImage),
+) -> Result<(), Fault> {
+    for_each(view, &keys::images(source), Vec::new(), |key, row| {
+        visit(all::last_part(key), row);
+        Ok(())
+    })
+}
+
+/// Returns the sources that report this digest and cover the repository.
+pub fn users<V: View + ?Sized>(
+    view: &V,
+    repository: &str,
+    digest: &str,
+) -> Result<Vec<(String, InUseImage)>, Fault> {
+    let mut users = Vec::new();
+    for key in view.keys(&keys::users(digest), &[], IN_USE_SOURCES_MAX)? {
+        let name = all::last_part(&key);
+        if source(view, &name)?.is_some_and(|it| covers(&it, repository)) {
+            let image = view.row(&keys::image(&name, digest))?.unwrap_or_default();
+            users.push((name, image));
+        }
+    }
+    Ok(users)
+}
+
+/// Returns whether there is any source.
+pub(crate) fn has_sources<V: View + ?Sized>(view: &V) -> Result<bool, Fault> {
+    view.any(&keys::sources())
+}
+
+pub(super) fn change<V: View + ?Sized>(
+    transaction: &mut Transaction<'_, V>,
+    moment: Moment,
+    change: &ChangeInUse,
+) -> Result<Response, Fault> {
+    let name = change.source.as_str();
+    match (&change.change, source(transaction, name)?) {
+        (Some(Change::Bind(settings)), row) if all::is_valid_part(name) => {
+            bind(transaction, moment, name, row, settings)
+        }
+        (Some(Change::Bind(_)) | None, _) => Ok(refuse(Reason::Invalid)),
+        (_, None) => Ok(refuse(Reason::SourceUnknown)),
+        (Some(Change::Begin(_)), Some(mut row)) => {
+            // Cluster time keeps the numbers distinct when a source is created again.
+            row.report = moment.now_ms.max(row.report + 1);
+            transaction.put(&keys::source(name), &row);
+            Ok(respond(Outcome::ReportBegun(ReportBegun {
+                report: row.report,
+            })))
+        }
+        (Some(Change::Step(changes)), Some(row)) => step(transaction, moment, name, row, changes),
+        (Some(Change::Forget(_)), Some(row)) => forget(transaction, name, row),
+    }
+}
+
+fn bind<V: View + ?Sized>(
+    transaction: &mut Transaction<'_, V>,
+    moment: Moment,
+    name: &str,
+    row: Option<InUseSource>,
+    settings: &Bind,
+) -> Result<Response, Fault> {
+    if row.is_none() && sources(transaction)?.len() >= IN_USE_SOURCES_MAX {
+        return Ok(refuse(Reason::LimitExceeded));
+    }
+    let row = row.unwrap_or(InUseSource {
+        created_at_unix_ms: moment.unix_ms,
+        ..InUseSource::default()
+    });
+    let row = InUseSource {
+        identity: settings.identity.clone(),
+        repositories: settings.repositories.clone(),
+        silent_after_ms: settings.silent_after_ms,
+        ..row
+    };
+    transaction.put(&keys::source(name), &row);
+    Ok(done())
+}
+
+fn step<V: View + ?Sized>(
+    transaction: &mut Transaction<'_, V>,
+    moment: Moment,
+    name: &str,
+    mut row: InUseSource,
+    step: &Step,
+) -> Result<Response, Fault> {
+    if step.report != row.report {
+        return Ok(refuse(Reason::ReportSuperseded));
+    }
+    if step.added.len() + step.removed.len() > IN_USE_IMAGES_PER_STEP
+        || !step.added.keys().all(|it| all::is_valid_part(it))
+    {
+        return Ok(refuse(Reason::Invalid));
+    }
+    if !step.added.is_empty() && row.images >= 2 * IN_USE_IMAGES_MAX as u64 {
+        return Ok(refuse(Reason::LimitExceeded));
+    }
+    for (digest, image) in &step.added {
+        let key = keys::image(name, digest);
+        row.images += u64::from(!transaction.has(&key)?);
+        transaction.put(&key, image);
+        transaction.put(&keys::used_by(digest, name), &Presence {});
+    }
+    for digest in &step.removed {
+        remove(transaction, name, &mut row, digest)?;
+    }
+    if step.is_last {
+        row.reported_at_unix_ms = moment.unix_ms;
+    }
+    transaction.put(&keys::source(name), &row);
+    Ok(done())
+}
+
+fn remove<V: View + ?Sized>(
+    transaction: &mut Transaction<'_, V>,
+    name: &str,
+    row: &mut InUseSource,
+    digest: &str,
+) -> Result<(), Fault> {
+    let key = keys::image(name, digest);
+    if transaction.has(&key)? {
+        row.images = row.images.saturating_sub(1);
+        transaction.delete(&key);
+        transaction.delete(&keys::used_by(digest, name));
+    }
+    Ok(())
+}
+
+fn forget<V: View + ?Sized>(
+    transaction: &mut Transaction<'_, V>,
+    name: &str,
+    mut row: InUseSource,
+) -> Result<Response, Fault> {
+    for key in transaction.keys(&keys::images(name), &[], IN_USE_IMAGES_PER_STEP)? {
+        remove(transaction, name, &mut row, &all::last_part(&key))?;
+    }
+    if row.images == 0 {
+        transaction.delete(&keys::source(name));
+    } else {
+        row.report += 1;
+        transaction.put(&keys::source(name), &row);
+    }
+    Ok(deletion(row.images == 0))
+}
+
+/// Checks that each source counts its digests, and that each digest is in the reverse index.
+pub(super) fn check<V: View + ?Sized>(view: &V, violations: &mut Vec<String>) -> Result<(), Fault> {
+    for (name, row) in sources(view)? {
+        let mut indexed = 0;
+        let images = view.keys(&keys::images(&name), &[], usize::MAX)?;
+        for key in &images {
+            indexed += u64::from(view.has(&keys::used_by(&all::last_part(key), &name))?);
+        }
+        if [images.len() as u64, indexed] != [row.images; 2] {
+            violations.push(format!("in-use source {name} miscounts its images"));
+        }
+    }
+    Ok(())
+}

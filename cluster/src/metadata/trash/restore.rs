@@ -1,0 +1,223 @@
+//! Restores tags and images from the trash. A restore is a push: it checks quotas and emits events.
+
+use std::collections::BTreeMap;
+
+use roadstead_proto::rpc::metadata::refusal::Reason;
+use roadstead_proto::rpc::metadata::response::Outcome;
+use roadstead_proto::rpc::metadata::{
+    Content, PutManifest, Response, RestoreTrash, TrashChanged, TrashItem, TrashProblem,
+};
+use roadstead_proto::rpc::state::{Activity, Manifest, Tag, TrashedManifest};
+
+use super::read::{self as trash, Unit};
+use super::rows;
+use crate::metadata::apply::Moment;
+use crate::metadata::keys::{self as live, trash as keys};
+use crate::metadata::limits::TRASH_ROWS_PER_STEP;
+use crate::metadata::refusal::{refuse, refuse_with_details, respond};
+use crate::metadata::view::ViewExt;
+use crate::metadata::{Fault, Transaction, View, activity, hold, manifest, read, usage};
+use crate::retention::push_time;
+
+pub(in crate::metadata) fn apply<V: View + ?Sized>(
+    transaction: &mut Transaction<'_, V>,
+    moment: Moment,
+    restore: &RestoreTrash,
+) -> Result<Response, Fault> {
+    let repository = restore.repository.as_str();
+    if read::is_deleting(transaction, repository)? {
+        return Ok(refuse(Reason::Deleting));
+    }
+    let mut step = Step {
+        transaction,
+        moment,
+        repository,
+        changed: TrashChanged::default(),
+        work: 0,
+    };
+    for item in &restore.items {
+        if step.work >= TRASH_ROWS_PER_STEP {
+            break;
+        }
+        step.item(item)?;
+        step.work += 1;
+        step.changed.handled += 1;
+    }
+    Ok(respond(Outcome::TrashChanged(step.changed)))
+}
+
+/// The execution of one command.
+struct Step<'s, 'v, V: View + ?Sized> {
+    transaction: &'s mut Transaction<'v, V>,
+    moment: Moment,
+    repository: &'s str,
+    changed: TrashChanged,
+    work: usize,
+}
+
+impl<V: View + ?Sized> Step<'_, '_, V> {
+    fn item(&mut self, item: &TrashItem) -> Result<(), Fault> {
+        let (repository, tag, digest) = (self.repository, &item.tag, &item.digest);
+        if digest.is_empty() {
+            rows::drop_repository(self.transaction, repository, item.at_ms);
+            return Ok(());
+        }
+        if !tag.is_empty() && trash::tag(self.transaction, repository, tag, digest)?.is_none() {
+            // It may have come back with its image.
+            if read::tag(self.transaction, repository, tag)?.is_none_or(|it| it.digest != *digest) {
+                self.report(tag, digest, refuse(Reason::ManifestUnknown));
+            }
+            return Ok(());
+        }
+        let unit = Unit::read(self.transaction, repository, digest)?;
+        if let Some(refusal) = self.check(digest, &unit)? {
+            self.report(tag, digest, refusal);
+            return Ok(());
+        }
+        for (digest, row) in &unit.manifests {
+            self.manifest(digest, row)?;
+        }
+        for (digest, _) in &unit.manifests {
+            manifest::update_unheld(self.transaction, self.moment, repository, digest)?;
+        }
+        // Signatures precede the tag in the event log, so that replicas get them in time.
+        for (tag, digest) in unit.tags.iter().chain([&(tag.clone(), digest.clone())]) {
+            self.tag(tag, digest)?;
+        }
+        Ok(())
+    }
+
+    fn report(&mut self, tag: &str, digest: &str, response: Response) {
+        if let Some(Outcome::Refusal(refusal)) = response.outcome {
+            self.changed.problems.push(TrashProblem {
+                tag: tag.to_owned(),
+                digest: digest.to_owned(),
+                refusal: Some(refusal),
+            });
+        }
+    }
+
+    /// Returns why the image cannot be restored whole.
+    fn check(&self, root: &str, unit: &Unit) -> Result<Option<Response>, Fault> {
+        let (view, repository) = (&*self.transaction, self.repository);
+        let reason = match view.row(&live::manifest(repository, root))? {
+            Some(row) if row.deleting => Some(Reason::Deleting),
+            None if unit.manifests.is_empty() => Some(Reason::ManifestUnknown),
+            _ if unit.is_truncated => Some(Reason::LimitExceeded),
+            _ => None,
+        };
+        if let Some(reason) = reason {
+            return Ok(Some(refuse(reason)));
+        }
+        let (mut added, mut damaged) = (BTreeMap::new(), Vec::new());
+        for digest in unit.manifests.iter().flat_map(|(_, row)| rows::blobs(row)) {
+            let blob = read::linked_blob(view, digest)?;
+            if blob.damaged {
+                damaged.push(digest.clone());
+            } else if !view.has(&live::policy::counted(digest, repository))? {
+                added.insert(digest.as_str(), blob.size);
+            }
+        }
+        if !damaged.is_empty() {
+            return Ok(Some(refuse_with_details(Reason::BlobUnknown, damaged)));
+        }
+        usage::check_quotas(view, repository, &Vec::from_iter(added))
+    }
+
+    fn manifest(&mut self, digest: &str, trashed: &TrashedManifest) -> Result<(), Fault> {
+        let (transaction, moment, repository) =
+            (&mut *self.transaction, self.moment, self.repository);
+        for blob in rows::blobs(trashed) {
+            hold::link(transaction, moment, repository, blob)?;
+        }
+        let former = trashed.manifest.clone().unwrap_or_default();
+        let body = transaction.row(&keys::body(repository, digest))?;
+        let content = |digest: &String| Content {
+            digest: digest.clone(),
+            ..Content::default()
+        };
+        let put = PutManifest {
+            repository: repository.to_owned(),
+            digest: digest.to_owned(),
+            media_type: former.media_type,
+            body: body.unwrap_or_default().body,
+            subject: former.subject,
+            artifact_type: former.artifact_type,
+            annotations: former.annotations,
+            contents: trashed.contents.iter().map(content).collect(),
+            is_cached: former.is_cached,
+            ..PutManifest::default()
+        };
+        let uncounted = usage::uncounted(transaction, &put)?;
+        // It is no longer a replica, so a pull rule does not delete it again.
+        let row = Manifest {
+            pushed_at_unix_ms: former.pushed_at_unix_ms,
+            ..manifest::store(transaction, moment, &put, false)?
+        };
+        transaction.put(&live::manifest(repository, digest), &row);
+        let mut counters = hold::repository_or_new(transaction, moment, repository)?;
+        counters.manifests += 1;
+        counters.pushed_at_unix_ms = counters.pushed_at_unix_ms.max(row.pushed_at_unix_ms);
+        transaction.put(&live::repository(repository), &counters);
+        for (blob, _) in uncounted {
+            usage::count(transaction, repository, blob)?;
+        }
+        rows::drop_manifest(transaction, moment, repository, digest)?;
+        let pointer = Tag {
+            digest: digest.to_owned(),
+            media_type: row.media_type,
+            size: row.size,
+            ..Tag::default()
+        };
+        transaction.emit(manifest::pushed(repository, &pointer));
+        self.changed.manifests += 1;
+        self.work += 1 + trashed.contents.len();
+        self.mark_restored(digest, trashed.activity.unwrap_or_default());
+        Ok(())
+    }
+
+    fn tag(&mut self, tag: &str, digest: &str) -> Result<(), Fault> {
+        let (moment, repository) = (self.moment, self.repository);
+        let Some(former) =
+            trash::tag(self.transaction, repository, tag, digest)?.and_then(|it| it.tag)
+        else {
+            return Ok(());
+        };
+        let refusal = match self.transaction.row(&live::tag(repository, tag))? {
+            Some(current) => Some(refuse_with_details(Reason::TagMoved, vec![current.digest])),
+            None if read::manifest(self.transaction, repository, digest)?.is_none() => {
+                Some(refuse(Reason::ManifestUnknown))
+            }
+            None => None,
+        };
+        if let Some(refusal) = refusal {
+            self.report(tag, digest, refusal);
+            return Ok(());
+        }
+        // The tag wins against its own deletion at other sites, but keeps its place for retention.
+        let row = Tag {
+            updated_at_unix_ms: moment.unix_ms,
+            origin_unix_ms: Some(push_time(&former).unwrap_or(0)),
+            is_replica: false,
+            ..former
+        };
+        manifest::set_tag(self.transaction, moment, repository, tag, &row)?;
+        manifest::update_unheld(self.transaction, moment, repository, digest)?;
+        let mut counters = hold::repository_or_new(self.transaction, moment, repository)?;
+        counters.tags += 1;
+        self.transaction
+            .put(&live::repository(repository), &counters);
+        self.changed.tags += 1;
+        self.mark_restored(digest, activity::of(self.transaction, repository, digest)?);
+        Ok(())
+    }
+
+    fn mark_restored(&mut self, digest: &str, activity: Activity) {
+        let row = Activity {
+            restored_at_ms: self.moment.now_ms,
+            ..activity
+        };
+        self.transaction
+            .put(&live::policy::activity(self.repository, digest), &row);
+    }
+}

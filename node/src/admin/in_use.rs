@@ -1,0 +1,71 @@
+//! The `InUse` service. It works in read-only mode, because a report changes no content.
+
+use roadstead_proto::rpc::admin::in_use_server::InUse;
+use roadstead_proto::rpc::admin::{
+    BindSourceRequest, ForgetSourceRequest, ForgetSourceResponse, ListSourcesRequest,
+    ListSourcesResponse, ReportInUseRequest, ReportInUseResponse, Source,
+};
+use tonic::{Request, Response};
+
+use super::{RpcResult, Tools, audit};
+use crate::in_use::{self, Report};
+
+#[derive(Debug)]
+pub(super) struct Service(pub(super) Tools);
+
+#[tonic::async_trait]
+impl InUse for Service {
+    async fn bind_source(&self, request: Request<BindSourceRequest>) -> RpcResult<Source> {
+        let request = request.into_inner();
+        let BindSourceRequest {
+            name,
+            identity,
+            repositories,
+            ..
+        } = &request;
+        audit::arguments(format!(
+            "name={name} identity={identity} repositories={}",
+            repositories.join(",")
+        ));
+        Ok(Response::new(
+            in_use::bind(&self.0.metadata, request).await?,
+        ))
+    }
+
+    async fn report_in_use(
+        &self,
+        request: Request<ReportInUseRequest>,
+    ) -> RpcResult<ReportInUseResponse> {
+        let ReportInUseRequest {
+            source,
+            references,
+            allow_empty,
+        } = request.into_inner();
+        audit::arguments(format!("source={source} references={}", references.len()));
+        let (metadata, report) = (&self.0.metadata, Report::new(references, allow_empty)?);
+        if in_use::find(metadata, &source).await?.is_none() {
+            let everywhere = BindSourceRequest {
+                name: source.clone(),
+                repositories: vec!["**".to_owned()],
+                ..BindSourceRequest::default()
+            };
+            in_use::bind(metadata, everywhere).await?;
+        }
+        Ok(Response::new(report.submit(metadata, &source).await?))
+    }
+
+    async fn list_sources(&self, _: Request<ListSourcesRequest>) -> RpcResult<ListSourcesResponse> {
+        let sources = in_use::list(&self.0.metadata).await?;
+        Ok(Response::new(ListSourcesResponse { sources }))
+    }
+
+    async fn forget_source(
+        &self,
+        request: Request<ForgetSourceRequest>,
+    ) -> RpcResult<ForgetSourceResponse> {
+        let name = &request.get_ref().name;
+        audit::arguments(format!("name={name}"));
+        in_use::forget(&self.0.metadata, name).await?;
+        Ok(Response::new(ForgetSourceResponse {}))
+    }
+}

@@ -1,0 +1,226 @@
+//! The images of a repository: each digest once, with its tags.
+
+use std::collections::{BTreeSet, HashMap};
+
+use roadstead_cluster::metadata::view::ViewExt;
+use roadstead_cluster::metadata::{Fault, Table, View, keys};
+use roadstead_cluster::{activity, image, in_use, read};
+use roadstead_proto::RepositoryName;
+use roadstead_proto::rpc::state::{InUseImage, Manifest, Tag};
+
+use super::attachments::is_attachment_tag;
+use super::limits::{COMPUTED_SORT_MAX, IMAGE_TAGS_MAX};
+use super::summary::pushed_at;
+use super::text::{compare_versions, contains};
+use super::{
+    Browser, Error, Listing, Page, Selection, Sort, Summary, authorize, decode, document, walk,
+};
+use crate::auth::Principal;
+use crate::config::Action;
+
+/// Which images are listed. Platforms of an index and attachments of an image never are, unless they
+/// have a tag.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Images {
+    pub(crate) tagged: bool,
+    pub(crate) untagged: bool,
+    /// Includes the tags under which cosign stores signatures.
+    pub(crate) attachments: bool,
+}
+
+#[derive(Debug)]
+pub(crate) struct Image {
+    /// Describes the image by its first matching tag in the listing's order, if it has one.
+    pub(crate) summary: Summary,
+    /// The first few of its other tags.
+    pub(crate) other_tags: Vec<String>,
+    pub(crate) tag_count: u64,
+    pub(crate) is_in_use: bool,
+}
+
+impl Image {
+    /// Returns the number of tags that the listing does not name.
+    pub(crate) fn omitted_tags(&self) -> u64 {
+        self.tag_count
+            .saturating_sub(1 + self.other_tags.len() as u64)
+    }
+}
+
+impl Browser {
+    pub(crate) async fn images(
+        &self,
+        principal: &Principal,
+        name: &RepositoryName,
+        listing: Listing,
+        which: Images,
+    ) -> Result<Page<Image>, Error> {
+        let repository = self.repository(principal, name).await?.name;
+        let page = self.read(move |view| select(view, &repository, &listing, which));
+        let mut page = page.await?.ok_or_else(|| {
+            Error::Invalid(format!(
+                "at most {COMPUTED_SORT_MAX} images can be sorted by size or last pull; filter them first"
+            ))
+        })?;
+        self.complete(name, page.items.iter_mut().map(|it| &mut it.summary))
+            .await;
+        Ok(page)
+    }
+
+    /// Returns the sources that run any image of a repository.
+    pub(crate) async fn sources_using(
+        &self,
+        name: &RepositoryName,
+    ) -> Result<BTreeSet<String>, Error> {
+        let repository = name.to_string();
+        self.read(move |view| {
+            let mut sources = BTreeSet::new();
+            if in_use::sources(view)?
+                .iter()
+                .any(|(_, it)| in_use::covers(it, &repository))
+            {
+                walk(
+                    view,
+                    Table::Manifests,
+                    keys::manifests(&repository).bytes(),
+                    |[_, digest], _| {
+                        sources.extend(
+                            in_use::users(view, &repository, digest)?
+                                .into_iter()
+                                .map(|it| it.0),
+                        );
+                        Ok(())
+                    },
+                )?;
+            }
+            Ok(sources)
+        })
+        .await
+    }
+
+    /// Returns the sources that run an image. Only a principal who may change the repository learns
+    /// of them, because their names describe the infrastructure.
+    pub(crate) async fn users(
+        &self,
+        principal: &Principal,
+        name: &RepositoryName,
+        digest: &str,
+    ) -> Result<Vec<(String, InUseImage)>, Error> {
+        authorize(principal, name)?;
+        if ![Action::Push, Action::Delete]
+            .iter()
+            .any(|it| principal.may(*it, name.as_str()))
+        {
+            return Ok(Vec::new());
+        }
+        Ok(self
+            .metadata
+            .read(|view| image::users(view, name.as_str(), digest))
+            .await?)
+    }
+}
+
+/// Returns `None` if too many images match for the requested order.
+fn select(
+    view: &dyn View,
+    repository: &str,
+    listing: &Listing,
+    which: Images,
+) -> Result<Option<Page<Image>>, Fault> {
+    // The sort value and name of each digest's first row. An untagged image is named by its digest.
+    let mut first = HashMap::<String, (u64, String)>::new();
+    let time = |unix_ms| {
+        if listing.sort == Sort::Pushed {
+            unix_ms
+        } else {
+            0
+        }
+    };
+    if which.tagged {
+        walk(
+            view,
+            Table::Tags,
+            keys::tags(repository).bytes(),
+            |[_, tag], row| {
+                if contains(tag, &listing.text) && (which.attachments || !is_attachment_tag(tag)) {
+                    let row: Tag = decode(row)?;
+                    let value = time(pushed_at(&row));
+                    if first
+                        .get(&row.digest)
+                        .is_none_or(|other| listing.precedes(value, tag, other))
+                    {
+                        first.insert(row.digest, (value, tag.to_owned()));
+                    }
+                }
+                Ok(())
+            },
+        )?;
+    }
+    if which.untagged {
+        walk(
+            view,
+            Table::Manifests,
+            keys::manifests(repository).bytes(),
+            |[_, digest], row| {
+                let row: Manifest = decode(row)?;
+                if row.unheld_since_ms.is_some()
+                    && !row.deleting
+                    && digest.contains(&listing.text)
+                    && (row.subject.is_empty()
+                        || read::manifest(view, repository, &row.subject)?.is_none())
+                {
+                    first.insert(
+                        digest.to_owned(),
+                        (time(row.pushed_at_unix_ms), digest.to_owned()),
+                    );
+                }
+                Ok(())
+            },
+        )?;
+    }
+    if matches!(listing.sort, Sort::Size | Sort::Pulled) && first.len() as u64 > COMPUTED_SORT_MAX {
+        return Ok(None);
+    }
+    let mut selection = Selection::new(listing);
+    for (digest, (value, name)) in first {
+        let value = match listing.sort {
+            Sort::Size => document::size(view, repository, &digest)?.unwrap_or(0),
+            Sort::Pulled => activity::of(view, repository, &digest)?.pulled_at_unix_ms,
+            _ => value,
+        };
+        selection.offer(value, &name);
+    }
+    selection
+        .finish(|_, name| load(view, repository, name))
+        .map(Some)
+}
+
+fn load(view: &dyn View, repository: &str, name: &str) -> Result<Option<Image>, Fault> {
+    let summary = if name.contains(':') {
+        Summary::of_digest(view, repository, name)?
+    } else {
+        Summary::of_tag(view, repository, name)?
+    };
+    let Some(summary) = summary else {
+        return Ok(None);
+    };
+    let tags = keys::tags_of(repository, &summary.digest);
+    let mut tag_count = 0;
+    walk(view, tags.table(), tags.bytes(), |[_, _, _], _| {
+        tag_count += 1;
+        Ok(())
+    })?;
+    let found = view.keys(&tags, &[], IMAGE_TAGS_MAX)?;
+    let mut other_tags = Vec::from_iter(
+        found
+            .iter()
+            .map(|key| keys::last_part(key))
+            .filter(|tag| tag != name),
+    );
+    other_tags.sort_by(|a, b| compare_versions(a, b));
+    Ok(Some(Image {
+        is_in_use: !image::users(view, repository, &summary.digest)?.is_empty(),
+        summary,
+        other_tags,
+        tag_count,
+    }))
+}

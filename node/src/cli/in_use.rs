@@ -1,0 +1,202 @@
+//! `roadstead in-use`: manages the sources that report running images.
+
+use std::fs::File;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use clap::{Args, Subcommand};
+use roadstead_cluster::milliseconds;
+use roadstead_proto::rpc::admin::in_use_client::InUseClient;
+use roadstead_proto::rpc::admin::{
+    BindSourceRequest, ForgetSourceRequest, ImageUse, ListSourcesRequest, ReportInUseRequest,
+    ReportInUseResponse, Source,
+};
+use serde_json::{Value, json};
+
+use super::audit::or_dash;
+use super::format::{count, time};
+use super::remote::{CliError, EXIT_CODES, Node, Options, print_either};
+use super::table::{Table, left, right};
+use crate::in_use::report;
+
+#[derive(Debug, Args)]
+#[command(after_help = EXIT_CODES)]
+pub(super) struct Arguments {
+    #[command(flatten)]
+    options: Options,
+    #[command(subcommand)]
+    command: Command,
+}
+
+#[derive(Debug, Subcommand)]
+enum Command {
+    /// Create a source or replace its settings.
+    Bind {
+        /// Name of the source, such as that of a cluster.
+        name: String,
+        /// The user or robot that may report over HTTP, as it signs in.
+        #[arg(long, value_name = "NAME")]
+        identity: Option<String>,
+        /// Repositories in which its reports protect images. Can be repeated.
+        #[arg(long, value_name = "PATTERN", required = true)]
+        repository: Vec<String>,
+        /// Time without a report after which the source counts as silent.
+        #[arg(long, value_name = "DURATION", default_value = "1h", value_parser = humantime::parse_duration)]
+        silent_after: Duration,
+    },
+    /// Replace the images that a source protects. Exits with status 2 if the report is malformed.
+    Report {
+        /// Name of the source. An unknown one is created for all repositories.
+        #[arg(long, value_name = "NAME")]
+        source: String,
+        /// A list of references or the JSON output of `kubectl get`, or - for standard input.
+        file: PathBuf,
+        /// Accept a report that names no image.
+        #[arg(long)]
+        allow_empty: bool,
+    },
+    /// List the sources and their last reports.
+    List,
+    /// Remove a source, which ends the protection of its images.
+    Forget {
+        /// Name of the source.
+        name: String,
+    },
+}
+
+pub(super) async fn run(Arguments { options, command }: Arguments) -> Result<(), CliError> {
+    let node = Node::connect(&options).await?;
+    let (mut client, failed) = (InUseClient::new(node.channel.clone()), |status| {
+        node.failed(&status)
+    });
+    let (document, text) = match command {
+        Command::Bind {
+            name,
+            identity,
+            repository,
+            silent_after,
+        } => {
+            let request = BindSourceRequest {
+                name,
+                identity: identity.unwrap_or_default(),
+                repositories: repository,
+                silent_after_ms: milliseconds(silent_after),
+            };
+            let source = client
+                .bind_source(request)
+                .await
+                .map_err(failed)?
+                .into_inner();
+            (source_json(&source), table(&[source]))
+        }
+        Command::Report {
+            source,
+            file,
+            allow_empty,
+        } => {
+            // Reading a slow pipe must not block the connection's keepalive.
+            let references = tokio::task::spawn_blocking(move || read(&file)).await;
+            let request = ReportInUseRequest {
+                source: source.clone(),
+                references: references.map_err(|error| CliError::general(error.to_string()))??,
+                allow_empty,
+            };
+            let response = client
+                .report_in_use(request)
+                .await
+                .map_err(failed)?
+                .into_inner();
+            let ReportInUseResponse {
+                images,
+                added,
+                removed,
+                unresolved,
+            } = response;
+            let mut text = format!(
+                "{source} protects {} ({added} added, {removed} removed)",
+                count(images, "digest")
+            );
+            if unresolved > 0 {
+                text += &format!(
+                    "\nnot found in its repositories: {}",
+                    count(unresolved, "tag")
+                );
+            }
+            (
+                json!({ "images": images, "added": added, "removed": removed, "unresolved": unresolved }),
+                text,
+            )
+        }
+        Command::List => {
+            let sources = client
+                .list_sources(ListSourcesRequest {})
+                .await
+                .map_err(failed)?
+                .into_inner()
+                .sources;
+            (
+                json!({ "sources": Vec::from_iter(sources.iter().map(source_json)) }),
+                table(&sources),
+            )
+        }
+        Command::Forget { name } => {
+            client
+                .forget_source(ForgetSourceRequest { name: name.clone() })
+                .await
+                .map_err(failed)?;
+            (
+                json!({ "name": name }),
+                format!("removed the source {name}"),
+            )
+        }
+    };
+    print_either(options.output, &document, &text)
+}
+
+fn read(file: &Path) -> Result<Vec<ImageUse>, CliError> {
+    let parsed = if file == Path::new("-") {
+        report::parse(io::stdin().lock())
+    } else {
+        File::open(file)
+            .map_err(|error| error.to_string())
+            .and_then(report::parse)
+    };
+    parsed.map_err(|reason| {
+        CliError::usage(format!("{}: {reason}; nothing was changed", file.display()))
+    })
+}
+
+fn source_json(source: &Source) -> Value {
+    json!({
+        "name": source.name,
+        "identity": source.identity,
+        "repositories": source.repositories,
+        "silent_after_ms": source.silent_after_ms,
+        "reported_at_unix_ms": source.reported_at_unix_ms,
+        "images": source.images,
+        "is_silent": source.is_silent,
+    })
+}
+
+fn table(sources: &[Source]) -> String {
+    let mut table = Table::new(&[
+        left("SOURCE"),
+        left("IDENTITY"),
+        left("REPOSITORIES"),
+        right("DIGESTS"),
+        left("LAST REPORT"),
+        left("STATE"),
+    ]);
+    for source in sources {
+        table.row([
+            source.name.clone(),
+            or_dash(&source.identity),
+            source.repositories.join(","),
+            source.images.to_string(),
+            time(source.reported_at_unix_ms),
+            if source.is_silent { "silent" } else { "ok" }.to_owned(),
+        ]);
+    }
+    table.to_string()
+}

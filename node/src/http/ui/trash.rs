@@ -1,0 +1,149 @@
+//! The trash page, and the restores and purges that it offers.
+
+use actix_web::HttpResponse;
+use askama::Template;
+use roadstead_cluster::{RequestContext, unix_ms};
+use roadstead_proto::rpc::admin::{TrashProgress, TrashedItem};
+
+use super::confirm::Question;
+use super::delete::{authorize, identify};
+use super::format::{DigestText, Number};
+use super::{Layout, Visit, WebError, render};
+use crate::browse::{Page, Sort, present};
+use crate::config::Action;
+use crate::error::OperationError;
+use crate::images::Target;
+use crate::trash::{self, Filter};
+
+#[derive(Template)]
+#[template(path = "trash.html")]
+struct TrashPage<'a> {
+    layout: Layout,
+    visit: &'a Visit<'a>,
+    page: Page<TrashedItem>,
+    /// What the preceding action did, and its totals.
+    outcome: Option<(String, TrashProgress)>,
+}
+
+pub(super) async fn serve(visit: &Visit<'_>, path: &str) -> Result<HttpResponse, WebError> {
+    match path.split_once('/') {
+        None if path.is_empty() && visit.is_post() => {
+            restore(visit, visit.field("restore").parse()?).await
+        }
+        None if path.is_empty() => list(visit, None).await,
+        Some(("purge", target)) => purge(visit, &target.parse()?).await,
+        _ => Err(WebError::NotFound),
+    }
+}
+
+async fn list(
+    visit: &Visit<'_>,
+    outcome: Option<(String, TrashProgress)>,
+) -> Result<HttpResponse, WebError> {
+    if visit.offers_sign_in() {
+        return Err(WebError::SignIn);
+    }
+    let repositories = present(visit.query.text("repository"))
+        .map(str::parse)
+        .transpose();
+    let filter = Filter {
+        repositories: repositories.map_err(|_| {
+            WebError::BadRequest("the repository is not a name or pattern".to_owned())
+        })?,
+        run: None,
+    };
+    let listing = visit.query.paging().listing(Sort::TRASH)?;
+    render(&TrashPage {
+        layout: visit.layout("Trash"),
+        page: trash::list(&visit.web.metadata, visit.principal()?, filter, listing).await?,
+        visit,
+        outcome,
+    })
+}
+
+async fn restore(visit: &Visit<'_>, target: Target) -> Result<HttpResponse, WebError> {
+    may_restore(visit, &target)?;
+    let (access, metadata) = (
+        visit.shared.registry.policy().write_access()?,
+        visit.web.metadata.clone(),
+    );
+    let done = format!("Restored from {target}");
+    // A separate task, so that a proxy's timeout does not stop the restore of a large repository.
+    let work = async move { trash::restore(access, &metadata, &target, |_| ()).await };
+    let totals = actix_rt::spawn(RequestContext::current().scope(work)).await;
+    list(visit, Some((done, totals.map_err(OperationError::from)??))).await
+}
+
+fn may_restore(visit: &Visit<'_>, target: &Target) -> Result<(), WebError> {
+    identify(visit, Action::Delete, &target.repository)?;
+    identify(visit, Action::Push, &target.repository)
+}
+
+async fn purge(visit: &Visit<'_>, target: &Target) -> Result<HttpResponse, WebError> {
+    authorize(visit, Action::Admin, &target.repository)?;
+    let metadata = &visit.web.metadata;
+    let estimate = trash::purge(None, metadata, target, |_| ()).await?;
+    let question = Question {
+        action: "Purge",
+        subject: &target.to_string(),
+        consequence: &format!(
+            "This destroys what the trash has of it (tags: {}, manifests: {}). It cannot be undone.",
+            estimate.tags, estimate.manifests
+        ),
+        is_typed: true,
+        back: "trash",
+        ..Question::default()
+    };
+    if !question.is_confirmed(visit) {
+        return question.ask(visit);
+    }
+    let access = visit.shared.registry.policy().write_access()?;
+    let mut totals = trash::purge(Some(access), metadata, target, |_| ()).await?;
+    if visit.principal()?.is_admin() {
+        let replicator = visit.shared.replicator.iter();
+        totals
+            .survivors
+            .extend(replicator.flat_map(|it| it.describe_copies(target.repository.as_str())));
+    } else {
+        // The list names repositories that the user may not be allowed to see.
+        totals.survivors = vec![
+            "other repositories, replicas and backups may have copies; ask an administrator"
+                .to_owned(),
+        ];
+    }
+    list(visit, Some((format!("Purged from {target}"), totals))).await
+}
+
+impl TrashPage<'_> {
+    fn target(item: &TrashedItem) -> String {
+        match (item.tag.as_str(), item.digest.as_str()) {
+            ("", "") => item.repository.clone(),
+            ("", digest) => format!("{}@{digest}", item.repository),
+            (tag, _) => format!("{}:{tag}", item.repository),
+        }
+    }
+
+    /// Returns the target that purges only this item. A tag's name may stand for several images.
+    fn purge_target(item: &TrashedItem) -> String {
+        match item.digest.as_str() {
+            "" => item.repository.clone(),
+            digest => format!("{}@{}", item.repository, digest.short()),
+        }
+    }
+
+    fn may_restore(&self, item: &TrashedItem) -> bool {
+        item.repository
+            .parse()
+            .is_ok_and(|target| may_restore(self.visit, &target).is_ok())
+    }
+
+    fn may_purge(&self, item: &TrashedItem) -> bool {
+        item.repository
+            .parse()
+            .is_ok_and(|name| authorize(self.visit, Action::Admin, &name).is_ok())
+    }
+
+    fn expiry(item: &TrashedItem) -> u64 {
+        unix_ms().saturating_add(item.expires_in_ms)
+    }
+}

@@ -1,0 +1,35 @@
+//! Limits of in-use sources and their reports.
+
+use std::time::Duration;
+
+/// Bytes in the name of a source.
+pub(super) const NAME_BYTES_MAX: usize = 128;
+
+/// Repository patterns of a source.
+pub(super) const PATTERNS_MAX: usize = 64;
+
+/// Default time without a report after which a source counts as silent.
+pub(super) const SILENT_AFTER: Duration = Duration::from_hours(1);
+
+/// Bytes of a report. JSON is parsed as it arrives, and only its references are kept.
+pub(crate) const REPORT_BYTES_MAX: u64 = 2 << 30;
+
+/// Bytes of a report that is read whole: a list of references, or UTF-16.
+pub(super) const TEXT_BYTES_MAX: u64 = 128 << 20;
+
+/// Bytes of one JSON string, which the parser buffers. Kubernetes objects are smaller than this.
+pub(super) const STRING_BYTES_MAX: usize = 4 << 20;
+
+/// Bytes of one image reference.
+pub(super) const REFERENCE_BYTES_MAX: usize = 1_024;
+
+/// Workloads that are recorded for one image, and bytes in the name of each.
+pub(super) const WORKLOADS_MAX: usize = 5;
+pub(super) const WORKLOAD_BYTES_MAX: usize = 200;
+
+/// Repositories that are read at a time.
+pub(super) const REPOSITORIES_PER_PAGE: usize = 1_000;
+
+/// Reports that a node receives over HTTP concurrently, and the time that one may take to arrive.
+pub(crate) const REPORTS_MAX: usize = 4;
+pub(crate) const REPORT_TIMEOUT: Duration = Duration::from_mins(10);

@@ -1,0 +1,16 @@
+//! Limits of restores and purges.
+
+/// Items in one command.
+pub(super) const ITEMS_PER_COMMAND: usize = 256;
+
+/// Problems that a restore describes. It counts the others.
+pub(super) const PROBLEMS_MAX: usize = 100;
+
+/// Passes of a purge. Each destroys one more level of nested indexes.
+pub(super) const PURGE_PASSES_MAX: usize = 16;
+
+/// Purged manifests and blobs whose other copies are searched for.
+pub(super) const DIGESTS_TRACED_MAX: usize = 20_000;
+
+/// Repositories that are read for each of them, and that the report names in total.
+pub(super) const SURVIVORS_MAX: usize = 20;
