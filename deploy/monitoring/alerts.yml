@@ -212,3 +212,12 @@ groups:
         annotations:
           summary: A replication target is more than 15 minutes behind.
           runbook_url: docs/runbook.md#roadsteadreplicationlag
+
+      - alert: RoadsteadInUseSourceSilent
+        # A node that is cut off from the leader misses reports, so all nodes must agree.
+        expr: min by (job, source) (roadstead_in_use_source_silent) == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: A source has stopped reporting its images in use.
+          runbook_url: docs/runbook.md#roadsteadinusesourcesilent

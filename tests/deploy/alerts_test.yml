@@ -369,3 +369,19 @@ tests:
             exp_annotations:
               summary: A replication target is more than 15 minutes behind.
               runbook_url: docs/runbook.md#roadsteadreplicationlag
+
+  - interval: 1m
+    input_series:
+      - {series: 'roadstead_in_use_source_silent{job="roadstead-ok",instance="a",source="prod"}', values: '0x57 1x2 0x30'}
+      - {series: 'roadstead_in_use_source_silent{job="roadstead-ok",instance="cut-off",source="prod"}', values: '1x90'}
+      - {series: 'roadstead_in_use_source_silent{job="roadstead-bad",instance="a",source="prod"}', values: '0x30 1x60'}
+      - {series: 'roadstead_in_use_source_silent{job="roadstead-bad",instance="b",source="prod"}', values: '0x30 1x60'}
+      - {series: 'roadstead_in_use_source_silent{job="roadstead-bad",instance="a",source="staging"}', values: '0x90'}
+    alert_rule_test:
+      - alertname: RoadsteadInUseSourceSilent
+        eval_time: 1h
+        exp_alerts:
+          - exp_labels: {job: roadstead-bad, source: prod, severity: warning}
+            exp_annotations:
+              summary: A source has stopped reporting its images in use.
+              runbook_url: docs/runbook.md#roadsteadinusesourcesilent

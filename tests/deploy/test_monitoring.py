@@ -69,6 +69,7 @@ class Cluster(unittest.TestCase):
         client = Client("127.0.0.1:5010", (files / "ca.pem").read_text())
         client.push()
         run(BINARY, "verify", "--address=127.0.0.1:5013")
+        run(BINARY, "in-use", "bind", "prod", "--repository=**", "--address=127.0.0.1:5013")
         prometheus.wait_for("three targets", lambda: len(query("up == 1")) == 3)
         self.assertEqual(client.push(), client.pull())
         self.assertEqual(query('ALERTS{alertstate="firing"}'), [])

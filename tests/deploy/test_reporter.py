@@ -1,0 +1,161 @@
+"""The CronJob that reports images in use, against a real API server and a registry with TLS and robots."""
+
+import base64
+import json
+import os
+import unittest
+
+from client import Client, digest
+from harness import BINARY, DEPLOY, Server, certificates, directory, run, tool
+from kube import kubeconfig
+
+NAMESPACE = "roadstead-in-use"
+ACCOUNT = f"system:serviceaccount:{NAMESPACE}:reporter"
+ADDRESS, ADMIN = "127.0.0.1:5100", "127.0.0.1:5103"
+KINDS = {"Deployment": "apps/v1", "StatefulSet": "apps/v1", "DaemonSet": "apps/v1", "CronJob": "batch/v1", "Pod": "v1"}
+TAGS = [kind.lower() for kind in KINDS]
+
+
+def kubectl(*arguments, **options):
+    program = tool("kubernetes-client", "kubectl")
+    return run(program, f"--kubeconfig={kubeconfig()}", *arguments, env={"KUBECACHEDIR": str(directory())}, **options)
+
+
+def admin(*arguments):
+    return json.loads(run(BINARY, *arguments, f"--address={ADMIN}", "--output=json"))
+
+
+def workload(kind):
+    """An object of this kind that runs the tag of the same name."""
+    name = kind.lower()
+    spec = {"containers": [{"name": "main", "image": f"registry.example.com/app:{name}"}]}
+    if kind == "CronJob":
+        job = {"template": {"spec": {**spec, "restartPolicy": "Never"}}}
+        spec = {"schedule": "@daily", "jobTemplate": {"spec": job}}
+    elif kind != "Pod":
+        labels = {"app": name}
+        spec = {"selector": {"matchLabels": labels}, "template": {"metadata": {"labels": labels}, "spec": spec}}
+    return {"apiVersion": KINDS[kind], "kind": kind, "metadata": {"name": name, "namespace": "shop"}, "spec": spec}
+
+
+class Reporter(unittest.TestCase):
+    @classmethod
+    def setUpClass(cls):
+        kubectl("create", "namespace", "shop")
+        kubectl("create", "serviceaccount", "default", "--namespace=shop")
+        for kind in KINDS:
+            kubectl("create", "--filename=-", stdin=json.dumps(workload(kind)))
+
+    def setUp(self):
+        kubectl("apply", "--validate=strict", f"--filename={DEPLOY / 'in-use/reporter.yaml'}")
+        files = certificates("127.0.0.1")
+        (files / "htpasswd").write_text(run(BINARY, "htpasswd", "alice", stdin="secret"))
+        (files / "config.yml").write_text(json.dumps({
+            "version": "0.1",
+            "storage": {"filesystem": {"rootdirectory": "data"}},
+            "http": {"addr": ADDRESS, "tls": {"certificate": f"{files}/127.0.0.1.pem", "key": f"{files}/127.0.0.1.key"}},
+            "auth": {"htpasswd": {"realm": "test", "path": f"{files}/htpasswd"}},
+            "cluster": {"admin": {"addr": ADMIN}},
+        }))
+        self.client = Client(ADDRESS, (files / "ca.pem").read_text(), "alice:secret")
+        Server(self.addCleanup, BINARY, "serve", files / "config.yml").wait_for("the registry", self.client.ready)
+        for tag in [*TAGS, "unused", "by-digest"]:
+            self.client.push(tag)
+        robot = admin("robot", "create", "prod", "--grant=none:pull")
+        admin("in-use", "bind", "prod", f"--identity={robot['username']}", "--repository=**")
+        # As an editor saves it, with a final newline.
+        (files / "password").write_text(robot["secret"] + "\n")
+        kubectl(
+            "create", "secret", "generic", "reporter", f"--namespace={NAMESPACE}", "--from-literal=source=prod",
+            f"--from-literal=url=https://{ADDRESS}/", f"--from-literal=username={robot['username']}",
+            f"--from-file={files}/password", f"--from-file=ca.crt={files}/ca.pem",
+        )
+        self.addCleanup(kubectl, "delete", "secret", "reporter", f"--namespace={NAMESPACE}")
+
+    def get(self, kind, name):
+        return json.loads(kubectl("get", kind, name, f"--namespace={NAMESPACE}", "--output=json"))
+
+    def report(self, **options):
+        """Runs the pod that the API server admits for the job, with its mounts and user but the host's programs."""
+        template = self.get("cronjob", "reporter")["spec"]["jobTemplate"]["spec"]["template"]
+        pod = json.dumps({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "job"}, "spec": template["spec"]})
+        admitted = kubectl("create", "--dry-run=server", f"--namespace={NAMESPACE}", "-ojson", "-f-", stdin=pod)
+        spec = json.loads(admitted)["spec"]
+        (container,), security = spec["containers"], spec["securityContext"]
+        volumes = {volume["name"]: self.volume(volume, spec) for volume in spec["volumes"]}
+        mounts = [
+            f"mkdir -p {mount['mountPath']}; mount --bind {volumes[mount['name']]} {mount['mountPath']}"
+            for mount in container["volumeMounts"]
+        ]
+        variables = {variable["name"]: variable["value"] for variable in container["env"]}
+        return run(
+            "unshare", "--mount", "sh", "-ec", "; ".join(["mount -t tmpfs tmpfs /run", *mounts, 'exec "$@"']), "sh",
+            "setpriv", f"--reuid={security['runAsUser']}", f"--regid={security['runAsGroup']}", "--clear-groups",
+            "env", "--ignore-environment", "PATH=/usr/bin:/bin", *(f"{name}={it}" for name, it in variables.items()),
+            "KUBERNETES_SERVICE_HOST=127.0.0.1", "KUBERNETES_SERVICE_PORT=6443", *container["command"], **options,
+        )
+
+    def volume(self, volume, spec):
+        path, files, group = directory(), {}, spec["securityContext"]["fsGroup"]
+        if secret := volume.get("secret"):
+            data = self.get("secret", secret["secretName"])["data"]
+            files = {name: base64.b64decode(value).decode() for name, value in data.items()}
+        elif "projected" in volume:
+            token = kubectl("create", "token", spec["serviceAccountName"], f"--namespace={NAMESPACE}")
+            files = {"token": token, "ca.crt": kubeconfig().with_name("ca.pem").read_text()}
+        os.chown(path, 0, group)
+        path.chmod(0o2775)
+        for name, content in files.items():
+            (path / name).write_text(content)
+            (path / name).chmod((secret or volume["projected"])["defaultMode"])
+        return path
+
+    def in_use(self):
+        return sorted(image["tags"][0] for image in admin("image", "list", "app")["images"] if image["is_in_use"])
+
+    def test_retention_keeps_what_each_kind_runs(self):
+        # The kubelet reports the digest that a pod runs, which its tag may no longer have.
+        running = digest(self.client.request("GET", "/v2/app/manifests/by-digest").body)
+        status = {"name": "main", "image": "app:pod", "imageID": f"registry.example.com/app@{running}"}
+        patch = ("patch", "pod", "pod", "--namespace=shop", "--subresource=status", "--type=merge", "--patch")
+        kubectl(*patch, json.dumps({"status": {"containerStatuses": [status]}}))
+        self.addCleanup(kubectl, *patch, json.dumps({"status": {"containerStatuses": None}}))
+        self.assertEqual(json.loads(self.report())["images"], len(TAGS) + 1)
+
+        (user,) = admin("image", "inspect", "app:deployment")["used_by"]
+        self.assertEqual(user, {"source": "prod", "workloads": ["shop/deployment/deployment"]})
+        policy = directory() / "policy.yml"
+        policy.write_text("retention: [{repositories: [app], keep: {nothing: true}}]")
+        admin("policy", "apply", policy)
+        admin("retention", "run")
+        tags = json.loads(self.client.request("GET", "/v2/app/tags/list").body)["tags"]
+        self.assertEqual(tags, sorted([*TAGS, "by-digest"]))
+
+        output = kubectl("get", "pods,deployments,statefulsets,daemonsets,cronjobs", "-A", "-o", "json")
+        result = run(BINARY, "in-use", "report", "--source=prod", "-", f"--address={ADMIN}", stdin=output)
+        self.assertIn("(0 added, 0 removed)", result)
+
+    def test_a_failed_list_reports_nothing(self):
+        self.report()
+        before = admin("in-use", "list")
+        rules = self.get("clusterrole", NAMESPACE)["rules"]
+        for rule in rules:
+            with self.subTest(rule["resources"]):
+                others = json.dumps({"rules": [other for other in rules if other is not rule]})
+                kubectl("patch", "clusterrole", NAMESPACE, "--type=merge", "--patch", others)
+                self.assertIn(f"{rule['resources'][0]}?pretty=false failed with status 403", self.report(fails=True))
+                self.assertEqual(admin("in-use", "list"), before)
+        self.assertEqual(self.in_use(), sorted(TAGS))
+
+    def test_a_refused_report_fails_the_job(self):
+        admin("in-use", "bind", "prod", "--identity=robot+other", "--repository=**")
+        self.assertIn("no in-use source of this name is bound to `robot+prod`", self.report(fails=True))
+        self.assertEqual(self.in_use(), [])
+
+    def test_the_account_can_only_list_workloads(self):
+        def permissions(user):
+            return {" ".join(line.split()) for line in kubectl("auth", "can-i", "--list", f"--as={user}").splitlines()}
+
+        resources = ["pods", "deployments.apps", "statefulsets.apps", "daemonsets.apps", "cronjobs.batch"]
+        granted = permissions(ACCOUNT) - permissions(f"{ACCOUNT}-without-a-role")
+        self.assertEqual(granted, {f"{resource} [] [] [list]" for resource in resources})
