@@ -37,12 +37,18 @@ class Bucket:
         return {"s3": s3}
 
     def copy(self, source, target):
-        """Copies a prefix. An object that is deleted meanwhile is skipped."""
-        for key in self.keys(source):
+        for key, content in self.contents(source).items():
+            self.request("PUT", target + key.removeprefix(source), body=content)
+
+    def contents(self, prefix):
+        """The objects below a prefix, by key. An object that is deleted meanwhile is skipped."""
+        found = {}
+        for key in self.keys(prefix):
             status, content = signed.ask(self, "GET", f"/{self.name}/{key}")
             if status != 404:
                 require(status == 200, f"MinIO answered GET {key} with {status}")
-                self.request("PUT", target + key.removeprefix(source), body=content)
+                found[key] = content
+        return found
 
     def keys(self, prefix):
         keys = []

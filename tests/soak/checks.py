@@ -97,6 +97,9 @@ def check_repository(ledger, registry, repository):
                 f"lost referrer: {registry.name} {repository} does not list {short(digest)}",
             )
 
+    if ledger.books[registry.name].has_trash:
+        state.recoverable = (state.recoverable - images.units(needed)) | needed
+        state.recoverable_tags |= found.keys()
     state.doubts = [doubt for doubt in state.doubts if doubt[2] > time.time()]
     state.kept = needed | {digest for tag, digest in found.items() if signed_by(tag) in needed}
     if not state.doubts:
@@ -127,6 +130,8 @@ def unpaid(world, flow):
     for repository, tag, when in flow.owed_deletions:
         ours, theirs = ledger.state(flow.source, repository), ledger.state(flow.target, repository)
         if ours.permitted(tag) == {None} and not book.is_immutable(repository, tag) and not signed_by(tag):
+            if ledger.images.units(theirs.digests(tag) - {None}) & theirs.spared:
+                continue
             # The target keeps a tag that was pushed later, or whose digest it never had at the source.
             if all(it and it.ended < when and (tag, it.digest) in ours.history for it in theirs.permitted(tag)):
                 return f"did not delete {repository}:{tag} at {target.name}"

@@ -17,6 +17,14 @@ from images import Catalog, signed_by
 DOUBT_LASTS = 20
 
 
+def matches(name, patterns):
+    return any(fnmatchcase(name, pattern) for pattern in patterns)
+
+
+def selects(rule, tag):
+    return matches(tag, rule.get("tags", ["*"]))
+
+
 @dataclass(eq=False)
 class Push:
     """One write of a tag. It took effect between `began` and `ended`: the true push order."""
@@ -44,6 +52,35 @@ class Repository:
     doubts: list = field(default_factory=list)
     # The values that tags have certainly had, as (tag, digest).
     history: set = field(default_factory=set)
+    # Tags and manifests that have certainly existed since the trash was last destroyed. Each of them
+    # must still exist, or be restorable.
+    recoverable_tags: set = field(default_factory=set)
+    recoverable: set = field(default_factory=set)
+    # The pushes that each tag may ever have had, which is what a restore may bring back.
+    former: dict = field(default_factory=lambda: defaultdict(set))
+    # Digests that a source reports, and images that were restored. Only a client may remove them.
+    in_use: set = field(default_factory=set)
+    restored: set = field(default_factory=set)
+    # Manifests that a report or a restore may have protected, so a replicated delete need not remove them.
+    spared: set = field(default_factory=set)
+
+    def protected(self, images):
+        """The images that certainly exist, and that the registry must not remove by itself."""
+        return {
+            digest
+            for digest in self.kept - self.released
+            if digest in self.restored or images.parts({digest}) & self.in_use
+        }
+
+    def is_protected(self, tag, images):
+        return self.digests(tag) - {None} <= self.protected(images)
+
+    def remember(self):
+        for tag in list(self.tags):
+            self.former[tag] |= self.permitted(tag) - {None}
+
+    def destroy_trash(self):
+        self.recoverable_tags, self.recoverable = set(), set()
 
     def permitted(self, tag):
         return self.tags[tag] | {value for name, value, _ in self.doubts if name == tag}
@@ -62,15 +99,21 @@ class Book:
 
     repositories: dict = field(default_factory=lambda: defaultdict(Repository))
     policy: dict = field(default_factory=dict)
+    # Whether the feature level has the trash, images in use and retention selectors.
+    has_trash: bool = False
     # What operations remember about this registry, by feature.
     notes: dict = field(default_factory=lambda: defaultdict(dict))
 
     def rules(self, section, repository):
         rules = self.policy.get(section, [])
-        return [rule for rule in rules if any(fnmatchcase(repository, it) for it in rule["repositories"])]
+        return [
+            rule
+            for rule in rules
+            if matches(repository, rule["repositories"]) and not matches(repository, rule.get("exclude", []))
+        ]
 
     def is_immutable(self, repository, tag):
-        return any(fnmatchcase(tag, it) for rule in self.rules("immutability", repository) for it in rule["tags"])
+        return any(matches(tag, rule["tags"]) for rule in self.rules("immutability", repository))
 
     def is_frozen(self, repository, tag):
         """Whether the tag certainly exists and cannot change."""
@@ -81,26 +124,33 @@ class Book:
 
     def may_expire(self, repository, tag):
         """Whether retention may remove the tag, by the true push order."""
-        rules, state = self.rules("retention", repository), self.repositories[repository]
+        # No run lasts as long as the ages that the test configures, so `untagged` removes nothing.
+        rules = [it for it in self.rules("retention", repository) if "keep" in it and selects(it, tag)]
         if not rules or self.is_immutable(repository, tag):
             return False
-        newer = sum(
-            any(
-                theirs and ours and theirs.may_follow(ours)
-                for theirs in state.permitted(other)
-                for ours in state.permitted(tag)
-            )
-            for other in state.named()
-            if other != tag
-        )
-        # No run lasts as long as the ages that the test configures.
         return not any(
-            newer < keep.get("last", 0)
-            or any(fnmatchcase(tag, it) for it in keep.get("tags", []))
-            or "pushedwithin" in keep
-            or "pulledwithin" in keep
-            for keep in (rule["keep"] for rule in rules)
+            self._newer(repository, tag, rule) < rule["keep"].get("last", 0)
+            or matches(tag, rule["keep"].get("tags", []))
+            or "pushedwithin" in rule["keep"]
+            or "pulledwithin" in rule["keep"]
+            for rule in rules
         )
+
+    def _newer(self, repository, tag, rule):
+        """The most tags, or images, that can precede a tag in a rule's count."""
+        state = self.repositories[repository]
+        others = [state.permitted(it) for it in state.named() if it != tag and selects(rule, it)]
+
+        def count(ours):
+            if rule["keep"].get("count") != "images":
+                return sum(any(it and it.may_follow(ours) for it in values) for values in others)
+            # An image is as new as its newest tag.
+            certain = [it for values in others if len(values) == 1 for it in values]
+            aliases = [ours, *(it for it in certain if it.digest == ours.digest)]
+            newer = {it.digest for values in others for it in values if it and all(map(it.may_follow, aliases))}
+            return len(newer - {ours.digest})
+
+        return max(count(ours) for ours in state.permitted(tag) if ours)
 
 
 @dataclass(eq=False)
@@ -162,6 +212,12 @@ class Ledger:
             if is_in_doubt:
                 state.doubts.append((tag, push, push.ended))
         if is_acknowledged:
+            if book.has_trash:
+                if push.digest not in state.kept - state.released:
+                    # An attachment that was removed earlier is not restored with this copy of its subject.
+                    state.recoverable -= {it.digest for it in self.images[push.digest].attachments}
+                state.recoverable.add(push.digest)
+                state.recoverable_tags |= {tag} - {None}
             state.kept.add(push.digest)
             state.history.add((tag, push.digest))
             for flow in self.flows_from(site, repository):
@@ -172,7 +228,7 @@ class Ledger:
         """A read has shown a write that was in doubt, so it must be durable."""
         self.pushed(site, repository, tag, push, is_acknowledged=True, is_in_doubt=False)
 
-    def removed(self, site, repository, tags=(), digests=(), is_certain=False, is_in_doubt=False):
+    def removed(self, site, repository, tags=(), digests=(), is_certain=False, is_in_doubt=False, is_expiry=False):
         """Records a delete or an expiry. Unless it `is_certain`, the tags and images may also stay."""
         self.spread()
         self.changed.add(repository)
@@ -180,9 +236,15 @@ class Ledger:
         flows = [flow for flow in self.flows_from(site, repository) if flow.deletes and flow.is_active]
         for name in [site, *(flow.target for flow in flows)]:
             state = self.state(name, repository)
-            state.released |= units
+            is_automatic = is_expiry or name != site
+            if is_automatic:
+                state.released |= units - self.images.units(state.protected(self.images))
+            else:
+                state.released |= units
+                state.restored -= units
             for tag in tags:
-                if not self.books[name].is_frozen(repository, tag):
+                is_protected = is_automatic and state.is_protected(tag, self.images)
+                if not is_protected and not self.books[name].is_frozen(repository, tag):
                     state.tags[tag] = {None} if is_certain and name == site else state.tags[tag] | {None}
                     if is_in_doubt:
                         state.doubts.append((tag, None, time.time() + DOUBT_LASTS))
@@ -212,12 +274,17 @@ class Ledger:
                 wins = flow.source_wins or any(map(push.may_follow, state.permitted(tag)))
                 if wins and not target.is_frozen(repository, tag):
                     state.tags[tag].add(push)
+        for book in self.books.values():
+            for state in book.repositories.values():
+                state.remember()
 
     def _pull_deletions(self, source, target, repository):
         state = target.repositories[repository]
         for tag in list(state.tags):
-            if None in source.permitted(tag) and not target.is_frozen(repository, tag):
-                state.released |= self.images.units(state.digests(tag) - {None})
+            is_kept = target.is_frozen(repository, tag) or state.is_protected(tag, self.images)
+            if None in source.permitted(tag) and not is_kept:
+                protected = self.images.units(state.protected(self.images))
+                state.released |= self.images.units(state.digests(tag) - {None}) - protected
                 state.tags[tag].add(None)
 
     def snapshot(self, site):

@@ -71,6 +71,8 @@ def rejoin(world, site, may_lack_blobs=False):
         flow.offered.clear()
     verify(world, site, may_lack_blobs)
     if may_lack_blobs:
+        for state in world.ledger.books[site.name].repositories.values():
+            state.destroy_trash()
         push_blobs_again(world, site)
     world.distrust(site)
     world.settle()

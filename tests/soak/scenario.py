@@ -13,7 +13,7 @@ import operations
 import restores
 import writes
 from failure import Failure, require
-from operations import CONTENT, INVARIANTS, OPERATIONS, SKIPPED
+from operations import CONTENT, FINAL_CHECKS, INVARIANTS, OPERATIONS, SKIPPED
 from world import World
 
 HISTORY_SHOWN = 40
@@ -39,8 +39,8 @@ def all_features():
 def choose_features(rng, wanted):
     """A few features with uneven weights, so that each seed concentrates on one combination."""
     chosen = set(rng.sample(all_features(), rng.randint(2, 5)))
-    # These two interact with all others.
-    chosen |= {name for name in ("replication", "policies") if rng.random() < 0.4}
+    # These interact with all others.
+    chosen |= {name for name in ("replication", "policies", "trash") if rng.random() < 0.4}
     return {name: rng.choice([1, 1, 3]) for name in sorted(wanted or chosen)}
 
 
@@ -79,6 +79,8 @@ def play(world, seed, steps):
     world.settle()
     for site in world.sites:
         restores.verify(world, site)
+    for check in FINAL_CHECKS:
+        check(world, random.Random(f"{seed}/final"))
 
 
 def run(binary, seed, steps, features=()):

@@ -20,7 +20,7 @@ BOUNDS = {
 }
 # No SDK may fall back to a cloud's metadata service, and no trace may leave the machine.
 ISOLATED = {"PATH": os.environ["PATH"], "AWS_EC2_METADATA_DISABLED": "true", "OTEL_TRACES_EXPORTER": "none"}
-UNREACHABLE, REFUSED, PROBLEMS_FOUND = 6, 7, 8
+NOT_FOUND, UNREACHABLE, REFUSED, PROBLEMS_FOUND = 5, 6, 7, 8
 
 
 class Process:

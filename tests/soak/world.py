@@ -22,6 +22,7 @@ from servers import Distribution, Site
 
 FIRST_PORT = 19000
 CACHE_PREFIX = "cache"
+TRASH_LEVEL = 3
 # A second user, whose personal tokens are revoked.
 DEVELOPER = "bob"
 
@@ -50,6 +51,7 @@ class World:
         self.processes, self.history, self.counts = [], [], Counter()
         # What operations remember across restores, by feature.
         self.notes = {}
+        self.gc = {"backupretention": "1h", "dutycycle": 100}
         # Each seed has its own loopback address, so the port of a stopped node stays free.
         pid = os.getpid()
         self._host, self._ports = f"127.{64 + (pid >> 16)}.{pid >> 8 & 255}.{pid & 255}", itertools.count(FIRST_PORT)
@@ -89,7 +91,7 @@ class World:
             "version": "0.1",
             "log": {"accesslog": {"disabled": True}},
             "storage": {**storage, "delete": {"enabled": True}, "redirect": {"disable": True}},
-            "gc": {"backupretention": "1h", "dutycycle": 100},
+            "gc": self.gc,
             "validation": {"disabled": not self.validates},
             # The default check would keep a node out of service for ten seconds after an outage.
             "health": {"storagedriver": {"enabled": False}},
@@ -126,6 +128,11 @@ class World:
                 site.spawn(node)
         for site in self.sites:
             site.form()
+            self.note_level(site)
+
+    def note_level(self, site):
+        is_raised = site.status()["feature_level"] >= TRASH_LEVEL
+        self.ledger.books[site.name].has_trash = is_raised and self.supports("", "trash")
 
     def close(self):
         for process in self.processes:

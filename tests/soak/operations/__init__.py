@@ -33,6 +33,7 @@ class Operation:
 
 OPERATIONS = []
 INVARIANTS = []
+FINAL_CHECKS = []
 
 
 def operation(feature, weight=1):
@@ -46,6 +47,12 @@ def operation(feature, weight=1):
 def invariant(function):
     """Registers a function of the world that runs after every step and during faults."""
     INVARIANTS.append(function)
+    return function
+
+
+def final_check(function):
+    """Registers a function of the world and a generator that runs once, after all other checks."""
+    FINAL_CHECKS.append(function)
     return function
 
 

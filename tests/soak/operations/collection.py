@@ -8,7 +8,7 @@ from failure import require
 from images import short
 from operations import SKIPPED, operation
 from operations.content import any_tag, target_at
-from servers import REFUSED
+from servers import NOT_FOUND, REFUSED
 
 
 def is_paused(world, site):
@@ -21,25 +21,28 @@ def refusals(world, site):
 
 
 def force(world, site, *options):
-    """Deletes all unreferenced blobs now, which earlier restore points may need."""
+    """Deletes all unreferenced blobs and the trash now, which earlier restore points may need."""
     world.log(f"  {site.name} gc run --older-than 0s {' '.join(options)}")
     site.admin("gc", "run", "--older-than", "0s", "--yes", *options, allow=refusals(world, site))
     for point in restores.points(world, site):
         point.may_lack_blobs = True
+    for state in world.ledger.books[site.name].repositories.values():
+        state.destroy_trash()
     world.distrust(site)
 
 
 @operation("collection", weight=2)
-def collect_by_force(world, rng):
-    site = rng.choice(world.sites)
+def collect_by_force(world, rng, site=None, untagged_share=0.4):
+    site = site or rng.choice(world.sites)
     options = []
-    if rng.random() < 0.4:
+    if rng.random() < untagged_share:
         world.settle()
         options.append("--delete-untagged")
         for repository in world.repositories(site):
             state = world.ledger.state(site.name, repository)
             certain = {digest for tag in state.named() if len(state.digests(tag)) == 1 for digest in state.digests(tag)}
-            world.ledger.removed(site.name, repository, digests=state.kept - world.ledger.images.units(certain))
+            untagged = state.kept - world.ledger.images.units(certain)
+            world.ledger.removed(site.name, repository, digests=untagged, is_expiry=True)
     force(world, site, *options)
     world.settle()
 
@@ -96,27 +99,32 @@ def pause_or_resume(world, rng):
 
 
 @operation("collection")
-def delete_repository(world, rng):
-    site, ledger = rng.choice(world.sites), world.ledger
-    repository = target_at(world, rng, site)
+def delete_repository(world, rng, target=None):
+    site, ledger = target[0] if target else rng.choice(world.sites), world.ledger
+    repository = target[1] if target else target_at(world, rng, site)
     world.settle()
     state = ledger.state(site.name, repository)
     if not state.kept:
         return SKIPPED
     is_protected = ledger.books[site.name].rules("immutability", repository)
     tagged = {digest for tag in state.named() if len(state.digests(tag)) == 1 for digest in state.digests(tag)}
-    result = site.admin("repository", "delete", repository, "--yes", allow=(5, REFUSED) if is_protected else (5,))
-    world.log(f"  {site.name} repository delete {repository}: exit {result.returncode}")
+    options = ["--purge"] if ledger.books[site.name].has_trash and rng.random() < 0.2 else []
+    allow = (NOT_FOUND, REFUSED) if is_protected else (NOT_FOUND,)
+    result = site.admin("repository", "delete", repository, "--yes", *options, allow=allow)
+    world.log(f"  {site.name} repository delete {' '.join([repository, *options])}: exit {result.returncode}")
     if result.returncode == REFUSED:
         ledger.changed.add(repository)
         return None
     mirrors = [flow for flow in ledger.flows_from(site.name, repository) if flow.name == "mirror" and flow.is_active]
     ledger.removed(site.name, repository, state.named(), set(state.kept), is_certain=True)
     site.verified.pop(repository, None)
+    if options:
+        state.destroy_trash()
     world.settle()
     for flow in mirrors:
         mirror = world.registries[flow.target]
-        for digest in sorted(tagged - ledger.state(mirror.name, repository).kept):
+        theirs = ledger.state(mirror.name, repository)
+        for digest in sorted(it for it in tagged - theirs.kept if not ledger.images.units({it}) & theirs.spared):
             response = mirror.client.manifest(repository, digest)
             require(
                 response.status == 404, f"{mirror.name} keeps {short(digest)} of the deleted repository {repository}"

@@ -8,11 +8,23 @@ from operations.collection import refusals
 from operations.content import push_releases
 
 
-def random_policy(rng, prefixes):
+def selective_rules(rng, prefix):
+    """Rules with the keys of feature level 3. They may overlap each other and a plain rule."""
+    rules = []
+    for _ in range(rng.randint(1, 2)):
+        keep = {"last": rng.randint(1, 2), "count": rng.choice(["tags", "images"])}
+        more = rng.choice([{}, {"tags": ["v*"]}, {"tags": ["v?.*", "main"]}, {"exclude": [f"{prefix}/app"]}])
+        rules.append({"repositories": [f"{prefix}/**"], "keep": keep, **more})
+    return rules + ([{"repositories": [f"{prefix}/**"], "untagged": "1h"}] if rng.random() < 0.3 else [])
+
+
+def random_policy(rng, prefixes, has_selectors):
     policy = {"retention": [], "immutability": [], "quotas": []}
     for prefix in prefixes:
         repositories = [f"{prefix}/**"]
-        if rng.random() < 0.75:
+        if is_selective := has_selectors and rng.random() < 0.4:
+            policy["retention"] += selective_rules(rng, prefix)
+        if rng.random() < (0.2 if is_selective else 0.75):
             more = rng.choice([{}, {}, {}, {}, {"tags": ["latest"]}, {"pushedwithin": "1h"}, {"pulledwithin": "2h"}])
             policy["retention"].append({"repositories": repositories, "keep": {"last": rng.randint(1, 3), **more}})
         if rng.random() < 0.25:
@@ -37,12 +49,13 @@ def apply(world, site, policy):
 @operation("policies")
 def change_policy(world, rng, site=None):
     site = site or rng.choice(world.sites)
-    apply(world, site, random_policy(rng, [name.split("/")[0] for name in world.repositories(site)]))
+    prefixes = [name.split("/")[0] for name in world.repositories(site)]
+    apply(world, site, random_policy(rng, prefixes, world.ledger.books[site.name].has_trash))
 
 
 @operation("policies", weight=3)
-def run_retention(world, rng):
-    site, ledger = rng.choice(world.sites), world.ledger
+def run_retention(world, rng, site=None):
+    site, ledger = site or rng.choice(world.sites), world.ledger
     if not ledger.books[site.name].policy:
         change_policy(world, rng, site)
     # Retention matters most among copies.
@@ -53,8 +66,8 @@ def run_retention(world, rng):
     ledger.spread()
     book = ledger.books[site.name]
     expired = {
-        repository: [tag for tag in book.repositories[repository].named() if book.may_expire(repository, tag)]
-        for repository in world.repositories(site)
+        name: [tag for tag in state.named() if book.may_expire(name, tag) and not state.is_protected(tag, ledger.images)]
+        for name, state in ((name, book.repositories[name]) for name in world.repositories(site))
     }
     before = {(name, tag): book.repositories[name].digests(tag) for name, tags in expired.items() for tag in tags}
     if rng.random() < 0.2:
@@ -64,7 +77,7 @@ def run_retention(world, rng):
         if tags:
             world.log(f"  {site.name} may expire {repository}: {' '.join(tags)}")
         digests = {digest for tag in tags for digest in book.repositories[repository].digests(tag) if digest}
-        ledger.removed(site.name, repository, tags, digests)
+        ledger.removed(site.name, repository, tags, digests, is_expiry=True)
     world.settle()
     for flow in incoming:
         check_not_copied_again(world, flow, before)

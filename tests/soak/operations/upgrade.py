@@ -14,6 +14,8 @@ def raise_feature_level(world, rng):
     status = site.status()
     if status["feature_level"] == status["feature_level_max"]:
         return SKIPPED
+    world.settle()
     world.log(f"  {site.name} cluster raise-feature-level {status['feature_level_max']}")
     site.admin("cluster", "raise-feature-level", status["feature_level_max"])
+    world.note_level(site)
     world.ledger.changed.update(world.repositories(site))

@@ -1,0 +1,106 @@
+"""Reports of images in use. The ledger lets no retention run, expiry or replicated delete remove them."""
+
+import json
+
+import credentials
+from failure import require
+from images import short
+from operations import SKIPPED, operation
+from operations.collection import collect_by_force
+from operations.content import delete
+from operations.policies import apply, run_retention
+from servers import NOT_FOUND
+
+SOURCE = "prod"
+
+
+def sites(world):
+    return [site for site in world.sites if world.ledger.books[site.name].has_trash]
+
+
+def protect(world, site, repositories, digests):
+    """Replaces the digests of the source, which covers these repositories."""
+    ledger = world.ledger
+    ledger.spread()
+    indexes = {it for it in ledger.images if ledger.images.parts({it}) & digests}
+    for repository in world.repositories(site):
+        state = ledger.state(site.name, repository)
+        state.in_use = set(digests) if repository in repositories else set()
+        state.spared |= ledger.images.units(indexes)
+        ledger.changed.add(repository)
+
+
+def send(world, rng, site, report):
+    """Reports with the CLI or over HTTP, and returns whether the report was accepted."""
+    if rng.random() < 0.5:
+        response = site.client.request("PUT", f"/api/v1/in-use/{SOURCE}", report.encode())
+        require(response.status in (200, 400), f"{site.name} answers a report with {response}")
+        return response.ok
+    path = world.directory / "report"
+    path.write_text(report)
+    return site.admin("in-use", "report", "--source", SOURCE, path, allow=(2,)).returncode == 0
+
+
+def pods(references):
+    items = [{"metadata": {"name": "app"}, "spec": {"containers": [{"image": it}]}} for it in references]
+    return json.dumps({"kind": "PodList", "items": items})
+
+
+@operation("in-use", weight=3)
+def report(world, rng, site=None):
+    """Names images by digest, by a platform's digest, or by a tag under a mirror's name."""
+    if not sites(world):
+        return SKIPPED
+    site, ledger = site or rng.choice(sites(world)), world.ledger
+    world.settle()
+    ledger.spread()
+    repositories = [name for name in world.repositories(site) if rng.random() < 0.85]
+    references = {}
+    for repository in repositories:
+        state = ledger.state(site.name, repository)
+        for image in ledger.stable(site.name, repository):
+            tags = [tag for tag in state.named() if state.digests(tag) == {image.digest}]
+            if rng.random() < 0.4:
+                by_tag = tags and rng.random() < 0.5
+                name = f"mirror.test/proxy/{repository}:{rng.choice(tags)}" if by_tag else f"any@{image.digest}"
+                references[name] = image.digest
+    if not references:
+        return SKIPPED
+    patterns = [f"--repository={name}" for name in repositories]
+    site.admin("in-use", "bind", SOURCE, "--identity", credentials.USER, *patterns)
+    world.log(f"  {site.name} {' '.join(repositories)} in use: {' '.join(map(short, references.values()))}")
+    text = pods(references) if rng.random() < 0.5 else "\n".join(references)
+    require(send(world, rng, site, text), f"{site.name} refuses a valid report")
+    protect(world, site, repositories, set(references.values()))
+    if rng.random() < 0.3:
+        bad = rng.choice(["", pods([]), pods(["other:1"])[:-2], "error: You must be logged in"])
+        require(not send(world, rng, site, bad), f"{site.name} accepts the report {bad!r}")
+
+
+@operation("in-use", weight=2)
+def remove_around_report(world, rng):
+    """Reports, and then tries one of the ways in which the registry removes images."""
+    if not sites(world) or report(world, rng, site := rng.choice(sites(world))) == SKIPPED:
+        return SKIPPED
+    choice = rng.random()
+    if choice < 0.5:
+        patterns = [f"{name.split('/')[0]}/**" for name in world.repositories(site)]
+        policy = world.ledger.books[site.name].policy
+        apply(world, site, {**policy, "retention": [{"repositories": patterns, "keep": {"last": 1}}]})
+        run_retention(world, rng, site)
+    elif choice < 0.7:
+        collect_by_force(world, rng, site, untagged_share=1)
+    else:
+        for _ in range(3):
+            delete(world, rng)
+
+
+@operation("in-use", weight=0.5)
+def forget_source(world, rng):
+    if not sites(world):
+        return SKIPPED
+    site = rng.choice(sites(world))
+    world.settle()
+    world.log(f"  {site.name} in-use forget {SOURCE}")
+    site.admin("in-use", "forget", SOURCE, allow=(NOT_FOUND,))
+    protect(world, site, [], set())
