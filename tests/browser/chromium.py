@@ -11,7 +11,7 @@ import time
 
 from registry import free_port
 
-TAB, ENTER = "\ue004", "\ue007"
+TAB, ENTER, SPACE = "\ue004", "\ue007", " "
 TIMEOUT = 60
 FLAGS = [
     "--headless",
@@ -55,6 +55,8 @@ class Chromium:
         options = {"goog:chromeOptions": {"binary": binary, "args": flags}, "goog:loggingPrefs": {"browser": "ALL"}}
         self.session = "/session/" + self.call("/session", capabilities={"alwaysMatch": options})["sessionId"]
         stack.callback(self.call, "", method="DELETE")
+        # Tabbing past the last control would otherwise take the focus out of the page for good.
+        self.devtools("Emulation.setFocusEmulationEnabled", enabled=True)
 
     def call(self, path, method="POST", **body):
         with contextlib.closing(http.client.HTTPConnection("127.0.0.1", self.port, timeout=2 * TIMEOUT)) as connection:

@@ -50,6 +50,13 @@ def trivy_report():
     return content.to_json(report)
 
 
+def pods(image):
+    """Pods that run an image. One has a name that must stay text."""
+    names = ["checkout-7d9f8b6c5-x2x4k", "checkout-worker-" + "long" * 20, MARKUP[:60]]
+    spec = {"containers": [{"image": image}]}
+    return {"kind": "PodList", "items": [{"metadata": {"namespace": "shop", "name": it}, "spec": spec} for it in names]}
+
+
 class Showcase:
     def __init__(self, stack, prefix="/"):
         self.directory = Path(stack.enter_context(tempfile.TemporaryDirectory()))
@@ -127,6 +134,18 @@ class Showcase:
         run("helm", "create", "shop")
         run("helm", "package", "shop", "--version=1.2.0+build5")
         run("helm", "push", "--plain-http", "shop-1.2.0+build5.tgz", f"oci://{self.address}/charts")
+        self.fill_trash()
+        self.command("in-use", "report", "--source=prod-eu", "-", stdin=json.dumps(pods(image)))
         (self.directory / "policy.yml").write_text(json.dumps(POLICY))
-        run(self.binary, "policy", "apply", "policy.yml", "--address", self.admin)
-        run(self.binary, "robot", "create", "builder", "--grant=shop/**:pull,push", "--address", self.admin)
+        self.command("policy", "apply", "policy.yml")
+        self.command("robot", "create", "builder", "--grant=shop/**:pull,push")
+
+    def fill_trash(self):
+        self.push("shop/cart:pr-17", ("amd64", "arm64"), steps=STEPS[4:])
+        self.command("image", "delete", "shop/cart:pr-17", "--yes")
+        self.stage.run("crane", "delete", self.push("shop/cart:1.0", steps=STEPS[4:]))
+        self.push("sandbox/" + "gone" * 30 + ":1", steps=STEPS[4:])
+        self.command("repository", "delete", "sandbox/" + "gone" * 30, "--yes")
+
+    def command(self, *arguments, **options):
+        return self.stage.run(self.binary, *arguments, "--address", self.admin, **options)

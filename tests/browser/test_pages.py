@@ -5,16 +5,19 @@ import os
 import unittest
 from pathlib import Path
 
-from chromium import ENTER, TAB, Chromium
+from chromium import ENTER, SPACE, TAB, Chromium
 from showcase import PASSWORD, STEPS, USER, Showcase
 
 # Each page's path, and text that it must show.
 PAGES = {
     "repositories": ("", "shop/checkout", "MiB"),
+    "namespace": ("?namespace=shop", "shop/checkout"),
     "search": ("search?q=shop:2", "shop/checkout:2.4.1"),
     "no-results": ("search?q=nothing", "Nothing found"),
-    "tags": ("r/shop/checkout", "linux/arm64", "Signed", "Immutable"),
+    "tags": ("r/shop/checkout", "linux/arm64", "Signed", "Immutable", "In use"),
+    "untagged": ("r/shop/checkout?untagged=true", "linux/amd64", "Delete selected"),
     "image": ("r/shop/checkout:2.4.1", "RUN apt-get", "8080/tcp", "Signature", "SBOM", "Attestation", "1 high"),
+    "in-use": ("r/shop/checkout:latest", "prod-eu", "shop/pod/checkout-7d9f8b6c5-x2x4k", "<script>alert(1)"),
     "index": ("r/shop/checkout:2.3.0", "linux/s390x", "Signature", "Grype"),
     "vulnerabilities": ("r/shop/checkout:2.4.1?tab=vulnerabilities", "CVE-2099-0001"),
     "not-scanned": ("r/platform/base:12?tab=vulnerabilities", "Not scanned", "Verified"),
@@ -23,7 +26,10 @@ PAGES = {
     "manifest": ("r/shop/checkout:latest?tab=manifest", "schemaVersion"),
     "chart": ("r/charts/shop:1.2.0_build5", "Helm chart", "App version"),
     "markup": ("r/sandbox/markup:1", "<script>alert(1)</script>", "are shortened"),
-    "delete": ("delete/platform/base", "cannot be undone"),
+    "delete": ("delete/platform/base", "restore it from the trash"),
+    "delete-in-use": ("delete/shop/checkout:latest", "in use by prod-eu", "frees no space"),
+    "trash": ("trash", "shop/cart:pr-17", "shop/cart:1.0", "alice", "Repository deletion"),
+    "purge": ("trash/purge/shop/cart:pr-17", "manifests: 3", "cannot be undone"),
     "cluster": ("admin", "Available", "Leader"),
     "storage": ("admin/storage", "of 16.00 MiB"),
     "delivery": ("admin/delivery", "deployments"),
@@ -32,6 +38,10 @@ PAGES = {
     "tokens": ("tokens", "token"),
 }
 OVERFLOWING = "[...document.querySelectorAll('html, .card, .tabs')].filter(e => e.scrollWidth > e.clientWidth).length"
+COVERED_NAMES = """[...document.querySelectorAll('tr:has(.name):has(.actions)')].filter(row => {
+    const [name, actions] = ['.name', '.actions'].map(it => row.querySelector(it).getBoundingClientRect());
+    return name.right > actions.left + 1 && name.bottom > actions.top + 1 && name.top < actions.bottom;
+}).length"""
 
 
 class Pages(unittest.TestCase):
@@ -64,6 +74,7 @@ class Pages(unittest.TestCase):
                 os.makedirs(directory, exist_ok=True)
                 self.browser.screenshot(Path(directory, f"{name}-{width}-{scheme}.png"))
             self.assertEqual(self.browser.evaluate(OVERFLOWING), 0, f"horizontal scrolling at {width} pixels")
+            self.assertEqual(self.browser.evaluate(COVERED_NAMES), 0, f"buttons cover a name at {width} pixels")
             backgrounds.add(self.browser.evaluate("getComputedStyle(document.body).backgroundColor"))
         self.assertEqual(len(backgrounds), 2)
 
@@ -84,6 +95,8 @@ class Pages(unittest.TestCase):
         self.sign_in(self.empty.url)
         self.assertIn("No repositories yet", self.browser.text())
         self.check_layout("empty")
+        self.browser.activate("Trash", "Nothing to restore")
+        self.check_layout("empty-trash")
         self.browser.activate("Sign out", "Sign in")
 
     def test_search_and_run_the_copied_command(self):
@@ -101,16 +114,51 @@ class Pages(unittest.TestCase):
     def test_sort_page_and_copy_over_plain_http(self):
         self.sign_in(self.site.url.replace("127.0.0.1", "registry.test"), "r/shop/checkout?limit=1")
         self.browser.activate("Tag", "2.3.0")
-        self.browser.activate("Next", "2–2 of 3")
+        self.browser.activate("Next", "2–2 of 2")
         self.browser.activate("Copy the pull command for 2.4.1", "Copied")
 
-    def test_delete_a_tag_and_a_repository(self):
-        self.site.push("scratch:old", steps=STEPS[4:])
-        self.sign_in(self.site.url, "r/scratch")
-        self.browser.activate("Delete old", "can no longer pull")
-        self.browser.activate("Delete tag", "No tags")
-        self.browser.activate("Delete repository", "cannot be undone")
+    def tags(self, repository):
+        return self.site.stage.run("crane", "ls", f"{self.site.address}/{repository}").stdout.split()
+
+    def confirm(self, name, expected):
         self.browser.tab_to("Type the name to confirm")
-        self.browser.press("scratch" + ENTER)
-        self.browser.wait_for("shop/checkout")
+        self.browser.press(name + ENTER)
+        self.browser.wait_for(expected)
+
+    def test_delete_a_tag_and_a_repository_and_restore_it(self):
+        self.site.stage.run("crane", "tag", self.site.push("scratch:old", steps=STEPS[4:]), "new")
+        self.sign_in(self.site.url, "r/scratch:old")
+        self.browser.activate("Delete tag", "can no longer pull")
+        self.browser.activate("Delete tag", "Untagged")
+        self.assertEqual(self.tags("scratch"), ["new"])
+        self.browser.activate("Delete repository", "restore it from the trash")
+        self.confirm("scratch", "shop/checkout")
         self.assertNotIn("scratch", self.site.stage.run("crane", "catalog", self.site.address).stdout)
+        self.browser.activate("Trash", "Repository deletion")
+        self.browser.activate("Restore scratch", "Restored from scratch")
+        self.assertEqual(self.tags("scratch"), ["new"])
+
+    def test_delete_in_bulk_then_restore_and_purge(self):
+        for version in ("2.3.12", "2.3.9", "2.3.10"):
+            self.site.push(f"bulk:{version}", steps=STEPS[4:])
+        self.site.command("in-use", "report", "--source=staging", "-", stdin="bulk:2.3.9")
+        self.sign_in(self.site.url, "r/bulk")
+        self.browser.open(self.site.url + "r/bulk?sort=version&order=asc")
+        self.assertRegex(self.browser.text(), r"(?s)2\.3\.9.*2\.3\.10.*2\.3\.12")
+        for version in ("2.3.9", "2.3.10"):
+            self.browser.tab_to(f"Select {version}")
+            self.browser.press(SPACE)
+        self.browser.activate("Delete selected", "(2.3.9) is in use by staging")
+        self.assertIn("(2.3.10) frees", self.browser.text())
+        self.check_layout("delete-images")
+        self.confirm("bulk", "2.3.12")
+        self.assertEqual(self.tags("bulk"), ["2.3.12"])
+
+        self.browser.open(self.site.url + "trash?repository=bulk")
+        self.browser.activate("Restore bulk:2.3.9", "Restored from bulk:2.3.9")
+        self.site.stage.run("crane", "validate", "--remote", f"{self.site.address}/bulk:2.3.9")
+        self.browser.activate("Purge bulk:2.3.10", "cannot be undone")
+        self.confirm(self.browser.evaluate("document.querySelector('main strong').innerText"), "Purged from bulk")
+        self.check_layout("purged")
+        self.assertNotIn("bulk:2.3.10", self.browser.text())
+        self.assertEqual(self.tags("bulk"), ["2.3.12", "2.3.9"])
