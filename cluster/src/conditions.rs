@@ -1,17 +1,57 @@
-//! Facts about this process's configuration that `cluster status` shows for each member.
+//! Facts about this process's configuration that peers see or depend on.
 //!
 //! They are process-wide because files are loaded before the metadata is opened, and peers may
 //! request them as soon as it is.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::time::Duration;
 
-use roadstead_proto::rpc::peer::{Authentication, ReloadStatus};
+use roadstead_proto::rpc::peer::{Authentication, NodeSettings, ReloadStatus};
 
-use crate::limits::RELOAD_ERROR_BYTES_MAX;
+use crate::limits::{RELOAD_ERROR_BYTES_MAX, SETTINGS_REPORTED_MAX};
 
 static AUTHENTICATION: Mutex<Authentication> = Mutex::new(Authentication::Unspecified);
 static RELOADS: Mutex<Vec<Weak<Mutex<ReloadStatus>>>> = Mutex::new(Vec::new());
+static SETTINGS: Mutex<BTreeMap<String, String>> = Mutex::new(BTreeMap::new());
+static PENDING_RESTART: Mutex<Vec<String>> = Mutex::new(Vec::new());
+static AUTOREPLACE: Mutex<Option<Duration>> = Mutex::new(None);
+
+/// Reports a setting that should be the same on every member. `None` stands for its default.
+/// `value` must not contain secrets.
+pub fn set_setting(key: &str, value: Option<&str>) {
+    match value {
+        Some(value) => lock(&SETTINGS).insert(key.to_owned(), value.to_owned()),
+        None => lock(&SETTINGS).remove(key),
+    };
+}
+
+pub(crate) fn settings() -> NodeSettings {
+    let values = lock(&SETTINGS).clone().into_iter();
+    NodeSettings {
+        values: values.take(SETTINGS_REPORTED_MAX).collect(),
+    }
+}
+
+/// Reports the keys whose changes take effect only after a restart.
+pub fn set_pending_restart(mut keys: Vec<String>) {
+    keys.truncate(SETTINGS_REPORTED_MAX);
+    *lock(&PENDING_RESTART) = keys;
+}
+
+pub(crate) fn pending_restart() -> Vec<String> {
+    lock(&PENDING_RESTART).clone()
+}
+
+/// Sets how long a member must be silent before an empty node at its address replaces it, while
+/// this node is the leader. `None` disables automatic replacement.
+pub fn set_autoreplace(silence: Option<Duration>) {
+    *lock(&AUTOREPLACE) = silence;
+}
+
+pub(crate) fn autoreplace() -> Option<Duration> {
+    *lock(&AUTOREPLACE)
+}
 
 /// Reports how this node authenticates registry clients.
 pub fn set_authentication(authentication: Authentication) {

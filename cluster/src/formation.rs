@@ -76,7 +76,10 @@ pub(crate) async fn find(local: &LocalNode, cluster: &Cluster) -> Result<Admissi
                 Err(status) if status.code() == Code::FailedPrecondition => {
                     return Err(OpenError::Refused(status.message().to_owned()));
                 }
-                Err(status) => format!("the cluster cannot admit this node yet: {status}"),
+                Err(status) => format!(
+                    "the cluster cannot admit this node yet: {}",
+                    status.message()
+                ),
             },
             Step::Wait(reason) => reason,
         };

@@ -5,6 +5,7 @@
 mod archive;
 mod backup;
 mod copy;
+mod failover;
 mod fence;
 mod group;
 mod leader;
@@ -13,6 +14,7 @@ mod members;
 mod ownership;
 mod proposals;
 mod reads;
+mod replacement;
 mod replay;
 mod snapshot;
 mod start;
@@ -189,6 +191,9 @@ struct Shared {
     is_draining: AtomicBool,
     // Held from counting the reachable voters until the membership change completes.
     changing: tokio::sync::Mutex<()>,
+    // Held while a member is replaced automatically.
+    replacing: tokio::sync::Mutex<()>,
+    leadership: failover::Leadership,
     // Notified when a drain is requested.
     drains: Notify,
     // The members that the bootstrapping node waits for. Empty on other nodes and after a restart.
@@ -309,6 +314,8 @@ impl Metadata {
             release: Mutex::default(),
             is_draining: AtomicBool::new(false),
             changing: tokio::sync::Mutex::default(),
+            replacing: tokio::sync::Mutex::default(),
+            leadership: failover::Leadership::default(),
             drains: Notify::new(),
             initial_members,
         };
@@ -321,6 +328,7 @@ impl Metadata {
         };
         if let Some(peer_server) = &metadata.shared.peer_server {
             peer_server.open(metadata.clone());
+            tokio::spawn(metadata.clone().watch_leader());
         }
         let started = metadata.start(is_fresh).await;
         if started.is_err() {

@@ -12,6 +12,15 @@ use std::time::Duration;
 /// Bytes of a reload error in a member's status.
 pub(crate) const RELOAD_ERROR_BYTES_MAX: usize = 1_024;
 
+/// Settings in a member's status. Further ones are not compared with those of other members.
+pub(crate) const SETTINGS_REPORTED_MAX: usize = 1_024;
+
+/// Heartbeat intervals without contact after which a follower checks the leader's port.
+pub(crate) const SILENT_HEARTBEATS: u32 = 2;
+
+/// Checks of a silent leader's port per heartbeat interval.
+pub(crate) const PROBES_PER_HEARTBEAT: u32 = 4;
+
 /// The largest encoded command: a 4 MiB manifest with its tags and annotations, which the command
 /// contains twice.
 pub(crate) const COMMAND_BYTES_MAX: usize = 12 << 20;

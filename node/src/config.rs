@@ -49,6 +49,7 @@ mod remote;
 mod replication;
 mod s3;
 mod schema;
+pub(crate) mod settings;
 pub(crate) mod sign_in;
 pub(crate) mod signatures;
 mod size;
@@ -92,6 +93,7 @@ pub use reference::reference;
 pub(crate) use remote::{Login, Remote};
 pub use replication::Replication;
 pub(crate) use replication::{Direction, ReplicationRule};
+pub(crate) use settings::Settings;
 pub use sign_in::SignIn;
 pub use size::Reserve;
 pub use storage::{Driver, Storage, UploadPurging};
@@ -284,6 +286,7 @@ impl Config {
             Defaults::WithoutFile
         };
         let mut config = Self::read(&root, defaults, &report);
+        config.policies.additions.settings = Settings::of(&root);
         config.import = config.import.or_default(&environment);
         if let Some(access) = &mut config.access {
             access.keep_variables(environment, &variables);
@@ -321,8 +324,8 @@ impl Config {
         let storage = Storage::read(&mut root, defaults);
         let mut policy = root.section("policy");
         let http = Http::read(&mut root, defaults);
-        let cluster = Cluster::read(&mut root, &storage.driver);
         let mut additions = additions::Additions::default();
+        let cluster = Cluster::read(&mut root, &storage.driver, &mut additions);
         Self {
             log: Log::read(&mut root),
             access: Access::read(&mut root, &auth, &sign_in, &http),

@@ -13,6 +13,7 @@ mod nfs;
 pub(crate) mod offline;
 mod policies;
 pub(crate) mod recovery;
+mod reload;
 mod remotes;
 pub mod restore;
 mod scratch;
@@ -36,6 +37,7 @@ use tokio::time::sleep;
 use self::directories::{Directories, absolute};
 use self::limits::{LOG_ENTRIES_KEPT, RELEASE_TIMEOUT, SNAPSHOT_AFTER_ENTRIES};
 use self::listeners::Listeners;
+use self::reload::Reloader;
 pub(crate) use self::remotes::Remotes;
 use self::serving::Serving;
 use crate::archive;
@@ -90,7 +92,7 @@ pub fn run(loaded: Loaded) -> Result<(), Stopped> {
         .map_err(system_error("start the runtime"))?;
     let exporter = traces::install(runtime.handle());
     let result = System::new().block_on(serve(
-        (loaded.config, &directories),
+        (loaded, &directories),
         policy,
         backend,
         inherited,
@@ -138,7 +140,7 @@ struct Environment<'a> {
 
 /// Starts a node, waits for a reason to stop, and shuts it down.
 async fn serve(
-    (mut config, directories): (Config, &Directories),
+    (loaded, directories): (Loaded, &Directories),
     policy: Policy,
     backend: Option<Backend>,
     inherited: Option<ListenSocket>,
@@ -146,6 +148,9 @@ async fn serve(
     runtime: &Runtime,
     logs: &Logs,
 ) -> Result<(), Stopped> {
+    let reloader = Reloader::listen(&loaded, logs.filter());
+    let reloader = reloader.map_err(system_error("listen for signals"))?;
+    let mut config = loaded.config;
     let drain = config.cluster.group.as_ref().map(|group| group.drain);
     if let Some(timeout) = drain.and_then(|drain| drain.timeout) {
         config.http.drain_timeout = timeout;
@@ -185,6 +190,7 @@ async fn serve(
 
     let result = tokio::select! {
         result = wait(&mut signals, &metadata) => result,
+        never = Box::pin(reloader.run(&metadata)) => never,
         () = serving.fenced() => Err(Stopped::Failed(archive::Error::Fenced.to_string())),
     };
     serving.drain();

@@ -59,6 +59,9 @@ class Process:
         if self.has_exited:
             raise Failure(f"{self.name} exited with {self._process.returncode}: {self.output().strip()[-600:]}")
 
+    def send_signal(self, number):
+        self._process.send_signal(number)
+
     def pause(self, is_paused):
         self.is_paused = is_paused
         self._process.send_signal(signal.SIGSTOP if is_paused else signal.SIGCONT)

@@ -15,7 +15,7 @@ use crate::wait::{self, LONG};
 use crate::{BucketRoot, Client, Network, Registry, Setup};
 
 /// The peer port of a node that runs in its own network namespace.
-const PORT: u16 = 7400;
+pub(crate) const PORT: u16 = 7400;
 
 /// Disables the drain notice, since there is no load balancer to notify.
 const NO_DRAIN_NOTICE: &str = "drain:\n  notice: 0s";

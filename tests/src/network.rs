@@ -22,6 +22,7 @@ use std::time::Duration;
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 
 use crate::client::client_with_timeout;
+use crate::group::PORT;
 use crate::mount::command;
 
 /// The address of the bridge, where the clients run.
@@ -125,6 +126,25 @@ impl Network {
     pub fn cut(&self, from: usize, to: usize) {
         let from = address(from);
         self.namespaces[to].run(&format!("iptables -w -A INPUT -s {from} -j DROP"));
+    }
+
+    /// Makes host `to` refuse peer connections from host `from`, as if nothing listened.
+    #[track_caller]
+    pub fn refuse(&self, from: usize, to: usize) {
+        let from = address(from);
+        self.namespaces[to].run(&format!(
+            "iptables -w -A INPUT -p tcp -s {from} --dport {PORT} -j REJECT --reject-with tcp-reset"
+        ));
+    }
+
+    /// Sends the connections that host `from` opens to host `old` to host `new`, as if a name had
+    /// moved. [`Self::heal`] does not undo this.
+    #[track_caller]
+    pub fn redirect(&self, from: usize, old: usize, new: usize) {
+        let (old, new) = (address(old), address(new));
+        self.namespaces[from].run(&format!(
+            "iptables -w -t nat -A OUTPUT -d {old} -j DNAT --to-destination {new}"
+        ));
     }
 
     /// Removes all partitions.

@@ -15,6 +15,7 @@
 mod chaos {
     mod behind;
     mod caller;
+    mod elections;
     mod fault;
     mod finish;
     mod journal;
@@ -26,6 +27,7 @@ mod chaos {
     mod owner;
     mod random;
     mod register;
+    mod replacement;
     mod run;
     mod stage;
     mod transfer;

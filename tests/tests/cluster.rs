@@ -10,8 +10,11 @@ mod cluster {
     mod metrics;
     mod outage;
     mod release;
+    mod replacement;
     mod requests;
     mod rollback;
+    mod settings;
+    mod stopping;
     mod tls;
     mod upgrade;
 }

@@ -1,6 +1,7 @@
 //! This node's view of its Raft group, read from the local Raft metrics without contacting peers.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use openraft::Instant as _;
 use openraft::async_runtime::watch::{Watch, WatchReceiver};
@@ -103,14 +104,19 @@ impl Metadata {
 
     /// Returns whether a follower has responded recently. Only the leader has this information.
     pub(super) fn is_responsive(&self, node: u64) -> bool {
+        self.since_response(node)
+            .is_some_and(|age| age < ALIVE_TIME)
+    }
+
+    /// Returns the time since a member last responded to this leader, or `None` if it has not.
+    pub(super) fn since_response(&self, node: u64) -> Option<Duration> {
         if node == self.shared.identity.node {
-            return true;
+            return Some(Duration::ZERO);
         }
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();
-        let heard = metrics.heartbeat.as_ref();
-        let heard = heard.and_then(|heard| heard.get(&node).copied().flatten());
-        heard.is_some_and(|heard| heard.elapsed() < ALIVE_TIME)
+        let heard = metrics.heartbeat.as_ref()?.get(&node).copied().flatten();
+        heard.map(|heard| heard.elapsed())
     }
 }
 

@@ -105,7 +105,6 @@ impl Metadata {
     /// `FailedPrecondition`, with the remedy, if the node must not join. `Unavailable` if it can
     /// retry.
     pub(crate) async fn admit(&self, request: JoinRequest) -> Result<JoinResponse, Status> {
-        let unavailable = |error: &Error| Status::unavailable(crate::error::with_source(error));
         let leader = match self.leader() {
             Leader::Local => None,
             Leader::Remote((_, peer)) if !request.is_forwarded => Some(peer),
@@ -119,6 +118,12 @@ impl Metadata {
             let limit = self.shared.proposal_timeout;
             return calls::join(&peer.address, &self.shared.local, request, limit).await;
         }
+        self.admit_or_replace(request).await
+    }
+
+    /// Admits a node whose address is free. Requires that this node is the leader.
+    pub(super) async fn admit_here(&self, request: JoinRequest) -> Result<JoinResponse, Status> {
+        let unavailable = |error: &Error| Status::unavailable(crate::error::with_source(error));
         // No node may join before the bootstrapping node has assigned the cluster ID.
         let bootstrapping = || Status::unavailable("the cluster is still bootstrapping");
         let cluster_id = self.shared.local.cluster_id().ok_or_else(bootstrapping)?;
@@ -136,7 +141,7 @@ impl Metadata {
                     "cannot admit {}: either a member with a different data directory has that \
                      address, or this version of roadstead does not support the cluster's feature \
                      level. If the node lost its data directory, run `roadstead cluster remove` \
-                     before reusing its address",
+                     before reusing its address, or set `cluster.autoreplace`",
                     request.address
                 )));
             }

@@ -211,6 +211,9 @@ impl Metadata {
             archive: self.archive_status(),
             authentication: conditions::authentication().into(),
             reloads: conditions::reloads(),
+            settings: Some(conditions::settings()),
+            pending_restart: conditions::pending_restart(),
+            refused_term: self.shared.leadership.refused_term(),
         }
     }
 
@@ -267,7 +270,7 @@ impl Metadata {
 
     /// Completes a change that an earlier leader left in joint consensus. Until then, every commit
     /// needs a majority of both configurations.
-    async fn finish_change(&self) -> Result<(), Status> {
+    pub(super) async fn finish_change(&self) -> Result<(), Status> {
         let is_joint = {
             let metrics = self.raft.server_metrics();
             let server = metrics.borrow_watched();
@@ -329,7 +332,7 @@ impl Metadata {
         removed.map_err(|error| Status::unavailable(error.to_string()))?
     }
 
-    async fn remove(&self, node: u64) -> Result<(), Status> {
+    pub(super) async fn remove(&self, node: u64) -> Result<(), Status> {
         let _changing = self.shared.changing.lock().await;
         let row = self.state.view(|view| read::member(view, node));
         let row = row.map_err(internal)?;

@@ -1,5 +1,7 @@
 //! Admin calls for cluster status, membership, leadership and backups.
 
+mod differences;
+
 use futures::StreamExt;
 use futures::stream::BoxStream;
 use roadstead_proto::rpc::admin::{
@@ -22,7 +24,7 @@ pub(super) async fn show(tools: &Tools) -> Result<ClusterStatus, Status> {
         .members
         .iter()
         .map(|member| member.feature_level_max);
-    Ok(ClusterStatus {
+    let mut status = ClusterStatus {
         name: members.name,
         cluster_id: members.settings.cluster_id,
         incarnation: members.settings.incarnation,
@@ -32,7 +34,10 @@ pub(super) async fn show(tools: &Tools) -> Result<ClusterStatus, Status> {
         leader: members.leader.unwrap_or_default(),
         answered_by: tools.metadata.identity().node,
         members: members.members.into_iter().map(member).collect(),
-    })
+        differences: Vec::new(),
+    };
+    status.differences = differences::extract(&mut status.members);
+    Ok(status)
 }
 
 fn member(member: roadstead_cluster::MemberStatus) -> Member {

@@ -2,10 +2,12 @@
 
 use std::sync::Arc;
 
+use roadstead_cluster::conditions;
 use roadstead_cluster::reload::Reloading;
 
 use super::external::External;
 use super::users::Users;
+use crate::config::settings::{ACCESS_KEYS, Settings};
 use crate::config::{Access, Auth, Loaded, Rules, Source};
 
 /// How clients authenticate.
@@ -79,7 +81,12 @@ impl CurrentRules {
         };
         let variables = access.variables.clone();
         let watched = Reloading::watch("access", vec![path.clone()], move |contents| {
-            Rules::reload(&path, &contents[0], &variables)
+            let rules = Rules::reload(&path, &contents[0], &variables)?;
+            let settings = Settings::of_file(&contents[0], &variables);
+            for key in ACCESS_KEYS {
+                conditions::set_setting(key, settings.reported(key));
+            }
+            Ok(rules)
         });
         watched.map(Self::Watched)
     }

@@ -5,6 +5,7 @@ mod certs;
 mod marker;
 mod restore;
 mod status;
+mod stop;
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -22,8 +23,8 @@ use serde_json::json;
 use tokio::time::{Instant, sleep};
 
 use super::limits::{DRAIN_FAILED_POLLS, DRAIN_POLL_INTERVAL, DRAIN_TIMEOUT};
-use super::progress;
 use super::remote::{self, CliError, EXIT_CODES, Node, Options, Output, print_either};
+use super::{progress, prompt};
 
 #[derive(Debug, Args)]
 #[command(after_help = EXIT_CODES)]
@@ -38,6 +39,9 @@ pub(super) struct Arguments {
 enum Command {
     #[command(flatten)]
     Online(Online),
+    /// Check that the cluster keeps its quorum if a node stops.
+    #[command(after_help = stop::HELP)]
+    OkToStop(stop::Arguments),
     /// Restore the metadata from a backup file or the object store (offline).
     Restore(restore::Arguments),
     /// Write the object store's marker again after it was lost or corrupted (offline).
@@ -80,6 +84,9 @@ enum Online {
     Remove {
         /// Node ID or address.
         node: String,
+        /// Do not ask for confirmation on a terminal.
+        #[arg(long)]
+        yes: bool,
     },
     /// Promote a caught-up learner to voter. Joining nodes are promoted automatically.
     #[command(after_help = EXIT_CODES)]
@@ -101,6 +108,9 @@ enum Online {
         /// Return without waiting for the node to stop.
         #[arg(long)]
         no_wait: bool,
+        /// Do not ask for confirmation on a terminal if the cluster would lose its quorum.
+        #[arg(long)]
+        yes: bool,
     },
     /// Take a Raft snapshot on the node and compact its log.
     #[command(after_help = EXIT_CODES)]
@@ -150,6 +160,7 @@ impl Online {
 pub(super) fn run(arguments: Arguments) -> ExitCode {
     let Arguments { options, command } = arguments;
     match command {
+        Command::OkToStop(arguments) => remote::run(stop::run(options, arguments)),
         Command::Certs(arguments) => remote::exit_code(certs::run(&arguments)),
         Command::Restore(arguments) => remote::exit_code(restore::run(options.output, &arguments)),
         Command::RepairMarker(arguments) => {
@@ -191,8 +202,13 @@ async fn run_online(options: Options, command: Online) -> Result<(), CliError> {
             response.map_err(|error| node.failed(&error))?;
             print_either(output, &document, &text)
         }
-        Online::Remove { node: name } => {
-            let id = find(&fetch_status(&mut node).await?, &name)?;
+        Online::Remove { node: name, yes } => {
+            let status = fetch_status(&mut node).await?;
+            let id = find(&status, &name)?;
+            if let Some(member) = describe(&status, id) {
+                let question = format!("Remove {member} permanently? It can only rejoin empty.");
+                confirm(yes, &question)?;
+            }
             let request = RemoveNodeRequest { node: id };
             let response = node.client.remove_node(request).await;
             response.map_err(|error| node.failed(&error))?;
@@ -214,7 +230,8 @@ async fn run_online(options: Options, command: Online) -> Result<(), CliError> {
         Online::Drain {
             node: name,
             no_wait,
-        } => drain(node, output, &name, no_wait).await,
+            yes,
+        } => drain(node, output, &name, no_wait, yes).await,
         Online::Snapshot => {
             let response = node.client.take_snapshot(TakeSnapshotRequest {}).await;
             let index = response.map_err(|error| node.failed(&error))?;
@@ -262,11 +279,27 @@ fn find(status: &ClusterStatus, name: &str) -> Result<u64, CliError> {
     if let Some(member) = members.find(|member| member.address == name) {
         return Ok(member.node);
     }
-    name.parse().map_err(|_| {
-        CliError::usage(format!(
-            "no member has the ID or address {name:?}; see `roadstead cluster status`"
-        ))
+    name.parse().map_err(|_| unknown_member(name))
+}
+
+fn unknown_member(name: &str) -> CliError {
+    CliError::usage(format!(
+        "no member has the ID or address {name:?}; see `roadstead cluster status`"
+    ))
+}
+
+/// Names a member in a question. Returns `None` if there is no such member.
+fn describe(status: &ClusterStatus, id: u64) -> Option<String> {
+    let member = status.members.iter().find(|member| member.node == id)?;
+    Some(match member.address.as_str() {
+        "" => format!("node {id}"),
+        address => format!("node {id} at {address}"),
     })
+}
+
+/// Asks an operator at a terminal. Scripts continue without `--yes`.
+fn confirm(yes: bool, question: &str) -> Result<(), CliError> {
+    prompt::require(yes || !prompt::is_interactive(), question)
 }
 
 async fn watch(mut node: Node, output: Output, every: Duration) -> Result<(), CliError> {
@@ -290,9 +323,22 @@ async fn transfer(mut node: Node, output: Output, name: Option<String>) -> Resul
     print_either(output, &json!({ "leader": leader }), &text)
 }
 
-async fn drain(mut node: Node, output: Output, name: &str, no_wait: bool) -> Result<(), CliError> {
+async fn drain(
+    mut node: Node,
+    output: Output,
+    name: &str,
+    no_wait: bool,
+    yes: bool,
+) -> Result<(), CliError> {
     let status = fetch_status(&mut node).await?;
     let id = find(&status, name)?;
+    if let Some((member, objection)) = describe(&status, id).zip(stop::objection(&status, id)) {
+        let question = format!(
+            "Stopping {member} is not safe: {}. Drain it?",
+            objection.reason
+        );
+        confirm(yes, &question)?;
+    }
     let (is_connected_node, mut failed_polls) = (status.answered_by == id, 0);
     let request = DrainNodeRequest { node: id };
     let response = node.client.drain_node(request).await;

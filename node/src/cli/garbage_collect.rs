@@ -215,6 +215,8 @@ async fn with_private_node(
     let free = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).and_then(|socket| socket.local_addr());
     let address = Address::loopback(free.map_err(failure)?.port());
     loaded.warnings.clear();
+    // SIGHUP must not undo the changes below.
+    loaded.source.file = None;
     let config = &mut loaded.config;
     let configured = std::mem::replace(&mut config.cluster.administration.addr, address.clone());
     config.cluster.administration.is_given = true;

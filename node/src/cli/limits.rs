@@ -30,6 +30,13 @@ pub const DRAIN_FAILED_POLLS: u32 = 3;
 /// to wait this long.
 pub const DRAIN_TIMEOUT: Duration = Duration::from_secs(150);
 
+/// How often `roadstead cluster ok-to-stop --wait` checks the cluster.
+pub(super) const STOP_POLL_INTERVAL: Duration = Duration::from_millis(500);
+
+/// Unapplied log entries above which `roadstead cluster ok-to-stop` does not count on a voter. A
+/// healthy follower applies this many within moments.
+pub(super) const STOP_LAG_MAX: u64 = 1_000;
+
 /// Timeout for connecting to a node.
 pub const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 

@@ -131,6 +131,11 @@ impl CliError {
         }
     }
 
+    /// Returns whether the node could not be reached.
+    pub(super) fn is_unreachable(&self) -> bool {
+        self.code == 6
+    }
+
     /// Returns whether the node reported that something does not exist.
     pub(super) fn is_not_found(&self) -> bool {
         self.code == 5

@@ -11,6 +11,10 @@ use super::Config;
 pub(crate) struct Additions {
     /// `gc.trash`
     pub(crate) trash: Option<Duration>,
+    /// `cluster.autoreplace`; `None` if it is off.
+    pub(crate) autoreplace: Option<Duration>,
+    /// Every key that is set.
+    pub(crate) settings: super::Settings,
 }
 
 impl Config {

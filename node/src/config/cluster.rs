@@ -2,8 +2,9 @@
 
 use std::path::PathBuf;
 
+use super::additions::Additions;
 use super::address::Address;
-use super::group::Group;
+use super::group::{Group, autoreplace};
 use super::reader::{Expected, Section, expected};
 use super::schema::Key;
 use super::storage::Driver;
@@ -69,6 +70,12 @@ pub(super) const KEYS: &[Key] = &[
             Key::duration("max", "Maximum election timeout.").default("1100ms"),
         ],
     ),
+    Key::duration(
+        "autoreplace",
+        "Time a member must be silent before an empty node at its address replaces it; at least \
+         `1s`. `0s` disables this. The leader's value applies.",
+    )
+    .default("0s"),
     Key::duration("proposaltimeout", "Time a request waits for a leader.").default("10s"),
     Key::section(
         "reads",
@@ -143,12 +150,13 @@ pub enum DataDirectory {
 
 impl Cluster {
     /// Reads `cluster` from the root section.
-    pub(super) fn read(root: &mut Section<'_>, driver: &Driver) -> Self {
+    pub(super) fn read(root: &mut Section<'_>, driver: &Driver, additions: &mut Additions) -> Self {
         let mut section = root.section("cluster");
         let wanted = expected("a local directory", "/var/lib/roadstead/metadata");
         let given = section.string("datadir", wanted).map(PathBuf::from);
         let is_given = section.node("datadir").is_some();
         let group = Group::read(&mut section);
+        additions.autoreplace = autoreplace(&mut section);
         if group.is_some() && !is_given {
             section.missing("datadir", wanted);
         }

@@ -176,6 +176,19 @@ fn reads(section: &mut Section<'_>) -> Reads {
     }
 }
 
+/// Reads `cluster.autoreplace`. Returns `None` if it is off.
+pub(super) fn autoreplace(section: &mut Section<'_>) -> Option<Duration> {
+    const SILENCE: Expected = expected("0s or a duration of at least 1s", "5m");
+    let silence = section.duration("autoreplace", Duration::ZERO, Duration::ZERO);
+    if !silence.is_zero()
+        && silence < Duration::from_secs(1)
+        && let Some(node) = section.node("autoreplace")
+    {
+        section.refuse(node, "autoreplace", SILENCE);
+    }
+    (!silence.is_zero()).then_some(silence)
+}
+
 fn level(text: &str) -> Option<u64> {
     text.parse().ok().filter(|level| *level > 0)
 }

@@ -62,3 +62,6 @@ pub(crate) const POLICY_RULES_MAX: usize = 1_000;
 /// Maximum number of patterns in all immutability and retention rules together. Pushes are matched
 /// against them.
 pub(crate) const POLICY_PATTERNS_MAX: usize = 2_000;
+
+/// Longest value of a setting that `cluster status` shows, in bytes. Longer ones are only compared.
+pub(crate) const SETTING_SHOWN_BYTES_MAX: usize = 80;

@@ -85,6 +85,13 @@ impl Filter {
         let filter = parse(&format!("{LIBRARIES},{text}"), text)?;
         self.handle.reload(filter).map_err(Error::Gone)
     }
+
+    /// Replaces the filter with the one that a start with this `log.level` would install.
+    pub(crate) fn set_level(&self, level: config::Level) -> Result<(), Error> {
+        let refinement = std::env::var_os(FILTER_VARIABLE).unwrap_or_default();
+        let filter = filter(level, &refinement.to_string_lossy())?;
+        self.handle.reload(filter).map_err(Error::Gone)
+    }
 }
 
 /// Installs the global subscriber, which writes to standard error, and a panic hook that aborts the

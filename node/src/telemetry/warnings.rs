@@ -3,7 +3,7 @@
 use roadstead_proto::rpc::admin::ClusterStatus;
 use roadstead_proto::rpc::peer::Authentication;
 
-/// Returns one line for each failed reload and for each difference in authentication.
+/// Returns one line for each failed reload, pending restart and difference in authentication.
 pub(crate) fn member_warnings(cluster: &ClusterStatus) -> Vec<String> {
     let mut warnings = Vec::new();
     let mut methods = Vec::new();
@@ -14,6 +14,10 @@ pub(crate) fn member_warnings(cluster: &ClusterStatus) -> Vec<String> {
                 "node {node} failed to reload {} and uses the previous contents: {}",
                 reload.setting, reload.error
             ));
+        }
+        if !status.pending_restart.is_empty() {
+            let keys = status.pending_restart.join(", ");
+            warnings.push(format!("node {node} needs a restart to apply {keys}"));
         }
         match status.authentication() {
             Authentication::Missing => warnings.push(format!(

@@ -188,3 +188,24 @@ fn another_node_finishes_an_interrupted_repository_deletion() {
         (begun.status == 202).then_some(())
     });
 }
+
+#[test]
+fn dead_leader_is_succeeded_without_an_election_timeout() {
+    let mut group = Group::prepare(3);
+    for node in &mut group.nodes {
+        // Raft's own election would come after every timeout of this test.
+        node.variable("REGISTRY_CLUSTER_ELECTION", "{min: 10m, max: 11m}");
+        node.spawn();
+    }
+    group.wait_until_ready();
+    let term = |group: &Group| {
+        let status = run_cli_json(&group.nodes[group.leader()], &["cluster", "status"]);
+        let members = status["members"].as_array().unwrap().iter();
+        let terms = members.filter_map(|it| it["status"]["term"].as_u64());
+        terms.max().unwrap()
+    };
+    let (leader, before) = (group.leader(), term(&group));
+    group.nodes[leader].kill();
+    push(&[group.client((leader + 1) % 3)], "t", 1);
+    assert_eq!(term(&group), before + 1);
+}

@@ -2,7 +2,7 @@
 
 use std::io::{self, IsTerminal};
 
-use roadstead_proto::rpc::admin::{ClusterStatus, Member};
+use roadstead_proto::rpc::admin::{ClusterStatus, Member, SettingDifference};
 use roadstead_proto::rpc::peer::{ArchiveStatus, Authentication};
 use serde_json::{Value, json};
 
@@ -42,6 +42,7 @@ fn document(status: &ClusterStatus) -> Value {
         "answered_by": status.answered_by,
         "members": members,
         "warnings": member_warnings(status),
+        "differences": status.differences.iter().map(difference).collect::<Value>(),
         "archive": archive(status).map(|archive| json!({
             "is_synchronous": archive.is_synchronous,
             "index": archive.index,
@@ -49,6 +50,22 @@ fn document(status: &ClusterStatus) -> Value {
             "error": (!archive.error.is_empty()).then_some(&archive.error),
         })),
     })
+}
+
+fn difference(difference: &SettingDifference) -> Value {
+    let values = difference.values.iter();
+    let values = values.map(|it| json!({ "value": it.value, "nodes": it.nodes }));
+    json!({ "setting": difference.setting, "values": values.collect::<Value>() })
+}
+
+fn difference_summary(difference: &SettingDifference) -> String {
+    let values = difference.values.iter().map(|it| {
+        let nodes: Vec<_> = it.nodes.iter().map(ToString::to_string).collect();
+        let noun = if nodes.len() == 1 { "node" } else { "nodes" };
+        format!("{} on {noun} {}", it.value, nodes.join(", "))
+    });
+    let values = Vec::from_iter(values).join("; ");
+    format!("{}: {values}", difference.setting)
 }
 
 fn archive(status: &ClusterStatus) -> Option<&ArchiveStatus> {
@@ -99,6 +116,7 @@ fn member(member: &Member) -> Value {
             "disk_bytes": status.disk_bytes,
             "uptime_ms": status.uptime_ms,
             "is_draining": status.is_draining,
+            "pending_restart": status.pending_restart,
             "authentication": authentication_name(status.authentication()),
             "failed_reloads": status.reloads.iter()
                 .filter(|it| !it.error.is_empty())
@@ -129,6 +147,9 @@ fn render_text(status: &ClusterStatus) -> String {
     facts.field("archive", archive_summary(status));
     for warning in member_warnings(status) {
         facts.field("warning", warning);
+    }
+    for difference in &status.differences {
+        facts.field("differs", difference_summary(difference));
     }
     let mut table = Table::new(&[
         right("NODE"),

@@ -1,0 +1,145 @@
+//! `roadstead cluster ok-to-stop`: checks that the cluster keeps its quorum without a node.
+//!
+//! It needs only the cluster status, so it also works with nodes of earlier releases.
+
+use std::time::Duration;
+
+use clap::Args;
+use roadstead_proto::rpc::admin::{ClusterStatus, GetClusterStatusRequest, Member};
+use serde_json::json;
+use tokio::time::{Instant, sleep};
+use tonic::Code;
+
+use crate::cli::limits::{STOP_LAG_MAX, STOP_POLL_INTERVAL};
+use crate::cli::progress;
+use crate::cli::remote::{CliError, Node, Options, Output, print_either, print_json};
+
+pub(super) const HELP: &str = "\
+Example: roadstead cluster ok-to-stop node2.example:7400 --wait && systemctl restart roadstead
+
+Exit codes: 0 the node can stop; 1 it cannot; 2 invalid usage or no such member; 6 node unreachable.";
+
+#[derive(Debug, Args)]
+pub(super) struct Arguments {
+    /// Node ID or address. Defaults to the node that --address names.
+    node: Option<String>,
+    /// Wait up to this long until the node can stop.
+    #[arg(
+        long,
+        value_name = "DURATION",
+        num_args = 0..=1,
+        require_equals = true,
+        default_missing_value = "10m",
+        value_parser = humantime::parse_duration
+    )]
+    wait: Option<Duration>,
+}
+
+/// Why a node cannot stop.
+#[derive(Debug)]
+pub(super) struct Objection {
+    pub(super) reason: String,
+    /// Whether the cluster is too small even when it is healthy, so that waiting cannot help.
+    is_permanent: bool,
+}
+
+pub(super) async fn run(options: Options, arguments: Arguments) -> Result<(), CliError> {
+    let (started, limit) = (Instant::now(), arguments.wait.unwrap_or_default());
+    let spinner = progress::spinner(options.output);
+    let result = loop {
+        let is_last = started.elapsed() >= limit;
+        match poll(&options, arguments.node.as_deref()).await {
+            Err((error, is_transient)) if is_last || !is_transient => break Err(error),
+            Err(_) => spinner.set_message("waiting for the node to respond"),
+            Ok((_, Some(objection))) if !is_last && !objection.is_permanent => {
+                spinner.set_message(format!("waiting: {}", objection.reason));
+            }
+            Ok(verdict) => break Ok(verdict),
+        }
+        sleep(STOP_POLL_INTERVAL).await;
+    };
+    spinner.finish_and_clear();
+    let (node, objection) = result?;
+    let reason = objection.map(|objection| objection.reason);
+    let document = json!({ "node": node, "ok_to_stop": reason.is_none(), "reason": reason });
+    let Some(reason) = reason else {
+        return print_either(options.output, &document, &format!("node {node} can stop"));
+    };
+    if options.output == Output::Json {
+        print_json(&document)?;
+    }
+    Err(CliError::general(format!(
+        "node {node} must not stop: {reason}"
+    )))
+}
+
+/// Returns the node's ID and any objection, or an error and whether a retry may succeed.
+async fn poll(
+    options: &Options,
+    name: Option<&str>,
+) -> Result<(u64, Option<Objection>), (CliError, bool)> {
+    let mut node = Node::connect(options).await.map_err(|error| {
+        let is_transient = error.is_unreachable();
+        (error, is_transient)
+    })?;
+    let request = GetClusterStatusRequest {};
+    let response = node.client.get_cluster_status(request).await;
+    let response = response.map_err(|status| {
+        let error = node.failed(&status);
+        let is_transient = error.is_unreachable() || status.code() == Code::Unavailable;
+        (error, is_transient)
+    })?;
+    let status = response.into_inner();
+    let name = name.map_or_else(|| status.answered_by.to_string(), str::to_owned);
+    let mut members = status.members.iter();
+    match members.find(|it| it.address == name || it.node.to_string() == name) {
+        Some(member) => Ok((member.node, objection(&status, member.node))),
+        None => Err((super::unknown_member(&name), false)),
+    }
+}
+
+/// Returns why `node` cannot stop, or `None` if a majority of healthy voters remains without it.
+pub(super) fn objection(status: &ClusterStatus, node: u64) -> Option<Objection> {
+    let voters: Vec<_> = status.members.iter().filter(|it| it.is_voter).collect();
+    let others: Vec<_> = voters.iter().filter(|it| it.node != node).collect();
+    let mut problems: Vec<_> = others
+        .iter()
+        .filter_map(|it| Some(format!("node {} {}", it.node, problem(status, it)?)))
+        .collect();
+    let (healthy, needed) = (others.len() - problems.len(), voters.len() / 2 + 1);
+    let is_voter = others.len() < voters.len();
+    let is_permanent = others.len() < needed && voters.len() == status.members.len();
+    let reason = if !status.has_quorum {
+        "the cluster has no quorum".to_owned()
+    } else if is_voter && healthy < needed {
+        format!(
+            "the quorum needs {needed} of {} voters, and {healthy} would remain",
+            voters.len()
+        )
+    } else {
+        return None;
+    };
+    problems.insert(0, reason);
+    Some(Objection {
+        reason: problems.join("; "),
+        is_permanent: is_permanent && status.has_quorum,
+    })
+}
+
+/// Returns why the quorum cannot count on a voter.
+fn problem(cluster: &ClusterStatus, member: &Member) -> Option<&'static str> {
+    let Some(status) = &member.status else {
+        return Some("is unreachable");
+    };
+    let reachable = cluster.members.iter().filter_map(|it| it.status.as_ref());
+    let applied = reachable.clone().map(|it| it.last_applied_index).max();
+    let lag = applied.unwrap_or_default() - status.last_applied_index;
+    let is_outdated = reachable.map(|it| it.term).max() > Some(status.term);
+    if status.is_draining {
+        Some("is draining")
+    } else if is_outdated || lag > STOP_LAG_MAX {
+        Some("has not caught up")
+    } else {
+        None
+    }
+}

@@ -1,0 +1,235 @@
+//! The configuration as a flat list of keys, to compare it between members and across reloads.
+//!
+//! A string is shown only if its key is listed here, so a new key cannot reveal a secret.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+
+use roadstead_proto::{Algorithm, Digest};
+
+use super::error::Report;
+use super::limits::SETTING_SHOWN_BYTES_MAX;
+use super::schema::{Key, Shape, Support};
+use super::tree::{Kind, Node, Scalar, Value};
+use super::{ROOT, duration, environment, size};
+
+/// The keys that follow the file without a signal. Each is compared as a whole.
+pub(crate) const ACCESS_KEYS: [&str; 2] = ["access.rules", "access.groups"];
+
+/// Begins a reported value that is a fingerprint.
+pub(crate) const FINGERPRINT: char = '#';
+
+/// The hexadecimal digits of a fingerprint.
+const FINGERPRINT_DIGITS: usize = 12;
+
+/// Keys and sections that may differ between members.
+const PER_NODE: [&str; 15] = [
+    "cluster.admin.addr",
+    "cluster.advertise",
+    "cluster.datadir",
+    "cluster.insecure",
+    "cluster.join",
+    "cluster.listen",
+    "cluster.members",
+    "cluster.tls",
+    "health",
+    "http.addr",
+    "http.debug.addr",
+    "http.net",
+    "log.fields",
+    "storage.filesystem",
+    "version",
+];
+
+/// The last components of the keys whose strings are shown.
+const SHOWN: [&str; 15] = [
+    "bucket",
+    "clientauth",
+    "container",
+    "direction",
+    "formatter",
+    "level",
+    "loglevel",
+    "minimumtls",
+    "mode",
+    "name",
+    "policy",
+    "prefix",
+    "region",
+    "rootdirectory",
+    "stale_tags",
+];
+
+/// Parts of the keys whose strings are not even fingerprinted, because a weak secret could be
+/// guessed from its fingerprint.
+const SECRET: [&str; 7] = [
+    "credentials",
+    "exec",
+    "headers",
+    "key",
+    "password",
+    "secret",
+    "sessiontoken",
+];
+
+/// The keys that are set to something other than their declared default.
+#[derive(Clone, Default)]
+pub(crate) struct Settings(BTreeMap<String, Setting>);
+
+#[derive(Clone)]
+struct Setting {
+    digest: Digest,
+    /// What other members may see.
+    reported: String,
+}
+
+impl Settings {
+    pub(super) fn of(root: &Node) -> Self {
+        let mut settings = Self::default();
+        settings.add("", root, &ROOT, None);
+        settings
+    }
+
+    /// Reads a file that is being reloaded, without validating it.
+    pub(crate) fn of_file(contents: &[u8], variables: &[(String, String)]) -> Self {
+        let report = Report::new(None);
+        let Some(mut root) = super::parse_bytes(contents.to_vec(), &report) else {
+            return Self::default();
+        };
+        environment::overlay(&mut root, variables.iter().cloned(), &report);
+        Self::of(&root)
+    }
+
+    pub(crate) fn keys(&self) -> impl Iterator<Item = &str> {
+        self.0.keys().map(String::as_str)
+    }
+
+    /// Returns the value to compare with other members, or `None` if there is nothing to compare.
+    pub(crate) fn reported(&self, key: &str) -> Option<&str> {
+        let is_per_node = PER_NODE.iter().any(|section| {
+            let rest = key.strip_prefix(section);
+            rest.is_some_and(|rest| rest.is_empty() || rest.starts_with(['.', '[']))
+        });
+        let setting = self.0.get(key).filter(|_| !is_per_node)?;
+        Some(&setting.reported)
+    }
+
+    /// Returns the keys whose values differ, including secrets.
+    pub(crate) fn changed(&self, other: &Self) -> BTreeSet<String> {
+        let keys = self.keys().chain(other.keys());
+        keys.filter(|key| self.digest(key) != other.digest(key))
+            .map(str::to_owned)
+            .collect()
+    }
+
+    fn digest(&self, key: &str) -> Option<&Digest> {
+        self.0.get(key).map(|setting| &setting.digest)
+    }
+
+    fn add(&mut self, path: &str, node: &Node, shape: &Shape, default: Option<&str>) {
+        match (&node.value, shape) {
+            (Value::Null, _) => {}
+            (Value::Map(map), Shape::Section(keys)) => {
+                for key in keys.iter().filter(|key| key.support == Support::Read) {
+                    if let Some(entry) = map.get(key.name) {
+                        self.add_key(path, key, &entry.node);
+                    }
+                }
+            }
+            (Value::List(items), Shape::List(item @ Shape::Section(_)))
+                if !ACCESS_KEYS.contains(&path) =>
+            {
+                for (index, node) in items.iter().enumerate() {
+                    self.add(&format!("{path}[{index}]"), node, item, None);
+                }
+            }
+            (Value::Scalar(scalar), Shape::Value(kind)) => {
+                let typed = canonical(kind, &scalar.text);
+                let default = default.map(|text| canonical(kind, text).unwrap_or(text.to_owned()));
+                let text = typed.as_ref().unwrap_or(&scalar.text);
+                if default.as_ref() != Some(text) {
+                    self.insert(path, text, typed.is_some() || is_shown(path));
+                }
+            }
+            _ => self.insert(path, &flatten(node), false),
+        }
+    }
+
+    fn add_key(&mut self, section: &str, key: &Key, node: &Node) {
+        let dot = if section.is_empty() { "" } else { "." };
+        let path = format!("{section}{dot}{}", key.name);
+        self.add(&path, node, &key.shape, key.literal_default());
+    }
+
+    fn insert(&mut self, path: &str, text: &str, is_shown: bool) {
+        let digest = Algorithm::Sha256.digest(text.as_bytes());
+        let is_plain = text.len() <= SETTING_SHOWN_BYTES_MAX
+            && !text.starts_with(FINGERPRINT)
+            && !text.contains(char::is_control);
+        let is_local_path = text.starts_with('/');
+        let reported = if is_shown && is_plain {
+            text.to_owned()
+        } else if is_local_path || is_secret(path, text) {
+            "(set)".to_owned()
+        } else {
+            format!("{FINGERPRINT}{}", &digest.hex()[..FINGERPRINT_DIGITS])
+        };
+        self.0.insert(path.to_owned(), Setting { digest, reported });
+    }
+}
+
+fn is_shown(path: &str) -> bool {
+    SHOWN.contains(&path.rsplit('.').next().unwrap_or(path))
+}
+
+fn is_secret(path: &str, text: &str) -> bool {
+    let has_userinfo = text.contains("://") && text.contains('@');
+    has_userinfo || SECRET.iter().any(|word| path.contains(word))
+}
+
+/// Returns one spelling for all equal values, or `None` for a string.
+fn canonical(kind: &str, text: &str) -> Option<String> {
+    match (kind, Scalar::plain(text)?.kind) {
+        ("boolean", Kind::Boolean(value)) => Some(value.to_string()),
+        ("integer", Kind::Integer(value)) => Some(value.to_string()),
+        ("duration", Kind::Integer(count)) => {
+            duration::from_nanoseconds(count.try_into().ok()?).map(duration::show)
+        }
+        ("duration", _) => duration::parse(text).map(duration::show),
+        ("size", _) => size::bytes(text).map(size::show),
+        _ => None,
+    }
+}
+
+/// Renders a value without its layout, so that equal values give equal text.
+fn flatten(node: &Node) -> String {
+    match &node.value {
+        Value::Null => String::new(),
+        Value::Scalar(scalar) => scalar.text.clone(),
+        Value::List(items) => {
+            let items: Vec<_> = items.iter().map(flatten).collect();
+            items.join("\0") + "\u{1}"
+        }
+        Value::Map(map) => {
+            let entries = map
+                .iter()
+                .map(|(key, it)| [key, &flatten(&it.node)].join("\0"));
+            Vec::from_iter(entries).join("\0") + "\u{2}"
+        }
+    }
+}
+
+/// Two configurations with the same meaning are equal, however their keys were spelled.
+impl PartialEq for Settings {
+    fn eq(&self, _other: &Self) -> bool {
+        true
+    }
+}
+
+impl Eq for Settings {}
+
+impl fmt::Debug for Settings {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.debug_struct("Settings").finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,83 @@
+"""Reloads, guarded restarts and automatic replacement."""
+
+import random
+import signal
+
+from failure import require, until
+from servers import Node, Site, text
+from world import World
+
+from operations import SKIPPED, operation, traffic
+
+RELOADED, REJECTED = "configuration reloaded", "keeping the previous configuration"
+
+
+def is_supported(world: World) -> bool:
+    return bool(world.supports("cluster", "ok-to-stop"))
+
+
+def reload(node: Node, config: dict[str, object], expected: str = RELOADED) -> None:
+    before = node.output().count(expected)
+    node.configure(config)
+    node.send_signal(signal.SIGHUP)
+    until(f"{node.name} logs `{expected}`", lambda: node.must_run() or node.output().count(expected) > before)
+
+
+def ok_to_stop(site: Site, node: Node, *options: str) -> bool:
+    return bool(site.admin("cluster", "ok-to-stop", text(node.peer), *options, allow=(1,)).returncode == 0)
+
+
+@operation("maintenance")
+def reload_configuration(world: World, rng: random.Random) -> str | None:
+    """A node keeps serving after SIGHUP, whether or not its file is valid."""
+    if not is_supported(world):
+        return SKIPPED
+    site = rng.choice(world.sites)
+    node = rng.choice(site.nodes)
+    world.log(f"  {node.name} reloads an invalid file, then a valid one")
+    reload(node, {**site.settings(node), "catalog": {"maxentries": "many"}}, REJECTED)
+    traffic(world, rng, 1)
+    reload(node, site.settings(node))
+    return None
+
+
+@operation("maintenance")
+def guarded_restart(world: World, rng: random.Random) -> str | None:
+    """`ok-to-stop` lets one node stop, but not a second."""
+    if not is_supported(world):
+        return SKIPPED
+    site = world.cluster
+    first, second = rng.sample(site.nodes, 2)
+    require(ok_to_stop(site, first, "--wait=30s"), f"{first.name} may not stop in a healthy cluster")
+    world.log(f"  stop {first.name}")
+    first.end(signal.SIGTERM)
+    require(not ok_to_stop(site, second), f"{second.name} may stop while {first.name} is down")
+    with world.impatient(site):
+        traffic(world, rng, 1)
+    site.start()
+    world.ledger.changed.update(world.repositories(site))
+    return None
+
+
+@operation("maintenance")
+def replace_automatically(world: World, rng: random.Random) -> str | None:
+    if not is_supported(world):
+        return SKIPPED
+    site = world.cluster
+    lost = rng.choice(site.nodes)
+    others = [node for node in site.nodes if node is not lost]
+    for node in others:
+        config = site.settings(node)
+        config["cluster"]["autoreplace"] = "1s"
+        reload(node, config)
+    world.log(f"  {lost.name} loses its data directory and replaces itself")
+    lost.end()
+    lost.erase()
+    site.spawn(lost)
+    with world.impatient(site):
+        traffic(world, rng, 1)
+    site.form()
+    for node in others:
+        reload(node, site.settings(node))
+    world.ledger.changed.update(world.repositories(site))
+    return None

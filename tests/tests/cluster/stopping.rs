@@ -1,0 +1,108 @@
+//! The checks before a node stops or is removed.
+
+use std::io::Write;
+use std::process::{Command, Stdio};
+use std::thread;
+
+use roadstead_tests::cli::{CliOutput, run_cli, run_cli_json};
+use roadstead_tests::wait::{LONG, until};
+use roadstead_tests::{Group, Registry, Setup, process};
+use serde_json::{Value, json};
+
+/// Runs `roadstead cluster` on a pseudo-terminal and types `response`.
+fn on_terminal(registry: &Registry, arguments: &str, response: &str) -> CliOutput {
+    let line = format!("\"$ROADSTEAD_BINARY\" cluster {arguments}");
+    let mut script = Command::new("script")
+        .args(["--quiet", "--return", "--command", &line, "/dev/null"])
+        .env("ROADSTEAD_BINARY", process::binary())
+        .env("ROADSTEAD_ADMIN_ADDR", registry.admin_address())
+        .stdin(Stdio::piped())
+        .stdout(Stdio::piped())
+        .spawn()
+        .expect("util-linux is installed");
+    let mut input = script.stdin.take().expect("a pipe");
+    writeln!(input, "{response}").expect("an open pipe");
+    script.wait_with_output().expect("it ends").into()
+}
+
+fn ok_to_stop(registry: &Registry, arguments: &[&str]) -> CliOutput {
+    run_cli(registry, &[&["cluster", "ok-to-stop"], arguments].concat())
+}
+
+#[test]
+fn node_may_stop_only_while_the_other_voters_are_a_majority() {
+    let mut group = Group::start(3);
+    let leader = group.leader();
+    let [other, down] = [1, 2].map(|step| (leader + step) % 3);
+    let (other_id, down_id) = (group.id(other), group.id(down));
+    ok_to_stop(&group.nodes[leader], &[group.address(other), "--wait"]).expect_exit(0);
+    ok_to_stop(&group.nodes[leader], &["99", "--wait"]).expect_failure(2, &["no member"]);
+
+    group.nodes[down].kill();
+    let via = &group.nodes[leader];
+    let unreachable = format!("node {down_id} is unreachable");
+    ok_to_stop(via, &[]).expect_failure(1, &["must not stop", &unreachable]);
+    let refused = ok_to_stop(via, &[&other_id, "--wait=100ms", "--output", "json"]).expect_exit(1);
+    let refused: Value = serde_json::from_str(&refused.stdout).unwrap();
+    assert_eq!(refused["ok_to_stop"], false);
+    assert_eq!(refused["node"].to_string(), other_id);
+    ok_to_stop(via, &[&down_id, "--wait"]).expect_exit(0);
+
+    let [via, returning] = group.nodes.get_disjoint_mut([leader, down]).unwrap();
+    thread::scope(|scope| {
+        let waiting = scope.spawn(|| ok_to_stop(via, &["--wait"]));
+        returning.run();
+        waiting.join().unwrap().expect_exit(0);
+    });
+}
+
+#[test]
+fn draining_voter_is_not_counted() {
+    let mut group = Group::prepare_with(3, |_| "drain:\n  notice: 10m".to_owned());
+    group.nodes.iter_mut().for_each(Registry::spawn);
+    group.wait_until_ready();
+    let (via, draining) = (&group.nodes[0], group.id(1));
+    run_cli(via, &["cluster", "drain", &draining, "--no-wait"]).expect_exit(0);
+    ok_to_stop(via, &[]).expect_failure(1, &[&format!("node {draining} is draining")]);
+    ok_to_stop(via, &[&draining, "--wait"]).expect_exit(0);
+}
+
+#[test]
+fn single_node_does_not_wait_for_a_majority() {
+    let registry = Registry::start(Setup::default());
+    ok_to_stop(&registry, &["--wait"]).expect_failure(1, &["needs 1 of 1 voters"]);
+}
+
+#[test]
+fn terminal_is_asked_before_a_removal_and_before_an_unsafe_drain() {
+    let mut group = Group::start(3);
+    let (second, third) = (group.id(1), group.id(2));
+    let members = |group: &Group| {
+        let status = run_cli_json(&group.nodes[0], &["cluster", "status"]);
+        let members = status["members"].as_array().unwrap().iter();
+        members
+            .map(|it| it["status"]["is_draining"].clone())
+            .collect::<Value>()
+    };
+    let remove = format!("remove {third}");
+    let declined = on_terminal(&group.nodes[0], &remove, "n").expect_exit(1);
+    assert!(declined.stdout.contains(group.address(2)), "{declined:?}");
+    assert_eq!(members(&group), json!([false, false, false]));
+
+    ok_to_stop(&group.nodes[0], &[&third, "--wait"]).expect_exit(0);
+    let safe = on_terminal(&group.nodes[0], &format!("drain {third} --no-wait"), "n");
+    assert!(!safe.expect_exit(0).stdout.contains("[y/N]"));
+    group.nodes[2].wait_for_exit();
+    on_terminal(&group.nodes[0], &remove, "y").expect_exit(0);
+
+    let drain = format!("drain {second} --no-wait");
+    let declined = on_terminal(&group.nodes[0], &drain, "").expect_exit(1);
+    for words in [group.address(1), "needs 2 of 2 voters"] {
+        assert!(declined.stdout.contains(words), "{declined:?}");
+    }
+    until("both nodes still serve", LONG, || {
+        (members(&group) == json!([false, false])).then_some(())
+    });
+    on_terminal(&group.nodes[0], &format!("{drain} --yes"), "n").expect_exit(0);
+    group.nodes[1].wait_for_exit();
+}
