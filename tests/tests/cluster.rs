@@ -13,6 +13,7 @@ mod cluster {
     mod replacement;
     mod requests;
     mod rollback;
+    mod secret;
     mod settings;
     mod stopping;
     mod tls;

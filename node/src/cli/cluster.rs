@@ -4,6 +4,7 @@ mod backup;
 mod certs;
 mod marker;
 mod restore;
+mod secret;
 mod status;
 mod stop;
 
@@ -48,6 +49,9 @@ enum Command {
     RepairMarker(marker::Arguments),
     /// Generate a CA and certificates for nodes and operators (offline).
     Certs(certs::Arguments),
+    /// Store a peer certificate in a Kubernetes Secret unless it exists (runs in a pod).
+    #[command(after_help = secret::HELP)]
+    CreateSecret(secret::Arguments),
 }
 
 /// Commands that contact a running node.
@@ -162,6 +166,7 @@ pub(super) fn run(arguments: Arguments) -> ExitCode {
     match command {
         Command::OkToStop(arguments) => remote::run(stop::run(options, arguments)),
         Command::Certs(arguments) => remote::exit_code(certs::run(&arguments)),
+        Command::CreateSecret(arguments) => remote::run(secret::run(options.output, arguments)),
         Command::Restore(arguments) => remote::exit_code(restore::run(options.output, &arguments)),
         Command::RepairMarker(arguments) => {
             remote::exit_code(marker::run(options.output, &arguments))

@@ -37,6 +37,12 @@ pub(super) const STOP_POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// healthy follower applies this many within moments.
 pub(super) const STOP_LAG_MAX: u64 = 1_000;
 
+/// Timeout for the request of `roadstead cluster create-secret`.
+pub(super) const KUBERNETES_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// Bytes of an error response from the Kubernetes API server after which reading stops.
+pub(super) const KUBERNETES_ERROR_BYTES_MAX: usize = 64 << 10;
+
 /// Timeout for connecting to a node.
 pub const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
