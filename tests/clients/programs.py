@@ -18,6 +18,10 @@ BUILT = {
     "regctl": GoTool("github.com/regclient/regclient", "v0.11.7", "cmd/regctl", (1, 26)),
     "helm": GoTool("helm.sh/helm/v4", "v4.2.0", "cmd/helm", (1, 26)),
     "cosign": GoTool("github.com/sigstore/cosign/v3", "v3.0.4", "cmd/cosign", (1, 26)),
+    "containerd2": GoTool("github.com/containerd/containerd/v2", "v2.4.2", "cmd/containerd", (1, 26, 6)),
+    "ctr2": GoTool("github.com/containerd/containerd/v2", "v2.4.2", "cmd/ctr", (1, 26, 6)),
+    "buildkitd": GoTool("github.com/moby/buildkit", "v0.35.1", "cmd/buildkitd", (1, 26, 8)),
+    "buildctl": GoTool("github.com/moby/buildkit", "v0.35.1", "cmd/buildctl", (1, 26, 8)),
     "notation": GoTool("github.com/notaryproject/notation", "v1.3.2", "cmd/notation", (1, 26)),
 }
 # Debian's package of each; the versions are its release's. Docker is named by its path, because
@@ -30,10 +34,11 @@ DEBIAN = {
     "buildah": ("buildah", "buildah"),
     "containerd": ("containerd", "containerd"),
     "ctr": ("ctr", "containerd"),
+    "mvn": ("mvn", "maven"),
     "busybox": ("busybox", "busybox-static"),
 }
 # They mount file systems and start containers.
-ROOTS = {"dockerd", "containerd", "podman", "buildah"}
+ROOTS = {"dockerd", "containerd", "containerd2", "buildkitd", "podman", "buildah"}
 CGROUPS = Path("/sys/fs/cgroup")
 
 

@@ -88,6 +88,7 @@ class Registry:
     """One registry with a folder of its own, running from the start of the block to its end."""
 
     def __init__(self, binary, folder):
+        self.binary = binary
         self.port = free_port()
         self.address = f"127.0.0.1:{self.port}"
         self.log = folder / "access.log"
@@ -95,7 +96,6 @@ class Registry:
         self.settings = ""
         self.headers = {"User-Agent": OURS}
         self.client_variables = {}
-        self._binary = binary
         self._folder = folder
         self._fences = 0
 
@@ -109,7 +109,7 @@ class Registry:
         )
         with open(self.log, "wb") as out, open(self.errors, "wb") as errors:
             self._process = subprocess.Popen(
-                [self._binary, "serve", config],
+                [self.binary, "serve", config],
                 stdin=subprocess.DEVNULL,
                 stdout=out,
                 stderr=errors,
