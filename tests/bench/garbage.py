@@ -208,11 +208,7 @@ One run of `{command}` at commit {commit} (`make bench-gc`).
 Machine: {machine}.
 Versions: {versions}.
 
-### Targets
-
-{judged}
-
-### Measured
+### Results
 
 {measured}
 

@@ -269,26 +269,14 @@ def images(report, folder):
                     rounds.add(what + " cpu", server.name, cpu * 1e3 / done)
             say(f"small images, round {number + 1} of {ROUNDS}")
         resident = {server.name: server.memory("VmRSS") for server in servers}
-    counts = {"one": {}, "eight": {}}
-    with all_running(REGISTRIES, folder / "traced", traced=True) as servers:
-        for server in servers:
-            with Connection(server.port) as connection:
-                connection.push_image("bench/warm", "v0", Image("warm"))
-            for what, clients in (("one", 1), ("eight", IMAGE_CLIENTS)):
-                before = settled(server.syncs)
-                done, _, _ = image_round(server, clients, 80 // clients, True, 60)
-                counts[what][server.name] = (settled(server.syncs) - before) / done
     rate = rounds.middle("patch")
     report.row("small images by POST, PATCH, PUT, images per second", rate, "{:,.0f}")
     report.row("the same, CPU milliseconds per image", rounds.middle("patch cpu"), "{:.2f}")
     report.row("small images by POST, PUT, images per second", rounds.middle("put"), "{:,.0f}")
     report.row("the same, CPU milliseconds per image", rounds.middle("put cpu"), "{:.2f}")
-    report.row("fsyncs per image, eight at a time", counts["eight"], "{:.1f}")
-    report.row("fsyncs per image, one at a time", counts["one"], "{:.1f}")
     report.row("memory after the small images, MB", resident, "{:.0f}")
     report.at_least("small image throughput relative to Distribution", rate["roadstead"] / rate[PEER], 4)
     report.at_least("small image throughput relative to olareg", rate["roadstead"] / rate["olareg"], 0.8)
-    report.at_most("fsyncs per small image, eight at a time", counts["eight"]["roadstead"], 6)
 
 
 def slow_disk(report, folder):

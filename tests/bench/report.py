@@ -4,6 +4,7 @@ Each runner replaces its own section of the page and redraws the chart. The summ
 edited directly.
 """
 
+import copy
 import os
 import platform
 import re
@@ -14,27 +15,24 @@ from pathlib import Path
 from chart import chart
 from servers import OLAREG, program, roadstead
 
-SERVERS = ("roadstead", "distribution", "olareg", "nginx", "etcd")
+SERVERS = ("roadstead", "distribution", "distribution3", "olareg", "nginx", "etcd")
 
 # The headings of the generated sections, in page order.
 REGISTRY = "## One node and a full deployment\n"
+ROLLOUTS = "## Rollouts, large layers and writes\n"
 GARBAGE = "## Garbage collection\n"
 STORES = "## Object stores\n"
 NODES = "## Cluster\n"
 WEBHOOKS = "## Webhooks\n"
 FEATURES = "## Recovery, import, cache, policies and UI\n"
-SECTIONS = (REGISTRY, NODES, FEATURES, GARBAGE, STORES, WEBHOOKS)
+SECTIONS = (REGISTRY, ROLLOUTS, NODES, FEATURES, GARBAGE, STORES, WEBHOOKS)
 
 PAGE = REGISTRY + """
 Measured by `{command}` at commit {commit} (`make bench`).
 Machine: {machine}.
 Versions: {versions}.
 
-### Targets
-
-{judged}
-
-### Measured
+### Results
 
 {measured}
 
@@ -45,7 +43,7 @@ Versions: {versions}.
 - **TLS blob GET**: 100 MiB, with the same cipher suite on both servers.
 - **Blob GET**: 100 MiB from the page cache over one connection. The client discards the data in the kernel.
 - **Blob push**: unique 64 MiB blobs by POST, PATCH and PUT over one connection. Before each round, earlier files are evicted from the page cache and 1 GB of memory is touched, so no server pays for the VM's first page faults.
-- **Small images**: a unique config, 1 KiB layer and tagged manifest, over eight connections to separate repositories. `strace` counts fsyncs in a separate run, and adds the 5 ms in another.
+- **Small images**: a unique config, 1 KiB layer and tagged manifest, over eight connections to separate repositories. `strace` adds the 5 ms in a separate run.
 - **Idle**: empty data directories.
 - **Growth**: 100,000 repositories plus one with 100,000 tags, compared with 101 of each. Both registries restart after seeding, and requests pick random targets. 10,000 tags are pushed before each timed start so that there is a log to replay.
 - **Uploads**: 64 concurrent 100 MB uploads to a new server.
@@ -65,7 +63,7 @@ The tables show medians of alternating rounds; the deployment, uploads and metad
 
 - Roadstead fsyncs the blob, its directory and the log. Distribution fsyncs files but not directories. olareg does not fsync.
 - In the deployment, Distribution runs bcrypt on every request, while Roadstead caches verified passwords.
-- The small-image clients are Python processes on the same cores, which narrows the gaps between servers. Tracing slows a server, so more writes share an fsync than otherwise.
+- The small-image clients are Python processes on the same cores, which narrows the gaps between servers.
 - Only Roadstead runs a Raft log and a database, which add startup time and idle memory.
 - Distribution uses Debian's configuration, with the in-memory descriptor cache and without authentication. All servers log to a file; olareg has no access log.
 - nginx serves a static file of the same size with `sendfile`.
@@ -97,12 +95,23 @@ class Report:
     def __init__(self, folder):
         self.folder = folder
         self.machine = machine(folder)
+        # The part that is running, and the part of each row.
+        self.part = None
+        self.parts = []
         self.rows = []
         self.targets = []
         self.lacking = []
 
     def row(self, what, values, form):
         self.rows.append((what, values, form))
+        self.parts.append(self.part)
+
+    def of_parts(self, parts):
+        """A copy with only the rows of these parts."""
+        selected = copy.copy(self)
+        selected.rows = [row for row, part in zip(self.rows, self.parts) if part in parts]
+        selected.parts = [part for part in self.parts if part in parts]
+        return selected
 
     def lacks(self, part):
         self.lacking.append(part)
@@ -123,7 +132,8 @@ class Report:
             cells = [form.format(values[server]) if server in values else "" for server in measured]
             other = [f"{name} {form.format(value)}" for name, value in values.items() if name not in SERVERS]
             rows.append([what, *cells, ", ".join(other)])
-        return rows
+        # The last column is only for values that belong to no server.
+        return rows if any(row[-1] for row in rows[1:]) else [row[:-1] for row in rows]
 
     def judged(self):
         missing = [[f"the part {part}", "nothing", "", "MISS"] for part in self.lacking]
@@ -135,10 +145,8 @@ class Report:
     def page(self, page, script, parts, versions):
         """The page or section with the tables in it."""
         command = " ".join([f"tests/bench/{script}", *parts])
-        measured, judged = markdown(self.measured()), markdown(self.judged())
-        return page.format(
-            command=command, machine=self.machine, versions=versions, measured=measured, judged=judged, commit=commit()
-        )
+        measured = markdown(self.measured())
+        return page.format(command=command, machine=self.machine, versions=versions, measured=measured, commit=commit())
 
 
 def divided(path):

@@ -19,6 +19,7 @@ import gotools
 from gotools import Problem, cache
 
 OLAREG = gotools.GoTool("github.com/olareg/olareg", "v0.1.2", "cmd/olareg", (1, 24))
+DISTRIBUTION3 = gotools.GoTool("github.com/distribution/distribution/v3", "v3.0.0", "cmd/registry", (1, 23))
 
 PORTS = range(7300, 7400)
 READY_WITHIN = 60
@@ -168,6 +169,10 @@ def command_of(name, folder, port, settings, driver=None):
     if name == "distribution":
         config.write_text(DISTRIBUTION_CONFIG.format(driver=driver, port=port))
         return [program("docker-registry", "DISTRIBUTION"), "serve", str(config)]
+    if name == "distribution3":
+        config.write_text(DISTRIBUTION_CONFIG.format(driver=driver, port=port))
+        # By default, it exports traces to a local collector.
+        return ["env", "OTEL_TRACES_EXPORTER=none", str(gotools.installed(DISTRIBUTION3, say)), "serve", str(config)]
     if name == "olareg":
         return [olareg(), "serve", "--addr", "127.0.0.1", "--port", str(port), "--dir", str(data)]
     user = "user root;" if os.geteuid() == 0 else ""

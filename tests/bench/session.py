@@ -40,6 +40,7 @@ def session(text, parts, write):
     try:
         for name in given.parts or parts:
             started = time.monotonic()
+            report.part = name
             try:
                 parts[name](report, folder)
             except (Problem, OSError) as problem:

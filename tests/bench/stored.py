@@ -208,11 +208,7 @@ Measured by `{command}` at commit {commit} (`make bench-store`).
 Machine: {machine}.
 Versions: {versions}.
 
-### Targets
-
-{judged}
-
-### Measured
+### Results
 
 {measured}
 

@@ -96,7 +96,7 @@ def write_section(path, report, _parts):
         "Measured with `make bench-events`.\n"
         "Eight clients push small images, in five rounds. The backlog is 100,000 tag pushes, ten per request."
     )
-    blocks = [method, markdown(report.measured()), markdown(report.judged())]
+    blocks = [method, markdown(report.measured())]
     replace_section(path, WEBHOOKS, WEBHOOKS + "\n" + "\n\n".join(blocks))
 
 
