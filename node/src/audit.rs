@@ -6,6 +6,7 @@ mod trimmer;
 use std::ops::Range;
 
 use prost::Message;
+use roadstead_cluster::CommandError;
 use roadstead_cluster::metadata::{Fault, View};
 use roadstead_cluster::{Error, Metadata, events, read};
 use roadstead_proto::rpc::metadata::SetTag;
@@ -209,7 +210,7 @@ pub(crate) async fn missing_child(
     found.await
 }
 
-/// Points a tag at a manifest that still exists.
+/// Points a tag at a manifest that still exists and has no damaged blob.
 pub(crate) async fn restore_tag(
     _: WriteAccess,
     metadata: &Metadata,
@@ -226,6 +227,9 @@ pub(crate) async fn restore_tag(
         Ok(()) => Ok(()),
         Err(error) if error.reason() == Some(Reason::ManifestUnknown) => {
             Err(RegistryError::ManifestUnknown(digest.to_owned()))
+        }
+        Err(CommandError::Refused(refusal)) if refusal.reason() == Reason::BlobUnknown => {
+            Err(RegistryError::ManifestBlobsUnknown(refusal.digests))
         }
         Err(error) => Err(error.into()),
     }

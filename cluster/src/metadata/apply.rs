@@ -134,7 +134,7 @@ fn dispatch<V: View + ?Sized>(
         Action::TrimEvents(trim) => events::trim(transaction, trim),
         Action::EvictEvents(evict) => events::evict(transaction, evict),
         Action::RecordAdminCall(call) => Ok(events::record_admin_call(transaction, call)),
-        Action::SetTag(set) => manifest::tag_existing(transaction, moment, set),
+        Action::SetTag(set) => manifest::tag_undamaged(transaction, moment, set),
 
         Action::AdvanceImport(advance) => import::advance(transaction, advance),
         Action::ImportEntries(batch) => import::entries(transaction, moment, batch),

@@ -21,6 +21,9 @@ use super::{activity, immutability, keys, policy, removed, trash, usage};
 /// The feature level from which replicas record their push time and origin.
 pub(crate) const ORIGIN_LEVEL: u64 = 3;
 
+/// The feature level from which `SetTag` checks for damaged blobs.
+const DAMAGE_CHECK_LEVEL: u64 = 3;
+
 /// Stores a manifest and points its tags to it, atomically (OCI end-7).
 pub(super) fn put<V: View + ?Sized>(
     transaction: &mut Transaction<'_, V>,
@@ -165,7 +168,31 @@ fn update_push_time<V: View + ?Sized>(
     Ok(())
 }
 
-/// Tags a stored manifest, with the same effect as pushing it again.
+/// Tags a stored manifest. Like a push, this is refused if one of its blobs is damaged.
+pub(super) fn tag_undamaged<V: View + ?Sized>(
+    transaction: &mut Transaction<'_, V>,
+    moment: Moment,
+    set: &SetTag,
+) -> Result<Response, Fault> {
+    if read::feature_level(transaction)? >= DAMAGE_CHECK_LEVEL {
+        let contents = transaction.row(&keys::contents(&set.repository, &set.digest))?;
+        let mut damaged = Vec::new();
+        for digest in contents.unwrap_or_default().digests {
+            let blob = transaction.row(&keys::blob(&digest))?;
+            if blob.is_some_and(|blob| blob.damaged)
+                && transaction.has(&keys::link(&set.repository, &digest))?
+            {
+                damaged.push(digest);
+            }
+        }
+        if !damaged.is_empty() {
+            return Ok(refuse_with_details(Reason::BlobUnknown, damaged));
+        }
+    }
+    tag_existing(transaction, moment, set)
+}
+
+/// Tags a stored manifest without checking its content.
 pub(super) fn tag_existing<V: View + ?Sized>(
     transaction: &mut Transaction<'_, V>,
     moment: Moment,

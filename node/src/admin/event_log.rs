@@ -15,6 +15,7 @@ use tonic::{Request, Response, Status};
 use super::audit::arguments;
 use super::{RpcResult, Tools, page_length, status};
 use crate::audit::{self, Filter, Page};
+use crate::error::RegistryError;
 use crate::images::ShortDigest;
 use crate::notifications::{Error, Notifier};
 
@@ -118,7 +119,13 @@ impl Events for Service {
             }
         }
         let restored = audit::restore_tag(access, metadata, &repository, &tag, &digest).await;
-        restored.map_err(|error| status::of(&error))?;
+        restored.map_err(|error| match error {
+            RegistryError::ManifestBlobsUnknown(blobs) => Status::not_found(format!(
+                "manifest {digest} references damaged blobs: {}; push the image again to repair it",
+                blobs.join(", ")
+            )),
+            error => status::of(&error),
+        })?;
         Ok(Response::new(RestoreTagResponse { digest }))
     }
 }
