@@ -39,6 +39,14 @@ pub(crate) const FLUSHES_WAITING_MAX: usize = 1024;
 /// Bytes of entries that one read of the log for replication returns.
 pub(crate) const ENTRIES_READ_BYTES_MAX: usize = 8 << 20;
 
+/// The newest log entries that are kept in memory: a few batches, because a healthy follower lags
+/// by less.
+pub(crate) const LOG_TAIL_ENTRIES_MAX: usize = 1024;
+
+/// The encoded size of those entries in bytes. It is below `ENTRIES_READ_BYTES_MAX`, so a read from
+/// memory needs no further limit.
+pub(crate) const LOG_TAIL_BYTES_MAX: usize = 1 << 20;
+
 /// The minimum number of entries per purge, so that the log is not written for every entry.
 pub(crate) const ENTRIES_PER_PURGE: u64 = 256;
 

@@ -24,6 +24,7 @@ mod memo;
 pub(crate) mod options;
 pub(crate) mod snapshot;
 pub(crate) mod state;
+mod tail;
 mod torn;
 pub(crate) mod transfers;
 

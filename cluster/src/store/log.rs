@@ -8,7 +8,7 @@ use std::fmt::Debug;
 use std::io;
 use std::ops::{Bound, Range, RangeBounds};
 use std::path::Path;
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::thread;
 use std::time::Instant;
 
@@ -21,6 +21,7 @@ use roadstead_proto::rpc::raft;
 use rocksdb::{ColumnFamily, ColumnFamilyDescriptor, DB, Direction, IteratorMode, WriteBatch};
 use tokio::sync::{mpsc, oneshot};
 
+use super::tail::Tail;
 use super::{Database, Watch, database_error, directory, options, torn};
 use crate::consensus::{
     Entry, LogId, TypeConfig, Vote, decode_entry, decode_log_id, decode_vote, encode_entry,
@@ -46,6 +47,7 @@ pub(crate) struct LogStore {
     database: Arc<Database>,
     flusher: Arc<Flusher>,
     recorder: Arc<Recorder>,
+    tail: Arc<Mutex<Tail>>,
 }
 
 /// Access to the log's files. It keeps the log open only during a call.
@@ -176,6 +178,7 @@ impl LogStore {
             database,
             flusher: Arc::new(flusher),
             identity: None,
+            tail: Arc::default(),
             recorder,
         };
         log.truncate_at_gap()?;
@@ -249,6 +252,11 @@ impl LogStore {
         Ok(self.meta(VOTE)?.is_none() && self.last_entry()?.is_none() && self.purged()?.is_none())
     }
 
+    // A panic aborts the process, so the lock is never poisoned.
+    fn tail(&self) -> MutexGuard<'_, Tail> {
+        self.tail.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
     fn table(&self, name: &str) -> io::Result<&ColumnFamily> {
         let absent = || io::Error::other(format!("the Raft log has no table `{name}`"));
         self.database.cf_handle(name).ok_or_else(absent)
@@ -297,6 +305,9 @@ impl LogStore {
     }
 
     fn read(&self, start: u64, end: Option<u64>, bytes_max: usize) -> io::Result<Vec<Entry>> {
+        if let Some(entries) = end.and_then(|end| self.tail().get(start..end)) {
+            return Ok(entries);
+        }
         let from = start.to_be_bytes();
         let mode = IteratorMode::From(&from, Direction::Forward);
         let (mut entries, mut bytes_read) = (Vec::<Entry>::new(), 0);
@@ -453,18 +464,24 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         I::IntoIter: OptionalSend,
     {
         let mut batch = WriteBatch::default();
+        let mut written = Vec::new();
         for entry in entries {
-            let key = entry.log_id.index.to_be_bytes();
-            batch.put_cf(self.table(ENTRIES)?, key, encode_entry(&entry));
+            let (key, encoded) = (entry.log_id.index.to_be_bytes(), encode_entry(&entry));
+            batch.put_cf(self.table(ENTRIES)?, key, &encoded);
+            written.push((entry, encoded.len()));
         }
         point(Point::LogAppend);
         // The entries are readable when this returns. The callback reports when they are on disk.
         self.database.write(batch).map_err(database_error)?;
         point(Point::LogAppended);
+        for (entry, bytes) in written {
+            self.tail().push(entry, bytes);
+        }
         self.flusher.submit(Flush::Append(callback)).await
     }
 
     async fn truncate_after(&mut self, last: Option<LogId>) -> io::Result<()> {
+        self.tail().clear();
         let start = last.map_or(0, |last| last.index + 1);
         let mut batch = WriteBatch::default();
         let table = self.table(ENTRIES)?;
@@ -485,6 +502,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         // Delete from index 0, because a power failure may have undone the previous purge.
         let (first, end) = (0_u64.to_be_bytes(), (upto.index + 1).to_be_bytes());
         batch.delete_range_cf(self.table(ENTRIES)?, first, end);
+        self.tail().clear();
         point(Point::LogPurge);
         // No sync is needed. If this write is lost, the entries and the previous purge marker
         // reappear together.
