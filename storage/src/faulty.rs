@@ -277,6 +277,10 @@ impl BlobWriter for FaultyWriter {
         self.inner.is_sealed()
     }
 
+    fn expect_finish(&mut self) {
+        self.inner.expect_finish();
+    }
+
     async fn write(&mut self, bytes: Bytes) -> Result<()> {
         self.script
             .run(Action::Write, self.inner.write(bytes))

@@ -5,12 +5,13 @@
 //! <root>/<key>.partial    an unfinished write; `finish` renames it
 //! ```
 //!
-//! Nothing is readable under a key before `finish`, and a file under its final name is complete.
+//! A file under its final name is complete and never changes. It gets that name from `finish`, or
+//! from a checkpoint that seals a small upload, which saves one fsync of the directory.
 //! Acknowledged data has been fsynced, and so have the directories on its path. Directories are
 //! never removed, because that would race with a write that is about to use them.
 //!
 //! Every system call runs on the blocking pool. The driver caches no data and relies on the
-//! kernel's page cache.
+//! kernel's page cache, which large uploads bypass.
 
 use std::ops::Range;
 use std::path::PathBuf;
@@ -33,11 +34,13 @@ use crate::store::{BlobReader, BlobStore, BlobWriter, ObjectInfo};
 
 mod blocking;
 mod deletion;
+mod direct;
 mod directories;
 mod layout;
 mod opening;
 mod probe;
 mod reader;
+mod target;
 #[cfg(test)]
 mod tests;
 mod walk;
@@ -48,8 +51,9 @@ use crate::key_locks::{KeyLock, KeyLocks};
 use deletion::Remove;
 use directories::Directories;
 use layout::{Layout, Paths};
+use target::Target;
 use watchdog::Watchdog;
-use writer::Writer;
+use writer::{Permits, Writer};
 
 const NAME: &str = "filesystem";
 
@@ -60,8 +64,10 @@ pub struct Filesystem {
     directories: Arc<Directories>,
     locks: Arc<KeyLocks>,
     watchdog: Watchdog,
-    // Limits the number of large batches that all uploads together may buffer.
-    batches: Arc<Semaphore>,
+    permits: Permits,
+    // Lets the contract tests, which never call `expect_finish`, cover sealing.
+    #[cfg(test)]
+    always_expects_finish: bool,
 }
 
 impl Filesystem {
@@ -81,14 +87,23 @@ impl Filesystem {
     /// it.
     pub async fn open(root: impl Into<PathBuf>) -> Result<Self> {
         let root = root.into();
-        let root = blocking::run("open the store", move || probe::prepare(root)).await?;
+        let (direct, root) = blocking::run("open the store", move || {
+            let root = probe::prepare(root)?;
+            Ok((direct::permits(&root), root))
+        })
+        .await?;
         tracing::debug!(root = %root.display(), "filesystem storage opened");
         Ok(Self {
             layout: Layout::new(&root),
             directories: Arc::new(Directories::new(&root)),
             locks: Arc::default(),
             watchdog: Watchdog::default(),
-            batches: Arc::new(Semaphore::new(BATCHES_MAX)),
+            permits: Permits {
+                batches: Arc::new(Semaphore::new(BATCHES_MAX)),
+                direct: Arc::new(direct),
+            },
+            #[cfg(test)]
+            always_expects_finish: false,
         })
     }
 
@@ -107,14 +122,13 @@ impl Filesystem {
         };
         let target = blocking::run("open a writer", move || {
             let opened = open(&opening)?;
-            Ok(writer::Target::new(opening, opened))
+            Ok(Target::new(opening, opened))
         })
         .await?;
-        Ok(Box::new(Writer::new(
-            lock,
-            target,
-            Arc::clone(&self.batches),
-        )))
+        let writer = Writer::new(lock, target, self.permits.clone());
+        #[cfg(test)]
+        let writer = writer.expecting_finish(self.always_expects_finish);
+        Ok(Box::new(writer))
     }
 
     /// Removes the files of each key on the blocking pool. Returns one result for each key, in
@@ -188,14 +202,20 @@ impl BlobStore for Filesystem {
         key: &ObjectKey,
         checkpoint: &Checkpoint,
     ) -> Result<Box<dyn BlobWriter>> {
-        checkpoint.expect_payload(writer::CHECKPOINT_TAG)?;
+        let is_sealed = writer::is_sealing(checkpoint)?;
         let lock = self.locks.take(key).await;
         let lock = lock.ok_or_else(|| Error::Busy {
             key: key.to_string(),
         })?;
         let offset = checkpoint.offset();
-        self.writer(lock, move |opening| opening.resume(offset))
-            .await
+        self.writer(lock, move |opening| {
+            if is_sealed {
+                opening.resume_sealed(offset)
+            } else {
+                opening.resume(offset)
+            }
+        })
+        .await
     }
 
     async fn take_over(
@@ -210,7 +230,7 @@ impl BlobStore for Filesystem {
                 "the source and destination keys are the same",
             ));
         }
-        checkpoint.expect_payload(writer::CHECKPOINT_TAG)?;
+        writer::is_sealing(checkpoint)?;
         let source = self.layout.paths(from)?;
         let lock = self.locks.take(to).await;
         let lock = lock.ok_or_else(|| Error::Busy {

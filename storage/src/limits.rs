@@ -158,3 +158,17 @@ pub(crate) const BUFFER_WAIT_TIME: Duration = Duration::from_secs(30);
 
 /// Bytes that a filesystem upload writes before it starts flushing them in the background.
 pub(crate) const WRITEBACK_BYTES: u64 = 4 << 20;
+
+/// Maximum size in bytes of a filesystem upload that a checkpoint seals. If more data follows, that
+/// many bytes are copied to a new key.
+pub(crate) const SEALED_FILE_BYTES_MAX: u64 = 1 << 20;
+
+/// Bytes at the start of a file that are written through the page cache, so that the first pull of
+/// a small layer does not wait for the disk.
+pub(crate) const DIRECT_AFTER_BYTES: u64 = 8 << 20;
+
+/// Bytes per direct write. Each write waits for the disk, so a smaller one would limit throughput.
+pub(crate) const DIRECT_BATCH_BYTES: usize = 2 << 20;
+
+/// Uploads that may use direct I/O concurrently, each with two buffers. Others use the page cache.
+pub(crate) const DIRECT_UPLOADS_MAX: usize = 8;

@@ -293,6 +293,10 @@ impl BlobWriter for MeasuredWriter {
         self.inner.is_sealed()
     }
 
+    fn expect_finish(&mut self) {
+        self.inner.expect_finish();
+    }
+
     async fn write(&mut self, bytes: Bytes) -> Result<()> {
         let timer = self.start(Action::Write);
         timer.stop(self.inner.write(bytes).await)

@@ -305,6 +305,12 @@ pub trait BlobWriter: fmt::Debug + Send {
         false
     }
 
+    /// Tells the driver that `finish` will probably follow the first checkpoint. A driver that can
+    /// append may then seal a small upload too, if that is cheaper.
+    ///
+    /// Release 0.2.0 cannot resume an upload that the `filesystem` driver has sealed.
+    fn expect_finish(&mut self) {}
+
     /// Appends the bytes. They are not durable until the next `checkpoint` or `finish`.
     ///
     /// # Errors

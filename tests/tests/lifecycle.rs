@@ -9,5 +9,6 @@ mod lifecycle {
     mod logs;
     mod metrics;
     mod restart;
+    mod sealing;
     mod shutdown;
 }

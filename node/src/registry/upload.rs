@@ -43,6 +43,9 @@ mod relocation;
 mod session;
 mod sessions;
 
+/// The feature level from which the `filesystem` driver may seal uploads.
+const SEALING_LEVEL: u64 = 3;
+
 /// A piece of a request body. If the channel closes without `End`, the body was interrupted.
 #[derive(Debug)]
 pub enum Piece {
@@ -291,7 +294,23 @@ impl Upload {
                     actual,
                 }))
             }
-            _ => Ok(()),
+            _ => {
+                // Clients that send several chunks specify their ranges.
+                if start.is_none() && begin == 0 {
+                    self.expect_finish();
+                }
+                Ok(())
+            }
+        }
+    }
+
+    /// Lets the store seal the upload, if every member can resume it then.
+    fn expect_finish(&mut self) {
+        let level = self.tools.metadata.feature_level();
+        if level.is_ok_and(|level| level >= SEALING_LEVEL)
+            && let Some(writer) = &mut self.writer
+        {
+            writer.expect_finish();
         }
     }
 

@@ -26,8 +26,18 @@ pub(super) struct Opening {
 pub(super) struct Opened {
     pub(super) file: File,
     pub(super) offset: u64,
-    /// Whether the file's directory entry is known to be durable.
-    pub(super) is_name_durable: bool,
+    pub(super) name: Name,
+}
+
+/// The state of a file's directory entry when the file is opened.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Name {
+    /// The file was just created, and its entry is not durable yet.
+    New,
+    /// The file is a durable unfinished write.
+    Partial,
+    /// The file is the durable, sealed object.
+    Final,
 }
 
 impl Opening {
@@ -39,7 +49,7 @@ impl Opening {
         Ok(Opened {
             file,
             offset: 0,
-            is_name_durable: false,
+            name: Name::New,
         })
     }
 
@@ -60,8 +70,17 @@ impl Opening {
         Ok(Opened {
             file,
             offset,
-            is_name_durable: true,
+            name: Name::Partial,
         })
+    }
+
+    pub(super) fn resume_sealed(&self, offset: u64) -> Result<Opened> {
+        let object = &self.paths.object;
+        let failed = |action| move |error| Error::from_io(action, object, error);
+        let file = File::open(object).map_err(failed("resume"))?;
+        expect_at_least(offset, file.metadata().map_err(failed("stat"))?.len())?;
+        let name = Name::Final;
+        Ok(Opened { file, offset, name })
     }
 
     pub(super) fn take_over(&self, from: &Paths, offset: u64) -> Result<Opened> {
@@ -94,7 +113,7 @@ impl Opening {
         Ok(Opened {
             file,
             offset,
-            is_name_durable: true,
+            name: Name::Partial,
         })
     }
 

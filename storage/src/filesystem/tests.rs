@@ -12,6 +12,9 @@ use super::*;
 use crate::contract::{self, Differences};
 use crate::limits::{BATCH_BYTES, BATCH_CHUNKS, BATCHES_MAX, COPY_BYTES, SMALL_BATCH_BYTES};
 
+mod direct;
+mod sealing;
+
 async fn store() -> (TempDir, Filesystem) {
     let directory = tempfile::tempdir().unwrap();
     let store = Filesystem::open(directory.path()).await.unwrap();
@@ -285,7 +288,7 @@ fn assert_buffered(chunk_bytes: usize, permits: usize, taken: u64) {
         .unwrap();
     runtime.block_on(async {
         let (_directory, store) = store().await;
-        store.batches.forget_permits(BATCHES_MAX - permits);
+        store.permits.batches.forget_permits(BATCHES_MAX - permits);
         let mut writer = store.create(&key("upload")).await.unwrap();
         // Occupy the pool's only thread, so that no task that the writer starts can finish.
         let (release, held) = std::sync::mpsc::channel::<()>();

@@ -6,141 +6,74 @@
 //! except for the last batch of a call that syncs, and except when so many uploads are active that
 //! each may buffer only a little.
 //!
-//! Invariant: `offset` is `submitted` plus the number of buffered bytes.
+//! After the first megabytes, a batch is an aligned buffer that is written with direct I/O.
+//!
+//! Invariant: `offset` is `submitted` plus the bytes in `aligned` and then those in `buffered`.
 
 use std::collections::VecDeque;
-use std::fs::{self, File};
-use std::io::{self, IoSlice};
-use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use roadstead_crash::{Point, point};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::JoinHandle;
 
 use super::blocking;
-use super::directories;
-use super::opening::{Opened, Opening};
+use super::direct::{Buffer, Buffers};
+use super::opening::Name;
+use super::target::{Batch, Target};
 use crate::checkpoint::Checkpoint;
 use crate::error::{Error, Result};
 use crate::key_locks::KeyLock;
 use crate::limits::{
-    BATCH_BYTES, BATCH_CHUNKS, SMALL_BATCH_BYTES, SMALL_CHUNK_BYTES, WRITEBACK_BYTES,
+    BATCH_BYTES, BATCH_CHUNKS, DIRECT_AFTER_BYTES, SEALED_FILE_BYTES_MAX, SMALL_BATCH_BYTES,
+    SMALL_CHUNK_BYTES, WRITEBACK_BYTES,
 };
 use crate::store::BlobWriter;
 
-/// Identifies the driver and format in every checkpoint. Never change it; a new format needs a new
-/// tag.
-pub(super) const CHECKPOINT_TAG: &[u8] = b"fs1";
+/// Identifies the driver and format in a checkpoint. Never change it; a new format needs a new tag.
+const CHECKPOINT_TAG: &[u8] = b"fs1";
 
-/// The file being written, shared with tasks on the blocking pool.
-#[derive(Debug)]
-pub(super) struct Target {
-    file: File,
-    opening: Opening,
-    offset: u64,
-    is_name_durable: AtomicBool,
+/// The tag of a checkpoint that sealed its object.
+const SEALED_TAG: &[u8] = b"fs1 sealed";
+
+/// Returns whether the checkpoint sealed its object. Fails if it belongs to another driver.
+pub(super) fn is_sealing(checkpoint: &Checkpoint) -> Result<bool> {
+    if checkpoint.payload() == SEALED_TAG {
+        return Ok(true);
+    }
+    checkpoint.expect_payload(CHECKPOINT_TAG).map(|()| false)
 }
 
-impl Target {
-    pub(super) fn new(opening: Opening, opened: Opened) -> Self {
-        let Opened {
-            file,
-            offset,
-            is_name_durable,
-        } = opened;
-        Self {
-            file,
-            opening,
-            offset,
-            is_name_durable: AtomicBool::new(is_name_durable),
-        }
-    }
-
-    fn partial(&self) -> &Path {
-        &self.opening.paths.partial
-    }
-
-    fn write(&self, batch: Batch) -> Result<()> {
-        point(Point::ObjectWrite);
-        write_at(&self.file, &batch.chunks, batch.position)
-            .map_err(|error| Error::from_io("write", self.partial(), error))?;
-        point(Point::ObjectWritten);
-        Ok(())
-    }
-
-    fn sync_data(&self) -> Result<()> {
-        self.file
-            .sync_data()
-            .map_err(|error| Error::from_io("fsync", self.partial(), error))
-    }
-
-    fn checkpoint(&self, batch: Batch) -> Result<()> {
-        self.write(batch)?;
-        self.sync_data()?;
-        point(Point::ObjectSynced);
-        if !self.is_name_durable.load(Ordering::Relaxed) {
-            self.sync_directory()?;
-            self.is_name_durable.store(true, Ordering::Relaxed);
-        }
-        point(Point::ObjectCheckpointed);
-        Ok(())
-    }
-
-    fn finish(&self, batch: Batch, size: u64) -> Result<()> {
-        self.write(batch)?;
-        self.file
-            .sync_all()
-            .map_err(|error| Error::from_io("fsync", self.partial(), error))?;
-        self.publish(size)
-    }
-
-    /// Checks the file's size and durably renames it to the object. This is the last step of
-    /// `finish`, and the only one if a checkpoint has already synced every byte.
-    fn publish(&self, size: u64) -> Result<()> {
-        let found = self.file.metadata();
-        let found = found.map_err(|error| Error::from_io("stat", self.partial(), error))?;
-        if found.len() != size {
-            // The file was modified externally.
-            let reason = format!("wrote {size} bytes, but the file has {}", found.len());
-            return Err(Error::corrupt(self.partial().display().to_string(), reason));
-        }
-        point(Point::ObjectRename);
-        // The data is already durable, so the final name never refers to incomplete content.
-        fs::rename(self.partial(), &self.opening.paths.object)
-            .map_err(|error| Error::from_io("finish", self.partial(), error))?;
-        point(Point::ObjectRenamed);
-        self.sync_directory()?;
-        point(Point::ObjectFinished);
-        Ok(())
-    }
-
-    fn sync_directory(&self) -> Result<()> {
-        match self.partial().parent() {
-            Some(directory) => directories::sync(directory),
-            None => Ok(()),
-        }
-    }
+/// Limits the memory that all uploads together may use.
+#[derive(Clone, Debug)]
+pub(super) struct Permits {
+    /// One permit for each large batch.
+    pub(super) batches: Arc<Semaphore>,
+    /// One permit for each upload that uses direct I/O.
+    pub(super) direct: Arc<Semaphore>,
 }
 
-/// Chunks to write at one position in the file.
-#[derive(Debug)]
-struct Batch {
-    position: u64,
-    chunks: VecDeque<Bytes>,
-    // Released when the batch has been written.
-    _permit: Option<OwnedSemaphorePermit>,
+/// Whether a checkpoint gives the file its final name.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Sealing {
+    /// There has been no checkpoint yet.
+    Possible,
+    /// The first checkpoint will seal the upload if it is small.
+    Wanted,
+    Never,
+    /// The rename is done or in flight.
+    Sealed,
 }
 
 #[derive(Debug)]
 pub(super) struct Writer {
     target: Arc<Target>,
-    // Permits for large batches, shared by all writers.
-    permits: Arc<Semaphore>,
+    permits: Permits,
     permit: Option<OwnedSemaphorePermit>,
+    // Released at each checkpoint, because the upload may then stay idle.
+    direct: Option<Arc<Buffers>>,
+    aligned: Option<Buffer>,
     buffered: VecDeque<Bytes>,
     offset: u64,
     // The file offset at which the next batch starts.
@@ -151,18 +84,26 @@ pub(super) struct Writer {
     // A background fsync, and the offset at which the latest one started.
     writeback: Option<JoinHandle<Result<()>>>,
     writeback_offset: u64,
+    sealing: Sealing,
     is_stopped: bool,
     // Dropped last. The key is unlocked once all tasks that use the file have ended.
-    _lock: KeyLock,
+    lock: KeyLock,
 }
 
 impl Writer {
-    pub(super) fn new(lock: KeyLock, target: Target, permits: Arc<Semaphore>) -> Self {
+    pub(super) fn new(lock: KeyLock, target: Target, permits: Permits) -> Self {
         let offset = target.offset;
+        let sealing = match target.name {
+            Name::New => Sealing::Possible,
+            Name::Partial => Sealing::Never,
+            Name::Final => Sealing::Sealed,
+        };
         Self {
             target: Arc::new(target),
             permits,
             permit: None,
+            direct: None,
+            aligned: None,
             buffered: VecDeque::new(),
             offset,
             submitted: offset,
@@ -170,9 +111,18 @@ impl Writer {
             in_flight: None,
             writeback: None,
             writeback_offset: offset,
+            sealing,
             is_stopped: false,
-            _lock: lock,
+            lock,
         }
+    }
+
+    #[cfg(test)]
+    pub(super) fn expecting_finish(mut self, is_expected: bool) -> Self {
+        if is_expected {
+            self.expect_finish();
+        }
+        self
     }
 
     /// Waits for the task in flight. If this call is cancelled, the next one waits for the same
@@ -197,6 +147,13 @@ impl Writer {
     /// batch size. The kernel caches aligned writes in larger units, which are cheaper to send
     /// later.
     async fn start_batch(&mut self) -> Result<()> {
+        if let Some(aligned) = &self.aligned {
+            let end = self.submitted + aligned.bytes().len() as u64;
+            self.start_until(end, Target::write).await?;
+            // A direct write leaves nothing to flush.
+            self.writeback_offset = end;
+            return Ok(());
+        }
         let aligned = self.offset - self.offset % BATCH_BYTES as u64;
         let is_past = aligned > self.submitted;
         let end = if is_past { aligned } else { self.offset };
@@ -234,7 +191,9 @@ impl Writer {
         W: FnOnce(&Target, Batch) -> Result<()> + Send + 'static,
     {
         self.join_writeback().await?;
-        self.start_until(self.offset, work).await
+        self.start_until(self.offset, work).await?;
+        self.direct = None;
+        Ok(())
     }
 
     async fn start_until<W>(&mut self, end: u64, work: W) -> Result<()>
@@ -242,9 +201,12 @@ impl Writer {
         W: FnOnce(&Target, Batch) -> Result<()> + Send + 'static,
     {
         self.settle().await?;
+        let aligned = self.aligned.take();
+        let aligned_bytes = aligned.as_ref().map_or(0, |it| it.bytes().len());
         let batch = Batch {
             position: self.submitted,
-            chunks: self.take_until(end),
+            aligned,
+            chunks: self.take(end - self.submitted - aligned_bytes as u64),
             _permit: self.permit.take(),
         };
         self.submitted = end;
@@ -253,10 +215,8 @@ impl Writer {
         Ok(())
     }
 
-    /// Removes and returns the buffered bytes up to file offset `end`, splitting a chunk that
-    /// crosses it.
-    fn take_until(&mut self, end: u64) -> VecDeque<Bytes> {
-        let mut left = end - self.submitted;
+    /// Removes and returns the first `left` bytes of the chunks, splitting one if necessary.
+    fn take(&mut self, mut left: u64) -> VecDeque<Bytes> {
         let mut taken = VecDeque::new();
         while left > 0
             && let Some(mut chunk) = self.buffered.pop_front()
@@ -279,9 +239,35 @@ impl Writer {
         }
     }
 
+    /// Moves the chunks into an aligned buffer, if the next batch can be written directly.
+    fn align(&mut self) {
+        if self.aligned.is_none()
+            && !self.buffered.is_empty()
+            && self.submitted >= DIRECT_AFTER_BYTES
+            && self.submitted.is_multiple_of(BATCH_BYTES as u64)
+        {
+            let direct = self.direct.take();
+            self.direct = direct.or_else(|| Buffers::acquire(&self.permits.direct));
+            self.aligned = self.direct.as_ref().and_then(Buffers::take);
+        }
+        while let Some(aligned) = &mut self.aligned
+            && !aligned.is_full()
+            && let Some(chunk) = self.buffered.front_mut()
+        {
+            aligned.fill(chunk);
+            if chunk.is_empty() {
+                self.buffered.pop_front();
+            }
+        }
+    }
+
     /// Returns whether the buffered bytes must be written now. Tries to acquire a permit for a
     /// large batch once they fill a small one.
     fn is_batch_full(&mut self) -> bool {
+        self.align();
+        if let Some(aligned) = &self.aligned {
+            return aligned.is_full();
+        }
         let bytes = self.offset - self.submitted;
         if bytes >= BATCH_BYTES as u64 || self.buffered.len() >= BATCH_CHUNKS {
             return true;
@@ -289,7 +275,7 @@ impl Writer {
         if bytes < SMALL_BATCH_BYTES as u64 || self.permit.is_some() {
             return false;
         }
-        self.permit = Arc::clone(&self.permits).try_acquire_owned().ok();
+        self.permit = Arc::clone(&self.permits.batches).try_acquire_owned().ok();
         self.permit.is_none()
     }
 }
@@ -300,8 +286,22 @@ impl BlobWriter for Writer {
         self.offset
     }
 
+    fn is_sealed(&self) -> bool {
+        self.sealing == Sealing::Sealed
+    }
+
+    fn expect_finish(&mut self) {
+        if self.sealing == Sealing::Possible {
+            self.sealing = Sealing::Wanted;
+        }
+    }
+
     async fn write(&mut self, bytes: Bytes) -> Result<()> {
-        if self.is_stopped || self.is_batch_full() {
+        if self.is_sealed() && !self.is_stopped {
+            let key = self.lock.key().to_string();
+            return Err(Error::Sealed { key });
+        }
+        while self.is_stopped || self.is_batch_full() {
             // The batch is full here only if an earlier call was cancelled before it started the
             // batch.
             self.start_batch().await?;
@@ -310,7 +310,7 @@ impl BlobWriter for Writer {
             return Ok(());
         }
         self.buffer(bytes);
-        if self.is_batch_full() {
+        while self.is_batch_full() {
             self.start_batch().await?;
         }
         Ok(())
@@ -318,8 +318,18 @@ impl BlobWriter for Writer {
 
     async fn checkpoint(&mut self) -> Result<Checkpoint> {
         self.settle().await?;
-        if self.durable != Some(self.offset) {
-            let offset = self.offset;
+        let offset = self.offset;
+        if self.sealing == Sealing::Wanted && (1..=SEALED_FILE_BYTES_MAX).contains(&offset) {
+            self.start(move |target, batch| target.finish(batch, offset))
+                .await?;
+            self.sealing = Sealing::Sealed;
+            self.settle().await?;
+        }
+        if self.is_sealed() {
+            return Checkpoint::new(offset, SEALED_TAG);
+        }
+        self.sealing = Sealing::Never;
+        if self.durable != Some(offset) {
             self.start(Target::checkpoint).await?;
             self.settle().await?;
             self.durable = Some(offset);
@@ -329,7 +339,10 @@ impl BlobWriter for Writer {
 
     async fn finish(mut self: Box<Self>) -> Result<u64> {
         let size = self.offset;
-        if self.durable == Some(size) {
+        if self.is_sealed() {
+            self.start(move |target, _nothing| target.check_sealed(size))
+                .await?;
+        } else if self.durable == Some(size) {
             self.start(move |target, _nothing| target.publish(size))
                 .await?;
         } else {
@@ -339,22 +352,4 @@ impl BlobWriter for Writer {
         self.settle().await?;
         Ok(self.offset)
     }
-}
-
-/// Writes all chunks consecutively, starting at `position`.
-fn write_at(file: &File, chunks: &VecDeque<Bytes>, mut position: u64) -> io::Result<()> {
-    let mut slices: Vec<_> = chunks.iter().map(|chunk| IoSlice::new(chunk)).collect();
-    let mut rest = slices.as_mut_slice();
-    while !rest.is_empty() {
-        match rustix::io::pwritev(file, rest, position) {
-            Ok(0) => return Err(io::ErrorKind::WriteZero.into()),
-            Ok(written) => {
-                position += written as u64;
-                IoSlice::advance_slices(&mut rest, written);
-            }
-            Err(rustix::io::Errno::INTR) => {}
-            Err(error) => return Err(error.into()),
-        }
-    }
-    Ok(())
 }

@@ -48,7 +48,7 @@ fn push_unreferenced(registry: &Registry, seed: u64) -> Unreferenced {
     let reference = manifest.digest();
     repository.put_manifest(&reference, &manifest).expect(201);
     upload
-        .patch(&fixture::random(seed + 2000, 3000))
+        .chunk(0, &fixture::random(seed + 2000, 3000))
         .expect(202);
     Unreferenced {
         since,

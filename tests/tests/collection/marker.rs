@@ -173,7 +173,7 @@ fn upload_canceled_during_a_store_outage_is_deleted_afterwards() {
     next_heartbeat(&registry, &[]);
     let repository = registry.repository("marker/away");
     let mut upload = repository.start_upload();
-    upload.patch(b"half of it").expect(202);
+    upload.chunk(0, b"half of it").expect(202);
     assert_eq!(registry.objects().partial, 1);
     let root = registry.data().join("roadstead/v1");
     let away = registry.data().join("away");

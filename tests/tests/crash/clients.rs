@@ -142,6 +142,7 @@ impl Worker<'_> {
             let mut upload = self.repository.upload(&begun);
             let (first, last) = match style {
                 1 => content.split_at(0),
+                _ if self.rng.percent(50) => content.split_at(content.len()),
                 _ => content.split_at(content.len() / 2),
             };
             if !first.is_empty() {

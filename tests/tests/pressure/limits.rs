@@ -157,7 +157,7 @@ fn open_uploads_never_exceed_the_limit() {
     // Send some data, so that the upload has an open file.
     let begin = || {
         let mut upload = repository.start_upload();
-        upload.patch(b"some").expect(202);
+        upload.chunk(0, b"some").expect(202);
         upload
     };
     let mut first = begin();

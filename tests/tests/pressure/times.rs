@@ -85,7 +85,7 @@ fn an_idle_upload_is_released(registry: &Registry) {
     let repository = registry.repository("times/upload");
     let content = b"first and second";
     let mut upload = repository.start_upload();
-    upload.patch(&content[..5]).expect(202);
+    upload.chunk(0, &content[..5]).expect(202);
     let began = Instant::now();
     until("its file is closed", LIMIT, || {
         let files = registry.open_files();

@@ -1,0 +1,110 @@
+//! Direct I/O for large uploads.
+//!
+//! A buffered write makes the kernel allocate, fill and later write back a page for every 4 KiB,
+//! which costs more CPU time than hashing the data. A direct write sends an aligned buffer to the
+//! disk, and the buffer is then used again. It still needs an fsync to be durable.
+
+use std::fs::File;
+use std::io;
+use std::path::Path;
+use std::sync::{Arc, Mutex, PoisonError};
+
+use bytes::{Buf, Bytes};
+use memmap2::MmapMut;
+use rustix::fs::{OFlags, fcntl_getfl, fcntl_setfl, statfs};
+use rustix::io::Errno;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+
+use crate::limits::{DIRECT_BATCH_BYTES, DIRECT_UPLOADS_MAX};
+
+/// The `statfs` types of ext4 and XFS. On network and FUSE file systems, each direct write would
+/// wait for a round trip, and copy-on-write file systems would skip compression.
+const FILE_SYSTEMS: [u32; 2] = [0xEF53, 0x5846_5342];
+
+/// Returns the permits for direct I/O under `root`. There are none on other file systems.
+pub(super) fn permits(root: &Path) -> Semaphore {
+    let kind = statfs(root).ok().and_then(|it| it.f_type.try_into().ok());
+    let is_suitable = kind.is_some_and(|kind: u32| FILE_SYSTEMS.contains(&kind));
+    Semaphore::new(if is_suitable { DIRECT_UPLOADS_MAX } else { 0 })
+}
+
+/// The buffers of one upload: one is filled while the other is written.
+#[derive(Debug)]
+pub(super) struct Buffers {
+    // Poisoning is harmless: every change is a single step.
+    unused: Mutex<Vec<MmapMut>>,
+    _permit: OwnedSemaphorePermit,
+}
+
+impl Buffers {
+    /// Returns `None` if no permit is available.
+    pub(super) fn acquire(permits: &Arc<Semaphore>) -> Option<Arc<Self>> {
+        Some(Arc::new(Self {
+            _permit: Arc::clone(permits).try_acquire_owned().ok()?,
+            unused: Mutex::default(),
+        }))
+    }
+
+    /// Returns an empty buffer, or `None` if no memory is available.
+    pub(super) fn take(self: &Arc<Self>) -> Option<Buffer> {
+        let mut unused = self.unused.lock().unwrap_or_else(PoisonError::into_inner);
+        // A mapping is page-aligned, as direct I/O requires.
+        let memory = unused
+            .pop()
+            .or_else(|| MmapMut::map_anon(DIRECT_BATCH_BYTES).ok())?;
+        Some(Buffer {
+            memory,
+            length: 0,
+            owner: Arc::clone(self),
+        })
+    }
+}
+
+/// Bytes to write at an aligned position.
+#[derive(Debug)]
+pub(super) struct Buffer {
+    memory: MmapMut,
+    length: usize,
+    owner: Arc<Buffers>,
+}
+
+impl Buffer {
+    pub(super) fn bytes(&self) -> &[u8] {
+        &self.memory[..self.length]
+    }
+
+    pub(super) fn is_full(&self) -> bool {
+        self.length == DIRECT_BATCH_BYTES
+    }
+
+    /// Moves as many bytes as fit from the start of `chunk`.
+    pub(super) fn fill(&mut self, chunk: &mut Bytes) {
+        let end = DIRECT_BATCH_BYTES.min(self.length + chunk.len());
+        chunk.copy_to_slice(&mut self.memory[self.length..end]);
+        self.length = end;
+    }
+
+    /// Tries to write the buffer directly, and returns the bytes that remain for a buffered write.
+    /// No other write to the file may be in progress.
+    pub(super) fn write(&self, file: &File, position: u64) -> io::Result<&[u8]> {
+        let flags = fcntl_getfl(file)?;
+        if !self.is_full() || fcntl_setfl(file, flags | OFlags::DIRECT).is_err() {
+            return Ok(self.bytes());
+        }
+        let written = rustix::io::pwrite(file, self.bytes(), position);
+        fcntl_setfl(file, flags)?;
+        match written {
+            Ok(written) => Ok(&self.bytes()[written..]),
+            // `EINVAL` means that the device needs another alignment.
+            Err(Errno::INVAL | Errno::INTR) => Ok(self.bytes()),
+            Err(error) => Err(error.into()),
+        }
+    }
+
+    /// Returns the memory to the upload.
+    pub(super) fn recycle(self) {
+        let unused = self.owner.unused.lock();
+        let mut unused = unused.unwrap_or_else(PoisonError::into_inner);
+        unused.push(self.memory);
+    }
+}
