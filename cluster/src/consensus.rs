@@ -223,6 +223,7 @@ mod tests {
         let delete = DeleteTag {
             repository: "r".to_owned(),
             tag: "t".to_owned(),
+            cause: 0,
         };
         let command = Command {
             now_ms: 7,

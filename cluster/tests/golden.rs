@@ -13,6 +13,8 @@
 mod commands;
 #[path = "golden/rows.rs"]
 mod rows;
+#[path = "golden/trash.rs"]
+mod trash;
 
 use std::fmt::Debug;
 

@@ -259,6 +259,7 @@ async fn a_request_from_an_earlier_boot_is_refused() {
     let delete = DeleteTag {
         repository: "r".to_owned(),
         tag: "a".to_owned(),
+        cause: 0,
     };
     let outcome = propose(&metadata, Action::DeleteTag(delete)).await;
     assert!(matches!(outcome, Outcome::Refusal(_)), "{outcome:?}");
@@ -473,6 +474,7 @@ async fn execute_distinguishes_outcomes_refusals_and_failures() {
     let delete = Action::DeleteTag(DeleteTag {
         repository: "r".to_owned(),
         tag: "a".to_owned(),
+        cause: 0,
     });
     metadata.execute::<Done>(put_manifest("a")).await.unwrap();
     metadata.execute::<()>(delete.clone()).await.unwrap();

@@ -29,6 +29,8 @@ mod policies;
 mod scenario;
 #[path = "model/steps.rs"]
 mod steps;
+#[path = "model/trash.rs"]
+mod trash;
 #[path = "model/universe.rs"]
 mod universe;
 
@@ -248,6 +250,8 @@ fn outcome(
         Outcome::Started(_) => "started",
         Outcome::Admitted(_) => "admitted",
         Outcome::Removed(_) => "removed",
+        Outcome::TrashChanged(_) => "trash changed",
+        Outcome::ReportBegun(_) => "report begun",
         Outcome::Claimed(claimed) => claim(action, claimed.upload.as_ref().expect("a row")),
         Outcome::Deletion(deletion) if deletion.is_finished => "finished",
         Outcome::Deletion(_) => "to be continued",

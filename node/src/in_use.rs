@@ -144,7 +144,17 @@ pub(crate) async fn forget(metadata: &Metadata, name: &str) -> Result<(), Operat
 }
 
 /// A report whose references are valid.
-pub(crate) struct Report(Vec<(reference::Reference, Vec<String>)>);
+pub(crate) struct Report {
+    references: Vec<(reference::Reference, Vec<String>)>,
+    allow_empty: bool,
+}
+
+fn empty(problem: &str) -> OperationError {
+    OperationError::Invalid(format!(
+        "{problem}, which would end all protection; if that is intended, pass `--allow-empty`, or \
+         `allow_empty=true` over HTTP"
+    ))
+}
 
 impl Report {
     pub(crate) fn new(
@@ -152,11 +162,7 @@ impl Report {
         allow_empty: bool,
     ) -> Result<Self, OperationError> {
         if references.is_empty() && !allow_empty {
-            return Err(OperationError::Invalid(
-                "the report names no image, which would end all protection; if that is intended, pass \
-                 `--allow-empty`, or `allow_empty=true` over HTTP"
-                    .to_owned(),
-            ));
+            return Err(empty("the report names no image"));
         }
         if references.len() > IN_USE_IMAGES_MAX {
             return Err(OperationError::Invalid(report::too_many()));
@@ -167,11 +173,11 @@ impl Report {
                 it.workloads,
             ))
         };
-        references
-            .into_iter()
-            .map(parse)
-            .collect::<Result<_, _>>()
-            .map(Self)
+        let references = references.into_iter().map(parse);
+        Ok(Self {
+            references: references.collect::<Result<_, OperationError>>()?,
+            allow_empty,
+        })
     }
 
     /// Replaces the images that a source protects.
@@ -184,9 +190,10 @@ impl Report {
         // The barrier makes this node's state include the steps of every earlier report.
         let row = metadata.read(|view| in_use::source(view, name)).await?;
         let row = row.ok_or_else(|| unknown(name))?;
+        let may_be_empty = self.allow_empty || row.images == 0;
         let (reader, source) = (metadata.clone(), name.to_owned());
         let compare = move |view: &dyn View| {
-            let (mut added, unresolved) = resolve::digests(view, &row, self.0)?;
+            let (mut added, unresolved) = resolve::digests(view, &row, self.references)?;
             let (images, mut removed, mut kept) = (added.len() as u64, Vec::new(), 0);
             in_use::for_each_image(view, &source, |digest, stored| match added.get(&digest) {
                 None => removed.push(digest),
@@ -207,7 +214,11 @@ impl Report {
         };
         let (added, removed, response) =
             tokio::task::spawn_blocking(move || reader.read_local(compare)).await??;
-        if response.images > IN_USE_IMAGES_MAX as u64 {
+        if response.images == 0 && !may_be_empty {
+            return Err(empty(
+                "the source's repositories have none of the reported tags",
+            ));
+        } else if response.images > IN_USE_IMAGES_MAX as u64 {
             return Err(OperationError::Invalid(report::too_many()));
         }
 

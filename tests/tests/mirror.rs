@@ -19,4 +19,5 @@ mod mirror {
     mod scenario;
     mod scripted;
     mod transfers;
+    mod trash;
 }

@@ -6,6 +6,7 @@ mod web {
     mod actions;
     mod artifacts;
     mod fixture;
+    mod images;
     mod listings;
     mod serving;
 }

@@ -36,9 +36,11 @@ pub fn users<V: View + ?Sized>(
         if !visited.insert(digest.clone()) {
             continue;
         }
+        let Some(row) = view.row(&keys::manifest(repository, &digest))? else {
+            continue;
+        };
         users.extend(in_use::users(view, repository, &digest)?);
-        let row = view.row(&keys::manifest(repository, &digest))?;
-        if row.is_some_and(|it| !matches!(&*it.media_type, OCI_IMAGE_MANIFEST | DOCKER_MANIFEST)) {
+        if !matches!(&*row.media_type, OCI_IMAGE_MANIFEST | DOCKER_MANIFEST) {
             pending.extend(
                 view.row(&keys::contents(repository, &digest))?
                     .unwrap_or_default()

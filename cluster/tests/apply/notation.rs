@@ -198,6 +198,7 @@ fn cluster_action(name: &str, words: &mut Words) -> Option<Action> {
                 Some("resumed") => Some(false),
                 Some(word) => panic!("{word} is no setting"),
             },
+            trash_ms: None,
         }),
         "level" => Action::RaiseFeatureLevel(rpc::RaiseFeatureLevel {
             level: words.number(),
@@ -287,6 +288,7 @@ fn content_action(name: &str, words: &mut Words) -> Option<Action> {
         "delete" => Action::DeleteManifest(rpc::DeleteManifest {
             digest: words.text(),
             repository: words.text(),
+            cause: 0,
         }),
         "continue" => Action::ContinueDeletion(rpc::ContinueDeletion {
             digest: words.text(),
@@ -295,9 +297,11 @@ fn content_action(name: &str, words: &mut Words) -> Option<Action> {
         "untag" => Action::DeleteTag(rpc::DeleteTag {
             tag: words.text(),
             repository: words.text(),
+            cause: 0,
         }),
         "delete-repository" => Action::DeleteRepository(rpc::DeleteRepository {
             repository: words.text(),
+            purge: false,
         }),
         "continue-repository" => Action::ContinueDeletion(rpc::ContinueDeletion {
             repository: words.text(),

@@ -65,6 +65,7 @@ pub(crate) fn response(response: &Response) -> String {
             )
         }
         Outcome::Admitted(admitted) => format!("admitted {}", admitted.node),
+        other @ (Outcome::TrashChanged(_) | Outcome::ReportBegun(_)) => format!("{other:?}"),
         Outcome::Removed(removed) => format!("{removed:?}"),
         Outcome::Expired(expired) => format!("expired {}", expired.count),
     }

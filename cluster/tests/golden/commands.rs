@@ -67,10 +67,14 @@ fn sample_index(action: &Action) -> usize {
         Action::ForceCondemn(_) => 46,
         Action::ForceExpireManifests(_) => 47,
         Action::EvictEvents(_) => 48,
+        Action::RestoreTrash(_) => 49,
+        Action::PurgeTrash(_) => 50,
+        Action::ExpireTrash(_) => 51,
+        Action::ChangeInUse(_) => 52,
     }
 }
 
-const ACTIONS: usize = 49;
+const ACTIONS: usize = 53;
 
 fn owner() -> Option<Owner> {
     Some(Owner { node: 3, boot: 5 })
@@ -201,6 +205,7 @@ fn manifest_actions() -> Vec<Action> {
         Action::DeleteManifest(rpc::DeleteManifest {
             repository: text("a/b"),
             digest: text("sha256:m"),
+            cause: 0,
         }),
         Action::ContinueDeletion(rpc::ContinueDeletion {
             repository: text("a/b"),
@@ -209,6 +214,7 @@ fn manifest_actions() -> Vec<Action> {
         Action::DeleteTag(rpc::DeleteTag {
             repository: text("a/b"),
             tag: text("latest"),
+            cause: 0,
         }),
         Action::Condemn(rpc::Condemn {
             links: vec![LinkName {
@@ -221,6 +227,7 @@ fn manifest_actions() -> Vec<Action> {
         }),
         Action::DeleteRepository(rpc::DeleteRepository {
             repository: text("a/b"),
+            purge: false,
         }),
     ]
 }
@@ -360,6 +367,7 @@ fn policy_actions() -> Vec<Action> {
         keep_tags: vec![text("t")],
         keep_nothing: true,
         uses_creation_time: false,
+        ..Default::default()
     });
     policy.quotas.push(Quota {
         prefix: text("a"),
@@ -381,7 +389,10 @@ fn policy_actions() -> Vec<Action> {
                 tag: text("t"),
                 digest: text("sha256:m"),
                 used_at_ms: 300,
+                is_untagged: false,
             }],
+            requested: String::new(),
+            run: 0,
         }),
         Action::BackfillUsage(rpc::BackfillUsage {}),
     ]
@@ -516,6 +527,7 @@ fn samples() -> Vec<Action> {
         vec![Action::EvictEvents(rpc::EvictEvents {
             sequences: vec![1, 2],
         })],
+        crate::trash::actions(),
     ]
     .concat()
 }
@@ -602,6 +614,11 @@ fn commands_keep_their_encoding() {
         ForceCondemn d205040a001007
         ForceExpireManifests da05040a001007
         EvictEvents 820f040a020102
+        RestoreTrash f2100d0a016112080a017412016d1801
+        PurgeTrash fa100d0a016112080a017412016d1801
+        ExpireTrash 8211020800
+        ChangeInUse 8a11160a01732211080112080a016d12030a01771a016e20
+            01
     "#]]
     .assert_eq(&lines);
 }
@@ -621,6 +638,7 @@ fn settings_added_later_keep_their_encoding() {
         backup_retention_ms: None,
         heartbeat: None,
         outrun: false,
+        trash_ms: None,
     };
     let command = Command {
         action: Some(Action::ChangeSettings(change)),
@@ -706,6 +724,8 @@ fn outcome_name(outcome: &Outcome) -> &'static str {
         Outcome::Expired(_) => "Expired",
         Outcome::Admitted(_) => "Admitted",
         Outcome::Removed(_) => "Removed",
+        Outcome::TrashChanged(_) => "TrashChanged",
+        Outcome::ReportBegun(_) => "ReportBegun",
     }
 }
 
@@ -731,6 +751,7 @@ fn responses_keep_their_encoding() {
         Outcome::Removed(RetentionTotals {
             tags: 1,
             manifests: 2,
+            run: 0,
         }),
         Outcome::Admitted(rpc::Admitted { node: 4 }),
     ];
@@ -789,6 +810,11 @@ fn refusal_reasons_keep_their_numbers() {
         120 IMMUTABLE
         121 QUOTA_EXCEEDED
         160 CREDENTIAL_UNKNOWN
+        270 PROTECTED
+        271 TAG_MOVED
+        272 SOURCE_UNKNOWN
+        273 REPORT_SUPERSEDED
+        274 IMMUTABLE_SIGNATURE
     "#]]
     .assert_eq(&lines);
 }

@@ -53,7 +53,7 @@ fn document(bits: u8, size: u8) -> Policy {
         keep_pulled_within_ms: if has(5) { 200 } else { 0 },
         keep_tags: Vec::from_iter(has(6).then(|| "x".to_owned())),
         keep_nothing: false,
-        uses_creation_time: false,
+        ..RetentionRule::default()
     });
     policy
 }
@@ -120,9 +120,17 @@ impl History {
             8..=9 => Action::DeleteManifest(rpc::DeleteManifest {
                 repository,
                 digest: manifest,
+                cause: 0,
             }),
-            10 => Action::DeleteTag(rpc::DeleteTag { repository, tag }),
-            11 if item < 100 => Action::DeleteRepository(rpc::DeleteRepository { repository }),
+            10 => Action::DeleteTag(rpc::DeleteTag {
+                repository,
+                tag,
+                cause: 0,
+            }),
+            11 if item < 100 => Action::DeleteRepository(rpc::DeleteRepository {
+                repository,
+                purge: false,
+            }),
             12 if is_raised => Action::SetTag(rpc::SetTag {
                 repository,
                 tag,
@@ -170,6 +178,8 @@ impl History {
             revision: policy::revision(&self.state).expect("a read"),
             repository: repository.to_owned(),
             removals: plan.into_iter().flat_map(|it| it.removals).collect(),
+            requested: String::new(),
+            run: 0,
         };
         (command, bytes)
     }

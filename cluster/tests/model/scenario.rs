@@ -237,6 +237,7 @@ impl Scenario {
                 Action::DeleteManifest(rpc::DeleteManifest {
                     repository: at.0,
                     digest: at.1,
+                    cause: 0,
                 })
             }
             Kind::Continue {
@@ -260,6 +261,7 @@ impl Scenario {
                 let largest = self.naive.largest_manifest().filter(|_| *is_largest);
                 Action::DeleteRepository(rpc::DeleteRepository {
                     repository: largest.map_or_else(|| repository_name(*repository), |at| at.0),
+                    purge: false,
                 })
             }
             Kind::ExpireUploads { uploads } => {
@@ -360,6 +362,7 @@ fn settings(
         backup_retention_ms: grace_ms,
         heartbeat: grace_ms,
         outrun: collection_paused == Some(true),
+        trash_ms: None,
     })
 }
 
@@ -429,6 +432,7 @@ fn fixed(kind: &Kind) -> Action {
         Kind::Untag { repository, tag } => Action::DeleteTag(rpc::DeleteTag {
             repository: repository_name(*repository),
             tag: pick(&TAGS, *tag).to_owned(),
+            cause: 0,
         }),
         Kind::Condemn { links } => condemn(*links),
         Kind::Admit { number, level_max } => admit(*number, *level_max),

@@ -128,6 +128,7 @@ impl Command {
                 Action::DeleteManifest(DeleteManifest {
                     repository: name(&REPOSITORIES, repository),
                     digest: digest.to_owned(),
+                    cause: 0,
                 })
             }
             Self::Condemn { links } | Self::CondemnUnchecked { links } => {

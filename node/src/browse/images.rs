@@ -4,7 +4,7 @@ use std::collections::{BTreeSet, HashMap};
 
 use roadstead_cluster::metadata::view::ViewExt;
 use roadstead_cluster::metadata::{Fault, Table, View, keys};
-use roadstead_cluster::{activity, image, in_use, read};
+use roadstead_cluster::{activity, image, in_use, policy, read};
 use roadstead_proto::RepositoryName;
 use roadstead_proto::rpc::state::{InUseImage, Manifest, Tag};
 
@@ -200,13 +200,14 @@ fn load(view: &dyn View, repository: &str, name: &str) -> Result<Option<Image>, 
     } else {
         Summary::of_tag(view, repository, name)?
     };
-    let Some(summary) = summary else {
+    let Some(mut summary) = summary else {
         return Ok(None);
     };
     let tags = keys::tags_of(repository, &summary.digest);
-    let mut tag_count = 0;
-    walk(view, tags.table(), tags.bytes(), |[_, _, _], _| {
+    let (mut tag_count, immutability) = (0, policy::immutability(view, repository)?);
+    walk(view, tags.table(), tags.bytes(), |[_, _, tag], _| {
         tag_count += 1;
+        summary.is_immutable |= immutability.covers(tag);
         Ok(())
     })?;
     let found = view.keys(&tags, &[], IMAGE_TAGS_MAX)?;

@@ -181,7 +181,16 @@ async fn delete(mut node: Node, output: Output, name: String, purge: bool) -> Re
         repository: name.clone(),
     };
     let answer = node.client.delete_repository(request).await;
-    let mut events = answer.map_err(|error| node.failed(&error))?.into_inner();
+    let mut events = match answer.map_err(|error| node.failed(&error)) {
+        // An earlier deletion may have left it in the trash.
+        Err(error) if purge && error.is_not_found() => {
+            return purge_trash(&mut node, output, &name)
+                .await?
+                .then_some(())
+                .ok_or(error);
+        }
+        answer => answer?.into_inner(),
+    };
     let bar = progress::bar(output, 0);
     let ended = loop {
         match events.message().await {
@@ -206,15 +215,8 @@ async fn delete(mut node: Node, output: Output, name: String, purge: bool) -> Re
         print_error("the deletion continues in the background");
     }
     ended?;
-    if purge && has_trash(&mut node).await? {
-        match super::trash::purge(&node, output, &name, false).await {
-            Ok(totals) => drop(write_line(
-                io::stderr(),
-                &format!("trash: {}", super::trash::purge_text(&totals, false)),
-            )),
-            Err(error) if error.is_not_found() => {}
-            Err(error) => return Err(error),
-        }
+    if purge {
+        purge_trash(&mut node, output, &name).await?;
     }
     match output {
         Output::Json => Ok(()),
@@ -222,16 +224,31 @@ async fn delete(mut node: Node, output: Output, name: String, purge: bool) -> Re
     }
 }
 
-async fn has_trash(node: &mut Node) -> Result<bool, CliError> {
+/// Destroys what the trash has of a repository. Returns whether it had anything.
+async fn purge_trash(node: &mut Node, output: Output, name: &str) -> Result<bool, CliError> {
     let status = node
         .client
         .get_cluster_status(GetClusterStatusRequest {})
         .await;
-    Ok(status
+    if status
         .map_err(|error| node.failed(&error))?
         .get_ref()
         .feature_level
-        >= trash::LEVEL)
+        < trash::LEVEL
+    {
+        return Ok(false);
+    }
+    match super::trash::purge(node, output, name, false).await {
+        Ok(totals) => {
+            write_line(
+                io::stderr(),
+                &format!("trash: {}", super::trash::purge_text(&totals, false)),
+            );
+            Ok(true)
+        }
+        Err(error) if error.is_not_found() => Ok(false),
+        Err(error) => Err(error),
+    }
 }
 
 fn deletion_json(event: &DeletionProgress) -> Value {

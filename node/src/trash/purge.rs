@@ -53,6 +53,7 @@ pub(crate) async fn purge(
         has_items: false,
         manifests: BTreeSet::new(),
         blobs: BTreeSet::new(),
+        present: BTreeSet::new(),
     };
     for _ in 0..PURGE_PASSES_MAX {
         let before = purger.totals.manifests;
@@ -80,13 +81,7 @@ pub(crate) async fn purge(
     if !purger.has_items {
         return Err(not_found(target));
     }
-    let remaining = plan
-        .map(|plan| plan.remaining)
-        .unwrap_or_default()
-        .into_iter();
-    let remaining = remaining.map(|digest| format!("{name}@{digest} can still be pulled, because only its tag was deleted; delete the image and purge it"));
-    let survivors = remaining.chain(metadata.read(|view| purger.survivors(view)).await?);
-    purger.totals.survivors = survivors.collect();
+    purger.totals.survivors = metadata.read(|view| purger.survivors(view)).await?;
     Ok(finished(purger.totals))
 }
 
@@ -99,6 +94,8 @@ struct Purger<'a> {
     /// The first digests that were purged.
     manifests: BTreeSet<String>,
     blobs: BTreeSet<String>,
+    /// The first parts of the purged images that were never deleted.
+    present: BTreeSet<String>,
 }
 
 impl Purger<'_> {
@@ -110,6 +107,12 @@ impl Purger<'_> {
             if self.is_dry {
                 self.totals.tags += u64::from(!is_manifest);
                 self.totals.manifests += u64::from(is_manifest);
+            }
+            if self.present.len() <= SURVIVORS_MAX {
+                self.present.extend(
+                    metadata
+                        .read_local(|view| Purge::present_parts(view, repository, &item.digest))?,
+                );
             }
             if is_manifest && self.manifests.len() + self.blobs.len() < DIGESTS_TRACED_MAX {
                 self.manifests.insert(item.digest.clone());
@@ -170,7 +173,16 @@ impl Purger<'_> {
                 blobs.len()
             )
         };
-        let mut lines = Vec::from_iter(places.iter().take(SURVIVORS_MAX).map(describe));
+        let present = self.present.iter().take(SURVIVORS_MAX).map(|digest| {
+            format!("{}@{digest} was not deleted and can still be pulled; delete that image, then purge it", self.repository)
+        });
+        let mut lines =
+            Vec::from_iter(present.chain(places.iter().take(SURVIVORS_MAX).map(describe)));
+        if self.present.len() > SURVIVORS_MAX {
+            lines.push(
+                "more parts were not deleted; see `roadstead image list --untagged`".to_owned(),
+            );
+        }
         if places.len() > SURVIVORS_MAX || all_manifests + all_blobs >= DIGESTS_TRACED_MAX {
             lines.push(
                 "more repositories may have copies; check a digest with `roadstead gc explain`"

@@ -169,6 +169,7 @@ fn repository_being_deleted_rejects_pulls_and_pushes() {
         let mut client = client(&registry).await;
         let request = DeleteRepositoryRequest {
             repository: repository.name().to_owned(),
+            purge: false,
         };
         let deleting = client.delete_repository(request).await;
         let mut events = deleting.expect("it begins").into_inner();

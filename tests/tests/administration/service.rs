@@ -86,9 +86,12 @@ fn reflection_describes_every_service() {
             "grpc.reflection.v1alpha.ServerReflection",
             SERVICE,
             "roadstead.admin.v1.Browse",
+            "roadstead.admin.v1.Images",
+            "roadstead.admin.v1.InUse",
             "roadstead.admin.v1.Migration",
             "roadstead.admin.v1.Robots",
             "roadstead.admin.v1.Space",
+            "roadstead.admin.v1.Trash",
             "roadstead.admin.v1.Users",
             "roadstead.events.v1.Events",
             "roadstead.policy.v1.Policies",
@@ -161,7 +164,10 @@ fn errors_have_status_codes_and_advice() {
         assert_eq!(error.expect_err("unknown").code(), Code::NotFound);
         for (name, code) in [("UPPER", Code::InvalidArgument), ("none", Code::NotFound)] {
             let repository = name.to_owned();
-            let request = DeleteRepositoryRequest { repository };
+            let request = DeleteRepositoryRequest {
+                repository,
+                purge: false,
+            };
             let error = client.delete_repository(request).await;
             assert_eq!(error.expect_err("refused").code(), code, "{name}");
         }

@@ -63,10 +63,7 @@ fn a_run_removes_what_the_preview_lists_and_keeps_other_images_whole() {
     run_cli(&registry, &["gc", "resume"]).expect_exit(0);
     assert_eq!(used(&registry, "ci"), 13_000);
 
-    assert_eq!(
-        run_cli_json(&registry, &["retention", "run"]),
-        json!({ "tags": 2, "manifests": 4 })
-    );
+    assert_eq!(totals(&registry), json!({ "tags": 2, "manifests": 4 }));
     assert_eq!(used(&registry, "ci"), 10_000);
     for manifest in expired {
         app.get_manifest(manifest.digest()).expect(404);
@@ -102,10 +99,7 @@ fn the_digest_tags_of_cosign_copy_are_removed_with_their_image() {
         preview(&registry)["total"],
         json!({ "tags": 3, "manifests": 2, "bytes": 1000 })
     );
-    assert_eq!(
-        run_cli_json(&registry, &["retention", "run"]),
-        json!({ "tags": 3, "manifests": 2 })
-    );
+    assert_eq!(totals(&registry), json!({ "tags": 3, "manifests": 2 }));
     assert_eq!(used(&registry, "app"), 2000);
     let mut kept = ["new".to_owned(), alias(&new), alias(&shared), alias(&alone)];
     kept.sort();
@@ -194,4 +188,10 @@ fn pulls_are_recorded_without_a_policy_and_at_shutdown() {
         listed["tags"][0]["pulled_at_unix_ms"].as_u64() > Some(0),
         "{listed}"
     );
+}
+
+/// Runs retention, and returns what it removed.
+fn totals(registry: &roadstead_tests::Registry) -> serde_json::Value {
+    let result = run_cli_json(registry, &["retention", "run"]);
+    json!({ "tags": result["tags"], "manifests": result["manifests"] })
 }

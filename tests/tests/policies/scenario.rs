@@ -62,3 +62,46 @@ pub(super) fn column(list: &Value, field: &str) -> Value {
         .map(|it| it[field].clone())
         .collect()
 }
+
+pub(super) fn signature_tag(subject: &Document) -> String {
+    subject.digest().as_str().replace(':', "-") + ".sig"
+}
+
+/// Pushes a signed index of two platforms, the first of which has a referrer. Returns the index, the
+/// platforms, the referrer and the signature. They have four blobs, from `seed` on.
+pub(super) fn push_signed(app: &Repository, tag: &str, seed: u64) -> [Document; 5] {
+    let [first, second] =
+        [seed, seed + 1].map(|seed| push(app, manifest(seed).digest().as_str(), seed));
+    let index = fixture::index(&[first.descriptor(), second.descriptor()]);
+    app.put_manifest(tag, &index).expect(201);
+    upload(app, seed + 2).expect(201);
+    let referrer = manifest(seed + 2).with("subject", first.descriptor());
+    app.put_manifest(referrer.digest(), &referrer).expect(201);
+    let signature = push(app, &signature_tag(&index), seed + 3);
+    [index, first, second, referrer, signature]
+}
+
+/// Checks that every manifest and blob of [`push_signed`] is there, or that no manifest is.
+#[track_caller]
+pub(super) fn expect_signed(app: &Repository, parts: &[Document; 5], seed: u64, status: u16) {
+    for part in parts {
+        app.get_manifest(part.digest()).expect(status);
+    }
+    app.get_manifest(signature_tag(&parts[0])).expect(status);
+    for content in (seed..seed + 4).filter(|_| status == 200).map(blob) {
+        assert_eq!(
+            app.get_blob(&fixture::digest(&content)).expect(200).body,
+            content
+        );
+    }
+}
+
+/// Runs a command whose arguments have no spaces.
+pub(super) fn cli(registry: &Registry, line: &str) -> CliOutput {
+    run_cli(registry, &Vec::from_iter(line.split(' ')))
+}
+
+#[track_caller]
+pub(super) fn json(registry: &Registry, line: &str) -> Value {
+    run_cli_json(registry, &Vec::from_iter(line.split(' ')))
+}

@@ -1,16 +1,12 @@
 //! Expiry of untagged images, beside pulls and signatures.
 
 use roadstead_tests::cli::run_cli;
-use roadstead_tests::fixture::{self, Document};
+use roadstead_tests::fixture;
 use roadstead_tests::wait::{LONG, until};
 use roadstead_tests::{Registry, Setup};
 use serde_json::json;
 
-use super::scenario::{manifest, push, tags};
-
-fn signature_tag(subject: &Document) -> String {
-    subject.digest().as_str().replace(':', "-") + ".sig"
-}
+use super::scenario::{manifest, push, signature_tag, tags};
 
 #[test]
 fn a_pulled_image_does_not_expire() {

@@ -122,7 +122,7 @@ fn long_lists_are_complete_in_the_api_and_the_cli() {
         api(&client, "tags?repository=app&sort=size&q=v0")["total"],
         1_000
     );
-    assert!(!page(&client, "/ui/r/app").contains("sort=size"));
+    assert!(page(&client, "/ui/r/app").contains(">+1,089<"));
     run_cli(&registry, &["tag", "list", "missing"]).expect_failure(5, &["missing"]);
     run_cli(&registry, &["search", " "]).expect_failure(2, &["name, tag or digest"]);
 }

@@ -239,14 +239,40 @@ fn page<R: prost::Message + Default>(
 pub struct Purge {
     /// Tags precede manifests. A manifest that a remaining entry needs is not included.
     pub items: Vec<TrashItem>,
-    /// The selected images that are not in the trash, because only their tags were removed.
-    pub remaining: Vec<String>,
 }
 
 impl Purge {
     /// Returns the digests with which a tag was removed.
     pub fn digests_of(view: &dyn View, repository: &str, tag: &str) -> Result<Vec<String>, Fault> {
         values(view, repository, tag)
+    }
+
+    /// Returns the parts of an item that are not in the trash, and so can still be pulled after its
+    /// purge: the manifest of a tag, or the platforms and attachments of a manifest.
+    pub fn present_parts(
+        view: &dyn View,
+        repository: &str,
+        digest: &str,
+    ) -> Result<Vec<String>, Fault> {
+        let Some(row) = view.row(&keys::manifest(repository, digest))? else {
+            let is_present = view.has(&live::manifest(repository, digest))?;
+            return Ok(Vec::from_iter(is_present.then(|| digest.to_owned())));
+        };
+        let mut parts = Vec::new();
+        for child in rows::children(&row) {
+            if view.has(&live::manifest(repository, child))? {
+                parts.push(child.clone());
+            }
+        }
+        let referrers = view.keys(&live::referrers(repository, digest), &[], ROWS_PER_SCAN)?;
+        parts.extend(referrers.iter().map(|key| live::last_part(key)));
+        let attached = live::tags_beginning(repository, &digest.replacen(':', "-", 1));
+        parts.extend(
+            view.rows(&attached, &[], ROWS_PER_SCAN)?
+                .into_iter()
+                .map(|(_, tag)| tag.digest),
+        );
+        Ok(parts)
     }
 
     /// Returns the blobs that a manifest in the trash pins.
@@ -274,7 +300,7 @@ pub fn plan_purge(view: &dyn View, repository: &str, digests: Vec<String>) -> Re
         Ok::<_, Fault>(names)
     };
     let is_digest = |holder: &String| holder.contains(':');
-    let (mut purge, mut roots, mut pending) = (Purge::default(), BTreeSet::new(), digests.clone());
+    let (mut purge, mut roots, mut pending) = (Purge::default(), BTreeSet::new(), digests);
     while roots.len() < TRASH_PARTS_MAX
         && let Some(digest) = pending.pop()
     {
@@ -287,9 +313,6 @@ pub fn plan_purge(view: &dyn View, repository: &str, digests: Vec<String>) -> Re
         let own = holders(root)?.into_iter().filter(|it| !is_digest(it));
         tags.extend(own.map(|tag| (tag, root.clone())));
         let unit = Unit::read(view, repository, root)?;
-        if unit.manifests.is_empty() && digests.contains(root) {
-            purge.remaining.push(root.clone());
-        }
         tags.extend(unit.tags);
         parts.extend(unit.manifests.into_iter().map(|(digest, _)| digest));
     }

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use roadstead_proto::media_type::{DOCKER_MANIFEST, OCI_IMAGE_MANIFEST};
 use roadstead_proto::rpc::state::{Blob, TrashEntry, TrashedManifest, TrashedTag};
 
 use super::{at_ms, expired_before_ms, period_ms, rows};
@@ -11,6 +12,10 @@ use crate::metadata::limits::{ROWS_PER_SCAN, TRASH_PARTS_MAX};
 use crate::metadata::retention::attached_to;
 use crate::metadata::view::{ViewExt, for_each};
 use crate::metadata::{Fault, View, import, read};
+
+/// Clients and replication remove an image with several requests. A listing shows those within this
+/// time as one removal.
+const TOGETHER_MS: u64 = 60_000;
 
 pub(super) fn manifest<V: View + ?Sized>(
     view: &V,
@@ -71,6 +76,18 @@ impl Unit {
                             Vec::from_iter(rows::children(&row).cloned().map(Visit::Enter));
                         pending.push(Visit::Leave(digest, Box::new(row)));
                         pending.extend(children);
+                    } else if read::manifest(view, repository, &digest)?.is_some_and(|it| {
+                        !matches!(&*it.media_type, OCI_IMAGE_MANIFEST | DOCKER_MANIFEST)
+                    }) {
+                        // An index that is still there may have lost its platforms.
+                        let contents = view.row(&live::contents(repository, &digest))?;
+                        pending.extend(
+                            contents
+                                .unwrap_or_default()
+                                .digests
+                                .into_iter()
+                                .map(Visit::Enter),
+                        );
                     }
                 }
                 Visit::Enter(_) => {}
@@ -172,7 +189,7 @@ pub fn is_part(view: &dyn View, entry: &TrashEntry) -> Result<bool, Fault> {
         return Ok(false);
     } else if !entry.tag.is_empty() {
         attached_to(&entry.tag).unwrap_or_default()
-    } else if view.any(&keys::holders(repository, &entry.digest))? {
+    } else if was_removed_with_a_holder(view, entry)? {
         return Ok(true);
     } else {
         let row = manifest(view, repository, &entry.digest)?.unwrap_or_default();
@@ -184,6 +201,26 @@ pub fn is_part(view: &dyn View, entry: &TrashEntry) -> Result<bool, Fault> {
     let removed_ms = at_ms(entry.record.as_ref());
     Ok(manifest(view, repository, &subject)?
         .is_some_and(|it| at_ms(it.record.as_ref()) <= removed_ms))
+}
+
+/// Returns whether a manifest was removed together with a tag or an index that needs it.
+fn was_removed_with_a_holder(view: &dyn View, entry: &TrashEntry) -> Result<bool, Fault> {
+    let (repository, digest) = (&entry.repository, &entry.digest);
+    let own = entry.record.clone().unwrap_or_default();
+    for key in view.keys(&keys::holders(repository, digest), &[], ROWS_PER_SCAN)? {
+        let holder = live::last_part(&key);
+        let record = match tag(view, repository, &holder, digest)? {
+            Some(row) => row.record,
+            None => manifest(view, repository, &holder)?.and_then(|row| row.record),
+        };
+        if record.is_some_and(|it| {
+            (it.run, it.cause, &it.user) == (own.run, own.cause, &own.user)
+                && (it.run > 0 || it.at_ms.abs_diff(own.at_ms) <= TOGETHER_MS)
+        }) {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
 
 /// Returns the bytes of the distinct blobs that restoring an image would bring back.

@@ -114,6 +114,7 @@ fn run_summary_shows_what_was_collected() {
         collected: running_status().collected,
         is_finished: true,
         sweep: running_status().last_sweep,
+        ..Default::default()
     };
     check(
         &run_table(&last, false),

@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 
 use actix_web::HttpResponse;
 use askama::Template;
+use roadstead_cluster::metadata::keys;
+use roadstead_cluster::metadata::view::ViewExt;
 use roadstead_proto::RepositoryName;
 
 use super::format::{DigestText, Number};
@@ -70,6 +72,7 @@ struct Tags {
     repository: Repository,
     page: Page<Image>,
     which: Images,
+    has_attachment_tags: bool,
     has_all_sorts: bool,
     may_delete_tags: bool,
     may_delete_repository: bool,
@@ -94,6 +97,10 @@ pub(super) async fn tags(
         layout: visit.layout(name.as_str()),
         repository: browser.repository(principal, name).await?,
         which,
+        has_attachment_tags: visit
+            .web
+            .metadata
+            .read_local(|view| view.any(&keys::tags_beginning(name.as_str(), "sha256-")))?,
         has_all_sorts: page.total <= COMPUTED_SORT_MAX,
         may_delete_tags: delete::authorize(visit, Action::Delete, name).is_ok(),
         may_delete_repository: delete::authorize(visit, Action::Admin, name).is_ok(),

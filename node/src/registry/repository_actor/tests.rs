@@ -89,6 +89,7 @@ fn rejects_writes_beyond_the_mailbox_capacity() {
             let delete = command::DeleteTag {
                 repository: name.to_string(),
                 tag: number.to_string(),
+                cause: 0,
             };
             repositories.delete_tag(name, delete)
         });

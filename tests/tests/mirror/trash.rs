@@ -1,0 +1,98 @@
+//! The trash and images in use, with replication and the cache.
+
+use roadstead_tests::Registry;
+use roadstead_tests::cli::{run_cli, run_cli_json};
+use serde_json::json;
+
+use super::scenario::{
+    cache_of, caught_up, changes, connect, eventually, has, metric, pull, push_index, replicating,
+    settle, signature_tag, site, tags, url,
+};
+
+fn report(registry: &Registry, references: &str) {
+    let file = registry.directory().join("running.txt");
+    std::fs::write(&file, references).expect("a writable directory");
+    run_cli(
+        registry,
+        &[
+            "in-use",
+            "report",
+            "--source",
+            "prod",
+            &file.to_string_lossy(),
+        ],
+    )
+    .expect_exit(0);
+}
+
+#[test]
+fn a_restored_image_returns_at_both_sites() {
+    let mut sites = [site(), site()];
+    connect(&mut sites, "push", &json!({ "delete": true }));
+    let apps = sites.each_ref().map(|site| site.repository("app"));
+    let (index, platforms) = push_index(&apps[0], "v1");
+    apps[0].push_image(&signature_tag(&index), 3);
+    settle(&sites);
+    for restorer in &sites {
+        run_cli(&sites[0], &["image", "delete", "app:v1", "--yes"]).expect_exit(0);
+        settle(&sites);
+        assert_eq!(
+            run_cli_json(&sites[1], &["trash", "list"])["items"][0]["cause"],
+            "replication"
+        );
+        run_cli(restorer, &["trash", "restore", "app:v1"]).expect_exit(0);
+        settle(&sites);
+        for (site, app) in sites.iter().zip(&apps) {
+            changes(site);
+            assert_eq!(tags(app), json!([signature_tag(&index), "v1"]));
+            platforms.iter().for_each(|image| pull(app, image));
+        }
+    }
+}
+
+#[test]
+fn a_replicated_deletion_spares_an_image_that_runs_at_the_target() {
+    for direction in ["push", "pull"] {
+        let other = site();
+        let owner = replicating(direction, &url(&other), json!({ "delete": true }));
+        let (source, target) = if direction == "push" {
+            (&owner, &other)
+        } else {
+            (&other, &owner)
+        };
+        let (index, platforms) = push_index(&source.repository("app"), "v1");
+        for (tag, seed) in [("v2", 2), ("v3", 3)] {
+            source.repository("app").push_image(tag, seed);
+        }
+        changes(&owner);
+        report(target, &format!("app@{}", platforms[1].manifest.digest()));
+        run_cli(source, &["image", "delete", "app:v1", "app:v2", "--yes"]).expect_exit(0);
+        caught_up(&owner);
+        changes(&owner);
+        let app = target.repository("app");
+        assert_eq!(tags(&app), json!(["v1", "v3"]), "{direction}");
+        has(&app, "v1", &index);
+        platforms.iter().for_each(|image| pull(&app, image));
+    }
+}
+
+#[test]
+fn eviction_spares_an_image_in_use_and_skips_the_trash() {
+    let mut upstream = site();
+    let [used, unused] = [1, 2].map(|seed| {
+        upstream
+            .repository("app")
+            .push_image(&format!("v{seed}"), seed)
+    });
+    let cache = cache_of(&url(&upstream), "ttl: 3s");
+    report(&cache, &format!("app@{}", used.manifest.digest()));
+    let app = cache.repository("app");
+    pull(&app, &used);
+    pull(&app, &unused);
+    upstream.kill();
+    eventually("an image is evicted", || {
+        metric(&cache, "roadstead_proxy_evicted_manifests_total") > 0
+    });
+    pull(&app, &used);
+    assert_eq!(run_cli_json(&cache, &["trash", "list"])["total"], 0);
+}

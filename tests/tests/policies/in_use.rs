@@ -1,0 +1,152 @@
+//! Images in use, and the reports that name them.
+
+use roadstead_tests::Registry;
+use roadstead_tests::cli::CliOutput;
+use roadstead_tests::wait::{LONG, until};
+use serde_json::{Value, json};
+
+use super::scenario::{cli, expect_signed, file, json, manifest, push, push_signed, start, tags};
+
+const KEEP_NOTHING: &str = "retention: [{repositories: ['**'], keep: {nothing: true}}]";
+
+fn report(registry: &Registry, contents: impl AsRef<[u8]>) -> CliOutput {
+    cli(
+        registry,
+        &format!("in-use report --source prod {}", file(registry, contents)),
+    )
+}
+
+fn digests(registry: &Registry) -> Value {
+    json(registry, "in-use list")["sources"][0]["images"].take()
+}
+
+#[test]
+fn nothing_automatic_removes_an_image_that_runs() {
+    let registry = start(KEEP_NOTHING);
+    let [app, mirror] =
+        ["team/app", "docker.io/library/nginx"].map(|name| registry.repository(name));
+    let parts = push_signed(&app, "v1", 1);
+    push(&app, "job", 10);
+    push(&app, "unused", 11);
+    let untagged = push(&app, manifest(12).digest().as_str(), 12);
+    push(&mirror, "1.25", 13);
+    let containers = |image: &str| json!({ "containers": [{ "image": image }] });
+    let list = json!({ "kind": "List", "items": [
+        {
+            "kind": "Pod",
+            "metadata": { "name": "web-x", "namespace": "shop", "ownerReferences": [{ "kind": "StatefulSet", "name": "web" }] },
+            "spec": containers("Not An Image"),
+            "status": { "containerStatuses": [{ "imageID": format!("docker-pullable://other.example/x@{}", parts[2].digest()) }] },
+        },
+        { "kind": "CronJob", "spec": { "jobTemplate": { "spec": { "template": { "spec": containers("edge.example:5000/mirror/team/app:job") } } } } },
+        { "kind": "Deployment", "spec": { "template": { "spec": {
+            "initContainers": [{ "image": "nginx:1.25" }],
+            "volumes": [{ "image": { "reference": format!("app:gone@{}", untagged.digest()) } }],
+        } } } },
+    ] });
+    report(&registry, list.to_string()).expect_exit(0);
+
+    assert_eq!(json(&registry, "retention run")["tags"], 1);
+    cli(&registry, "gc run --older-than 0s --delete-untagged --yes").expect_exit(0);
+    expect_signed(&app, &parts, 1, 200);
+    for (repository, reference) in [
+        (&app, "v1"),
+        (&app, "job"),
+        (&app, untagged.digest().as_str()),
+        (&mirror, "1.25"),
+    ] {
+        repository.get_manifest(reference).expect(200);
+    }
+    let replicated = app
+        .request("DELETE", "manifests/v1")
+        .header("user-agent", "roadstead-replication/0.2.0");
+    replicated
+        .send()
+        .expect_error(403, "DENIED")
+        .mentions("in use");
+    let used_by = json(&registry, "image inspect team/app:v1")["used_by"].take();
+    assert_eq!(
+        used_by,
+        json!([{ "source": "prod", "workloads": ["shop/statefulset/web"] }])
+    );
+    cli(&registry, "image delete team/app:job --yes")
+        .expect_failure(7, &["in use by prod", "--force"]);
+    cli(&registry, "image delete team/app:job --yes --force").expect_exit(0);
+
+    cli(&registry, "in-use forget prod").expect_exit(0);
+    cli(&registry, "retention run").expect_exit(0);
+    expect_signed(&app, &parts, 1, 404);
+}
+
+#[test]
+fn a_report_replaces_the_last_and_applies_only_to_bound_repositories() {
+    let registry = start(KEEP_NOTHING);
+    let [ours, theirs] = ["team/app", "other/app"].map(|name| registry.repository(name));
+    for (tag, seed) in [("a", 1), ("b", 2)] {
+        push(&ours, tag, seed);
+        push(&theirs, tag, seed);
+    }
+    cli(
+        &registry,
+        "in-use bind prod --repository team/** --silent-after 1s",
+    )
+    .expect_exit(0);
+    let many = (0..3_000).map(|it| format!("x@sha256:{it:064x}\n"));
+    report(&registry, many.collect::<String>() + "team/app:a").expect_exit(0);
+    assert_eq!(digests(&registry), 3_001);
+    let utf16 = "\u{feff}# comment\r\nteam/app:b team/app:missing\r\n"
+        .encode_utf16()
+        .flat_map(u16::to_le_bytes);
+    let output = report(&registry, Vec::from_iter(utf16))
+        .expect_exit(0)
+        .stdout;
+    assert!(
+        output.contains("(1 added, 3001 removed)") && output.contains("1 tag"),
+        "{output}"
+    );
+
+    until("the source is silent", LONG, || {
+        registry
+            .settled_metrics()
+            .contains("roadstead_in_use_source_silent{source=\"prod\"} 1")
+            .then_some(())
+    });
+    cli(&registry, "retention run").expect_exit(0);
+    assert_eq!(tags(&ours), json!(["b"]));
+    theirs.get_manifest("b").expect(404);
+}
+
+#[test]
+fn a_malformed_report_changes_nothing() {
+    let registry = start("{}");
+    push(&registry.repository("app"), "v1", 1);
+    report(&registry, "app:v1").expect_exit(0);
+    for text in [
+        "",
+        "app:v1\nApp:v2",
+        "app@sha256:12",
+        "no resources found",
+        "error: You must be logged in to the server (Unauthorized)",
+        "apiVersion: v1\nitems: []",
+        "{}",
+        "null",
+        r#"{"kind": "List", "items": []}"#,
+        r#"{"kind": "List", "items": [{"kind": "Pod", "spec": {"containers": [{"image": "a"}]}}"#,
+        r#"{"kind": "Pod", "spec": {"containers": [{"image": "a"}]}} {"kind": "Status", "status": "Failure"}"#,
+        r#"{"kind": "PodList", "metadata": {"continue": "x"}, "items": [{"spec": {"containers": [{"image": "a"}]}}]}"#,
+    ] {
+        report(&registry, text).expect_exit(2);
+        let request = registry.client().request("PUT", "/api/v1/in-use/prod");
+        request.body(text).send().expect(400);
+        assert_eq!(digests(&registry), 1, "{text}");
+    }
+    cli(
+        &registry,
+        &format!(
+            "in-use report --source prod --allow-empty {}",
+            file(&registry, "")
+        ),
+    )
+    .expect_exit(0);
+    assert_eq!(digests(&registry), 0);
+}
