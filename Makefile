@@ -177,14 +177,14 @@ stores-short: ## Run the quick store tests against one object store (STORES)
 	$(build_test) --test stores --test endpoints
 	tests/stores/run $(or $(STORES),minio) -- $(cargo_test) --test stores -- \
 		@applicable conflicts contract paging requests chunks_of_1_mib damage leftovers serving minio \
-		middleware stateless --test-threads 1
+		middleware stateless blob_cache ranged_reads --test-threads 1
 	tests/stores/run $(or $(STORES),minio) -- env $(several) $(cargo_test) --test endpoints
 
 drivers-short: ## Run the quick tests of the GCS, Azure and Swift drivers (STORES)
 	@deploy/setup drivers-short
 	$(build_test) --test stores
 	tests/stores/run $(or $(STORES),gcs azure swift) -- $(cargo_test) --test stores -- \
-		@applicable contract paging redirect ::gcs:: ::azure:: ::swift:: --test-threads 1
+		@applicable contract paging redirect ranged_reads ::gcs:: ::azure:: ::swift:: --test-threads 1
 
 browser: ## Test the web UI in headless Chromium
 	@deploy/setup browser

@@ -6,9 +6,10 @@ use std::error::Error;
 use std::fs;
 use std::path::PathBuf;
 
-const FILES: [&str; 15] = [
+const FILES: [&str; 16] = [
     "proto/admin.proto",
     "proto/browse.proto",
+    "proto/cache.proto",
     "proto/events.proto",
     "proto/images.proto",
     "proto/metadata.proto",
@@ -40,6 +41,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     compiler.include_source_info(true).include_imports(true);
     compiler.open_file("proto/admin.proto")?;
     compiler.open_file("proto/browse.proto")?;
+    compiler.open_file("proto/cache.proto")?;
     compiler.open_file("proto/events.proto")?;
     compiler.open_file("proto/images.proto")?;
     compiler.open_file("proto/migration.proto")?;

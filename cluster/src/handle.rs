@@ -377,6 +377,17 @@ impl Metadata {
         }
     }
 
+    /// Returns a channel to the admin API on a member's peer address. It connects on first use.
+    ///
+    /// # Errors
+    /// Fails if the address is malformed.
+    pub fn admin_channel(
+        &self,
+        address: &str,
+    ) -> Result<tonic::transport::Channel, tonic::transport::Error> {
+        crate::network::connection(address, self.shared.local.tls.clone())
+    }
+
     /// Returns the expiry of this node's peer certificate in seconds since the Unix epoch, or
     /// `None` without TLS.
     pub fn certificate_expires(&self) -> Option<i64> {

@@ -19,7 +19,7 @@ mod tls;
 mod transfer;
 mod wire;
 
-pub(crate) use client::Network;
+pub(crate) use client::{Network, connection};
 pub(crate) use local::LocalNode;
 pub(crate) use server::{Server, ServerHandle};
 pub use tls::{Connection, Connector, Tls, TlsError, TlsFiles};

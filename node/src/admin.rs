@@ -9,6 +9,7 @@
 
 mod audit;
 mod browse;
+mod cache;
 mod cluster;
 mod collection;
 mod connections;
@@ -37,6 +38,7 @@ use roadstead_proto::rpc::admin::administration_server::{
     Administration as Rpc, AdministrationServer,
 };
 use roadstead_proto::rpc::admin::browse_server::{self, BrowseServer};
+use roadstead_proto::rpc::admin::cache_server::{self, CacheServer};
 use roadstead_proto::rpc::admin::migration_server::{self, MigrationServer};
 use roadstead_proto::rpc::admin::robots_server::{self, RobotsServer};
 use roadstead_proto::rpc::admin::space_server::{self, SpaceServer};
@@ -131,6 +133,7 @@ pub(crate) struct Features {
     pub(crate) replicator: Replicator,
     pub(crate) importer: Option<Importer>,
     pub(crate) browser: Option<Arc<Browser>>,
+    pub(crate) warmer: Option<crate::warming::Warmer>,
 }
 
 /// Returns the page length for a requested limit. A limit of 0 selects the maximum.
@@ -172,6 +175,7 @@ impl Administration {
             replicator: Replicator::idle(tools.metadata.clone()),
             importer: None,
             browser: None,
+            warmer: None,
         };
         Self::start_with(bound, tools, features, runtime)
     }
@@ -189,6 +193,7 @@ impl Administration {
             replicator,
             importer,
             browser,
+            warmer,
         } = features;
         let (stopping, stopped) = watch::channel(false);
         let (health, health_service) = health_reporter();
@@ -245,6 +250,11 @@ impl Administration {
         }
         if let Some(browser) = browser {
             let service = BrowseServer::new(browse::Service(browser, metadata.clone()));
+            routes = routes.add_service(Audited::new(service, &metadata));
+        }
+        if let Some(warmer) = warmer {
+            let stopped = stopped.clone();
+            let service = CacheServer::new(cache::Service { warmer, stopped });
             routes = routes.add_service(Audited::new(service, &metadata));
         }
         let services = routes.clone();
@@ -319,6 +329,7 @@ fn reflection() -> tonic_reflection::server::Builder<'static> {
     tonic_reflection::server::Builder::configure()
         .with_service_name(SERVICE)
         .with_service_name(browse_server::SERVICE_NAME)
+        .with_service_name(cache_server::SERVICE_NAME)
         .with_service_name(events_server::SERVICE_NAME)
         .with_service_name(images_server::SERVICE_NAME)
         .with_service_name(in_use_server::SERVICE_NAME)

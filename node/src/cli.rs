@@ -8,6 +8,7 @@
 mod access;
 mod audit;
 mod browse;
+mod cache;
 mod cluster;
 mod collection;
 mod export;
@@ -94,6 +95,8 @@ enum Command {
     Trash(trash::Arguments),
     /// Report the images that clusters run, so that the registry keeps them.
     InUse(in_use::Arguments),
+    /// Load images into the nodes' blob caches, or show the caches.
+    Cache(cache::Arguments),
     /// Search repositories by name, tag or digest.
     Search(browse::Search),
     /// Apply or show the repository policy: immutability, retention, quotas and signatures.
@@ -180,6 +183,7 @@ pub fn run(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
         Command::Image(arguments) => remote::run(images::run(arguments)),
         Command::Trash(arguments) => remote::run(trash::run(arguments)),
         Command::InUse(arguments) => remote::run(in_use::run(arguments)),
+        Command::Cache(arguments) => remote::run(cache::run(arguments)),
         Command::Policy(arguments) => remote::run(policy::run(arguments)),
         Command::Retention(arguments) => remote::run(retention::run(arguments)),
         Command::Usage(arguments) => remote::run(usage::run(arguments)),

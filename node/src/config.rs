@@ -18,6 +18,7 @@ mod archive;
 mod audit;
 mod auth;
 mod azure;
+pub(crate) mod blob_cache;
 mod classes;
 mod clients;
 mod cluster;
@@ -321,10 +322,10 @@ impl Config {
         let tags = Tags {
             tags_per_page_max: page("tags", "maxtags"),
         };
-        let storage = Storage::read(&mut root, defaults);
+        let mut additions = additions::Additions::default();
+        let storage = Storage::read(&mut root, defaults, &mut additions);
         let mut policy = root.section("policy");
         let http = Http::read(&mut root, defaults);
-        let mut additions = additions::Additions::default();
         let cluster = Cluster::read(&mut root, &storage.driver, &mut additions);
         Self {
             log: Log::read(&mut root),

@@ -33,9 +33,11 @@ mod signatures;
 mod trash;
 pub mod verify;
 mod vulnerabilities;
+mod warming;
 
 // Core
 mod archive;
+mod blob_cache;
 pub mod gc;
 pub mod registry;
 
@@ -49,6 +51,7 @@ pub mod error;
 pub mod net;
 mod remote;
 pub mod runtime;
+mod spool;
 pub mod telemetry;
 
 // Settings

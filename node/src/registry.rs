@@ -29,8 +29,10 @@ use roadstead_cluster::{Metadata, Seen, read};
 use roadstead_proto::RepositoryName;
 use roadstead_storage::BlobStore;
 
+use crate::blob_cache::BlobCache;
 use crate::config::limits::LOCAL_AFTER;
 use crate::error::RegistryError;
+pub(crate) use download::Client;
 pub use download::OpenBlob;
 pub(crate) use manifests::{Provenance, manifest_command};
 pub use manifests::{Pushed, StoredManifest};
@@ -56,6 +58,7 @@ pub struct Registry {
     pulls: Arc<Pulls>,
     space: Space,
     guard: StoreGuard,
+    blob_cache: BlobCache,
 }
 
 impl Registry {
@@ -78,7 +81,16 @@ impl Registry {
             pulls: Arc::new(Pulls::new()),
             space,
             guard,
+            blob_cache: BlobCache::default(),
         }
+    }
+
+    pub(crate) fn with_blob_cache(self, blob_cache: BlobCache) -> Self {
+        Self { blob_cache, ..self }
+    }
+
+    pub(crate) fn blob_cache(&self) -> &BlobCache {
+        &self.blob_cache
     }
 
     /// Checks that the metadata is available: there is a leader, and this node has caught up with

@@ -139,6 +139,24 @@ pub(crate) const STORE_READ_TIME: Duration = Duration::from_secs(30);
 /// Maximum number of times that one interrupted download is resumed.
 pub(crate) const STORE_REREADS_MAX: u32 = 5;
 
+/// A longer range of an object is downloaded in parts, several at a time. For a shorter one, the
+/// latency of further requests would outweigh the gain.
+pub const SINGLE_READ_BYTES_MAX: u64 = 8 << 20;
+
+/// Size in bytes of the parts of a download before it reads ahead. A consumer that stops early
+/// wastes at most one part.
+pub(crate) const READ_PART_BYTES_FIRST: u64 = 2 << 20;
+
+/// Size in bytes of the later parts of a download.
+pub(crate) const READ_PART_BYTES: u64 = 4 << 20;
+
+/// Maximum number of parts that one download requests ahead of its consumer.
+pub(crate) const READ_PARTS_AHEAD_MAX: u64 = 12;
+
+/// Maximum number of chunks queued for one part. A whole part fits unless its chunks are smaller
+/// than a network packet.
+pub(crate) const READ_PART_CHUNKS_MAX: usize = 4096;
+
 /// Maximum idle connections to an object store: enough for the parts of a few uploads. No test
 /// reaches it, because further connections are simply opened on demand.
 pub(crate) const STORE_CONNECTIONS_IDLE: usize = 64;

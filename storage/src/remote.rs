@@ -19,6 +19,7 @@ use crate::parts::{Budget, Opener, PartStore};
 use crate::path::ObjectKey;
 use crate::store::{BlobReader, BlobStore, BlobWriter, ObjectInfo};
 
+mod read_ahead;
 mod reader;
 
 /// The requests of an object storage service, beyond those of uploads.
@@ -114,6 +115,7 @@ pub(crate) struct Remote {
     backend: Arc<dyn Backend>,
     runtime: Handle,
     opener: Opener,
+    budget: Arc<Budget>,
 }
 
 impl Remote {
@@ -121,16 +123,13 @@ impl Remote {
     pub(crate) fn new(backend: impl Backend, chunk_bytes: u64, buffer_bytes: u64) -> Self {
         let (backend, runtime) = (Arc::new(backend), Handle::current());
         let parts = Arc::clone(&backend) as Arc<_>;
-        let opener = Opener::new(
-            parts,
-            runtime.clone(),
-            Budget::new(buffer_bytes),
-            chunk_bytes,
-        );
+        let budget = Budget::new(buffer_bytes);
+        let opener = Opener::new(parts, runtime.clone(), Arc::clone(&budget), chunk_bytes);
         Self {
             backend,
             runtime,
             opener,
+            budget,
         }
     }
 
@@ -220,7 +219,8 @@ impl BlobStore for Remote {
 
     async fn read(&self, key: &ObjectKey, range: Option<Range<u64>>) -> Result<BlobReader> {
         let (backend, key) = (Arc::clone(&self.backend), key.clone());
-        let reading = reader::open(backend, key, range, self.runtime.clone());
+        let budget = Arc::clone(&self.budget);
+        let reading = reader::open(backend, key, range, self.runtime.clone(), budget);
         self.run("read object", reading).await
     }
 

@@ -7,6 +7,7 @@ import shutil
 import signal
 import subprocess
 from collections import defaultdict
+from pathlib import Path
 
 from client import Client
 from failure import DEADLINE, Failure, require, until
@@ -120,6 +121,9 @@ class Node(Process):
         super().__init__(world, name)
         self.admin, self.peer, self.debug = (world.new_address() for _ in range(3))
         self.datadir = world.directory / name
+
+    def cached_files(self) -> list[Path]:
+        return sorted(self.datadir.glob("blobcache/sha*"))
 
     def erase(self):
         shutil.rmtree(self.datadir, ignore_errors=True)

@@ -163,6 +163,11 @@ class World:
     def distrust(self, registry):
         """Makes the next check read everything in a registry again, including blobs."""
         registry.verified.clear()
+        if registry is self.cluster and "blobcache" not in self.features:
+            # A cached copy would hide an object that the store has lost.
+            for node in registry.nodes:
+                for path in node.cached_files():
+                    path.unlink(missing_ok=True)
         self.ledger.changed.update(self.repositories(registry))
 
     def settle(self):

@@ -33,6 +33,8 @@ pub struct RecordedRequest {
     pub kind: Kind,
     /// The body length, unless the body is chunked.
     pub length: Option<u64>,
+    /// The `Range` header, if any.
+    pub range: Option<String>,
     /// The injected fault, if any.
     pub fault: Option<Fault>,
     /// The store's status code, if the request was forwarded and the store responded.

@@ -5,6 +5,7 @@
 
 mod stores {
     mod azure;
+    mod blob_cache;
     mod chunks;
     mod contract;
     mod damage;
@@ -16,6 +17,7 @@ mod stores {
     mod mock;
     mod object_lock;
     mod paging;
+    mod ranged_reads;
     mod seed;
     mod serving;
     mod stage;

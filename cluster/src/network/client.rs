@@ -43,7 +43,7 @@ impl Network {
 
 /// Creates a channel that connects on first use and reconnects after a failure. Each connection
 /// attempt resolves the name again.
-pub(super) fn connection(
+pub(crate) fn connection(
     address: &str,
     tls: Option<Arc<Tls>>,
 ) -> Result<Channel, tonic::transport::Error> {

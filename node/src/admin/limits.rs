@@ -37,3 +37,6 @@ pub(crate) const EXPIRED_TAGS_BYTES: usize = 256 << 10;
 
 /// Size of an in-use report as a gRPC message.
 pub(crate) const REPORT_MESSAGE_BYTES_MAX: usize = 128 << 20;
+
+/// Timeout for another member's report of its blob cache.
+pub(crate) const CACHE_STATUS_TIMEOUT: Duration = Duration::from_secs(5);

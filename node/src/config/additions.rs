@@ -9,6 +9,8 @@ use super::Config;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Additions {
+    /// `storage.blobcache`
+    pub(super) blob_cache: super::blob_cache::BlobCache,
     /// `gc.trash`
     pub(crate) trash: Option<Duration>,
     /// `cluster.autoreplace`; `None` if it is off.

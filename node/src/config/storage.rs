@@ -7,6 +7,8 @@ use roadstead_storage::middleware::Middleware;
 use roadstead_storage::s3::Options;
 
 use super::Defaults;
+use super::additions::Additions;
+use super::blob_cache::{self, BlobCache};
 use super::error::Report;
 use super::limits::UPLOAD_PURGING_TIME_MIN;
 use super::reader::{Section, expected};
@@ -51,6 +53,7 @@ pub(super) const KEYS: &[Key] = &[
         )
         .default("false")],
     ),
+    Key::section("blobcache", blob_cache::KEYS),
     Key::section("maintenance", MAINTENANCE),
     Key::ignored("cache", "every node has a local copy of the metadata"),
     Key::ignored("tag", "tag lookups use an index"),
@@ -180,7 +183,11 @@ impl Storage {
     }
 
     /// Reads `storage` from the root section.
-    pub(super) fn read(root: &mut Section<'_>, defaults: Defaults) -> Self {
+    pub(super) fn read(
+        root: &mut Section<'_>,
+        defaults: Defaults,
+        additions: &mut Additions,
+    ) -> Self {
         let mut section = root.section("storage");
         let driver = driver(&mut section, defaults);
         let reserve = section.parsed(
@@ -188,6 +195,7 @@ impl Storage {
             expected("a size or a percentage below 100", "512MiB"),
             Reserve::parse,
         );
+        additions.blob_cache = BlobCache::read(&mut section.section("blobcache"));
         let mut maintenance = section.section("maintenance");
         Self {
             middleware: middleware::read(root, &driver),

@@ -24,8 +24,11 @@ pub const REFERRERS_BYTES_MAX: usize = 4 * 1024 * 1024;
 pub(crate) const REFERRERS_ENVELOPE_BYTES: usize = 128;
 
 /// Maximum number of ranges in one blob request, each of which is a read from the store. A request
-/// with more gets the whole blob.
-pub(crate) const RANGES_MAX: usize = 128;
+/// with more gets the whole blob. Podman's partial pulls send up to this many.
+pub(crate) const RANGES_MAX: usize = 1024;
+
+/// Number of ranges of one request that are open at a time, which hides the store's latency.
+pub(crate) const RANGES_OPEN_MAX: usize = 4;
 
 /// Number of names that `_catalog` returns when `n` is absent, as in Distribution.
 pub const CATALOG_PAGE: usize = 100;

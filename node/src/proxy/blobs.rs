@@ -13,11 +13,12 @@ use tokio::sync::watch;
 use tokio::time::timeout_at;
 
 use super::flights::Flight;
-use super::limits::{HOLDERS_MAX, RANGE_AHEAD_BYTES, RANGE_DELAY, READ_BYTES, WITHHELD_BYTES};
+use super::limits::{HOLDERS_MAX, RANGE_AHEAD_BYTES, RANGE_DELAY};
 use super::metrics::BLOB;
 use super::spool::Spool;
 use super::{CacheError, CachedRepository};
 use crate::error::RegistryError;
+use crate::spool::limits::WITHHELD_BYTES;
 
 type Chunks = BoxStream<'static, Result<Bytes, CacheError>>;
 
@@ -246,7 +247,7 @@ impl Reader {
         }
         let released = |progress: &Progress| match progress {
             Progress::Waiting | Progress::Fetching(_) => Ok(0),
-            Progress::Spooling(_, written) => Ok((size - WITHHELD_BYTES).min(*written)),
+            Progress::Spooling(_, written) => Ok(crate::spool::released(size, *written)),
             Progress::Stored => Ok(size),
             Progress::Failed(failure) => Err(failure.clone()),
         };
@@ -254,11 +255,9 @@ impl Reader {
             .flight
             .wait_for(|it| !released(it).is_ok_and(|end| end <= offset))
             .await?;
-        let length = (released(&progress)?.min(self.left.end) - offset).min(READ_BYTES);
-        self.left.start += length;
-        let data = Arc::clone(&self.spool)
-            .read(offset, length as usize)
-            .await?;
+        let end = released(&progress)?.min(self.left.end);
+        let data = Arc::clone(&self.spool).read(offset..end).await?;
+        self.left.start += data.len() as u64;
         Ok(Some((data, self)))
     }
 }

@@ -42,12 +42,6 @@ pub(super) const REFERRERS_MAX: usize = 1_000;
 /// Repositories that are considered as the source of a mount.
 pub(super) const HOLDERS_MAX: usize = 100;
 
-/// Bytes at the end of a blob that no client receives until the digest is checked.
-pub(super) const WITHHELD_BYTES: u64 = 64 << 10;
-
-/// Bytes in one read from a spool file.
-pub(super) const READ_BYTES: u64 = 256 << 10;
-
 /// Bounds of the delay between eviction scans.
 pub(super) const SCAN_INTERVAL_MIN: Duration = Duration::from_millis(250);
 pub(super) const SCAN_INTERVAL_MAX: Duration = Duration::from_secs(60);

@@ -2,6 +2,7 @@
 
 use std::fs::File;
 use std::io;
+use std::ops::Range;
 use std::os::unix::fs::FileExt;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -12,6 +13,7 @@ use rustix::fs::fstatvfs;
 use tokio::task::spawn_blocking;
 
 use crate::error::RegistryError;
+use crate::spool::read_chunk;
 
 #[derive(Clone)]
 pub(super) struct Spools {
@@ -73,18 +75,9 @@ impl Spool {
         blocking(move || self.file.write_all_at(&data, offset)).await
     }
 
-    pub(super) async fn read(
-        self: Arc<Self>,
-        offset: u64,
-        length: usize,
-    ) -> Result<Bytes, RegistryError> {
-        let mut data = vec![0; length];
-        blocking(move || {
-            self.file
-                .read_exact_at(&mut data, offset)
-                .map(|()| data.into())
-        })
-        .await
+    /// Reads one chunk from the start of `range`.
+    pub(super) async fn read(self: Arc<Self>, range: Range<u64>) -> Result<Bytes, RegistryError> {
+        blocking(move || read_chunk(&self.file, range)).await
     }
 }
 

@@ -6,17 +6,19 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures::stream::BoxStream;
-use futures::{StreamExt, TryFutureExt};
+use futures::FutureExt;
+use futures::future::BoxFuture;
 use roadstead_cluster::Seen;
 use roadstead_cluster::metadata::View;
 use roadstead_cluster::read::{self, LinkedBlob};
+use roadstead_proto::rpc::state::Blob;
 use roadstead_proto::{Digest, RepositoryName};
 use roadstead_storage::{BlobReader, Error as StorageError, ObjectKey};
 use url::Url;
 
 use super::limits::{READING_DELAY, REDIRECT_VALID_MIN};
 use super::{Registry, found_or, object, outage};
+use crate::blob_cache::{self, BlobCache, Source};
 use crate::config::limits::REDIRECT_LIFETIME;
 use crate::error::RegistryError;
 
@@ -32,6 +34,15 @@ pub enum OpenBlob {
         /// The reader for the requested bytes.
         reader: BlobReader,
     },
+}
+
+/// The properties of a request that decide where it is redirected.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Client {
+    /// Storage middleware may choose the redirect by this address.
+    pub(crate) address: Option<IpAddr>,
+    /// Whether the `Range` header is a list. Stores ignore such a header and send the whole object.
+    pub(crate) lists_ranges: bool,
 }
 
 /// Fails for a blob that is marked damaged. Its object may exist and have the wrong content.
@@ -67,13 +78,14 @@ impl Registry {
         digest: &Digest,
         range: impl Fn(u64) -> Result<Option<Range<u64>>, RegistryError>,
     ) -> Result<OpenBlob, RegistryError> {
-        self.open_blob_for(None, repository, digest, range).await
+        self.open_blob_for(Client::default(), repository, digest, range)
+            .await
     }
 
-    /// Like [`Self::open_blob`]. Storage middleware may choose the redirect by client address.
+    /// Like [`Self::open_blob`], for a known client.
     pub(crate) async fn open_blob_for(
         &self,
-        client: Option<IpAddr>,
+        client: Client,
         repository: &RepositoryName,
         digest: &Digest,
         range: impl Fn(u64) -> Result<Option<Range<u64>>, RegistryError>,
@@ -86,19 +98,35 @@ impl Registry {
         let is_suffix = range
             .as_ref()
             .is_some_and(|range| range.start > 0 && range.end == size);
-        let valid_for = valid_for.filter(|_| !is_suffix || self.store.serves_suffix_ranges());
+        let is_list = client.lists_ranges && range.is_some();
+        let is_supported = !is_list && (!is_suffix || self.store.serves_suffix_ranges());
+        let valid_for = valid_for.filter(|_| is_supported);
         let key = object_key(&seen.found)?;
-        if let Some(url) = self.redirect(digest, &key, valid_for, client).await {
+        if let Some(url) = self.redirect(digest, &key, valid_for, client.address).await {
             return Ok(OpenBlob::Elsewhere(url));
         }
-        let reader = self.open_linked(repository, digest, seen, range).await?;
+        let opened = self.open_through(&self.blob_cache, repository, digest, seen, range);
+        let reader = opened.await?;
         Ok(OpenBlob::Here { size, reader })
     }
 
-    /// Opens the object of a blob that was just looked up. Marks the blob damaged if the object is
-    /// missing or has the wrong size.
+    /// Opens the object of a blob that was just looked up, bypassing the blob cache. Marks the blob
+    /// damaged if the object is missing or has the wrong size.
     pub(super) async fn open_linked(
         &self,
+        repository: &RepositoryName,
+        digest: &Digest,
+        seen: Seen<LinkedBlob>,
+        range: Option<Range<u64>>,
+    ) -> Result<BlobReader, RegistryError> {
+        let disabled = BlobCache::default();
+        self.open_through(&disabled, repository, digest, seen, range)
+            .await
+    }
+
+    async fn open_through(
+        &self,
+        cache: &BlobCache,
         repository: &RepositoryName,
         digest: &Digest,
         mut seen: Seen<LinkedBlob>,
@@ -106,7 +134,13 @@ impl Registry {
     ) -> Result<BlobReader, RegistryError> {
         let error = loop {
             check_intact(&seen, digest)?;
-            match object::open(&*self.store, &seen.found.blob, range.clone()).await {
+            let opened = if cache.is_enabled() {
+                let object = self.cacheable(&seen.found.blob, digest);
+                Box::pin(cache.open(object, range.clone())).await
+            } else {
+                object::open(&*self.store, &seen.found.blob, range.clone()).await
+            };
+            match opened {
                 Ok(reader) => return Ok(reader),
                 // The blob may have been collected since this node lost its quorum.
                 Err(StorageError::NotFound { .. }) if seen.is_local => return Err(outage()),
@@ -135,16 +169,30 @@ impl Registry {
         repository: &RepositoryName,
         digest: &Digest,
         ranges: &[Range<u64>],
-    ) -> Result<Vec<BoxStream<'static, Result<Bytes, StorageError>>>, RegistryError> {
+    ) -> Result<Vec<BoxFuture<'static, Result<BlobReader, StorageError>>>, RegistryError> {
         let (seen, _) = self.linked_blob(repository, digest).await?;
         check_intact(&seen, digest)?;
+        let object = self.cacheable(&seen.found.blob, digest);
         let read = |range| {
-            let (store, blob) = (Arc::clone(&self.store), seen.found.blob.clone());
-            let opened = async move { object::open(&*store, &blob, Some(range)).await };
-            let chunks = opened.map_ok(BlobReader::into_chunks);
-            chunks.try_flatten_stream().boxed()
+            let (cache, object) = (self.blob_cache.clone(), Arc::clone(&object));
+            async move { Box::pin(cache.open(object, Some(range))).await }.boxed()
         };
         Ok(ranges.iter().cloned().map(read).collect())
+    }
+
+    /// Describes a blob to the blob cache.
+    pub(crate) fn cacheable(&self, blob: &Blob, digest: &Digest) -> Arc<blob_cache::Object> {
+        let stored = Arc::new((Arc::clone(&self.store), blob.clone()));
+        let source: Source = Box::new(move |range| {
+            let stored = Arc::clone(&stored);
+            async move { object::open(&*stored.0, &stored.1, range).await }.boxed()
+        });
+        blob_cache::Object::new(blob, digest, source)
+    }
+
+    /// Opens this node's cached copy of a blob's object, after hashing it again.
+    pub(crate) async fn open_cached(&self, blob: &Blob, digest: &Digest) -> Option<BlobReader> {
+        self.blob_cache.open_verified(blob, digest).await
     }
 
     /// Returns at most the first `bytes_max` bytes of a blob, and its full size.

@@ -3,6 +3,7 @@
 use std::ops::Range;
 
 use roadstead_proto::rpc::state::Blob;
+use roadstead_storage::limits::SINGLE_READ_BYTES_MAX;
 use roadstead_storage::{BlobReader, BlobStore, Error, ObjectKey};
 
 /// Opens a blob's object, or a range of it. Every reader of blob content uses this, so that an
@@ -20,6 +21,8 @@ pub(crate) async fn open(
         subject: key.to_string(),
         reason,
     };
+    // A driver downloads in parallel only when it is told the range.
+    let range = range.or((blob.size > SINGLE_READ_BYTES_MAX).then_some(0..blob.size));
     match store.read(&key, range).await {
         Ok(reader) if reader.size() == blob.size => Ok(reader),
         Ok(reader) => Err(corrupt(format!(

@@ -149,7 +149,9 @@ impl Serving {
             policy,
             space,
             guard,
-        );
+        )
+        .with_blob_cache(super::blob_cache::start(environment, &metadata));
+        let warmer = crate::warming::Warmer(registry.clone());
         let transfers = Transfers {
             registry: registry.clone(),
             arbiters,
@@ -181,6 +183,7 @@ impl Serving {
                 replicator: replicator.clone(),
                 importer: Some(importer.clone()),
                 browser: Some(Arc::clone(&browser)),
+                warmer: Some(warmer),
             },
             runtime.handle(),
         )

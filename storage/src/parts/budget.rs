@@ -1,4 +1,4 @@
-//! The memory budget that all uploads of a node share.
+//! The memory budget that all uploads of a node share, and from which downloads read ahead.
 //!
 //! An upload reserves memory as bytes arrive, and releases it once the store has them. When the
 //! budget is exhausted, the tails cached between two requests of an upload are evicted first,
@@ -31,6 +31,8 @@ pub(crate) struct Budget {
     free: Arc<Semaphore>,
     free_units: u32,
     spare: Arc<Semaphore>,
+    // The share of `free` that downloads may hold.
+    read_ahead: Arc<Semaphore>,
     kept: Mutex<VecDeque<Weak<Mutex<Option<Buffer>>>>>,
     waiting: AtomicUsize,
 }
@@ -64,6 +66,7 @@ impl Budget {
             free: Arc::new(Semaphore::new(free_units as usize)),
             free_units,
             spare: Arc::new(Semaphore::new(1)),
+            read_ahead: Arc::new(Semaphore::new(free_units as usize / 2)),
             kept: Mutex::default(),
             waiting: AtomicUsize::new(0),
         })
@@ -72,6 +75,17 @@ impl Budget {
     /// Returns the largest part size that may be buffered. Two such parts fit in the budget.
     pub(super) fn part_bytes_max(&self) -> u64 {
         u64::from(self.free_units) * UNIT / 2
+    }
+
+    /// Reserves memory for a part of a download, if that needs no waiting. Downloads get at most
+    /// half of the budget, so the largest part of an upload still fits.
+    pub(crate) fn try_read_ahead(&self, bytes: u64) -> Option<[OwnedSemaphorePermit; 2]> {
+        let acquire = |from: &Arc<Semaphore>| {
+            Arc::clone(from)
+                .try_acquire_many_owned(self.units(bytes))
+                .ok()
+        };
+        Some([acquire(&self.read_ahead)?, acquire(&self.free)?])
     }
 
     /// Returns an empty buffer.

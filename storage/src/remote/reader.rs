@@ -1,11 +1,12 @@
 //! Streams an object, and resumes the download if it is interrupted.
 //!
-//! The store is read no faster than the consumer accepts data. Requests run on the driver's own
+//! One response is read no faster than the consumer accepts data. Requests run on the driver's own
 //! runtime.
 
 use std::collections::VecDeque;
 use std::ops::Range;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures::StreamExt;
@@ -13,23 +14,34 @@ use futures::stream::{self, BoxStream};
 use tokio::runtime::Handle;
 use tokio::time::timeout;
 
-use super::{AbortOnDrop, Backend, Download};
+use super::{AbortOnDrop, Backend, Download, read_ahead};
 use crate::backoff::Backoff;
 use crate::error::{Cause, Error, Result};
 use crate::limits::{
-    READ_CHUNK_BYTES, STORE_BACKOFF_FIRST, STORE_BACKOFF_MAX, STORE_READ_TIME, STORE_REREADS_MAX,
+    READ_CHUNK_BYTES, READ_PART_BYTES_FIRST, SINGLE_READ_BYTES_MAX, STORE_BACKOFF_FIRST,
+    STORE_BACKOFF_MAX, STORE_READ_TIME, STORE_REREADS_MAX,
 };
+use crate::parts::Budget;
 use crate::path::ObjectKey;
 use crate::store::{BlobReader, range_within};
 
-/// Opens an object, or a range of it.
+/// Opens an object, or a range of it. A long range is downloaded in parts. Without a range, the
+/// size is not known in advance, so the object is read with one request.
 pub(super) async fn open(
     backend: Arc<dyn Backend>,
     key: ObjectKey,
     range: Option<Range<u64>>,
     runtime: Handle,
+    budget: Arc<Budget>,
 ) -> Result<BlobReader> {
-    let opened = match &range {
+    let first = range.as_ref().map(|range| {
+        if range.end.saturating_sub(range.start) > SINGLE_READ_BYTES_MAX {
+            range.start..range.start + READ_PART_BYTES_FIRST
+        } else {
+            range.clone()
+        }
+    });
+    let opened = match &first {
         Some(range) if range.is_empty() => None,
         range => backend.download(key.as_str(), range.as_ref()).await?,
     };
@@ -51,34 +63,63 @@ pub(super) async fn open(
         return Ok(BlobReader::new(size, range, stream::empty().boxed()));
     };
     let range = range_within(range, size)?;
-    let reading = Reading {
+    let object = Object {
         backend,
         key,
         runtime,
         size,
-        rest: range.clone(),
-        body,
-        ready: VecDeque::new(),
-        rereads: 0,
     };
-    Ok(BlobReader::new(size, range, reading.chunks()).modified_at(modified_unix_ms))
+    let mut reading = object.reading(first.unwrap_or(0..size));
+    reading.body = Some(body);
+    let later = reading.rest.end..range.end;
+    let chunks = if later.is_empty() {
+        reading.chunks()
+    } else {
+        read_ahead::chunks(object, budget, range.start, reading.chunks(), later)
+    };
+    Ok(BlobReader::new(size, range, chunks).modified_at(modified_unix_ms))
 }
 
-struct Reading {
+/// An object whose size the store has reported.
+#[derive(Clone)]
+pub(super) struct Object {
     backend: Arc<dyn Backend>,
     key: ObjectKey,
-    runtime: Handle,
+    pub(super) runtime: Handle,
     size: u64,
+}
+
+impl Object {
+    /// Prepares the download of a range. The request is sent when the first chunk is polled.
+    pub(super) fn reading(&self, range: Range<u64>) -> Reading {
+        Reading {
+            object: self.clone(),
+            rest: range,
+            body: None,
+            ready: VecDeque::new(),
+            rereads: 0,
+        }
+    }
+
+    pub(super) fn subject(&self) -> String {
+        self.backend.subject("read", self.key.as_str())
+    }
+}
+
+/// The download of one range.
+pub(super) struct Reading {
+    object: Object,
     // The range that has not been received yet.
     rest: Range<u64>,
-    body: BoxStream<'static, Result<Bytes, Cause>>,
+    // `None` while no response is open.
+    body: Option<BoxStream<'static, Result<Bytes, Cause>>>,
     // Received data, split into chunks.
     ready: VecDeque<Bytes>,
     rereads: u32,
 }
 
 impl Reading {
-    fn chunks(self) -> BoxStream<'static, Result<Bytes>> {
+    pub(super) fn chunks(self) -> BoxStream<'static, Result<Bytes>> {
         let next = |reading: Option<Self>| async move {
             let mut reading = reading?;
             match reading.next().await {
@@ -98,7 +139,13 @@ impl Reading {
             if self.rest.is_empty() {
                 return Ok(None);
             }
-            let broken = match timeout(STORE_READ_TIME, self.body.next()).await {
+            let Some(body) = &mut self.body else {
+                if !self.request(Duration::ZERO).await? {
+                    self.reread("the request failed").await?;
+                }
+                continue;
+            };
+            let broken = match timeout(STORE_READ_TIME, body.next()).await {
                 Ok(Some(Ok(bytes))) => {
                     self.take(bytes)?;
                     continue;
@@ -128,40 +175,49 @@ impl Reading {
     async fn reread(&mut self, broken: &str) -> Result<()> {
         loop {
             self.rereads += 1;
-            let (key, at) = (&self.key, self.rest.start);
+            let (key, at) = (&self.object.key, self.rest.start);
             if self.rereads > STORE_REREADS_MAX {
                 return Err(Error::Unavailable {
-                    subject: self.backend.subject("read", key.as_str()),
+                    subject: self.object.subject(),
                     source: format!("download interrupted at byte {at}: {broken}").into(),
                 });
             }
             tracing::debug!(%key, at, broken, "resuming interrupted download");
-            let (backend, key, range) = (Arc::clone(&self.backend), key.clone(), self.rest.clone());
             let wait = Backoff::new(STORE_BACKOFF_FIRST, STORE_BACKOFF_MAX).delay(self.rereads - 1);
-            let request = self.runtime.spawn(async move {
-                tokio::time::sleep(wait).await;
-                backend.download(key.as_str(), Some(&range)).await
-            });
-            match AbortOnDrop(request).await {
-                Ok(Ok(Some(Download { size, body, .. }))) if size == self.size => {
-                    self.body = body;
-                    return Ok(());
-                }
-                Ok(Ok(Some(_)) | Err(Error::NotFound { .. })) => {
-                    return Err(self.damaged("the object changed during the download"));
-                }
-                Ok(Ok(None) | Err(Error::Unavailable { .. })) => {}
-                Ok(Err(error)) => return Err(error),
-                Err(error) => {
-                    let subject = self.backend.subject("read", self.key.as_str());
-                    let source = error.into();
-                    return Err(Error::Unavailable { subject, source });
-                }
+            if self.request(wait).await? {
+                return Ok(());
             }
         }
     }
 
+    /// Requests the rest of the range after a delay. Returns `false` after a transient failure.
+    async fn request(&mut self, wait: Duration) -> Result<bool> {
+        let (object, range) = (self.object.clone(), self.rest.clone());
+        let request = self.object.runtime.spawn(async move {
+            if !wait.is_zero() {
+                tokio::time::sleep(wait).await;
+            }
+            let key = object.key.as_str();
+            object.backend.download(key, Some(&range)).await
+        });
+        match AbortOnDrop(request).await {
+            Ok(Ok(Some(Download { size, body, .. }))) if size == self.object.size => {
+                self.body = Some(body);
+                Ok(true)
+            }
+            Ok(Ok(Some(_)) | Err(Error::NotFound { .. })) => {
+                Err(self.damaged("the object changed during the download"))
+            }
+            Ok(Ok(None) | Err(Error::Unavailable { .. })) => Ok(false),
+            Ok(Err(error)) => Err(error),
+            Err(error) => Err(Error::Unavailable {
+                subject: self.object.subject(),
+                source: error.into(),
+            }),
+        }
+    }
+
     fn damaged(&self, reason: &str) -> Error {
-        Error::corrupt(self.backend.subject("read", self.key.as_str()), reason)
+        Error::corrupt(self.object.subject(), reason)
     }
 }

@@ -166,6 +166,7 @@ impl Head {
             query: query.to_owned(),
             kind: self.kind(path, query),
             length,
+            range: self.header("range").map(str::to_owned),
             fault: None,
             status: None,
         }

@@ -190,6 +190,7 @@ fn plan_respects_its_seed_and_percentage() {
         query: String::new(),
         kind: Kind::Put,
         length: Some(10),
+        range: None,
         fault: None,
         status: None,
     };

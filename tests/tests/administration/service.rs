@@ -86,6 +86,7 @@ fn reflection_describes_every_service() {
             "grpc.reflection.v1alpha.ServerReflection",
             SERVICE,
             "roadstead.admin.v1.Browse",
+            "roadstead.admin.v1.Cache",
             "roadstead.admin.v1.Images",
             "roadstead.admin.v1.InUse",
             "roadstead.admin.v1.Migration",

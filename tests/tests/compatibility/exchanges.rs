@@ -266,10 +266,10 @@ impl Session<'_> {
             );
             self.record(name, expected, &format!("{} {body}", response.status));
         }
-        let many = format!("Range: bytes=0-1{}", ",99-99".repeat(128));
+        let many = format!("Range: bytes=0-1{}", ",99-99".repeat(1024));
         for (name, expected, method, header) in [
             ("Range past the end", 416, "GET", "Range: bytes=26-"),
-            ("More than 128 ranges", 200, "GET", &many),
+            ("More than 1,024 ranges", 200, "GET", &many),
             (
                 "`Range` with an unknown unit",
                 200,

@@ -4,7 +4,7 @@ use roadstead_tests::fixture::{digest, random};
 use roadstead_tests::proxy::Fault;
 use roadstead_tests::{BucketRoot, Group, Proxy, Registry, Setup, wait};
 
-use super::stage::{BucketRootExt, PART_BYTES};
+use super::stage::{BucketRootExt, PART_BYTES, UNCACHED};
 
 #[track_caller]
 pub(super) fn fails_to_start(setup: Setup, words: &[&str]) {
@@ -67,7 +67,7 @@ fn redirect_leads_to_the_blob() {
 fn small_layer_takes_one_request_each_way_and_survives_outages() {
     let bucket_root = BucketRoot::fresh();
     let proxy = Proxy::in_front_of(bucket_root.bucket.address());
-    let registry = Registry::start(bucket_root.setup_behind(&proxy));
+    let registry = Registry::start(bucket_root.setup_behind(&proxy).with("storage", UNCACHED));
     let repository = registry.repository("app");
     let mut upload = repository.start_upload();
     let digest = digest(b"layer");

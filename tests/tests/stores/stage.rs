@@ -12,6 +12,9 @@ const SETTLE_TIMEOUT: Duration = Duration::from_secs(90);
 /// The minimum part size that stores accept, so that a blob of a few megabytes has several parts.
 pub(super) const PART_BYTES: usize = 5 << 20;
 
+/// Lines of the `storage` section that make every pull read the store.
+pub(super) const UNCACHED: &str = "blobcache: {enabled: false}";
+
 /// Settings that run GC at full speed.
 const COLLECTION: [(&str, &str); 4] = [
     ("REGISTRY_GC_GRACE", "1s"),

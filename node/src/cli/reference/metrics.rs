@@ -25,6 +25,7 @@ fn sample() -> Arc<Metrics> {
     let metrics = Arc::new(Metrics::new());
     sample_core(&metrics);
     crate::archive::metrics::sample_metrics(&metrics);
+    crate::blob_cache::metrics::sample_metrics(&metrics);
     crate::notifications::metrics::sample_metrics(&metrics);
     crate::in_use::metrics::sample_metrics(&metrics);
     crate::policies::metrics::sample_metrics(&metrics);

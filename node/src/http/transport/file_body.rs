@@ -2,10 +2,10 @@
 //!
 //! The body yields no bytes itself, unless the file system does not support `sendfile`, in which
 //! case it falls back to reading chunks. An error midway aborts the connection, because the length
-//! has already been sent.
+//! has already been sent, unless the file is only a cached copy.
 
 use std::pin::Pin;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 
 use actix_web::body::{BodySize, MessageBody};
 use bytes::Bytes;
@@ -22,6 +22,8 @@ pub(crate) struct FileBody {
     sent: Sent,
     /// The same bytes as a lazy stream, for file systems that do not support `sendfile`.
     chunks: BoxStream<'static, Result<Bytes, StorageError>>,
+    /// Whether `chunks` can continue from the store after an error of the file.
+    is_copy: bool,
 }
 
 enum State {
@@ -29,19 +31,20 @@ enum State {
     New(FileRegion),
     /// The connection is sending the region.
     Sending,
-    /// The body has fallen back to reading chunks.
-    Chunked,
+    /// The body has fallen back to reading chunks, and skips this many bytes that were sent.
+    Chunked(u64),
 }
 
 impl FileBody {
     /// Creates the body for the next response on the connection. `region` must be the file region
     /// of `reader`.
-    pub(crate) fn new(lane: Lane, region: FileRegion, reader: BlobReader) -> Self {
+    pub(crate) fn new(lane: Lane, region: FileRegion, reader: BlobReader, is_copy: bool) -> Self {
         Self {
             lane,
             state: State::New(region),
             sent: Sent::default(),
             chunks: reader.into_chunks(),
+            is_copy,
         }
     }
 
@@ -73,15 +76,24 @@ impl MessageBody for FileBody {
             State::Sending => match this.lane.take_outcome() {
                 None => return Poll::Pending,
                 Some(Ok(())) => return Poll::Ready(None),
-                Some(Err(TransferError::Unsupported)) => {
-                    this.state = State::Chunked;
+                Some(Err(failure))
+                    if this.is_copy || matches!(failure, TransferError::Unsupported) =>
+                {
+                    this.state = State::Chunked(this.sent.bytes());
                     return self.poll_next(context);
                 }
                 Some(Err(failure)) => failure.into(),
             },
-            State::Chunked => match this.chunks.poll_next_unpin(context) {
-                Poll::Ready(Some(Err(error))) => error.into(),
-                polled => return polled.map_err(Into::into),
+            State::Chunked(sent) => loop {
+                match ready!(this.chunks.poll_next_unpin(context)) {
+                    Some(Ok(chunk)) if *sent >= chunk.len() as u64 => *sent -= chunk.len() as u64,
+                    Some(Ok(chunk)) => {
+                        let start = std::mem::take(sent) as usize;
+                        return Poll::Ready(Some(Ok(chunk.slice(start..))));
+                    }
+                    Some(Err(error)) => break error.into(),
+                    None => return Poll::Ready(None),
+                }
             },
         };
         let error: Self::Error = error;

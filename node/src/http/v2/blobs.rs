@@ -5,6 +5,7 @@ use actix_web::http::header::{
     LOCATION, RANGE,
 };
 use actix_web::{HttpRequest, HttpResponse, HttpResponseBuilder};
+use futures::{FutureExt, future};
 use roadstead_proto::{Digest, RepositoryName};
 use tokio::sync::OwnedSemaphorePermit;
 
@@ -17,7 +18,7 @@ use crate::http::response::{
 };
 use crate::http::transport::file_body::FileBody;
 use crate::http::transport::lane::Lane;
-use crate::registry::OpenBlob;
+use crate::registry::{Client, OpenBlob};
 
 pub(super) fn with_headers(
     mut response: HttpResponseBuilder,
@@ -76,7 +77,10 @@ pub(crate) async fn get(
         .headers()
         .get("x-forwarded-for")
         .and_then(|value| value.to_str().ok()?.split(',').next()?.trim().parse().ok());
-    let client = forwarded.or_else(|| Some(request.peer_addr()?.ip()));
+    let client = Client {
+        address: forwarded.or_else(|| Some(request.peer_addr()?.ip())),
+        lists_ranges: has_several,
+    };
     let opened = shared.registry.open_blob_for(client, name, digest, pick);
     let (size, reader) = match opened.await? {
         OpenBlob::Here { size, reader } => (size, reader),
@@ -91,7 +95,7 @@ pub(crate) async fn get(
     };
     let ranges = ranges_of(size)?;
     if ranges.len() > 1 {
-        let mut parts = vec![reader.into_chunks()];
+        let mut parts = vec![future::ok(reader).boxed()];
         parts.extend(Box::pin(shared.registry.read_ranges(name, digest, &ranges[1..])).await?);
         let response = with_headers(HttpResponse::PartialContent(), digest);
         return Ok(ranges::multipart(
@@ -119,7 +123,7 @@ pub(crate) async fn get(
         let body = StreamedBlob::new(length, reader.into_chunks(), streaming_permit);
         return Ok(response.body(body));
     };
-    let body = FileBody::new(lane.clone(), region, reader);
+    let body = FileBody::new(lane.clone(), region, reader, !shared.registry.has_files());
     let sent = body.sent();
     let mut response = response.no_chunking(length).body(body);
     response.extensions_mut().insert(sent);

@@ -5,15 +5,17 @@ use std::ops::Range;
 use actix_web::http::header::CONTENT_TYPE;
 use actix_web::{HttpResponse, HttpResponseBuilder};
 use bytes::Bytes;
-use futures::stream::{self, BoxStream, StreamExt};
+use futures::future::BoxFuture;
+use futures::{FutureExt, StreamExt, TryFutureExt, TryStreamExt, stream};
+use roadstead_storage::BlobReader;
 use tokio::sync::OwnedSemaphorePermit;
 use uuid::Uuid;
 
 use crate::error::RegistryError;
-use crate::http::limits::{QUOTED_MAX, RANGES_MAX};
+use crate::http::limits::{QUOTED_MAX, RANGES_MAX, RANGES_OPEN_MAX};
 use crate::http::response::StreamedBlob;
 
-type Chunks = BoxStream<'static, roadstead_storage::Result<Bytes>>;
+type Opening = BoxFuture<'static, roadstead_storage::Result<BlobReader>>;
 
 /// Returns the satisfiable ranges of a blob of `size` bytes, in request order. An empty list means
 /// the whole blob.
@@ -63,39 +65,41 @@ fn parse_one(text: &str, size: u64) -> Option<Range<u64>> {
     }
 }
 
-/// Builds a `multipart/byteranges` response. Each part is read only when the client reaches it.
+/// Builds a `multipart/byteranges` response. Only the next few parts are opened ahead of the client.
 pub(super) fn multipart(
     mut response: HttpResponseBuilder,
     size: u64,
-    parts: impl Iterator<Item = (Range<u64>, Chunks)>,
+    parts: impl Iterator<Item = (Range<u64>, Opening)>,
     slot: Option<OwnedSemaphorePermit>,
 ) -> HttpResponse {
     let boundary = Uuid::new_v4().simple();
-    let text = |text: String| -> (u64, Chunks) {
-        (
-            text.len() as u64,
-            stream::iter([Ok(Bytes::from(text))]).boxed(),
-        )
-    };
-    let mut pieces = Vec::new();
-    for (range, chunks) in parts {
+    let text = |text: String| stream::iter([Ok(Bytes::from(text))]);
+    let end = format!("--{boundary}--\r\n");
+    let (mut length, mut opening) = (end.len() as u64, Vec::new());
+    for (range, reader) in parts {
         let (first, last) = (range.start, range.end - 1);
-        pieces.push(text(format!(
+        let head = format!(
             "--{boundary}\r\nContent-Range: bytes {first}-{last}/{size}\r\n\
              Content-Type: application/octet-stream\r\n\r\n"
-        )));
-        pieces.push((range.end - range.start, chunks));
-        pieces.push(text("\r\n".to_owned()));
+        );
+        length += head.len() as u64 + (range.end - range.start) + 2;
+        opening.push(
+            reader
+                .map_ok(move |reader| {
+                    let content = text(head).chain(reader.into_chunks());
+                    content.chain(text("\r\n".to_owned())).boxed()
+                })
+                .boxed(),
+        );
     }
-    pieces.push(text(format!("--{boundary}--\r\n")));
-    let (lengths, chunks): (Vec<u64>, Vec<Chunks>) = pieces.into_iter().unzip();
-    let chunks = stream::iter(chunks).flatten().boxed();
+    let parts = stream::iter(opening).buffered(RANGES_OPEN_MAX);
+    let chunks = parts.try_flatten().chain(text(end)).boxed();
     response
         .insert_header((
             CONTENT_TYPE,
             format!("multipart/byteranges; boundary={boundary}"),
         ))
-        .body(StreamedBlob::new(lengths.iter().sum(), chunks, slot))
+        .body(StreamedBlob::new(length, chunks, slot))
 }
 
 #[cfg(test)]

@@ -13,7 +13,7 @@ use roadstead_tests::proxy::{Fault, Kind, RecordedRequest};
 use roadstead_tests::wait::{self, LONG};
 use roadstead_tests::{BucketRoot, Proxy, Registry, Repository};
 
-use crate::stores::stage::{BucketRootExt, PART_BYTES};
+use crate::stores::stage::{BucketRootExt, PART_BYTES, UNCACHED};
 
 /// The maximum response time while the store does not respond.
 const REQUEST_TIME_MAX: Duration = Duration::from_secs(55);
@@ -22,7 +22,12 @@ const REQUEST_TIME_MAX: Duration = Duration::from_secs(55);
 fn behind_a_proxy() -> (Proxy, Registry) {
     let bucket_root = BucketRoot::fresh();
     let proxy = Proxy::in_front_of(bucket_root.bucket.address());
-    let registry = Registry::start(bucket_root.setup_behind(&proxy).with_debug());
+    let registry = Registry::start(
+        bucket_root
+            .setup_behind(&proxy)
+            .with("storage", UNCACHED)
+            .with_debug(),
+    );
     (proxy, registry)
 }
 

@@ -114,9 +114,9 @@ fn multipart_push_needs_at_most_three_extra_requests() {
 }
 
 #[test]
-fn pull_is_one_request() {
+fn pull_of_a_few_megabytes_is_one_request() {
     let counted = Counted::start();
-    let content = random(7, 3 * PART_BYTES);
+    let content = random(7, PART_BYTES + 1);
     let digest = counted.repository().push_blob(&content);
     let seen = counted.requests(|repository| {
         let response = repository.get_blob(&digest).expect(200);
@@ -128,7 +128,7 @@ fn pull_is_one_request() {
         let response = response.header("range", "bytes=5-1004").send().expect(206);
         assert_eq!(response.body, content[5..1005]);
     });
-    assert_eq!(kinds(&seen), [(Kind::Get, 1)].into(), "{}", shown(&seen));
+    assert!(seen.is_empty(), "the blob is cached:{}", shown(&seen));
     let seen = counted.requests(|repository| {
         let response = repository.head_blob(&digest).expect(200);
         assert_eq!(response.header("content-length"), content.len().to_string());

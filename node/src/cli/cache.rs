@@ -1,0 +1,177 @@
+//! `roadstead cache`: warms and shows the blob cache of each node.
+
+use clap::{Args, Subcommand};
+use roadstead_proto::rpc::admin::cache_client::CacheClient;
+use roadstead_proto::rpc::admin::{GetCacheStatusRequest, NodeCache, WarmCacheRequest, WarmedNode};
+use serde_json::{Value, json};
+
+use super::audit::or_dash;
+use super::format::{count, size};
+use super::remote::{CliError, EXIT_CODES, Node, Options, Output, print_either};
+use super::table::{Table, left, right};
+
+#[derive(Debug, Args)]
+#[command(after_help = EXIT_CODES)]
+pub(super) struct Arguments {
+    #[command(flatten)]
+    options: Options,
+    #[command(subcommand)]
+    command: Command,
+}
+
+#[derive(Debug, Subcommand)]
+enum Command {
+    /// Load an image on all nodes before a rollout. Exits with status 1 if any node lacks part of it.
+    Warm {
+        /// REPOSITORY:TAG or REPOSITORY@DIGEST.
+        image: String,
+        /// Load only this platform of an index, such as linux/amd64. Can be repeated.
+        #[arg(long, value_name = "OS/ARCH[/VARIANT]")]
+        platform: Vec<String>,
+    },
+    /// Show the size and hit counts of each node's cache.
+    Status,
+}
+
+pub(super) async fn run(Arguments { options, command }: Arguments) -> Result<(), CliError> {
+    let node = Node::connect(&options).await?;
+    match command {
+        Command::Status => status(&node, options.output).await,
+        Command::Warm { image, platform } => {
+            let request = WarmCacheRequest {
+                image,
+                platforms: platform,
+                local: false,
+            };
+            warm(&node, options.output, request).await
+        }
+    }
+}
+
+async fn status(node: &Node, output: Output) -> Result<(), CliError> {
+    let mut client = CacheClient::new(node.channel.clone());
+    let response = client
+        .get_cache_status(GetCacheStatusRequest::default())
+        .await;
+    let nodes = response
+        .map_err(|status| node.failed(&status))?
+        .into_inner()
+        .nodes;
+    let mut table = Table::new(&[
+        left("NODE"),
+        left("ADDRESS"),
+        right("BLOBS"),
+        right("SIZE"),
+        right("CAPACITY"),
+        right("HITS"),
+        right("MISSES"),
+        right("ERRORS"),
+        left("STATE"),
+    ]);
+    for cache in &nodes {
+        let known = |text: String| {
+            if cache.is_enabled {
+                text
+            } else {
+                "-".to_owned()
+            }
+        };
+        let state = match cache.failure.as_str() {
+            "" if cache.is_enabled => "enabled",
+            "" => "disabled",
+            failure => failure,
+        };
+        table.row([
+            cache.node.to_string(),
+            or_dash(&cache.address),
+            known(cache.blobs.to_string()),
+            known(size(cache.size)),
+            known(size(cache.capacity)),
+            known(cache.hits.to_string()),
+            known(cache.misses.to_string()),
+            known(cache.errors.to_string()),
+            state.to_owned(),
+        ]);
+    }
+    let document = json!({ "nodes": Vec::from_iter(nodes.iter().map(cache_json)) });
+    print_either(output, &document, &table.to_string())
+}
+
+fn cache_json(cache: &NodeCache) -> Value {
+    json!({
+        "node": cache.node,
+        "address": cache.address,
+        "failure": cache.failure,
+        "is_enabled": cache.is_enabled,
+        "directory": cache.directory,
+        "blobs": cache.blobs,
+        "size": cache.size,
+        "capacity": cache.capacity,
+        "hits": cache.hits,
+        "misses": cache.misses,
+        "evictions": cache.evictions,
+        "errors": cache.errors,
+    })
+}
+
+async fn warm(node: &Node, output: Output, request: WarmCacheRequest) -> Result<(), CliError> {
+    let (mut client, failed) = (CacheClient::new(node.channel.clone()), |status| {
+        node.failed(&status)
+    });
+    let mut events = client
+        .warm_cache(request)
+        .await
+        .map_err(failed)?
+        .into_inner();
+    let mut nodes = Vec::new();
+    while let Some(warmed) = events.message().await.map_err(failed)? {
+        nodes.push(warmed);
+    }
+    nodes.sort_by_key(|warmed| warmed.node);
+    let mut table = Table::new(&[
+        left("NODE"),
+        left("ADDRESS"),
+        right("BLOBS"),
+        right("SIZE"),
+        right("DOWNLOADED"),
+        left("STATE"),
+    ]);
+    for warmed in &nodes {
+        let state = Some(warmed.failure.as_str()).filter(|failure| !failure.is_empty());
+        table.row([
+            warmed.node.to_string(),
+            or_dash(&warmed.address),
+            warmed.blobs.to_string(),
+            size(warmed.size),
+            size(warmed.downloaded),
+            state.unwrap_or("warm").to_owned(),
+        ]);
+    }
+    let document = json!({
+        "digest": nodes.first().map(|warmed| &warmed.digest),
+        "nodes": Vec::from_iter(nodes.iter().map(warmed_json)),
+    });
+    print_either(output, &document, &table.to_string())?;
+    match nodes
+        .iter()
+        .filter(|warmed| !warmed.failure.is_empty())
+        .count()
+    {
+        0 => Ok(()),
+        cold => Err(CliError::general(format!(
+            "the image is not cached on {}",
+            count(cold as u64, "node")
+        ))),
+    }
+}
+
+fn warmed_json(warmed: &WarmedNode) -> Value {
+    json!({
+        "node": warmed.node,
+        "address": warmed.address,
+        "failure": warmed.failure,
+        "blobs": warmed.blobs,
+        "size": warmed.size,
+        "downloaded": warmed.downloaded,
+    })
+}

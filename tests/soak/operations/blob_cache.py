@@ -1,0 +1,47 @@
+"""The blob cache of the cluster's nodes: warming, store outages and damaged files."""
+
+import contextlib
+import os
+import random
+
+import writes
+from failure import require
+from images import sha256
+from operations import SKIPPED, operation
+from operations.content import any_tag
+from world import World
+
+REPOSITORY = "local/app"
+
+
+@operation("blobcache", weight=2)
+def warm(world: World, rng: random.Random) -> str | None:
+    """Every node serves a warmed image while the store is down."""
+    site, image = world.cluster, world.ledger.images.image(rng, size=200_000)
+    if not world.supports("", "cache"):
+        return SKIPPED
+    writes.push(world, site, REPOSITORY, image, any_tag(world, rng))
+    # A quota or a retention rule may have refused or removed the image.
+    if site.admin("cache", "warm", f"{REPOSITORY}@{image.digest}", allow=(5,)).returncode:
+        return SKIPPED
+    with site.store.down():
+        for node in site.running():
+            for content in image.blobs:
+                digest = sha256(content)
+                response = site.client.send(node.address, "GET", f"/v2/{REPOSITORY}/blobs/{digest}")
+                require(response.body == content, f"{node.name} does not serve the warmed {digest}: {response}")
+    site.start()
+    return None
+
+
+@operation("blobcache", weight=2)
+def damage_cache(world: World, rng: random.Random) -> None:
+    """Deletes, truncates or overwrites cached files. The next check pulls everything again."""
+    node = rng.choice(world.cluster.nodes)
+    damage = rng.choice([os.unlink, lambda path: os.truncate(path, 1), lambda path: path.write_bytes(b"wrong")])
+    files = node.cached_files()
+    world.log(f"  damage {len(files)} cached files of {node.name}")
+    for path in files:
+        with contextlib.suppress(FileNotFoundError):
+            damage(path)
+    world.distrust(world.cluster)
