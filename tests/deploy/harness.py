@@ -47,6 +47,15 @@ def helm(*arguments, **options):
     return run(tool("kubernetes-helm", "helm"), *arguments, **options)
 
 
+@functools.cache
+def released_chart():
+    """Extracts the chart of release 0.2.0 from the Git history."""
+    path = directory()
+    run("git", "-C", REPOSITORY, "archive", f"--output={path}/chart.tar", "2e04c76:deploy/helm")
+    run("tar", "-xf", "chart.tar", cwd=path)
+    return path / "roadstead"
+
+
 def wait_for(description, condition, seconds=120):
     """Polls until `condition` returns a true value without failing, and returns that value."""
     deadline = time.monotonic() + seconds

@@ -1,55 +1,65 @@
-"""The chart on a real API server, following the procedures in docs/kubernetes.md."""
+"""The chart on a real API server and its controllers, following the procedures in docs/kubernetes.md."""
 
+import concurrent.futures
 import json
+import re
 import unittest
 
 from client import Client
-from engine import Bucket, cluster_status, docker
-from harness import BINARY, HA_VALUES, certificates, run, wait_for
+from engine import Bucket, cluster_status, docker, logs
+from harness import BINARY, CHART, HA_VALUES, certificates, helm, released_chart, run, wait_for
 from kube import Release
 
+FAST = "--set=drain.noticeSeconds=0"
+NO_WAIT = "--set=upgradeCheck.waitSeconds=0"
+ROLLING_ORDER = ["roadstead-2", "roadstead-1", "roadstead-0"]
 
-class Chart(unittest.TestCase):
+
+class Case(unittest.TestCase):
     def assert_voters(self, release, count):
         def settled():
-            members = cluster_status(release.containers[1])["members"]
+            members = cluster_status(release.pod(1).container)["members"]
             self.assertEqual([bool(member["is_voter"] and member["status"]) for member in members], [True] * count)
             return True
 
+        release.wait_for_rollout()
         wait_for(f"{count} voters", settled)
 
+    def cluster(self, namespace, *arguments, **options):
+        """Installs three replicas on a shared volume."""
+        release = Release(self, namespace)
+        release.upgrade(release.create_shared_claim(), FAST, "--set=replicas=3", *arguments, **options)
+        self.assert_voters(release, 3)
+        return release
+
+
+class Installation(Case):
     def test_default_values_serve_and_upgrade_to_tls(self):
         release = Release(self, "single")
         release.upgrade()
-        release.start(0)
+        release.wait_for_rollout()
         layer = Client(release.address(0)).push()
 
-        before = release.pod(0)["metadata"]["annotations"]
         files = certificates("registry")
         release.kubectl("create", "secret", "tls", "https", f"--cert={files}/registry.pem", f"--key={files}/registry.key")
         release.upgrade("--set=tls.existingSecret=https,policy.quotas[0].prefix=team,policy.quotas[0].size=5GiB")
-        wait_for("the controller", lambda: release.get("statefulset", "roadstead")["status"]["observedGeneration"] == 2)
-        release.restart(0)
-        self.assertNotEqual(release.pod(0)["metadata"]["annotations"], before)
+        release.wait_for_rollout()
         client = Client(release.address(0), (files / "ca.pem").read_text())
         client.tls.check_hostname = False
         self.assertEqual(client.pull(), layer)
-        self.assertIn("5GiB", docker("exec", release.containers[0], "roadstead", "policy", "show"))
+        self.assertIn("5GiB", release.roadstead(0, "policy", "show"))
 
-    def test_one_replica_on_a_shared_volume_grows_to_three(self):
-        release = Release(self, "shared")
-        release.kubectl("create", "--filename=-", stdin=json.dumps({
-            "apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": "blobs"},
-            "spec": {"accessModes": ["ReadWriteMany"], "resources": {"requests": {"storage": "1Gi"}}},
-        }))
-        files = certificates("peer,*.roadstead-headless.shared.svc.cluster.local")
+    def test_one_replica_with_an_assigned_user_grows_to_three(self):
+        release = Release(self, "openshift")
+        release.kubelet.assigned_user = 1000680000
+        files = certificates("peer,*.roadstead-headless.openshift.svc.cluster.local")
         keys = {"ca.crt": "ca.pem", "tls.crt": "peer.pem", "tls.key": "peer.key"}
         release.create_secret("peers", {key: (files / name).read_text() for key, name in keys.items()})
-        release.upgrade("--set=sharedVolume.existingClaim=blobs,peerTLS.existingSecret=peers")
-        release.start(0)
+        release.upgrade(release.create_shared_claim(), "--set=peerTLS.existingSecret=peers,openshift=true")
+        release.wait_for_rollout()
+        self.assertEqual(docker("exec", release.pod(0).container, "id", "-u"), "1000680000")
         layer = Client(release.address(0)).push()
         release.upgrade("--set=replicas=3")
-        release.start(1, 2)
         self.assert_voters(release, 3)
         self.assertEqual(Client(release.address(2)).pull(), layer)
 
@@ -57,45 +67,165 @@ class Chart(unittest.TestCase):
         bucket = Bucket(self)
         release = Release(self, "ha", bucket.network)
         release.create_secret("registry-s3", {"AWS_ACCESS_KEY_ID": bucket.key, "AWS_SECRET_ACCESS_KEY": bucket.secret})
-        release.create_secret("registry-users", {"htpasswd": run(BINARY, "htpasswd", "alice", stdin="secret")})
+        users = [run(BINARY, "htpasswd", user, stdin="secret") for user in ("admin", "alice")]
+        release.create_secret("registry-users", {"htpasswd": "\n".join(users)})
 
-        def client(ordinal):
-            return Client(release.address(ordinal), user="alice:secret")
-
-        def remove(ordinal):
-            address = f"roadstead-{ordinal}.roadstead-headless.ha.svc.cluster.local:7400"
-            docker("exec", release.containers[1], "roadstead", "cluster", "remove", address)
+        def client(ordinal, user="alice"):
+            return Client(release.address(ordinal), user=f"{user}:secret")
 
         def identity():
-            return release.secret("roadstead-peer-tls"), release.get("statefulset", "roadstead")["spec"]["template"]
+            return release.kubelet.secret("roadstead-peer-tls"), release.statefulset()["spec"]["template"]
 
-        release.upgrade("--values", HA_VALUES, "--set=config.storage.redirect.disable=true",
+        release.upgrade("--values", HA_VALUES, FAST, "--set=config.storage.redirect.disable=true,autoReplace=5s",
+                        '--set-json=blobCache={"size": "1GiB", "volume": {"emptyDir": {}}}',
                         *(f"--set=config.storage.s3.{key}={value}" for key, value in bucket.settings.items()))
         release.kubectl("get", "ingress,networkpolicy,poddisruptionbudget", "roadstead")
-        release.start(0, 1, 2)
         self.assert_voters(release, 3)
         Client(release.address(0)).request("GET", "/v2/", 401)
+        client(0, "admin").request("GET", "/ui/admin")
+        client(0).request("GET", "/ui/admin", 403)
         layer = client(0).push()
 
         before = identity()
         release.upgrade("--set=replicas=5")
         self.assertEqual(identity(), before, "scaling must keep the certificate and restart no pod")
-        release.start(3, 4)
         self.assert_voters(release, 5)
         self.assertEqual(client(4).pull(), layer)
-        release.restart(2)
 
-        remove(4)
-        remove(3)
+        # The refusal prints the commands that make the upgrade safe.
+        refusal = release.refused_upgrade("--set=replicas=3")
+        removals = re.findall(r"-- roadstead (cluster remove \S+)", refusal)
+        self.assertEqual(removals, [f"cluster remove {release.peer(ordinal)}" for ordinal in (4, 3)])
+        for removal in removals:
+            release.roadstead(0, *removal.split())
         release.upgrade("--set=replicas=3")
         release.kubectl("delete", "pvc", "data-roadstead-3", "data-roadstead-4")
         self.assert_voters(release, 3)
 
         # Pod 0 bootstrapped the cluster. With an empty volume it must join, not bootstrap again.
-        docker("kill", release.containers[0])
-        remove(0)
+        release.fail_pod(0)
         release.kubectl("delete", "pvc", "data-roadstead-0", "--wait=false")
         release.kubectl("delete", "pod", "roadstead-0")
-        release.start(0)
+        release.recover_pod(0)
+        wait_for("a new pod", lambda: not release.pod(0).is_deleted)
         self.assert_voters(release, 3)
         self.assertEqual(client(0).pull(), layer)
+        self.assertTrue(docker("exec", release.pod(0).container, "find", "/var/cache/roadstead", "-type", "f", "-size", "+1024k"))
+
+
+class Upgrades(Case):
+    def test_released_chart_upgrades_only_when_the_quorum_is_safe(self):
+        release = self.cluster("released", "--set=networkPolicy.metricsFrom[0].podSelector.matchLabels.a=b",
+                               chart=released_chart())
+        certificate = release.kubelet.secret("roadstead-peer-tls")
+        layer = Client(release.address(1)).push()
+
+        release.fail_pod(0)
+        self.assertIn("these pods are down: roadstead-0.", release.refused_upgrade(NO_WAIT))
+        self.assertIn("has 3 voters, but replicas is 1", release.refused_upgrade("--set=replicas=1"))
+        self.assertIn("configure no shared storage", release.helm("upgrade", "roadstead", CHART, "--reset-values", fails=True))
+        Client(release.address(1)).push("refused")
+
+        def is_waiting():
+            jobs = [pod for name, pod in list(release.kubelet.pods.items()) if "-check-" in name]
+            return jobs[-1].is_started and "waiting: restarting a pod would lose the quorum" in logs(jobs[-1].container)
+
+        with concurrent.futures.ThreadPoolExecutor() as pool:
+            upgrade = pool.submit(release.upgrade, "--set=commonLabels.team=platform")
+            wait_for("the check", is_waiting)
+            self.assertEqual(release.kubelet.terminated, [])
+            release.recover_pod(0)
+            upgrade.result()
+        self.assert_voters(release, 3)
+        self.assertEqual(release.kubelet.terminated, ROLLING_ORDER)
+        self.assertEqual(release.kubelet.secret("roadstead-peer-tls"), certificate)
+        self.assertEqual(Client(release.address(0)).pull(), layer)
+
+    def test_pod_that_the_controller_deletes_keeps_running_while_the_quorum_needs_it(self):
+        release = self.cluster("restart")
+        release.fail_pod(0)
+        # No Helm hook runs, as when a pod fails in the middle of a rollout.
+        release.kubectl("rollout", "restart", "statefulset/roadstead")
+        wait_for("the preStop hook", lambda: "delaying shutdown" in logs(release.pod(2).container))
+        layer = Client(release.address(1)).push()
+        self.assertEqual(release.kubelet.terminated, [])
+
+        release.recover_pod(0)
+        self.assert_voters(release, 3)
+        self.assertEqual(release.kubelet.terminated, ROLLING_ORDER)
+        self.assertEqual(Client(release.address(0)).pull(), layer)
+
+        # Stopping the whole cluster on purpose does not wait.
+        release.fail_pod(0)
+        release.upgrade("--set=replicas=0")
+        release.wait_for_rollout()
+
+    def test_upgrade_repairs_a_bad_rollout_and_a_cluster_without_quorum(self):
+        release = self.cluster("repair")
+        layer = Client(release.address(0)).push()
+
+        release.upgrade("--set=env[0].name=REGISTRY_CLUSTER_HEARTBEAT,env[0].value=never")
+        wait_for("pod 2 to crash", lambda: (pod := release.pod(2)).container and "heartbeat" in logs(pod.container).lower())
+        release.helm("rollback", "roadstead")
+        self.assertIn("2 of 3 voters are up", release.kubelet.job_logs[-1])
+        self.assert_voters(release, 3)
+        self.assertEqual(release.kubelet.terminated, ["roadstead-2"])
+
+        # Pods that do not respond may have a quorum, so they do not count as down.
+        members = [release.pod(ordinal).container for ordinal in range(3)]
+        docker("pause", *members)
+        try:
+            self.assertIn("cannot read metrics", release.refused_upgrade(NO_WAIT))
+        finally:
+            docker("unpause", *members)
+
+        release.fail_pod(1)
+        release.fail_pod(2)
+        wait_for("the quorum to be lost", lambda: Client(release.address(0)).request("GET", "/readyz", 503))
+        self.assertIn("has 3 voters", release.refused_upgrade("--set=replicas=1"))
+        release.upgrade()
+        self.assertIn("no quorum to lose", release.kubelet.job_logs[-1])
+        release.recover_pod(1)
+        release.recover_pod(2)
+        self.assert_voters(release, 3)
+        self.assertEqual(Client(release.address(2)).pull(), layer)
+
+
+class RenderedManifests(Case):
+    def sync(self, release, *arguments):
+        """Applies `helm template` as Argo CD does: first the hooks, and the rest once they have succeeded."""
+        rendered = helm("template", "roadstead", CHART, f"--namespace={release.namespace}", FAST, "--set=replicas=3", *arguments)
+        documents = re.split(r"^---$", rendered, flags=re.M)
+        hooks = "\n---\n".join(document for document in documents if "helm.sh/hook:" in document)
+        release.kubectl("apply", "--filename=-", stdin=hooks)
+        release.kubectl("wait", "--for=condition=complete", "--timeout=120s", "job", "--all")
+        release.kubectl("delete", "--filename=-", stdin=hooks)
+        release.kubectl("apply", "--filename=-", stdin="\n---\n".join(d for d in documents if "helm.sh/hook:" not in d))
+        self.assert_voters(release, 3)
+
+    def test_job_creates_the_certificate_once(self):
+        release = Release(self, "rendered")
+        claim = release.create_shared_claim()
+        self.sync(release, claim)
+        certificate = release.kubelet.secret("roadstead-peer-generated")
+        self.assertEqual(set(certificate), {"ca.crt", "tls.crt", "tls.key"})
+        self.sync(release, claim)
+        self.assertEqual(release.kubelet.secret("roadstead-peer-generated"), certificate)
+        self.assertEqual(release.kubelet.terminated, [])
+        self.assertNotIn("PRIVATE KEY", json.dumps(release.kubelet.job_logs))
+
+    def test_job_keeps_the_certificate_of_the_released_chart(self):
+        release = Release(self, "adopted")
+        claim = release.create_shared_claim()
+        rendered = helm("template", "roadstead", released_chart(), "--namespace=adopted", FAST, "--set=replicas=3", claim)
+        release.kubectl("apply", "--filename=-", stdin=rendered)
+        self.assert_voters(release, 3)
+        certificate = release.kubelet.secret("roadstead-peer-tls")
+        layer = Client(release.address(0)).push()
+
+        self.sync(release, claim)
+        # Argo CD prunes the Secret that is no longer rendered.
+        release.kubectl("delete", "secret", "roadstead-peer-tls")
+        self.sync(release, claim)
+        self.assertEqual(release.kubelet.secret("roadstead-peer-generated"), certificate)
+        self.assertEqual(Client(release.address(0)).pull(), layer)

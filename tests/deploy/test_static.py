@@ -6,9 +6,19 @@ import unittest
 
 from harness import CHART, DEPLOY, HA_VALUES, REPOSITORY, helm, run
 
+CLUSTER = "replicas=3,sharedVolume.existingClaim=blobs"
+
 
 def render(*settings, **options):
     return helm("template", "registry", CHART, *(f"--set={setting}" for setting in settings), **options)
+
+
+def objects(rendered, kind):
+    return [document for document in re.split(r"^---$", rendered, flags=re.M) if re.search(rf"^kind: {kind}$", document, re.M)]
+
+
+def variables(rendered):
+    return dict(re.findall(r'- name: (\w+)\s+value: "(.*)"', rendered))
 
 
 class Chart(unittest.TestCase):
@@ -28,12 +38,17 @@ class Chart(unittest.TestCase):
             "config.cluster.datadir=/tmp": "config.cluster.datadir is managed",
             "config.storage.s3.bucket=b,sharedVolume.existingClaim=c": "not both",
             "peerTLS.existingSecret=s,peerTLS.certManager.enabled=true": "not both",
+            r"commonLabels.app\.kubernetes\.io/name=x": "it selects the pods",
+            "autoReplace=5 minutes": "autoReplace",
+            "blobCache.size=50Gi": "size",
+            "blobCache.directory=/var/lib/registry-cache": "not on a volume",
         }.items():
             with self.subTest(settings):
                 self.assertIn(reason, render(settings, fails=True))
 
-    def test_external_peer_certificates_render_reproducibly(self):
+    def test_peer_certificates_render_reproducibly(self):
         for setting, secret, certificates in [
+            ("existingSecret=", "registry-roadstead-peer-generated", 0),
             ("existingSecret=mine", "mine", 0),
             ("certManager.enabled=true", "registry-roadstead-peer-certificate", 2),
             ("certManager.enabled=true,peerTLS.certManager.issuerRef.name=ca", "registry-roadstead-peer-certificate", 1),
@@ -45,6 +60,56 @@ class Chart(unittest.TestCase):
                 self.assertIn(f'secret: {{secretName: "{secret}"', rendered)
                 self.assertEqual(rendered.count("kind: Certificate"), certificates)
 
+    def test_check_runs_unless_it_is_disabled_or_no_cluster_will_run(self):
+        self.assertIn("helm.sh/hook: pre-upgrade,pre-rollback", render(CLUSTER))
+        self.assertNotIn("kind: Job", render())
+        for setting in ("upgradeCheck.enabled=false", "maintenance=true", "replicas=0"):
+            self.assertNotIn("pre-rollback", render(CLUSTER, setting))
+
+    def test_network_policies_admit_the_check_to_a_restricted_metrics_port(self):
+        policies = objects(render(CLUSTER, "networkPolicy.metricsFrom[0].podSelector.matchLabels.a=b"), "NetworkPolicy")
+        self.assertEqual(["helm.sh/hook" in policy for policy in policies], [False, True])
+        self.assertEqual(len({policy.partition("spec:")[2].strip() for policy in policies}), 1)
+        self.assertRegex(policies[0], r"5001}\]\s+from:\s+- podSelector:\s+matchLabels:\s+\S+ roadstead-job")
+
+    def test_new_settings_are_variables_that_yield_to_the_users_own(self):
+        self.assertEqual(variables(render(CLUSTER))["REGISTRY_CLUSTER_AUTOREPLACE"], "5m")
+        self.assertNotIn("AUTOREPLACE", render(CLUSTER, "config.cluster.autoreplace=1h"))
+        own = render(CLUSTER, "env[0].name=REGISTRY_CLUSTER_AUTOREPLACE,env[0].value=1h")
+        self.assertEqual(own.count("AUTOREPLACE"), 1)
+        self.assertNotRegex(render(), "AUTOREPLACE|BLOBCACHE|CLUSTER_ADMIN")
+        self.assertEqual(variables(render("blobCache.enabled=false"))["REGISTRY_STORAGE_BLOBCACHE_ENABLED"], "false")
+
+    def test_openshift_assigns_the_default_user_but_not_a_chosen_one(self):
+        def detected(*settings):
+            return helm("template", CHART, "--api-versions=security.openshift.io/v1", f"--set={','.join(settings)}")
+
+        for rendered in (detected(CLUSTER), render(CLUSTER, "openshift=true")):
+            self.assertNotIn("65532", rendered)
+            self.assertEqual(rendered.count("runAsNonRoot: true"), 3)
+        self.assertIn("runAsUser: 65532", detected("openshift=false"))
+        self.assertIn("runAsUser: 1000", detected("podSecurityContext.runAsUser=1000"))
+
+    def test_common_labels_reach_every_object_and_pod_but_no_immutable_field(self):
+        settings = (CLUSTER, "serviceMonitor.enabled=true,ingress.enabled=true,ingress.host=h")
+        plain, labelled = render(*settings), render(*settings, "commonLabels.team=platform")
+        for document in objects(labelled, r"\w+"):
+            has_pods = bool(re.search(r"^kind: (Job|StatefulSet)", document, re.M))
+            self.assertEqual(document.count("team: platform"), 1 + has_pods, document)
+        for field in (r"\n  selector:.*?\n  template:", r"volumeClaimTemplates:.*"):
+            before, after = (re.search(field, objects(text, "StatefulSet")[0], re.S)[0] for text in (plain, labelled))
+            self.assertEqual(before, after)
+
+    def test_sidecars_follow_the_registry_container(self):
+        rendered = render("sidecars[0].name=shipper,sidecars[0].image=s,initContainers[0].name=setup,initContainers[0].image=i")
+        self.assertRegex(rendered, r"(?s)initContainers:\s+- image: i\s+name: setup\s+containers:\s+- name: roadstead"
+                                   r".*\n        - image: s\s+name: shipper\s+volumes:")
+
+    def test_readme_describes_every_value(self):
+        readme = (CHART / "README.md").read_text()
+        for name in re.findall(r"^(\w+):", (CHART / "values.yaml").read_text(), re.M):
+            self.assertRegex(readme, rf"`{name}[`.]")
+
     def test_shared_volume_directory_selects_the_root(self):
         for settings, root in [((), "/mnt/shared/registry"), (("sharedVolume.directory=.",), "/mnt/shared")]:
             encoded = re.search(r'config.yml: "?([\w+/=]+)', render("sharedVolume.existingClaim=c", *settings))[1]
@@ -52,6 +117,7 @@ class Chart(unittest.TestCase):
 
     def test_grace_period_covers_the_drain(self):
         self.assertIn("terminationGracePeriodSeconds: 340", render("drain.timeoutSeconds=300"))
+        self.assertIn("terminationGracePeriodSeconds: 160", render(CLUSTER, "drain.quorumWaitSeconds=60"))
 
     def test_configuration_values_are_passed_through_unchanged(self):
         values = "config: {storage: {s3: {chunksize: 33554432, secretkey: '{{ a }}'}, delete: {enabled: false}}}"

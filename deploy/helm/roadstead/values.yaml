@@ -1,6 +1,16 @@
 # Use 1, 3 or 5. More than one requires an object store in config.storage, or sharedVolume.
-# Before lowering this, remove the departing members with `roadstead cluster remove`.
+# An upgrade that lowers this is refused until `roadstead cluster remove` has removed the departing members.
 replicas: 1
+
+# A pod with an empty volume replaces the member at its address once that member has been gone this long.
+# "0s" disables it.
+autoReplace: 5m
+
+# A Job that runs before each upgrade or rollback of a cluster, and fails it if it would lose the quorum.
+upgradeCheck:
+  enabled: true
+  # How long the Job waits for pods that are down. Keep this below Helm's --timeout.
+  waitSeconds: 120
 
 # Runs the pods without the registry, to restore a backup. See docs/kubernetes.md.
 maintenance: false
@@ -43,6 +53,17 @@ sharedVolume:
   # The root directory within the claim. Use "." for a claim that Distribution used; it is imported.
   directory: registry
 
+# Each pod's disk cache for blobs from an object store. See docs/storage/blob-cache.md.
+blobCache:
+  # If null, the cache is enabled when config.storage.redirect.disable is true.
+  enabled: null
+  # A size such as 50GiB, or a share of the volume such as 25%. Empty means 10%, up to 20GiB.
+  size: ""
+  # Empty selects a directory on the pod's own volume, or /var/cache/roadstead if volume is set.
+  directory: ""
+  # A volume source to mount at the directory, such as {emptyDir: {sizeLimit: 60Gi}}.
+  volume: {}
+
 auth:
   # A Secret whose key "htpasswd" holds bcrypt entries.
   htpasswdSecret: ""
@@ -56,7 +77,7 @@ tls:
   existingSecret: ""
 
 # Mutual TLS between pods. By default the chart generates a certificate and keeps it across upgrades.
-# Tools that run `helm template`, such as Argo CD, must use existingSecret or certManager.
+# With `helm template` or Argo CD, a Job generates it once.
 peerTLS:
   # A Secret with ca.crt, tls.crt and tls.key.
   existingSecret: ""
@@ -65,8 +86,10 @@ peerTLS:
     # Empty creates a dedicated CA. Any certificate from the issuer's CA can administer the cluster.
     issuerRef: {}
 
-# The termination grace period is the sum of both, plus 30 seconds.
+# The termination grace period is the sum of these, plus 30 seconds.
 drain:
+  # How long a deleted pod keeps running while the quorum depends on it.
+  quorumWaitSeconds: 900
   # How long a stopping cluster member keeps serving while it reports that it is not ready.
   noticeSeconds: 10
   # How long requests in flight may take after that.
@@ -124,6 +147,9 @@ resources:
     cpu: 100m
     memory: 256Mi
 
+# Omits the default user and group IDs below, so that OpenShift assigns them. If null, the chart detects OpenShift.
+openshift: null
+
 podSecurityContext:
   runAsNonRoot: true
   runAsUser: 65532
@@ -144,6 +170,16 @@ extraVolumes: []
 extraVolumeMounts: []
 podAnnotations: {}
 podLabels: {}
+# Containers to add to each pod. They can reach the admin port on loopback.
+initContainers: []
+sidecars: []
+# Labels for every object and pod. They are not added to selectors or volume claims.
+commonLabels: {}
+
+# For the pods of the chart's Jobs, for example to opt out of a service mesh.
+jobs:
+  podAnnotations: {}
+  podLabels: {}
 
 # Both are part of each member's address, so they cannot change after installation.
 fullnameOverride: ""

@@ -1,7 +1,7 @@
 # Three nodes on S3 behind an Ingress. Create these Secrets first:
 #
 #   registry-s3      AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY
-#   registry-users   htpasswd
+#   registry-users   htpasswd, with a user named admin
 #   registry-tls     tls.crt and tls.key for the Ingress host
 replicas: 3
 spread: required
@@ -18,6 +18,15 @@ config:
     # Throttles failed logins per client instead of per Ingress pod. A trusted address can claim to
     # be any client, so narrow this to the Ingress controller or set networkPolicy.clientsFrom.
     trustedproxies: [10.0.0.0/8, 100.64.0.0/10, 172.16.0.0/12, 192.168.0.0/16, "fc00::/7"]
+  access:
+    rules:
+      - repositories: ["**"]
+        users: ["*"]
+        actions: [pull, push, delete]
+      # These users can also open /ui/admin.
+      - repositories: ["**"]
+        users: [admin]
+        actions: [admin]
   gc:
     backupretention: 48h
 

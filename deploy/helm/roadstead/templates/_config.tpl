@@ -8,6 +8,13 @@
 {{ include "roadstead.objectStore" . }}{{ .Values.sharedVolume.existingClaim }}
 {{- end }}
 
+{{/* Maintenance and zero replicas stop the registry on purpose, so the quorum needs no protection. */}}
+{{- define "roadstead.checksUpgrades" -}}
+{{- if and (dig "enabled" true (.Values.upgradeCheck | default dict)) (not .Values.maintenance) (int .Values.replicas) -}}
+{{ include "roadstead.clustered" . }}
+{{- end -}}
+{{- end }}
+
 {{/* The policy document as text, or nothing. An empty map is a document that removes all policies. */}}
 {{- define "roadstead.policy" -}}
 {{ if kindIs "map" .Values.policy }}{{ toYaml .Values.policy }}{{ else }}{{ .Values.policy | default "" }}{{ end }}
@@ -25,6 +32,28 @@
 {{- end -}}
 {{- if and (include "roadstead.policy" .) (hasKey (.Values.config.policy | default dict) "file") -}}
   {{- fail "set either policy or config.policy.file, not both" -}}
+{{- end -}}
+{{- if not (include "roadstead.clustered" .) -}}
+  {{- $live := lookup "apps/v1" "StatefulSet" .Release.Namespace (include "roadstead.name" .) -}}
+  {{- if gt (dig "spec" "replicas" 0 $live | int) 1 -}}
+    {{- fail "the release runs as a cluster, but these values configure no shared storage: pass its values file, or --reuse-values" -}}
+  {{- end -}}
+{{- end -}}
+{{- range $label, $_ := include "roadstead.selector" . | fromYaml -}}
+  {{- if hasKey ($.Values.commonLabels | default dict) $label -}}
+    {{- fail (printf "commonLabels cannot set %s, because it selects the pods" $label) -}}
+  {{- end -}}
+{{- end -}}
+{{- with .Values.blobCache -}}
+  {{- if and .directory (not .volume) -}}
+    {{- $isWritable := false -}}
+    {{- range concat (list (dict "mountPath" "/var/lib/registry") (dict "mountPath" "/tmp")) ($.Values.extraVolumeMounts | default list) -}}
+      {{- if hasPrefix (print (clean .mountPath) "/") (print (clean $.Values.blobCache.directory) "/") }}{{ $isWritable = true }}{{ end -}}
+    {{- end -}}
+    {{- if not $isWritable -}}
+      {{- fail "blobCache.directory is not on a volume of the pod: set blobCache.volume, or use a path in /var/lib/registry or extraVolumeMounts" -}}
+    {{- end -}}
+  {{- end -}}
 {{- end -}}
 {{- range list "ldap" "oidc" -}}
   {{- if and (get $.Values.auth (print . "Secret")) (not (get ($.Values.config.auth | default dict) .)) -}}

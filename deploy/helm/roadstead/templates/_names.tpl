@@ -8,9 +8,25 @@
 {{ include "roadstead.name" . }}-headless.{{ .Release.Namespace }}.svc.{{ .Values.clusterDomain }}
 {{- end }}
 
+{{- define "roadstead.generatesPeerSecret" -}}
+{{ if not (or .Values.peerTLS.existingSecret .Values.peerTLS.certManager.enabled) }}{{ include "roadstead.clustered" . }}{{ end }}
+{{- end }}
+
+{{/*
+Non-empty if a Job creates the peer Secret, because the render cannot read the cluster or the Job did so before.
+Without a connection `lookup` returns nothing; with one, even an empty list is an object.
+*/}}
+{{- define "roadstead.jobOwnsPeerSecret" -}}
+{{- $created := lookup "v1" "Secret" .Release.Namespace (print (include "roadstead.name" .) "-peer-generated") -}}
+{{- if or $created (not (lookup "v1" "ConfigMap" .Release.Namespace "")) }}true{{ end -}}
+{{- end }}
+
 {{- define "roadstead.peerSecret" -}}
-{{- $suffix := .Values.peerTLS.certManager.enabled | ternary "-peer-certificate" "-peer-tls" -}}
-{{- .Values.peerTLS.existingSecret | default (print (include "roadstead.name" .) $suffix) -}}
+{{- if .Values.peerTLS.existingSecret }}{{ .Values.peerTLS.existingSecret }}
+{{- else if .Values.peerTLS.certManager.enabled }}{{ include "roadstead.name" . }}-peer-certificate
+{{- else if include "roadstead.jobOwnsPeerSecret" . }}{{ include "roadstead.name" . }}-peer-generated
+{{- else }}{{ include "roadstead.name" . }}-peer-tls
+{{- end }}
 {{- end }}
 
 {{- define "roadstead.serviceAccount" -}}
@@ -22,12 +38,18 @@ app.kubernetes.io/name: roadstead
 app.kubernetes.io/instance: {{ .Release.Name | quote }}
 {{- end }}
 
-{{/* The namespace and labels of every object. */}}
-{{- define "roadstead.metadata" -}}
-namespace: {{ .Release.Namespace | quote }}
+{{/* The namespace and labels of an object. Takes the root context and the object's own labels. */}}
+{{- define "roadstead.metadataWith" -}}
+{{- $root := first . -}}
+{{- $standard := dict
+  "app.kubernetes.io/version" $root.Chart.AppVersion
+  "app.kubernetes.io/managed-by" $root.Release.Service
+  "helm.sh/chart" (print $root.Chart.Name "-" ($root.Chart.Version | replace "+" "_")) -}}
+namespace: {{ $root.Release.Namespace | quote }}
 labels:
-  {{- include "roadstead.selector" . | nindent 2 }}
-  app.kubernetes.io/version: {{ .Chart.AppVersion | quote }}
-  app.kubernetes.io/managed-by: {{ .Release.Service }}
-  helm.sh/chart: {{ .Chart.Name }}-{{ .Chart.Version | replace "+" "_" }}
+  {{- merge (dict) (last . | default dict) (include "roadstead.selector" $root | fromYaml) $standard ($root.Values.commonLabels | default dict) | toYaml | nindent 2 }}
+{{- end }}
+
+{{- define "roadstead.metadata" -}}
+{{ include "roadstead.metadataWith" (list . dict) }}
 {{- end }}

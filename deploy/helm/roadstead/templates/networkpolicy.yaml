@@ -1,3 +1,29 @@
+{{- define "roadstead.networkPolicy" -}}
+podSelector:
+  matchLabels:
+    {{- include "roadstead.selector" . | nindent 4 }}
+policyTypes: [Ingress]
+ingress:
+  - ports: [{port: 5000}]
+    {{- with .Values.networkPolicy.clientsFrom }}
+    from:
+      {{- toYaml . | nindent 6 }}
+    {{- end }}
+  - ports: [{port: 5001}]
+    {{- with .Values.networkPolicy.metricsFrom }}
+    from:
+      - podSelector:
+          matchLabels:
+            {{- include "roadstead.jobSelector" $ | nindent 12 }}
+      {{- toYaml . | nindent 6 }}
+    {{- end }}
+  - ports: [{port: 7400}]
+    from:
+      - podSelector:
+          matchLabels:
+            {{- include "roadstead.selector" . | nindent 12 }}
+{{- end }}
+
 {{- if .Values.networkPolicy.enabled }}
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
@@ -5,24 +31,5 @@ metadata:
   name: {{ include "roadstead.name" . }}
   {{- include "roadstead.metadata" . | nindent 2 }}
 spec:
-  podSelector:
-    matchLabels:
-      {{- include "roadstead.selector" . | nindent 6 }}
-  policyTypes: [Ingress]
-  ingress:
-    - ports: [{port: 5000}]
-      {{- with .Values.networkPolicy.clientsFrom }}
-      from:
-        {{- toYaml . | nindent 8 }}
-      {{- end }}
-    - ports: [{port: 5001}]
-      {{- with .Values.networkPolicy.metricsFrom }}
-      from:
-        {{- toYaml . | nindent 8 }}
-      {{- end }}
-    - ports: [{port: 7400}]
-      from:
-        - podSelector:
-            matchLabels:
-              {{- include "roadstead.selector" . | nindent 14 }}
+  {{- include "roadstead.networkPolicy" . | nindent 2 }}
 {{- end }}

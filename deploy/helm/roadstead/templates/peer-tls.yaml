@@ -1,4 +1,4 @@
-{{- if and (include "roadstead.clustered" .) (not .Values.peerTLS.existingSecret) (not .Values.peerTLS.certManager.enabled) }}
+{{- if and (include "roadstead.generatesPeerSecret" .) (not (include "roadstead.jobOwnsPeerSecret" .)) }}
 apiVersion: v1
 kind: Secret
 metadata:

@@ -24,8 +24,7 @@ apiVersion: v1
 kind: Service
 metadata:
   name: {{ include "roadstead.name" . }}-headless
-  {{- include "roadstead.metadata" . | nindent 2 }}
-    app.kubernetes.io/component: headless
+  {{- include "roadstead.metadataWith" (list . (dict "app.kubernetes.io/component" "headless")) | nindent 2 }}
 spec:
   clusterIP: None
   # Pods must resolve each other to form the quorum that makes them ready.
@@ -35,3 +34,18 @@ spec:
   ports:
     - {name: peer, port: 7400, targetPort: peer}
     - {name: metrics, port: 5001, targetPort: metrics}
+{{- if include "roadstead.clustered" . }}
+---
+# Resolves only while a pod is ready and not being deleted. The preStop hook relies on that.
+apiVersion: v1
+kind: Service
+metadata:
+  name: {{ include "roadstead.name" . }}-ready
+  {{- include "roadstead.metadata" . | nindent 2 }}
+spec:
+  clusterIP: None
+  selector:
+    {{- include "roadstead.selector" . | nindent 4 }}
+  ports:
+    - {name: registry, port: 5000, targetPort: registry}
+{{- end }}

@@ -1,5 +1,6 @@
 {{- $name := include "roadstead.name" . }}
 {{- $clustered := include "roadstead.clustered" . }}
+{{- $quorumWait := empty $clustered | ternary 0 (dig "quorumWaitSeconds" 900 .Values.drain) | int }}
 {{- /* Secrets to mount under /etc/roadstead. Whole directories, so that renewals reach running pods. */}}
 {{- $secrets := dict "config" (print $name "-config") }}
 {{- if $clustered }}{{ $_ := set $secrets "peer" (include "roadstead.peerSecret" .) }}{{ end }}
@@ -15,7 +16,8 @@ metadata:
 spec:
   replicas: {{ .Values.replicas }}
   serviceName: {{ $name }}-headless
-  # No pod is ready without a quorum, so pods must start together. Updates still roll one at a time.
+  # No pod is ready without a quorum, so pods must start together. Updates still roll one at a time,
+  # but ignore lower ordinals that are down; the upgrade check and the preStop hook cover that.
   podManagementPolicy: Parallel
   selector:
     matchLabels:
@@ -23,10 +25,7 @@ spec:
   template:
     metadata:
       labels:
-        {{- include "roadstead.selector" . | nindent 8 }}
-        {{- with .Values.podLabels }}
-        {{- toYaml . | nindent 8 }}
-        {{- end }}
+        {{- merge (include "roadstead.selector" . | fromYaml) (.Values.podLabels | default dict) (.Values.commonLabels | default dict) | toYaml | nindent 8 }}
       annotations:
         checksum/config: {{ include "roadstead.config" . | sha256sum | quote }}
         {{- with .Values.podAnnotations }}
@@ -35,23 +34,15 @@ spec:
     spec:
       serviceAccountName: {{ include "roadstead.serviceAccount" . | quote }}
       automountServiceAccountToken: false
-      # Service links can define REGISTRY_* variables, which would be read as configuration.
-      enableServiceLinks: false
-      terminationGracePeriodSeconds: {{ add .Values.drain.noticeSeconds .Values.drain.timeoutSeconds 30 }}
-      {{- with .Values.podSecurityContext }}
-      securityContext:
-        {{- toYaml . | nindent 8 }}
-      {{- end }}
-      {{- with .Values.image.pullSecrets }}
-      imagePullSecrets:
+      terminationGracePeriodSeconds: {{ add $quorumWait .Values.drain.noticeSeconds .Values.drain.timeoutSeconds 30 }}
+      {{- include "roadstead.podSettings" . | nindent 6 }}
+      {{- with .Values.initContainers }}
+      initContainers:
         {{- toYaml . | nindent 8 }}
       {{- end }}
       containers:
         - name: roadstead
-          {{- with .Values.image }}
-          image: {{ print .repository (empty .digest | ternary ":" "@") (coalesce .digest .tag $.Chart.AppVersion) | quote }}
-          imagePullPolicy: {{ .pullPolicy }}
-          {{- end }}
+          {{- include "roadstead.image" . | nindent 10 }}
           {{- if .Values.maintenance }}
           command: [sh, -c, "trap 'exit 0' TERM; while sleep 1; do :; done"]
           {{- else }}
@@ -69,6 +60,9 @@ spec:
             - name: REGISTRY_CLUSTER_MEMBERS
               valueFrom:
                 configMapKeyRef: {name: {{ $name }}-members, key: members}
+            {{- end }}
+            {{- with include "roadstead.settings" . }}
+            {{- trim . | nindent 12 }}
             {{- end }}
             {{- with .Values.env }}
             {{- toYaml . | nindent 12 }}
@@ -90,6 +84,19 @@ spec:
             httpGet: {path: /livez, port: metrics}
             timeoutSeconds: 5
             failureThreshold: 6
+          {{- if $quorumWait }}
+          lifecycle:
+            preStop:
+              exec:
+                command:
+                  - sh
+                  - -c
+                  - |
+                    {{- .Files.Get "scripts/pre-stop.sh" | trim | nindent 20 }}
+                  - pre-stop
+                  - {{ quote $quorumWait }}
+                  - {{ $name }}-ready.{{ .Release.Namespace }}.svc.{{ .Values.clusterDomain }}
+          {{- end }}
           {{- end }}
           readinessProbe:
             httpGet: {path: /readyz, port: metrics}
@@ -115,9 +122,15 @@ spec:
             {{- if .Values.sharedVolume.existingClaim }}
             - {name: shared, mountPath: /mnt/shared}
             {{- end }}
+            {{- if (.Values.blobCache).volume }}
+            - {name: blob-cache, mountPath: {{ include "roadstead.cacheDirectory" . | quote }}}
+            {{- end }}
             {{- with .Values.extraVolumeMounts }}
             {{- toYaml . | nindent 12 }}
             {{- end }}
+        {{- with .Values.sidecars }}
+        {{- toYaml . | nindent 8 }}
+        {{- end }}
       volumes:
         - name: tmp
           emptyDir: {}
@@ -128,6 +141,10 @@ spec:
         {{- with .Values.sharedVolume.existingClaim }}
         - name: shared
           persistentVolumeClaim: {claimName: {{ quote . }}}
+        {{- end }}
+        {{- with (.Values.blobCache).volume }}
+        - name: blob-cache
+          {{- toYaml . | nindent 10 }}
         {{- end }}
         {{- with .Values.extraVolumes }}
         {{- toYaml . | nindent 8 }}
@@ -165,17 +182,6 @@ spec:
             matchLabels:
               {{- include "roadstead.selector" . | nindent 14 }}
         {{- end }}
-      {{- with .Values.nodeSelector }}
-      nodeSelector:
-        {{- toYaml . | nindent 8 }}
-      {{- end }}
-      {{- with .Values.tolerations }}
-      tolerations:
-        {{- toYaml . | nindent 8 }}
-      {{- end }}
-      {{- with .Values.priorityClassName }}
-      priorityClassName: {{ quote . }}
-      {{- end }}
   volumeClaimTemplates:
     - apiVersion: v1
       kind: PersistentVolumeClaim

@@ -1,0 +1,80 @@
+{{/* `helm upgrade --reuse-values` omits the defaults of values added after 0.2.0, so templates repeat them. */}}
+
+{{- define "roadstead.image" -}}
+{{- with .Values.image -}}
+image: {{ print .repository (empty .digest | ternary ":" "@") (coalesce .digest .tag $.Chart.AppVersion) | quote }}
+imagePullPolicy: {{ .pullPolicy }}
+{{- end }}
+{{- end }}
+
+{{/* Non-empty if OpenShift assigns the user and groups. Pods that already run as 65532 keep that user. */}}
+{{- define "roadstead.openshift" -}}
+{{- if kindIs "bool" .Values.openshift -}}
+  {{- if .Values.openshift }}true{{ end -}}
+{{- else if .Capabilities.APIVersions.Has "security.openshift.io/v1" -}}
+  {{- $live := lookup "apps/v1" "StatefulSet" .Release.Namespace (include "roadstead.name" .) -}}
+  {{- $user := dig "spec" "template" "spec" "securityContext" "runAsUser" 0 $live -}}
+  {{- $hasRun := or (dig "status" "replicas" 0 $live) (not (dig "spec" "replicas" 1 $live)) -}}
+  {{- if not (and $hasRun (eq (int $user) 65532)) }}true{{ end -}}
+{{- end -}}
+{{- end }}
+
+{{/* The pod settings that the registry and the Jobs share. */}}
+{{- define "roadstead.podSettings" -}}
+{{- $context := deepCopy (.Values.podSecurityContext | default dict) -}}
+{{- if include "roadstead.openshift" . -}}
+  {{- range list "runAsUser" "runAsGroup" "fsGroup" -}}
+    {{- if eq (int (get $context .)) 65532 }}{{ $_ := unset $context . }}{{ end -}}
+  {{- end -}}
+{{- end -}}
+# Service links can define REGISTRY_* variables, which would be read as configuration.
+enableServiceLinks: false
+{{- with $context }}
+securityContext:
+  {{- toYaml . | nindent 2 }}
+{{- end }}
+{{- with .Values.image.pullSecrets }}
+imagePullSecrets:
+  {{- toYaml . | nindent 2 }}
+{{- end }}
+{{- with .Values.nodeSelector }}
+nodeSelector:
+  {{- toYaml . | nindent 2 }}
+{{- end }}
+{{- with .Values.tolerations }}
+tolerations:
+  {{- toYaml . | nindent 2 }}
+{{- end }}
+{{- with .Values.priorityClassName }}
+priorityClassName: {{ quote . }}
+{{- end }}
+{{- end }}
+
+{{/* The blob cache's directory, or nothing for the default. */}}
+{{- define "roadstead.cacheDirectory" -}}
+{{- with .Values.blobCache }}{{ .directory | default (empty .volume | ternary "" "/var/cache/roadstead") }}{{ end -}}
+{{- end }}
+
+{{/*
+Settings that release 0.2.0 does not know. All pods share the configuration file, and an old pod that
+restarts during an upgrade would reject them there. A setting in `config` or `env` takes precedence.
+*/}}
+{{- define "roadstead.settings" -}}
+{{- $cache := .Values.blobCache | default dict -}}
+{{- $settings := dict "storage.blobcache.size" $cache.size "storage.blobcache.directory" (include "roadstead.cacheDirectory" .) -}}
+{{- if kindIs "bool" $cache.enabled }}{{ $_ := set $settings "storage.blobcache.enabled" (toString $cache.enabled) }}{{ end -}}
+{{- if include "roadstead.clustered" . }}{{ $_ := set $settings "cluster.autoreplace" (.Values.autoReplace | default "5m") }}{{ end -}}
+{{- range $key, $value := $settings -}}
+  {{- $name := print "REGISTRY_" ($key | replace "." "_" | upper) -}}
+  {{- $configured := $.Values.config -}}
+  {{- range splitList "." $key -}}
+    {{- if kindIs "map" $configured }}{{ $configured = index $configured . }}{{ else }}{{ $configured = index (dict) "" }}{{ end -}}
+  {{- end -}}
+  {{- $isSet := not (kindIs "invalid" $configured) -}}
+  {{- range $.Values.env }}{{ if eq .name $name }}{{ $isSet = true }}{{ end }}{{ end -}}
+  {{- if and $value (not $isSet) }}
+- name: {{ $name }}
+  value: {{ quote $value }}
+  {{- end -}}
+{{- end -}}
+{{- end }}

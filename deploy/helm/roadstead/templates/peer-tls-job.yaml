@@ -1,0 +1,34 @@
+{{- if and (include "roadstead.generatesPeerSecret" .) (include "roadstead.jobOwnsPeerSecret" .) }}
+{{- $name := print (include "roadstead.name" .) "-certs" }}
+{{- $events := "pre-install,pre-upgrade" }}
+apiVersion: v1
+kind: ServiceAccount
+metadata:
+  name: {{ $name }}
+  {{- include "roadstead.metadata" . | nindent 2 }}
+  {{- include "roadstead.hook" (list $events -2) | nindent 2 }}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata:
+  name: {{ $name }}
+  {{- include "roadstead.metadata" . | nindent 2 }}
+  {{- include "roadstead.hook" (list $events -2) | nindent 2 }}
+rules:
+  - {apiGroups: [""], resources: [secrets], verbs: [create]}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata:
+  name: {{ $name }}
+  {{- include "roadstead.metadata" . | nindent 2 }}
+  {{- include "roadstead.hook" (list $events -1) | nindent 2 }}
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: {{ $name }}}
+subjects:
+  - {kind: ServiceAccount, name: {{ $name }}, namespace: {{ quote .Release.Namespace }}}
+---
+{{ include "roadstead.job" (dict
+  "root" . "name" "certs" "script" "create-peer-secret.sh" "events" $events
+  "env" (dict "SECRET" (include "roadstead.peerSecret" .)) "previous" (print (include "roadstead.name" .) "-peer-tls")
+  "account" $name "usesAPI" true "retries" 3) }}
+{{- end }}
