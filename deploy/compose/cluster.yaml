@@ -1,4 +1,4 @@
-# Three nodes behind HAProxy on https://localhost:5000, with blobs in Garage and a user named admin.
+# Three nodes behind HAProxy on https://localhost:5000, with blobs in Garage and an administrator named admin.
 #
 #   docker compose -f cluster.yaml up --wait
 #   docker compose -f cluster.yaml run --rm secrets password

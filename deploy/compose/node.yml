@@ -15,6 +15,15 @@ auth:
   htpasswd:
     realm: Roadstead
     path: /secrets/htpasswd
+access:
+  rules:
+    - repositories: ["**"]
+      users: ["*"]
+      actions: [pull, push, delete]
+    # These users can also open /ui/admin.
+    - repositories: ["**"]
+      users: [admin]
+      actions: [admin]
 http:
   addr: :5000
   # Docker's address pools. HAProxy replaces any X-Forwarded-For header that a client sends.

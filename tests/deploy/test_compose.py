@@ -26,6 +26,7 @@ class Projects(unittest.TestCase):
         client = Client(ADDRESS, ca, f"admin:{password}")
         wait_for("HAProxy", client.ready)
         Client(ADDRESS, ca).request("GET", "/v2/", 401)
+        client.request("GET", "/ui/admin")
         self.assertNotIn(password, compose("logs"))
 
         status = cluster_status(compose("ps", "--quiet", "node1"))
