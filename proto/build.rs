@@ -6,7 +6,7 @@ use std::error::Error;
 use std::fs;
 use std::path::PathBuf;
 
-const FILES: [&str; 16] = [
+const FILES: &[&str] = &[
     "proto/admin.proto",
     "proto/browse.proto",
     "proto/cache.proto",
@@ -20,6 +20,7 @@ const FILES: [&str; 16] = [
     "proto/raft.proto",
     "proto/replication.proto",
     "proto/robots.proto",
+    "proto/sessions.proto",
     "proto/space.proto",
     "proto/signatures.proto",
     "proto/users.proto",
@@ -48,6 +49,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     compiler.open_file("proto/policy.proto")?;
     compiler.open_file("proto/replication.proto")?;
     compiler.open_file("proto/robots.proto")?;
+    compiler.open_file("proto/sessions.proto")?;
     compiler.open_file("proto/space.proto")?;
     compiler.open_file("proto/users.proto")?;
     let descriptor_path = PathBuf::from(env::var("OUT_DIR")?).join("admin.bin");

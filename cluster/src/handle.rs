@@ -7,6 +7,7 @@ mod backup;
 mod copy;
 mod failover;
 mod fence;
+mod forward;
 mod group;
 mod leader;
 mod level;

@@ -3,9 +3,8 @@
 //! Handlers delegate to the collector, the metadata and the upload manager and make no decisions of
 //! their own. The health and reflection services are also served, for load balancers and `grpcurl`.
 //!
-//! This module does no authorization. Any client that can connect has full access, so the
-//! configuration allows only loopback addresses. On the cluster port, the API is protected by the
-//! same TLS as peer traffic.
+//! Every call passes the [`gateway`], whether it arrives on the local port, the remote port, the peer
+//! port or from the web UI. Handlers therefore check no roles.
 
 mod audit;
 mod browse;
@@ -15,14 +14,19 @@ mod collection;
 mod connections;
 mod event_log;
 mod events;
+mod forward;
+mod gateway;
 mod images;
 mod in_use;
 pub(crate) mod limits;
+mod listener;
+mod methods;
 mod migration;
 mod policies;
 mod replication;
 mod repositories;
 mod robots;
+mod sessions;
 mod space;
 mod status;
 mod trash;
@@ -40,7 +44,9 @@ use roadstead_proto::rpc::admin::administration_server::{
 use roadstead_proto::rpc::admin::browse_server::{self, BrowseServer};
 use roadstead_proto::rpc::admin::cache_server::{self, CacheServer};
 use roadstead_proto::rpc::admin::migration_server::{self, MigrationServer};
+use roadstead_proto::rpc::admin::probe_server::{self, ProbeServer};
 use roadstead_proto::rpc::admin::robots_server::{self, RobotsServer};
+use roadstead_proto::rpc::admin::sessions_server::{self, SessionsServer};
 use roadstead_proto::rpc::admin::space_server::{self, SpaceServer};
 use roadstead_proto::rpc::admin::users_server::{self, UsersServer};
 use roadstead_proto::rpc::admin::{
@@ -65,17 +71,18 @@ use tokio::task::JoinHandle;
 use tokio::time::timeout;
 use tonic::server::NamedService;
 use tonic::service::Routes;
-use tonic::transport::Server;
-use tonic::transport::server::TcpIncoming;
 use tonic::{Request, Response, Status};
+use tonic_health::ServingStatus;
 use tonic_health::server::{HealthReporter, health_reporter};
 use tonic_reflection::pb::{v1 as reflection_v1, v1alpha as reflection_v1alpha};
 
 use self::audit::Audited;
+use self::gateway::Entrance;
+pub(crate) use self::gateway::{Gateway, Identities};
 use self::limits::{
-    ADMINISTRATION_CALLS, ADMINISTRATION_IDLE_TIMEOUT, ADMINISTRATION_PAGE, ADMINISTRATION_STOP,
-    REPORT_MESSAGE_BYTES_MAX,
+    ADMINISTRATION_PAGE, ADMINISTRATION_STOP, PUBLIC_MESSAGE_BYTES_MAX, REPORT_MESSAGE_BYTES_MAX,
 };
+pub(crate) use self::listener::{RemoteListener, STARTING, Waiting};
 use crate::browse::Browser;
 use crate::gc::Collector;
 use crate::import::Importer;
@@ -136,6 +143,15 @@ pub(crate) struct Features {
     pub(crate) warmer: Option<crate::warming::Warmer>,
 }
 
+/// Who may call the admin API. By default, only peers and local users can, as administrators.
+#[derive(Default)]
+pub(crate) struct Exposure {
+    pub(crate) identities: Identities,
+    /// `cluster.admin.requireauth`
+    pub(crate) requires_auth: bool,
+    pub(crate) remote: Option<RemoteListener>,
+}
+
 /// Returns the page length for a requested limit. A limit of 0 selects the maximum.
 fn page_length(limit: u32) -> usize {
     match usize::try_from(limit) {
@@ -155,11 +171,12 @@ fn truncate_page<T>(mut found: Vec<T>, length: usize) -> (Vec<T>, bool) {
 /// A handle to the running admin API.
 #[derive(Debug)]
 pub struct Administration {
-    /// The routes for in-process calls.
-    pub(crate) services: Routes,
+    /// The entrance for in-process calls.
+    pub(crate) services: Gateway,
     health: HealthReporter,
     stopping: watch::Sender<bool>,
     task: JoinHandle<()>,
+    runtime: Handle,
 }
 
 impl Administration {
@@ -177,16 +194,22 @@ impl Administration {
             browser: None,
             warmer: None,
         };
-        Self::start_with(bound, tools, features, runtime)
+        Self::start_with(bound, Exposure::default(), tools, features, runtime)
     }
 
     /// Like [`Self::start`], but with the features of a complete node.
     pub(crate) fn start_with(
         bound: Option<Bound>,
+        exposure: Exposure,
         tools: Tools,
         features: Features,
         runtime: &Handle,
     ) -> io::Result<Self> {
+        let Exposure {
+            identities,
+            requires_auth,
+            remote,
+        } = exposure;
         let Features {
             notifier,
             policies,
@@ -257,55 +280,66 @@ impl Administration {
             let service = CacheServer::new(cache::Service { warmer, stopped });
             routes = routes.add_service(Audited::new(service, &metadata));
         }
-        let services = routes.clone();
-        metadata.administer(routes.clone());
-        let Some(bound) = bound else {
-            let task = runtime.spawn(std::future::ready(()));
-            return Ok(Self {
-                services,
-                health,
-                stopping,
-                task,
-            });
+        let accounts = identities.authenticator.as_ref();
+        let accounts = accounts.and_then(|it| it.accounts()).cloned();
+        let routes = routes.add_service(SessionsServer::new(sessions::Service(accounts)));
+        let probe = ProbeServer::new(sessions::Quorum(metadata.clone()));
+        let v1 = reflection().build_v1().map_err(io::Error::other)?;
+        let v1alpha = reflection().build_v1alpha().map_err(io::Error::other)?;
+        let routes = routes
+            .add_service(probe.max_decoding_message_size(PUBLIC_MESSAGE_BYTES_MAX))
+            .add_service(health_service.max_decoding_message_size(PUBLIC_MESSAGE_BYTES_MAX))
+            .add_service(v1.max_decoding_message_size(PUBLIC_MESSAGE_BYTES_MAX))
+            .add_service(v1alpha.max_decoding_message_size(PUBLIC_MESSAGE_BYTES_MAX));
+        let services = Gateway::new(routes, metadata.clone(), identities);
+        metadata.administer(services.routes(Entrance::Cluster));
+        let mut servers = Vec::new();
+        let mut serve = |bound: Bound, tls, entrance| {
+            let (socket, routes) = (bound.into_listener(), services.routes(entrance));
+            listener::serve(socket, tls, routes, stopped.clone(), runtime)
+                .map(|it| servers.push(it))
         };
-        let address = bound.address;
-        let listener = bound.into_listener();
-        listener.set_nonblocking(true)?;
-        // A Tokio listener is registered with the runtime in which it is created.
-        let _entered = runtime.enter();
-        let incoming = TcpIncoming::from(tokio::net::TcpListener::from_std(listener)?);
-        let incoming = connections::bounded(incoming.with_nodelay(Some(true)));
+        if let Some(bound) = bound {
+            let address = bound.address;
+            let entrance = if requires_auth {
+                Entrance::Authenticated
+            } else {
+                Entrance::Local
+            };
+            serve(bound, None, entrance)?;
+            tracing::info!("admin API available at {address}");
+        }
+        if let Some(RemoteListener { bound, tls }) = remote {
+            let address = bound.address;
+            serve(bound, Some(tls), Entrance::Authenticated)?;
+            tracing::info!("remote admin API listening on https://{address}");
+        }
         let reporter = health.clone();
-        let mut signal = stopped;
-        let serve = async move {
-            reporter
-                .set_service_status(SERVICE, tonic_health::ServingStatus::Serving)
-                .await;
-            let served = Server::builder()
-                .max_concurrent_streams(ADMINISTRATION_CALLS)
-                .http2_keepalive_interval(Some(ADMINISTRATION_IDLE_TIMEOUT / 3))
-                .add_routes(routes)
-                .add_service(health_service)
-                .add_service(reflection().build_v1().map_err(io::Error::other)?)
-                .add_service(reflection().build_v1alpha().map_err(io::Error::other)?)
-                .serve_with_incoming_shutdown(incoming, async move {
-                    // A dropped sender also signals shutdown.
-                    let _ = signal.wait_for(|is_stopping| *is_stopping).await;
-                });
-            served.await.map_err(io::Error::other)
-        };
         let task = runtime.spawn(async move {
-            if let Err(error) = serve.await {
-                tracing::error!(%error, "admin server failed");
-            }
+            reporter
+                .set_service_status(SERVICE, ServingStatus::Serving)
+                .await;
+            futures::future::join_all(servers).await;
         });
-        tracing::info!("admin API available at {address}");
         Ok(Self {
             services,
             health,
             stopping,
             task,
+            runtime: runtime.clone(),
         })
+    }
+
+    /// Fails the health checks, so that load balancers choose another node.
+    pub(crate) fn drain(&self) {
+        let health = self.health.clone();
+        self.runtime.spawn(async move {
+            for name in ["", SERVICE] {
+                health
+                    .set_service_status(name, ServingStatus::NotServing)
+                    .await;
+            }
+        });
     }
 
     /// Stops the admin API. Long-running operations that it started continue in their own tasks, or
@@ -337,7 +371,9 @@ fn reflection() -> tonic_reflection::server::Builder<'static> {
         .with_service_name(policies_server::SERVICE_NAME)
         .with_service_name(migration_server::SERVICE_NAME)
         .with_service_name(replication_server::SERVICE_NAME)
+        .with_service_name(probe_server::SERVICE_NAME)
         .with_service_name(robots_server::SERVICE_NAME)
+        .with_service_name(sessions_server::SERVICE_NAME)
         .with_service_name(space_server::SERVICE_NAME)
         .with_service_name(users_server::SERVICE_NAME)
         .with_service_name(tonic_health::pb::health_server::SERVICE_NAME)
@@ -369,9 +405,13 @@ impl Rpc for Service {
 
     async fn get_collection_status(
         &self,
-        _request: Request<GetCollectionStatusRequest>,
+        request: Request<GetCollectionStatusRequest>,
     ) -> RpcResult<CollectionStatus> {
-        collection::status(&self.tools).await.map(Response::new)
+        let mut status = collection::status(&self.tools).await?;
+        if !status.is_leader && request.extensions().get::<forward::Via>().is_none() {
+            status.leader = collection::leader_status(&self.tools).await.map(Box::new);
+        }
+        Ok(Response::new(status))
     }
 
     async fn run_collection(

@@ -11,6 +11,8 @@ mod browse;
 mod cache;
 mod cluster;
 mod collection;
+mod connection;
+mod contexts;
 mod export;
 mod format;
 mod garbage_collect;
@@ -20,6 +22,7 @@ mod images;
 mod import;
 mod in_use;
 pub(crate) mod limits;
+mod login;
 mod notifications;
 mod policy;
 mod progress;
@@ -79,6 +82,12 @@ enum Command {
         #[command(subcommand)]
         command: ConfigCommand,
     },
+    /// Log in to a registry's admin API, and save the connection as the current context.
+    Login(login::Login),
+    /// End a context's session and delete the context.
+    Logout(login::Logout),
+    /// List and select the connections that `login` saved.
+    Context(login::Arguments),
     /// Manage cluster members, backups and certificates.
     Cluster(cluster::Arguments),
     /// Inspect and control garbage collection.
@@ -172,6 +181,9 @@ pub fn run(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
         Command::Config {
             command: ConfigCommand::Check { config },
         } => check(config),
+        Command::Login(arguments) => remote::run(login::login(arguments)),
+        Command::Logout(arguments) => remote::run(login::logout(arguments)),
+        Command::Context(arguments) => remote::run(login::context(arguments)),
         Command::Cluster(arguments) => cluster::run(arguments),
         Command::Gc(arguments) => remote::run(collection::run(arguments)),
         Command::GarbageCollect(arguments) => remote::run(garbage_collect::run(arguments)),

@@ -14,6 +14,7 @@ use std::path::{Path, PathBuf};
 mod access;
 mod additions;
 mod address;
+mod administration;
 mod archive;
 mod audit;
 mod auth;
@@ -48,6 +49,7 @@ mod reader;
 mod reference;
 mod remote;
 mod replication;
+mod roles;
 mod s3;
 mod schema;
 pub(crate) mod settings;
@@ -70,6 +72,7 @@ mod tests;
 pub use access::Access;
 pub(crate) use access::{Action, Grant, ROBOT_PREFIX, Rule, Rules};
 pub use address::Address;
+pub(crate) use administration::{AdminAccess, REMOTE_ADMIN_PORT};
 pub use archive::Archive;
 pub use audit::Audit;
 pub use auth::{Auth, TokenServer};
@@ -94,6 +97,7 @@ pub use reference::reference;
 pub(crate) use remote::{Login, Remote};
 pub use replication::Replication;
 pub(crate) use replication::{Direction, ReplicationRule};
+pub(crate) use roles::Role;
 pub(crate) use settings::Settings;
 pub use sign_in::SignIn;
 pub use size::Reserve;
@@ -326,7 +330,7 @@ impl Config {
         let storage = Storage::read(&mut root, defaults, &mut additions);
         let mut policy = root.section("policy");
         let http = Http::read(&mut root, defaults);
-        let cluster = Cluster::read(&mut root, &storage.driver, &mut additions);
+        let cluster = Cluster::read(&mut root, &storage.driver, &http, &mut additions);
         Self {
             log: Log::read(&mut root),
             access: Access::read(&mut root, &auth, &sign_in, &http),

@@ -251,8 +251,14 @@ async fn find_cluster(
     let startup_listener = if group.is_some() || config.archive.is_only_copy {
         let debug = listeners.debug.as_ref().map(Listener::plain);
         let http = [listeners.http.try_clone()].into_iter().chain(debug);
-        let started = StartupListener::start_on(http, listeners.administration.as_ref(), *capacity);
-        Some(started.map_err(system_error("start the startup listener"))?)
+        let http = StartupListener::start_on(http, None, *capacity);
+        let admin = crate::admin::Waiting::start(
+            listeners.administration.as_ref(),
+            listeners.remote_administration.as_ref(),
+            environment.runtime.handle(),
+        );
+        let failed = system_error("start the startup listener");
+        Some((http.map_err(&failed)?, admin.map_err(&failed)?))
     } else {
         None
     };
@@ -288,8 +294,8 @@ async fn find_cluster(
             return Ok(None);
         }
     }
-    if let Some(startup_listener) = startup_listener {
-        startup_listener.stop().await;
+    if let Some((http, admin)) = startup_listener {
+        tokio::join!(http.stop(), admin.stop());
     }
     Ok(Some((store, metadata)))
 }

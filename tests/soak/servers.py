@@ -119,7 +119,7 @@ class Distribution(Registry):
 class Node(Process):
     def __init__(self, world, name):
         super().__init__(world, name)
-        self.admin, self.peer, self.debug = (world.new_address() for _ in range(3))
+        self.admin, self.remote, self.peer, self.debug = (world.new_address() for _ in range(4))
         self.datadir = world.directory / name
 
     def cached_files(self) -> list[Path]:
@@ -140,6 +140,7 @@ class Site(Registry):
         self.is_cluster = size > 1
         self.store = Relay(world.new_address(), lambda: [world.bucket.address])
         self.environment = {**ISOLATED, **BOUNDS, "TMPDIR": str(world.directory)}
+        self.environment["ROADSTEAD_CONTEXTS"] = str(world.directory / f"{name}-contexts.json")
         self._world = world
 
     def settings(self, node):
@@ -153,6 +154,10 @@ class Site(Registry):
             "proposaltimeout": "4s",
             "drain": {"notice": "0s", "timeout": "2s"},
         }
+        if self._world.has_remote_admin:
+            files = self._world.certificates() / node.remote[0]
+            tls = {"certificate": f"{files}.pem", "key": f"{files}.key"}
+            config["cluster"]["admin"].update(listen=text(node.remote), tls=tls)
         if self.is_cluster:
             config["cluster"].update(
                 datadir=str(node.datadir),
@@ -194,10 +199,10 @@ class Site(Registry):
             node.end(signal.SIGTERM)
             self.start()
 
-    def run(self, *arguments, allow=()):
+    def run(self, *arguments, allow=(), stdin=""):
         """Runs a command. An exit code other than 0 and those in `allow` fails the seed."""
         command = [self._world.binary, *map(str, arguments)]
-        options = {"stdin": subprocess.DEVNULL, "capture_output": True, "text": True, "timeout": DEADLINE}
+        options = {"input": stdin, "capture_output": True, "text": True, "timeout": DEADLINE}
         try:
             result = subprocess.run(command, env=self.environment, check=False, **options)
         except subprocess.TimeoutExpired:

@@ -59,7 +59,7 @@ class World:
 
         self.bucket = Bucket()
         self.ledger = Ledger(plan_flows(rng) if "replication" in features else [])
-        self.authorization = credentials.BASIC if "access" in features else None
+        self.authorization = credentials.BASIC if {"access", "administration"} & set(features) else None
         self.validates = rng.random() < 0.7
         self.cluster, self.single = self.sites = [Site(self, "A", 3), Site(self, "B", 1)]
         if "upgrade" in features:
@@ -83,6 +83,17 @@ class World:
 
     def new_address(self):
         return self._host, next(self._ports)
+
+    @property
+    def has_remote_admin(self):
+        return "administration" in self.features and self.supports("", "login")
+
+    def certificates(self):
+        """The directory with a CA and a certificate for the seed's address."""
+        directory = self.directory / "certs"
+        if not directory.exists():
+            self.cluster.run("cluster", "certs", "--folder", directory, self._host)
+        return directory
 
     def settings(self, site):
         """The configuration that the nodes of a site share."""
@@ -110,6 +121,8 @@ class World:
                 {"repositories": ["local/**"], "actions": ["push"], "users": [DEVELOPER]},
             ]
             config["access"] = {"rules": rules}
+            if self.has_remote_admin:
+                config["access"]["roles"] = {"viewer": {"users": [DEVELOPER]}}
         return config
 
     def _rule(self, flow):

@@ -92,10 +92,13 @@ pub(crate) fn clean(mut command: Command) -> Command {
         if text.starts_with("REGISTRY_")
             || text.starts_with("OTEL_")
             || text == "ROADSTEAD_ADMIN_ADDR"
+            || text == "ROADSTEAD_CONTEXT"
         {
             command.env_remove(name);
         }
     }
+    // The user's saved contexts could point to a real registry.
+    command.env("ROADSTEAD_CONTEXTS", "/dev/null/contexts.json");
     command.stdin(Stdio::null());
     command
 }

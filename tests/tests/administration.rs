@@ -3,8 +3,13 @@
 mod administration {
     mod collection;
     mod commands;
+    mod descriptor;
+    mod forwarding;
     mod grpc;
+    mod login;
+    mod remote;
     mod repositories;
+    mod roles;
     mod service;
     mod start;
     mod uploads;

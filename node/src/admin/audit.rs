@@ -15,12 +15,11 @@ use tokio::sync::oneshot;
 use tokio::time::timeout;
 use tonic::body::Body;
 use tonic::codegen::Service;
-use tonic::codegen::http::header::USER_AGENT;
 use tonic::codegen::http::{Request, Response};
 use tonic::server::NamedService;
-use tonic::transport::server::TcpConnectInfo;
 use tonic::{Code, Status};
 
+use super::forward::Via;
 use crate::audit::{details, field};
 use crate::error::with_causes;
 
@@ -40,6 +39,17 @@ pub(super) fn arguments(text: String) {
     let _ = ARGUMENTS.try_with(|arguments| arguments.set(details(text)));
 }
 
+/// Returns the method name in a request path.
+pub(super) fn method(path: &str) -> String {
+    field(path.rsplit('/').next().unwrap_or_default())
+}
+
+/// Returns whether the method at a request path only reads.
+pub(super) fn is_query(path: &str) -> bool {
+    let method = method(path);
+    QUERIES.iter().any(|prefix| method.starts_with(prefix))
+}
+
 /// A gRPC service whose calls are audited.
 #[derive(Debug, Clone)]
 pub(super) struct Audited<S> {
@@ -56,21 +66,8 @@ impl<S> Audited<S> {
     }
 
     fn caller(&self, request: &Request<Body>) -> Caller {
-        // The cluster port identifies its clients; the local port knows only their address.
-        let mut caller: Caller = request.extensions().get().cloned().unwrap_or_default();
-        if let Some(address) = request
-            .extensions()
-            .get()
-            .and_then(TcpConnectInfo::remote_addr)
-        {
-            caller.address = address.to_string();
-        }
+        let caller: Caller = request.extensions().get().cloned().unwrap_or_default();
         Caller {
-            user_agent: request
-                .headers()
-                .get(USER_AGENT)
-                .map(field)
-                .unwrap_or_default(),
             node_instance: self.metadata.identity().instance.to_string(),
             ..caller
         }
@@ -95,10 +92,11 @@ where
     }
 
     fn call(&mut self, request: Request<Body>) -> Self::Future {
-        let method = field(request.uri().path().rsplit('/').next().unwrap_or_default());
-        if QUERIES.iter().any(|prefix| method.starts_with(prefix)) {
+        if is_query(request.uri().path()) {
             return Box::pin(self.service.call(request));
         }
+        let method = method(request.uri().path());
+        let via = request.extensions().get::<Via>().cloned();
         let caller = Arc::new(self.caller(&request));
         let context = RequestContext {
             caller: Some(Arc::clone(&caller)),
@@ -114,7 +112,10 @@ where
                 Code::Ok => String::new(),
                 code => format!("{code:?}"),
             };
-            let arguments = arguments.get().cloned().unwrap_or_default();
+            let mut arguments = arguments.get().cloned().unwrap_or_default();
+            if let Some(Via(peer)) = via {
+                arguments = format!("{arguments} via={peer}").trim_start().to_owned();
+            }
             record(
                 &metadata,
                 &caller,

@@ -4,17 +4,19 @@ use std::collections::HashMap;
 
 use roadstead_cluster::metadata::{View, digests, untagged_age_ms};
 use roadstead_cluster::{garbage, image, milliseconds, read, trash};
+use roadstead_proto::rpc::admin::administration_client::AdministrationClient;
 use roadstead_proto::rpc::admin::{
-    Backlog, BlobRecord, Collected, CollectionProgress, CollectionStatus, Explanation, Kept,
-    RunCollectionRequest, Sweep,
+    Backlog, BlobRecord, Collected, CollectionProgress, CollectionStatus, Explanation,
+    GetCollectionStatusRequest, Kept, RunCollectionRequest, Sweep,
 };
+use roadstead_proto::rpc::state::Caller;
 use tokio::sync::watch;
-use tokio::time::{MissedTickBehavior, interval};
-use tonic::Status;
+use tokio::time::{MissedTickBehavior, interval, timeout};
+use tonic::{Request, Status};
 
 use super::events::{EventSender, Events, events};
-use super::limits::{EXPLANATION_ITEMS_MAX, PROGRESS_INTERVAL};
-use super::{Tools, status};
+use super::limits::{EXPLANATION_ITEMS_MAX, LEADER_STATUS_TIMEOUT, PROGRESS_INTERVAL};
+use super::{Tools, forward, status};
 use crate::error::RegistryError;
 use crate::gc::Running;
 use crate::gc::limits::BACKLOG_COUNTED;
@@ -28,6 +30,7 @@ pub(super) async fn status(tools: &Tools) -> Result<CollectionStatus, Status> {
     let backlog = waits.backlog;
     let since = |time_ms| waits.now_ms.saturating_sub(time_ms);
     Ok(CollectionStatus {
+        leader: None,
         is_leader: status.is_leader,
         is_paused: waits.is_paused,
         is_read_only: status.is_read_only,
@@ -55,6 +58,19 @@ pub(super) async fn status(tools: &Tools) -> Result<CollectionStatus, Status> {
             .map(|untagged| untagged.repositories)
             .unwrap_or_default(),
     })
+}
+
+/// Returns the status of the leader, if that is another node and it responds in time.
+pub(super) async fn leader_status(tools: &Tools) -> Option<CollectionStatus> {
+    let fetch = async {
+        let leader = tools.metadata.connect_to_leader().await.ok()??;
+        let mut request = Request::new(GetCollectionStatusRequest {});
+        forward::put_caller(request.metadata_mut(), &Caller::default());
+        let mut client = AdministrationClient::new(leader);
+        client.get_collection_status(request).await.ok()
+    };
+    let status = timeout(LEADER_STATUS_TIMEOUT, fetch).await.ok()??;
+    Some(status.into_inner()).filter(|status| status.is_leader)
 }
 
 fn collected(counts: &Counts) -> Collected {
@@ -227,7 +243,6 @@ mod tests {
     use std::time::Duration;
 
     use tokio::sync::mpsc;
-    use tokio::time::timeout;
 
     use super::*;
     use crate::gc::Progress;

@@ -1,4 +1,4 @@
-//! Limits the number of admin API connections and closes idle ones.
+//! Opens admin API connections, limits their number and closes idle ones.
 //!
 //! Each connection uses a file descriptor, which the registry needs for its own clients.
 //! Connections over the limit are closed immediately, and a connection that sends nothing is closed
@@ -6,6 +6,7 @@
 //! pings.
 
 use std::io;
+use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
@@ -14,41 +15,86 @@ use futures::{Stream, StreamExt};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
-use tokio::time::{Instant, Sleep, sleep};
-use tonic::transport::server::{Connected, TcpConnectInfo, TcpIncoming};
+use tokio::time::{Instant, Sleep, sleep, timeout};
+use tonic::transport::server::{Connected, TcpIncoming};
 
-use super::limits::{ADMINISTRATION_CONNECTIONS, ADMINISTRATION_IDLE_TIMEOUT};
+use super::limits::{ADMINISTRATION_CONNECTIONS, ADMINISTRATION_IDLE_TIMEOUT, HANDSHAKE_TIMEOUT};
+use crate::net::tls::{Acceptor, PeerIdentity};
+
+/// A request extension that describes the other end of the connection.
+#[derive(Debug, Clone)]
+pub(super) struct Peer {
+    pub(super) address: Option<SocketAddr>,
+    /// The verified client certificate.
+    pub(super) certificate: Option<PeerIdentity>,
+}
+
+trait Transport: AsyncRead + AsyncWrite + Send + Unpin {}
+
+impl<T: AsyncRead + AsyncWrite + Send + Unpin> Transport for T {}
 
 /// A connection that holds a permit and has an idle timeout.
 pub(super) struct Connection {
-    stream: TcpStream,
+    stream: Box<dyn Transport>,
+    peer: Peer,
     idle_timer: Pin<Box<Sleep>>,
     _permit: OwnedSemaphorePermit,
 }
 
-/// Returns the incoming connections, dropping those that exceed the limit.
-pub(super) fn bounded(incoming: TcpIncoming) -> impl Stream<Item = io::Result<Connection>> {
+/// Returns the incoming connections, dropping those that exceed the limit or fail the handshake.
+pub(super) fn bounded(
+    incoming: TcpIncoming,
+    tls: Option<Acceptor>,
+) -> impl Stream<Item = io::Result<Connection>> {
     let permits = Arc::new(Semaphore::new(ADMINISTRATION_CONNECTIONS));
-    incoming.filter_map(move |accepted| {
-        let permit = Arc::clone(&permits).try_acquire_owned();
-        let connection = match (accepted, permit) {
-            (Ok(stream), Ok(permit)) => Some(Ok(Connection {
-                stream,
-                idle_timer: Box::pin(sleep(ADMINISTRATION_IDLE_TIMEOUT)),
-                _permit: permit,
-            })),
-            (Ok(_), Err(_full)) => None,
-            (Err(error), _) => Some(Err(error)),
-        };
-        std::future::ready(connection)
+    let opened = incoming.map(move |accepted| {
+        let (permit, tls) = (Arc::clone(&permits).try_acquire_owned(), tls.clone());
+        async move {
+            match accepted {
+                Ok(stream) => Box::pin(open(stream, tls, permit.ok()?)).await.map(Ok),
+                Err(error) => Some(Err(error)),
+            }
+        }
+    });
+    // Every pending handshake holds a permit, so one more slot keeps the listener accepting.
+    let opened = opened.buffer_unordered(ADMINISTRATION_CONNECTIONS + 1);
+    opened.filter_map(std::future::ready)
+}
+
+async fn open(
+    stream: TcpStream,
+    tls: Option<Acceptor>,
+    permit: OwnedSemaphorePermit,
+) -> Option<Connection> {
+    let address = stream.peer_addr().ok();
+    let (stream, certificate): (Box<dyn Transport>, _) = match tls {
+        None => (Box::new(stream), None),
+        Some(tls) => {
+            let protocols = [b"h2".as_slice()];
+            let accepted = timeout(HANDSHAKE_TIMEOUT, tls.accept(stream, &protocols)).await;
+            let accepted = accepted.ok()?.inspect_err(|error| {
+                tracing::debug!(?address, %error, "admin TLS handshake failed");
+            });
+            let (stream, certificate) = accepted.ok()?;
+            (Box::new(stream), certificate)
+        }
+    };
+    Some(Connection {
+        stream,
+        peer: Peer {
+            address,
+            certificate,
+        },
+        idle_timer: Box::pin(sleep(ADMINISTRATION_IDLE_TIMEOUT)),
+        _permit: permit,
     })
 }
 
 impl Connected for Connection {
-    type ConnectInfo = TcpConnectInfo;
+    type ConnectInfo = Peer;
 
-    fn connect_info(&self) -> TcpConnectInfo {
-        self.stream.connect_info()
+    fn connect_info(&self) -> Peer {
+        self.peer.clone()
     }
 }
 

@@ -23,11 +23,23 @@ pub const EVENTS_BUFFERED: usize = 4;
 /// observe it.
 pub const ADMINISTRATION_CALLS: u32 = 32;
 
-/// Maximum number of concurrent connections. Further connections are closed.
+/// Maximum number of concurrent connections to each listener. Further connections are closed.
 pub const ADMINISTRATION_CONNECTIONS: usize = 64;
 
 /// Idle timeout of a connection.
 pub const ADMINISTRATION_IDLE_TIMEOUT: Duration = Duration::from_secs(90);
+
+/// Timeout of a TLS handshake.
+pub(crate) const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Maximum size of a request message that needs no credentials.
+pub(crate) const PUBLIC_MESSAGE_BYTES_MAX: usize = 4 << 10;
+
+/// How long `GetQuorum` waits for a quorum.
+pub(crate) const QUORUM_PROBE_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// How long a follower waits for the leader's part of the GC status.
+pub(crate) const LEADER_STATUS_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// How long a stopping node waits for admin calls in progress.
 pub const ADMINISTRATION_STOP: Duration = Duration::from_secs(2);

@@ -86,8 +86,7 @@ impl Replication for Service {
         let rules = self.rules(&rule)?;
         if !dry_run && !self.metadata.status().is_leader {
             return Err(Status::failed_precondition(
-                "replication runs on the leader; find it with `roadstead cluster status` and pass \
-                 its address to --address",
+                "replication runs on the leader, which has just changed; try again",
             ));
         }
         for rule in &rules {

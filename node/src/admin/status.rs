@@ -13,6 +13,16 @@ pub(super) fn of(error: &RegistryError) -> Status {
     Status::new(code(error), with_causes(error))
 }
 
+/// Converts a failure to check credentials. The caller may be a stranger, so only the log gets the
+/// causes.
+pub(super) fn of_authentication(error: &RegistryError) -> Status {
+    tracing::warn!(error = with_causes(error), "failed to check credentials");
+    Status::new(
+        code(error),
+        format!("cannot check the credentials: {error}"),
+    )
+}
+
 /// Converts a metadata error to a gRPC status.
 pub(super) fn of_metadata(error: Error) -> Status {
     match error {

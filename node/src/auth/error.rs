@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::config::Action;
+use crate::config::{Action, Role};
 use crate::error::RegistryError;
 
 #[derive(Debug, thiserror::Error)]
@@ -19,6 +19,8 @@ pub(crate) enum AuthError {
     InsufficientScope,
     #[error("{} access to {repository} is denied", action.as_str())]
     Forbidden { action: Action, repository: String },
+    #[error("the {0} role is required")]
+    RoleRequired(Role),
     #[error("too many login attempts; retry later")]
     Backoff(Duration),
     #[error("request rate limit exceeded; retry later")]

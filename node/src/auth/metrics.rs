@@ -7,7 +7,7 @@ use super::AuthError;
 use crate::telemetry::Metrics;
 
 /// Counts refused requests by reason.
-#[derive(Debug, Default)]
+#[derive(Debug, Default, Clone)]
 pub(crate) struct Refusals(Family<[(&'static str, &'static str); 1], Counter>);
 
 impl Refusals {
@@ -25,7 +25,7 @@ impl Refusals {
             AuthError::InvalidCredentials | AuthError::RobotExpired => "invalid_credentials",
             AuthError::InvalidToken(_) => "invalid_token",
             AuthError::InsufficientScope => "insufficient_scope",
-            AuthError::Forbidden { .. } => "denied",
+            AuthError::Forbidden { .. } | AuthError::RoleRequired(_) => "denied",
             AuthError::Backoff(_) => "backoff",
             AuthError::RateLimited(_) => "rate_limit",
             AuthError::BadRequest(_) | AuthError::Registry(_) => return,

@@ -5,10 +5,11 @@ use std::sync::Arc;
 use roadstead_proto::RepositoryName;
 
 use super::AuthError;
+use super::accounts::Login;
 use super::credentials::is_user_name;
 use super::robots::Robot;
 use super::token::Claims;
-use crate::config::{Action, Rules};
+use crate::config::{Action, Role, Rules};
 
 /// A person or machine that access rules can name.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -166,23 +167,29 @@ impl Principal {
             && (self.rules.is_some() || self.is_in_scope(Action::Push, repository))
     }
 
-    /// Whether this is a user whom a rule grants `admin` on `**`. Robots and scoped tokens never
-    /// administer the registry.
+    /// The client's administrative role. A registry token has none, because it grants only its
+    /// scopes.
+    pub(crate) fn role(&self) -> Option<Role> {
+        let rules = self.rules.as_ref().filter(|_| !self.is_scoped())?;
+        match &self.identity {
+            Identity::Anonymous => None,
+            Identity::User(user) => rules.role(user),
+            Identity::Robot(robot) => rules.robot_role(&robot.username),
+        }
+    }
+
     pub(crate) fn is_admin(&self) -> bool {
-        let (Identity::User(user), Some(rules), None) = (&self.identity, &self.rules, &self.token)
-        else {
-            return false;
-        };
-        rules.list.iter().any(|rule| {
-            !rule.is_anonymous
-                && rules.subject(rule, Some(user)).is_some()
-                && rule.grant.includes(Action::Admin)
-                && rule
-                    .grant
-                    .repositories
-                    .iter()
-                    .any(|glob| glob.as_str() == "**")
-        })
+        self.role() == Some(Role::Admin)
+    }
+
+    /// The user and their proof, if the client presented a password and so may start a session.
+    pub(crate) fn password_login(&self) -> Option<(&User, Login)> {
+        match (&self.identity, &self.proof, &self.token) {
+            (Identity::User(user), Proof::Password { stamp }, None) => {
+                Some((user, Login::Password(stamp.clone())))
+            }
+            _ => None,
+        }
     }
 
     /// Whether the access rules let anonymous clients pull from the repository.

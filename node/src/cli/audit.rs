@@ -3,7 +3,7 @@
 use std::io;
 
 use chrono::{DateTime, NaiveDate, NaiveTime};
-use clap::{Args, Subcommand, value_parser};
+use clap::{Args, Subcommand};
 use roadstead_cluster::{milliseconds, unix_ms};
 use roadstead_proto::rpc::events::events_client::EventsClient;
 use roadstead_proto::rpc::events::{AuditEntry, AuditPage, ListAuditEntriesRequest};
@@ -47,9 +47,9 @@ enum Command {
 
 #[derive(Debug, Args)]
 pub(super) struct Paging {
-    /// Show at most this many entries.
-    #[arg(long, default_value_t = 100, value_parser = value_parser!(u32).range(1..=100_000))]
-    limit: u32,
+    /// Maximum number of entries; 0 lists all.
+    #[arg(long, default_value_t = 100)]
+    limit: usize,
     /// Continue with the entries before this sequence number.
     #[arg(long, value_name = "SEQUENCE")]
     before: Option<u64>,
@@ -61,10 +61,13 @@ impl Paging {
         self,
         mut fetch: impl AsyncFnMut(Option<u64>, u32) -> Result<Response<AuditPage>, Status>,
     ) -> Result<AuditPage, Status> {
-        let mut all = fetch(self.before, self.limit).await?.into_inner();
-        while all.next.is_some() && all.entries.len() < self.limit as usize {
-            let missing = self.limit - all.entries.len() as u32;
-            let page = fetch(all.next, missing).await?.into_inner();
+        let wanted = super::browse::wanted(self.limit);
+        let missing = |found: usize| u32::try_from(wanted - found).unwrap_or(u32::MAX);
+        let mut all = fetch(self.before, missing(0)).await?.into_inner();
+        while all.next.is_some() && all.entries.len() < wanted {
+            let page = fetch(all.next, missing(all.entries.len()))
+                .await?
+                .into_inner();
             all.entries.extend(page.entries);
             all.next = page.next;
         }

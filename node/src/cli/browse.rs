@@ -62,17 +62,18 @@ pub(super) struct Limit {
     limit: usize,
 }
 
+/// Returns the number of rows that a `--limit` selects. In every command, 0 selects all.
+pub(super) fn wanted(limit: usize) -> usize {
+    if limit == 0 { usize::MAX } else { limit }
+}
+
 impl Limit {
     /// Follows cursors up to the limit. Returns the rows and the total number of matches.
     pub(super) async fn collect<T>(
         &self,
         mut fetch: impl AsyncFnMut(String, u32) -> Result<(Vec<T>, u64, Option<String>), Status>,
     ) -> Result<(Vec<T>, u64), Status> {
-        let wanted = if self.limit == 0 {
-            usize::MAX
-        } else {
-            self.limit
-        };
+        let wanted = wanted(self.limit);
         let (mut rows, mut cursor) = (Vec::new(), String::new());
         loop {
             let (page, total, next) =

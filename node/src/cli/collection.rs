@@ -62,7 +62,15 @@ async fn show_status(mut node: Node, output: Output) -> Result<(), CliError> {
         .get_collection_status(GetCollectionStatusRequest {});
     let status = response.await.map_err(|error| node.failed(&error))?;
     let status = status.into_inner();
-    print_either(output, &status_json(&status), &status_table(&status))
+    let (mut document, mut shown) = (status_json(&status), &status);
+    if let Some(leader) = &status.leader {
+        document["leader"] = status_json(leader);
+        // Only the leader collects, but an alarm on this node must not be hidden.
+        if status.alarm.is_empty() {
+            shown = leader;
+        }
+    }
+    print_either(output, &document, &status_table(shown))
 }
 
 fn status_json(status: &CollectionStatus) -> Value {

@@ -106,6 +106,7 @@ pub(super) async fn run(arguments: Arguments) -> Result<(), CliError> {
     match (local, &config.cluster.group) {
         (local, Some(group)) => collect(leader(local, group, &cluster_id).await?).await,
         (Ok((node, _)), None) => collect(node).await,
+        (Err(error), None) if error.is_refused() => Err(error),
         (Err(_), None) => with_private_node(loaded, request.dry_run, &cluster_id, collect).await,
     }
 }
@@ -226,6 +227,7 @@ async fn with_private_node(
     // A job's container often has the storage volume, but no certificates or password file.
     (config.http.tls, config.http.debug) = (None, None);
     (config.auth, config.access) = (Auth::None, None);
+    config.reset_admin_access();
     let cannot_start = |reason: &str| {
         CliError::general(format!(
             "the node does not respond at {configured} (`cluster.admin.addr`); if it is running, \

@@ -4,8 +4,9 @@ use std::error::Error;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use roadstead_proto::rpc::admin::GetClusterStatusRequest;
 use roadstead_proto::rpc::admin::administration_client::AdministrationClient;
+use roadstead_proto::rpc::admin::probe_client::ProbeClient;
+use roadstead_proto::rpc::admin::{GetClusterStatusRequest, GetQuorumRequest};
 
 use super::remote::{CliError, print};
 use crate::config::{Address, CertificateSource, Config, HttpTls};
@@ -30,13 +31,12 @@ pub(super) async fn run(path: Option<PathBuf>) -> Result<(), CliError> {
 
 async fn check(config: &Config) -> Result<(), Box<dyn Error>> {
     let http = &config.http;
-    let admin = &config.cluster.administration.addr;
     match (&http.debug, &http.tls) {
         (Some(debug), _) => check_ready("http", &debug.addr).await,
-        _ if http.unix_socket.is_some() => check_quorum(admin).await,
+        _ if http.unix_socket.is_some() => check_quorum(config).await,
         (None, None) => check_ready("http", &http.addr).await,
         (None, Some(tls)) if accepts_probes(tls) => check_ready("https", &http.addr).await,
-        (None, Some(_)) => check_quorum(admin).await,
+        (None, Some(_)) => check_quorum(config).await,
     }
 }
 
@@ -62,13 +62,25 @@ async fn check_ready(scheme: &str, listener: &Address) -> Result<(), Box<dyn Err
     Ok(())
 }
 
-async fn check_quorum(admin: &Address) -> Result<(), Box<dyn Error>> {
-    let channel = tonic::transport::Endpoint::from_shared(format!("http://{admin}"))?;
-    let mut client = AdministrationClient::new(channel.connect().await?);
-    let status = client
-        .get_cluster_status(GetClusterStatusRequest {})
-        .await?;
-    if status.into_inner().has_quorum {
+async fn check_quorum(config: &Config) -> Result<(), Box<dyn Error>> {
+    let admin = &config.cluster.administration.addr;
+    let endpoint = tonic::transport::Endpoint::from_shared(format!("http://{admin}"))?;
+    let channel = endpoint.connect().await?;
+    let probed = ProbeClient::new(channel.clone())
+        .get_quorum(GetQuorumRequest {})
+        .await;
+    let has_quorum = match probed {
+        // The running node may be an earlier release.
+        Err(status) if status.code() == tonic::Code::Unimplemented => {
+            let mut client = AdministrationClient::new(channel);
+            let status = client
+                .get_cluster_status(GetClusterStatusRequest {})
+                .await?;
+            status.into_inner().has_quorum
+        }
+        probed => probed?.into_inner().has_quorum,
+    };
+    if has_quorum {
         Ok(())
     } else {
         Err("the cluster has no quorum".into())

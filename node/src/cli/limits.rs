@@ -64,3 +64,6 @@ pub(crate) const STARTUP_POLL: Duration = Duration::from_millis(50);
 
 /// How long `garbage-collect` waits for a node without a data directory to verify the store.
 pub(crate) const VERIFICATION_WAIT: Duration = Duration::from_secs(1800);
+
+/// Maximum size of a password or token that `login` reads from standard input.
+pub(super) const SECRET_BYTES_MAX: u64 = 64 << 10;

@@ -4,38 +4,35 @@ use std::error::Error;
 use std::io;
 use std::path::PathBuf;
 use std::process::ExitCode;
-use std::sync::Arc;
 
 use clap::{Args, ValueEnum};
-use roadstead_cluster::{Connector, Tls, TlsFiles};
 use roadstead_proto::rpc::admin::administration_client::AdministrationClient;
 use serde_json::Value;
-use tonic::transport::{Channel, Endpoint};
-use tonic::{Code, Status};
+use tonic::{Code, Status, TimeoutExpired};
 
-use super::limits::{CONNECT_TIMEOUT, KEEPALIVE, RESPONSE_TIMEOUT};
+pub(super) use super::connection::Channel;
+use super::connection::Target;
+use super::contexts::{Contexts, variable};
 use super::{print_error, write_line};
+use crate::admin::STARTING;
 use crate::config::{ADMINISTRATION_PORT, Address};
-use crate::error::with_causes;
+
+const ADDRESS_VARIABLE: &str = "ROADSTEAD_ADMIN_ADDR";
 
 /// The exit code summary in the help of these commands.
 pub(super) const EXIT_CODES: &str = "\
 Exit codes: 0 success; 1 failure; 2 invalid usage; 5 not found; 6 node unreachable;
-7 refused (paused, read-only or not the leader).";
+7 refused (not logged in, role missing, paused or read-only).";
 
 /// Options of every command that connects to a node.
 #[derive(Debug, Args)]
 pub(super) struct Options {
-    /// Admin address of the node: `cluster.admin.addr`, or its peer address.
-    #[arg(
-        long,
-        global = true,
-        value_name = "HOST:PORT",
-        env = "ROADSTEAD_ADMIN_ADDR",
-        value_parser = address,
-        default_value_t = Address::loopback(ADMINISTRATION_PORT)
-    )]
-    address: Address,
+    /// Context that `roadstead login` saved [default: $ROADSTEAD_CONTEXT, or the current one].
+    #[arg(long, global = true, value_name = "NAME", conflicts_with = "ca")]
+    context: Option<String>,
+    /// Admin or peer address of a node [default: that of the context, or 127.0.0.1:5055].
+    #[arg(long, global = true, value_name = "HOST:PORT", env = ADDRESS_VARIABLE, value_parser = address)]
+    address: Option<Address>,
     /// Cluster CA certificate, for connecting to a peer address over TLS.
     #[arg(long, global = true, value_name = "FILE", requires_all = ["certificate", "key"])]
     ca: Option<PathBuf>,
@@ -61,7 +58,8 @@ impl Options {
     /// Builds options from an address and the certificates in a node's configuration.
     pub(super) fn of(address: Address, tls: Option<&crate::config::Tls>) -> Self {
         Self {
-            address,
+            context: None,
+            address: Some(address),
             ca: tls.map(|tls| tls.ca.clone()),
             certificate: tls.map(|tls| tls.certificate.clone()),
             key: tls.map(|tls| tls.key.clone()),
@@ -69,18 +67,38 @@ impl Options {
         }
     }
 
-    fn tls(&self) -> Result<Option<Arc<Tls>>, CliError> {
-        let (Some(ca), Some(certificate), Some(key)) = (&self.ca, &self.certificate, &self.key)
-        else {
-            return Ok(None);
-        };
-        let files = TlsFiles {
-            ca: ca.clone(),
-            certificate: certificate.clone(),
-            key: key.clone(),
-        };
-        let tls = Tls::open(files).map_err(|error| CliError::general(error.to_string()))?;
-        Ok(Some(Arc::new(tls)))
+    /// Decides where to connect. Saved credentials go only to the address that they were saved for,
+    /// unless the command line names both a context and another address.
+    pub(super) fn target(&self) -> Result<Target, CliError> {
+        let given = self.address.as_ref().map(Address::to_string);
+        if let Some(name) = &self.context {
+            let mut target = Contexts::load()?.get(name)?.clone();
+            // A flag must win over the environment, which may point to another registry.
+            let inherited = variable(ADDRESS_VARIABLE).and_then(|text| Address::parse(&text));
+            if let Some(address) = given.filter(|_| self.address != inherited) {
+                target.address = address;
+            }
+            return Ok(target);
+        }
+        let mut saved = Contexts::default();
+        if self.ca.is_none() && given.is_some() {
+            // A damaged file must not prevent a connection that does not need it.
+            saved = Contexts::load().unwrap_or_default();
+        } else if self.ca.is_none() {
+            saved = Contexts::load()?;
+            if let Some(name) = saved.selected() {
+                return saved.get(&name).cloned();
+            }
+        }
+        let address = given.unwrap_or_else(|| Address::loopback(ADMINISTRATION_PORT).to_string());
+        Ok(saved.at(&address).cloned().unwrap_or_else(|| Target {
+            address,
+            tls: self.ca.is_some(),
+            ca: self.ca.clone(),
+            certificate: self.certificate.clone(),
+            key: self.key.clone(),
+            ..Target::default()
+        }))
     }
 }
 
@@ -141,13 +159,19 @@ impl CliError {
         self.code == 5
     }
 
-    fn unreachable(address: &Address, reason: &str) -> Self {
+    /// Returns whether the node responded and refused the request.
+    pub(super) fn is_refused(&self) -> bool {
+        self.code == 7
+    }
+
+    pub(super) fn unreachable(message: String) -> Self {
+        Self { message, code: 6 }
+    }
+
+    pub(super) fn refused(message: impl Into<String>) -> Self {
         Self {
-            message: format!(
-                "cannot connect to {address}; check that the node is running and --address is \
-                 correct ({reason})"
-            ),
-            code: 6,
+            message: message.into(),
+            code: 7,
         }
     }
 }
@@ -157,43 +181,42 @@ impl CliError {
 pub(super) struct Node {
     pub(super) client: AdministrationClient<Channel>,
     pub(super) channel: Channel,
-    address: Address,
-    uses_tls: bool,
+    address: String,
+    /// Advice for a broken connection. A TLS port drops a plaintext or untrusted client only after
+    /// the connection has opened.
+    hint: &'static str,
+    url: String,
 }
 
 impl Node {
     /// Connects to the node that the options name.
     pub(super) async fn connect(options: &Options) -> Result<Self, CliError> {
-        let address = options.address.clone();
-        let unreachable =
-            |error: tonic::transport::Error| CliError::unreachable(&address, &with_causes(&error));
-        let endpoint = Endpoint::from_shared(format!("http://{address}"))
-            .map_err(unreachable)?
-            .connect_timeout(CONNECT_TIMEOUT)
-            .timeout(RESPONSE_TIMEOUT)
-            .http2_keep_alive_interval(KEEPALIVE)
-            .keep_alive_timeout(KEEPALIVE);
-        let connector = Connector::new(options.tls()?);
-        let connected = endpoint.connect_with_connector(connector).await;
-        let channel = connected.map_err(unreachable)?;
-        let client = AdministrationClient::new(channel.clone());
-        Ok(Self {
-            client,
-            channel,
-            address,
-            uses_tls: options.ca.is_some(),
-        })
+        Self::open(&options.target()?).await
     }
 
-    /// Returns advice for a broken connection. A TLS port drops a plaintext or untrusted client
-    /// only after the connection has opened.
-    fn connection_hint(&self) -> &'static str {
-        if self.uses_tls {
-            "check that the node is running and that --certificate is valid for the cluster's CA"
-        } else {
-            "if this is a TLS peer address, pass --ca, --certificate and --key; otherwise check \
-             that the node is running and --address is its `cluster.admin.addr`"
-        }
+    pub(super) async fn open(target: &Target) -> Result<Self, CliError> {
+        let channel = target.authorize(target.connect().await?)?;
+        let hint = match (target.tls, &target.certificate) {
+            (true, Some(_)) => {
+                "check that the node is running and that --certificate is valid for the cluster's CA"
+            }
+            (true, None) => {
+                "check that the node is running and that the port is its `cluster.admin.listen`; \
+                 a port that requires a client certificate also needs --certificate and --key"
+            }
+            (false, _) => {
+                "if this is a TLS peer address, pass --ca, --certificate and --key; if it is \
+                 `cluster.admin.listen`, run `roadstead login`; otherwise check that the node has \
+                 started and --address is its `cluster.admin.addr`"
+            }
+        };
+        Ok(Self {
+            client: AdministrationClient::new(channel.clone()),
+            channel,
+            address: target.address.clone(),
+            hint,
+            url: target.url(),
+        })
     }
 
     /// Converts the status of a failed call to an error message and exit code.
@@ -201,11 +224,23 @@ impl Node {
         let reason = status.message();
         // Only transport errors have a source; a status sent by the node has none.
         let is_broken = status.source().is_some();
+        let is_foreign = reason.starts_with("grpc-status header missing");
+        // A connection that closes early also cancels its calls.
+        let is_timeout = status.code() == Code::DeadlineExceeded
+            || status.code() == Code::Cancelled && reason == TimeoutExpired(()).to_string();
         let (code, message) = match status.code() {
             Code::InvalidArgument => (2, reason.to_owned()),
             Code::NotFound => (5, reason.to_owned()),
-            Code::FailedPrecondition => (7, reason.to_owned()),
-            Code::DeadlineExceeded | Code::Cancelled => (
+            Code::FailedPrecondition | Code::PermissionDenied if !is_foreign => {
+                (7, reason.to_owned())
+            }
+            Code::Unauthenticated if !is_foreign => {
+                (7, format!("{reason}; run `roadstead login {}`", self.url))
+            }
+            Code::Unavailable if status.metadata().contains_key(STARTING) => {
+                (6, format!("{} is not ready: {reason}", self.address))
+            }
+            _ if is_timeout => (
                 6,
                 format!("the request to {} timed out; try again", self.address),
             ),
@@ -216,19 +251,18 @@ impl Node {
                     self.address
                 ),
             ),
-            _ if is_broken => (
+            code if is_broken || code == Code::Cancelled => (
                 6,
                 format!(
                     "the connection to {} failed ({reason}); {}",
-                    self.address,
-                    self.connection_hint()
+                    self.address, self.hint
                 ),
             ),
-            _ if reason.starts_with("grpc-status header missing") => (
+            _ if is_foreign => (
                 6,
                 format!(
-                    "{} is not an admin API endpoint; set --address to the node's \
-                     `cluster.admin.addr`",
+                    "{} is not an admin API endpoint; use the port of `cluster.admin.addr` or \
+                     `cluster.admin.listen`",
                     self.address
                 ),
             ),

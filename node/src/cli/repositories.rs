@@ -6,10 +6,12 @@ use clap::{Args, Subcommand};
 use roadstead_cluster::trash;
 use roadstead_proto::rpc::admin::{
     DeleteRepositoryRequest, DeletionProgress, GetClusterStatusRequest, ListRepositoriesRequest,
-    RepositoryPage,
+    Repository, RepositoryPage,
 };
 use serde_json::{Value, json};
+use tonic::Status;
 
+use super::browse::wanted;
 use super::format::time;
 use super::progress;
 use super::remote::{CliError, EXIT_CODES, Node, Options, Output, print, print_event, print_json};
@@ -31,15 +33,30 @@ pub(super) struct Arguments {
 pub(super) struct Page {
     /// List entries after this one.
     #[arg(long)]
-    pub(super) last: Option<String>,
-    /// Maximum number of entries.
-    #[arg(
-        long,
-        value_name = "N",
-        default_value_t = ADMINISTRATION_PAGE as u32,
-        value_parser = clap::value_parser!(u32).range(1..=ADMINISTRATION_PAGE as i64)
-    )]
-    pub(super) limit: u32,
+    last: Option<String>,
+    /// Maximum number of entries; 0 lists all.
+    #[arg(long, value_name = "N", default_value_t = ADMINISTRATION_PAGE)]
+    limit: usize,
+}
+
+impl Page {
+    /// Calls `fetch(last, limit)` up to the limit. Returns the entries and whether more follow.
+    pub(super) async fn collect<T>(
+        self,
+        key: fn(&T) -> &str,
+        mut fetch: impl AsyncFnMut(String, u32) -> Result<(Vec<T>, bool), Status>,
+    ) -> Result<(Vec<T>, bool), Status> {
+        let (wanted, mut entries) = (wanted(self.limit), Vec::new());
+        loop {
+            let last = entries.last().map(key).or(self.last.as_deref());
+            let limit = ADMINISTRATION_PAGE.min(wanted - entries.len()) as u32;
+            let (page, has_more) = fetch(last.unwrap_or_default().to_owned(), limit).await?;
+            entries.extend(page);
+            if !has_more || entries.len() >= wanted {
+                return Ok((entries, has_more));
+            }
+        }
+    }
 }
 
 #[derive(Debug, Subcommand)]
@@ -99,12 +116,19 @@ fn confirm(name: &str) -> Result<(), CliError> {
 }
 
 async fn list(mut node: Node, output: Output, page: Page) -> Result<(), CliError> {
-    let request = ListRepositoriesRequest {
-        last: page.last.unwrap_or_default(),
-        limit: page.limit,
+    let found = page.collect(
+        |repository: &Repository| &repository.name,
+        async |last, limit| {
+            let request = ListRepositoriesRequest { last, limit };
+            let page = node.client.list_repositories(request).await?.into_inner();
+            Ok((page.repositories, page.has_more))
+        },
+    );
+    let (repositories, has_more) = found.await.map_err(|error| node.failed(&error))?;
+    let page = RepositoryPage {
+        repositories,
+        has_more,
     };
-    let answer = node.client.list_repositories(request).await;
-    let page = answer.map_err(|error| node.failed(&error))?.into_inner();
     let last = page.repositories.last().filter(|_| page.has_more);
     let last = last.map(|last| last.name.as_str());
     print_page(output, &page_json(&page), &page_table(&page), last)
@@ -263,7 +287,6 @@ fn deletion_json(event: &DeletionProgress) -> Value {
 #[cfg(test)]
 mod tests {
     use expect_test::expect;
-    use roadstead_proto::rpc::admin::Repository;
 
     use super::*;
 

@@ -1,7 +1,7 @@
 //! `roadstead upload`: lists and cancels uploads in progress.
 
 use clap::{Args, Subcommand};
-use roadstead_proto::rpc::admin::{CancelUploadRequest, ListUploadsRequest, UploadPage};
+use roadstead_proto::rpc::admin::{CancelUploadRequest, ListUploadsRequest, Upload, UploadPage};
 use serde_json::{Value, json};
 
 use super::format::{age, size, time};
@@ -44,12 +44,16 @@ pub(super) async fn run(arguments: Arguments) -> Result<(), CliError> {
 }
 
 async fn list(mut node: Node, output: Output, page: Page) -> Result<(), CliError> {
-    let request = ListUploadsRequest {
-        last: page.last.unwrap_or_default(),
-        limit: page.limit,
-    };
-    let response = node.client.list_uploads(request).await;
-    let page = response.map_err(|error| node.failed(&error))?.into_inner();
+    let found = page.collect(
+        |upload: &Upload| &upload.id,
+        async |last, limit| {
+            let request = ListUploadsRequest { last, limit };
+            let page = node.client.list_uploads(request).await?.into_inner();
+            Ok((page.uploads, page.has_more))
+        },
+    );
+    let (uploads, has_more) = found.await.map_err(|error| node.failed(&error))?;
+    let page = UploadPage { uploads, has_more };
     let last = page.uploads.last().filter(|_| page.has_more);
     let last = last.map(|last| last.id.as_str());
     print_page(output, &page_json(&page), &page_table(&page), last)
@@ -105,7 +109,6 @@ async fn cancel(mut node: Node, output: Output, id: String) -> Result<(), CliErr
 #[cfg(test)]
 mod tests {
     use expect_test::expect;
-    use roadstead_proto::rpc::admin::Upload;
 
     use super::*;
 

@@ -9,6 +9,7 @@ use roadstead_proto::RepositoryGlob;
 
 use super::error::Report;
 use super::reader::{Expected, Section, expected};
+use super::roles::{self, Binding};
 use super::schema::{Key, Shape};
 use super::sign_in::{Namespace, SignIn};
 use super::tree::{Node, Origin, Value};
@@ -22,6 +23,7 @@ pub(super) const KEYS: &[Key] = &[
         Shape::Names(&Shape::List(&Shape::Value("string"))),
         "User names by group. Groups and rules are reloaded on change.",
     ),
+    Key::section("roles", roles::KEYS),
     Key::boolean(
         "clientcertificates",
         "Use a client certificate as the user `cert:COMMON_NAME` in the groups `cert:ORGANIZATION`.",
@@ -72,6 +74,7 @@ pub struct Access {
 pub(crate) struct Rules {
     pub(crate) groups: BTreeMap<String, BTreeSet<String>>,
     pub(crate) list: Vec<Rule>,
+    pub(crate) roles: Vec<Binding>,
 }
 
 /// A grant and the users and groups that receive it.
@@ -158,14 +161,21 @@ impl Access {
 
     /// Returns the names that can never match, usually because their prefix is missing.
     fn names_without_source(&self, auth: &Auth, sign_in: &SignIn) -> BTreeSet<&String> {
-        let Rules { groups, list } = &self.rules;
+        let Rules {
+            groups,
+            list,
+            roles,
+        } = &self.rules;
+        let holders = roles.iter().flat_map(|binding| &binding.users);
         let users = list
             .iter()
             .flat_map(|rule| &rule.users)
+            .chain(holders.filter(|name| !name.starts_with(ROBOT_PREFIX)))
             .chain(groups.values().flatten());
         let external_groups = list
             .iter()
             .flat_map(|rule| &rule.groups)
+            .chain(roles.iter().flat_map(|binding| &binding.groups))
             .filter(|group| !groups.contains_key(*group));
         let has_source = |name: &str| match Namespace::split(name) {
             None => name == "*" || matches!(auth, Auth::Htpasswd { .. }) && !name.contains(':'),
@@ -206,22 +216,17 @@ impl Access {
         let groups = groups(section);
         let read = |mut section: Section<'_>| {
             let rule = rule(&mut section);
-            let is_unknown =
-                |group: &&String| Namespace::split(group).is_none() && !groups.contains_key(*group);
-            for group in rule.groups.iter().filter(is_unknown) {
-                invalid(
-                    &mut section,
-                    "groups",
-                    &format!(
-                        "{group:?} is not defined in access.groups and has no prefix such as `ldap:`"
-                    ),
-                );
-            }
+            check_groups(&mut section, &rule.groups, &groups);
             rule
         };
         let list = section.sections("rules").into_iter().map(read).collect();
+        let roles = roles::read(&mut section.section("roles"), &groups);
         Self {
-            rules: Rules { groups, list },
+            rules: Rules {
+                groups,
+                list,
+                roles,
+            },
             uses_certificates,
             variables: Vec::new(),
             token_lifetime: section.duration(
@@ -284,11 +289,27 @@ fn groups(section: &mut Section<'_>) -> BTreeMap<String, BTreeSet<String>> {
     groups
 }
 
+/// Reports the groups in `named` that neither `defined` nor an identity source can provide.
+pub(super) fn check_groups(
+    section: &mut Section<'_>,
+    named: &[String],
+    defined: &BTreeMap<String, BTreeSet<String>>,
+) {
+    for group in named {
+        if Namespace::split(group).is_none() && !defined.contains_key(group) {
+            let reason = format!(
+                "{group:?} is not defined in access.groups and has no prefix such as `ldap:`"
+            );
+            invalid(section, "groups", &reason);
+        }
+    }
+}
+
 fn is_user(name: &str) -> bool {
     !name.starts_with(ROBOT_PREFIX) && !name.contains('*')
 }
 
-fn names(section: &mut Section<'_>, key: &'static str, wanted: Expected) -> Vec<String> {
+pub(super) fn names(section: &mut Section<'_>, key: &'static str, wanted: Expected) -> Vec<String> {
     let written = section.strings(key, wanted);
     written
         .iter()
@@ -363,7 +384,7 @@ fn required_list<T: FromStr<Err: ToString>>(
     items
 }
 
-fn invalid(section: &mut Section<'_>, key: &'static str, reason: &str) {
+pub(super) fn invalid(section: &mut Section<'_>, key: &'static str, reason: &str) {
     let origin = section
         .node(key)
         .map_or(section.origin(), |node| &node.origin);

@@ -5,12 +5,14 @@
 
 use std::time::Duration;
 
-use super::Config;
+use super::{AdminAccess, Config};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Additions {
     /// `storage.blobcache`
     pub(super) blob_cache: super::blob_cache::BlobCache,
+    /// The keys of `cluster.admin` other than `addr`.
+    pub(crate) admin: AdminAccess,
     /// `gc.trash`
     pub(crate) trash: Option<Duration>,
     /// `cluster.autoreplace`; `None` if it is off.
@@ -22,5 +24,10 @@ pub(crate) struct Additions {
 impl Config {
     pub(crate) fn additions(&self) -> &Additions {
         &self.policies.additions
+    }
+
+    /// Opens the local admin port to all local clients, and disables the remote one.
+    pub(crate) fn reset_admin_access(&mut self) {
+        self.policies.additions.admin = AdminAccess::default();
     }
 }

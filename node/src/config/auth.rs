@@ -224,6 +224,7 @@ pub(super) fn is_misspelled_variable(segments: &[&str]) -> bool {
         [] | ["AUTH", "FILE" | "PREFERENCE"] | ["ACCESS", "TOKEN" | "KEY" | "LOG", ..] => false,
         // Client certificates can be the only access control.
         ["HTTP", "TLS", key, ..] => key.starts_with("CL") || key.starts_with("CA"),
+        ["CLUSTER", "ADMIN", key, ..] => key.starts_with("REQ") || key.starts_with("AUTH"),
         [first, ..] => {
             let meant = ["AUTH", "AUTHENTICATION", "ACCESS", "HTPASSWD"];
             meant.into_iter().any(|meant| resembles(first, meant))

@@ -4,8 +4,10 @@ use std::path::PathBuf;
 
 use super::additions::Additions;
 use super::address::Address;
+use super::administration::{self, Surroundings};
 use super::group::{Group, autoreplace};
-use super::reader::{Expected, Section, expected};
+use super::http::Http;
+use super::reader::{Section, expected};
 use super::schema::Key;
 use super::storage::Driver;
 
@@ -16,14 +18,7 @@ pub(super) const KEYS: &[Key] = &[
         "Metadata directory, on a local disk. Required in a cluster.",
     )
     .default("`roadstead/metadata` under the filesystem root; otherwise temporary"),
-    Key::section(
-        "admin",
-        &[Key::string(
-            "addr",
-            "Listen address of the unauthenticated admin API. Must be loopback.",
-        )
-        .default("127.0.0.1:5055")],
-    ),
+    Key::section("admin", administration::KEYS),
     Key::string("name", "Cluster name; the same on every node.").default("roadstead"),
     Key::string(
         "listen",
@@ -130,8 +125,8 @@ pub struct Cluster {
 /// The settings of the gRPC admin API.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Administration {
-    /// `cluster.admin.addr`: the listen address. It must be a loopback address, because any client
-    /// that can connect has full access. Defaults to `127.0.0.1:5055`.
+    /// `cluster.admin.addr`: the listen address. It must be a loopback address, because it has no
+    /// TLS and by default gives full access to any client. Defaults to `127.0.0.1:5055`.
     pub addr: Address,
     /// Whether the address was set explicitly. If so, the node fails to start when it cannot bind
     /// it.
@@ -150,7 +145,13 @@ pub enum DataDirectory {
 
 impl Cluster {
     /// Reads `cluster` from the root section.
-    pub(super) fn read(root: &mut Section<'_>, driver: &Driver, additions: &mut Additions) -> Self {
+    pub(super) fn read(
+        root: &mut Section<'_>,
+        driver: &Driver,
+        http: &Http,
+        additions: &mut Additions,
+    ) -> Self {
+        let has_access_rules = root.entry("access").is_some();
         let mut section = root.section("cluster");
         let wanted = expected("a local directory", "/var/lib/roadstead/metadata");
         let given = section.string("datadir", wanted).map(PathBuf::from);
@@ -167,24 +168,17 @@ impl Cluster {
             }
             (None, _) => DataDirectory::Temporary,
         };
+        let around = Surroundings {
+            has_access_rules,
+            http_tls: http.tls.as_ref(),
+            group: group.as_ref(),
+        };
+        let (administration, access) = administration::read(&mut section.section("admin"), &around);
+        additions.admin = access;
         Self {
             data,
             group,
-            administration: administration(&mut section.section("admin")),
+            administration,
         }
-    }
-}
-
-fn administration(section: &mut Section<'_>) -> Administration {
-    const LOOPBACK: Expected = expected(
-        "a loopback address and port (the admin API is unauthenticated)",
-        "127.0.0.1:5055",
-    );
-    let is_given = section.node("addr").is_some();
-    let parse = |text: &str| Address::parse(text).filter(Address::is_loopback);
-    let addr = section.parsed("addr", LOOPBACK, parse);
-    Administration {
-        addr: addr.unwrap_or_else(|| Address::loopback(ADMINISTRATION_PORT)),
-        is_given,
     }
 }

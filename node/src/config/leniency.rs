@@ -111,7 +111,7 @@ pub(super) fn protects(path: &str, node: &Node) -> bool {
             .any(|(key, entry)| protects(&format!("{path}.{key}"), &entry.node)),
         // The default address accepts connections from any host.
         _ => {
-            matches!(path, "http.addr" | "http.net")
+            matches!(path, "http.addr" | "http.net" | "cluster.admin.requireauth")
                 || path.split('.').any(|key| PROTECTIONS.contains(&key))
         }
     }

@@ -14,7 +14,7 @@ use super::tree::{Kind, Node, Scalar, Value};
 use super::{ROOT, duration, environment, size};
 
 /// The keys that follow the file without a signal. Each is compared as a whole.
-pub(crate) const ACCESS_KEYS: [&str; 2] = ["access.rules", "access.groups"];
+pub(crate) const ACCESS_KEYS: [&str; 3] = ["access.rules", "access.groups", "access.roles"];
 
 /// Begins a reported value that is a fingerprint.
 pub(crate) const FINGERPRINT: char = '#';
@@ -23,8 +23,10 @@ pub(crate) const FINGERPRINT: char = '#';
 const FINGERPRINT_DIGITS: usize = 12;
 
 /// Keys and sections that may differ between members.
-const PER_NODE: [&str; 15] = [
+const PER_NODE: [&str; 17] = [
     "cluster.admin.addr",
+    "cluster.admin.listen",
+    "cluster.admin.tls",
     "cluster.advertise",
     "cluster.datadir",
     "cluster.insecure",
@@ -129,7 +131,7 @@ impl Settings {
     fn add(&mut self, path: &str, node: &Node, shape: &Shape, default: Option<&str>) {
         match (&node.value, shape) {
             (Value::Null, _) => {}
-            (Value::Map(map), Shape::Section(keys)) => {
+            (Value::Map(map), Shape::Section(keys)) if !ACCESS_KEYS.contains(&path) => {
                 for key in keys.iter().filter(|key| key.support == Support::Read) {
                     if let Some(entry) = map.get(key.name) {
                         self.add_key(path, key, &entry.node);

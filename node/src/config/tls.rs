@@ -71,8 +71,8 @@ const OBSOLETE_SUITES: [&str; 16] = [
     "TLS_ECDHE_RSA_WITH_AES_128_CBC_SHA256",
 ];
 
-const CERTIFICATE: Expected = expected("a path", "/certs/tls.crt");
-const KEY: Expected = expected("a path", "/certs/tls.key");
+pub(super) const CERTIFICATE: Expected = expected("a path", "/certs/tls.crt");
+pub(super) const KEY: Expected = expected("a path", "/certs/tls.key");
 const CLIENT_CAS: Expected = expected("a list of paths", "[/certs/ca.crt]");
 
 /// TLS for the registry API.
@@ -154,6 +154,26 @@ impl HttpTls {
             client_auth,
             cipher_suites,
         })
+    }
+
+    /// Returns the settings of `base`, or the defaults, with another certificate.
+    pub(super) fn with_files(base: Option<&Self>, certificate: PathBuf, key: PathBuf) -> Self {
+        let certificate = CertificateSource::Files { certificate, key };
+        match base {
+            Some(base) => Self {
+                certificate,
+                ..base.clone()
+            },
+            None => Self {
+                certificate,
+                client_cas: Vec::new(),
+                client_auth: ClientAuth {
+                    is_required: false,
+                    is_verified: false,
+                },
+                cipher_suites: ALL_CIPHER_SUITES.iter().map(|it| it.suite()).collect(),
+            },
+        }
     }
 
     /// Reports settings that work only on a single node.

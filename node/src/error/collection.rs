@@ -4,10 +4,7 @@
 #[derive(Debug, thiserror::Error)]
 pub enum CollectionError {
     /// This node is not the leader, and only the leader runs GC.
-    #[error(
-        "garbage collection runs on the leader; find it with `roadstead cluster status` and pass \
-         its `--address`"
-    )]
+    #[error("garbage collection runs on the leader, which has just changed; try again")]
     NotLeader,
     /// An operator has paused GC.
     #[error("garbage collection is paused; run `roadstead gc resume` to continue")]

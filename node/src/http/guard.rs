@@ -5,6 +5,7 @@ mod refusal;
 
 use std::fmt;
 use std::net::Ipv4Addr;
+use std::sync::Arc;
 
 use actix_web::http::header::{AUTHORIZATION, HeaderValue, X_FORWARDED_FOR};
 use actix_web::{HttpMessage, HttpRequest, HttpResponse};
@@ -28,9 +29,9 @@ use crate::telemetry::Metrics;
 /// Authentication and rate limits. The default has neither.
 #[derive(Default)]
 pub(crate) struct Guard {
-    pub(super) authenticator: Option<Authenticator>,
+    pub(crate) authenticator: Option<Arc<Authenticator>>,
     clients: Clients,
-    refusals: Refusals,
+    pub(crate) refusals: Refusals,
     is_closed: bool,
 }
 
@@ -51,7 +52,7 @@ impl Guard {
             refusals.register(metrics);
         }
         Self {
-            authenticator,
+            authenticator: authenticator.map(Arc::new),
             clients: Clients::new(&http.clients),
             refusals,
             is_closed: false,

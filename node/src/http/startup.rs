@@ -1,5 +1,5 @@
 //! The startup listener, which runs until the node has found its cluster. It reports that the node
-//! is alive but not ready, and closes admin connections immediately.
+//! is alive but not ready.
 //!
 //! It shares its sockets with the servers that start later, which inherit any connections that it
 //! has not accepted. It writes no access log and records no request metrics.

@@ -23,7 +23,7 @@ pub(super) async fn issue(
     let issuer = shared
         .guard
         .authenticator
-        .as_ref()
+        .as_deref()
         .and_then(Authenticator::issuer);
     let issuer = issuer.ok_or_else(|| RegistryError::PathUnknown(request.path().to_owned()))?;
     let refuse = |credentials: &Credentials<'_>, error| {

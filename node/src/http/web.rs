@@ -7,11 +7,11 @@ use std::sync::Arc;
 
 use actix_web::HttpRequest;
 use roadstead_cluster::Metadata;
-use tonic::service::Routes;
 
 pub(super) use self::failure::WebError;
 use super::Shared;
 use super::request::Query;
+use crate::admin::Gateway;
 use crate::browse::{Browser, Parameters, present};
 use crate::error::RegistryError;
 use crate::registry::limits::QUOTED_PATH_MAX;
@@ -21,7 +21,7 @@ pub(crate) struct Web {
     pub(crate) metadata: Metadata,
     pub(crate) browser: Arc<Browser>,
     /// The gRPC admin services, which are called in process.
-    pub(crate) admin: Routes,
+    pub(crate) admin: Gateway,
 }
 
 impl Web {

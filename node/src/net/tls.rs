@@ -1,4 +1,4 @@
-//! TLS termination for the registry API.
+//! TLS termination for the registry API and the admin API.
 
 mod acme;
 mod certificate;
@@ -42,17 +42,23 @@ enum Source {
 impl Acceptor {
     /// Loads the certificates. An error names the file and the cause.
     pub(crate) fn open(settings: &HttpTls) -> Result<Self, String> {
+        Self::open_as(["http.tls.certificate", "http.tls.clientcas"], settings)
+    }
+
+    /// Like [`Self::open`], with the names under which reloads of the certificate and of the client
+    /// CAs are reported.
+    pub(crate) fn open_as(names: [&'static str; 2], settings: &HttpTls) -> Result<Self, String> {
         let source = match settings.certificate.clone() {
             CertificateSource::Files { certificate, key } => {
                 let paths = vec![certificate.clone(), key.clone()];
                 let parse = move |files: &[Vec<u8>]| {
                     Certificate::parse((&certificate, &files[0]), (&key, &files[1]))
                 };
-                Source::Files(Reloading::watch("http.tls.certificate", paths, parse)?)
+                Source::Files(Reloading::watch(names[0], paths, parse)?)
             }
             CertificateSource::Acme(acme) => Source::Acme(Arc::new(Issuer::open(acme)?)),
         };
-        let config = Reloading::watch("http.tls.clientcas", settings.client_cas.clone(), {
+        let config = Reloading::watch(names[1], settings.client_cas.clone(), {
             let (settings, source) = (settings.clone(), source.clone());
             move |client_cas| server_config(&settings, source.clone(), client_cas)
         })?;

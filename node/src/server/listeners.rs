@@ -2,7 +2,8 @@
 //! conflict is the first error reported.
 
 use super::Stopped;
-use crate::config::{Address, Administration, Config, Http};
+use crate::admin::RemoteListener;
+use crate::config::{Address, AdminAccess, Administration, Config, Http};
 use crate::net::tls::Acceptor;
 use crate::net::{Bound, ListenSocket, Listener};
 
@@ -11,6 +12,7 @@ pub(super) struct Listeners {
     pub(super) http: Listener,
     pub(super) debug: Option<Bound>,
     pub(super) administration: Option<Bound>,
+    pub(super) remote_administration: Option<RemoteListener>,
     /// The peer listener, if the node is clustered.
     pub(super) group: Option<Bound>,
 }
@@ -19,8 +21,10 @@ impl Listeners {
     pub(super) fn bind(config: &Config, inherited: Option<ListenSocket>) -> Result<Self, Stopped> {
         let debug = config.http.debug.as_ref();
         let group = config.cluster.group.as_ref();
+        let http = bind_api(&config.http, inherited)?;
         Ok(Self {
-            http: bind_api(&config.http, inherited)?,
+            remote_administration: bind_remote(&config.additions().admin, &http)?,
+            http,
             debug: debug
                 .map(|debug| bind("http.debug.addr", &debug.addr))
                 .transpose()?,
@@ -66,6 +70,25 @@ fn bind(key: &str, address: &Address) -> Result<Bound, Stopped> {
             "cannot listen on {address}: {error}; {hint} another `{key}`"
         ))
     })
+}
+
+/// Binds `cluster.admin.listen`, if it is set.
+fn bind_remote(config: &AdminAccess, http: &Listener) -> Result<Option<RemoteListener>, Stopped> {
+    let Some(address) = &config.listen else {
+        return Ok(None);
+    };
+    let names = ["cluster.admin.tls", "cluster.admin.tls (client CAs)"];
+    let tls = match &config.tls {
+        Some(settings) => Acceptor::open_as(names, settings),
+        None => http
+            .tls
+            .clone()
+            .ok_or_else(|| "no certificate is configured".to_owned()),
+    };
+    Ok(Some(RemoteListener {
+        tls: tls.map_err(|error| Stopped::Start(format!("cluster.admin.tls: {error}")))?,
+        bound: bind("cluster.admin.listen", address)?,
+    }))
 }
 
 /// Binds the admin API. If the address is the default and cannot be bound, the node logs a warning

@@ -15,6 +15,7 @@ use super::maintenance::{shorten_log, watch_store};
 use super::{Environment, Stopped, system_error};
 use crate::admin::{self, Administration};
 use crate::archive::{self, Archiver};
+use crate::auth::Clients;
 use crate::config::{Config, Untagged};
 use crate::gc;
 use crate::gc::CollectionState;
@@ -174,8 +175,18 @@ impl Serving {
             *capacity,
         );
         let browser = Arc::new(shared.browser(metadata.clone()));
+        let exposure = admin::Exposure {
+            identities: admin::Identities {
+                authenticator: http_guard.authenticator.clone(),
+                clients: Clients::new(&config.http.clients),
+                refusals: http_guard.refusals.clone(),
+            },
+            requires_auth: config.additions().admin.requires_auth,
+            remote: listeners.remote_administration,
+        };
         let administration = Administration::start_with(
             listeners.administration,
+            exposure,
             tools,
             admin::Features {
                 notifier: events.notifier.clone(),
@@ -236,6 +247,7 @@ impl Serving {
     /// Signals load balancers and peers to stop sending work to this node.
     pub(super) fn drain(&self) {
         self.shared.drain();
+        self.administration.drain();
         self.metadata.set_draining();
     }
 

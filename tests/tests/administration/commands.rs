@@ -35,8 +35,7 @@ fn invalid_command_lines_fail_without_contacting_a_node() {
         &["gc", "stop"],
         &["gc", "explain"],
         &["gc", "status", "--output", "yaml"],
-        &["repository", "list", "--limit", "0"],
-        &["repository", "list", "--limit", "1001"],
+        &["repository", "list", "--limit", "many"],
         &["upload", "cancel"],
     ] {
         let output = process::command().args(arguments).output();
@@ -90,4 +89,32 @@ fn read_only_registry_rejects_mutating_commands() {
     let status = run_cli_json(&registry, &["gc", "status"]);
     assert_eq!(status["is_read_only"], true);
     repository.get_manifest("latest").expect(200);
+}
+
+#[test]
+fn a_limit_of_zero_lists_everything_in_every_command() {
+    let registry = Registry::start(Setup::default());
+    for name in ["app", "db"] {
+        let repository = registry.repository(name);
+        repository.push_image("v1", 1);
+        repository.push_image("v1", 2);
+        repository.push_image("v2", 3);
+        repository.start_upload();
+    }
+    for (command, list) in [
+        ("repository list", "repositories"),
+        ("upload list", "uploads"),
+        ("audit list", "entries"),
+        ("tag history app:v1", "entries"),
+        ("tag list app", "tags"),
+    ] {
+        let count = |limit: &str| {
+            let arguments: Vec<_> = command.split(' ').chain(["--limit", limit]).collect();
+            let document = roadstead_tests::cli::run_cli_json(&registry, &arguments);
+            document[list].as_array().expect("a list").len()
+        };
+        assert_eq!(count("1"), 1, "{command}");
+        assert!(count("0") > 1, "{command}");
+        assert_eq!(count("0"), count("200000"), "{command}");
+    }
 }

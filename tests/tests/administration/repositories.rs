@@ -168,6 +168,7 @@ fn repository_being_deleted_rejects_pulls_and_pushes() {
     on_runtime(async {
         let mut client = client(&registry).await;
         let request = DeleteRepositoryRequest {
+            purge: false,
             repository: repository.name().to_owned(),
             purge: false,
         };

@@ -80,26 +80,15 @@ fn reflection_describes_every_service() {
     let registry = Registry::start(Setup::default());
     wait(async {
         let mut reflection = ServerReflectionClient::new(channel(&registry).await);
-        let services = [
-            "grpc.health.v1.Health",
-            "grpc.reflection.v1.ServerReflection",
-            "grpc.reflection.v1alpha.ServerReflection",
-            SERVICE,
-            "roadstead.admin.v1.Browse",
-            "roadstead.admin.v1.Cache",
-            "roadstead.admin.v1.Images",
-            "roadstead.admin.v1.InUse",
-            "roadstead.admin.v1.Migration",
-            "roadstead.admin.v1.Robots",
-            "roadstead.admin.v1.Space",
-            "roadstead.admin.v1.Trash",
-            "roadstead.admin.v1.Users",
-            "roadstead.events.v1.Events",
-            "roadstead.policy.v1.Policies",
-            "roadstead.replication.v1.Replication",
-        ];
+        let methods = super::descriptor::methods().into_iter();
+        let mut services: Vec<_> = methods.map(|(service, _)| service).collect();
+        services.sort();
+        services.dedup();
         let mut questions = vec![MessageRequest::ListServices(String::new())];
-        let symbols = services.map(|name| MessageRequest::FileContainingSymbol(name.to_owned()));
+        let symbols = services
+            .iter()
+            .cloned()
+            .map(MessageRequest::FileContainingSymbol);
         questions.extend(symbols);
         let requests = questions
             .into_iter()

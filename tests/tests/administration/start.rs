@@ -96,3 +96,16 @@ fn cli_times_out_if_the_connection_is_not_accepted() {
     let _only = TcpStream::connect(full.local_addr().unwrap()).unwrap();
     assert_times_out(&full, 4, 10);
 }
+
+#[test]
+fn a_node_that_waits_for_its_cluster_says_so() {
+    let mut group = roadstead_tests::Group::prepare(2);
+    let address = format!("127.0.0.1:{}", process::free_port());
+    group.nodes[0].variable("REGISTRY_CLUSTER_ADMIN_ADDR", &address);
+    group.nodes[0].spawn();
+    group.nodes[0].wait_for_log(&["advertising peer address"]);
+    run(&address).expect_failure(6, &[&address, "is not ready", "waiting for its peers"]);
+    group.nodes[1].spawn();
+    group.wait_until_ready();
+    run(&address).expect_exit(0);
+}

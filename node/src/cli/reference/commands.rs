@@ -14,7 +14,7 @@ pub(super) const INTRODUCTION: &str = "\
 | 4 | The node could not start |
 | 5 | Not found |
 | 6 | The node is unreachable |
-| 7 | Refused, for example because the node is read-only or not the leader |
+| 7 | Refused, for example because a role is missing or the node is read-only |
 | 8 | The command completed but found problems, such as missing blobs |
 ";
 

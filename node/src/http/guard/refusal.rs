@@ -67,7 +67,7 @@ fn classify(error: &AuthError) -> (StatusCode, ErrorCode) {
         | E::RobotExpired
         | E::InvalidToken(_)
         | E::InsufficientScope => (StatusCode::UNAUTHORIZED, ErrorCode::Unauthorized),
-        E::Forbidden { .. } => (StatusCode::FORBIDDEN, ErrorCode::Denied),
+        E::Forbidden { .. } | E::RoleRequired(_) => (StatusCode::FORBIDDEN, ErrorCode::Denied),
         E::Backoff(_) | E::RateLimited(_) => {
             (StatusCode::TOO_MANY_REQUESTS, ErrorCode::TooManyRequests)
         }

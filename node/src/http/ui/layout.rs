@@ -7,6 +7,7 @@ use url::{Position, Url};
 use super::Visit;
 use crate::auth::Principal;
 use crate::browse::{Kind, Listing, Summary};
+use crate::config::Role;
 use crate::http::request::Query;
 use crate::http::session;
 
@@ -38,6 +39,8 @@ pub(super) struct Layout {
     /// The sign-in URL, for an anonymous client.
     pub(super) login: Option<String>,
     pub(super) is_signed_in: bool,
+    pub(super) is_viewer: bool,
+    pub(super) is_operator: bool,
     pub(super) is_admin: bool,
     pub(super) may_browse: bool,
     pub(super) has_trash: bool,
@@ -53,6 +56,7 @@ impl Visit<'_> {
         let host = url.as_ref().map_or("localhost", |url| {
             &url[Position::BeforeHost..Position::AfterPort]
         });
+        let role = self.principal.as_ref().and_then(Principal::role);
         let offers_login = self.offers_sign_in() && self.path != "login";
         Layout {
             title: title.to_owned(),
@@ -64,7 +68,9 @@ impl Visit<'_> {
             user: self.user().map(str::to_owned),
             login: offers_login.then(|| session::login_url(shared, request)),
             is_signed_in: session::is_signed_in(request),
-            is_admin: self.principal.as_ref().is_some_and(Principal::is_admin),
+            is_viewer: role >= Some(Role::Viewer),
+            is_operator: role >= Some(Role::Operator),
+            is_admin: role >= Some(Role::Admin),
             may_browse: self.principal.is_some(),
             has_trash: !self.offers_sign_in()
                 && self

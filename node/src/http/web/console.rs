@@ -1,13 +1,12 @@
-//! Administration over HTTP. It calls the gRPC services in process, so validation and auditing
-//! are the same as for the CLI.
+//! Administration over HTTP. It calls the gRPC services in process, so roles, validation and
+//! auditing are the same as for the CLI.
 
 mod cluster;
 mod events;
 mod robots;
 mod storage;
 
-use roadstead_cluster::RequestContext;
-use tonic::Request;
+use tonic::service::Routes;
 
 pub(crate) use self::cluster::Cluster;
 pub(crate) use self::events::{AuditEntry, Queue};
@@ -17,11 +16,12 @@ use super::{Web, WebError};
 use crate::auth::Principal;
 use crate::http::Shared;
 
-/// Access to administrative operations. It can be opened only by an administrator of the whole
-/// registry.
+/// Access to administrative operations. Opening it requires a role, which the admin API then checks
+/// for each call.
 pub(crate) struct Console<'a> {
     shared: &'a Shared,
     web: &'a Web,
+    admin: Routes,
 }
 
 impl<'a> Console<'a> {
@@ -30,23 +30,15 @@ impl<'a> Console<'a> {
         web: &'a Web,
         principal: &Principal,
     ) -> Result<Self, WebError> {
-        if principal.is_admin() {
-            Ok(Self { shared, web })
+        if let Some(role) = principal.role() {
+            let admin = web.admin.for_role(role);
+            Ok(Self { shared, web, admin })
         } else if principal.name().is_none() && shared.guard.authenticator.is_some() {
             Err(WebError::SignIn)
         } else {
             Err(WebError::Forbidden(
-                "administration requires authentication and an access rule that grants `admin` on `**`".to_owned(),
+                "administration requires authentication and a role in `access.roles`, or an access rule that grants `admin` on `**`".to_owned(),
             ))
         }
     }
-}
-
-/// Wraps `message` in a request that the audit log attributes to the current HTTP client.
-fn audited<T>(message: T) -> Request<T> {
-    let mut request = Request::new(message);
-    if let Some(caller) = RequestContext::current().caller {
-        request.extensions_mut().insert((*caller).clone());
-    }
-    request
 }

@@ -47,7 +47,7 @@ pub(crate) struct MemberStatus {
 
 impl Console<'_> {
     pub(crate) async fn cluster(&self) -> Result<Cluster, WebError> {
-        let mut client = AdministrationClient::new(self.web.admin.clone());
+        let mut client = AdministrationClient::new(self.admin.clone());
         let status = client
             .get_cluster_status(GetClusterStatusRequest {})
             .await?

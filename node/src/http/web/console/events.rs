@@ -44,7 +44,7 @@ pub(crate) struct AuditEntry {
 
 impl Console<'_> {
     pub(crate) async fn webhooks(&self) -> Result<Vec<Queue>, WebError> {
-        let mut client = EventsClient::new(self.web.admin.clone());
+        let mut client = EventsClient::new(self.admin.clone());
         let response = client
             .list_endpoints(ListEndpointsRequest {})
             .await?
@@ -81,7 +81,7 @@ impl Console<'_> {
         &self,
         query: &Query,
     ) -> Result<Batch<AuditEntry>, WebError> {
-        let mut client = EventsClient::new(self.web.admin.clone());
+        let mut client = EventsClient::new(self.admin.clone());
         let (mut before, limit) = (query.paging().sequence()?, query.paging().limit()?);
         let mut items = Vec::new();
         for _ in 0..AUDIT_WINDOWS_MAX {

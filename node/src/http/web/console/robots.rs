@@ -9,7 +9,7 @@ use serde::Serialize;
 use tonic::service::Routes;
 use utoipa::ToSchema;
 
-use super::{Console, WebError, audited};
+use super::{Console, WebError};
 use crate::browse::{Batch, Parameters, present};
 
 #[derive(Debug, Serialize, ToSchema)]
@@ -27,7 +27,7 @@ pub(crate) struct Robot {
 
 impl Console<'_> {
     fn accounts(&self) -> RobotsClient<Routes> {
-        RobotsClient::new(self.web.admin.clone())
+        RobotsClient::new(self.admin.clone())
     }
 
     pub(crate) async fn robots(
@@ -64,11 +64,7 @@ impl Console<'_> {
         &self,
         request: CreateRobotRequest,
     ) -> Result<RobotCredential, WebError> {
-        Ok(self
-            .accounts()
-            .create_robot(audited(request))
-            .await?
-            .into_inner())
+        Ok(self.accounts().create_robot(request).await?.into_inner())
     }
 
     pub(crate) async fn rotate_robot(&self, name: &str) -> Result<RobotCredential, WebError> {
@@ -76,18 +72,14 @@ impl Console<'_> {
             name: name.to_owned(),
             lifetime_ms: None,
         };
-        Ok(self
-            .accounts()
-            .rotate_robot(audited(request))
-            .await?
-            .into_inner())
+        Ok(self.accounts().rotate_robot(request).await?.into_inner())
     }
 
     pub(crate) async fn revoke_robot(&self, name: &str) -> Result<(), WebError> {
         let request = RevokeRobotRequest {
             name: name.to_owned(),
         };
-        self.accounts().revoke_robot(audited(request)).await?;
+        self.accounts().revoke_robot(request).await?;
         Ok(())
     }
 }

@@ -12,7 +12,7 @@ use serde::Serialize;
 use tokio::time::timeout;
 use utoipa::ToSchema;
 
-use super::{Console, WebError, audited};
+use super::{Console, WebError};
 use crate::browse::present;
 
 /// Time after which a requested cycle that has not failed counts as started.
@@ -35,6 +35,18 @@ pub(crate) struct Collection {
     pub(crate) counted_up_to: u64,
     pub(crate) freed_bytes: u64,
     pub(crate) swept_at_unix_ms: Option<u64>,
+    /// The leader's collector, whichever node responds. Null if the leader is unreachable.
+    pub(crate) leader: Option<Collector>,
+}
+
+/// The activity of one node's garbage collector.
+#[derive(Debug, Serialize, ToSchema)]
+pub(crate) struct Collector {
+    pub(crate) phase: String,
+    pub(crate) alarm: Option<String>,
+    /// Since the node started.
+    pub(crate) freed_bytes: u64,
+    pub(crate) swept_at_unix_ms: Option<u64>,
 }
 
 #[derive(Debug, Serialize, ToSchema)]
@@ -48,13 +60,24 @@ pub(crate) struct Quota {
 
 impl Console<'_> {
     pub(crate) async fn collection(&self) -> Result<Collection, WebError> {
-        let mut client = AdministrationClient::new(self.web.admin.clone());
+        let mut client = AdministrationClient::new(self.admin.clone());
         let status = client
             .get_collection_status(GetCollectionStatusRequest {})
             .await?
             .into_inner();
         let backlog = status.backlog.unwrap_or_default();
+        let leader = status
+            .is_leader
+            .then_some(&status)
+            .or(status.leader.as_deref());
+        let leader = leader.map(|leader| Collector {
+            phase: leader.phase.clone(),
+            alarm: present(leader.alarm.clone()),
+            freed_bytes: leader.collected.unwrap_or_default().bytes,
+            swept_at_unix_ms: leader.last_sweep.as_ref().map(|it| it.started_at_unix_ms),
+        });
         Ok(Collection {
+            leader,
             is_leader: status.is_leader,
             is_paused: status.is_paused,
             is_read_only: status.is_read_only,
@@ -70,21 +93,13 @@ impl Console<'_> {
     }
 
     pub(crate) async fn control_collection(&self, action: &str) -> Result<(), WebError> {
-        let mut client = AdministrationClient::new(self.web.admin.clone());
+        let mut client = AdministrationClient::new(self.admin.clone());
         match action {
-            "pause" => drop(
-                client
-                    .pause_collection(audited(PauseCollectionRequest {}))
-                    .await?,
-            ),
-            "resume" => drop(
-                client
-                    .resume_collection(audited(ResumeCollectionRequest {}))
-                    .await?,
-            ),
+            "pause" => drop(client.pause_collection(PauseCollectionRequest {}).await?),
+            "resume" => drop(client.resume_collection(ResumeCollectionRequest {}).await?),
             "run" => {
                 let progress = client
-                    .run_collection(audited(RunCollectionRequest::default()))
+                    .run_collection(RunCollectionRequest::default())
                     .await?;
                 // A refusal arrives after the progress messages. A long cycle continues after the
                 // stream is dropped.

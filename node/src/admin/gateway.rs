@@ -1,0 +1,265 @@
+//! The single entrance to the admin services. It identifies the caller, checks the role in
+//! [`methods`], and sends leader-only calls to the leader.
+
+use std::convert::Infallible;
+use std::fmt;
+use std::net::Ipv4Addr;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+
+use futures::future::BoxFuture;
+use roadstead_cluster::{Metadata, RequestContext};
+use roadstead_proto::rpc::state::Caller;
+use tonic::Status;
+use tonic::body::Body;
+use tonic::codegen::Service;
+use tonic::codegen::http::header::{AUTHORIZATION, HeaderValue, USER_AGENT};
+use tonic::codegen::http::request::Parts;
+use tonic::codegen::http::{HeaderMap, Request, Response};
+use tonic::service::{AxumBody, Routes};
+
+use super::connections::Peer;
+use super::methods::{self, Need, Node};
+use super::{audit, forward, status};
+use crate::audit::field;
+use crate::auth::accounts::Kind;
+use crate::auth::metrics::Refusals;
+use crate::auth::{
+    AuthError, Authenticator, ClientAddress, Clients, Credentials, Intent, Principal,
+};
+use crate::config::Role;
+
+/// The registry's identities, as the admin API uses them. The default has none.
+#[derive(Default)]
+pub(crate) struct Identities {
+    pub(crate) authenticator: Option<Arc<Authenticator>>,
+    pub(crate) clients: Clients,
+    pub(crate) refusals: Refusals,
+}
+
+/// How calls that arrive one way get their role.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Entrance {
+    /// From the caller's credentials.
+    Authenticated,
+    /// From the caller's credentials if it sends any. Otherwise the caller is an administrator.
+    Local,
+    /// The peer port has verified a node or operator certificate, so the caller is an administrator.
+    Cluster,
+    /// The HTTP server has authenticated the caller.
+    Console(Role),
+}
+
+/// The admin services behind their access check.
+#[derive(Clone)]
+pub(crate) struct Gateway {
+    services: Routes,
+    metadata: Metadata,
+    identities: Arc<Identities>,
+    entrance: Entrance,
+}
+
+impl fmt::Debug for Gateway {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.debug_struct("Gateway").finish_non_exhaustive()
+    }
+}
+
+impl Gateway {
+    pub(super) fn new(services: Routes, metadata: Metadata, identities: Identities) -> Self {
+        Self {
+            services,
+            metadata,
+            identities: Arc::new(identities),
+            entrance: Entrance::Authenticated,
+        }
+    }
+
+    /// Returns the services for calls that arrive through `entrance`.
+    pub(super) fn routes(&self, entrance: Entrance) -> Routes {
+        let gateway = Self {
+            entrance,
+            ..self.clone()
+        };
+        let router = Routes::default().into_axum_router();
+        router.fallback_service(gateway).into()
+    }
+
+    /// Returns the services for in-process calls on behalf of the current HTTP client.
+    pub(crate) fn for_role(&self, role: Role) -> Routes {
+        self.routes(Entrance::Console(role))
+    }
+
+    async fn serve(mut self, request: Request<AxumBody>) -> Result<Response<Body>, Status> {
+        let (mut head, body) = request.into_parts();
+        let (need, node) = methods::find(head.uri.path());
+        let forwarded = forward::take_caller(&mut head.headers);
+        let forwarded = forwarded.filter(|_| matches!(self.entrance, Entrance::Cluster));
+        let mut caller = self.describe(&head);
+        self.admit(&mut head, &mut caller, need).await?;
+        if let Some(original) = forwarded {
+            head.extensions.insert(forward::Via::of(&caller));
+            caller = original;
+        } else if node == Node::Leader {
+            let leader = self.metadata.connect_to_leader().await;
+            if let Some(leader) = leader.map_err(status::of_metadata)? {
+                return forward::call(leader, head, body, &caller).await;
+            }
+        }
+        head.extensions.insert(caller);
+        let Ok(response) = self.services.call(Request::from_parts(head, body)).await;
+        Ok(response)
+    }
+
+    /// Returns what is known about the caller before its credentials are checked.
+    fn describe(&self, head: &Parts) -> Caller {
+        if let Entrance::Console(_) = self.entrance {
+            let caller = RequestContext::current().caller;
+            return caller.as_deref().cloned().unwrap_or_default();
+        }
+        let mut caller: Caller = head.extensions.get().cloned().unwrap_or_default();
+        if let Some(address) = head.extensions.get().and_then(|peer: &Peer| peer.address) {
+            let client = self.client(head).0;
+            caller.address = if client == address.ip().to_canonical() {
+                std::net::SocketAddr::new(client, address.port()).to_string()
+            } else {
+                client.to_string()
+            };
+        }
+        caller.user_agent = head.headers.get(USER_AGENT).map(field).unwrap_or_default();
+        caller
+    }
+
+    fn client(&self, head: &Parts) -> ClientAddress {
+        let address = head.extensions.get().and_then(|peer: &Peer| peer.address);
+        let address = address.map_or(Ipv4Addr::LOCALHOST.into(), |it| it.ip());
+        let hops = head.headers.get_all("x-forwarded-for").into_iter();
+        let clients = &self.identities.clients;
+        clients.resolve(address, hops.map(HeaderValue::as_bytes))
+    }
+
+    /// Checks the caller's role. Names the user in `caller`, and adds the [`Role`] and any
+    /// [`Principal`] to the request.
+    async fn admit(&self, head: &mut Parts, caller: &mut Caller, need: Need) -> Result<(), Status> {
+        let Some(required) = need.role else {
+            return Ok(());
+        };
+        let is_open =
+            self.identities.authenticator.is_none() || !head.headers.contains_key(AUTHORIZATION);
+        let role = match self.entrance {
+            Entrance::Console(role) => Some(role),
+            Entrance::Cluster => Some(Role::Admin),
+            Entrance::Local if is_open => Some(Role::Admin),
+            Entrance::Local | Entrance::Authenticated => {
+                let authenticated = Box::pin(self.authenticate(head)).await;
+                let principal = authenticated.map_err(|error| self.refuse(head, caller, error))?;
+                caller.user = field(principal.name().unwrap_or_default());
+                caller.credential = principal.credential();
+                let role = principal.role();
+                if role >= Some(required) && principal.uses_token() && !need.accepts_tokens {
+                    return Err(Status::permission_denied(
+                        "a token cannot create credentials; log in with a password, or use the \
+                         web UI",
+                    ));
+                }
+                head.extensions.insert(principal);
+                role
+            }
+        };
+        match role.filter(|role| *role >= required) {
+            Some(role) => {
+                head.extensions.insert(role);
+                Ok(())
+            }
+            None => Err(self.refuse(head, caller, AuthError::RoleRequired(required))),
+        }
+    }
+
+    async fn authenticate(&self, head: &Parts) -> Result<Principal, AuthError> {
+        let authenticator = self.identities.authenticator.as_ref();
+        let authenticator = authenticator.ok_or(AuthError::Required)?;
+        let intent = if audit::is_query(head.uri.path()) {
+            Intent::Read
+        } else {
+            Intent::Write
+        };
+        let credentials = match credentials(&head.headers) {
+            Credentials::Bearer(secret) if Kind::Session.owner(secret.as_bytes()).is_some() => {
+                let ended = || AuthError::InvalidToken("the session has expired or was ended");
+                let accounts = authenticator.accounts().ok_or_else(ended)?;
+                let found = accounts.by_secret(Kind::Session, secret.as_bytes(), intent);
+                return Ok(authenticator.by_session(&found.await?.ok_or_else(ended)?));
+            }
+            Credentials::Bearer(secret)
+                if Kind::PersonalToken.owner(secret.as_bytes()).is_some() =>
+            {
+                Credentials::basic("token", secret.as_bytes())
+            }
+            credentials => credentials,
+        };
+        let peer = head.extensions.get::<Peer>();
+        let certificate = peer.and_then(|peer| peer.certificate.as_ref());
+        let principal = authenticator
+            .authenticate(&credentials, certificate, self.client(head), intent)
+            .await?;
+        match principal.name() {
+            Some(_) => Ok(principal),
+            None => Err(AuthError::Required),
+        }
+    }
+
+    /// Logs and counts a refusal. It is not audited, so that strangers cannot fill the audit log.
+    fn refuse(&self, head: &Parts, caller: &Caller, error: AuthError) -> Status {
+        use AuthError as E;
+        self.identities.refusals.count(&error);
+        let method = audit::method(head.uri.path());
+        if !matches!(error, E::Required | E::Registry(_)) {
+            let claimed = || {
+                let authenticator = self.identities.authenticator.as_ref()?;
+                authenticator.recognize(credentials(&head.headers).user()?)
+            };
+            let user = Some(caller.user.clone()).filter(|user| !user.is_empty());
+            tracing::warn!(
+                user = user.or_else(claimed),
+                client = caller.address,
+                action = format!("admin.{method}"),
+                reason = error.to_string(),
+                "access denied"
+            );
+        }
+        match error {
+            E::Registry(error) => status::of_authentication(&error),
+            E::RoleRequired(role) => Status::permission_denied(format!(
+                "{method} requires the {role} role, which {} does not have; see `access.roles`",
+                caller.user
+            )),
+            E::Backoff(_) | E::RateLimited(_) => Status::resource_exhausted(error.to_string()),
+            error => Status::unauthenticated(error.to_string()),
+        }
+    }
+}
+
+pub(super) fn credentials(headers: &HeaderMap) -> Credentials<'_> {
+    let mut values = headers.get_all(AUTHORIZATION).into_iter();
+    match (values.next(), values.next()) {
+        (None, _) => Credentials::None,
+        (Some(value), None) => Credentials::parse(value.as_bytes()),
+        (Some(_), Some(_)) => Credentials::Malformed,
+    }
+}
+
+impl Service<Request<AxumBody>> for Gateway {
+    type Response = Response<Body>;
+    type Error = Infallible;
+    type Future = BoxFuture<'static, Result<Self::Response, Infallible>>;
+
+    fn poll_ready(&mut self, _context: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
+        // Routes are always ready.
+        Poll::Ready(Ok(()))
+    }
+
+    fn call(&mut self, request: Request<AxumBody>) -> Self::Future {
+        let served = self.clone().serve(request);
+        Box::pin(async move { Ok(served.await.unwrap_or_else(Status::into_http)) })
+    }
+}

@@ -1,0 +1,167 @@
+//! The one table that decides who may call each method, and which node runs it.
+
+use self::Node::{Any, Leader};
+use crate::config::Role;
+
+/// The node that runs a call.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Node {
+    /// The node that received it.
+    Any,
+    /// The leader, to which other nodes forward it.
+    Leader,
+}
+
+/// What a caller needs.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct Need {
+    /// `None` if the method needs no credentials.
+    pub(super) role: Option<Role>,
+    /// False if the method returns a credential, which could outlive the caller's token.
+    pub(super) accepts_tokens: bool,
+}
+
+const fn need(role: Option<Role>) -> Need {
+    Need {
+        role,
+        accepts_tokens: true,
+    }
+}
+
+const PUBLIC: Need = need(None);
+/// Reads status and listings.
+const VIEWER: Need = need(Some(Role::Viewer));
+/// Keeps the registry running, but cannot choose what it stores or who may use it.
+const OPERATOR: Need = need(Some(Role::Operator));
+const ADMIN: Need = need(Some(Role::Admin));
+const ADMIN_LOGIN: Need = Need {
+    accepts_tokens: false,
+    ..ADMIN
+};
+
+type Methods = &'static [(&'static str, Need, Node)];
+
+#[rustfmt::skip]
+const SERVICES: &[(&str, Methods)] = &[
+    ("grpc.health.v1.Health", &[
+        ("Check", PUBLIC, Any),
+        ("Watch", PUBLIC, Any),
+    ]),
+    ("grpc.reflection.v1.ServerReflection", &[
+        ("ServerReflectionInfo", PUBLIC, Any),
+    ]),
+    ("grpc.reflection.v1alpha.ServerReflection", &[
+        ("ServerReflectionInfo", PUBLIC, Any),
+    ]),
+    ("roadstead.admin.v1.Administration", &[
+        ("GetCollectionStatus", VIEWER, Any),
+        ("RunCollection", OPERATOR, Leader),
+        ("PauseCollection", OPERATOR, Any),
+        ("ResumeCollection", OPERATOR, Any),
+        ("ExplainDigest", VIEWER, Any),
+        ("ListRepositories", VIEWER, Any),
+        ("DeleteRepository", ADMIN, Any),
+        ("ListUploads", VIEWER, Any),
+        ("CancelUpload", OPERATOR, Any),
+        ("Verify", OPERATOR, Leader),
+        ("GetClusterStatus", VIEWER, Any),
+        ("AddNode", ADMIN, Any),
+        ("PromoteNode", ADMIN, Any),
+        ("RemoveNode", ADMIN, Any),
+        ("TransferLeadership", OPERATOR, Any),
+        ("DrainNode", OPERATOR, Any),
+        ("TakeSnapshot", OPERATOR, Any),
+        ("RaiseFeatureLevel", ADMIN, Any),
+        ("SetLogLevel", OPERATOR, Any),
+        ("Backup", OPERATOR, Any),
+        ("HashState", OPERATOR, Any),
+    ]),
+    ("roadstead.admin.v1.Browse", &[
+        ("ListTags", VIEWER, Any),
+        ("ListSearchResults", VIEWER, Any),
+        ("ListImages", VIEWER, Any),
+        ("GetImage", VIEWER, Any),
+    ]),
+    ("roadstead.admin.v1.Cache", &[
+        ("GetCacheStatus", VIEWER, Any),
+        ("WarmCache", OPERATOR, Any),
+    ]),
+    ("roadstead.admin.v1.Images", &[
+        ("DeleteImages", ADMIN, Any),
+    ]),
+    ("roadstead.admin.v1.InUse", &[
+        ("BindSource", ADMIN, Any),
+        ("ReportInUse", ADMIN, Any),
+        ("ListSources", VIEWER, Any),
+        ("ForgetSource", ADMIN, Any),
+    ]),
+    ("roadstead.admin.v1.Migration", &[
+        ("GetImportStatus", VIEWER, Any),
+        ("RunImport", ADMIN, Any),
+        ("FinalizeImport", ADMIN, Any),
+        ("Export", ADMIN, Any),
+        ("GetBlob", ADMIN, Any),
+    ]),
+    ("roadstead.admin.v1.Probe", &[
+        ("GetQuorum", PUBLIC, Any),
+    ]),
+    ("roadstead.admin.v1.Robots", &[
+        ("CreateRobot", ADMIN_LOGIN, Any),
+        ("ListRobots", ADMIN, Any),
+        ("RotateRobot", ADMIN_LOGIN, Any),
+        ("RevokeRobot", ADMIN, Any),
+    ]),
+    ("roadstead.admin.v1.Sessions", &[
+        ("GetIdentity", VIEWER, Any),
+        ("SignIn", VIEWER, Any),
+        ("SignOut", VIEWER, Any),
+    ]),
+    ("roadstead.admin.v1.Space", &[
+        ("GetPendingGarbage", VIEWER, Any),
+        ("FreeSpace", ADMIN, Leader),
+    ]),
+    ("roadstead.admin.v1.Trash", &[
+        ("ListTrash", VIEWER, Any),
+        ("RestoreFromTrash", ADMIN, Any),
+        ("PurgeFromTrash", ADMIN, Any),
+    ]),
+    ("roadstead.admin.v1.Users", &[
+        ("ListUsers", ADMIN, Any),
+        ("GetUser", ADMIN, Any),
+        ("RevokeUserCredentials", ADMIN, Any),
+        ("ForgetUser", ADMIN, Any),
+    ]),
+    ("roadstead.events.v1.Events", &[
+        ("ListEndpoints", VIEWER, Any),
+        ("TestEndpoint", OPERATOR, Any),
+        ("SkipEvents", OPERATOR, Any),
+        ("ListAuditEntries", OPERATOR, Any),
+        ("ListTagHistory", VIEWER, Any),
+        ("RestoreTag", ADMIN, Any),
+    ]),
+    ("roadstead.policy.v1.Policies", &[
+        ("ApplyPolicy", ADMIN, Any),
+        ("GetPolicy", VIEWER, Any),
+        ("ListUsage", VIEWER, Any),
+        ("ListExpiredTags", VIEWER, Any),
+        ("RunRetention", OPERATOR, Any),
+    ]),
+    ("roadstead.replication.v1.Replication", &[
+        ("ListReplicationRules", VIEWER, Any),
+        ("RunReplication", OPERATOR, Leader),
+        ("ExplainReplicationResume", OPERATOR, Any),
+        ("ResumeReplication", ADMIN, Any),
+        ("ForgetReplicationRule", ADMIN, Any),
+    ]),
+];
+
+/// Looks up the request path `/SERVICE/METHOD`. A method that is not in the table needs the admin
+/// role.
+pub(super) fn find(path: &str) -> (Need, Node) {
+    let row = || {
+        let (service, method) = path.strip_prefix('/')?.split_once('/')?;
+        let (_, methods) = SERVICES.iter().find(|(name, _)| *name == service)?;
+        methods.iter().find(|(name, ..)| *name == method)
+    };
+    row().map_or((ADMIN, Any), |(_, need, node)| (*need, *node))
+}

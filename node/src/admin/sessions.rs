@@ -1,0 +1,96 @@
+//! The `Sessions` and `Probe` services.
+
+use std::sync::Arc;
+
+use roadstead_cluster::{Metadata, RequestContext};
+use roadstead_proto::rpc::admin::probe_server::Probe;
+use roadstead_proto::rpc::admin::sessions_server::Sessions;
+use roadstead_proto::rpc::admin::{
+    CallerIdentity, GetIdentityRequest, GetQuorumRequest, GetQuorumResponse, SignInRequest,
+    SignInResponse, SignOutRequest, SignOutResponse,
+};
+use roadstead_proto::rpc::state::Caller;
+use tokio::time::timeout;
+use tonic::{Request, Response, Status};
+
+use super::limits::QUORUM_PROBE_TIMEOUT;
+use super::{RpcResult, gateway, status};
+use crate::auth::accounts::{AccountError, Accounts};
+use crate::auth::{Credentials, Principal};
+use crate::config::Role;
+
+/// Its changes are audited as account events, not as calls.
+pub(super) struct Service(pub(super) Option<Accounts>);
+
+#[tonic::async_trait]
+impl Sessions for Service {
+    async fn get_identity(
+        &self,
+        request: Request<GetIdentityRequest>,
+    ) -> RpcResult<CallerIdentity> {
+        Ok(Response::new(identity(&request)))
+    }
+
+    async fn sign_in(&self, request: Request<SignInRequest>) -> RpcResult<SignInResponse> {
+        let login = request
+            .extensions()
+            .get()
+            .and_then(Principal::password_login);
+        let mut session = String::new();
+        if let (Some(accounts), Some((user, login))) = (&self.0, login) {
+            let started = context(&request).scope(accounts.sign_in(user, login));
+            session = started.await.map_err(failed)?;
+        }
+        Ok(Response::new(SignInResponse {
+            identity: Some(identity(&request)),
+            session,
+        }))
+    }
+
+    async fn sign_out(&self, request: Request<SignOutRequest>) -> RpcResult<SignOutResponse> {
+        let headers = request.metadata().clone().into_headers();
+        if let (Some(accounts), Credentials::Bearer(secret)) =
+            (&self.0, gateway::credentials(&headers))
+        {
+            let ended = context(&request).scope(accounts.sign_out(secret.as_bytes()));
+            ended.await.map_err(failed)?;
+        }
+        Ok(Response::new(SignOutResponse {}))
+    }
+}
+
+fn identity<T>(request: &Request<T>) -> CallerIdentity {
+    let caller: Caller = request.extensions().get().cloned().unwrap_or_default();
+    let role = request.extensions().get().map(Role::to_string);
+    CallerIdentity {
+        user: caller.user,
+        role: role.unwrap_or_default(),
+        credential: caller.credential,
+    }
+}
+
+fn context<T>(request: &Request<T>) -> RequestContext {
+    RequestContext {
+        caller: request.extensions().get().cloned().map(Arc::new),
+        trace: None,
+    }
+}
+
+fn failed(error: AccountError) -> Status {
+    match error {
+        AccountError::Registry(error) => status::of(&error),
+        error => Status::failed_precondition(error.to_string()),
+    }
+}
+
+#[derive(Debug)]
+pub(super) struct Quorum(pub(super) Metadata);
+
+#[tonic::async_trait]
+impl Probe for Quorum {
+    async fn get_quorum(&self, _: Request<GetQuorumRequest>) -> RpcResult<GetQuorumResponse> {
+        let read = timeout(QUORUM_PROBE_TIMEOUT, self.0.read(|_| Ok(()))).await;
+        let has_quorum = matches!(read, Ok(Ok(())));
+        Ok(Response::new(GetQuorumResponse { has_quorum }))
+    }
+}
