@@ -65,9 +65,6 @@ pub struct Filesystem {
     locks: Arc<KeyLocks>,
     watchdog: Watchdog,
     permits: Permits,
-    // Lets the contract tests, which never call `expect_finish`, cover sealing.
-    #[cfg(test)]
-    always_expects_finish: bool,
 }
 
 impl Filesystem {
@@ -102,8 +99,6 @@ impl Filesystem {
                 batches: Arc::new(Semaphore::new(BATCHES_MAX)),
                 direct: Arc::new(direct),
             },
-            #[cfg(test)]
-            always_expects_finish: false,
         })
     }
 
@@ -125,10 +120,7 @@ impl Filesystem {
             Ok(Target::new(opening, opened))
         })
         .await?;
-        let writer = Writer::new(lock, target, self.permits.clone());
-        #[cfg(test)]
-        let writer = writer.expecting_finish(self.always_expects_finish);
-        Ok(Box::new(writer))
+        Ok(Box::new(Writer::new(lock, target, self.permits.clone())))
     }
 
     /// Removes the files of each key on the blocking pool. Returns one result for each key, in

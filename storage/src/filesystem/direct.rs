@@ -108,3 +108,24 @@ impl Buffer {
         unused.push(self.memory);
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::fs::FileExt;
+
+    use super::*;
+
+    #[test]
+    fn rejected_direct_write_is_left_for_a_buffered_write() {
+        let whole = Bytes::from(vec![7; DIRECT_BATCH_BYTES]);
+        let buffers = Buffers::acquire(&Arc::new(Semaphore::new(1))).unwrap();
+        let mut buffer = buffers.take().unwrap();
+        buffer.fill(&mut whole.slice(..));
+        let file = tempfile::NamedTempFile::new().unwrap();
+        // Disks reject this position.
+        let rest = buffer.write(file.as_file(), 1).unwrap();
+        let position = 1 + whole.len() - rest.len();
+        file.as_file().write_all_at(rest, position as u64).unwrap();
+        assert!(std::fs::read(file.path()).unwrap()[1..] == whole[..]);
+    }
+}

@@ -117,14 +117,6 @@ impl Writer {
         }
     }
 
-    #[cfg(test)]
-    pub(super) fn expecting_finish(mut self, is_expected: bool) -> Self {
-        if is_expected {
-            self.expect_finish();
-        }
-        self
-    }
-
     /// Waits for the task in flight. If this call is cancelled, the next one waits for the same
     /// task.
     async fn settle(&mut self) -> Result<()> {
