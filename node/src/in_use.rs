@@ -194,6 +194,7 @@ impl Report {
         let (reader, source) = (metadata.clone(), name.to_owned());
         let compare = move |view: &dyn View| {
             let (mut added, unresolved) = resolve::digests(view, &row, self.references)?;
+            let trashed = resolve::trashed(view, &row, &added)?;
             let (images, mut removed, mut kept) = (added.len() as u64, Vec::new(), 0);
             in_use::for_each_image(view, &source, |digest, stored| match added.get(&digest) {
                 None => removed.push(digest),
@@ -209,6 +210,7 @@ impl Report {
                 added: images - kept,
                 removed: removed.len() as u64,
                 unresolved,
+                trashed,
             };
             Ok((added, removed, response))
         };
@@ -222,6 +224,9 @@ impl Report {
             return Err(OperationError::Invalid(report::too_many()));
         }
 
+        for image in &response.trashed {
+            tracing::warn!(source = name, image, "an image in use is in the trash");
+        }
         let (mut added, mut removed) = (added.into_iter(), removed.into_iter());
         loop {
             let batch: BTreeMap<_, _> = added.by_ref().take(IN_USE_IMAGES_PER_STEP).collect();

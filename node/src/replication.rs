@@ -177,6 +177,40 @@ impl Replicator {
         Self { metadata, rules }
     }
 
+    /// Returns whether a tag was deleted with this digest, and a rule has yet to send that deletion.
+    /// Until then, the other site's copy must not bring the tag back.
+    pub(crate) fn is_deleting(
+        &self,
+        repository: &str,
+        tag: &str,
+        digest: &str,
+    ) -> Result<bool, roadstead_cluster::Error> {
+        self.metadata.read_local(|view| {
+            let last = events::tag_history(view, repository, tag, u64::MAX, 1)?.pop();
+            let Some(event) =
+                last.filter(|it| it.digest.is_empty() && it.previous_digest == digest)
+            else {
+                return Ok(false);
+            };
+            for config in self.rules.iter().map(|rule| &rule.config) {
+                if config.deletes
+                    && !config.is_manual
+                    && config.direction == Direction::Push
+                    && config.target_of(repository).is_some()
+                    && event
+                        .caller
+                        .as_ref()
+                        .is_none_or(|it| !it.user_agent.starts_with(AGENT))
+                    && events::cursor(view, &cursor_name(&config.name))?
+                        .is_some_and(|it| it.position < event.sequence)
+                {
+                    return Ok(true);
+                }
+            }
+            Ok(false)
+        })
+    }
+
     /// Describes the other sites that may have copies of a repository, one sentence for each rule.
     pub(crate) fn describe_copies(&self, repository: &str) -> Vec<String> {
         let describe = |rule: &Arc<Rule>| {
@@ -186,7 +220,7 @@ impl Replicator {
                 Direction::Pull => config.source_of(repository)?,
             };
             Some(format!(
-                "the remote of replication rule `{}` may have it in {remote}, or in its own trash",
+                "the remote of replication rule `{}` may have it in {remote} or in its trash, and can copy it back; delete and purge it there too",
                 config.name
             ))
         };

@@ -18,6 +18,7 @@ use super::audit::or_dash;
 use super::format::{count, time};
 use super::remote::{CliError, EXIT_CODES, Node, Options, print_either};
 use super::table::{Table, left, right};
+use crate::browse::present;
 use crate::in_use::report;
 
 #[derive(Debug, Args)]
@@ -31,7 +32,7 @@ pub(super) struct Arguments {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Create a source or replace its settings.
+    /// Create a source or change its settings. Omitted options keep their values.
     Bind {
         /// Name of the source, such as that of a cluster.
         name: String,
@@ -39,11 +40,11 @@ enum Command {
         #[arg(long, value_name = "NAME")]
         identity: Option<String>,
         /// Repositories in which its reports protect images. Can be repeated.
-        #[arg(long, value_name = "PATTERN", required = true)]
+        #[arg(long, value_name = "PATTERN")]
         repository: Vec<String>,
-        /// Time without a report after which the source counts as silent.
-        #[arg(long, value_name = "DURATION", default_value = "1h", value_parser = humantime::parse_duration)]
-        silent_after: Duration,
+        /// Time without a report after which the source counts as silent. Initially 1h.
+        #[arg(long, value_name = "DURATION", value_parser = humantime::parse_duration)]
+        silent_after: Option<Duration>,
     },
     /// Replace the images that a source protects. Exits with status 2 if the report is malformed.
     Report {
@@ -77,11 +78,21 @@ pub(super) async fn run(Arguments { options, command }: Arguments) -> Result<(),
             repository,
             silent_after,
         } => {
+            let sources = client
+                .list_sources(ListSourcesRequest {})
+                .await
+                .map_err(failed)?
+                .into_inner()
+                .sources;
+            let former = sources
+                .into_iter()
+                .find(|it| it.name == name)
+                .unwrap_or_default();
             let request = BindSourceRequest {
                 name,
-                identity: identity.unwrap_or_default(),
-                repositories: repository,
-                silent_after_ms: milliseconds(silent_after),
+                identity: identity.unwrap_or(former.identity),
+                repositories: present(repository).unwrap_or(former.repositories),
+                silent_after_ms: silent_after.map_or(former.silent_after_ms, milliseconds),
             };
             let source = client
                 .bind_source(request)
@@ -112,11 +123,17 @@ pub(super) async fn run(Arguments { options, command }: Arguments) -> Result<(),
                 added,
                 removed,
                 unresolved,
+                trashed,
             } = response;
             let mut text = format!(
                 "{source} protects {} ({added} added, {removed} removed)",
                 count(images, "digest")
             );
+            for image in &trashed {
+                text += &format!(
+                    "\nwarning: {image} is in use but in the trash; restore it before it expires"
+                );
+            }
             if unresolved > 0 {
                 text += &format!(
                     "\nnot found in its repositories: {}",
@@ -124,7 +141,7 @@ pub(super) async fn run(Arguments { options, command }: Arguments) -> Result<(),
                 );
             }
             (
-                json!({ "images": images, "added": added, "removed": removed, "unresolved": unresolved }),
+                json!({ "images": images, "added": added, "removed": removed, "unresolved": unresolved, "trashed": trashed }),
                 text,
             )
         }

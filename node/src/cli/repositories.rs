@@ -75,7 +75,7 @@ enum Command {
         /// Skip the confirmation prompt.
         #[arg(long)]
         yes: bool,
-        /// Skip the trash, and destroy what it already has of the repository.
+        /// Then destroy all that the trash has of the repository.
         #[arg(long)]
         purge: bool,
     },
@@ -201,7 +201,8 @@ fn page_table(page: &RepositoryPage) -> String {
 
 async fn delete(mut node: Node, output: Output, name: String, purge: bool) -> Result<(), CliError> {
     let request = DeleteRepositoryRequest {
-        purge,
+        // Purging afterwards reports where copies survive.
+        purge: false,
         repository: name.clone(),
     };
     let answer = node.client.delete_repository(request).await;

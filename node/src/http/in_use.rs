@@ -62,6 +62,7 @@ async fn submit(
         "added": result.added,
         "removed": result.removed,
         "unresolved": result.unresolved,
+        "trashed": result.trashed,
     })))
 }
 

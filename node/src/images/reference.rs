@@ -125,6 +125,8 @@ impl Version {
 pub(crate) struct Target {
     pub(crate) repository: RepositoryName,
     pub(crate) version: Option<Version>,
+    /// The tag of `REPOSITORY:TAG@DIGEST`. As in a pull, the digest selects the image.
+    pub(crate) label: Option<Tag>,
 }
 
 impl FromStr for Target {
@@ -132,7 +134,6 @@ impl FromStr for Target {
 
     fn from_str(text: &str) -> Result<Self, OperationError> {
         let (name, version) = match (text.split_once('@'), text.split_once(':')) {
-            // As in a pull, the digest overrides a tag.
             (Some((name, digest)), _) => (
                 name.split_once(':').map_or(name, |it| it.0),
                 Some(Version::Digest(digest.parse()?)),
@@ -154,9 +155,17 @@ impl FromStr for Target {
             ));
         }
         let repository = name.parse().map_err(RegistryError::NameInvalid)?;
+        let label = text
+            .split_once('@')
+            .and_then(|(name, _)| name.split_once(':'));
+        let label = label
+            .map(|(_, tag)| tag.parse())
+            .transpose()
+            .map_err(RegistryError::TagInvalid)?;
         Ok(Self {
             repository,
             version,
+            label,
         })
     }
 }
@@ -167,6 +176,7 @@ impl Target {
         let Self {
             repository,
             version,
+            ..
         } = text.parse()?;
         let missing =
             || OperationError::Invalid(format!("specify {repository}:TAG or {repository}@DIGEST"));
@@ -181,6 +191,9 @@ impl fmt::Display for Target {
         match &self.version {
             None => write!(formatter, "{name}"),
             Some(Version::Tag(tag)) => write!(formatter, "{name}:{tag}"),
+            Some(Version::Digest(_)) if let Some(tag) = &self.label => {
+                write!(formatter, "{name}:{tag}")
+            }
             Some(Version::Digest(digest)) => write!(formatter, "{name}@{digest}"),
         }
     }

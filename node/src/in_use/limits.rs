@@ -33,3 +33,6 @@ pub(super) const REPOSITORIES_PER_PAGE: usize = 1_000;
 /// Reports that a node receives over HTTP concurrently, and the time that one may take to arrive.
 pub(crate) const REPORTS_MAX: usize = 4;
 pub(crate) const REPORT_TIMEOUT: Duration = Duration::from_mins(10);
+
+/// Reported images in the trash that a response names.
+pub(super) const TRASHED_MAX: usize = 20;

@@ -3,10 +3,10 @@
 use std::collections::{BTreeMap, HashMap};
 
 use roadstead_cluster::metadata::{Fault, View};
-use roadstead_cluster::{in_use, read};
+use roadstead_cluster::{in_use, read, trash};
 use roadstead_proto::rpc::state::{InUseImage, InUseSource};
 
-use super::limits::{REPOSITORIES_PER_PAGE, WORKLOAD_BYTES_MAX, WORKLOADS_MAX};
+use super::limits::{REPOSITORIES_PER_PAGE, TRASHED_MAX, WORKLOAD_BYTES_MAX, WORKLOADS_MAX};
 use super::reference::Reference;
 
 fn last_component(name: &str) -> &str {
@@ -81,4 +81,26 @@ pub(super) fn digests(
         }
     }
     Ok((images, unresolved))
+}
+
+/// Returns the first few of these images that are in the trash. They may have been removed between
+/// their deployment and this report.
+pub(super) fn trashed(
+    view: &dyn View,
+    source: &InUseSource,
+    images: &BTreeMap<String, InUseImage>,
+) -> Result<Vec<String>, Fault> {
+    let (mut found, mut next) = (Vec::new(), Some(Vec::new()));
+    while let Some(from) = next.filter(|_| found.len() < TRASHED_MAX) {
+        let page = trash::entries(view, &from, u64::MAX)?;
+        let used = page.items.iter().filter(|it| {
+            it.tag.is_empty()
+                && images.contains_key(&it.digest)
+                && in_use::covers(source, &it.repository)
+        });
+        found.extend(used.map(|it| format!("{}@{}", it.repository, it.digest)));
+        next = page.next;
+    }
+    found.truncate(TRASHED_MAX);
+    Ok(found)
 }

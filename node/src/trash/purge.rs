@@ -3,12 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use roadstead_cluster::metadata::view::ViewExt;
-use roadstead_cluster::metadata::{Fault, View, keys};
+use roadstead_cluster::metadata::{Fault, View, import, keys};
 use roadstead_cluster::trash::{self, Cursor, Purge, Selection};
-use roadstead_cluster::{Metadata, read};
+use roadstead_cluster::{Metadata, events, read};
 use roadstead_proto::rpc::admin::TrashProgress;
 use roadstead_proto::rpc::metadata::command::Action;
 use roadstead_proto::rpc::metadata::{PurgeTrash, TrashItem};
+use roadstead_proto::rpc::state::import::Phase;
 
 use super::limits::{DIGESTS_TRACED_MAX, PURGE_PASSES_MAX, SURVIVORS_MAX};
 use super::{expand, finished, not_found, propose_all};
@@ -81,8 +82,26 @@ pub(crate) async fn purge(
     if !purger.has_items {
         return Err(not_found(target));
     }
+    if let Some(Version::Tag(tag)) = &target.version {
+        purger.present.extend(
+            metadata
+                .read(|view| earlier_values(view, name, tag.as_str()))
+                .await?,
+        );
+    }
     purger.totals.survivors = metadata.read(|view| purger.survivors(view)).await?;
     Ok(finished(purger.totals))
+}
+
+/// Returns the images that a tag pointed to before it was moved, and that still exist.
+fn earlier_values(view: &dyn View, repository: &str, tag: &str) -> Result<Vec<String>, Fault> {
+    let mut digests = Vec::new();
+    for event in events::tag_history(view, repository, tag, u64::MAX, SURVIVORS_MAX)? {
+        if read::manifest(view, repository, &event.previous_digest)?.is_some() {
+            digests.push(event.previous_digest);
+        }
+    }
+    Ok(digests)
 }
 
 struct Purger<'a> {
@@ -193,6 +212,14 @@ impl Purger<'_> {
             lines.push(
                 "backups and restore points from before the purge have the manifests, and the object store \
                  has the blobs until `gc.readingdelay` and `gc.backupretention` have passed"
+                    .to_owned(),
+            );
+        }
+        if all_blobs > 0
+            && (Phase::Images..Phase::Finalizing).contains(&import::state(view)?.phase())
+        {
+            lines.push(
+                "imported blobs stay in Distribution's tree until `roadstead import finalize`"
                     .to_owned(),
             );
         }

@@ -1,5 +1,7 @@
 //! Restores a repository, a tag, an image or a whole run.
 
+use std::collections::HashSet;
+
 use roadstead_cluster::Metadata;
 use roadstead_cluster::trash::{self, Cursor, Selection};
 use roadstead_proto::rpc::admin::TrashProgress;
@@ -30,7 +32,13 @@ pub(crate) async fn restore(
         ],
         Some(Version::Tag(tag)) => {
             metadata
-                .read(|view| Selection::of_tag(view, name, tag.as_str()))
+                .read(|view| Selection::of_tag(view, name, tag.as_str(), None))
+                .await?
+        }
+        Some(Version::Digest(digest)) if let Some(tag) = &target.label => {
+            let digest = expand(metadata, &target.repository, digest).await?;
+            metadata
+                .read(|view| Selection::of_tag(view, name, tag.as_str(), Some(&digest)))
                 .await?
         }
         Some(Version::Digest(digest)) => {
@@ -80,6 +88,7 @@ struct Restorer<'a, P> {
     has_items: bool,
     /// Whether an image could not be restored, as opposed to a tag whose name is taken.
     is_incomplete: bool,
+    failed: HashSet<String>,
 }
 
 impl<'a, P: Fn(&TrashProgress)> Restorer<'a, P> {
@@ -90,6 +99,7 @@ impl<'a, P: Fn(&TrashProgress)> Restorer<'a, P> {
             totals: TrashProgress::default(),
             has_items: false,
             is_incomplete: false,
+            failed: HashSet::new(),
         }
     }
 
@@ -128,8 +138,11 @@ impl<'a, P: Fn(&TrashProgress)> Restorer<'a, P> {
                     .refusal
                     .as_ref()
                     .is_some_and(|it| it.reason() != Reason::TagMoved);
+                // An image that cannot be restored is reported once, under its tag.
+                let is_repeated =
+                    !self.failed.insert(problem.digest.clone()) && problem.tag.is_empty();
                 let text = describe(repository, problem);
-                if !self.totals.problems.contains(&text) {
+                if !is_repeated && !self.totals.problems.contains(&text) {
                     self.totals.problem_count += 1;
                     if self.totals.problems.len() < PROBLEMS_MAX {
                         self.totals.problems.push(text);

@@ -5,8 +5,8 @@ use roadstead_tests::cli::{run_cli, run_cli_json};
 use serde_json::json;
 
 use super::scenario::{
-    cache_of, caught_up, changes, connect, eventually, has, metric, pull, push_index, replicating,
-    settle, signature_tag, site, tags, url,
+    RULES, cache_of, caught_up, changes, connect, eventually, has, metric, pull, push_index,
+    replicating, rules, settle, signature_tag, site, tags, url,
 };
 
 fn report(registry: &Registry, references: &str) {
@@ -95,4 +95,20 @@ fn eviction_spares_an_image_in_use_and_skips_the_trash() {
     });
     pull(&app, &used);
     assert_eq!(run_cli_json(&cache, &["trash", "list"])["total"], 0);
+}
+
+#[test]
+fn a_tag_is_not_copied_back_while_its_deletion_is_pending() {
+    let mut sites = [site(), site()];
+    connect(&mut sites, "push", &json!({ "delete": true }));
+    let image = sites[0].repository("app").push_image("v1", 1);
+    settle(&sites);
+    // The first site can no longer reach the second, which still reaches it.
+    let closed = format!("http://127.0.0.1:{}", roadstead_tests::process::free_port());
+    sites[0].variable(RULES, &rules("push", &closed, json!({ "delete": true })));
+    sites[0].restart();
+    run_cli(&sites[0], &["image", "delete", "app:v1", "--yes"]).expect_exit(0);
+    changes(&sites[1]);
+    sites[0].repository("app").get_manifest("v1").expect(404);
+    pull(&sites[1].repository("app"), &image);
 }

@@ -150,3 +150,27 @@ fn a_malformed_report_changes_nothing() {
     .expect_exit(0);
     assert_eq!(digests(&registry), 0);
 }
+
+#[test]
+fn a_report_warns_of_trashed_images_and_a_source_keeps_its_settings() {
+    let registry = start("{}");
+    let digest = push(&registry.repository("app"), "v1", 1).digest();
+    cli(&registry, "image delete app:v1 --yes").expect_exit(0);
+    cli(
+        &registry,
+        "in-use bind prod --identity robot+prod --repository app",
+    )
+    .expect_exit(0);
+    let source = json(&registry, "in-use bind prod --silent-after 2h");
+    assert_eq!(
+        (&source["identity"], &source["repositories"]),
+        (&json!("robot+prod"), &json!(["app"]))
+    );
+    let output = report(&registry, format!("app@{digest}"))
+        .expect_exit(0)
+        .stdout;
+    assert!(
+        output.contains(&format!("app@{digest} is in use but in the trash")),
+        "{output}"
+    );
+}

@@ -287,3 +287,57 @@ fn an_image_that_is_deleted_after_its_tag_is_listed_on_its_own() {
         json!(["image"])
     );
 }
+
+#[test]
+fn a_digest_selects_among_the_removed_values_of_a_tag() {
+    let registry = start("{}");
+    let app = registry.repository("app");
+    let [good, _] = [1, 2].map(|seed| {
+        let image = push(&app, "v1", seed);
+        app.put_manifest(format!("also-{seed}"), &image).expect(201);
+        // Replication deletes the tags before their manifest.
+        for reference in ["v1", &format!("also-{seed}"), image.digest().as_str()] {
+            app.delete_manifest(reference).expect(202);
+        }
+        image
+    });
+    cli(
+        &registry,
+        &format!("trash restore app:v1@{}", good.digest()),
+    )
+    .expect_exit(0);
+    assert_eq!(app.get_manifest("v1").body, good.bytes());
+    assert_eq!(tags(&app), json!(["also-1", "v1"]));
+}
+
+#[test]
+fn a_tag_brings_back_the_signature_of_an_image_that_was_pushed_again() {
+    let registry = start("{}");
+    let app = registry.repository("app");
+    let signature = signature_tag(&push(&app, "v1", 1));
+    push(&app, &signature, 2);
+    cli(&registry, "image delete app:v1 --yes").expect_exit(0);
+    push(&app, "latest", 1);
+    cli(&registry, "trash restore app:v1").expect_exit(0);
+    assert_eq!(tags(&app), json!(["latest", signature, "v1"]));
+}
+
+#[test]
+fn a_purge_names_the_earlier_values_of_its_tag_and_other_copies() {
+    let registry = start("{}");
+    let [app, copy] = ["app", "copy"].map(|name| registry.repository(name));
+    let [leak, _] = [1, 2].map(|seed| push(&app, "latest", seed));
+    push(&copy, "v1", 1);
+    cli(&registry, "image delete app:latest --yes").expect_exit(0);
+    let output = cli(&registry, "trash purge app:latest --yes")
+        .expect_exit(0)
+        .stdout;
+    assert!(
+        output.contains(&format!("app@{} was not deleted", leak.digest())),
+        "{output}"
+    );
+    let output = cli(&registry, "repository delete app --yes --purge")
+        .expect_exit(0)
+        .stderr;
+    assert!(output.contains("copy has 1 of the 1 manifests"), "{output}");
+}

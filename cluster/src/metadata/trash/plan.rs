@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use roadstead_proto::rpc::metadata::TrashItem;
 
-use super::read::{self as trash, Unit};
+use super::read::{self as trash, TOGETHER_MS, Unit};
 use super::{at_ms, expired_before_ms, rows};
 use crate::metadata::keys::{self as live, Prefix, trash as keys};
 use crate::metadata::limits::{ROWS_PER_SCAN, TRASH_PARTS_MAX};
@@ -44,15 +44,28 @@ impl Selection {
         })
     }
 
-    /// Selects the most recently removed value of a tag. If its image is in the trash too, selects
+    /// Selects a removed tag, by default its most recent value. If its image is in the trash too, selects
     /// the other tags that were removed with the image.
-    pub fn of_tag(view: &dyn View, repository: &str, tag: &str) -> Result<Vec<Self>, Fault> {
-        let Some(digest) = values(view, repository, tag)?.pop() else {
+    pub fn of_tag(
+        view: &dyn View,
+        repository: &str,
+        tag: &str,
+        digest: Option<&str>,
+    ) -> Result<Vec<Self>, Fault> {
+        let mut digests = values(view, repository, tag)?;
+        digests.retain(|it| digest.is_none_or(|digest| digest == it));
+        let Some(digest) = digests.pop() else {
             return Ok(Vec::new());
         };
         let record = trash::manifest(view, repository, &digest)?.and_then(|row| row.record);
         // The ID of a run is the time at which it began.
-        let since_ms = record.map(|it| if it.run > 0 { it.run } else { it.at_ms });
+        let since_ms = record.map(|it| {
+            if it.run > 0 {
+                it.run
+            } else {
+                it.at_ms.saturating_sub(TOGETHER_MS)
+            }
+        });
         let own = Self::Tag(repository.to_owned(), tag.to_owned(), digest.clone());
         let others = since_ms.map(|since_ms| Self::Digest(repository.to_owned(), digest, since_ms));
         Ok([own].into_iter().chain(others).collect())
@@ -312,7 +325,7 @@ pub fn plan_purge(view: &dyn View, repository: &str, digests: Vec<String>) -> Re
     for root in &roots {
         let own = holders(root)?.into_iter().filter(|it| !is_digest(it));
         tags.extend(own.map(|tag| (tag, root.clone())));
-        let unit = Unit::read(view, repository, root)?;
+        let unit = Unit::read(view, repository, root, None)?;
         tags.extend(unit.tags);
         parts.extend(unit.manifests.into_iter().map(|(digest, _)| digest));
     }

@@ -1,9 +1,10 @@
 //! Queries of the trash. Entries that have expired read as absent.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::RangeInclusive;
 
 use roadstead_proto::media_type::{DOCKER_MANIFEST, OCI_IMAGE_MANIFEST};
-use roadstead_proto::rpc::state::{Blob, TrashEntry, TrashedManifest, TrashedTag};
+use roadstead_proto::rpc::state::{Blob, TrashEntry, TrashRecord, TrashedManifest, TrashedTag};
 
 use super::{at_ms, expired_before_ms, period_ms, rows};
 use crate::metadata::garbage::Page;
@@ -13,9 +14,9 @@ use crate::metadata::retention::attached_to;
 use crate::metadata::view::{ViewExt, for_each};
 use crate::metadata::{Fault, View, import, read};
 
-/// Clients and replication remove an image with several requests. A listing shows those within this
-/// time as one removal.
-const TOGETHER_MS: u64 = 60_000;
+/// Clients and replication remove an image with several requests. Those within this time count as
+/// one removal.
+pub(super) const TOGETHER_MS: u64 = 60_000;
 
 pub(super) fn manifest<V: View + ?Sized>(
     view: &V,
@@ -53,10 +54,13 @@ pub(super) struct Unit {
 impl Unit {
     /// Reads a manifest with its children and attachments. An attachment that was removed before
     /// its subject is left out: it may be a signature that was revoked on purpose.
+    ///
+    /// If the manifest has been pushed again, `removal` selects the attachments that went with it.
     pub(super) fn read<V: View + ?Sized>(
         view: &V,
         repository: &str,
         root: &str,
+        removal: Option<&TrashRecord>,
     ) -> Result<Self, Fault> {
         enum Visit {
             Enter(String),
@@ -76,24 +80,30 @@ impl Unit {
                             Vec::from_iter(rows::children(&row).cloned().map(Visit::Enter));
                         pending.push(Visit::Leave(digest, Box::new(row)));
                         pending.extend(children);
-                    } else if read::manifest(view, repository, &digest)?.is_some_and(|it| {
-                        !matches!(&*it.media_type, OCI_IMAGE_MANIFEST | DOCKER_MANIFEST)
-                    }) {
+                    } else if let Some(row) = read::manifest(view, repository, &digest)? {
                         // An index that is still there may have lost its platforms.
-                        let contents = view.row(&live::contents(repository, &digest))?;
-                        pending.extend(
-                            contents
-                                .unwrap_or_default()
-                                .digests
-                                .into_iter()
-                                .map(Visit::Enter),
-                        );
+                        if !matches!(&*row.media_type, OCI_IMAGE_MANIFEST | DOCKER_MANIFEST) {
+                            let contents = view.row(&live::contents(repository, &digest))?;
+                            pending.extend(
+                                contents
+                                    .unwrap_or_default()
+                                    .digests
+                                    .into_iter()
+                                    .map(Visit::Enter),
+                            );
+                        }
+                        if let Some(TrashRecord { at_ms, .. }) = removal {
+                            let attached =
+                                unit.attachments(view, repository, &digest, *at_ms..=*at_ms)?;
+                            pending.extend(attached.into_iter().map(Visit::Enter));
+                        }
                     }
                 }
                 Visit::Enter(_) => {}
                 Visit::Leave(digest, row) => {
                     let since_ms = at_ms(row.record.as_ref());
-                    let attached = unit.attachments(view, repository, &digest, since_ms)?;
+                    let attached =
+                        unit.attachments(view, repository, &digest, since_ms..=u64::MAX)?;
                     pending.extend(attached.into_iter().map(Visit::Enter));
                     unit.manifests.push((digest, *row));
                 }
@@ -108,13 +118,13 @@ impl Unit {
         view: &V,
         repository: &str,
         subject: &str,
-        since_ms: u64,
+        removed_ms: RangeInclusive<u64>,
     ) -> Result<Vec<String>, Fault> {
         let mut digests = Vec::new();
         for key in view.keys(&keys::referrers(repository, subject), &[], TRASH_PARTS_MAX)? {
             let digest = live::last_part(&key);
             if manifest(view, repository, &digest)?
-                .is_some_and(|it| at_ms(it.record.as_ref()) >= since_ms)
+                .is_some_and(|it| removed_ms.contains(&at_ms(it.record.as_ref())))
             {
                 digests.push(digest);
             }
@@ -126,7 +136,9 @@ impl Unit {
                 continue;
             };
             let value = (at_ms(row.record.as_ref()), digest.to_owned());
-            if value.0 >= since_ms && attached_to(name).is_some() && newest.get(name) < Some(&value)
+            if removed_ms.contains(&value.0)
+                && attached_to(name).is_some()
+                && newest.get(name) < Some(&value)
             {
                 newest.insert(name.to_owned(), value);
             }
@@ -225,7 +237,7 @@ fn was_removed_with_a_holder(view: &dyn View, entry: &TrashEntry) -> Result<bool
 
 /// Returns the bytes of the distinct blobs that restoring an image would bring back.
 pub fn size(view: &dyn View, repository: &str, digest: &str) -> Result<u64, Fault> {
-    let unit = Unit::read(view, repository, digest)?;
+    let unit = Unit::read(view, repository, digest, None)?;
     let blobs = BTreeSet::from_iter(unit.manifests.iter().flat_map(|(_, row)| rows::blobs(row)));
     blobs
         .into_iter()

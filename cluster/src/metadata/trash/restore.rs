@@ -62,14 +62,16 @@ impl<V: View + ?Sized> Step<'_, '_, V> {
             rows::drop_repository(self.transaction, repository, item.at_ms);
             return Ok(());
         }
-        if !tag.is_empty() && trash::tag(self.transaction, repository, tag, digest)?.is_none() {
+        let removal =
+            trash::tag(self.transaction, repository, tag, digest)?.and_then(|it| it.record);
+        if !tag.is_empty() && removal.is_none() {
             // It may have come back with its image.
             if read::tag(self.transaction, repository, tag)?.is_none_or(|it| it.digest != *digest) {
                 self.report(tag, digest, refuse(Reason::ManifestUnknown));
             }
             return Ok(());
         }
-        let unit = Unit::read(self.transaction, repository, digest)?;
+        let unit = Unit::read(self.transaction, repository, digest, removal.as_ref())?;
         if let Some(refusal) = self.check(digest, &unit)? {
             self.report(tag, digest, refusal);
             return Ok(());
@@ -102,7 +104,9 @@ impl<V: View + ?Sized> Step<'_, '_, V> {
         let (view, repository) = (&*self.transaction, self.repository);
         let reason = match view.row(&live::manifest(repository, root))? {
             Some(row) if row.deleting => Some(Reason::Deleting),
-            None if unit.manifests.is_empty() => Some(Reason::ManifestUnknown),
+            None if trash::manifest(view, repository, root)?.is_none() => {
+                Some(Reason::ManifestUnknown)
+            }
             _ if unit.is_truncated => Some(Reason::LimitExceeded),
             _ => None,
         };

@@ -119,7 +119,14 @@ impl TrashPage<'_> {
         match (item.tag.as_str(), item.digest.as_str()) {
             ("", "") => item.repository.clone(),
             ("", digest) => format!("{}@{digest}", item.repository),
-            (tag, _) => format!("{}:{tag}", item.repository),
+            (tag, digest) => format!("{}:{tag}@{digest}", item.repository),
+        }
+    }
+
+    fn label(item: &TrashedItem) -> String {
+        match item.tag.as_str() {
+            "" => Self::target(item),
+            tag => format!("{}:{tag}", item.repository),
         }
     }
 
@@ -132,9 +139,17 @@ impl TrashPage<'_> {
     }
 
     fn may_restore(&self, item: &TrashedItem) -> bool {
-        item.repository
-            .parse()
-            .is_ok_and(|target| may_restore(self.visit, &target).is_ok())
+        // Restoring a repository undoes its latest deletion, so only that row offers it.
+        let is_later = |other: &TrashedItem| {
+            other.digest.is_empty()
+                && other.repository == item.repository
+                && other.removed_at_unix_ms > item.removed_at_unix_ms
+        };
+        !(item.digest.is_empty() && self.page.items.iter().any(is_later))
+            && item
+                .repository
+                .parse()
+                .is_ok_and(|target| may_restore(self.visit, &target).is_ok())
     }
 
     fn may_purge(&self, item: &TrashedItem) -> bool {

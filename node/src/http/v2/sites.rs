@@ -67,7 +67,12 @@ pub(super) async fn expiry(
     };
     let push_time = time(request, PUSH_TIME)?.filter(|time| *time > 0);
     let has_expired = shared.registry.has_expired(name, tag, &digest, push_time);
-    Ok(has_expired.await?.then(|| {
+    let is_deleting = shared
+        .replicator
+        .as_ref()
+        .map(|it| it.is_deleting(name.as_str(), tag.as_str(), digest.as_str()));
+    let is_deleting = is_deleting.transpose().map_err(RegistryError::metadata)? == Some(true);
+    Ok((is_deleting || has_expired.await?).then(|| {
         HttpResponse::NoContent()
             .insert_header((EXPIRED, digest.as_str()))
             .insert_header((CACHE_CONTROL, NO_CACHE))
