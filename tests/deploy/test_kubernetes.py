@@ -49,6 +49,24 @@ class Installation(Case):
         self.assertEqual(client.pull(), layer)
         self.assertIn("5GiB", release.roadstead(0, "policy", "show"))
 
+    def test_admin_api_accepts_the_administrator(self):
+        release = Release(self, "admin")
+        files = certificates("admin,127.0.0.1")
+        keys = {"ca.crt": "ca.pem", "tls.crt": "admin.pem", "tls.key": "admin.key"}
+        release.create_secret("admin-tls", {key: (files / name).read_text() for key, name in keys.items()})
+        release.create_secret("users", {"htpasswd": run(BINARY, "htpasswd", "admin", stdin="secret")})
+        release.upgrade(
+            "--set=auth.htpasswdSecret=users,adminAPI.enabled=true,adminAPI.tlsSecret=admin-tls,adminAPI.requireAuth=true",
+            '--set-json=config.access.rules=[{"repositories": ["**"], "users": ["admin"], "actions": ["admin"]}]',
+            "--set=env[0].name=ROADSTEAD_CONTEXTS,env[0].value=/tmp/contexts.json",
+        )
+        release.wait_for_rollout()
+        release.kubectl("get", "service", "roadstead-admin")
+        release.roadstead(0, "cluster", "status", fails=True)
+        release.roadstead(0, "login", "https://127.0.0.1:5056", "--ca=/etc/roadstead/admin/ca.crt", "--username=admin",
+                          "--password-stdin", stdin="secret")
+        self.assertEqual(len(cluster_status(release.pod(0).container)["members"]), 1)
+
     def test_one_replica_with_an_assigned_user_grows_to_three(self):
         release = Release(self, "openshift")
         release.kubelet.assigned_user = 1000680000

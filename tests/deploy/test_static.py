@@ -42,6 +42,8 @@ class Chart(unittest.TestCase):
             "autoReplace=5 minutes": "autoReplace",
             "blobCache.size=50Gi": "size",
             "blobCache.directory=/var/lib/registry-cache": "not on a volume",
+            "adminAPI.enabled=true,tls.existingSecret=s": "requires config.access",
+            "adminAPI.enabled=true,config.access.tokenlifetime=5m": "requires a certificate",
         }.items():
             with self.subTest(settings):
                 self.assertIn(reason, render(settings, fails=True))
@@ -79,6 +81,15 @@ class Chart(unittest.TestCase):
         self.assertEqual(own.count("AUTOREPLACE"), 1)
         self.assertNotRegex(render(), "AUTOREPLACE|BLOBCACHE|CLUSTER_ADMIN")
         self.assertEqual(variables(render("blobCache.enabled=false"))["REGISTRY_STORAGE_BLOBCACHE_ENABLED"], "false")
+
+    def test_admin_api_has_its_own_service_and_policy_rule(self):
+        self.assertNotIn("5056", render())
+        rendered = render("adminAPI.enabled=true,adminAPI.tlsSecret=s,adminAPI.service.type=LoadBalancer",
+                          "config.access.tokenlifetime=5m,networkPolicy.adminFrom[0].ipBlock.cidr=10.1.0.0/16")
+        (service,) = (service for service in objects(rendered, "Service") if "5056" in service)
+        self.assertIn("type: LoadBalancer", service)
+        self.assertNotIn("5000", service)
+        self.assertRegex(rendered, r"5056}\]\s+from:\s+- ipBlock")
 
     def test_openshift_assigns_the_default_user_but_not_a_chosen_one(self):
         def detected(*settings):

@@ -101,6 +101,19 @@ service:
   # nodePort: 30500
   annotations: {}
 
+# The admin API for `roadstead login`, on its own Service. Requires config.access.
+adminAPI:
+  enabled: false
+  # A kubernetes.io/tls Secret for the name that clients use. Defaults to the certificate of tls.existingSecret.
+  tlsSecret: ""
+  # Also requires a login on the loopback port, which sidecars and `kubectl exec` use.
+  requireAuth: false
+  service:
+    type: ClusterIP
+    port: 5056
+    # nodePort: 30556
+    annotations: {}
+
 ingress:
   enabled: false
   className: ""
@@ -120,9 +133,10 @@ serviceMonitor:
 # Restricts the peer port to this release's pods. Egress is not restricted.
 networkPolicy:
   enabled: true
-  # NetworkPolicy peers that may reach the registry port and the metrics port. Empty allows all.
+  # NetworkPolicy peers that may reach the registry, metrics and admin ports. Empty allows all.
   clientsFrom: []
   metricsFrom: []
+  adminFrom: []
 
 podDisruptionBudget:
   enabled: true

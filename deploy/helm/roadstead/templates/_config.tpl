@@ -44,6 +44,14 @@
     {{- fail (printf "commonLabels cannot set %s, because it selects the pods" $label) -}}
   {{- end -}}
 {{- end -}}
+{{- with .Values.adminAPI -}}
+  {{- if and (or .enabled .requireAuth) (not $.Values.config.access) -}}
+    {{- fail "adminAPI requires config.access, which decides who is an administrator; see examples/ha-s3.yaml" -}}
+  {{- end -}}
+  {{- if and .enabled (not (or .tlsSecret $.Values.tls.existingSecret ($.Values.config.http).tls)) -}}
+    {{- fail "adminAPI.enabled requires a certificate: set adminAPI.tlsSecret or tls.existingSecret" -}}
+  {{- end -}}
+{{- end -}}
 {{- with .Values.blobCache -}}
   {{- if and .directory (not .volume) -}}
     {{- $isWritable := false -}}

@@ -64,6 +64,14 @@ restarts during an upgrade would reject them there. A setting in `config` or `en
 {{- $settings := dict "storage.blobcache.size" $cache.size "storage.blobcache.directory" (include "roadstead.cacheDirectory" .) -}}
 {{- if kindIs "bool" $cache.enabled }}{{ $_ := set $settings "storage.blobcache.enabled" (toString $cache.enabled) }}{{ end -}}
 {{- if include "roadstead.clustered" . }}{{ $_ := set $settings "cluster.autoreplace" (.Values.autoReplace | default "5m") }}{{ end -}}
+{{- with .Values.adminAPI -}}
+  {{- if .enabled }}{{ $_ := set $settings "cluster.admin.listen" ":5056" }}{{ end -}}
+  {{- if and .enabled .tlsSecret -}}
+    {{- $_ := set $settings "cluster.admin.tls.certificate" "/etc/roadstead/admin/tls.crt" -}}
+    {{- $_ := set $settings "cluster.admin.tls.key" "/etc/roadstead/admin/tls.key" -}}
+  {{- end -}}
+  {{- $_ := set $settings "cluster.admin.requireauth" .requireAuth -}}
+{{- end -}}
 {{- range $key, $value := $settings -}}
   {{- $name := print "REGISTRY_" ($key | replace "." "_" | upper) -}}
   {{- $configured := $.Values.config -}}

@@ -17,6 +17,13 @@ ingress:
             {{- include "roadstead.jobSelector" $ | nindent 12 }}
       {{- toYaml . | nindent 6 }}
     {{- end }}
+  {{- if (.Values.adminAPI).enabled }}
+  - ports: [{port: 5056}]
+    {{- with .Values.networkPolicy.adminFrom }}
+    from:
+      {{- toYaml . | nindent 6 }}
+    {{- end }}
+  {{- end }}
   - ports: [{port: 7400}]
     from:
       - podSelector:

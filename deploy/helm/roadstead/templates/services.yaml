@@ -49,3 +49,27 @@ spec:
   ports:
     - {name: registry, port: 5000, targetPort: registry}
 {{- end }}
+{{- if (.Values.adminAPI).enabled }}
+{{- $service := .Values.adminAPI.service | default dict }}
+---
+apiVersion: v1
+kind: Service
+metadata:
+  name: {{ include "roadstead.name" . }}-admin
+  {{- include "roadstead.metadata" . | nindent 2 }}
+  {{- with $service.annotations }}
+  annotations:
+    {{- toYaml . | nindent 4 }}
+  {{- end }}
+spec:
+  type: {{ $service.type | default "ClusterIP" }}
+  selector:
+    {{- include "roadstead.selector" . | nindent 4 }}
+  ports:
+    - name: admin
+      port: {{ $service.port | default 5056 }}
+      targetPort: admin
+      {{- with $service.nodePort }}
+      nodePort: {{ . }}
+      {{- end }}
+{{- end }}

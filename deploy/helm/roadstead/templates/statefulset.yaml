@@ -8,6 +8,7 @@
 {{- with .Values.auth.ldapSecret }}{{ $_ := set $secrets "ldap" . }}{{ end }}
 {{- with .Values.auth.oidcSecret }}{{ $_ := set $secrets "oidc" . }}{{ end }}
 {{- with .Values.tls.existingSecret }}{{ $_ := set $secrets "tls" . }}{{ end }}
+{{- with and (.Values.adminAPI).enabled (.Values.adminAPI).tlsSecret }}{{ $_ := set $secrets "admin" . }}{{ end }}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -75,6 +76,9 @@ spec:
             - {name: registry, containerPort: 5000}
             - {name: metrics, containerPort: 5001}
             - {name: peer, containerPort: 7400}
+            {{- if (.Values.adminAPI).enabled }}
+            - {name: admin, containerPort: 5056}
+            {{- end }}
           {{- if not .Values.maintenance }}
           startupProbe:
             httpGet: {path: /livez, port: metrics}
