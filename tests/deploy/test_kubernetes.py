@@ -81,6 +81,22 @@ class Installation(Case):
         self.assert_voters(release, 3)
         self.assertEqual(Client(release.address(2)).pull(), layer)
 
+    def test_blob_cache_uses_its_volume_and_size(self):
+        bucket = Bucket(self)
+        release = Release(self, "cache", bucket.network)
+        s3 = {**bucket.settings, "accesskey": bucket.key, "secretkey": bucket.secret}
+        release.upgrade("--values=-", stdin=json.dumps({
+            "config": {"storage": {"s3": s3, "redirect": {"disable": True}}},
+            "blobCache": {"size": "64MiB", "volume": {"emptyDir": {}}},
+        }))
+        release.wait_for_rollout()
+        client = Client(release.address(0))
+        self.assertEqual(client.push(), client.pull())
+        volume = release.pod(0).paths["blob-cache"]
+        wait_for("the cached layer", lambda: any(file.stat().st_size >= 2 << 20 for file in volume.rglob("*")))
+        metrics = Client(release.address(0, 5001)).request("GET", "/metrics").body.decode()
+        self.assertEqual(float(re.search(r"^roadstead_blob_cache_capacity_bytes (\S+)", metrics, re.M)[1]), 64 << 20)
+
     def test_s3_example_scales_and_replaces_a_lost_volume(self):
         bucket = Bucket(self)
         release = Release(self, "ha", bucket.network)
@@ -95,7 +111,6 @@ class Installation(Case):
             return release.kubelet.secret("roadstead-peer-tls"), release.statefulset()["spec"]["template"]
 
         release.upgrade("--values", HA_VALUES, FAST, "--set=config.storage.redirect.disable=true,autoReplace=5s",
-                        '--set-json=blobCache={"size": "1GiB", "volume": {"emptyDir": {}}}',
                         *(f"--set=config.storage.s3.{key}={value}" for key, value in bucket.settings.items()))
         release.kubectl("get", "ingress,networkpolicy,poddisruptionbudget", "roadstead")
         self.assert_voters(release, 3)
@@ -128,7 +143,6 @@ class Installation(Case):
         wait_for("a new pod", lambda: not release.pod(0).is_deleted)
         self.assert_voters(release, 3)
         self.assertEqual(client(0).pull(), layer)
-        self.assertTrue(docker("exec", release.pod(0).container, "find", "/var/cache/roadstead", "-type", "f", "-size", "+1024k"))
 
 
 class Upgrades(Case):
