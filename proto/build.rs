@@ -10,6 +10,7 @@ const FILES: &[&str] = &[
     "proto/admin.proto",
     "proto/browse.proto",
     "proto/cache.proto",
+    "proto/diagnostics.proto",
     "proto/events.proto",
     "proto/images.proto",
     "proto/metadata.proto",
@@ -43,6 +44,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     compiler.open_file("proto/admin.proto")?;
     compiler.open_file("proto/browse.proto")?;
     compiler.open_file("proto/cache.proto")?;
+    compiler.open_file("proto/diagnostics.proto")?;
     compiler.open_file("proto/events.proto")?;
     compiler.open_file("proto/images.proto")?;
     compiler.open_file("proto/migration.proto")?;

@@ -7,11 +7,12 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
-use roadstead_proto::rpc::peer::{Authentication, NodeSettings, ReloadStatus};
+use roadstead_proto::rpc::peer::{Authentication, NodeHealth, NodeSettings, ReloadStatus};
 
 use crate::limits::{RELOAD_ERROR_BYTES_MAX, SETTINGS_REPORTED_MAX};
 
 static AUTHENTICATION: Mutex<Authentication> = Mutex::new(Authentication::Unspecified);
+static HEALTH: Mutex<Option<NodeHealth>> = Mutex::new(None);
 static RELOADS: Mutex<Vec<Weak<Mutex<ReloadStatus>>>> = Mutex::new(Vec::new());
 static SETTINGS: Mutex<BTreeMap<String, String>> = Mutex::new(BTreeMap::new());
 static PENDING_RESTART: Mutex<Vec<String>> = Mutex::new(Vec::new());
@@ -61,6 +62,20 @@ pub fn set_authentication(authentication: Authentication) {
 /// Returns the value last passed to [`set_authentication`].
 pub fn authentication() -> Authentication {
     *lock(&AUTHENTICATION)
+}
+
+/// Changes what this node reports to `roadstead doctor`. The texts must not contain secrets.
+pub fn update_health(update: impl FnOnce(&mut NodeHealth)) {
+    let mut health = lock(&HEALTH);
+    let health = health.get_or_insert_default();
+    update(health);
+    for error in [&mut health.store_error, &mut health.space_error] {
+        error.truncate(error.floor_char_boundary(RELOAD_ERROR_BYTES_MAX));
+    }
+}
+
+pub(crate) fn health() -> NodeHealth {
+    lock(&HEALTH).clone().unwrap_or_default()
 }
 
 /// Reports the result of reloading a setting's files, until it is dropped.

@@ -46,6 +46,7 @@ pub mod limits;
 pub mod policy;
 pub mod read;
 pub mod removed;
+pub mod scrub;
 pub mod trash;
 pub mod usage;
 

@@ -135,10 +135,26 @@ groups:
         expr: |
           sum by (job) (increase(roadstead_damaged_reads_total[1h])) > 0
             or sum by (job) (roadstead_verify_findings{kind!~"orphan|unreadable"}) > 0
+            or max by (job) (roadstead_damaged_blobs{holder="image"}) > 0
         labels: {severity: critical}
         annotations:
           summary: Blobs are missing or damaged in the object store.
           runbook_url: docs/runbook.md#roadsteaddamagedblobs
+
+      - alert: RoadsteadScrubErrors
+        expr: sum by (job) (increase(roadstead_scrub_blobs_total{result!="intact"}[6h])) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: The scrub found damaged or unreadable blobs in the last 6 hours.
+          runbook_url: docs/runbook.md#roadsteadscruberrors
+
+      - alert: RoadsteadScrubOverdue
+        expr: max by (job) (roadstead_scrub_overdue_seconds) > 86400
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: The scrub pass has exceeded its period by more than a day.
+          runbook_url: docs/runbook.md#roadsteadscruboverdue
 
       - alert: RoadsteadVerificationRequired
         expr: max by (job) (roadstead_gc_verify_due) == 1

@@ -12,6 +12,7 @@ mod cache;
 mod cluster;
 mod collection;
 mod connections;
+mod diagnostics;
 mod event_log;
 mod events;
 mod forward;
@@ -43,6 +44,7 @@ use roadstead_proto::rpc::admin::administration_server::{
 };
 use roadstead_proto::rpc::admin::browse_server::{self, BrowseServer};
 use roadstead_proto::rpc::admin::cache_server::{self, CacheServer};
+use roadstead_proto::rpc::admin::diagnostics_server::{self, DiagnosticsServer};
 use roadstead_proto::rpc::admin::migration_server::{self, MigrationServer};
 use roadstead_proto::rpc::admin::probe_server::{self, ProbeServer};
 use roadstead_proto::rpc::admin::robots_server::{self, RobotsServer};
@@ -94,6 +96,7 @@ use crate::registry::upload::Uploads;
 use crate::replication::Replicator;
 use crate::telemetry::{Metrics, logs};
 use crate::verify::Verifier;
+use crate::verify::scrub::Scrub;
 use events::Events;
 use roadstead_proto::rpc::admin::images_server::{self, ImagesServer};
 use roadstead_proto::rpc::admin::in_use_server::{self, InUseServer};
@@ -141,6 +144,7 @@ pub(crate) struct Features {
     pub(crate) importer: Option<Importer>,
     pub(crate) browser: Option<Arc<Browser>>,
     pub(crate) warmer: Option<crate::warming::Warmer>,
+    pub(crate) scrub: Scrub,
 }
 
 /// Who may call the admin API. By default, only peers and local users can, as administrators.
@@ -193,6 +197,7 @@ impl Administration {
             importer: None,
             browser: None,
             warmer: None,
+            scrub: Scrub::new(tools.metadata.clone(), Default::default()),
         };
         Self::start_with(bound, Exposure::default(), tools, features, runtime)
     }
@@ -217,6 +222,7 @@ impl Administration {
             importer,
             browser,
             warmer,
+            scrub,
         } = features;
         let (stopping, stopped) = watch::channel(false);
         let (health, health_service) = health_reporter();
@@ -239,6 +245,7 @@ impl Administration {
             policies,
             stopped: stopped.clone(),
         });
+        let diagnostics = DiagnosticsServer::new(diagnostics::Service(tools.clone(), scrub));
         let images = ImagesServer::new(images::Service(tools.clone()));
         let in_use = InUseServer::new(in_use::Service(tools.clone()))
             .max_decoding_message_size(REPORT_MESSAGE_BYTES_MAX);
@@ -262,6 +269,7 @@ impl Administration {
             .add_service(Audited::new(event_log, &metadata))
             .add_service(Audited::new(policies, &metadata))
             .add_service(Audited::new(space, &metadata))
+            .add_service(Audited::new(diagnostics, &metadata))
             .add_service(Audited::new(images, &metadata))
             .add_service(Audited::new(in_use, &metadata))
             .add_service(Audited::new(trash, &metadata))
@@ -364,6 +372,7 @@ fn reflection() -> tonic_reflection::server::Builder<'static> {
         .with_service_name(SERVICE)
         .with_service_name(browse_server::SERVICE_NAME)
         .with_service_name(cache_server::SERVICE_NAME)
+        .with_service_name(diagnostics_server::SERVICE_NAME)
         .with_service_name(events_server::SERVICE_NAME)
         .with_service_name(images_server::SERVICE_NAME)
         .with_service_name(in_use_server::SERVICE_NAME)

@@ -13,6 +13,8 @@ mod cluster;
 mod collection;
 mod connection;
 mod contexts;
+mod doctor;
+mod examples;
 mod export;
 mod format;
 mod garbage_collect;
@@ -21,6 +23,7 @@ mod htpasswd;
 mod images;
 mod import;
 mod in_use;
+mod init;
 pub(crate) mod limits;
 mod login;
 mod notifications;
@@ -36,6 +39,7 @@ mod retention;
 mod robots;
 mod table;
 mod tags;
+mod tls_files;
 mod trash;
 mod uploads;
 mod upstream;
@@ -48,7 +52,7 @@ use std::io::{self, Write};
 use std::path::PathBuf;
 use std::process::ExitCode;
 
-use clap::{CommandFactory, Parser, Subcommand};
+use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 use clap_complete::Shell;
 
 use self::limits::{FREED_BYTES_KEPT, LARGE_BUFFER_BYTES};
@@ -77,6 +81,8 @@ enum Command {
         /// Configuration file in CNCF Distribution format.
         config: Option<PathBuf>,
     },
+    /// Write a secure setup for one node or a cluster: configuration, certificates and more.
+    Init(init::Arguments),
     /// Validate configuration.
     Config {
         #[command(subcommand)]
@@ -130,6 +136,8 @@ enum Command {
     User(users::Arguments),
     /// Test access rules.
     Access(access::Arguments),
+    /// Check a running registry for problems, and print a remedy for each.
+    Doctor(doctor::Arguments),
     /// Check the object store against the metadata while the registry runs.
     Verify(verify::Arguments),
     /// Index the CNCF Distribution data in this registry's store, without copying layers.
@@ -166,7 +174,8 @@ enum ConfigCommand {
 
 /// Runs the program with the given arguments, of which the first is the program name.
 pub fn run(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
-    let arguments = match Arguments::try_parse_from(arguments) {
+    let matches = examples::attach(Arguments::command()).try_get_matches_from(arguments);
+    let arguments = match matches.and_then(|matches| Arguments::from_arg_matches(&matches)) {
         Ok(arguments) => arguments,
         Err(error) => {
             // clap also returns `--help` and `--version` as errors, but they are not failures.
@@ -207,6 +216,8 @@ pub fn run(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
         Command::Upload(arguments) => remote::run(uploads::run(arguments)),
         Command::Import(arguments) => remote::run(import::run(arguments)),
         Command::Export(arguments) => remote::run(export::run(arguments)),
+        Command::Init(arguments) => remote::exit_code(init::run(&arguments)),
+        Command::Doctor(arguments) => remote::run(doctor::run(arguments)),
         Command::Verify(arguments) => remote::run(verify::run(arguments)),
         Command::Health { config } => remote::run(health::run(config)),
         Command::Htpasswd { user } => remote::exit_code(htpasswd::run(&user)),
@@ -286,6 +297,10 @@ fn check(path: Option<PathBuf>) -> ExitCode {
         return config_error(&error);
     }
     if let Err(message) = server::Remotes::new(&loaded.config) {
+        print_error(&message);
+        return ExitCode::from(3);
+    }
+    if let Err(message) = tls_files::check(&loaded.config) {
         print_error(&message);
         return ExitCode::from(3);
     }

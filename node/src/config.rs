@@ -52,6 +52,7 @@ mod replication;
 mod roles;
 mod s3;
 mod schema;
+mod scrub;
 pub(crate) mod settings;
 pub(crate) mod sign_in;
 pub(crate) mod signatures;
@@ -98,6 +99,7 @@ pub(crate) use remote::{Login, Remote};
 pub use replication::Replication;
 pub(crate) use replication::{Direction, ReplicationRule};
 pub(crate) use roles::Role;
+pub(crate) use scrub::Scrub;
 pub(crate) use settings::Settings;
 pub use sign_in::SignIn;
 pub use size::Reserve;
@@ -131,6 +133,7 @@ const KEYS: &[Key] = &[
     Key::section("archive", archive::KEYS),
     Key::section("middleware", middleware::KEYS),
     Key::section("gc", collection::KEYS),
+    Key::section("scrub", scrub::KEYS),
     Key::section("notifications", notifications::KEYS),
     Key::section("audit", audit::KEYS),
     Key::section("import", import::KEYS),
@@ -331,6 +334,7 @@ impl Config {
         let mut policy = root.section("policy");
         let http = Http::read(&mut root, defaults);
         let cluster = Cluster::read(&mut root, &storage.driver, &http, &mut additions);
+        additions.scrub = Scrub::read(&mut root);
         Self {
             log: Log::read(&mut root),
             access: Access::read(&mut root, &auth, &sign_in, &http),

@@ -4,7 +4,7 @@
 
 mod blobs;
 mod compat;
-mod damage;
+pub(crate) mod damage;
 mod download;
 pub(crate) mod limits;
 mod lists;

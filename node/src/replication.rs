@@ -11,6 +11,7 @@ mod limits;
 mod local;
 pub(crate) mod metrics;
 mod reconcile;
+mod repair;
 pub(crate) mod resume;
 mod rule;
 mod site;

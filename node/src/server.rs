@@ -5,6 +5,7 @@
 
 mod blob_cache;
 pub mod bootstrap;
+mod diagnostics;
 mod directories;
 mod events;
 pub(crate) mod limits;

@@ -5,8 +5,11 @@
 //! deletes nothing. Each finding is rechecked against the metadata before it counts, because pushes
 //! and GC run concurrently.
 
+pub(crate) mod damaged;
 pub(crate) mod images;
 pub(crate) mod limits;
+pub(crate) mod repair;
+pub(crate) mod scrub;
 
 mod metrics;
 mod report;

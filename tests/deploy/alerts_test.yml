@@ -262,6 +262,47 @@ tests:
 
   - interval: 1m
     input_series:
+      - {series: 'roadstead_damaged_blobs{job="roadstead-ok",instance="a",holder="image"}', values: '1x30 0x60'}
+      - {series: 'roadstead_damaged_blobs{job="roadstead-ok",instance="a",holder="trash"}', values: '1x90'}
+      - {series: 'roadstead_damaged_blobs{job="roadstead-bad",instance="a",holder="image"}', values: '1x90'}
+    alert_rule_test:
+      - alertname: RoadsteadDamagedBlobs
+        eval_time: 1h
+        exp_alerts:
+          - exp_labels: {job: roadstead-bad, severity: critical}
+            exp_annotations:
+              summary: Blobs are missing or damaged in the object store.
+              runbook_url: docs/runbook.md#roadsteaddamagedblobs
+
+  - interval: 1m
+    input_series:
+      - {series: 'roadstead_scrub_blobs_total{job="roadstead-ok",instance="a",result="intact"}', values: '0+5x90'}
+      - {series: 'roadstead_scrub_blobs_total{job="roadstead-ok",instance="a",result="damaged"}', values: '2x90'}
+      - {series: 'roadstead_scrub_blobs_total{job="roadstead-bad",instance="a",result="unreadable"}', values: '0x10 1x80'}
+    alert_rule_test:
+      - alertname: RoadsteadScrubErrors
+        eval_time: 1h
+        exp_alerts:
+          - exp_labels: {job: roadstead-bad, severity: warning}
+            exp_annotations:
+              summary: The scrub found damaged or unreadable blobs in the last 6 hours.
+              runbook_url: docs/runbook.md#roadsteadscruberrors
+
+  - interval: 1m
+    input_series:
+      - {series: 'roadstead_scrub_overdue_seconds{job="roadstead-ok",instance="a"}', values: '0+60x90'}
+      - {series: 'roadstead_scrub_overdue_seconds{job="roadstead-bad",instance="a"}', values: '86400+60x90'}
+    alert_rule_test:
+      - alertname: RoadsteadScrubOverdue
+        eval_time: 1h
+        exp_alerts:
+          - exp_labels: {job: roadstead-bad, severity: warning}
+            exp_annotations:
+              summary: The scrub pass has exceeded its period by more than a day.
+              runbook_url: docs/runbook.md#roadsteadscruboverdue
+
+  - interval: 1m
+    input_series:
       - {series: 'roadstead_gc_verify_due{job="roadstead-ok",instance="a"}', values: '0x90'}
       - {series: 'roadstead_gc_verify_due{job="roadstead-bad",instance="a"}', values: '1x90'}
     alert_rule_test:

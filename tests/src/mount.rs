@@ -135,7 +135,7 @@ impl Drop for Mount {
 }
 
 /// Builds a command whose `PATH` includes the sbin directories.
-pub(crate) fn command(program: &str) -> Command {
+pub fn command(program: &str) -> Command {
     let path = env::var_os("PATH").unwrap_or_default();
     let sbin = SBIN_DIRECTORIES.iter().map(PathBuf::from);
     let directories = env::split_paths(&path).chain(sbin);

@@ -242,7 +242,8 @@ impl Registry {
         self.process = Some(command.spawn().expect("the registry can be started"));
     }
 
-    fn command(&self) -> Command {
+    /// Builds a command that runs the binary as this registry's user, without arguments.
+    pub fn bare_command(&self) -> Command {
         let is_root = rustix::process::geteuid().is_root();
         let program = if self.setup.is_unprivileged() && is_root {
             crate::unprivileged::install(&self.binary(), self.directory())
@@ -265,7 +266,11 @@ impl Registry {
             command.uid(NOBODY).gid(NOBODY);
             command.env("LD_LIBRARY_PATH", self.directory());
         }
-        let mut command = clean(command);
+        clean(command)
+    }
+
+    fn command(&self) -> Command {
+        let mut command = self.bare_command();
         command.current_dir(self.directory()).arg("serve");
         if self.config().exists() {
             command.arg(self.config());

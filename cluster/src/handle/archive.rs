@@ -129,6 +129,7 @@ pub(super) fn is_acknowledged(action: &Action) -> bool {
             | Action::TrimEvents(_)
             | Action::EvictEvents(_)
             | Action::ExpireTrash(_)
+            | Action::RecordScrub(_)
             | Action::RecordAdminCall(_)
     )
 }

@@ -187,8 +187,13 @@ impl Metadata {
         });
         let uptime = self.shared.began.elapsed().as_millis();
         // Peer certificates are reloaded when they are used.
-        self.certificate_expires();
+        let health = roadstead_proto::rpc::peer::NodeHealth {
+            unix_ms: crate::unix_ms(),
+            peer_certificate_expires: self.certificate_expires(),
+            ..conditions::health()
+        };
         NodeStatus {
+            health: Some(health),
             node: self.shared.identity.node,
             version: env!("CARGO_PKG_VERSION").to_owned(),
             feature_level_max: self.shared.feature_level_max,

@@ -174,11 +174,13 @@ fn needs_origin(action: &Action) -> bool {
         | Action::ReleaseImported(_)
         | Action::EvictEvents(_)
         | Action::ExpireTrash(_)
+        | Action::RecordScrub(_)
         | Action::TrimEvents(_) => false,
         Action::ChangeSettings(_)
         | Action::RaiseFeatureLevel(_)
         | Action::MountBlob(_)
         | Action::DeleteBlob(_)
+        | Action::DeleteLastBlob(_)
         | Action::PutManifest(_)
         | Action::DeleteManifest(_)
         | Action::DeleteTag(_)

@@ -51,7 +51,9 @@ impl Changes {
             Action::MountBlob(mount) => (&mount.repository, vec![&mount.digest]),
             Action::DeleteTag(delete) => (&delete.repository, Vec::new()),
             Action::DeleteManifest(delete) => (&delete.repository, Vec::new()),
-            Action::DeleteBlob(delete) => (&delete.repository, Vec::new()),
+            Action::DeleteBlob(delete) | Action::DeleteLastBlob(delete) => {
+                (&delete.repository, Vec::new())
+            }
             Action::DeleteRepository(delete) => (&delete.repository, Vec::new()),
             Action::ContinueDeletion(step) => (&step.repository, Vec::new()),
             Action::ApplyRetention(apply) => (&apply.repository, Vec::new()),

@@ -75,6 +75,22 @@ pub(super) fn delete<V: View + ?Sized>(
     Ok(done())
 }
 
+/// Like [`delete`], but also removes the repository if it is then empty. This undoes an upload that
+/// repaired a blob in the trash of a deleted repository.
+pub(super) fn delete_last<V: View + ?Sized>(
+    transaction: &mut Transaction<'_, V>,
+    moment: Moment,
+    blob: &DeleteBlob,
+) -> Result<Response, Fault> {
+    let response = delete(transaction, moment, blob)?;
+    let key = keys::repository(&blob.repository);
+    let row = transaction.row(&key)?;
+    if row.is_some_and(|it| !it.deleting && [it.manifests, it.tags, it.links] == [0; 3]) {
+        transaction.delete(&key);
+    }
+    Ok(response)
+}
+
 /// Renews the holds of blobs and manifests before a client is told that they exist. If any no
 /// longer exist, returns a refusal that lists them, and still renews the others.
 pub(super) fn renew_hold<V: View + ?Sized>(

@@ -415,6 +415,11 @@ pub fn clock() -> Key<state::Clock> {
     Key::new(Table::Clock, Vec::new())
 }
 
+/// Returns the key of the scrub's progress.
+pub(crate) fn scrub() -> Key<state::Scrub> {
+    Key::new(Table::Counters, join(["scrub"]))
+}
+
 /// Returns the key of a named counter.
 pub fn counter(name: &str) -> Key<state::Counter> {
     Key::new(Table::Counters, join([name]))

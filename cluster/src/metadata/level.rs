@@ -20,6 +20,8 @@ pub(crate) fn required_by(action: &Action) -> u64 {
         | Action::RestoreTrash(_)
         | Action::PurgeTrash(_)
         | Action::ExpireTrash(_)
+        | Action::RecordScrub(_)
+        | Action::DeleteLastBlob(_)
         | Action::ChangeInUse(_) => 3,
         Action::ChangeSettings(change) if change.trash_ms.is_some() => 3,
         Action::ApplyRetention(plan)

@@ -55,6 +55,21 @@ pub struct TlsError {
     reason: String,
 }
 
+impl TlsError {
+    /// Returns what the operator can do about the error.
+    pub fn remedy(&self) -> &'static str {
+        match std::fs::File::open(&self.path).map_err(|error| error.kind()) {
+            Err(io::ErrorKind::PermissionDenied) => {
+                "make the file readable by the user that runs the node"
+            }
+            Err(io::ErrorKind::NotFound) => {
+                "correct the path, or generate certificates with `roadstead cluster certs`"
+            }
+            _ => "replace the file; `roadstead cluster certs` issues certificates",
+        }
+    }
+}
+
 /// The mutual TLS configuration for servers and clients. It is reloaded when the files change.
 pub struct Tls {
     files: TlsFiles,

@@ -71,10 +71,12 @@ fn sample_index(action: &Action) -> usize {
         Action::PurgeTrash(_) => 50,
         Action::ExpireTrash(_) => 51,
         Action::ChangeInUse(_) => 52,
+        Action::RecordScrub(_) => 53,
+        Action::DeleteLastBlob(_) => 54,
     }
 }
 
-const ACTIONS: usize = 53;
+const ACTIONS: usize = 55;
 
 fn owner() -> Option<Owner> {
     Some(Owner { node: 3, boot: 5 })
@@ -528,6 +530,15 @@ fn samples() -> Vec<Action> {
             sequences: vec![1, 2],
         })],
         crate::trash::actions(),
+        vec![Action::RecordScrub(roadstead_proto::rpc::state::Scrub {
+            started_unix_ms: 7,
+            position: text("d"),
+            completed_unix_ms: 5,
+        })],
+        vec![Action::DeleteLastBlob(rpc::DeleteBlob {
+            repository: text("a"),
+            digest: text("d"),
+        })],
     ]
     .concat()
 }
@@ -619,6 +630,8 @@ fn commands_keep_their_encoding() {
         ExpireTrash 8211020800
         ChangeInUse 8a11160a01732211080112080a016d12030a01771a016e20
             01
+        RecordScrub 82140708071201641805
+        DeleteLastBlob 8a14060a0161120164
     "#]]
     .assert_eq(&lines);
 }

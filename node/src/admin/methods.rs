@@ -86,6 +86,9 @@ const SERVICES: &[(&str, Methods)] = &[
         ("GetCacheStatus", VIEWER, Any),
         ("WarmCache", OPERATOR, Any),
     ]),
+    ("roadstead.admin.v1.Diagnostics", &[
+        ("GetDiagnostics", VIEWER, Any),
+    ]),
     ("roadstead.admin.v1.Images", &[
         ("DeleteImages", ADMIN, Any),
     ]),

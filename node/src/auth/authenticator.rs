@@ -80,6 +80,16 @@ impl Authenticator {
         })
     }
 
+    pub(crate) fn allows_anonymous_writes(&self) -> bool {
+        let Backend::Rules { rules, .. } = &self.backend else {
+            return false;
+        };
+        let rules = rules.get();
+        let anonymous = rules.list.iter().filter(|rule| rule.is_anonymous);
+        let mut actions = anonymous.flat_map(|rule| &rule.grant.actions);
+        actions.any(|action| *action != crate::config::Action::Pull)
+    }
+
     /// The built-in token service, if it is enabled.
     pub(crate) fn issuer(&self) -> Option<&Issuer> {
         self.issuer.as_ref()

@@ -1,11 +1,11 @@
 //! `roadstead cluster`: shows cluster status and manages members, backups and certificates.
 
 mod backup;
-mod certs;
+pub(super) mod certs;
 mod marker;
 mod restore;
 mod secret;
-mod status;
+pub(super) mod status;
 mod stop;
 
 use std::path::PathBuf;
@@ -50,7 +50,6 @@ enum Command {
     /// Generate a CA and certificates for nodes and operators (offline).
     Certs(certs::Arguments),
     /// Store a peer certificate in a Kubernetes Secret unless it exists (runs in a pod).
-    #[command(after_help = secret::HELP)]
     CreateSecret(secret::Arguments),
 }
 

@@ -20,7 +20,7 @@ pub(super) fn run(user: &str) -> Result<(), CliError> {
     print(&entry(user, &input)?)
 }
 
-fn entry(user: &str, input: &str) -> Result<String, CliError> {
+pub(super) fn entry(user: &str, input: &str) -> Result<String, CliError> {
     let is_reserved = |c: char| c == ':' || c.is_whitespace() || c.is_control();
     if user.is_empty()
         || user.starts_with('#')

@@ -22,7 +22,6 @@ use super::{print_error, prompt};
 use crate::config::{ADMINISTRATION_PORT, Address, REMOTE_ADMIN_PORT};
 
 #[derive(Debug, Args)]
-#[command(after_help = "Example: roadstead login https://registry.example.com --username alice")]
 pub(super) struct Login {
     /// Admin API, as https://HOST[:PORT] (default port 5056), or http://127.0.0.1:5055 on a node.
     url: String,
@@ -47,7 +46,6 @@ pub(super) struct Login {
 }
 
 #[derive(Debug, Args)]
-#[command(after_help = "Example: roadstead logout production")]
 pub(super) struct Logout {
     /// Context to delete [default: the current one].
     name: Option<String>,
@@ -65,19 +63,15 @@ pub(super) struct Arguments {
 #[derive(Debug, Subcommand)]
 enum Command {
     /// List the saved contexts.
-    #[command(after_help = "Example: roadstead context list")]
     List,
     /// Make a context the current one.
-    #[command(after_help = "Example: roadstead context use production")]
     Use {
         /// Context name.
         name: String,
     },
     /// Connect to the local node by default again, and keep the saved contexts.
-    #[command(after_help = "Example: roadstead context unset")]
     Unset,
     /// Show the node that commands connect to, and your user and role there.
-    #[command(after_help = "Example: roadstead context show")]
     Show,
 }
 

@@ -161,13 +161,13 @@ async fn print_changes(
             error,
             current_digest,
         } = change;
-        made += u64::from(matches!(action.as_str(), "copy" | "delete"));
+        made += u64::from(matches!(action.as_str(), "copy" | "repair" | "delete"));
         failures += u64::from(action == "fail");
         let detail = match action.as_str() {
             "copy" if !current_digest.is_empty() => {
                 format!("({}; the target has {current_digest})", size(bytes))
             }
-            "copy" => format!("({})", size(bytes)),
+            "copy" | "repair" => format!("({})", size(bytes)),
             "keep" => "(newer at the target)".to_owned(),
             _ => error.clone(),
         };

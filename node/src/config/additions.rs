@@ -13,6 +13,8 @@ pub(crate) struct Additions {
     pub(super) blob_cache: super::blob_cache::BlobCache,
     /// The keys of `cluster.admin` other than `addr`.
     pub(crate) admin: AdminAccess,
+    /// `scrub`
+    pub(crate) scrub: super::Scrub,
     /// `gc.trash`
     pub(crate) trash: Option<Duration>,
     /// `cluster.autoreplace`; `None` if it is off.

@@ -67,6 +67,12 @@ impl Guard {
         }
     }
 
+    /// Returns whether an access rule in effect lets anonymous clients change a repository.
+    pub(crate) fn allows_anonymous_writes(&self) -> bool {
+        let authenticator = self.authenticator.as_deref();
+        authenticator.is_some_and(Authenticator::allows_anonymous_writes)
+    }
+
     pub(super) fn check_open(&self) -> Result<(), RegistryError> {
         if self.is_closed {
             return Err(RegistryError::Unavailable {

@@ -29,9 +29,9 @@ use crate::telemetry::{AccessLog, Metrics};
 /// The state available to every request handler.
 #[derive(Debug)]
 pub struct Shared {
-    pub(super) registry: Registry,
+    pub(crate) registry: Registry,
     pub(super) health: Health,
-    pub(super) guard: Guard,
+    pub(crate) guard: Guard,
     pub(super) signatures: Gate,
     pub(super) puller: Puller,
     pub(super) metrics: Arc<Metrics>,

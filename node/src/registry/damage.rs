@@ -1,10 +1,11 @@
 //! Detects blobs whose object is missing or damaged, and marks them so that a push repairs them.
 
+use std::collections::HashSet;
 use std::time::Duration;
 
 use futures::StreamExt;
 use roadstead_cluster::metadata::view::ViewExt;
-use roadstead_cluster::metadata::{View, keys};
+use roadstead_cluster::metadata::{Fault, View, keys};
 use roadstead_cluster::read::LinkedBlob;
 use roadstead_proto::Digest;
 use roadstead_proto::rpc::metadata::MarkDamaged;
@@ -13,10 +14,43 @@ use roadstead_storage::{Error as StorageError, ObjectKey};
 use tokio::time::timeout;
 
 use super::Registry;
-use super::limits::STORED_CHECK_TIMEOUT;
+use super::limits::{DAMAGE_SEARCHED_MAX, STORED_CHECK_TIMEOUT};
 use crate::error::RegistryError;
 
+/// Returns the blobs below `manifests` that are marked damaged.
+pub(crate) fn damaged_blobs(
+    view: &dyn View,
+    repository: &str,
+    manifests: &[String],
+) -> Result<Vec<String>, Fault> {
+    let (mut pending, mut seen) = (manifests.to_vec(), HashSet::new());
+    let mut damaged = Vec::new();
+    while let Some(manifest) = pending.pop() {
+        let contents = view.row(&keys::contents(repository, &manifest))?;
+        for digest in contents.unwrap_or_default().digests {
+            if seen.len() == DAMAGE_SEARCHED_MAX {
+                return Ok(damaged);
+            } else if !seen.insert(digest.clone()) {
+                continue;
+            }
+            let blob = view.row(&keys::blob(&digest))?;
+            if blob.is_some_and(|it| it.damaged) && view.has(&keys::link(repository, &digest))? {
+                damaged.push(digest);
+            } else {
+                pending.push(digest);
+            }
+        }
+    }
+    Ok(damaged)
+}
+
 impl Registry {
+    /// Returns whether a manifest that was just read needs a blob that is marked damaged.
+    pub(crate) fn is_damaged(&self, repository: &str, digest: &str) -> Result<bool, RegistryError> {
+        let damaged = self.read_rows(|view| damaged_blobs(view, repository, &[digest.to_owned()]));
+        Ok(!damaged?.is_empty())
+    }
+
     /// Handles a read whose result contradicts the metadata. Rechecks the object's size before
     /// marking the blob damaged, because the store can return a wrong response for an intact
     /// object.

@@ -86,3 +86,6 @@ pub(crate) const PULLS_PENDING_MAX: usize = 100_000;
 
 /// Maximum number of pulls that one command records.
 pub(crate) const PULLS_PER_COMMAND: usize = 512;
+
+/// Maximum number of an image's manifests and blobs that are searched for damaged blobs.
+pub(super) const DAMAGE_SEARCHED_MAX: usize = 4_096;

@@ -8,6 +8,7 @@ use roadstead_proto::rpc::state::event::Kind;
 use roadstead_proto::{Algorithm, Digest, Reference, RepositoryName, Tag};
 
 use super::Registry;
+use super::damage::damaged_blobs;
 use crate::error::RegistryError;
 use crate::remote::Head;
 use crate::remote::sites::State;
@@ -48,6 +49,7 @@ pub(crate) fn head(
         },
         is_needed: holds.by_tag || holds.by_index || holds.by_platform || holds.by_use,
         is_protected: holds.by_use,
+        damaged: damaged_blobs(view, repository, &image.members)?.len(),
         members: Algorithm::Sha256
             .digest(image.members.concat().as_bytes())
             .to_string(),

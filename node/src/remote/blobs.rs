@@ -52,16 +52,18 @@ impl Client {
         digest: &Digest,
     ) -> Result<u64, Error> {
         let head = self.send(&self.blob_call(Method::HEAD, name, digest)).await;
-        match head.map(|response| total_size(&response)) {
+        let absence = match head.map(|response| total_size(&response)) {
             Ok(Some(size)) => return Ok(size),
             Err(error) if error.is_outage() => return Err(error),
-            Ok(None) | Err(_) => {}
-        }
+            head => head.err().filter(Error::is_not_found),
+        };
         let mut call = self.blob_call(Method::GET, name, digest);
         call.headers.push(("range", "bytes=0-0".to_owned()));
         match self.send(&call).await {
             // Only an empty blob has no first byte.
             Err(error) if error.has_status(&[416]) => Ok(0),
+            // Roadstead reports a damaged blob as absent to `HEAD`, and as an error to `GET`.
+            Err(error) if error.has_status(&[500]) => Err(absence.unwrap_or(error)),
             response => total_size(&response?)
                 .ok_or_else(|| Error::invalid("the blob has no Content-Length")),
         }

@@ -36,6 +36,11 @@ impl Head {
             state: None,
         }
     }
+
+    /// Whether the site knows that it has lost a blob of the image.
+    pub(crate) fn is_damaged(&self) -> bool {
+        self.state.as_ref().is_some_and(|it| it.damaged > 0)
+    }
 }
 
 /// A valid manifest and its exact bytes.

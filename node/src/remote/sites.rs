@@ -58,4 +58,6 @@ pub(crate) struct State {
     pub(crate) is_protected: bool,
     /// A digest of the image's manifests and referrers. Sites agree on it if they have the same.
     pub(crate) members: String,
+    /// The number of blobs of the image and its referrers that are marked damaged.
+    pub(crate) damaged: usize,
 }

@@ -55,6 +55,7 @@ impl Pass<'_> {
                 bytes: 0,
                 has_changes: false,
                 has_conflict: false,
+                has_repairs: false,
             };
             // One image can take more requests than a rate limit allows at a time.
             let partial = lock(&self.rule.partial).take_if(|(name, _)| *name == image);
@@ -99,6 +100,8 @@ struct ImageCopy<'a> {
     bytes: u64,
     has_changes: bool,
     has_conflict: bool,
+    /// Whether a damaged blob was replaced, at either site.
+    has_repairs: bool,
 }
 
 impl ImageCopy<'_> {
@@ -126,6 +129,7 @@ impl ImageCopy<'_> {
         }
         Ok(match (self.has_changes, self.has_conflict) {
             (true, _) => Outcome::Copied { bytes: self.bytes },
+            _ if self.has_repairs => Outcome::Repaired { bytes: self.bytes },
             (false, true) => Outcome::Kept,
             (false, false) => Outcome::Unchanged,
         })
@@ -173,6 +177,7 @@ impl ImageCopy<'_> {
         };
         match self.at_target(&reference).await? {
             Some(target) if target.digest == source.digest => {
+                self.repair_source(&source).await?;
                 let is_outdated = self.refresh(tag, &source, &target, depth).await?;
                 if !is_outdated {
                     return Ok(());
@@ -241,12 +246,12 @@ impl ImageCopy<'_> {
     ) -> Result<bool, Error> {
         let (config, states) = (&self.rule.config, (&source.state, &target.state));
         let (Some(ours), Some(theirs)) = states else {
-            if self.is_thorough {
+            if self.is_thorough || target.is_damaged() {
                 self.required(&source.digest, depth).await?;
             }
             return Ok(false);
         };
-        if ours.members == theirs.members {
+        if ours.members == theirs.members && !target.is_damaged() {
             self.visited.insert(source.digest.clone());
         } else {
             self.required(&source.digest, depth).await?;

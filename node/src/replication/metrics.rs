@@ -67,7 +67,7 @@ fn encode(
     let [bytes, changes] = <[Labeled<Counter>; 2]>::default();
     for (name, counters) in counters {
         let rule = ("rule", (*name).to_owned());
-        for action in ["copy", "delete", "keep", "fail"] {
+        for action in ["copy", "repair", "delete", "keep", "fail"] {
             let count = lock(&counters.actions).get(action).copied().unwrap_or(0);
             changes
                 .get_or_create(&vec![rule.clone(), ("action", action.to_owned())])
@@ -87,7 +87,7 @@ fn encode(
         help,
         &success,
     )?;
-    let help = "Images that were copied, deleted, kept in a conflict, or failed";
+    let help = "Images that were copied, repaired, deleted, kept in a conflict, or failed";
     scrape.metric("roadstead_replication_changes", help, &changes)?;
     scrape.metric(
         "roadstead_replication_bytes",

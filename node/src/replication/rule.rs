@@ -163,6 +163,10 @@ pub(super) enum Outcome {
     Copied {
         bytes: u64,
     },
+    /// Damaged blobs were replaced with the other site's copies.
+    Repaired {
+        bytes: u64,
+    },
     Deleted,
     /// The target's tag is newer, or the target still needs what the source deleted.
     Kept,
@@ -231,6 +235,7 @@ impl<'a> Pass<'a> {
         let (action, bytes) = match result {
             Ok(Outcome::Unchanged) => return Ok(()),
             Ok(Outcome::Copied { bytes }) => ("copy", bytes),
+            Ok(Outcome::Repaired { bytes }) => ("repair", bytes),
             Ok(Outcome::Deleted) => ("delete", 0),
             Ok(Outcome::Kept) => ("keep", 0),
             Err(error) => {

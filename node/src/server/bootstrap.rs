@@ -85,7 +85,7 @@ pub enum BootstrapError {
     #[error("{0}")]
     Metadata(#[from] roadstead_cluster::Error),
     /// The certificates cannot be used.
-    #[error("`cluster.tls`: {0}; generate certificates with `roadstead cluster certs`")]
+    #[error("`cluster.tls`: {0}; {remedy}", remedy = .0.remedy())]
     Tls(#[from] TlsError),
     /// The metadata cannot be opened.
     #[error("{0}")]

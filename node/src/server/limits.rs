@@ -39,3 +39,6 @@ pub(crate) const STORE_OPEN_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// The delay between a restarting member's attempts to open the store.
 pub(crate) const STORE_OPEN_RETRY: Duration = Duration::from_secs(3);
+
+/// How often a node updates its disk and certificate status for `roadstead doctor`.
+pub(super) const HEALTH_INTERVAL: Duration = Duration::from_secs(1);

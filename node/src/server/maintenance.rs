@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use roadstead_cluster::Metadata;
+use roadstead_cluster::{Metadata, conditions};
 use tokio::time::MissedTickBehavior;
 
 use super::limits::{LOG_CHECK_INTERVAL, SNAPSHOT_BYTES};
@@ -17,7 +17,12 @@ pub(super) async fn watch_store(guard: StoreGuard) {
     let mut ticks = tokio::time::interval(STORE_CHECK_INTERVAL);
     loop {
         ticks.tick().await;
-        match guard.recheck().await {
+        let checked = guard.recheck().await;
+        if !matches!(checked, Err(GuardError::Metadata(_))) {
+            let error = checked.as_ref().err().map(ToString::to_string);
+            conditions::update_health(|health| health.store_error = error.unwrap_or_default());
+        }
+        match checked {
             Err(GuardError::Metadata(
                 roadstead_cluster::Error::Stopped(_) | roadstead_cluster::Error::Removed(_),
             )) => return,

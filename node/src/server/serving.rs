@@ -157,7 +157,14 @@ impl Serving {
             registry: registry.clone(),
             arbiters,
         };
-        let (cache, replicator) = super::remotes::start(environment, transfers);
+        let (cache, replicator) = super::remotes::start(environment, transfers.clone());
+        let scrub = super::diagnostics::start_scrub(
+            environment,
+            tools.verifier.clone(),
+            transfers,
+            cache.clone(),
+            replicator.clone(),
+        );
         let policies =
             super::policies::start(environment, &metadata, registry.clone(), replicator.clone());
         let pulls = Arc::clone(registry.pulls());
@@ -195,6 +202,7 @@ impl Serving {
                 importer: Some(importer.clone()),
                 browser: Some(Arc::clone(&browser)),
                 warmer: Some(warmer),
+                scrub,
             },
             runtime.handle(),
         )
@@ -212,6 +220,8 @@ impl Serving {
                 .with_remotes(cache, replicator)
                 .with_importer(importer),
         );
+        let tls = listeners.http.tls.clone();
+        runtime.spawn(super::diagnostics::report_health(config, tls, &shared));
         let server = Server::start_on(listeners.http, &config.http, &shared);
         let server = server.map_err(system_error("serve clients"))?;
         let debug_server = match (listeners.debug, &config.http.debug) {

@@ -1,5 +1,7 @@
 //! Limits of store verification.
 
+use std::time::Duration;
+
 /// Number of blobs or objects that `verify` checks between progress reports.
 pub const VERIFIED_PER_STEP: usize = 256;
 
@@ -19,3 +21,32 @@ pub(super) const TAGS_PER_STEP: usize = 256;
 
 /// Maximum number of manifests per image that are checked for missing content.
 pub(super) const IMAGE_MANIFESTS_MAX: usize = 1_024;
+
+/// Shortest and longest time between records of the scrub's progress. Within these bounds, it is
+/// recorded a hundred times per period.
+pub(super) const SCRUB_RECORD_MIN: Duration = Duration::from_millis(250);
+pub(super) const SCRUB_RECORD_MAX: Duration = Duration::from_secs(300);
+
+/// Number of blob records read at a time in the search for damaged blobs.
+pub(super) const SURVEYED_PER_STEP: usize = 1_000;
+
+/// Delay between searches for damaged blobs: a minimum, plus a share for each blob so that a large
+/// registry spends no larger part of its time on them.
+pub(super) const SURVEY_DELAY_MIN: Duration = Duration::from_secs(2);
+pub(super) const SURVEY_DELAY_PER_BLOB: Duration = Duration::from_micros(200);
+
+/// Maximum number of repositories of a damaged blob that are searched for images and for copies.
+pub(super) const DAMAGED_HOLDERS_MAX: usize = 64;
+
+/// Maximum number of images that are named for a damaged blob.
+pub(super) const DAMAGED_IMAGES_NAMED: usize = 20;
+
+/// Maximum number of manifests that are visited to find those images.
+pub(super) const DAMAGED_MANIFESTS_MAX: usize = 256;
+
+/// Maximum number of damaged blobs that a report lists, or one round of repairs logs as failed.
+pub(super) const DAMAGED_LISTED_MAX: usize = 50;
+
+/// Delay before failed repairs are repeated. It doubles up to the maximum.
+pub(super) const REPAIR_RETRY_MIN: Duration = Duration::from_secs(2);
+pub(super) const REPAIR_RETRY_MAX: Duration = Duration::from_secs(900);

@@ -396,3 +396,35 @@ fn warm_explains_why_it_cannot_load_an_image() {
         assert!(shown.contains(words), "{shown}");
     }
 }
+
+#[test]
+fn a_lost_object_is_repaired_from_the_cache_of_a_follower() {
+    let bucket_root = BucketRoot::fresh();
+    let proxy = Proxy::in_front_of(bucket_root.bucket.address());
+    let members = [(); 3].map(|()| format!("127.0.0.1:{}", free_port()));
+    let mut nodes = members.each_ref().map(|address| {
+        let cluster = format!("listen: {address}\nmembers: {members:?}");
+        let setup = bucket_root.setup_behind(&proxy).with("cluster", &cluster);
+        Registry::prepare(setup.with("scrub", "period: 1s"))
+    });
+    nodes.iter_mut().for_each(Registry::spawn);
+    let follower = wait::until("a follower is ready", wait::LONG, || {
+        let mut ready = nodes.iter().filter(|node| node.client().is_ready());
+        ready.find(|node| {
+            let status = run_cli_json(node, &["cluster", "status"]);
+            status["has_quorum"] == true && status["leader"] != status["answered_by"]
+        })
+    });
+    let repository = follower.repository("app");
+    let layer = repository.push_image("v1", 1).layers.remove(0);
+    repository.get_blob(&digest(&layer)).expect(200);
+    bucket_root.bucket.delete(&key(&bucket_root, layer.len()));
+    follower.wait_for_log(&["damaged blob repaired", "blob cache", "app:v1"]);
+    assert!(
+        bucket_root
+            .digests()
+            .iter()
+            .any(|(_, it)| *it == digest(&layer))
+    );
+    repository.head_blob(&digest(&layer)).expect(200);
+}

@@ -3,6 +3,7 @@
 //! The CA is created once in the output directory and then reused. Its key is all that is needed to
 //! join the cluster, so it belongs with the backups and not on the nodes.
 
+use std::error::Error;
 use std::fs;
 use std::io::{self, Write};
 use std::os::unix::fs::OpenOptionsExt;
@@ -11,14 +12,15 @@ use std::time::{Duration, SystemTime};
 
 use clap::Args;
 use rcgen::{
-    BasicConstraints, Certificate, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa,
-    Issuer, KeyPair, KeyUsagePurpose,
+    BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
+    KeyUsagePurpose, PublicKeyData,
 };
-
 use uuid::Uuid;
+use x509_parser::parse_x509_certificate;
 
 use crate::cli::limits::{CA_DAYS, CERTIFICATE_DAYS};
 use crate::cli::remote::{CliError, print};
+use crate::cli::write_line;
 
 const DAY: Duration = Duration::from_secs(86_400);
 
@@ -27,6 +29,12 @@ pub(super) struct Arguments {
     /// Output directory. An existing CA in it is reused.
     #[arg(long, value_name = "DIR", default_value = "certs")]
     folder: PathBuf,
+    /// Sign with this existing CA certificate instead of the one in --folder.
+    #[arg(long, value_name = "FILE")]
+    ca: Option<PathBuf>,
+    /// Private key of --ca. Defaults to the file of the same name that ends in `.key`.
+    #[arg(long, value_name = "FILE")]
+    ca_key: Option<PathBuf>,
     /// Validity of node and operator certificates in days.
     #[arg(
         long,
@@ -45,38 +53,132 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), CliError> {
     Ok(())
 }
 
-fn make(arguments: &Arguments) -> Result<(), Box<dyn std::error::Error>> {
+fn make(arguments: &Arguments) -> Result<(), Box<dyn Error>> {
     let folder = &arguments.folder;
-    let named = |error: io::Error| format!("{}: {error}", folder.display());
-    fs::create_dir_all(folder).map_err(named)?;
-    let issuer = authority(folder)?;
-    for hosts in &arguments.hosts {
-        let names: Vec<String> = hosts.split(',').map(str::to_owned).collect();
-        let Some(name) = names.first().filter(|name| is_safe_file_name(name)) else {
-            return Err(format!("invalid host name {hosts:?}").into());
-        };
-        if name == "ca" {
-            return Err(
-                "the name `ca` is reserved for the CA files, which are created automatically; \
-                 list another name of the host first"
-                    .into(),
-            );
-        }
-        let mut params = CertificateParams::new(names.clone())?;
-        params.distinguished_name.push(DnType::CommonName, name);
-        params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
-        params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
-        if name != "operator" {
-            params
-                .extended_key_usages
-                .push(ExtendedKeyUsagePurpose::ServerAuth);
-        }
-        valid_for(&mut params, arguments.days);
-        let key = KeyPair::generate()?;
-        let certificate = params.signed_by(&key, &issuer)?;
-        save(&files(folder, name), &certificate, &key)?;
+    let names = arguments.hosts.iter().map(|hosts| names_of(hosts));
+    let names = names.collect::<Result<Vec<_>, _>>()?;
+    let given = match (&arguments.ca, &arguments.ca_key) {
+        (Some(ca), Some(key)) => Some(Authority::load(ca, key)?),
+        (Some(ca), None) => Some(Authority::load(ca, &key_of(ca, folder)?)?),
+        (None, Some(_)) => return Err("--ca-key requires --ca".into()),
+        (None, None) => None,
+    };
+    fs::create_dir_all(folder).map_err(|error| format!("{}: {error}", folder.display()))?;
+    let authority = given.map_or_else(|| authority(folder), Ok)?;
+    for names in names {
+        let usages = if names[0] == "operator" { CLIENT } else { PEER };
+        let issued = authority.issue(&names, usages, arguments.days)?;
+        save(&files(folder, &names[0]), &issued)?;
     }
     Ok(())
+}
+
+/// Splits the names of one host. The first becomes the name of its files.
+fn names_of(hosts: &str) -> Result<Vec<String>, String> {
+    let names: Vec<String> = hosts.split(',').map(str::to_owned).collect();
+    match names.first().filter(|name| is_safe_file_name(name)) {
+        None => Err(format!("invalid host name {hosts:?}")),
+        Some(name) if name == "ca" => Err(
+            "the name `ca` is reserved for the CA files, which are created automatically; \
+             list another name of the host first"
+                .to_owned(),
+        ),
+        Some(_) => Ok(names),
+    }
+}
+
+/// Finds the key of a CA: next to its certificate, or in `folder` if that has the same CA.
+fn key_of(ca: &Path, folder: &Path) -> Result<PathBuf, String> {
+    let contents = fs::read(ca).map_err(|error| format!("{}: {error}", ca.display()))?;
+    let (sibling, (own, own_key)) = (ca.with_extension("key"), files(folder, "ca"));
+    if sibling.exists() {
+        Ok(sibling)
+    } else if fs::read(own).is_ok_and(|own| own == contents) {
+        Ok(own_key)
+    } else {
+        Err(format!(
+            "the CA's private key is not at {}; pass it with --ca-key",
+            sibling.display()
+        ))
+    }
+}
+
+/// The purposes of the certificates of an operator, an HTTPS server and a cluster member.
+pub(in crate::cli) const CLIENT: &[ExtendedKeyUsagePurpose] =
+    &[ExtendedKeyUsagePurpose::ClientAuth];
+pub(in crate::cli) const SERVER: &[ExtendedKeyUsagePurpose] =
+    &[ExtendedKeyUsagePurpose::ServerAuth];
+pub(in crate::cli) const PEER: &[ExtendedKeyUsagePurpose] = &[
+    ExtendedKeyUsagePurpose::ClientAuth,
+    ExtendedKeyUsagePurpose::ServerAuth,
+];
+
+/// A certificate and its private key in PEM format.
+pub(in crate::cli) struct Issued {
+    pub(in crate::cli) certificate: String,
+    pub(in crate::cli) key: String,
+}
+
+/// A CA that can sign certificates.
+pub(in crate::cli) struct Authority(Issuer<'static, KeyPair>);
+
+impl Authority {
+    /// Generates a CA. `purpose` becomes part of its name.
+    pub(in crate::cli) fn generate(purpose: &str) -> Result<(Self, Issued), rcgen::Error> {
+        let mut params = CertificateParams::default();
+        let name = format!("Roadstead {purpose} CA {}", Uuid::new_v4());
+        params.distinguished_name.push(DnType::CommonName, name);
+        params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
+        params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
+        valid_for(&mut params, CA_DAYS);
+        let key = KeyPair::generate()?;
+        let issued = Issued {
+            certificate: params.self_signed(&key)?.pem(),
+            key: key.serialize_pem(),
+        };
+        Ok((Self(Issuer::new(params, key)), issued))
+    }
+
+    /// Loads a key, and the certificate that belongs to it from a file that may have several.
+    fn load(path: &Path, key_path: &Path) -> Result<Self, String> {
+        let (name, key_name) = (path.display(), key_path.display());
+        let certificates = roadstead_tls::read_certificates(path);
+        let certificates = certificates.map_err(|error| format!("{name}: {error}"))?;
+        let key = fs::read_to_string(key_path).map_err(|error| format!("{key_name}: {error}"))?;
+        let key = KeyPair::from_pem(key.trim_start_matches('\u{feff}'));
+        let key = key.map_err(|error| format!("{key_name}: {error}"))?;
+        let certificate = certificates.iter().find(|der| {
+            parse_x509_certificate(der).is_ok_and(|(_, it)| {
+                it.is_ca() && *it.public_key().subject_public_key.data == *key.der_bytes()
+            })
+        });
+        let certificate = certificate
+            .ok_or_else(|| format!("{name} has no CA certificate for the key {key_name}"))?;
+        let issuer = Issuer::from_ca_cert_der(certificate, key);
+        issuer.map(Self).map_err(|error| format!("{name}: {error}"))
+    }
+
+    /// Issues a certificate for `names`, which must not be empty.
+    pub(in crate::cli) fn issue(
+        &self,
+        names: &[String],
+        usages: &[ExtendedKeyUsagePurpose],
+        days: u32,
+    ) -> Result<Issued, rcgen::Error> {
+        let mut params = CertificateParams::new(names)?;
+        params
+            .distinguished_name
+            .push(DnType::CommonName, &names[0]);
+        params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
+        params.extended_key_usages = usages.to_vec();
+        params.use_authority_key_identifier_extension = true;
+        valid_for(&mut params, days);
+        let key = KeyPair::generate()?;
+        Ok(Issued {
+            certificate: params.signed_by(&key, &self.0)?.pem(),
+            key: key.serialize_pem(),
+        })
+    }
 }
 
 /// Returns whether `name` is a file name that cannot escape its directory.
@@ -99,52 +201,32 @@ fn valid_for(params: &mut CertificateParams, days: u32) {
 }
 
 /// Loads the CA from the directory, or creates one if there is none.
-fn authority(folder: &Path) -> Result<Issuer<'static, KeyPair>, Box<dyn std::error::Error>> {
+fn authority(folder: &Path) -> Result<Authority, Box<dyn Error>> {
     let files = files(folder, "ca");
-    let (path, key_path) = &files;
-    match (fs::read_to_string(path), fs::read_to_string(key_path)) {
-        (Ok(certificate), Ok(key)) => {
-            let key = KeyPair::from_pem(&key)
-                .map_err(|error| format!("{}: {error}", key_path.display()))?;
-            let issuer = Issuer::from_ca_cert_pem(&certificate, key)
-                .map_err(|error| format!("{}: {error}", path.display()))?;
-            return Ok(issuer);
-        }
-        (Err(one), Err(other))
-            if one.kind() == io::ErrorKind::NotFound && other.kind() == io::ErrorKind::NotFound => {
-        }
-        (Err(error), _) => return Err(format!("{}: {error}", path.display()).into()),
-        (_, Err(error)) => return Err(format!("{}: {error}", key_path.display()).into()),
+    let is_absent = |path: &Path| matches!(path.try_exists(), Ok(false));
+    if !is_absent(&files.0) || !is_absent(&files.1) {
+        return Ok(Authority::load(&files.0, &files.1)?);
     }
-    let mut params = CertificateParams::default();
-    params.distinguished_name.push(
-        DnType::CommonName,
-        format!("Roadstead cluster CA {}", Uuid::new_v4()),
+    let (authority, issued) = Authority::generate("cluster")?;
+    save(&files, &issued)?;
+    write_line(
+        io::stderr(),
+        "created a new CA; to issue certificates for an existing cluster, pass its CA with --ca",
     );
-    params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
-    params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
-    valid_for(&mut params, CA_DAYS);
-    let key = KeyPair::generate()?;
-    let certificate = params.self_signed(&key)?;
-    save(&files, &certificate, &key)?;
-    Ok(Issuer::new(params, key))
+    Ok(authority)
 }
 
 /// Saves a certificate and its key, and prints their paths.
-fn save(
-    (path, key_path): &(PathBuf, PathBuf),
-    certificate: &Certificate,
-    key: &KeyPair,
-) -> Result<(), Box<dyn std::error::Error>> {
-    write(key_path, &key.serialize_pem(), 0o600)?;
-    write(path, &certificate.pem(), 0o644)?;
+fn save((path, key_path): &(PathBuf, PathBuf), issued: &Issued) -> Result<(), Box<dyn Error>> {
+    write(key_path, &issued.key, 0o600)?;
+    write(path, &issued.certificate, 0o644)?;
     let saved = print(&format!("{} and {}", path.display(), key_path.display()));
     saved.map_err(|_| "standard output is closed")?;
     Ok(())
 }
 
 /// Replaces a file atomically, because a node may be reading the previous version.
-fn write(path: &Path, text: &str, mode: u32) -> Result<(), Box<dyn std::error::Error>> {
+pub(in crate::cli) fn write(path: &Path, text: &str, mode: u32) -> Result<(), Box<dyn Error>> {
     let partial = path.with_extension("partial");
     let named = |error: io::Error| format!("{}: {error}", path.display());
     match fs::remove_file(&partial) {

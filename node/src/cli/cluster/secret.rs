@@ -15,9 +15,6 @@ use crate::cli::limits::{KUBERNETES_ERROR_BYTES_MAX, KUBERNETES_TIMEOUT};
 use crate::cli::remote::{CliError, Output, print_either};
 use crate::error::with_causes;
 
-pub(super) const HELP: &str = "\
-Example: roadstead cluster create-secret peers --ca ca.pem --certificate node.pem --key node.key";
-
 #[derive(Debug, Args)]
 pub(super) struct Arguments {
     /// Name of the Secret, in the pod's namespace.

@@ -29,7 +29,7 @@ pub(super) fn show_again(status: &ClusterStatus, output: Output) -> Result<(), C
     }
 }
 
-fn document(status: &ClusterStatus) -> Value {
+pub(in crate::cli) fn document(status: &ClusterStatus) -> Value {
     let members: Vec<_> = status.members.iter().map(member).collect();
     json!({
         "name": status.name,
@@ -58,7 +58,7 @@ fn difference(difference: &SettingDifference) -> Value {
     json!({ "setting": difference.setting, "values": values.collect::<Value>() })
 }
 
-fn difference_summary(difference: &SettingDifference) -> String {
+pub(in crate::cli) fn difference_summary(difference: &SettingDifference) -> String {
     let values = difference.values.iter().map(|it| {
         let nodes: Vec<_> = it.nodes.iter().map(ToString::to_string).collect();
         let noun = if nodes.len() == 1 { "node" } else { "nodes" };

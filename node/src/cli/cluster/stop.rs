@@ -15,8 +15,6 @@ use crate::cli::progress;
 use crate::cli::remote::{CliError, Node, Options, Output, print_either, print_json};
 
 pub(super) const HELP: &str = "\
-Example: roadstead cluster ok-to-stop node2.example:7400 --wait && systemctl restart roadstead
-
 Exit codes: 0 the node can stop; 1 it cannot; 2 invalid usage or no such member; 6 node unreachable.";
 
 #[derive(Debug, Args)]

@@ -10,6 +10,7 @@ use roadstead_proto::rpc::state::trash_record::Cause;
 use roadstead_proto::{MediaType, Reference, RepositoryName, Tag};
 
 use super::sites;
+use crate::config::Action;
 use crate::error::RegistryError;
 use crate::error::limits::TAGS_PER_PUT_MAX;
 use crate::http::Shared;
@@ -27,6 +28,9 @@ use crate::registry::replicas;
 
 /// The size up to which a manifest is read without reserving memory first.
 const SMALL_BYTES: u64 = RESPONSE_PIECE_BYTES as u64;
+
+/// Parts of the user agents of clients that push no blob if the registry has the manifest.
+const SKIPPING_CLIENTS: [&str; 3] = ["go-containerregistry", "oras", "regclient"];
 
 /// Pulls a manifest for the request's client. See [`Puller::pull`](crate::pull::Puller::pull).
 async fn pull(
@@ -72,6 +76,18 @@ fn with_headers(
     response
 }
 
+/// Returns whether the request may be the check with which a client decides to skip a whole push.
+/// Container runtimes also send `HEAD`, but they can start a damaged image from their own cache.
+fn may_skip_push(shared: &Shared, request: &HttpRequest, name: &RepositoryName) -> bool {
+    let agent = request.headers().get(USER_AGENT);
+    let agent = agent.and_then(|it| it.to_str().ok()).unwrap_or_default();
+    let cache = shared.cache.as_ref();
+    SKIPPING_CLIENTS.iter().any(|it| agent.contains(it))
+        && guard::principal(request).is_ok_and(|it| it.may(Action::Push, name.as_str()))
+        && cache.is_none_or(|it| it.repository(name).is_none())
+        && shared.registry.policy().check_write().is_ok()
+}
+
 /// Handles `HEAD` for a manifest (end-3).
 pub(crate) async fn head(
     shared: &Shared,
@@ -84,6 +100,13 @@ pub(crate) async fn head(
     }
     let pulled = pull(shared, request, name, reference).await?;
     let found = &pulled.manifest;
+    if !found.is_local
+        && may_skip_push(shared, request, name)
+        && shared.registry.is_damaged(name.as_str(), &found.digest)?
+    {
+        // The client then checks each blob, and uploads those that are damaged.
+        return Err(RegistryError::ManifestUnknown(reference.to_string()));
+    }
     if etag_matches(request.headers().get(IF_NONE_MATCH), &found.digest) {
         return Ok(with_headers(HttpResponse::NotModified(), reference, &pulled).finish());
     }

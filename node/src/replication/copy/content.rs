@@ -5,13 +5,15 @@ use std::collections::BTreeMap;
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt, TryStreamExt};
+use roadstead_cluster::image;
 use roadstead_proto::{Digest, Reference};
 
 use super::ImageCopy;
 use crate::config::Direction;
 use crate::error::RegistryError;
+use crate::registry::damage::damaged_blobs;
 use crate::remote::sites::TagTimes;
-use crate::remote::{Document, cosign_tags};
+use crate::remote::{Document, Head, cosign_tags};
 use crate::replication::Error;
 use crate::replication::limits::{DEPTH_MAX, TRANSFERS_MAX, UPLOAD_ATTEMPTS_MAX};
 use crate::replication::rule::Pair;
@@ -62,8 +64,13 @@ impl ImageCopy<'_> {
             }
         }
         let reference = Reference::Digest(document.digest.clone());
-        if self.at_target(&reference).await?.is_none() {
-            self.bytes = self.bytes.saturating_add(self.blobs(&blobs).await?);
+        let target = self.at_target(&reference).await?;
+        if target.as_ref().is_none_or(Head::is_damaged) {
+            let bytes = self.blobs(&blobs).await?;
+            self.bytes = self.bytes.saturating_add(bytes);
+            self.has_repairs |= target.is_some() && bytes > 0;
+        }
+        if target.is_none() {
             self.put(&reference, document, Some(TagTimes::FORCED))
                 .await?;
         }
@@ -77,6 +84,38 @@ impl ImageCopy<'_> {
                 .await?;
         }
         self.attachments(&document.digest, depth + 1).await
+    }
+
+    /// Downloads the blobs that the source of a push rule has lost, given that the target has the
+    /// image. A pull rule cannot write to its source.
+    pub(super) async fn repair_source(&mut self, source: &Head) -> Result<(), Error> {
+        let (rule, pair) = (self.rule, self.pair);
+        let registry = &rule.local.registry;
+        if !source.is_damaged()
+            || rule.config.direction == Direction::Pull
+            || registry.check_push().is_err()
+        {
+            return Ok(());
+        }
+        let damaged = registry.read_local(|view| {
+            let name = pair.source.as_str();
+            let image = image::find(view, name, source.digest.as_str())?;
+            damaged_blobs(view, name, &image.map(|it| it.members).unwrap_or_default())
+        })?;
+        for digest in damaged {
+            let digest: Digest = digest.parse().map_err(RegistryError::from)?;
+            let Some(size) = rule.target().blob_size(&pair.target, &digest).await? else {
+                let source = "the rule's target has no intact copy either".into();
+                return Err(RegistryError::BlobDamaged { digest, source }.into());
+            };
+            if !self.is_dry_run {
+                rule.restore_blob(&pair.source, &pair.target, &digest)
+                    .await?;
+            }
+            self.bytes = self.bytes.saturating_add(size);
+            self.has_repairs = true;
+        }
+        Ok(())
     }
 
     pub(super) async fn attachments(

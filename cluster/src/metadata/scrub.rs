@@ -1,0 +1,26 @@
+//! The progress of the background scrub, which lets a new leader resume the current pass.
+
+use roadstead_proto::rpc::metadata::Response;
+use roadstead_proto::rpc::state::Scrub;
+
+use super::keys;
+use super::refusal::done;
+use super::transaction::Transaction;
+use super::view::{Fault, View, ViewExt};
+
+/// The feature level from which the progress is replicated.
+pub const LEVEL: u64 = 3;
+
+/// Returns the progress, or `None` if none has been recorded.
+pub fn progress(view: &dyn View) -> Result<Option<Scrub>, Fault> {
+    view.row(&keys::scrub())
+}
+
+/// Replaces the progress. A late record from a former leader only causes blobs to be checked again.
+pub(super) fn record<V: View + ?Sized>(
+    transaction: &mut Transaction<'_, V>,
+    progress: &Scrub,
+) -> Response {
+    transaction.put(&keys::scrub(), progress);
+    done()
+}

@@ -1,0 +1,41 @@
+//! The `Diagnostics` service: the scrub's progress and the damaged blobs.
+
+use roadstead_proto::rpc::admin::diagnostics_server::Diagnostics;
+use roadstead_proto::rpc::admin::{DamagedBlob, GetDiagnosticsRequest, GetDiagnosticsResponse};
+use tonic::{Request, Response};
+
+use super::{RpcResult, Tools, status};
+use crate::integrity::ownership;
+use crate::verify::damaged::survey;
+use crate::verify::scrub::Scrub;
+
+#[derive(Debug)]
+pub(super) struct Service(pub(super) Tools, pub(super) Scrub);
+
+#[tonic::async_trait]
+impl Diagnostics for Service {
+    async fn get_diagnostics(
+        &self,
+        request: Request<GetDiagnosticsRequest>,
+    ) -> RpcResult<GetDiagnosticsResponse> {
+        let Self(tools, scrub) = self;
+        let survey = survey(&tools.metadata).await;
+        let survey = survey.map_err(status::of_metadata)?;
+        let damaged = survey.listed.into_iter().map(|it| DamagedBlob {
+            digest: it.digest,
+            images: it.images,
+            trash: it.trash,
+        });
+        let suspension = ownership::check(&tools.metadata).await.err();
+        let with_metrics = request.get_ref().with_metrics;
+        let metrics = with_metrics.then(|| tools.metrics.encode());
+        Ok(Response::new(GetDiagnosticsResponse {
+            scrub: Some(scrub.status()),
+            damaged_in_images: survey.in_images,
+            damaged_in_trash: survey.in_trash,
+            damaged: damaged.collect(),
+            suspension: suspension.map(|it| it.to_string()).unwrap_or_default(),
+            metrics: metrics.unwrap_or_default(),
+        }))
+    }
+}

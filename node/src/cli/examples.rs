@@ -1,0 +1,155 @@
+//! The examples in each command's help.
+
+use clap::Command;
+
+/// One example per line, without the program name. Its leading words select the command that shows
+/// it. The test below splits arguments at spaces, so quoted ones must not contain any.
+const EXAMPLES: &str = "\
+serve /etc/roadstead/config.yml
+init setup --host registry.example.com
+init setup --host registry.example.com --node node1,node2,node3 --shared-directory /mnt/blobs
+login https://registry.example.com --username alice
+logout production
+context list
+context use production
+context unset
+context show
+config check /etc/roadstead/config.yml
+cluster status --watch
+cluster add node4.example.com:7400
+cluster join node1.example.com:7400 --address node4.example.com:7400 --ca ca.pem --certificate operator.pem --key operator.key
+cluster ok-to-stop node2.example.com:7400 --wait && systemctl restart roadstead
+cluster create-secret peers --ca ca.pem --certificate node.pem --key node.key
+cluster remove node3.example.com:7400
+cluster promote 4
+cluster transfer node2.example.com:7400
+cluster drain 2
+cluster snapshot
+cluster raise-feature-level 3
+cluster log-level info,roadstead_cluster=debug
+cluster backup metadata.backup
+cluster hash
+cluster restore metadata.backup --config /etc/roadstead/config.yml
+cluster repair-marker --config /etc/roadstead/config.yml
+cluster certs node1.example.com node2.example.com node3.example.com operator
+cluster certs node4.example.com --ca setup/ca/cluster-ca.pem
+gc status
+gc run --dry-run
+gc pause
+gc resume
+gc explain sha256:e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855
+garbage-collect --dry-run /etc/roadstead/config.yml
+repository list --output json
+repository delete team/app
+tag list team/app
+tag history team/app:latest
+tag restore team/app:latest
+image list team/app --untagged
+image inspect team/app:1.4
+image delete team/app:1.4 --dry-run
+trash list team/app
+trash restore team/app:1.4
+trash purge team/app --dry-run
+in-use bind production --repository 'team/**' --identity robot+reporter
+in-use report --source production images.txt
+in-use list
+in-use forget production
+cache warm team/app:1.4 --platform linux/amd64
+cache status
+search nginx
+policy apply policy.yml
+policy show
+retention preview
+retention run
+usage team
+audit list --repository team/app --since 24h
+notifications status
+notifications test scanner
+notifications skip scanner --all
+replication status
+replication run backup --dry-run
+replication resume backup
+replication forget backup
+upstream test hub /etc/roadstead/config.yml
+upload list
+upload cancel 0b7c1e52-6f0d-4a3b-9c58-2d41e7a6f913
+robot create ci --grant 'team/**:pull,push' --expires 30d
+robot list
+robot rotate ci
+robot revoke ci
+user list
+user show alice
+user revoke alice
+user forget alice
+access test alice push team/app --config /etc/roadstead/config.yml
+doctor
+doctor --bundle support.json
+verify --hash
+import --dry-run
+import status
+import finalize
+export /var/lib/distribution
+health /etc/roadstead/config.yml
+htpasswd alice < password.txt >> /etc/roadstead/htpasswd
+version
+completions bash > /etc/bash_completion.d/roadstead";
+
+/// Adds the examples to the help of their commands.
+pub(super) fn attach(root: Command) -> Command {
+    root.mut_subcommands(|command| attach_below("", command))
+}
+
+fn attach_below(parent: &str, command: Command) -> Command {
+    let path = format!("{parent}{} ", command.get_name());
+    let is_own = |example: &&str| {
+        let line = format!("{example} ");
+        let next = line.strip_prefix(&path).and_then(|it| it.split(' ').next());
+        next.is_some_and(|word| command.find_subcommand(word).is_none())
+    };
+    let own = EXAMPLES.lines().filter(is_own);
+    let own = Vec::from_iter(own.map(|example| format!("  roadstead {example}\n")));
+    let command = command.mut_subcommands(|child| attach_below(&path, child));
+    if own.is_empty() {
+        return command;
+    }
+    let rest = command.get_after_help().map(|text| format!("\n{text}"));
+    let help = format!("Examples:\n{}{}", own.concat(), rest.unwrap_or_default());
+    command.after_help(help)
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::{CommandFactory, Parser};
+
+    use super::*;
+    use crate::cli::Arguments;
+
+    fn without_example(command: &Command) -> Vec<String> {
+        let help = command.get_after_help().map(ToString::to_string);
+        let is_missing = !command.is_subcommand_required_set()
+            && !command.is_hide_set()
+            && !help.is_some_and(|it| it.starts_with("Examples:\n  roadstead "));
+        let name = command.get_name();
+        let below = command.get_subcommands().flat_map(without_example);
+        let below = below.map(|child| format!("{name} {child}"));
+        below.chain(is_missing.then(|| name.to_owned())).collect()
+    }
+
+    #[test]
+    fn every_command_has_an_example() {
+        assert_eq!(without_example(&attach(Arguments::command())), [""; 0]);
+    }
+
+    #[test]
+    fn every_example_parses() {
+        let failures = EXAMPLES.lines().filter_map(|example| {
+            let words = example
+                .split(' ')
+                .take_while(|it| !it.starts_with(['<', '>', '|', '&']));
+            let words = words.map(|word| word.trim_matches('\''));
+            let error = Arguments::try_parse_from(["roadstead"].into_iter().chain(words)).err()?;
+            Some(format!("{example}: {error}"))
+        });
+        assert_eq!(Vec::from_iter(failures), [""; 0]);
+    }
+}

@@ -1,0 +1,52 @@
+//! Replaces damaged local blobs with the copies at the remotes of rules.
+
+use roadstead_proto::{Digest, RepositoryName};
+
+use super::rule::Rule;
+use super::site::Site;
+use super::{Error, Replicator};
+use crate::config::Direction;
+
+impl Rule {
+    /// Downloads a blob from the repository `remote` into `local`. Returns its size.
+    pub(super) async fn restore_blob(
+        &self,
+        local: &RepositoryName,
+        remote: &RepositoryName,
+        digest: &Digest,
+    ) -> Result<u64, Error> {
+        let (size, mut chunks) = self.remote.read_blob(remote, digest).await?;
+        if let Some(bandwidth) = self.bandwidth.clone() {
+            chunks = bandwidth.limit(chunks);
+        }
+        Box::pin(self.local.write(local, digest, size, chunks)).await?;
+        self.counters.bytes.inc_by(size);
+        Ok(size)
+    }
+}
+
+impl Replicator {
+    /// Repairs a blob from the first remote that has it, in either direction of replication.
+    /// Otherwise returns why each rule that covers the repository failed.
+    pub(crate) async fn repair(
+        &self,
+        name: &RepositoryName,
+        digest: &Digest,
+    ) -> Result<(), Vec<String>> {
+        let mut failures = Vec::new();
+        for rule in &self.rules {
+            let remote = match rule.config.direction {
+                Direction::Push => rule.config.target_of(name.as_str()),
+                Direction::Pull => rule.config.source_of(name.as_str()),
+            };
+            let Some(remote) = remote.and_then(|it| it.parse().ok()) else {
+                continue;
+            };
+            match rule.restore_blob(name, &remote, digest).await {
+                Ok(_) => return Ok(()),
+                Err(error) => failures.push(format!("rule `{}`: {error}", rule.config.name)),
+            }
+        }
+        Err(failures)
+    }
+}

@@ -1,0 +1,144 @@
+//! `roadstead doctor` names each problem, and its bundle has no secrets.
+
+use std::fs;
+
+use roadstead_tests::cli::run_cli;
+use roadstead_tests::tls::Authority;
+use roadstead_tests::{Group, Registry, Setup, process};
+use serde_json::{Value, json};
+
+use super::scenario::{eventually, findings, wait_for_finding};
+
+#[test]
+fn a_healthy_node_passes_and_warnings_fail_only_with_strict() {
+    let registry = Registry::start(Setup::default());
+    registry.repository("team/app").push_image("v1", 1);
+    let output = run_cli(&registry, &["doctor"]);
+    // The disk belongs to the machine that runs the test.
+    let checks = "quorum versions drift certificates clocks store blobs archive backlogs access";
+    for check in checks.split(' ') {
+        assert!(
+            output.stdout.contains(&format!("ok       {check}\n")),
+            "{output:?}"
+        );
+    }
+    run_cli(&registry, &["gc", "pause"]).expect_exit(0);
+    assert_eq!(
+        findings(&registry, "backlogs"),
+        "warning: garbage collection is paused\n"
+    );
+    let output = run_cli(&registry, &["doctor", "--strict"]).expect_exit(8);
+    assert!(
+        output.stdout.contains("remedy: run `roadstead gc resume`"),
+        "{output:?}"
+    );
+}
+
+#[test]
+fn risky_settings_are_reported() {
+    let clock = tempfile::NamedTempFile::new().unwrap();
+    fs::write(&clock, "-1h").unwrap();
+    let authority = Authority::new();
+    let access = "rules: [{repositories: ['**'], anonymous: true, actions: [push]}]";
+    let mut registry = Registry::start(
+        Setup::default()
+            .with_tls(&authority, "")
+            .with_clock(clock.path())
+            .with("archive", "enabled: false")
+            .with("scrub", "period: 0s")
+            .with("storage", "reserve: 1000TiB")
+            .with("access", access)
+            .variable("ROADSTEAD_FEATURE_LEVEL", "2"),
+    );
+    registry.variable("ROADSTEAD_FEATURE_LEVEL", "3");
+    registry.restart();
+    assert_eq!(findings(&registry, "certificates"), "");
+    let expired = authority.issue_until(2020);
+    fs::write(authority.file("tls.crt"), expired.certificate).unwrap();
+    fs::write(authority.file("tls.key"), expired.key).unwrap();
+    for (check, words) in [
+        ("versions", ["warning", "feature level is 2"]),
+        (
+            "certificates",
+            ["error", "HTTPS certificate of node 1 has expired"],
+        ),
+        ("clocks", ["warning", "differs from this machine's"]),
+        ("disks", ["error", "refuses pushes"]),
+        ("blobs", ["warning", "scrub is disabled"]),
+        ("archive", ["warning", "not archived"]),
+        ("access", ["warning", "anonymous clients push"]),
+    ] {
+        wait_for_finding(&registry, check, &words);
+    }
+}
+
+#[test]
+fn drift_and_lost_members_are_reported_with_or_without_a_quorum() {
+    let mut group = Group::prepare(3);
+    group.nodes[0].variable("REGISTRY_SCRUB_PERIOD", "100h");
+    group.nodes.iter_mut().for_each(Registry::spawn);
+    group.wait_until_ready();
+    wait_for_finding(&group.nodes[1], "drift", &["warning", "scrub.period"]);
+    eventually("all nodes vote", || {
+        findings(&group.nodes[1], "quorum").is_empty()
+    });
+    assert_eq!(findings(&group.nodes[1], "clocks"), "");
+    let lost = format!(
+        "node {} at {} is unreachable",
+        group.id(2),
+        group.address(2)
+    );
+    group.nodes[2].kill();
+    wait_for_finding(&group.nodes[1], "quorum", &["error", &lost]);
+    group.nodes[0].kill();
+    let survivor = &group.nodes[1];
+    wait_for_finding(survivor, "quorum", &["error", "no quorum; 1 of 3"]);
+    wait_for_finding(
+        survivor,
+        "backlogs",
+        &["cannot check replication", "no quorum"],
+    );
+    run_cli(&group.nodes[0], &["doctor"]).expect_failure(6, &["cannot connect"]);
+}
+
+#[test]
+fn the_bundle_has_the_findings_and_no_secrets() {
+    let closed = format!("127.0.0.1:{}", process::free_port());
+    let endpoints = json!([{
+        "name": "chat",
+        "url": format!("http://{closed}/hooks/hunter2?token=hunter2"),
+        "headers": { "Authorization": ["Bearer hunter2"] },
+    }]);
+    let rules = json!([{
+        "name": "dr",
+        "direction": "push",
+        "url": format!("http://{closed}"),
+        "repositories": ["**"],
+        "username": "mirror",
+        "password": "hunter2",
+    }]);
+    let registry = Registry::start(
+        Setup::default()
+            .with("http", "secret: hunter2")
+            .variable("REGISTRY_NOTIFICATIONS_ENDPOINTS", &endpoints.to_string())
+            .variable("REGISTRY_REPLICATION_RULES", &rules.to_string()),
+    );
+    registry.repository("team/app").push_image("v1", 1);
+    wait_for_finding(&registry, "backlogs", &["webhook `chat`"]);
+    wait_for_finding(&registry, "backlogs", &["replication rule `dr`"]);
+
+    let path = registry.directory().join("my bundle.json");
+    run_cli(&registry, &["doctor", "--bundle", path.to_str().unwrap()]);
+    let text = fs::read_to_string(&path).unwrap();
+    assert!(!text.contains("hunter2"), "{text}");
+    assert!(text.contains("roadstead_scrub_overdue_seconds 0"), "{text}");
+    let bundle: Value = serde_json::from_str(&text).unwrap();
+    assert_eq!(bundle["cluster"]["has_quorum"], true);
+    assert_eq!(bundle["webhooks"][0]["name"], "chat");
+    assert_eq!(bundle["replication"][0]["url"], format!("http://{closed}"));
+    assert!(bundle["doctor"]["warnings"].as_u64() >= Some(2), "{text}");
+
+    let path = path.join("below-a-file");
+    let failed = run_cli(&registry, &["doctor", "--bundle", path.to_str().unwrap()]);
+    assert!(failed.expect_exit(1).stderr.contains("cannot write"));
+}
