@@ -109,6 +109,8 @@ class World:
         }
         if rules := [self._rule(flow) for flow in self.ledger.flows if flow.is_active and flow.owner == site.name]:
             config["replication"] = {"rules": rules}
+        if "integrity" in self.features and self.supports("", "doctor"):
+            config["scrub"] = {"period": "5s"}
         if "cache" in self.features:
             config["proxy"] = {"upstreams": [{"prefix": CACHE_PREFIX, "remoteurl": self.upstream.front.url}]}
         if self.authorization:
