@@ -168,7 +168,6 @@ fn repository_being_deleted_rejects_pulls_and_pushes() {
     on_runtime(async {
         let mut client = client(&registry).await;
         let request = DeleteRepositoryRequest {
-            purge: false,
             repository: repository.name().to_owned(),
             purge: false,
         };
