@@ -27,8 +27,8 @@ use roadstead_storage::{BlobReader, Error as StorageError};
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 
-pub(crate) use self::disk::Volume;
 use self::disk::{Disk, Stamp};
+pub(crate) use self::disk::{Volume, remove_copies};
 use self::fill::Progress;
 use self::index::Index;
 use self::metrics::Counters;
@@ -173,8 +173,12 @@ impl BlobCache {
             return NodeCache::default();
         };
         let (index, counters) = (lock(&cache.index), &cache.counters);
+        let is_broken = index.capacity == 0 && cache.is_failing.load(Ordering::Relaxed);
+        let failure =
+            is_broken.then_some("cannot use `storage.blobcache.directory`; see the node's log");
         NodeCache {
             is_enabled: true,
+            failure: failure.unwrap_or_default().to_owned(),
             directory: cache.disk.directory().display().to_string(),
             blobs: index.len() as u64,
             size: index.bytes(),

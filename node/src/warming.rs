@@ -50,12 +50,6 @@ impl Warmer {
         let (name, root, wanted) = (repository.to_string(), digest.clone(), platforms.to_vec());
         let query = move |view: &dyn View| blobs_of(view, &name, &root, &wanted);
         let blobs = tokio::task::spawn_blocking(move || metadata.read_local(query)).await???;
-        if blobs.is_empty() && !platforms.is_empty() {
-            let platforms = platforms.join(" or ");
-            return Err(OperationError::NotFound(format!(
-                "{image} has no platform {platforms}"
-            )));
-        }
         Ok(Image {
             repository,
             digest,
@@ -72,6 +66,9 @@ impl Warmer {
         let status = cache.status();
         if !status.is_enabled {
             return Err("the blob cache is disabled; see `storage.blobcache.enabled`".to_owned());
+        }
+        if !status.failure.is_empty() {
+            return Err(status.failure);
         }
         if size > status.capacity {
             return Err(format!(
@@ -116,11 +113,16 @@ fn blobs_of(
     platforms: &[String],
 ) -> Result<Result<BTreeMap<String, Blob>, OperationError>, Fault> {
     let (mut blobs, mut seen) = (BTreeMap::new(), BTreeSet::new());
-    let mut pending = vec![root.to_owned()];
+    let (mut pending, mut offered) = (vec![root.to_owned()], Vec::new());
     while let Some(digest) = pending.pop() {
-        // The pull-through cache stores an index without the platforms that nobody pulled.
-        if read::manifest(view, repository, &digest)?.is_none() || !seen.insert(digest.clone()) {
+        if !seen.insert(digest.clone()) {
             continue;
+        }
+        if read::manifest(view, repository, &digest)?.is_none() {
+            return Ok(Err(OperationError::Conflict(format!(
+                "manifest {digest} of the index is not stored; select platforms with `--platform`, \
+                 and pull each once if the image comes from an upstream"
+            ))));
         }
         if seen.len() > MANIFESTS_MAX {
             let message = format!("the image has more than {MANIFESTS_MAX} manifests; specify one");
@@ -129,6 +131,12 @@ fn blobs_of(
         let body = read::manifest_body(view, repository, &digest)?;
         let body: Value = serde_json::from_slice(&body).unwrap_or_default();
         if let Some(children) = body["manifests"].as_array() {
+            offered.extend(
+                children
+                    .iter()
+                    .map(|it| it["platform"].clone())
+                    .filter(|it| !it.is_null()),
+            );
             let selected = children
                 .iter()
                 .filter(|child| is_selected(&child["platform"], platforms));
@@ -147,14 +155,28 @@ fn blobs_of(
             blobs.insert(digest, linked.blob);
         }
     }
-    Ok(Ok(blobs))
+    // A single manifest does not state its platform.
+    let is_absent =
+        |wanted: &&String| !offered.is_empty() && !offered.iter().any(|it| matches(it, wanted));
+    Ok(match platforms.iter().find(is_absent) {
+        Some(wanted) => Err(OperationError::NotFound(format!(
+            "the image has no platform {wanted}"
+        ))),
+        None => Ok(blobs),
+    })
 }
 
 /// Returns whether a descriptor's platform is wanted. A nested index usually has none.
 fn is_selected(platform: &Value, wanted: &[String]) -> bool {
-    let matches = |wanted: &String| {
-        let mut parts = wanted.split('/').zip(["os", "architecture", "variant"]);
-        parts.all(|(part, field)| platform[field] == part)
-    };
-    wanted.is_empty() || platform.is_null() || wanted.iter().any(matches)
+    wanted.is_empty() || platform.is_null() || wanted.iter().any(|it| matches(platform, it))
+}
+
+fn matches(platform: &Value, wanted: &str) -> bool {
+    // Runtimes treat an arm64 image without a variant as v8.
+    let wanted = wanted
+        .strip_suffix("/v8")
+        .filter(|it| it.ends_with("/arm64") && platform["variant"].is_null())
+        .unwrap_or(wanted);
+    let mut parts = wanted.split('/').zip(["os", "architecture", "variant"]);
+    parts.all(|(part, field)| platform[field] == part)
 }

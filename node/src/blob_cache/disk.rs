@@ -41,6 +41,17 @@ pub(super) fn digest_in(name: &str) -> Option<Digest> {
     digest.filter(|_| key.len() == KEY_DIGITS)
 }
 
+/// Removes the files of a cache that is no longer in use, which could otherwise outlive a purge.
+pub(crate) fn remove_copies(directory: &Path) -> io::Result<()> {
+    for entry in fs::read_dir(directory)? {
+        let name = entry?.file_name().to_string_lossy().into_owned();
+        if name.starts_with(PARTIAL_PREFIX) || digest_in(&name).is_some() {
+            fs::remove_file(directory.join(name))?;
+        }
+    }
+    Ok(())
+}
+
 /// The attributes that change when a file is replaced, truncated or written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Stamp {
@@ -154,7 +165,10 @@ impl Disk {
     pub(super) fn capacity(&self, used: u64) -> io::Result<u64> {
         let directory = self.directory();
         if !directory.exists() {
-            DirBuilder::new().mode(0o700).create(directory)?;
+            DirBuilder::new()
+                .recursive(true)
+                .mode(0o700)
+                .create(directory)?;
         }
         let found = statvfs(directory)?;
         let total = found.f_blocks.saturating_mul(found.f_frsize);

@@ -133,6 +133,14 @@ impl FromStr for Target {
     type Err = OperationError;
 
     fn from_str(text: &str) -> Result<Self, OperationError> {
+        if text
+            .split_once('/')
+            .is_some_and(|(host, _)| host.contains(':'))
+        {
+            return Err(OperationError::Invalid(
+                "omit the registry's host from the name".to_owned(),
+            ));
+        }
         let (name, version) = match (text.split_once('@'), text.split_once(':')) {
             (Some((name, digest)), _) => (
                 name.split_once(':').map_or(name, |it| it.0),
@@ -146,14 +154,6 @@ impl FromStr for Target {
             ),
             (None, None) => (text, None),
         };
-        if text
-            .split_once('/')
-            .is_some_and(|(host, _)| host.contains(':'))
-        {
-            return Err(OperationError::Invalid(
-                "omit the registry's host from the name".to_owned(),
-            ));
-        }
         let repository = name.parse().map_err(RegistryError::NameInvalid)?;
         let label = text
             .split_once('@')

@@ -6,7 +6,7 @@ use roadstead_cluster::Metadata;
 
 use super::Environment;
 use super::directories::absolute;
-use crate::blob_cache::{BlobCache, Volume, metrics};
+use crate::blob_cache::{BlobCache, Volume, metrics, remove_copies};
 
 pub(super) fn start(environment: &Environment<'_>, metadata: &Metadata) -> BlobCache {
     let cache = open(environment, metadata);
@@ -15,10 +15,16 @@ pub(super) fn start(environment: &Environment<'_>, metadata: &Metadata) -> BlobC
 }
 
 fn open(environment: &Environment<'_>, metadata: &Metadata) -> BlobCache {
+    let data = &environment.directories.metadata;
     let Some(settings) = environment.config.blob_cache() else {
+        let former = data.join("blobcache");
+        if former.is_dir()
+            && let Err(error) = remove_copies(&former)
+        {
+            tracing::warn!(%error, "failed to remove the files of the disabled blob cache");
+        }
         return BlobCache::default();
     };
-    let data = &environment.directories.metadata;
     let directory = settings.directory.clone();
     let directory = absolute(&directory.unwrap_or_else(|| data.join("blobcache")));
     let (reserve, compaction) = (

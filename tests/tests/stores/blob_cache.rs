@@ -335,7 +335,16 @@ fn warm_loads_an_image_on_every_node() {
     warm(&["app"]).expect_failure(2, &["app:TAG"]);
     warm(&["app:none"]).expect_failure(5, &["not found"]);
     warm(&["app:v1", "--platform", "linux"]).expect_failure(2, &["linux/amd64"]);
-    warm(&["app:v1", "--platform", "linux/s390x"]).expect_failure(5, &["no platform"]);
+    warm(&[
+        "app:v1",
+        "--platform",
+        "linux/amd64",
+        "--platform",
+        "linux/s390x",
+    ])
+    .expect_failure(5, &["no platform linux/s390x"]);
+    warm(&["app:v1", "--platform", "linux/arm64/v8"]).expect_exit(0);
+    warm(&["localhost:5000/app:v1"]).expect_failure(2, &["host"]);
 
     proxy.inject(|seen| is_blob_read(seen).then_some(Fault::Error));
     for (node, blob) in nodes
@@ -387,6 +396,12 @@ fn warm_explains_why_it_cannot_load_an_image() {
                 .with("storage", "blobcache: {size: 10B}"),
             "storage.blobcache.size",
         ),
+        (
+            BucketRoot::fresh()
+                .setup()
+                .with("storage", "blobcache: {directory: /dev/null/cache}"),
+            "storage.blobcache.directory",
+        ),
     ] {
         let registry = Registry::start(setup);
         registry.repository("app").push_image("v1", 1);
@@ -427,4 +442,39 @@ fn a_lost_object_is_repaired_from_the_cache_of_a_follower() {
             .any(|(_, it)| *it == digest(&layer))
     );
     repository.head_blob(&digest(&layer)).expect(200);
+}
+
+#[test]
+fn warm_refuses_an_index_whose_platform_is_not_stored() {
+    let registry = Registry::start(BucketRoot::fresh().setup());
+    let app = registry.repository("app");
+    let child = app.push_image("child", 1).manifest;
+    app.put_manifest("v1", &index(&[child.descriptor()]))
+        .expect(201);
+    app.delete_manifest(child.digest()).expect(202);
+    run_cli(&registry, &["cache", "warm", "app:v1"]).expect_failure(7, &["is not stored"]);
+}
+
+#[test]
+fn a_disabled_cache_leaves_no_copies() {
+    let mut observed = Observed::start(|setup| setup);
+    let blob = observed.push(1, MIB);
+    observed.pull(&blob);
+    only_file(&observed.registry);
+    observed
+        .registry
+        .variable("REGISTRY_STORAGE_BLOBCACHE_ENABLED", "false");
+    observed.registry.restart();
+    assert_eq!(files(&directory(&observed.registry)).len(), 0);
+}
+
+#[test]
+fn a_response_is_not_completed_after_its_sent_bytes_were_truncated() {
+    let observed = Observed::start(|setup| setup);
+    let blob = observed.push(1, 40 * MIB);
+    observed.pull(&blob);
+    let mut raw = observed.open_at(&blob.0, 0);
+    assert!(raw.read(60_000).unwrap() == blob.1[..60_000]);
+    only_file(&observed.registry).set_len(50_100).unwrap();
+    assert!(raw.read(40 * MIB - 60_000).is_err());
 }

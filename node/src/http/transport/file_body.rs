@@ -22,8 +22,8 @@ pub(crate) struct FileBody {
     sent: Sent,
     /// The same bytes as a lazy stream, for file systems that do not support `sendfile`.
     chunks: BoxStream<'static, Result<Bytes, StorageError>>,
-    /// Whether `chunks` can continue from the store after an error of the file.
-    is_copy: bool,
+    /// The region, if `chunks` can continue from the store after an error of the file.
+    copy: Option<FileRegion>,
 }
 
 enum State {
@@ -41,10 +41,10 @@ impl FileBody {
     pub(crate) fn new(lane: Lane, region: FileRegion, reader: BlobReader, is_copy: bool) -> Self {
         Self {
             lane,
+            copy: is_copy.then(|| region.clone()),
             state: State::New(region),
             sent: Sent::default(),
             chunks: reader.into_chunks(),
-            is_copy,
         }
     }
 
@@ -52,6 +52,16 @@ impl FileBody {
     pub(crate) fn sent(&self) -> Sent {
         self.sent.clone()
     }
+}
+
+/// Returns whether the bytes that were sent are unchanged. The socket refers to the file's pages, and
+/// truncation zeroes the rest of the page that it cuts.
+fn is_intact(region: &FileRegion, sent: u64) -> bool {
+    let cuts = 1..region.range.start + sent;
+    region
+        .file
+        .metadata()
+        .is_ok_and(|found| !cuts.contains(&found.len()))
 }
 
 impl MessageBody for FileBody {
@@ -77,7 +87,11 @@ impl MessageBody for FileBody {
                 None => return Poll::Pending,
                 Some(Ok(())) => return Poll::Ready(None),
                 Some(Err(failure))
-                    if this.is_copy || matches!(failure, TransferError::Unsupported) =>
+                    if this
+                        .copy
+                        .as_ref()
+                        .is_some_and(|it| is_intact(it, this.sent.bytes()))
+                        || matches!(failure, TransferError::Unsupported) =>
                 {
                     this.state = State::Chunked(this.sent.bytes());
                     return self.poll_next(context);
