@@ -149,7 +149,9 @@ impl Authority {
         let key = key.map_err(|error| format!("{key_name}: {error}"))?;
         let certificate = certificates.iter().find(|der| {
             parse_x509_certificate(der).is_ok_and(|(_, it)| {
-                it.is_ca() && *it.public_key().subject_public_key.data == *key.der_bytes()
+                // Older self-signed CAs have no basic constraints.
+                (it.is_ca() || it.subject() == it.issuer())
+                    && *it.public_key().subject_public_key.data == *key.der_bytes()
             })
         });
         let certificate = certificate
