@@ -55,4 +55,5 @@ pub use collection::untagged_age_ms;
 pub use keys::{Key, Table};
 pub use level::FEATURE_LEVEL;
 pub use transaction::Transaction;
+pub use upload::REPAIR_CREDENTIAL;
 pub use view::{Fault, View};

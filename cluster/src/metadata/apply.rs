@@ -41,6 +41,10 @@ pub fn apply<V: View + ?Sized>(
     let moment = advance_clock(transaction, command)?;
     let user = command.caller.as_ref().map(|caller| caller.user.clone());
     (transaction.user, transaction.removal) = (user.unwrap_or_default(), None);
+    transaction.is_repair = command
+        .caller
+        .as_ref()
+        .is_some_and(|it| it.credential == upload::REPAIR_CREDENTIAL);
     let response = execute_once(transaction, moment, command, action)?;
     events::append(transaction, moment, command.caller.as_deref())?;
     // Members on an older release would not write these rows, and the replicas would diverge.

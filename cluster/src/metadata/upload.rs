@@ -24,6 +24,11 @@ use super::transaction::Transaction;
 use super::view::{Fault, View, ViewExt};
 use super::{Table, import, keys, usage};
 
+/// The credential of the registry's own repairs, which no client can present. Their uploads only
+/// replace the object of a blob that is still damaged. They link nothing, so they need no quota and
+/// cannot undo a deletion. Commands carry a credential from feature level 3.
+pub const REPAIR_CREDENTIAL: &str = "repair";
+
 /// Returns the upload's row if it has this epoch, and otherwise the refusal.
 fn current<V: View + ?Sized>(
     transaction: &Transaction<'_, V>,
@@ -204,18 +209,20 @@ pub(super) fn commit<V: View + ?Sized>(
             return Ok(replay_commit(transaction, moment, commit)?.unwrap_or(refusal));
         }
     };
-    if is_deleting(transaction, &row.repository)? {
+    let is_repair = transaction.is_repair;
+    if !is_repair && is_deleting(transaction, &row.repository)? {
         return Ok(refuse(Reason::Deleting));
     }
     let added = [(commit.digest.as_str(), commit.size)];
-    if let Some(refusal) = usage::check_quotas(transaction, &row.repository, &added)? {
+    if !is_repair && let Some(refusal) = usage::check_quotas(transaction, &row.repository, &added)?
+    {
         row.offset = commit.size;
         end(transaction, moment, &commit.upload, row);
         return Ok(refusal);
     }
     reclaim_former_key(transaction, moment, &mut row);
     let stored = transaction.row(&keys::blob(&commit.digest))?;
-    if stored.as_ref().is_some_and(|blob| !blob.damaged) {
+    if stored.as_ref().map_or(is_repair, |blob| !blob.damaged) {
         reclaim(
             transaction,
             moment,
@@ -246,11 +253,13 @@ pub(super) fn commit<V: View + ?Sized>(
             usage::recount(transaction, &commit.digest)?;
         }
     }
-    link(transaction, moment, &row.repository, &commit.digest)?;
-    transaction.emit(Event {
-        size: commit.size,
-        ..event(Kind::BlobPush, &row.repository, &commit.digest)
-    });
+    if !is_repair {
+        link(transaction, moment, &row.repository, &commit.digest)?;
+        transaction.emit(Event {
+            size: commit.size,
+            ..event(Kind::BlobPush, &row.repository, &commit.digest)
+        });
+    }
     transaction.delete(&keys::upload(&commit.upload));
     remember_commit(
         transaction,

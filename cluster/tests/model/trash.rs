@@ -496,3 +496,55 @@ fn the_trash_restores_whole_images_and_then_leaves_nothing() {
     ];
     assert_eq!(reached.into_inner(), expected.into());
 }
+
+#[test]
+fn a_repair_links_nothing_and_does_not_undo_a_purge() {
+    for purge in [false, true] {
+        let mut history = History::default();
+        history.apply(Action::FoundCluster(rpc::FoundCluster {
+            cluster_id: "c".into(),
+            grace_ms: 500,
+            feature_level: 3,
+        }));
+        history.push("a", MANIFESTS[4], Some("x"));
+        let blob = |history: &History| history.state.row(&keys::blob(&digest('d'))).unwrap();
+        let object_key = blob(&history).unwrap().object_key;
+        history.apply(Action::MarkDamaged(rpc::MarkDamaged {
+            digest: digest('d'),
+            object_key,
+            sound: false,
+        }));
+        history.apply(Action::BeginUpload(rpc::BeginUpload {
+            upload: "copy".into(),
+            object_key: "copy".into(),
+            repository: "a".into(),
+            ..Default::default()
+        }));
+        history.apply(Action::DeleteRepository(rpc::DeleteRepository {
+            repository: "a".into(),
+            purge,
+        }));
+        let caller = roadstead_proto::rpc::state::Caller {
+            credential: roadstead_cluster::metadata::REPAIR_CREDENTIAL.into(),
+            ..Default::default()
+        };
+        let commit = Command {
+            caller: Some(Box::new(caller)),
+            action: Some(Action::CommitUpload(rpc::CommitUpload {
+                upload: "copy".into(),
+                epoch: 1,
+                digest: digest('d'),
+                size: 1,
+                repository: "a".into(),
+            })),
+            ..Command::default()
+        };
+        crate::apply_one(&mut history.state, &commit);
+        assert_eq!(read::repository(&history.state, "a").unwrap(), None);
+        assert_eq!(
+            blob(&history).map(|it| it.damaged),
+            (!purge).then_some(false)
+        );
+        assert_eq!(invariant::check(&history.state).unwrap(), [""; 0]);
+    }
+}

@@ -13,7 +13,7 @@ use roadstead_proto::rpc::state::Caller;
 use tonic::Status;
 use tonic::body::Body;
 use tonic::codegen::Service;
-use tonic::codegen::http::header::{AUTHORIZATION, HeaderValue, USER_AGENT};
+use tonic::codegen::http::header::{AUTHORIZATION, USER_AGENT};
 use tonic::codegen::http::request::Parts;
 use tonic::codegen::http::{HeaderMap, Request, Response};
 use tonic::service::{AxumBody, Routes};
@@ -119,12 +119,8 @@ impl Gateway {
         }
         let mut caller: Caller = head.extensions.get().cloned().unwrap_or_default();
         if let Some(address) = head.extensions.get().and_then(|peer: &Peer| peer.address) {
-            let client = self.client(head).0;
-            caller.address = if client == address.ip().to_canonical() {
-                std::net::SocketAddr::new(client, address.port()).to_string()
-            } else {
-                client.to_string()
-            };
+            caller.address =
+                std::net::SocketAddr::new(address.ip().to_canonical(), address.port()).to_string();
         }
         caller.user_agent = head.headers.get(USER_AGENT).map(field).unwrap_or_default();
         caller
@@ -133,9 +129,8 @@ impl Gateway {
     fn client(&self, head: &Parts) -> ClientAddress {
         let address = head.extensions.get().and_then(|peer: &Peer| peer.address);
         let address = address.map_or(Ipv4Addr::LOCALHOST.into(), |it| it.ip());
-        let hops = head.headers.get_all("x-forwarded-for").into_iter();
-        let clients = &self.identities.clients;
-        clients.resolve(address, hops.map(HeaderValue::as_bytes))
+        // A load balancer passes this port's TLS through, so it cannot vouch for `X-Forwarded-For`.
+        self.identities.clients.resolve(address, std::iter::empty())
     }
 
     /// Checks the caller's role. Names the user in `caller`, and adds the [`Role`] and any

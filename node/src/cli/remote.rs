@@ -67,6 +67,12 @@ impl Options {
         }
     }
 
+    /// Returns whether a saved context, rather than a flag or the default, provides the address.
+    pub(super) fn uses_context(&self) -> Result<bool, CliError> {
+        let is_local = self.target()?.address == Address::loopback(ADMINISTRATION_PORT).to_string();
+        Ok(self.address.is_none() && !is_local)
+    }
+
     /// Decides where to connect. Saved credentials go only to the address that they were saved for,
     /// unless the command line names both a context and another address.
     pub(super) fn target(&self) -> Result<Target, CliError> {

@@ -124,6 +124,12 @@ fn finding_text(finding: &Finding) -> String {
     if finding.digest.is_empty() {
         return format!("{what}: {} ({})", finding.object_key, finding.detail);
     }
+    // Only the trash keeps a blob that no repository links.
+    let repositories = if repositories.is_empty() {
+        "the trash"
+    } else {
+        &repositories
+    };
     format!(
         "{what}: {} in {repositories} ({}; object {})",
         finding.digest, finding.detail, finding.object_key

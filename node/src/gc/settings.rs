@@ -29,6 +29,14 @@ pub async fn sync_settings(
     if change == ChangeSettings::default() {
         return Ok(());
     }
+    let former_ms = metadata.settings().await?.backup_retention_ms;
+    if let Some(new_ms) = change.backup_retention_ms.filter(|it| *it < former_ms) {
+        tracing::warn!(
+            former_ms,
+            new_ms,
+            "this node's configuration shortens gc.backupretention for the whole cluster"
+        );
+    }
     tracing::debug!(?change, "updating cluster settings");
     change_settings(metadata, change).await
 }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures::StreamExt;
 use futures::stream::BoxStream;
+use roadstead_cluster::metadata::REPAIR_CREDENTIAL;
 use roadstead_cluster::{Metadata, RequestContext, Seen, read};
 use roadstead_proto::rpc::state::Caller;
 use roadstead_proto::{Digest, RepositoryName};
@@ -42,6 +43,15 @@ impl Transfers {
             caller: Some(Arc::new(caller)),
             trace: None,
         }
+    }
+
+    /// Returns a context in which uploads only repair damaged blobs.
+    pub(crate) fn repair_context(&self) -> RequestContext {
+        let mut context = self.context("roadstead-repair");
+        if let Some(caller) = context.caller.as_mut().map(Arc::make_mut) {
+            REPAIR_CREDENTIAL.clone_into(&mut caller.credential);
+        }
+        context
     }
 
     /// Opens a blob without redirecting to the store.

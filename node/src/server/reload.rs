@@ -18,11 +18,12 @@ use crate::error::with_causes;
 use crate::telemetry::logs::Filter;
 
 /// The keys that SIGHUP applies.
-const RELOADED: [&str; 6] = [
+const RELOADED: [&str; 7] = [
     "cluster.autoreplace",
     "gc.backupretention",
     "gc.grace",
     "gc.readingdelay",
+    "gc.trash",
     "log.level",
     "loglevel",
 ];
@@ -149,6 +150,7 @@ async fn change_ages(
         grace_ms: age("gc.grace", collection.grace),
         reading_delay_ms: age("gc.readingdelay", collection.reading_delay),
         backup_retention_ms: age("gc.backupretention", collection.backup_retention),
+        trash_ms: age("gc.trash", config.additions().trash),
         ..ChangeSettings::default()
     };
     if change == ChangeSettings::default() {

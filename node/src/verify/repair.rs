@@ -1,7 +1,7 @@
 //! Replaces damaged blobs with intact copies, whether the scrub, a pull or `verify` marked them.
 //!
 //! Every node offers the copies in its own blob cache. The leader also tries upstreams and
-//! replication remotes. A copy is stored by an ordinary upload, so it must match its digest.
+//! replication remotes. A copy is stored by an upload, so it must match its digest.
 
 use futures::{StreamExt, TryStreamExt};
 use roadstead_cluster::{Error, Metadata, read};
@@ -23,8 +23,8 @@ use crate::proxy::Cache;
 use crate::registry::Transfers;
 use crate::replication::Replicator;
 
-/// The user agent in the events of repairs.
-const AGENT: &str = "roadstead-repair";
+/// The source that stores its copy as any other cache fill, which links it.
+const UPSTREAM: &str = "upstream";
 
 pub(crate) struct Repairer {
     pub(crate) scrub: Scrub,
@@ -61,7 +61,7 @@ impl Repairer {
                 continue;
             }
             let step = Box::pin(self.step(&mut schedule));
-            match self.transfers.context(AGENT).scope(step).await {
+            match self.transfers.repair_context().scope(step).await {
                 Ok(survey) => {
                     blobs = survey.blobs;
                     clean_at = applied.filter(|_| survey.listed.is_empty());
@@ -151,7 +151,7 @@ impl Repairer {
             let was_deleted = matches!(found, Ok(None));
             let copied = self.copy(&name, &digest, &damaged.blob, is_leader, &mut failures);
             let Some(source) = copied.await else { continue };
-            if !is_linked {
+            if !is_linked && source == UPSTREAM {
                 self.unlink(&name, &digest, was_deleted).await;
             }
             return Ok(source);
@@ -180,7 +180,7 @@ impl Repairer {
         }
         if let Some(cached) = self.upstreams.as_ref().and_then(|it| it.repository(name)) {
             match cached.store_blob(digest).await {
-                Ok(()) => return Some("upstream"),
+                Ok(()) => return Some(UPSTREAM),
                 Err(error) => failures.push(format!("upstream: {}", with_causes(&error))),
             }
         }

@@ -42,6 +42,11 @@ pub(super) struct Objection {
 }
 
 pub(super) async fn run(options: Options, arguments: Arguments) -> Result<(), CliError> {
+    if arguments.node.is_none() && options.uses_context()? {
+        return Err(CliError::usage(
+            "specify the node; a saved context may reach any member",
+        ));
+    }
     let (started, limit) = (Instant::now(), arguments.wait.unwrap_or_default());
     let spinner = progress::spinner(options.output);
     let result = loop {

@@ -109,8 +109,8 @@ impl ImageCopy<'_> {
                 return Err(RegistryError::BlobDamaged { digest, source }.into());
             };
             if !self.is_dry_run {
-                rule.restore_blob(&pair.source, &pair.target, &digest)
-                    .await?;
+                let restored = Box::pin(rule.restore_blob(&pair.source, &pair.target, &digest));
+                rule.local.repair_context().scope(restored).await?;
             }
             self.bytes = self.bytes.saturating_add(size);
             self.has_repairs = true;
