@@ -280,7 +280,7 @@ fn run_table(last: &CollectionProgress, is_dry: bool) -> String {
             count(last.trashed_tags, "tag"),
             count(last.trashed_manifests, "manifest"),
         );
-        table.field("trash destroyed", format!("{tags} and {manifests}"));
+        table.field("trash", format!("{tags} and {manifests} destroyed"));
     }
     if let Some(sweep) = &last.sweep {
         sweep_facts(&mut table, sweep);

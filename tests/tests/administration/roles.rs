@@ -117,6 +117,36 @@ fn calls_are_audited_under_the_callers_name_and_refusals_are_logged() {
 }
 
 #[test]
+fn a_caller_cannot_choose_its_audited_address() {
+    let setup = roadstead_tests::Setup::default().with("http", "trustedproxies: [127.0.0.1/32]");
+    let registry = roadstead_tests::Registry::start(setup);
+    let client = reqwest::blocking::Client::builder()
+        .no_proxy()
+        .tls_certs_only([])
+        .http2_prior_knowledge();
+    let url = format!(
+        "http://{}/roadstead.admin.v1.Administration/PauseCollection",
+        registry.admin_address()
+    );
+    let request = client
+        .build()
+        .unwrap()
+        .post(url)
+        .header("content-type", "application/grpc");
+    request
+        .header("x-forwarded-for", "192.0.2.9")
+        .body(vec![0; 5])
+        .send()
+        .unwrap();
+    let entry = &run_cli_json(&registry, &["audit", "list"])["entries"][0];
+    assert_eq!(entry["action"], "admin.PauseCollection");
+    assert!(
+        entry["address"].as_str().unwrap().starts_with("127.0.0.1:"),
+        "{entry}"
+    );
+}
+
+#[test]
 fn tokens_and_robots_have_limited_power() {
     let ca = Authority::new();
     let registry = remote::start(&ca, "");

@@ -86,7 +86,7 @@ fn mistaken_delete_is_undone_and_so_is_the_restore() {
 
 #[test]
 fn point_whose_blobs_are_gone_needs_consent() {
-    let mut registry = Registry::start(synchronous().with("gc", "readingdelay: 0s"));
+    let mut registry = Registry::start(synchronous().with("gc", "readingdelay: 0s\ntrash: 0s"));
     registry.repository("app").push_image("v1", 1);
     let before = now();
     run_cli(&registry, &["repository", "delete", "app", "--yes"]).expect_exit(0);

@@ -43,8 +43,11 @@ fn lag(registry: &Registry) -> f64 {
 
 #[test]
 fn failing_archive_shows_lag_and_holds_deletes_but_not_pushes() {
-    let mut registry =
-        Registry::start(Setup::default().with_debug().with("gc", "readingdelay: 0s"));
+    let mut registry = Registry::start(
+        Setup::default()
+            .with_debug()
+            .with("gc", "readingdelay: 0s\ntrash: 0s"),
+    );
     registry.repository("old").push_image("v1", 1);
     let image = while_unwritable(&registry, || {
         run_cli(&registry, &["repository", "delete", "old", "--yes"]).expect_exit(0);

@@ -109,7 +109,7 @@ fn table_covers_every_endpoint_and_method() {
         .filter_map(|line| line.trim().split(['(', ',', ' ']).next())
         .filter(|name| name.starts_with(char::is_uppercase))
         // The `web` suite checks access to each page and operation.
-        .filter(|name| !["Ui", "Api"].contains(name))
+        .filter(|name| !["Ui", "Api", "InUse"].contains(name))
         .collect();
     assert_eq!(endpoints, ROUTES.iter().map(|route| route.0).collect());
 

@@ -12,7 +12,11 @@ fn digest_of_an_upload_does_not_match() {
     for digest in [fixture::unknown(1), fixture::sha512(b"something else")] {
         for sent in [0, 6000, 10_000] {
             let mut upload = repository.start_upload();
-            upload.patch(&content[..sent]).expect(202);
+            // A small chunk without a range is sealed, and then waits for garbage collection.
+            match sent {
+                0 => upload.patch(&[]).expect(202),
+                _ => upload.chunk(0, &content[..sent]).expect(202),
+            };
             let response = upload.put(digest.as_str(), &content[sent..]);
             let refusal = response.expect_error(400, "DIGEST_INVALID");
             refusal.mentions(digest.as_str());

@@ -185,8 +185,7 @@ fn a_forced_run_destroys_only_older_trash_and_says_so() {
         .expect_exit(0)
         .stdout;
     assert!(
-        !output.contains("trash destroyed")
-            && output.contains("1000 B in 1 blob, kept for the trash"),
+        !output.contains("destroyed") && output.contains("1000 B in 1 blob, kept for the trash"),
         "{output}"
     );
     for flag in ["--dry-run", "--yes"] {
