@@ -23,7 +23,7 @@ use crate::config::{ADMINISTRATION_PORT, Address, REMOTE_ADMIN_PORT};
 
 #[derive(Debug, Args)]
 pub(super) struct Login {
-    /// Admin API, as https://HOST[:PORT] (default port 5056), or http://127.0.0.1:5055 on a node.
+    /// Admin API, as https://HOST:PORT (default port 5056), or http://127.0.0.1:5055 on a node.
     url: String,
     /// User name, or robot+NAME. Not needed with a personal token or a client certificate.
     #[arg(long, short)]
