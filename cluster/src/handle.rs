@@ -20,12 +20,12 @@ mod replay;
 mod snapshot;
 mod start;
 mod statistics;
+mod stores;
 mod unarchived;
 mod uploads;
 
 use std::convert::Infallible;
 use std::future::Future;
-use std::io;
 use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -50,6 +50,7 @@ pub use self::ownership::StoreCheck;
 use self::reads::Rounds;
 pub use self::reads::Seen;
 pub use self::replay::Replay;
+use self::stores::{Stores, open_error};
 use crate::batcher::Batcher;
 use crate::clock::LeaderClock;
 use crate::consensus::TypeConfig;
@@ -65,7 +66,7 @@ use crate::network::{LocalNode, Network, Server, ServerHandle, Tls};
 use crate::request::Serials;
 use crate::rollback;
 use crate::store::Watch;
-use crate::store::log::{LogFiles, LogStore};
+use crate::store::log::LogFiles;
 use crate::store::machine::StateMachine;
 use crate::store::state::StateStore;
 
@@ -497,49 +498,6 @@ fn stopped(fatal: Fatal<TypeConfig>) -> Error {
     Error::Stopped(fatal.into())
 }
 
-/// The open log and state machine of a data directory.
-struct Stores {
-    log: LogStore,
-    machine: StateMachine,
-    // Whether the log has never been written.
-    is_fresh: bool,
-}
-
-impl Stores {
-    fn open(datadir: &Path) -> Result<Self, OpenError> {
-        let corrupt = |reason: &str| OpenError::Corrupt {
-            path: datadir.to_owned(),
-            reason: reason.to_owned(),
-        };
-        let directory = datadir.join("log");
-        let is_log_gone = !directory.exists() && holds_state(datadir);
-        if is_log_gone {
-            return Err(corrupt("the state exists, but the Raft log is missing"));
-        }
-        let log = LogStore::open(&directory).map_err(|error| open_error(directory, error))?;
-        let machine = StateMachine::open(datadir);
-        let machine = machine.map_err(|error| open_error(datadir.to_owned(), error))?;
-        let is_fresh = log
-            .is_fresh()
-            .map_err(|error| OpenError::Raft(error.into()))?;
-        let has_state = machine
-            .state()
-            .applied()
-            .is_ok_and(|applied| applied.0.is_some());
-        if is_fresh && has_state {
-            return Err(corrupt("the state exists, but the Raft log is empty"));
-        }
-        log.last()
-            .and_then(|end| machine.snapshot_if_log_is_behind(end))
-            .map_err(|error| open_error(datadir.to_owned(), error))?;
-        Ok(Self {
-            log,
-            machine,
-            is_fresh,
-        })
-    }
-}
-
 fn local_node(identity: &Identity, datadir: &Path, cluster: Option<&Cluster>) -> LocalNode {
     let (name, address, mut members) = match cluster {
         Some(cluster) => (
@@ -558,26 +516,6 @@ fn local_node(identity: &Identity, datadir: &Path, cluster: Option<&Cluster>) ->
         local.set_node(identity.node);
     }
     local
-}
-
-/// Returns whether a state database was ever created in `datadir`.
-fn holds_state(datadir: &Path) -> bool {
-    datadir.join("state").join("current").exists()
-}
-
-/// Distinguishes damaged data, which needs a restore, from operating system errors, which the
-/// operator can fix in place.
-fn open_error(path: PathBuf, source: io::Error) -> OpenError {
-    match source.kind() {
-        io::ErrorKind::InvalidData => OpenError::Corrupt {
-            path,
-            reason: source.to_string(),
-        },
-        _ => {
-            let hint = "check the disk, the permissions and the open file limit";
-            OpenError::Folder { path, hint, source }
-        }
-    }
 }
 
 fn raft_config(options: &Options) -> Result<Config, OpenError> {

@@ -11,6 +11,8 @@
 
 #[path = "golden/commands.rs"]
 mod commands;
+#[path = "golden/responses.rs"]
+mod responses;
 #[path = "golden/rows.rs"]
 mod rows;
 #[path = "golden/trash.rs"]
