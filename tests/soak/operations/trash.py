@@ -239,7 +239,7 @@ def purge(world, rng):
 
 @final_check
 def expire_trash(world, rng):
-    """Once the trash has expired and holds have ended, the store has only the blobs of existing manifests."""
+    """Once the trash, holds and restore points have expired, the store has only the blobs of existing manifests."""
     if "trash" not in world.features or not places(world):
         return
     site, _ = rng.choice(places(world))
@@ -249,7 +249,8 @@ def expire_trash(world, rng):
         if name.startswith(f"{CACHE_PREFIX}/"):
             site.admin("repository", "delete", name, "--yes", allow=(NOT_FOUND,))
     world.log(f"  {site.name} restarts with gc.trash: 1s")
-    world.gc = {**world.gc, "trash": "1s", "backupretention": "0s"}
+    # The deletion delay also keeps the blobs of a state that a restore has replaced.
+    world.gc = {**world.gc, "trash": "1s", "backupretention": "0s", "readingdelay": "0s"}
     site.restart()
 
     def is_clean():
@@ -259,6 +260,7 @@ def expire_trash(world, rng):
             site.admin("upload", "cancel", upload["id"], allow=(NOT_FOUND,))
         # Holds last for days, so only a forced run ends them.
         force(world, site)
+        site.admin("gc", "run", "--sweep")
         return surplus(world, site) <= 0
 
     until(f"the trash of {site.name} has expired, and its store has only the blobs of its images", is_clean)
@@ -268,10 +270,9 @@ def expire_trash(world, rng):
 
 
 def surplus(world, site):
-    """The number of objects that no manifest needs, other than orphans, which restore points may keep."""
+    """The number of objects that no manifest needs."""
     names = site.client.listing("_catalog", "repositories")
     live = [it for it in world.ledger.images.values() if any(exists(site, name, it.digest) for name in names)]
     needed = {sha256(blob) for image in live for blob in image.blobs} | stored_files(world, site, names)
     stored = list(world.bucket.contents(f"{site.root}/roadstead/v1/objects/").values())
-    orphans = re.search(r"^orphans +(\d+)", site.admin("verify", allow=(PROBLEMS_FOUND,)).stdout, re.MULTILINE)
-    return len(stored) - len(needed & set(map(sha256, stored))) - int(orphans[1])
+    return len(stored) - len(needed & set(map(sha256, stored)))
