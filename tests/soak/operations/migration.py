@@ -77,6 +77,9 @@ def export_back(world, rng):
         else:
             theirs.tags[tag] |= {it for it in values if it and any(map(it.may_follow, theirs.tags[tag]))}
     world.settle()
+    # Below feature level 3, an export before the first import counts as pushed to Distribution.
+    if not world.ledger.books[site.name].has_trash and not agreed(world):
+        return None
     for repository, tag, ours, theirs in pairs(world):
         if theirs.digests(tag) <= ours.digests(tag) - {None}:
             agreed(world)[repository, tag] = set(theirs.tags[tag])
