@@ -90,6 +90,7 @@ pub fn run(loaded: Loaded) -> Result<(), Stopped> {
     }
     let backend = Backend::load(&loaded).map_err(Stopped::Config)?;
     roadstead_cluster::conditions::set_authentication(enforcement::configured(&loaded.config));
+    diagnostics::report_starting();
     // Outlives the runtime, whose tasks could otherwise write to a removed temporary directory.
     let directories = Directories::of(&loaded.config)?;
     let runtime = Builder::new_multi_thread()

@@ -10,11 +10,13 @@ use tokio::sync::Semaphore;
 use super::body::{ManifestBudget, Pump};
 use super::events::EventSource;
 use super::guard::Guard;
+use super::importing::Importing;
 use super::limits::{RESPONSE_BYTES_IN_FLIGHT, STREAMS_MAX};
 use super::v2::location::Locations;
 use super::web::Web;
 use crate::browse::Browser;
 use crate::config::Http;
+use crate::error::RegistryError;
 use crate::gate::Gate;
 use crate::health::Health;
 use crate::import::Importer;
@@ -163,5 +165,16 @@ impl Shared {
 
     pub(super) fn is_draining(&self) -> bool {
         self.is_draining.load(Ordering::Acquire)
+    }
+
+    /// Fails while a health check or an import keeps the node out of service.
+    pub(crate) fn check_in_service(&self) -> Result<(), RegistryError> {
+        if !self.health.is_healthy() {
+            return Err(RegistryError::Unhealthy);
+        }
+        if Importing::current(self)?.is_some_and(|import| import.blocks_readiness()) {
+            return Err(RegistryError::Importing);
+        }
+        Ok(())
     }
 }

@@ -43,6 +43,11 @@ pub(super) fn start_scrub(
     scrub
 }
 
+/// Reports that this node is not ready. Peers can ask before [`report_health`] has run.
+pub(super) fn report_starting() {
+    conditions::update_health(|health| health.not_ready_reason = "it is starting".into());
+}
+
 /// Reports this node's health now, and returns a task that updates it.
 pub(super) fn report_health(
     config: &Config,
@@ -59,7 +64,9 @@ pub(super) fn report_health(
         let space = shared.registry.space().check();
         let space_error = space.err().map(|error| with_causes(&error));
         let allows_anonymous_writes = shared.guard.allows_anonymous_writes();
+        let not_ready = shared.check_in_service().err().map(|it| it.to_string());
         conditions::update_health(|health| {
+            health.not_ready_reason = not_ready.unwrap_or_default();
             health.http_certificate_expires = expires;
             health.space_error = space_error.unwrap_or_default();
             health.allows_anonymous_writes = allows_anonymous_writes;

@@ -102,6 +102,36 @@ fn drift_and_lost_members_are_reported_with_or_without_a_quorum() {
 }
 
 #[test]
+fn a_failing_health_check_is_reported_until_it_passes() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let path = file.path().to_owned();
+    file.close().unwrap();
+    let check = format!("file: [{{file: '{}', interval: 100ms}}]", path.display());
+    let registry = Registry::start(Setup::default().with("health", &check));
+    assert_eq!(findings(&registry, "quorum"), "");
+    fs::write(&path, "").unwrap();
+    let words = ["warning", "node 1 is not ready: a health check is failing"];
+    wait_for_finding(&registry, "quorum", &words);
+    fs::remove_file(&path).unwrap();
+    eventually("the check passes", || {
+        findings(&registry, "quorum").is_empty()
+    });
+}
+
+#[test]
+fn a_restarted_member_is_reported_until_it_serves() {
+    let mut group = Group::prepare(3);
+    group.nodes.iter_mut().for_each(Registry::spawn);
+    group.wait_until_ready();
+    group.nodes[2].kill();
+    group.nodes[2].spawn();
+    eventually("all members are ready", || {
+        findings(&group.nodes[1], "quorum").is_empty()
+    });
+    group.nodes[2].client().get("/v2/").expect(200);
+}
+
+#[test]
 fn the_bundle_has_the_findings_and_no_secrets() {
     let closed = format!("127.0.0.1:{}", process::free_port());
     let endpoints = json!([{

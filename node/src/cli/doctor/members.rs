@@ -64,6 +64,15 @@ pub(super) fn quorum(facts: &Facts, findings: &mut Findings) {
             Some(_) => {}
         }
     }
+    for (node, health) in facts.health() {
+        if !health.not_ready_reason.is_empty() {
+            findings.add(
+                Warning,
+                format!("node {node} is not ready: {}", health.not_ready_reason),
+                "if this lasts, read the node's log",
+            );
+        }
+    }
     if voters.is_multiple_of(2) {
         findings.add(
             Warning,

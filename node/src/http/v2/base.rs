@@ -6,7 +6,6 @@ use tokio::time::timeout;
 
 use crate::error::RegistryError;
 use crate::http::Shared;
-use crate::http::importing::Importing;
 use crate::http::limits::READY_TIME;
 
 /// Confirms that this server implements the registry API (end-1).
@@ -28,12 +27,7 @@ pub(crate) async fn ready(shared: &Shared) -> Result<HttpResponse, RegistryError
         return Err(RegistryError::Draining);
     }
     shared.guard.check_open()?;
-    if !shared.health.is_healthy() {
-        return Err(RegistryError::Unhealthy);
-    }
-    if Importing::current(shared)?.is_some_and(|import| import.blocks_readiness()) {
-        return Err(RegistryError::Importing);
-    }
+    shared.check_in_service()?;
     let checked = timeout(READY_TIME, shared.registry.check_metadata()).await;
     checked.map_err(|_elapsed| RegistryError::Unavailable {
         what: "the metadata",
