@@ -297,8 +297,9 @@ nightly-upgrade: ## Upgrade from each earlier release, and move between stores
 	$(MAKE) upgrade FROM=ffbcb9b
 	$(MAKE) moves
 
-nightly-soak: ## Run the soak test on 100 seeds
+nightly-soak: ## Run the soak test on 100 seeds, and on 20 with all features
 	$(MAKE) soak SEEDS=100 STEPS=60
+	$(MAKE) soak SEEDS=20 STEPS=60 FEATURES=all
 
 nightly-chaos: ## Run the chaos and conformance suites
 	$(MAKE) chaos SECONDS=1800
