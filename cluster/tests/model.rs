@@ -6,8 +6,8 @@
 //! must also hold. At the end, the commands are applied again from scratch, in batches, and from a
 //! copy of an intermediate state. Each run must yield the same state.
 //!
-//! A failure prints the shrunk steps, and its seed is saved in `model.proptest-regressions`.
-//! `PROPTEST_CASES` sets the number of histories.
+//! A failure prints the shrunk steps. `PROPTEST_CASES` sets the number of histories, and
+//! `PROPTEST_RNG_SEED` replaces the fixed seed.
 
 #[path = "model/actions.rs"]
 mod actions;
@@ -35,12 +35,13 @@ mod trash;
 mod universe;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::RangeInclusive;
 
 use expect_test::expect;
 use proptest::collection::vec;
 use proptest::prelude::{ProptestConfig, TestCaseError, prop_assert, prop_assert_eq, proptest};
 use proptest::strategy::{Strategy, ValueTree};
-use proptest::test_runner::{FileFailurePersistence, TestRunner};
+use proptest::test_runner::{RngSeed, TestRunner, contextualize_config};
 use prost::Message;
 use roadstead_cluster::metadata::view::Memory;
 use roadstead_cluster::metadata::{Table, Transaction, View, apply, invariant};
@@ -56,27 +57,30 @@ use steps::Step;
 
 const STEPS_MAX: usize = 120;
 
-fn configuration() -> ProptestConfig {
-    let seeds = concat!(
-        env!("CARGO_MANIFEST_DIR"),
-        "/tests/model.proptest-regressions"
-    );
-    ProptestConfig {
-        failure_persistence: Some(Box::new(FileFailurePersistence::Direct(seeds))),
+/// The feature levels at which a history starts. Its own steps rarely raise the level.
+const LEVELS: RangeInclusive<u64> = 1..=3;
+
+/// Returns a configuration with a fixed seed, which the environment can override.
+fn configuration(cases: u32) -> ProptestConfig {
+    contextualize_config(ProptestConfig {
+        cases,
+        rng_seed: RngSeed::Fixed(1),
+        failure_persistence: None,
         ..ProptestConfig::default()
-    }
+    })
 }
 
 proptest! {
-    #![proptest_config(configuration())]
+    #![proptest_config(configuration(256))]
 
     #[test]
     fn the_state_machine_matches_the_naive_model(
         steps in steps::sequences(STEPS_MAX),
         batches in vec(1..9_usize, 1..9),
         middle in 0..STEPS_MAX,
+        level in LEVELS,
     ) {
-        let (commands, state) = run_and_check(&steps, |_, _, _| ())?;
+        let (commands, state) = run_and_check(level, &steps, |_, _, _| ())?;
         prop_assert_eq!(&apply_all(Memory::default(), &commands, &[1]), &state, "replayed");
         prop_assert_eq!(&apply_all(Memory::default(), &commands, &batches), &state, "batched");
         let (first, rest) = commands.split_at(middle.min(commands.len()));
@@ -87,16 +91,14 @@ proptest! {
 
 /// Applies random steps one at a time and checks each. Returns their commands and the final state.
 fn run_and_check(
+    level: u64,
     steps: &[Step],
     mut seen: impl FnMut(&Command, &Response, [&Facts; 2]),
 ) -> Result<(Vec<Command>, Memory), TestCaseError> {
     let mut scenario = Scenario::default();
     let (mut state, mut watch) = (Memory::default(), InvariantChecker::default());
     let mut bootstrap = Vec::from(Scenario::bootstrap_actions());
-    // Half of the histories record events from the start.
-    if steps.len().is_multiple_of(2) {
-        bootstrap.push(Action::RaiseFeatureLevel(RaiseFeatureLevel { level: 2 }));
-    }
+    bootstrap.push(Action::RaiseFeatureLevel(RaiseFeatureLevel { level }));
     let bootstrap = Vec::from_iter(bootstrap.into_iter().map(|action| Command {
         action: Some(action),
         ..Command::default()
@@ -185,7 +187,7 @@ fn copy(state: &Memory) -> Memory {
 fn random_commands_reach_every_outcome() {
     let mut runner = TestRunner::deterministic();
     let mut reached: BTreeMap<String, BTreeSet<&str>> = BTreeMap::new();
-    for _ in 0..800 {
+    for level in LEVELS.cycle().take(800) {
         let steps = steps::sequences(STEPS_MAX).new_tree(&mut runner);
         let steps = steps.expect("steps").current();
         let seen = |command: &Command, response: &Response, facts: [&Facts; 2]| {
@@ -193,7 +195,7 @@ fn random_commands_reach_every_outcome() {
                 reached.entry(name).or_default().insert(outcome);
             }
         };
-        run_and_check(&steps, seen).expect("a history as predicted");
+        run_and_check(level, &steps, seen).expect("a history as predicted");
     }
     let line = |(name, outcomes): (&String, &BTreeSet<&str>)| {
         let outcomes: Vec<_> = outcomes.iter().copied().collect();
@@ -208,13 +210,13 @@ fn random_commands_reach_every_outcome() {
         CheckpointUpload: EPOCH_STALE, OFFSET_BEHIND, UPLOAD_UNKNOWN, done
         ClaimUpload: EPOCH_STALE, KEY_USED, UPLOAD_UNKNOWN, resumed, taken over
         CommitUpload: BLOB_UNKNOWN, DELETING, EPOCH_STALE, UPLOAD_UNKNOWN, done
-        Condemn: links, nothing, objects
+        Condemn: links, nothing, objects, pinned
         ConfirmMarker: IDENTITY_MISMATCH, done
         ConfirmVerified: OUTRUN, done
         ContinueDeletion: finished, to be continued
         DeleteBlob: BLOB_UNKNOWN, STILL_REFERENCED, done
         DeleteManifest: MANIFEST_UNKNOWN, finished, to be continued
-        DeleteRepository: REPOSITORY_UNKNOWN, finished, to be continued
+        DeleteRepository: REPOSITORY_UNKNOWN, finished, pinned, to be continued
         DeleteTag: TAG_UNKNOWN, done
         ExpireManifests: expired, nothing, parked
         ExpireUploads: expired, nothing
@@ -246,6 +248,7 @@ fn outcome(
     let name = debug.split('(').next().unwrap_or_default();
     let outcome = match response.outcome.as_ref().expect("an outcome") {
         Outcome::Refusal(refusal) => refusal.reason().as_str_name(),
+        _ if !pinned(after).is_subset(&pinned(before)) => "pinned",
         Outcome::Done(_) => "done",
         Outcome::Started(_) => "started",
         Outcome::Admitted(_) => "admitted",
@@ -272,6 +275,12 @@ fn outcome(
         (Some(_), "BOOT_STALE" | "SERIAL_FORGOTTEN") => Some(("any request".to_owned(), outcome)),
         (Some(_), _) => None,
     }
+}
+
+/// Returns the blobs that only the trash keeps.
+fn pinned(facts: &Facts) -> BTreeSet<&String> {
+    let is_linked = |digest: &String| facts.links.keys().any(|link| link.1 == *digest);
+    facts.blobs.keys().filter(|it| !is_linked(it)).collect()
 }
 
 fn claim(action: &Action, row: &Upload) -> &'static str {

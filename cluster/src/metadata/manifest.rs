@@ -456,6 +456,10 @@ pub(super) fn delete_tag<V: View + ?Sized>(
     {
         return Ok(refusal);
     }
+    // In the trash, the tag must not outlast a manifest that is already being deleted.
+    if let Some(deletion) = transaction.row(&keys::deletion(repository, &row.digest))? {
+        trash::resume(transaction, deletion.record.as_ref())?;
+    }
     remove_tag(transaction, moment, repository, tag, &row.digest)?;
     Ok(done())
 }

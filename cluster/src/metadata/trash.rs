@@ -55,7 +55,14 @@ fn at_ms(record: Option<&TrashRecord>) -> u64 {
     record.map_or(0, |record| record.at_ms)
 }
 
-/// Sends what the current command removes to the trash, if there is one.
+/// Returns whether the trash has entries that have not expired.
+fn has_entries<V: View + ?Sized>(view: &V) -> Result<bool, Fault> {
+    let start = keys::trash::entries_since(expired_before_ms(view)?);
+    Ok(!view.keys(&keys::trash::entries(), &start, 1)?.is_empty())
+}
+
+/// Sends what the current command removes to the trash, if there is one. A disabled trash stays in
+/// use until its entries expire, because restoring them may need what is removed now.
 pub(super) fn begin<V: View + ?Sized>(
     transaction: &mut Transaction<'_, V>,
     moment: Moment,
@@ -64,7 +71,7 @@ pub(super) fn begin<V: View + ?Sized>(
     is_final: bool,
 ) -> Result<(), Fault> {
     let settings = super::read::settings(transaction)?.unwrap_or_default();
-    if period_ms(&settings) > 0 {
+    if settings.feature_level >= LEVEL && (period_ms(&settings) > 0 || has_entries(transaction)?) {
         transaction.removal = Some(TrashRecord {
             // A run's ID is the time at which it began, which a new leader may not have reached.
             at_ms: moment.now_ms.max(run).max(expired_before_ms(transaction)?),

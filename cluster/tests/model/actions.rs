@@ -325,6 +325,32 @@ impl Naive {
         }
     }
 
+    /// Returns whether a removal that begins now uses the trash. Its period is two grace periods,
+    /// and it stays in use while it has entries.
+    fn uses_trash(&self) -> bool {
+        let settings = self.settings.as_ref().expect("a founded cluster");
+        let is_enabled = settings.feature_level >= 3 && settings.grace_ms > 0;
+        is_enabled || !self.pins.is_empty() || !self.trashed.is_empty()
+    }
+
+    fn remove_tag(&mut self, tag: &Name, is_trashed: bool) {
+        let digest = self.tags.remove(tag).expect("a tag");
+        if is_trashed {
+            self.trashed.insert((tag.clone(), digest));
+        }
+    }
+
+    /// Removes a manifest. If it goes to the trash, it pins the blobs that its repository links.
+    fn remove_manifest(&mut self, at: &Name, is_trashed: bool) {
+        let manifest = self.manifests.remove(at).expect("a manifest");
+        self.trashing.remove(at);
+        if is_trashed {
+            let contents = manifest.contents.into_iter().map(|it| it.digest);
+            let linked = contents.filter(|digest| self.links.contains_key(&name(&at.0, digest)));
+            self.pins.insert(at.clone(), linked.collect());
+        }
+    }
+
     fn put(&mut self, put: &rpc::PutManifest) -> Response {
         let at = name(&put.repository, &put.digest);
         let is_deleting = self.manifests.get(&at).is_some_and(|it| it.is_deleting);
@@ -344,6 +370,7 @@ impl Naive {
         }
         self.repositories.insert(put.repository.clone());
         self.renew_unheld(&at);
+        self.pins.remove(&at);
         self.manifests.entry(at).or_insert_with(|| Manifest {
             contents: put.contents.clone(),
             subject: put.subject.clone(),
@@ -352,8 +379,9 @@ impl Naive {
             is_parked: false,
         });
         for tag in &put.tags {
-            self.tags
-                .insert(name(&put.repository, tag), put.digest.clone());
+            let tag = name(&put.repository, tag);
+            self.trashed.remove(&(tag.clone(), put.digest.clone()));
+            self.tags.insert(tag, put.digest.clone());
         }
         done()
     }
@@ -364,6 +392,9 @@ impl Naive {
             return refuse(Reason::ManifestUnknown);
         }
         self.manifests.get_mut(&at).expect("a manifest").is_deleting = true;
+        if self.uses_trash() {
+            self.trashing.insert(at);
+        }
         self.continue_deletion(repository, digest)
     }
 
@@ -378,10 +409,10 @@ impl Naive {
             let tags: Vec<_> = tags.map(|(tag, _)| tag.clone()).collect();
             is_finished = tags.len() <= TAGS_PER_STEP;
             for tag in tags.iter().take(TAGS_PER_STEP) {
-                self.tags.remove(tag);
+                self.remove_tag(tag, self.trashing.contains(&at));
             }
             if is_finished {
-                self.manifests.remove(&at);
+                self.remove_manifest(&at, self.trashing.contains(&at));
                 self.release_referrers(&at);
             }
         }
@@ -405,6 +436,12 @@ impl Naive {
             return refuse(Reason::RepositoryUnknown);
         }
         self.deleting_repositories.insert(repository.to_owned());
+        if self.uses_trash() {
+            self.trashing.insert(name(repository, ""));
+            if self.manifests.keys().any(|at| at.0 == repository) {
+                self.trashed.insert((name(repository, ""), String::new()));
+            }
+        }
         self.continue_repository_deletion(repository)
     }
 
@@ -417,7 +454,7 @@ impl Naive {
             let tags: Vec<_> = tags.cloned().collect();
             is_finished = tags.len() <= TAGS_PER_STEP;
             for tag in tags.iter().take(TAGS_PER_STEP) {
-                self.tags.remove(tag);
+                self.remove_tag(tag, self.trashing.contains(&name(repository, "")));
             }
         }
         if is_finished && self.deleting_repositories.remove(repository) {
@@ -425,7 +462,11 @@ impl Naive {
             for at in Vec::from_iter(contents.filter(|at| at.0 == repository).cloned()) {
                 self.note_removal(&at);
             }
-            self.manifests.retain(|at, _| at.0 != repository);
+            let is_trashed = self.trashing.remove(&name(repository, ""));
+            let manifests = self.manifests.keys().filter(|at| at.0 == repository);
+            for at in Vec::from_iter(manifests.cloned()) {
+                self.remove_manifest(&at, is_trashed);
+            }
             self.links.retain(|at, _| at.0 != repository);
             self.repositories.remove(repository);
         }
@@ -482,10 +523,18 @@ impl Naive {
         if self.deleting_repositories.contains(&delete.repository) {
             return refuse(Reason::TagUnknown);
         }
-        match self.tags.remove(&name(&delete.repository, &delete.tag)) {
-            Some(_) => done(),
-            None => refuse(Reason::TagUnknown),
-        }
+        let tag = name(&delete.repository, &delete.tag);
+        let Some(digest) = self.tags.get(&tag) else {
+            return refuse(Reason::TagUnknown);
+        };
+        let manifest = name(&delete.repository, digest);
+        let is_trashed = if self.is_live(&manifest) {
+            self.uses_trash()
+        } else {
+            self.trashing.contains(&manifest)
+        };
+        self.remove_tag(&tag, is_trashed);
+        done()
     }
 
     fn condemn(&mut self, condemn: &rpc::Condemn) -> Response {
@@ -500,8 +549,7 @@ impl Naive {
                 self.links.remove(&link);
                 self.note_removal(&link);
                 counts.links += 1;
-                let is_last = !self.links.keys().any(|(_, digest)| *digest == link.1);
-                counts.objects += u64::from(is_last);
+                counts.objects += u64::from(!self.is_kept(&link.1));
             }
         }
         outcome(Outcome::Condemned(counts))

@@ -6,16 +6,16 @@ use crate::naive::{Naive, Object};
 impl Naive {
     /// Applies the consequences of a command. `before` is the state before the command.
     pub(crate) fn apply_consequences(&mut self, before: &Self) {
-        self.forget_blobs_without_links();
+        self.forget_blobs_that_nothing_keeps();
         self.hold_links_that_lost_their_manifests(before);
         self.update_unheld_times();
         self.reclaim_unreferenced_objects();
     }
 
-    fn forget_blobs_without_links(&mut self) {
-        let links = &self.links;
-        self.blobs
-            .retain(|digest, _| links.keys().any(|(_, linked)| linked == digest));
+    fn forget_blobs_that_nothing_keeps(&mut self) {
+        let mut blobs = std::mem::take(&mut self.blobs);
+        blobs.retain(|digest, _| self.is_kept(digest));
+        self.blobs = blobs;
     }
 
     fn hold_links_that_lost_their_manifests(&mut self, before: &Self) {

@@ -2,8 +2,8 @@
 //! simplest way. It has no reverse indexes, counters or queues to keep consistent.
 //!
 //! The state machine updates derived state as part of each change, whereas the model recomputes it
-//! afterwards (`consequences.rs`): an unreferenced object is reclaimed, an unlinked blob is
-//! removed, and a link that lost its last manifest gets a new hold.
+//! afterwards (`consequences.rs`): an unreferenced object is reclaimed, a blob without a link
+//! or a pin is removed, and a link that lost its last manifest gets a new hold.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -83,6 +83,12 @@ pub(crate) struct Naive {
     pub(crate) commits: BTreeMap<Name, (String, u64)>,
     /// When the registry last removed a link or manifest, from feature level 3.
     pub(crate) removed: BTreeMap<Name, u64>,
+    /// The blobs that each manifest in the trash pins. The model never empties the trash.
+    pub(crate) pins: BTreeMap<Name, Vec<String>>,
+    /// The tags in the trash, with their digests. A deleted repository has an empty tag and digest.
+    pub(crate) trashed: BTreeSet<(Name, String)>,
+    /// The deletions in progress that use the trash. A repository's deletion has an empty digest.
+    pub(crate) trashing: BTreeSet<Name>,
 }
 
 pub(crate) fn done() -> Response {
@@ -158,6 +164,12 @@ impl Naive {
 
     pub(crate) fn is_referenced(&self, (repository, digest): &Name) -> bool {
         !self.pointing_at(repository, digest).is_empty()
+    }
+
+    /// Returns whether a repository links the blob, or a manifest in the trash pins it.
+    pub(crate) fn is_kept(&self, digest: &str) -> bool {
+        self.links.keys().any(|(_, linked)| linked == digest)
+            || self.pins.values().flatten().any(|pinned| pinned == digest)
     }
 
     pub(crate) fn is_held(&self, manifest: &Name) -> bool {

@@ -5,8 +5,8 @@ mod oracle;
 
 use std::collections::BTreeSet;
 
-use proptest::prelude::{ProptestConfig, any};
-use proptest::test_runner::{RngAlgorithm, TestRng, TestRunner};
+use proptest::prelude::any;
+use proptest::test_runner::TestRunner;
 use roadstead_cluster::metadata::invariant;
 use roadstead_cluster::metadata::view::Memory;
 use roadstead_cluster::{policy, read, retention, usage};
@@ -236,14 +236,9 @@ impl History {
 
 #[test]
 fn policies_hold_in_random_histories() {
-    let config = ProptestConfig {
-        failure_persistence: None,
-        ..ProptestConfig::default()
-    };
-    let random = TestRng::deterministic_rng(RngAlgorithm::ChaCha);
     let reached = std::cell::RefCell::new(BTreeSet::new());
     let histories = proptest::collection::vec(any::<[u8; 4]>(), 0..150);
-    let result = TestRunner::new_with_rng(config, random).run(&histories, |steps| {
+    let result = TestRunner::new(crate::configuration(256)).run(&histories, |steps| {
         let mut history = History::default();
         history.apply(Action::FoundCluster(rpc::FoundCluster {
             cluster_id: "c".into(),

@@ -3,8 +3,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use proptest::prelude::{ProptestConfig, any};
-use proptest::test_runner::{RngAlgorithm, TestRng, TestRunner};
+use proptest::prelude::any;
+use proptest::test_runner::TestRunner;
 use roadstead_cluster::metadata::view::{Memory, ViewExt};
 use roadstead_cluster::metadata::{invariant, keys};
 use roadstead_cluster::trash::{self, Cursor, Selection};
@@ -41,6 +41,7 @@ type Name = (&'static str, &'static str, char);
 struct History {
     state: Memory,
     now_ms: u64,
+    period_ms: u64,
     commands: Vec<Command>,
     /// When each tag was removed, and the manifests that restoring it must bring back.
     restorable: BTreeMap<Name, (u64, BTreeSet<char>)>,
@@ -60,6 +61,19 @@ impl History {
         let response = crate::apply_one(&mut self.state, &command);
         self.commands.push(command);
         response.outcome.expect("an outcome")
+    }
+
+    fn set_period(&mut self, period_ms: u64) {
+        self.period_ms = period_ms;
+        self.apply(Action::ChangeSettings(rpc::ChangeSettings {
+            trash_ms: Some(period_ms),
+            ..Default::default()
+        }));
+    }
+
+    fn is_trash_empty(&self) -> bool {
+        let entries = trash::entries(&self.state, &[], u64::MAX).expect("a read");
+        entries.items.is_empty()
     }
 
     fn has(&self, repository: &str, manifest: char) -> bool {
@@ -245,6 +259,7 @@ impl History {
             digest(manifest.0),
         );
         let before = self.tags();
+        let uses_trash = self.period_ms > 0 || !self.is_trash_empty();
         let delete = |cause: Cause| {
             Action::DeleteManifest(rpc::DeleteManifest {
                 repository: name.clone(),
@@ -252,7 +267,7 @@ impl History {
                 cause: cause.into(),
             })
         };
-        match kind % 24 {
+        match kind % 25 {
             0..=1 => drop(self.apply(delete(Cause::Request))),
             2 => self.remove_automatically(delete(Cause::Replication)),
             3..=4 => {
@@ -290,9 +305,8 @@ impl History {
             }))),
             11 => {
                 self.apply(Action::ExpireTrash(rpc::ExpireTrash { forced_ms: None }));
-                let now_ms = self.now_ms;
                 self.restorable
-                    .retain(|_, (at_ms, _)| *at_ms + TRASH_MS > now_ms);
+                    .retain(|_, (at_ms, _)| *at_ms + self.period_ms > self.now_ms);
             }
             12 => self.restore(&Selection::of_repository(&self.state, repository).expect("a read")),
             13 => self.restore(&Selection::Digest(name, target, 0)),
@@ -322,13 +336,16 @@ impl History {
                 );
                 assert_eq!(left.expect("a read").0, []);
             }
-            15 if self.has(repository, manifest.0) => self.delete_image(repository, target),
+            15 if uses_trash && self.has(repository, manifest.0) => {
+                self.delete_image(repository, target)
+            }
+            16 => self.set_period(pick(&[0, 0, TRASH_MS / 4, TRASH_MS], item)),
             _ => return self.push(repository, manifest, (extra < 220).then_some(tag)),
         }
         let after = self.tags();
         for (name, image) in before
             .into_iter()
-            .filter(|(name, _)| !after.contains_key(name))
+            .filter(|(name, _)| uses_trash && !after.contains_key(name))
         {
             self.restorable.insert(name, (self.now_ms, image));
         }
@@ -429,25 +446,16 @@ impl History {
 
 #[test]
 fn the_trash_restores_whole_images_and_then_leaves_nothing() {
-    let config = ProptestConfig {
-        cases: 96,
-        failure_persistence: None,
-        ..ProptestConfig::default()
-    };
-    let random = TestRng::deterministic_rng(RngAlgorithm::ChaCha);
     let reached = std::cell::RefCell::new(BTreeSet::new());
     let histories = proptest::collection::vec(any::<[u8; 4]>(), 0..60);
-    let result = TestRunner::new_with_rng(config, random).run(&histories, |steps| {
+    let result = TestRunner::new(crate::configuration(96)).run(&histories, |steps| {
         let mut history = History::default();
         history.apply(Action::FoundCluster(rpc::FoundCluster {
             cluster_id: "c".into(),
             grace_ms: 5,
             feature_level: 3,
         }));
-        history.apply(Action::ChangeSettings(rpc::ChangeSettings {
-            trash_ms: Some(TRASH_MS),
-            ..Default::default()
-        }));
+        history.set_period(TRASH_MS);
         let rule = RetentionRule {
             repositories: vec!["**".into()],
             keep_last: 1,
@@ -548,5 +556,86 @@ fn a_repair_links_nothing_and_does_not_undo_a_purge() {
             (!purge).then_some(false)
         );
         assert_eq!(invariant::check(&history.state).unwrap(), [""; 0]);
+    }
+}
+
+fn with_period(period_ms: u64) -> History {
+    let mut history = History::default();
+    history.apply(Action::FoundCluster(rpc::FoundCluster {
+        cluster_id: "c".into(),
+        grace_ms: 500,
+        feature_level: 3,
+    }));
+    history.set_period(period_ms);
+    history
+}
+
+fn delete_tag(tag: &str) -> Action {
+    Action::DeleteTag(rpc::DeleteTag {
+        repository: "a".into(),
+        tag: tag.into(),
+        cause: 0,
+    })
+}
+
+fn delete_manifest(manifest: char) -> Action {
+    Action::DeleteManifest(rpc::DeleteManifest {
+        repository: "a".into(),
+        digest: digest(manifest),
+        cause: 0,
+    })
+}
+
+#[test]
+fn a_disabled_trash_keeps_its_images_whole_until_they_expire() {
+    let repository = Action::DeleteRepository(rpc::DeleteRepository {
+        repository: "a".into(),
+        purge: false,
+    });
+    for deletion in [delete_manifest('0'), delete_manifest('2'), repository] {
+        let mut history = with_period(TRASH_MS);
+        history.push("a", MANIFESTS[2], Some("x"));
+        let pushed = history.tags();
+        history.apply(delete_tag("x"));
+        history.set_period(0);
+        history.apply(deletion);
+
+        let mut restored = history.clone();
+        restored.restore(&Selection::Digest("a".into(), digest('2'), 0));
+        assert_eq!(restored.tags(), pushed);
+        assert_eq!(invariant::check(&restored.state).unwrap(), [""; 0]);
+
+        history.apply(Action::ExpireTrash(rpc::ExpireTrash { forced_ms: None }));
+        history.push("a", MANIFESTS[4], Some("y"));
+        history.apply(delete_manifest('4'));
+        assert!(history.is_trash_empty());
+    }
+}
+
+#[test]
+fn a_tag_of_a_manifest_that_is_being_deleted_shares_that_deletion() {
+    for period_ms in [0, TRASH_MS] {
+        let mut history = with_period(period_ms);
+        history.apply(Action::PutManifest(rpc::PutManifest {
+            repository: "a".into(),
+            digest: digest('0'),
+            tags: (0..300).map(|it| format!("t{it:03}")).collect(),
+            ..Default::default()
+        }));
+        history.apply(delete_manifest('0'));
+        let deleted_ms = history.now_ms;
+        history.set_period(TRASH_MS);
+        history.apply(delete_tag("t299"));
+        history.apply(Action::ContinueDeletion(rpc::ContinueDeletion {
+            repository: "a".into(),
+            digest: digest('0'),
+        }));
+        assert_eq!(invariant::check(&history.state).unwrap(), [""; 0]);
+        assert_eq!(history.is_trash_empty(), period_ms == 0);
+
+        history.apply(Action::ExpireTrash(rpc::ExpireTrash {
+            forced_ms: Some(deleted_ms),
+        }));
+        assert!(history.is_trash_empty());
     }
 }
