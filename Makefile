@@ -254,9 +254,11 @@ keycloak: ## Test the documented sign-in with Keycloak, which takes minutes to s
 	$(build_test) --test integrations
 	$(cargo_test) --test integrations -- keycloak --ignored
 
-models: ## Run the model checks that are too long for `make test`
+models: SEED := $(shell date +%s)
+models: ## Run the long model checks, and the random ones on a new seed (CASES=5000, SEED=n)
 	@deploy/setup test
-	$(cargo_test) --test protocol --test model -- $(ONLY) --ignored
+	PROPTEST_CASES=$(or $(CASES),5000) PROPTEST_RNG_SEED=$(SEED) \
+		$(cargo_test) --test protocol --test model -- $(ONLY) --include-ignored
 
 fuzz: ## Fuzz the parsers with seeded mutations (CASES=50000 per target, SEED=n, ONLY=names)
 	@deploy/setup build

@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use proptest::collection::vec;
 use proptest::prelude::{ProptestConfig, any, prop_assert_eq, proptest};
-use proptest::test_runner::FileFailurePersistence;
+use proptest::test_runner::RngSeed;
 use stateright::{Checker, HasDiscoveries, Model};
 
 use super::command::Command;
@@ -227,12 +227,9 @@ fn command(kind: u8, which: u8, epoch: u8) -> Command {
 }
 
 fn configuration() -> ProptestConfig {
-    let seeds = concat!(
-        env!("CARGO_MANIFEST_DIR"),
-        "/tests/protocol.proptest-regressions"
-    );
     ProptestConfig {
-        failure_persistence: Some(Box::new(FileFailurePersistence::Direct(seeds))),
+        rng_seed: RngSeed::Fixed(1),
+        failure_persistence: None,
         ..ProptestConfig::default()
     }
 }

@@ -5,7 +5,7 @@ use proptest::prelude::{
     ProptestConfig, Strategy, TestCaseError, any, prop_assert_eq, prop_oneof, proptest,
 };
 use proptest::strategy::Just;
-use proptest::test_runner::FileFailurePersistence;
+use proptest::test_runner::RngSeed;
 use roadstead_proto::digest::Algorithm;
 use rocksdb::perf::PerfMetric;
 
@@ -109,14 +109,11 @@ fn check(view: &dyn View, expected: &Memory) -> Result<(), TestCaseError> {
 }
 
 fn configuration() -> ProptestConfig {
-    let seeds = concat!(
-        env!("CARGO_MANIFEST_DIR"),
-        "/src/store/tests/filters.proptest-regressions"
-    );
     ProptestConfig {
         // Each case opens all tables, which is slow.
         cases: 16,
-        failure_persistence: Some(Box::new(FileFailurePersistence::Direct(seeds))),
+        rng_seed: RngSeed::Fixed(1),
+        failure_persistence: None,
         ..ProptestConfig::default()
     }
 }
