@@ -35,6 +35,7 @@ cluster:
 gc:
   grace: {grace}s
   readingdelay: 0s
+  trash: 0s
   rate: {rate}
 """
 

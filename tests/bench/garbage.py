@@ -163,6 +163,7 @@ def latency(report, folder):
             say(f"latency, round {number + 1} of {CYCLES}")
     finally:
         shutil.rmtree(folder, ignore_errors=True)
+    report.columns.update({state: f"Collector {state}" for state in sides})
     for what, of in (("push of a small image", "pushes"), ("pull of a manifest or blob", "pulls")):
         every = {state: getattr(side, of) for state, side in sides.items()}
         counts = {state: sum(map(len, windows)) for state, windows in every.items()}
@@ -193,7 +194,7 @@ def light(report: Report, folder: Path) -> None:
             seconds = time.monotonic() - started
     finally:
         shutil.rmtree(folder, ignore_errors=True)
-    report.at_most(f"seconds to collect {LIGHT_BACKLOG:,} dead blobs under light traffic", seconds, 20)
+    report.row_at_most(f"seconds to collect {LIGHT_BACKLOG:,} unreferenced blobs under light traffic", seconds, "{:.1f}", 20)
 
 
 PARTS = {"light": light, "among": among, "latency": latency, "beside": beside}
@@ -215,14 +216,16 @@ Versions: {versions}.
 ### Method
 
 """
-    + f"""- **Light traffic**: default `gc.rate` and `gc.dutycycle`, filesystem storage, ten pulls per second. `gc.grace` is {GRACE} s and `gc.readingdelay` is 0.
-- **Latency**: the same settings. {PUSHERS} clients each push {PUSHES} small images per second and {PULLERS} clients each send {PULLS} pulls per second. The collector is paused, running, or in a `gc run` for windows of {WINDOW} s in random order, each starting {LEFT_OUT} s after the switch. Percentiles cover all requests in those windows, timed from when they were due.
-- **Among live blobs** (`tests/bench/among.rs`): median time to collect {DEAD:,} blobs from an in-memory store at a rate of 100,000, over {ROUNDS} processes with {BATCHES} batches each. The first {WARMING} batches of a process are reported separately as cold, and {MERGING} earlier processes let RocksDB finish compacting. About 75 ms of each batch is timer granularity, which lowers the ratio.
-- **Compared with Distribution**: 1,000 of 10,000 small images are deleted. Distribution is stopped for `garbage-collect` and accepts no pushes meanwhile. Roadstead keeps running with an unrestricted `gc.rate`, once idle and once under pushes. Distribution also frees one manifest file per image, which is not counted.
-"""
 )
+METHODS = {
+    "light": f"- **Light traffic**: default `gc.rate` and `gc.dutycycle`, filesystem storage, ten pulls per second. `gc.grace` is {GRACE} s and `gc.readingdelay` is 0.",
+    "latency": f"- **Latency**: default `gc.rate` and `gc.dutycycle`. {PUSHERS} clients each push {PUSHES} small images per second and {PULLERS} clients each send {PULLS} pulls per second. The collector is paused, running, or in a `gc run` for windows of {WINDOW} s in random order, each starting {LEFT_OUT} s after the switch. Percentiles cover all requests in those windows, timed from when they were due.",
+    "among": f"- **Among live blobs** (`tests/bench/among.rs`): median time to collect {DEAD:,} blobs from an in-memory store at a rate of 100,000, over {ROUNDS} processes with {BATCHES} batches each. The first {WARMING} batches of a process are reported separately as cold, and {MERGING} earlier processes let RocksDB finish compacting. About 75 ms of each batch is timer granularity, which lowers the ratio.",
+    "beside": "- **Compared with Distribution**: 1,000 of 10,000 small images are deleted, with the trash disabled. Distribution is stopped for `garbage-collect` and accepts no pushes meanwhile. Roadstead keeps running: under pushes with the default `gc.rate` and with an unrestricted one, and then idle. Its time starts when the first blob may be collected. Distribution also frees one manifest file per image, which is not counted.",
+}
 
 
 def write_section(path, report, parts):
     found = versions(("roadstead", "docker-registry"))
-    replace_section(path, GARBAGE, report.page(SECTION, "run-gc", parts, found))
+    methods = "\n".join(method for part, method in METHODS.items() if part in report.parts)
+    replace_section(path, GARBAGE, report.page(SECTION, "run-gc", parts, found) + methods)

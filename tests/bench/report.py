@@ -56,6 +56,8 @@ class Report:
         # The part that is running, and the part of each row.
         self.part = None
         self.parts = []
+        # The headings of the columns, by the keys of a row's values.
+        self.columns = dict(NAMES)
         self.rows = []
         self.targets = []
         self.lacking = []
@@ -89,11 +91,11 @@ class Report:
         return [target for target in self.targets if not target.met()]
 
     def measured(self):
-        measured = [server for server in NAMES if any(server in values for _, values, _ in self.rows)]
-        rows = [["Measurement", *(NAMES[server] for server in measured), "Other"]]
+        measured = [server for server in self.columns if any(server in values for _, values, _ in self.rows)]
+        rows = [["Measurement", *(self.columns[server] for server in measured), "Other"]]
         for what, values, form in self.rows:
             cells = [form.format(values[server]) if server in values else "" for server in measured]
-            other = [f"{name} {form.format(value)}" for name, value in values.items() if name not in NAMES]
+            other = [f"{name} {form.format(value)}" for name, value in values.items() if name not in self.columns]
             rows.append([what, *cells, ", ".join(other)])
         # The last column is only for values that belong to no server.
         return rows if any(row[-1] for row in rows[1:]) else [row[:-1] for row in rows]

@@ -6,7 +6,7 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 
 from gotools import Problem
-from report import WEBHOOKS, markdown, replace_section
+from report import WEBHOOKS, replace_section, versions
 from scale import scaled
 from servers import free_port, ran, roadstead, running
 from wire import MANIFEST, Batches, Connection, Image, request
@@ -91,13 +91,24 @@ def backlog(report, directory):
     report.at_most("MB added by the backlog", after - baseline, 20)
 
 
-def write_section(path, report, _parts):
-    method = (
-        "Measured with `make bench-events`.\n"
-        "Eight clients push small images, in five rounds. The backlog is 100,000 tag pushes, ten per request."
-    )
-    blocks = [method, markdown(report.measured())]
-    replace_section(path, WEBHOOKS, WEBHOOKS + "\n" + "\n\n".join(blocks))
+SECTION = """
+Measured by `{command}` at commit {commit} (`make bench-events`).
+Machine: {machine}.
+Versions: {versions}.
+
+### Results
+
+{measured}
+
+### Method
+
+Eight clients push small images, in five rounds. The backlog is 100,000 tag pushes, ten per request.
+"""
+
+
+def write_section(path, report, parts):
+    section = report.page(SECTION, "run-events", parts, versions(("roadstead", "nginx")))
+    replace_section(path, WEBHOOKS, WEBHOOKS + section)
 
 
 PARTS = {"pushes": pushes, "backlog": backlog}
