@@ -81,19 +81,19 @@ use self::limits::{
 };
 pub(crate) use self::listener::{RemoteListener, STARTING, Waiting};
 use self::reflection::reflection;
-use crate::browse::Browser;
-use crate::gc::Collector;
-use crate::import::Importer;
-use crate::net::Bound;
-use crate::notifications::Notifier;
-use crate::policies::Policies;
-use crate::registry::WriteAccess;
-use crate::registry::upload::Uploads;
-use crate::replication::Replicator;
-use crate::resources::Resources;
-use crate::telemetry::{Metrics, logs};
-use crate::verify::Verifier;
-use crate::verify::scrub::Scrub;
+use crate::base::net::Bound;
+use crate::base::telemetry::{Metrics, logs};
+use crate::content::registry::WriteAccess;
+use crate::content::registry::upload::Uploads;
+use crate::exchange::import::Importer;
+use crate::exchange::notifications::Notifier;
+use crate::exchange::replication::Replicator;
+use crate::maintenance::gc::Collector;
+use crate::maintenance::repository_policy::Policies;
+use crate::maintenance::verify::Verifier;
+use crate::maintenance::verify::scrub::Scrub;
+use crate::manage::browse::Browser;
+use crate::manage::resources::Resources;
 use roadstead_proto::rpc::admin::descriptions_server::DescriptionsServer;
 use roadstead_proto::rpc::admin::images_server::ImagesServer;
 use roadstead_proto::rpc::admin::in_use_server::InUseServer;
@@ -141,8 +141,8 @@ pub(crate) struct Features {
     pub(crate) replicator: Replicator,
     pub(crate) importer: Option<Importer>,
     pub(crate) browser: Option<Arc<Browser>>,
-    pub(crate) warmer: Option<crate::warming::Warmer>,
-    pub(crate) mover: Option<Arc<crate::moving::Mover>>,
+    pub(crate) warmer: Option<crate::content::cache_warming::Warmer>,
+    pub(crate) mover: Option<Arc<crate::maintenance::store_move::Mover>>,
     pub(crate) scrub: Scrub,
 }
 
@@ -277,7 +277,7 @@ impl Administration {
         });
         let robots = RobotsServer::new(robots::Service(metadata.clone(), resources.clone()));
         let resources = ResourcesServer::new(resources::Service(resources))
-            .max_decoding_message_size(crate::resources::limits::REQUEST_BYTES_MAX);
+            .max_decoding_message_size(crate::manage::resources::limits::REQUEST_BYTES_MAX);
         let users = UsersServer::new(users::Service(metadata.clone()));
         let mut routes = Routes::new(Audited::new(service, &metadata))
             .add_service(Audited::new(event_log, &metadata))

@@ -62,10 +62,10 @@ use clap_complete::Shell;
 
 use self::limits::{FREED_BYTES_KEPT, LARGE_BUFFER_BYTES};
 use crate::auth::Backend;
+use crate::base::error::with_causes;
 use crate::config::{Config, ConfigError, Loaded, UnknownKeys, policy_document};
-use crate::error::with_causes;
-use crate::notifications::Endpoints;
-use crate::registry::Policy;
+use crate::content::registry::Policy;
+use crate::exchange::notifications::Endpoints;
 use crate::server::{self, Stopped};
 
 /// The environment variable that names the configuration file if no argument does.
@@ -321,7 +321,7 @@ fn check(path: Option<PathBuf>) -> ExitCode {
     {
         return config_error(&error);
     }
-    let keyring = crate::secrets::Keyring::load(&loaded.config);
+    let keyring = crate::base::secrets::Keyring::load(&loaded.config);
     if let Err(message) = keyring.and_then(|_| server::Remotes::new(&loaded.config)) {
         print_error(&message);
         return ExitCode::from(3);

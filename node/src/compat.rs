@@ -1,49 +1,52 @@
 //! Public paths of earlier releases. New code imports from the modules that own the items.
 
-pub(crate) mod gc;
 pub(crate) mod renamed;
+pub(crate) mod renamed_gc;
 
-pub use crate::integrity::{disk_space as space, divergence as heartbeat, marker as store_guard};
-pub use crate::registry::upload;
-pub use crate::server::{bootstrap as founding, restore as restoring};
-pub use crate::{gc as collection, registry as service, server as node};
+pub use crate::base::integrity::{
+    disk_space as space, divergence as heartbeat, marker as store_guard,
+};
+pub use crate::base::{error, health, integrity, net, runtime, telemetry};
+pub use crate::content::registry::{self, self as service, upload};
+pub use crate::maintenance::{gc, gc as collection, verify};
+pub use crate::server::{self as node, bootstrap as founding, restore as restoring};
 
 /// Actor handles. Each is defined by its feature.
 pub mod actor {
-    pub use crate::gc::{Collector, CollectorOptions, Running, Status};
-    pub use crate::registry::upload::Uploads;
-    pub use crate::registry::{Repositories, finish_deletion};
-    pub use crate::runtime::Arbiters;
+    pub use crate::base::runtime::Arbiters;
+    pub use crate::content::registry::upload::Uploads;
+    pub use crate::content::registry::{Repositories, finish_deletion};
+    pub use crate::maintenance::gc::{Collector, CollectorOptions, Running, Status};
 }
 
 /// Limits of all features. Each is defined by its feature.
 pub mod limits {
     pub use roadstead_storage::batch_delete::TIMEOUT as DELETE_PATIENCE;
 
-    pub use super::gc::limits::*;
     pub use super::renamed::limits::*;
+    pub use super::renamed_gc::limits::*;
     pub use super::unused_limits::*;
     pub use crate::admin::limits::*;
-    pub use crate::archive::limits::BACKUP_PIECE_BYTES_MAX;
+    pub use crate::base::error::limits::*;
+    pub use crate::base::health::limits::*;
+    pub use crate::base::integrity::limits::*;
+    pub use crate::base::runtime::limits::*;
+    pub use crate::base::telemetry::limits::*;
     pub use crate::cli::limits::*;
     pub use crate::config::limits::*;
-    pub use crate::error::limits::*;
-    pub use crate::gc::limits::*;
-    pub use crate::health::limits::*;
+    pub use crate::content::registry::limits::*;
     pub use crate::http::limits::*;
-    pub use crate::integrity::limits::*;
-    pub use crate::registry::limits::*;
-    pub use crate::runtime::limits::*;
+    pub use crate::maintenance::archive::limits::BACKUP_PIECE_BYTES_MAX;
+    pub use crate::maintenance::gc::limits::*;
+    pub use crate::maintenance::verify::limits::*;
     pub use crate::server::limits::*;
-    pub use crate::telemetry::limits::*;
-    pub use crate::verify::limits::*;
 }
 
 /// Items that moved out of a module that still exists and re-exports them.
 pub(crate) mod moved {
     pub use super::adaptive_pace::Factor;
-    pub use crate::gc::{CollectionState, Throttle as Pace};
-    pub use crate::net::Bound;
+    pub use crate::base::net::Bound;
+    pub use crate::maintenance::gc::{CollectionState, Throttle as Pace};
 }
 
 #[allow(
@@ -68,9 +71,9 @@ mod unused_limits {
 mod adaptive_pace {
     use std::sync::Arc;
 
-    use crate::gc::{Collector, CollectorOptions, RATE_FACTOR, Throttle, Tools};
-    use crate::runtime::Arbiters;
-    use crate::telemetry::Metrics;
+    use crate::base::runtime::Arbiters;
+    use crate::base::telemetry::Metrics;
+    use crate::maintenance::gc::{Collector, CollectorOptions, RATE_FACTOR, Throttle, Tools};
 
     /// The fraction of `gc.rate` in effect.
     #[derive(Debug, Clone)]

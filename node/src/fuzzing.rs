@@ -11,7 +11,9 @@ use std::io::Write;
 
 use tempfile::NamedTempFile;
 
-use crate::{archive, auth, config, http, signatures, vulnerabilities};
+use crate::maintenance::archive;
+use crate::supply_chain::{signatures, vulnerabilities};
+use crate::{auth, config, http};
 
 pub(crate) const DIGEST: &str =
     "sha256:e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855";

@@ -45,24 +45,24 @@ use self::reload::Reloader;
 pub(crate) use self::remotes::Remotes;
 use self::serving::Serving;
 use self::stores::Stores;
-use crate::archive;
 use crate::auth::{Authenticator, Backend, enforcement};
+use crate::base::error::{Source, with_causes};
+use crate::base::net::{Bound, ListenSocket, Listener};
+use crate::base::runtime::limits::{Capacity, FILE_DESCRIPTORS_MIN};
+use crate::base::runtime::quorum::with_quorum;
+use crate::base::secrets::Keyring;
+pub use crate::base::store::open as open_store;
+use crate::base::telemetry::Metrics;
+use crate::base::telemetry::logs::{self, Logs};
+use crate::base::telemetry::traces;
 use crate::config::limits::PROPOSAL_TIMEOUT;
 use crate::config::{Config, Group, Loaded};
-use crate::error::{Source, with_causes};
-use crate::gc;
+use crate::content::registry::Policy;
+use crate::exchange::import;
+use crate::exchange::notifications::Endpoints;
 use crate::http::{Guard, StartupListener};
-use crate::import;
-use crate::net::{Bound, ListenSocket, Listener};
-use crate::notifications::Endpoints;
-use crate::registry::Policy;
-use crate::runtime::limits::{Capacity, FILE_DESCRIPTORS_MIN};
-use crate::runtime::quorum::with_quorum;
-use crate::secrets::Keyring;
-pub use crate::store::open as open_store;
-use crate::telemetry::Metrics;
-use crate::telemetry::logs::{self, Logs};
-use crate::telemetry::traces;
+use crate::maintenance::archive;
+use crate::maintenance::gc;
 
 /// The reason why a node failed to start or stopped with an error.
 #[derive(Debug)]
@@ -496,7 +496,7 @@ fn file_capacity() -> Result<Capacity, Stopped> {
 fn log_startup(url: &str, address: Option<std::net::SocketAddr>, environment: &Environment<'_>) {
     tracing::info!("roadstead {} listening on {url}", env!("CARGO_PKG_VERSION"));
     tracing::info!(
-        blobs = %crate::store::location(&environment.config.storage.driver),
+        blobs = %crate::base::store::location(&environment.config.storage.driver),
         metadata = %absolute(&environment.directories.metadata),
         "storage opened"
     );

@@ -20,8 +20,8 @@ use tonic::server::NamedService;
 use tonic::{Code, Status};
 
 use super::forward::Via;
-use crate::audit::{details, field};
-use crate::error::with_causes;
+use crate::base::error::with_causes;
+use crate::content::audit::{details, field};
 
 /// Name prefixes of the methods that are not recorded.
 const QUERIES: [&str; 4] = ["Get", "List", "Explain", "Hash"];

@@ -14,9 +14,9 @@ use tonic::{Request, Response, Status};
 
 use super::{RpcResult, status};
 use crate::auth::Principal;
-use crate::browse::{Browser, Error, Images, Listing, Parameters, Sort, Summary, present};
-use crate::error::RegistryError;
-use crate::images::{Target, Version};
+use crate::base::error::RegistryError;
+use crate::content::image_deletion::{Target, Version};
+use crate::manage::browse::{Browser, Error, Images, Listing, Parameters, Sort, Summary, present};
 
 #[derive(Debug)]
 pub(super) struct Service(pub(super) Arc<Browser>, pub(super) Metadata);

@@ -17,7 +17,7 @@ use tonic::{Code, Request, Response, Status};
 use super::events::{Events, events};
 use super::limits::CACHE_STATUS_TIMEOUT;
 use super::{RpcResult, audit, status};
-use crate::warming::{Image, Warmer};
+use crate::content::cache_warming::{Image, Warmer};
 
 #[derive(Clone, Debug)]
 pub(super) struct Service {

@@ -15,7 +15,7 @@ use tonic::Status;
 
 use super::limits::SNAPSHOT_TIME;
 use super::{Tools, status};
-use crate::error::{RegistryError, outcome, with_causes};
+use crate::base::error::{RegistryError, outcome, with_causes};
 
 pub(super) async fn show(tools: &Tools) -> Result<ClusterStatus, Status> {
     let members = tools.metadata.members().await;

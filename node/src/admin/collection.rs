@@ -17,11 +17,11 @@ use tonic::{Request, Status};
 use super::events::{EventSender, Events, events};
 use super::limits::{EXPLANATION_ITEMS_MAX, LEADER_STATUS_TIMEOUT, PROGRESS_INTERVAL};
 use super::{Tools, forward, status};
-use crate::error::RegistryError;
-use crate::gc::Running;
-use crate::gc::limits::BACKLOG_COUNTED;
-use crate::gc::{Counts, Policy, Run, SweepReport};
-use crate::images::ShortDigest;
+use crate::base::error::RegistryError;
+use crate::content::image_deletion::ShortDigest;
+use crate::maintenance::gc::Running;
+use crate::maintenance::gc::limits::BACKLOG_COUNTED;
+use crate::maintenance::gc::{Counts, Policy, Run, SweepReport};
 
 pub(super) async fn status(tools: &Tools) -> Result<CollectionStatus, Status> {
     let status = tools.collector.status().await;
@@ -245,7 +245,7 @@ mod tests {
     use tokio::sync::mpsc;
 
     use super::*;
-    use crate::gc::Progress;
+    use crate::maintenance::gc::Progress;
 
     #[tokio::test(start_paused = true)]
     async fn reports_progress_periodically_and_on_completion() {

@@ -19,7 +19,7 @@ use tokio::time::{Instant, Sleep, sleep, timeout};
 use tonic::transport::server::{Connected, TcpIncoming};
 
 use super::limits::{ADMINISTRATION_CONNECTIONS, ADMINISTRATION_IDLE_TIMEOUT, HANDSHAKE_TIMEOUT};
-use crate::net::tls::{Acceptor, PeerIdentity};
+use crate::base::net::tls::{Acceptor, PeerIdentity};
 
 /// A request extension that describes the other end of the connection.
 #[derive(Debug, Clone)]

@@ -10,7 +10,7 @@ use tonic::{Request, Response, Status};
 
 use super::{RpcResult, Tools, audit, members};
 use crate::auth::Principal;
-use crate::descriptions;
+use crate::manage::descriptions;
 
 #[derive(Debug)]
 pub(super) struct Service(pub(super) Tools);

@@ -5,9 +5,9 @@ use roadstead_proto::rpc::admin::{DamagedBlob, GetDiagnosticsRequest, GetDiagnos
 use tonic::{Request, Response};
 
 use super::{RpcResult, Tools, status};
-use crate::integrity::ownership;
-use crate::verify::damaged::survey;
-use crate::verify::scrub::Scrub;
+use crate::base::integrity::ownership;
+use crate::maintenance::verify::damaged::survey;
+use crate::maintenance::verify::scrub::Scrub;
 
 #[derive(Debug)]
 pub(super) struct Service(pub(super) Tools, pub(super) Scrub);

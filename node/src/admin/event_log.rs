@@ -15,12 +15,12 @@ use tonic::{Request, Response, Status};
 
 use super::audit::arguments;
 use super::{RpcResult, Tools, members, page_length, status};
-use crate::audit::{self, Filter, Page};
+use crate::base::error::RegistryError;
 use crate::config::Action;
-use crate::error::RegistryError;
-use crate::images::ShortDigest;
-use crate::notifications::{Error, Notifier};
-use crate::resources::Resources;
+use crate::content::audit::{self, Filter, Page};
+use crate::content::image_deletion::ShortDigest;
+use crate::exchange::notifications::{Error, Notifier};
+use crate::manage::resources::Resources;
 
 #[derive(Debug)]
 pub(super) struct Service {

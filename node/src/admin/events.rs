@@ -7,7 +7,7 @@ use tokio::sync::{mpsc, watch};
 use tonic::Status;
 
 use super::limits::EVENTS_BUFFERED;
-use crate::error::RegistryError;
+use crate::base::error::RegistryError;
 
 /// The response stream of a streaming call.
 pub(super) type Events<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;

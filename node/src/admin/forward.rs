@@ -17,7 +17,7 @@ use tonic::metadata::{MetadataMap, MetadataValue};
 use tonic::service::AxumBody;
 use tonic::transport::Channel;
 
-use crate::error::with_causes;
+use crate::base::error::with_causes;
 
 /// The header that holds the encoded [`Caller`] of a forwarded call.
 const CALLER: &str = "roadstead-caller-bin";

@@ -22,13 +22,13 @@ use super::connections::Peer;
 use super::members::Member;
 use super::methods::{self, Need, Node};
 use super::{audit, forward, status};
-use crate::audit::field;
 use crate::auth::accounts::Kind;
 use crate::auth::metrics::Refusals;
 use crate::auth::{
     AuthError, Authenticator, ClientAddress, Clients, Credentials, Intent, Principal,
 };
 use crate::config::Role;
+use crate::content::audit::field;
 
 /// The registry's identities, as the admin API uses them. The default has none.
 #[derive(Default)]

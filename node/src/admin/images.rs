@@ -6,7 +6,7 @@ use tonic::{Request, Response, Status};
 
 use super::{RpcResult, Tools, audit, members};
 use crate::config::Action;
-use crate::images::{Plan, Target};
+use crate::content::image_deletion::{Plan, Target};
 
 #[derive(Debug)]
 pub(super) struct Service(pub(super) Tools);

@@ -8,7 +8,7 @@ use roadstead_proto::rpc::admin::{
 use tonic::{Request, Response};
 
 use super::{RpcResult, Tools, audit};
-use crate::in_use::{self, Report};
+use crate::content::in_use::{self, Report};
 
 #[derive(Debug)]
 pub(super) struct Service(pub(super) Tools);

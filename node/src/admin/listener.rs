@@ -22,8 +22,8 @@ use tonic::transport::server::TcpIncoming;
 
 use super::connections;
 use super::limits::{ADMINISTRATION_CALLS, ADMINISTRATION_IDLE_TIMEOUT, ADMINISTRATION_STOP};
-use crate::net::Bound;
-use crate::net::tls::Acceptor;
+use crate::base::net::Bound;
+use crate::base::net::tls::Acceptor;
 
 /// The trailer that marks the status of a node which has not started yet.
 pub(crate) const STARTING: &str = "roadstead-starting";

@@ -51,7 +51,7 @@ impl Member {
         }
         if !self.may_delete {
             return Err(super::status::of(
-                &crate::error::RegistryError::DeleteDisabled,
+                &crate::base::error::RegistryError::DeleteDisabled,
             ));
         }
         Ok(())

@@ -17,10 +17,10 @@ use tonic::{Request, Response, Status};
 use super::events::{EventSender, Events, events};
 use super::limits::{EVENTS_BUFFERED, PROGRESS_INTERVAL};
 use super::{RpcResult, Tools, audit, status};
-use crate::error::with_causes;
-use crate::export;
-use crate::import::{Error, Importer, Reporter, mark_exported};
-use crate::registry::{WriteAccess, object};
+use crate::base::error::with_causes;
+use crate::content::registry::{WriteAccess, object};
+use crate::exchange::export;
+use crate::exchange::import::{Error, Importer, Reporter, mark_exported};
 
 #[derive(Debug)]
 pub(super) struct Service {

@@ -12,12 +12,12 @@ use tonic::{Request, Response, Status};
 
 use super::events::{EventSender, Events, events};
 use super::{RpcResult, Tools, audit, members, status};
+use crate::base::error::RegistryError;
 use crate::config::policy_document;
-use crate::error::RegistryError;
-use crate::gate::Preview;
-use crate::policies::retention::Pass;
-use crate::policies::{Policies, changes, usage};
-use crate::resources::Resources;
+use crate::maintenance::repository_policy::retention::Pass;
+use crate::maintenance::repository_policy::{Policies, changes, usage};
+use crate::manage::resources::Resources;
+use crate::supply_chain::gate::Preview;
 
 #[derive(Debug)]
 pub(super) struct Service {

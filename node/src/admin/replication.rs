@@ -15,9 +15,9 @@ use tonic::{Request, Response, Status};
 use super::audit::arguments;
 use super::events::{EventSender, Events, events};
 use super::{RpcResult, status};
-use crate::error::with_causes;
-use crate::integrity::ownership;
-use crate::replication::{Replicator, Rule};
+use crate::base::error::with_causes;
+use crate::base::integrity::ownership;
+use crate::exchange::replication::{Replicator, Rule};
 
 #[derive(Debug)]
 pub(super) struct Service {

@@ -11,9 +11,9 @@ use tonic::Status;
 
 use super::events::{Events, events};
 use super::{Tools, members, page_length, status, truncate_page};
+use crate::base::error::RegistryError;
 use crate::config::Action;
-use crate::error::RegistryError;
-use crate::registry::repositories::{self, Deletion};
+use crate::content::registry::repositories::{self, Deletion};
 
 pub(super) async fn list(
     tools: &Tools,

@@ -10,7 +10,7 @@ use tonic::{Request, Response};
 
 use super::members::principal;
 use super::{RpcResult, audit};
-use crate::resources::Resources;
+use crate::manage::resources::Resources;
 
 #[derive(Debug)]
 pub(super) struct Service(pub(super) Resources);

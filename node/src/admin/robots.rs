@@ -25,8 +25,8 @@ use crate::auth::limits::ROBOT_LIFETIME;
 use crate::auth::robots::Secret;
 use crate::auth::{Principal, has_level};
 use crate::config::resources::{validate, validate_owned_name};
-use crate::resources::Resources;
-use crate::resources::robots::{self, credential, expiry, rotated_expiry};
+use crate::manage::resources::Resources;
+use crate::manage::resources::robots::{self, credential, expiry, rotated_expiry};
 
 #[derive(Debug)]
 pub(super) struct Service(pub(super) Metadata, pub(super) Resources);

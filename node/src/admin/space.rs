@@ -10,7 +10,7 @@ use tonic::{Request, Response};
 
 use super::events::{Events, events};
 use super::{RpcResult, Tools, audit, collection, status};
-use crate::gc;
+use crate::maintenance::gc;
 
 #[derive(Debug)]
 pub(super) struct Service {

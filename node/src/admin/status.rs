@@ -6,8 +6,8 @@ use roadstead_cluster::CommandError;
 use roadstead_cluster::Error;
 use tonic::{Code, Status};
 
-use crate::error::{OperationError, RegistryError, with_causes};
-use crate::resources::ResourceError;
+use crate::base::error::{OperationError, RegistryError, with_causes};
+use crate::manage::resources::ResourceError;
 
 /// Converts a registry error to a gRPC status.
 pub(super) fn of(error: &RegistryError) -> Status {

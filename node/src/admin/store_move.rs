@@ -15,8 +15,8 @@ use tonic::{Request, Response, Status};
 use super::events::{Events, events};
 use super::limits::MOVE_PROGRESS_INTERVAL;
 use super::{RpcResult, Tools, audit};
-use crate::error::OperationError;
-use crate::moving::{Error, Mover};
+use crate::base::error::OperationError;
+use crate::maintenance::store_move::{Error, Mover};
 
 #[derive(Debug)]
 pub(super) struct Service {

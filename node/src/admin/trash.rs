@@ -13,12 +13,12 @@ use tonic::{Request, Response, Status};
 use super::events::{EventSender, Events, events};
 use super::{RpcResult, Tools, audit, members};
 use crate::auth::Principal;
-use crate::browse::{Parameters, Sort, present};
+use crate::base::error::OperationError;
 use crate::config::Action;
-use crate::error::OperationError;
-use crate::images::Target;
-use crate::replication::Replicator;
-use crate::trash::{self, Filter};
+use crate::content::image_deletion::Target;
+use crate::exchange::replication::Replicator;
+use crate::manage::browse::{Parameters, Sort, present};
+use crate::manage::trash::{self, Filter};
 
 #[derive(Debug)]
 pub(super) struct Service {

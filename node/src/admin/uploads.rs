@@ -6,7 +6,7 @@ use roadstead_proto::rpc::admin::{ListUploadsRequest, Upload, UploadPage};
 use tonic::Status;
 
 use super::{Tools, page_length, status, truncate_page};
-use crate::error::RegistryError;
+use crate::base::error::RegistryError;
 
 pub(super) async fn list(
     tools: &Tools,

@@ -12,10 +12,10 @@ use tonic::Status;
 use super::Tools;
 use super::events::{EventSender, Events, events};
 use super::limits::EVENTS_BUFFERED;
-use crate::telemetry::Metrics;
-use crate::verify::images::Scan;
-use crate::verify::limits::VERIFY_BYTES_PER_SECOND;
-use crate::verify::{self, Event, Kind, Report, Verifier, VerifyError, VerifyOptions};
+use crate::base::telemetry::Metrics;
+use crate::maintenance::verify::images::Scan;
+use crate::maintenance::verify::limits::VERIFY_BYTES_PER_SECOND;
+use crate::maintenance::verify::{self, Event, Kind, Report, Verifier, VerifyError, VerifyOptions};
 
 pub(super) fn verify(
     tools: &Tools,

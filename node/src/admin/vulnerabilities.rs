@@ -14,10 +14,10 @@ use tonic::{Request, Response};
 use super::browse::failed;
 use super::{RpcResult, audit};
 use crate::auth::Principal;
-use crate::browse::{self, Browser, Parameters, Sort, present};
-use crate::error::OperationError;
-use crate::images::Target;
-use crate::scanning;
+use crate::base::error::OperationError;
+use crate::content::image_deletion::Target;
+use crate::manage::browse::{self, Browser, Parameters, Sort, present};
+use crate::supply_chain::scan_queue;
 
 #[derive(Debug)]
 pub(super) struct Service(pub(super) Arc<Browser>, pub(super) Metadata);
@@ -58,20 +58,20 @@ impl Vulnerabilities for Service {
     }
 
     async fn get_scan_status(&self, _: Request<GetScanStatusRequest>) -> RpcResult<ScanStatus> {
-        Ok(Response::new(scanning::status(&self.1).await?))
+        Ok(Response::new(scan_queue::status(&self.1).await?))
     }
 
     async fn get_image_scans(&self, request: Request<ImageName>) -> RpcResult<ImageScans> {
         let (repository, digest) = self.resolve(request.get_ref()).await?;
-        let scans = scanning::describe(&self.1, &repository, &digest).await?;
+        let scans = scan_queue::describe(&self.1, &repository, &digest).await?;
         Ok(Response::new(ImageScans { digest, scans }))
     }
 
     async fn scan_image(&self, request: Request<ImageName>) -> RpcResult<ImageScans> {
         audit::arguments(format!("image={}", request.get_ref().image));
         let (repository, digest) = self.resolve(request.get_ref()).await?;
-        scanning::request(&self.1, &repository, &digest).await?;
-        let scans = scanning::describe(&self.1, &repository, &digest).await?;
+        scan_queue::request(&self.1, &repository, &digest).await?;
+        let scans = scan_queue::describe(&self.1, &repository, &digest).await?;
         Ok(Response::new(ImageScans { digest, scans }))
     }
 
@@ -79,7 +79,7 @@ impl Vulnerabilities for Service {
         &self,
         _: Request<ScanAllImagesRequest>,
     ) -> RpcResult<ScanAllImagesResponse> {
-        scanning::request_all(&self.1).await?;
+        scan_queue::request_all(&self.1).await?;
         Ok(Response::new(ScanAllImagesResponse {}))
     }
 }

@@ -30,8 +30,8 @@ use super::replicated::{self, Intent};
 use super::robots::parse_grant;
 use super::secret::random;
 use super::users::Users;
+use crate::base::error::{RegistryError, outcome};
 use crate::config::Grant;
-use crate::error::{RegistryError, outcome};
 
 const SECRET_BYTES: usize = 32;
 

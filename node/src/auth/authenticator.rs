@@ -17,9 +17,9 @@ use super::token::{Claims, UNTRUSTED};
 use super::{
     AuthError, Backend, ClientAddress, Credentials, Intent, Principal, User, replicated, upkeep,
 };
+use crate::base::net::tls::PeerIdentity;
 use crate::config::sign_in::Namespace;
 use crate::config::{Access, ROBOT_PREFIX, Rules};
-use crate::net::tls::PeerIdentity;
 
 const REVOKED: AuthError =
     AuthError::InvalidToken("the personal token is unknown, revoked or expired");

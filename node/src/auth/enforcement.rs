@@ -12,8 +12,8 @@ use roadstead_cluster::{Metadata, conditions};
 use roadstead_proto::rpc::peer::Authentication;
 
 use super::limits::{MEMBER_SURVEY_RETRY, MEMBER_SURVEY_TIMEOUT};
+use crate::base::error::with_causes;
 use crate::config::{Auth, Config};
-use crate::error::with_causes;
 
 /// Exists in a member's data directory from when it learns that its cluster requires
 /// authentication until it starts with `auth: none`.

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
+use crate::base::error::RegistryError;
 use crate::config::{Action, Role};
-use crate::error::RegistryError;
 
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum AuthError {

@@ -19,8 +19,8 @@ use super::principal::{Identity, Proof};
 use super::replicated::{self, Intent};
 use super::token::{Claims, UNTRUSTED, Verifier};
 use super::{AuthError, Principal, Scope};
-use crate::error::{RegistryError, with_causes};
-use crate::runtime::quorum::with_quorum;
+use crate::base::error::{RegistryError, with_causes};
+use crate::base::runtime::quorum::with_quorum;
 
 /// The issuer and audience of built-in tokens.
 pub(crate) const SERVICE: &str = "roadstead";

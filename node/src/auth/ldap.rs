@@ -12,8 +12,8 @@ use super::cache::{Cache, Fingerprint, fingerprint};
 use super::limits::{FAILURES_PER_ADDRESS, FAILURES_PER_USER};
 use super::lockout::Lockout;
 use super::{AuthError, ClientAddress, User};
+use crate::base::error::RegistryError;
 use crate::config::sign_in::Ldap;
-use crate::error::RegistryError;
 
 /// Names are looked up and cached in lower case, because directories ignore case.
 pub(super) struct Directory {

@@ -4,7 +4,7 @@ use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 
 use super::AuthError;
-use crate::telemetry::Metrics;
+use crate::base::telemetry::Metrics;
 
 /// Counts refused requests by reason.
 #[derive(Debug, Default, Clone)]

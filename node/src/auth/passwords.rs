@@ -18,7 +18,7 @@ use super::local_users::LocalUsers;
 use super::lockout::Lockout;
 use super::secret::version;
 use super::{AuthError, ClientAddress, User};
-use crate::error::RegistryError;
+use crate::base::error::RegistryError;
 
 pub(crate) struct Passwords {
     source: Origin,

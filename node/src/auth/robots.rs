@@ -17,8 +17,8 @@ use super::cache::Cache;
 use super::last_use::Recorder;
 use super::replicated::{self, Intent};
 use super::secret::random;
+use crate::base::error::RegistryError;
 use crate::config::{Grant, ROBOT_PREFIX};
-use crate::error::RegistryError;
 
 /// Lets secret scanners recognize a robot secret.
 const SECRET_PREFIX: &str = "rsr_";

@@ -4,9 +4,9 @@ use data_encoding::HEXLOWER;
 use roadstead_cluster::reload::Reloading;
 use sha2::{Digest, Sha256};
 
+use crate::base::error::RegistryError;
 use crate::config::sign_in::SecretSource;
 use crate::config::text::decode;
-use crate::error::RegistryError;
 
 /// `BYTES` random bytes in hexadecimal.
 pub(crate) fn random<const BYTES: usize>() -> Result<String, RegistryError> {

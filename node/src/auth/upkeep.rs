@@ -10,7 +10,7 @@ use roadstead_proto::rpc::state::{Account, Caller};
 use super::accounts::{AccountError, Accounts, is_expired};
 use super::limits::{ACCOUNTS_PER_PAGE, UPKEEP_INTERVAL};
 use super::passwords::Passwords;
-use crate::error::RegistryError;
+use crate::base::error::RegistryError;
 
 /// Runs until the node stops.
 pub(super) async fn run(accounts: Accounts) {

@@ -11,9 +11,9 @@ use super::ldap::Directory;
 use super::oidc::{Oidc, Workloads};
 use super::passwords::Passwords;
 use super::{AuthError, ClientAddress, User, admission};
+use crate::base::error::RegistryError;
 use crate::config::sign_in::Namespace;
 use crate::config::{Auth, Config};
-use crate::error::RegistryError;
 
 pub(crate) struct Users {
     pub(super) file: Option<Passwords>,

@@ -11,8 +11,8 @@ use super::audit::or_dash;
 use super::format::{size, time};
 use super::remote::{CliError, EXIT_CODES, Node, Options, Output, print_either};
 use super::table::{Table, left, right};
-use crate::browse::limits::PAGE_MAX;
-use crate::browse::short_digest;
+use crate::manage::browse::limits::PAGE_MAX;
+use crate::manage::browse::short_digest;
 
 #[derive(Debug, Args)]
 #[command(after_help = EXIT_CODES)]

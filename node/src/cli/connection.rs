@@ -26,8 +26,8 @@ use tonic::{Request, Status};
 
 use super::limits::{CONNECT_TIMEOUT, KEEPALIVE, RESPONSE_TIMEOUT};
 use super::remote::CliError;
+use crate::base::error::with_causes;
 use crate::config::Address;
-use crate::error::with_causes;
 
 /// A channel that sends the credentials with every call.
 pub(super) type Channel = InterceptedService<tonic::transport::Channel, Authorization>;

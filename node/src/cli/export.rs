@@ -21,9 +21,9 @@ use super::import::print_finding;
 use super::limits::{EXPORT_ITEM_BYTES_MAX, EXPORT_WRITES_CONCURRENT};
 use super::progress;
 use super::remote::{CliError, Node, Options, Output, print, print_event};
+use crate::base::error::with_causes;
 use crate::config::{Config, Driver};
-use crate::error::with_causes;
-use crate::export::{Destination, Error};
+use crate::exchange::export::{Destination, Error};
 use crate::server::open_store;
 
 const EXIT_CODES: &str = "\
@@ -185,7 +185,7 @@ async fn open(
         Layout::default()
     };
     let marker = store.read_marker().await.map_err(cannot_write)?;
-    if crate::moving::is_new_store(store.as_ref())
+    if crate::maintenance::store_move::is_new_store(store.as_ref())
         .await
         .map_err(cannot_write)?
     {

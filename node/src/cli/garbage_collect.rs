@@ -24,8 +24,8 @@ use rustix::process::{Signal, geteuid, getpid, kill_process};
 use super::collection::run::{consequences, force};
 use super::limits::{STARTUP_POLL, VERIFICATION_WAIT};
 use super::remote::{CliError, EXIT_CODES, Node, Options, Output, print};
+use crate::base::error::{CollectionError, with_causes};
 use crate::config::{Address, Auth, Config, DataDirectory, Group, ImportMode, Level, Loaded};
-use crate::error::{CollectionError, with_causes};
 use crate::server::{self, Stopped};
 
 #[derive(Debug, Args)]
@@ -146,7 +146,7 @@ fn failure(error: impl std::error::Error) -> CliError {
 
 /// Returns the ID of the cluster that owns the configured store.
 async fn cluster_id(config: &Config) -> Result<Option<String>, CliError> {
-    let store = crate::moving::settings::open_main(config)
+    let store = crate::maintenance::store_move::settings::open_main(config)
         .await
         .map_err(failure)?;
     let marker = store.read_marker().await.map_err(failure)?;

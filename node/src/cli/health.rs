@@ -9,8 +9,8 @@ use roadstead_proto::rpc::admin::probe_client::ProbeClient;
 use roadstead_proto::rpc::admin::{GetClusterStatusRequest, GetQuorumRequest};
 
 use super::remote::{CliError, print};
+use crate::base::error::with_causes;
 use crate::config::{Address, CertificateSource, Config, HttpTls};
-use crate::error::with_causes;
 
 /// Longer than the node waits for a quorum, and shorter than the image's health check timeout.
 const TIMEOUT: Duration = Duration::from_secs(8);

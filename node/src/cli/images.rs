@@ -16,7 +16,7 @@ use super::format::{count, size, time};
 use super::remote::{CliError, EXIT_CODES, Node, Options, Output, print_either};
 use super::table::{Table, left, right};
 use super::{prompt, write_line};
-use crate::browse::short_digest;
+use crate::manage::browse::short_digest;
 
 #[derive(Debug, Args)]
 #[command(after_help = EXIT_CODES)]

@@ -15,7 +15,7 @@ use super::format::{count, size};
 use super::progress;
 use super::remote::{CliError, Node, Options, Output, print, print_either, print_event};
 use super::table::Table;
-use crate::import::LIVE_DATA_WARNING;
+use crate::exchange::import::LIVE_DATA_WARNING;
 
 const EXIT_CODES: &str = "\
 Exit codes: 0 success; 1 failure; 2 invalid usage; 5 no Distribution data; 6 node unreachable;

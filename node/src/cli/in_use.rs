@@ -18,8 +18,8 @@ use super::audit::or_dash;
 use super::format::{count, time};
 use super::remote::{CliError, EXIT_CODES, Node, Options, print_either};
 use super::table::{Table, left, right};
-use crate::browse::present;
-use crate::in_use::report;
+use crate::content::in_use::report;
+use crate::manage::browse::present;
 
 #[derive(Debug, Args)]
 #[command(after_help = EXIT_CODES)]

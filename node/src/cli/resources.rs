@@ -20,7 +20,7 @@ pub(super) use self::listing::{Get, get};
 use super::print_warning;
 use super::remote::{Channel, CliError, EXIT_CODES, Node, Options, Output, print, print_json};
 use crate::config::resources::{kind_names, parse_kind};
-use crate::resources::limits::REQUEST_BYTES_MAX;
+use crate::manage::resources::limits::REQUEST_BYTES_MAX;
 
 #[derive(Debug, Args)]
 #[command(after_help = EXIT_CODES)]

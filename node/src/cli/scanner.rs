@@ -9,9 +9,9 @@ use tokio::signal::unix::{SignalKind, signal};
 use url::Url;
 
 use super::remote::CliError;
-use crate::scanner::limits::CONCURRENCY_MAX;
-use crate::scanner::{Kind, Settings, Worker};
-use crate::scanning::limits::{LEASE_MAX, LEASE_MIN};
+use crate::supply_chain::scan_queue::limits::{LEASE_MAX, LEASE_MIN};
+use crate::supply_chain::scan_worker::limits::CONCURRENCY_MAX;
+use crate::supply_chain::scan_worker::{Kind, Settings, Worker};
 
 #[derive(Debug, Args)]
 pub(super) struct Arguments {

@@ -10,7 +10,7 @@ use super::browse::{TagList, list_tags};
 use super::format::time;
 use super::remote::{CliError, EXIT_CODES, Node, Options, Output, print_either};
 use super::table::{Table, left};
-use crate::images::ShortDigest;
+use crate::content::image_deletion::ShortDigest;
 
 #[derive(Debug, Args)]
 #[command(after_help = EXIT_CODES)]

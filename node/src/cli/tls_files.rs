@@ -6,8 +6,8 @@ use std::path::PathBuf;
 use roadstead_cluster::{Tls, TlsFiles};
 
 use super::write_line;
+use crate::base::net::tls::Acceptor;
 use crate::config::{CertificateSource, Config};
-use crate::net::tls::Acceptor;
 
 /// Loads the files as a starting node would.
 pub(super) fn check(config: &Config) -> Result<(), String> {

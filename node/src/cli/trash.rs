@@ -17,7 +17,7 @@ use super::format::{age, count, size, time};
 use super::remote::{CliError, EXIT_CODES, Node, Options, Output, print_either};
 use super::table::{Table, left, right};
 use super::{progress, prompt, write_line};
-use crate::browse::{present, short_digest};
+use crate::manage::browse::{present, short_digest};
 
 #[derive(Debug, Args)]
 #[command(after_help = EXIT_CODES)]

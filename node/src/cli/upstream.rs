@@ -10,9 +10,9 @@ use serde_json::json;
 
 use super::remote::{CliError, Output, print_either};
 use super::table::{Table, left};
+use crate::base::remote_registry::{Client, Step, Subject, Verdict};
 use crate::config::resources::settings::{self, secrets::STORED};
 use crate::config::{Config, Direction, Login, ReplicationRule, Upstream};
-use crate::remote::{Client, Step, Subject, Verdict};
 
 const AGENT: &str = "roadstead-test";
 

@@ -14,9 +14,9 @@ use super::format::{count, time};
 use super::limits::SCAN_POLL_INTERVAL;
 use super::remote::{Channel, CliError, EXIT_CODES, Node, Options, print_either};
 use super::table::{Table, left, right};
-use crate::browse::limits::PAGE_MAX;
-use crate::browse::{present, short_digest};
-use crate::vulnerabilities::Counts;
+use crate::manage::browse::limits::PAGE_MAX;
+use crate::manage::browse::{present, short_digest};
+use crate::supply_chain::vulnerabilities::Counts;
 
 type Client = VulnerabilitiesClient<Channel>;
 

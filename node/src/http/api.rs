@@ -31,7 +31,7 @@ use super::web::content::Editor;
 use super::web::{Web, WebError, context_of};
 use super::{Shared, guard, session};
 use crate::auth::{AuthError, Requirement};
-use crate::error::RegistryError;
+use crate::base::error::RegistryError;
 
 const CSRF_HEADER: &str = "x-csrf-token";
 

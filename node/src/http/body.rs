@@ -15,10 +15,10 @@ use super::limits::{
     MANIFEST_BODY_TIME, MANIFEST_BYTES_FREE, MANIFEST_BYTES_IN_FLIGHT, WINDOWS_OPEN_MAX,
 };
 use super::permits;
-use crate::error::RegistryError;
-use crate::error::limits::MANIFEST_BYTES_MAX;
-use crate::integrity::disk_space::Space;
-use crate::registry::upload::{Chunk, Piece};
+use crate::base::error::RegistryError;
+use crate::base::error::limits::MANIFEST_BYTES_MAX;
+use crate::base::integrity::disk_space::Space;
+use crate::content::registry::upload::{Chunk, Piece};
 
 #[cfg(test)]
 mod tests;

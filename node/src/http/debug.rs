@@ -7,9 +7,9 @@ use actix_web::{HttpRequest, HttpResponse, ResponseError};
 use super::Shared;
 use super::error::status_of_health;
 use super::v2::base;
-use crate::error::RegistryError;
-use crate::registry::limits::QUOTED_PATH_MAX;
-use crate::telemetry::metrics::CONTENT_TYPE as METRICS_TYPE;
+use crate::base::error::RegistryError;
+use crate::base::telemetry::metrics::CONTENT_TYPE as METRICS_TYPE;
+use crate::content::registry::limits::QUOTED_PATH_MAX;
 
 /// The configurable paths of the debug listener.
 #[derive(Debug)]

@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 
 use super::limits::{RETRY_AFTER_SECONDS, SCAN_RETRY_AFTER_SECONDS};
 use super::response::range_of;
-use crate::error::RegistryError;
+use crate::base::error::RegistryError;
 
 /// Returns the error code from the OCI distribution specification.
 fn code(error: &RegistryError) -> ErrorCode {
@@ -197,7 +197,10 @@ pub(super) fn waiting(request: &HttpRequest, message: &str) -> HttpResponse {
     let agent = request.headers().get(USER_AGENT);
     let (mut response, code) = if super::v2::sites::is_replication(request) {
         (HttpResponse::Forbidden(), ErrorCode::Denied)
-    } else if agent.is_some_and(|it| it.as_bytes().starts_with(crate::proxy::AGENT.as_bytes())) {
+    } else if agent.is_some_and(|it| {
+        it.as_bytes()
+            .starts_with(crate::exchange::pull_through::AGENT.as_bytes())
+    }) {
         (HttpResponse::ServiceUnavailable(), ErrorCode::Unavailable)
     } else {
         let mut response = HttpResponse::TooManyRequests();

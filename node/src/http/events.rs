@@ -15,9 +15,9 @@ use roadstead_proto::rpc::state::{Caller, Event};
 use super::Shared;
 use super::response::CONTENT_DIGEST;
 use super::routes::Endpoint;
-use crate::audit::field;
 use crate::auth::Principal;
-use crate::notifications::Notifier;
+use crate::content::audit::field;
+use crate::exchange::notifications::Notifier;
 
 /// This node as the source of events.
 #[derive(Debug)]

@@ -22,10 +22,10 @@ use crate::auth::metrics::Refusals;
 use crate::auth::{
     AuthError, Authenticator, ClientAddress, Clients, Credentials, Intent, Principal, Requirement,
 };
+use crate::base::error::RegistryError;
+use crate::base::net::tls::PeerIdentity;
+use crate::base::telemetry::Metrics;
 use crate::config::{Action, Http};
-use crate::error::RegistryError;
-use crate::net::tls::PeerIdentity;
-use crate::telemetry::Metrics;
 
 /// Authentication and rate limits. The default has neither.
 #[derive(Default)]

@@ -8,8 +8,8 @@ use roadstead_proto::{Reference, RepositoryName};
 
 use super::Shared;
 use super::routes::Endpoint;
-use crate::error::RegistryError;
-use crate::import::{Importer, Tree};
+use crate::base::error::RegistryError;
+use crate::exchange::import::{Importer, Tree};
 
 /// An import that was unfinished when a request arrived.
 pub(super) struct Importing<'a> {

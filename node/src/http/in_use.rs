@@ -15,9 +15,9 @@ use super::limits::BODY_IDLE;
 use super::request::Query;
 use super::web::WebError;
 use super::{Shared, api, guard};
-use crate::error::{OperationError, RegistryError};
-use crate::in_use::limits::REPORT_TIMEOUT;
-use crate::in_use::{self, Report};
+use crate::base::error::{OperationError, RegistryError};
+use crate::content::in_use::limits::REPORT_TIMEOUT;
+use crate::content::in_use::{self, Report};
 
 pub(super) async fn report(
     shared: &Shared,

@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use crate::runtime::limits::CONNECTIONS_MAX;
+use crate::base::runtime::limits::CONNECTIONS_MAX;
 
 /// Maximum number of referrers in one response, which keeps a page below a few megabytes. A `Link`
 /// header points to the next page.

@@ -20,8 +20,8 @@ use super::transport::lane::Sent;
 use super::transport::streams::Stream;
 use super::{Shared, redact};
 use crate::auth::Principal;
-use crate::telemetry::access_log::Entry;
-use crate::telemetry::metrics::{Completed, Method as CountedMethod, RequestInFlight};
+use crate::base::telemetry::access_log::Entry;
+use crate::base::telemetry::metrics::{Completed, Method as CountedMethod, RequestInFlight};
 
 /// The request state needed to record it when the response ends.
 pub(super) struct Finished {

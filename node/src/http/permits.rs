@@ -5,8 +5,8 @@ use std::sync::Arc;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::timeout;
 
-use crate::error::RegistryError;
-use crate::registry::limits::CAPACITY_TIMEOUT;
+use crate::base::error::RegistryError;
+use crate::content::registry::limits::CAPACITY_TIMEOUT;
 
 /// Acquires `amount` permits, waiting at most [`CAPACITY_TIMEOUT`].
 ///

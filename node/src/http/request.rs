@@ -29,8 +29,8 @@ use super::transport::lane::{Lane, Sent};
 use super::transport::streams::Streams;
 use super::v2::{base, blobs, cache, lists, manifests, negotiation, uploads};
 use super::{Shared, api, events, guard, scanner, token, trace, ui};
-use crate::error::RegistryError;
-use crate::telemetry::metrics::Handler;
+use crate::base::error::RegistryError;
+use crate::base::telemetry::metrics::Handler;
 
 /// The query parameters of a request. If a parameter is repeated, `get` returns the first value.
 #[derive(Debug)]

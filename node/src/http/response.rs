@@ -13,7 +13,7 @@ use roadstead_storage::Error as StorageError;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::limits::RESPONSE_PIECE_BYTES;
-use crate::error::RegistryError;
+use crate::base::error::RegistryError;
 
 /// The digest of the returned content (end-2, end-3).
 pub(super) const CONTENT_DIGEST: HeaderName = HeaderName::from_static("docker-content-digest");

@@ -4,9 +4,9 @@ use roadstead_proto::{Digest, Reference, RepositoryName, UploadId};
 
 use super::api::Route;
 use super::limits::QUOTED_MAX;
-use crate::error::RegistryError;
-use crate::registry::limits::QUOTED_PATH_MAX;
-use crate::telemetry::metrics::Handler;
+use crate::base::error::RegistryError;
+use crate::base::telemetry::metrics::Handler;
+use crate::content::registry::limits::QUOTED_PATH_MAX;
 
 /// The endpoint that a path addresses, with its parsed parameters.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -1,4 +1,4 @@
-//! `/api/v1/scanner/`: the requests of [scanners](crate::scanning::protocol).
+//! `/api/v1/scanner/`: the requests of [scanners](crate::supply_chain::scan_queue::protocol).
 //!
 //! A scanner's secret gives no access to the registry API. Here it reads only the blobs of a job
 //! that it has leased and of the mirrored databases. These reads are not pulls.
@@ -21,11 +21,11 @@ use super::v2::{blobs, cache};
 use super::web::WebError;
 use super::{Shared, api};
 use crate::auth::Principal;
-use crate::error::RegistryError;
-use crate::scanning::Jobs;
-use crate::scanning::limits::{LEASE_MAX, LEASE_MIN, SUBMISSION_TIMEOUT};
-use crate::scanning::protocol::SCANNERS;
-use crate::vulnerabilities::REPORT_BYTES_MAX;
+use crate::base::error::RegistryError;
+use crate::supply_chain::scan_queue::Jobs;
+use crate::supply_chain::scan_queue::limits::{LEASE_MAX, LEASE_MIN, SUBMISSION_TIMEOUT};
+use crate::supply_chain::scan_queue::protocol::SCANNERS;
+use crate::supply_chain::vulnerabilities::REPORT_BYTES_MAX;
 
 pub(super) async fn serve(
     shared: &Shared,

@@ -13,10 +13,10 @@ use super::Shared;
 use super::limits::{DEBUG_DRAIN_SECONDS, REQUEST_HEAD_TIME};
 use super::transport::accept::{self, Routes};
 use super::{debug, request};
+use crate::base::net::tls::Acceptor;
+use crate::base::net::{Bound, ListenSocket, Listener};
+use crate::base::telemetry::Metrics;
 use crate::config::Http;
-use crate::net::tls::Acceptor;
-use crate::net::{Bound, ListenSocket, Listener};
-use crate::telemetry::Metrics;
 
 /// A running server.
 pub struct Server {

@@ -20,9 +20,9 @@ use super::response::{API_VERSION, REQUEST_ID};
 use super::server::Server;
 use super::transport::accept::{self, Routes};
 use super::v2::base;
-use crate::error::RegistryError;
-use crate::net::{Bound, Listener};
-use crate::runtime::limits::Capacity;
+use crate::base::error::RegistryError;
+use crate::base::net::{Bound, Listener};
+use crate::base::runtime::limits::Capacity;
 
 /// The listener that serves requests until the node has found its cluster.
 #[derive(Debug)]

@@ -14,20 +14,20 @@ use super::importing::Importing;
 use super::limits::{RESPONSE_BYTES_IN_FLIGHT, STREAMS_MAX};
 use super::v2::location::Locations;
 use super::web::Web;
-use crate::browse::Browser;
+use crate::base::error::RegistryError;
+use crate::base::health::Health;
+use crate::base::runtime::limits::Capacity;
+use crate::base::telemetry::{AccessLog, Metrics};
 use crate::config::Http;
-use crate::error::RegistryError;
-use crate::gate::Gate;
-use crate::health::Health;
-use crate::import::Importer;
-use crate::in_use::limits::REPORTS_MAX;
-use crate::proxy::Cache;
-use crate::pull::Puller;
-use crate::registry::Registry;
-use crate::replication::Replicator;
-use crate::runtime::limits::Capacity;
-use crate::scanning::Jobs;
-use crate::telemetry::{AccessLog, Metrics};
+use crate::content::in_use::limits::REPORTS_MAX;
+use crate::content::registry::Registry;
+use crate::exchange::import::Importer;
+use crate::exchange::pull_through::Cache;
+use crate::exchange::replication::Replicator;
+use crate::manage::browse::Browser;
+use crate::supply_chain::gate::Gate;
+use crate::supply_chain::manifest_pull::Puller;
+use crate::supply_chain::scan_queue::Jobs;
 
 /// The state available to every request handler.
 #[derive(Debug)]

@@ -13,7 +13,7 @@ use super::request::Query;
 use super::{Shared, guard};
 use crate::auth::limits::{CREDENTIAL_BYTES_MAX, SCOPES_MAX, TOKEN_REQUEST_TIMEOUT};
 use crate::auth::{AuthError, Authenticator, Credentials, Intent, Requirement, Scope};
-use crate::error::RegistryError;
+use crate::base::error::RegistryError;
 
 pub(super) async fn issue(
     shared: &Shared,

@@ -6,9 +6,9 @@ use opentelemetry::propagation::Extractor;
 use opentelemetry::trace::{SpanKind, Status, TraceContextExt, Tracer};
 use opentelemetry::{Context, KeyValue, global};
 
-use crate::audit::field;
-use crate::telemetry::metrics::Handler;
-use crate::telemetry::traces;
+use crate::base::telemetry::metrics::Handler;
+use crate::base::telemetry::traces;
+use crate::content::audit::field;
 
 struct Headers<'a>(&'a HeaderMap);
 

@@ -35,8 +35,8 @@ use self::visit::Visit;
 use super::web::{Web, WebError};
 use super::{Shared, guard, session};
 use crate::auth::Requirement;
+use crate::base::error::RegistryError;
 use crate::config::Action;
-use crate::error::RegistryError;
 
 const SECURITY_HEADERS: [(HeaderName, &str); 5] = [
     (

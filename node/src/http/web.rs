@@ -14,11 +14,11 @@ pub(super) use self::failure::WebError;
 use super::Shared;
 use super::request::Query;
 use crate::admin::Gateway;
-use crate::audit::field;
-use crate::browse::{Browser, Parameters, present};
-use crate::error::RegistryError;
-use crate::registry::limits::QUOTED_PATH_MAX;
-use crate::resources::Resources;
+use crate::base::error::RegistryError;
+use crate::content::audit::field;
+use crate::content::registry::limits::QUOTED_PATH_MAX;
+use crate::manage::browse::{Browser, Parameters, present};
+use crate::manage::resources::Resources;
 
 #[derive(Debug)]
 pub(crate) struct Web {

@@ -6,7 +6,7 @@ use roadstead_cluster::Metadata;
 
 use super::Environment;
 use super::directories::absolute;
-use crate::blob_cache::{BlobCache, Volume, metrics, remove_copies};
+use crate::content::blob_cache::{BlobCache, Volume, metrics, remove_copies};
 
 pub(super) fn start(environment: &Environment<'_>, metadata: &Metadata) -> BlobCache {
     let cache = open(environment, metadata);

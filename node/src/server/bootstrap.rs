@@ -16,10 +16,10 @@ use tokio::time::timeout;
 use uuid::Uuid;
 
 use super::limits::{GRACE, STORE_OPEN_TIMEOUT};
-use crate::archive;
-use crate::error::{Refused, outcome, with_causes};
-use crate::integrity::marker::marker_of;
-use crate::runtime::quorum::QuorumError;
+use crate::base::error::{Refused, outcome, with_causes};
+use crate::base::integrity::marker::marker_of;
+use crate::base::runtime::quorum::QuorumError;
+use crate::maintenance::archive;
 
 pub use crate::compat::renamed::bootstrap::{FoundingError, take_part};
 

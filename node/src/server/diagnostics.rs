@@ -8,17 +8,17 @@ use roadstead_proto::rpc::peer::Authentication;
 use super::Environment;
 use super::limits::HEALTH_INTERVAL;
 use crate::auth::enforcement;
+use crate::base::error::with_causes;
+use crate::base::net::tls::Acceptor;
+use crate::base::runtime::leader;
 use crate::config::Config;
-use crate::error::with_causes;
+use crate::content::registry::Transfers;
+use crate::exchange::pull_through::Cache;
+use crate::exchange::replication::Replicator;
 use crate::http::Shared;
-use crate::net::tls::Acceptor;
-use crate::proxy::Cache;
-use crate::registry::Transfers;
-use crate::replication::Replicator;
-use crate::runtime::leader;
-use crate::verify::Verifier;
-use crate::verify::repair::Repairer;
-use crate::verify::scrub::Scrub;
+use crate::maintenance::verify::Verifier;
+use crate::maintenance::verify::repair::Repairer;
+use crate::maintenance::verify::scrub::Scrub;
 
 pub(super) fn start_scrub(
     environment: &Environment<'_>,

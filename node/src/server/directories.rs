@@ -8,8 +8,8 @@ use roadstead_cluster::Metadata;
 
 use super::Stopped;
 use super::scratch::Scratch;
+use crate::base::integrity::disk_space::Disk;
 use crate::config::{Config, DataDirectory, Driver};
-use crate::integrity::disk_space::Disk;
 
 /// The metadata directory.
 pub(super) struct Directories {

@@ -3,14 +3,14 @@
 use roadstead_cluster::Metadata;
 
 use super::{Environment, Stopped};
-use crate::audit::Trimmer;
-use crate::error::with_causes;
+use crate::base::error::with_causes;
+use crate::base::live_settings::Source;
+use crate::base::net::ListenSocket;
+use crate::base::runtime::leader;
+use crate::base::runtime::quorum::with_quorum;
+use crate::content::audit::Trimmer;
+use crate::exchange::notifications::{Endpoints, Notifier};
 use crate::http::EventSource;
-use crate::live::Source;
-use crate::net::ListenSocket;
-use crate::notifications::{Endpoints, Notifier};
-use crate::runtime::leader;
-use crate::runtime::quorum::with_quorum;
 
 /// Registers the webhook endpoints, waiting for a quorum if necessary.
 pub(super) async fn register(endpoints: &Endpoints, metadata: &Metadata) -> Result<(), Stopped> {

@@ -3,9 +3,9 @@
 
 use super::Stopped;
 use crate::admin::RemoteListener;
+use crate::base::net::tls::Acceptor;
+use crate::base::net::{Bound, ListenSocket, Listener};
 use crate::config::{Address, AdminAccess, Administration, Config, Http};
-use crate::net::tls::Acceptor;
-use crate::net::{Bound, ListenSocket, Listener};
 
 /// All listeners, bound but not yet serving.
 pub(super) struct Listeners {

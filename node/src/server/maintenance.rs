@@ -8,10 +8,10 @@ use tokio::time::MissedTickBehavior;
 
 use super::limits::{LOG_CHECK_INTERVAL, SNAPSHOT_BYTES};
 use crate::admin::limits::SNAPSHOT_TIME;
-use crate::integrity::disk_space::Space;
-use crate::integrity::limits::STORE_CHECK_INTERVAL;
-use crate::integrity::marker::{GuardError, StoreGuard};
-use crate::moving::Pair;
+use crate::base::integrity::disk_space::Space;
+use crate::base::integrity::limits::STORE_CHECK_INTERVAL;
+use crate::base::integrity::marker::{GuardError, StoreGuard};
+use crate::maintenance::store_move::Pair;
 
 /// Checks the marker periodically, because a cluster whose store was taken over by a restore must
 /// stop accepting pushes.

@@ -13,10 +13,10 @@ use roadstead_storage::{BlobStore, Marker};
 use super::bootstrap;
 use super::recovery::{self, Owner, RecoveryError};
 use super::scratch::Scratch;
-use crate::archive::{Catalog, Recovery};
+use crate::base::error::Source;
 use crate::config::{Config, DataDirectory};
-use crate::error::Source;
-use crate::moving::settings::open_main;
+use crate::maintenance::archive::{Catalog, Recovery};
+use crate::maintenance::store_move::settings::open_main;
 
 /// Keeps a temporary copy of the metadata until it is dropped.
 #[derive(Debug)]

@@ -3,16 +3,16 @@
 use roadstead_cluster::{Metadata, policy};
 
 use super::{Environment, Stopped, start_error};
+use crate::base::error::RegistryError;
+use crate::base::runtime::leader;
+use crate::base::runtime::quorum::with_quorum;
 use crate::config::{Config, policy_document};
-use crate::error::RegistryError;
-use crate::policies::Policies;
-use crate::policies::file;
-use crate::policies::retention::Scheduler;
-use crate::policies::usage::Backfill;
-use crate::registry::{Registry, WriteAccess};
-use crate::replication::Replicator;
-use crate::runtime::leader;
-use crate::runtime::quorum::with_quorum;
+use crate::content::registry::{Registry, WriteAccess};
+use crate::exchange::replication::Replicator;
+use crate::maintenance::repository_policy::Policies;
+use crate::maintenance::repository_policy::file;
+use crate::maintenance::repository_policy::retention::Scheduler;
+use crate::maintenance::repository_policy::usage::Backfill;
 
 /// Applies `policy.file` if the cluster has no policy yet, so that no request is served without it.
 /// Otherwise the stored policy stays in effect, and an invalid file does not prevent a start.
@@ -57,7 +57,7 @@ pub(super) fn start(
     let policies = Policies::new(metadata.clone(), config.policies.file.clone())
         .with_images(registry, replicator);
     policies.export_metrics(&environment.metrics);
-    crate::in_use::metrics::register(&environment.metrics, metadata.clone());
+    crate::content::in_use::metrics::register(&environment.metrics, metadata.clone());
     runtime.spawn(leader::run(metadata.clone(), Backfill(metadata.clone())));
     if let Some(path) = &config.policies.file {
         runtime.spawn(file::watch(policies.clone(), path.clone()));

@@ -13,10 +13,10 @@ use super::bootstrap;
 use super::limits::{OWNER_POLL_INTERVAL, TAKEOVER_ATTEMPTS};
 use super::restore::{self, BlobCheck, Carried, Plan, RestoreError};
 use super::scratch::Scratch;
-use crate::archive::limits::owner_timeout;
-use crate::archive::{self, Catalog, Head, Recovery, Timeline};
+use crate::base::integrity::divergence;
 use crate::config::Config;
-use crate::integrity::divergence;
+use crate::maintenance::archive::limits::owner_timeout;
+use crate::maintenance::archive::{self, Catalog, Head, Recovery, Timeline};
 
 /// The reason why a restore from the archive failed.
 #[derive(Debug, thiserror::Error)]

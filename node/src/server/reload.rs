@@ -12,10 +12,10 @@ use roadstead_proto::rpc::metadata::command::Action;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::task::spawn_blocking;
 
+use crate::base::error::with_causes;
+use crate::base::telemetry::logs::Filter;
 use crate::config::settings::{ACCESS_KEYS, Settings};
 use crate::config::{Config, Loaded, UnknownKeys};
-use crate::error::with_causes;
-use crate::telemetry::logs::Filter;
 
 /// The keys that SIGHUP applies.
 const RELOADED: [&str; 7] = [

@@ -5,14 +5,14 @@ use std::sync::Arc;
 use roadstead_cluster::{Metadata, events};
 
 use super::{Environment, Stopped};
+use crate::base::error::with_causes;
+use crate::base::live_settings::Source;
+use crate::base::remote_registry::Client;
+use crate::base::runtime::quorum::with_quorum;
 use crate::config::Config;
-use crate::error::with_causes;
-use crate::live::Source;
-use crate::proxy::{self, Cache};
-use crate::registry::Transfers;
-use crate::remote::Client;
-use crate::replication::{self, Replicator};
-use crate::runtime::quorum::with_quorum;
+use crate::content::registry::Transfers;
+use crate::exchange::pull_through::{self, Cache};
+use crate::exchange::replication::{self, Replicator};
 
 /// The clients for the registries in a configuration.
 pub(crate) struct Remotes {
@@ -25,7 +25,7 @@ impl Remotes {
     /// down.
     pub(crate) fn new(config: &Config) -> Result<Self, String> {
         Ok(Self {
-            upstreams: proxy::clients(&config.proxy)?,
+            upstreams: pull_through::clients(&config.proxy)?,
             rules: replication::clients(&config.replication)?,
         })
     }

@@ -4,8 +4,8 @@ use roadstead_cluster::Metadata;
 
 use super::Environment;
 use crate::http::Guard;
-use crate::policies::Policies;
-use crate::resources::{Resources, SettingsHandler};
+use crate::maintenance::repository_policy::Policies;
+use crate::manage::resources::{Resources, SettingsHandler};
 
 pub(super) fn start(
     environment: &Environment<'_>,

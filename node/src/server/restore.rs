@@ -29,15 +29,15 @@ use super::bootstrap;
 use super::limits::{LOG_ENTRIES_KEPT, SNAPSHOT_AFTER_ENTRIES};
 use super::scratch::Scratch;
 use super::stateless;
+use crate::base::error::{Refused, outcome, with_causes};
+use crate::base::integrity::divergence;
+use crate::base::integrity::marker::StoreGuard;
+use crate::base::integrity::ownership;
 use crate::config::limits::PROPOSAL_TIMEOUT;
 use crate::config::{Config, DataDirectory};
-use crate::error::{Refused, outcome, with_causes};
-use crate::gc;
-use crate::integrity::divergence;
-use crate::integrity::marker::StoreGuard;
-use crate::integrity::ownership;
-use crate::replication::resume;
-use crate::verify::{Event, Report, Verifier, VerifyError, VerifyOptions};
+use crate::exchange::replication::resume;
+use crate::maintenance::gc;
+use crate::maintenance::verify::{Event, Report, Verifier, VerifyError, VerifyOptions};
 
 /// The reason why a restore failed.
 #[derive(Debug, thiserror::Error)]
@@ -383,7 +383,7 @@ async fn begin(
         address,
     };
     propose(metadata, Action::RestoreCluster(restore)).await?;
-    let adopted = crate::moving::settings::adopt(metadata, store.as_ref()).await;
+    let adopted = crate::maintenance::store_move::settings::adopt(metadata, store.as_ref()).await;
     adopted.map_err(|error| VerifyError::Alarm(error.to_string()))?;
     let tools = gc::Tools {
         metadata: metadata.clone(),

@@ -16,34 +16,34 @@ use super::maintenance::{shorten_log, watch_store};
 use super::stores::Stores;
 use super::{Environment, Stopped, system_error};
 use crate::admin::{self, Administration};
-use crate::archive::{self, Archiver};
 use crate::auth::Clients;
+use crate::base::health::Health;
+use crate::base::integrity::disk_space::Space;
+use crate::base::integrity::divergence::Heartbeats;
+use crate::base::integrity::marker::StoreGuard;
+use crate::base::integrity::ownership;
+use crate::base::runtime::Arbiters;
+use crate::base::runtime::leader;
+use crate::base::telemetry::limits::LOG_FLUSH_TIMEOUT;
+use crate::base::telemetry::metrics::RaftState;
+use crate::base::telemetry::{self, AccessLog, Metrics};
 use crate::config::{Config, Untagged};
-use crate::gc;
-use crate::gc::CollectionState;
-use crate::gc::limits::UNTAGGED_SCAN_INTERVAL;
-use crate::gc::{Collector, CollectorOptions};
-use crate::health::Health;
+use crate::content::registry::Repositories;
+use crate::content::registry::limits::PULLS_FLUSH_INTERVAL;
+use crate::content::registry::repositories::DeletionResumer;
+use crate::content::registry::upload::Tools;
+use crate::content::registry::upload::Uploads;
+use crate::content::registry::{Policy, Pulls, Registry, Transfers};
+use crate::exchange::import::{Importer, Resumer};
 use crate::http::{Guard, Server, Shared, Web};
-use crate::import::{Importer, Resumer};
-use crate::integrity::disk_space::Space;
-use crate::integrity::divergence::Heartbeats;
-use crate::integrity::marker::StoreGuard;
-use crate::integrity::ownership;
-use crate::moving::{self, Mover, Pair};
-use crate::registry::Repositories;
-use crate::registry::limits::PULLS_FLUSH_INTERVAL;
-use crate::registry::repositories::DeletionResumer;
-use crate::registry::upload::Tools;
-use crate::registry::upload::Uploads;
-use crate::registry::{Policy, Pulls, Registry, Transfers};
-use crate::runtime::Arbiters;
-use crate::runtime::leader;
-use crate::scanning;
-use crate::telemetry::limits::LOG_FLUSH_TIMEOUT;
-use crate::telemetry::metrics::RaftState;
-use crate::telemetry::{self, AccessLog, Metrics};
-use crate::verify::Verifier;
+use crate::maintenance::archive::{self, Archiver};
+use crate::maintenance::gc;
+use crate::maintenance::gc::CollectionState;
+use crate::maintenance::gc::limits::UNTAGGED_SCAN_INTERVAL;
+use crate::maintenance::gc::{Collector, CollectorOptions};
+use crate::maintenance::store_move::{self, Mover, Pair};
+use crate::maintenance::verify::Verifier;
+use crate::supply_chain::scan_queue;
 
 /// The running components of a node.
 pub(super) struct Serving {
@@ -127,7 +127,7 @@ impl Serving {
         let mover = Mover::new(configured, guard.clone(), importer.clone(), space.clone());
         let mover = Arc::new(mover);
         if !config.storage.is_read_only {
-            let worker = moving::Worker::new(Arc::clone(&mover));
+            let worker = store_move::Worker::new(Arc::clone(&mover));
             runtime.spawn(leader::run(metadata.clone(), worker));
         }
         if config.archive.is_only_copy {
@@ -166,14 +166,15 @@ impl Serving {
             guard,
         )
         .with_blob_cache(super::blob_cache::start(environment, &metadata));
-        let warmer = crate::warming::Warmer(registry.clone());
+        let warmer = crate::content::cache_warming::Warmer(registry.clone());
         let transfers = Transfers {
             registry: registry.clone(),
             arbiters,
         };
         let (cache, replicator) = super::remotes::start(environment, transfers.clone());
-        let scan_jobs = scanning::Jobs::new(config.additions().scanning.clone(), transfers.clone());
-        scanning::metrics::register(metrics, metadata.clone());
+        let scan_jobs =
+            scan_queue::Jobs::new(config.additions().scanning.clone(), transfers.clone());
+        scan_queue::metrics::register(metrics, metadata.clone());
         let scrub = super::diagnostics::start_scrub(
             environment,
             tools.verifier.clone(),

@@ -13,14 +13,14 @@ use uuid::Uuid;
 use super::limits::VERIFY_RETRY_INTERVAL;
 use super::recovery::{self, Owner, RecoveryError};
 use super::restore::RestoreError;
-use crate::archive::{self, Catalog, Context, Writer};
+use crate::base::error::with_causes;
+use crate::base::integrity::disk_space::Space;
+use crate::base::integrity::marker::{StoreGuard, marker_of};
+use crate::base::telemetry::Metrics;
 use crate::config::Config;
-use crate::error::with_causes;
-use crate::integrity::disk_space::Space;
-use crate::integrity::marker::{StoreGuard, marker_of};
-use crate::moving::settings::open_for_restore;
-use crate::telemetry::Metrics;
-use crate::verify::{Event, Kind, Verifier, VerifyOptions};
+use crate::maintenance::archive::{self, Catalog, Context, Writer};
+use crate::maintenance::store_move::settings::open_for_restore;
+use crate::maintenance::verify::{Event, Kind, Verifier, VerifyOptions};
 
 /// Restores the archive into `datadir`, if that loses no acknowledged write. Does nothing on an
 /// unused store.

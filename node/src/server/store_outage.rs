@@ -13,9 +13,9 @@ use tokio::time::{sleep, timeout};
 use super::bootstrap::{self, BootstrapError};
 use super::limits::{STORE_OPEN_RETRY, STORE_OPEN_TIMEOUT};
 use super::open_store;
+use crate::base::error::with_causes;
+use crate::base::integrity::marker::fence_if_superseded;
 use crate::config::Driver;
-use crate::error::with_causes;
-use crate::integrity::marker::fence_if_superseded;
 
 /// A store that was unavailable at startup.
 #[derive(Clone)]

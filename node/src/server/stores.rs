@@ -9,10 +9,10 @@ use roadstead_storage::{BlobStore, Measured};
 use super::bootstrap::BootstrapError;
 use super::store_outage::{self, Outage};
 use super::{nfs, open_store};
+use crate::base::store;
+use crate::base::telemetry::{Metrics, traces};
 use crate::config::{Config, DataDirectory, Driver};
-use crate::moving::{self, Configured, Pair};
-use crate::store;
-use crate::telemetry::{Metrics, traces};
+use crate::maintenance::store_move::{self, Configured, Pair};
 
 /// A node's object stores.
 pub(super) struct Stores {
@@ -94,9 +94,9 @@ impl Stores {
 
     /// Refuses settings that lack a store which the registry uses.
     pub(super) async fn check(&self, metadata: &Metadata) -> Result<(), BootstrapError> {
-        let checked = moving::settings::check(metadata, self.main.as_ref(), &self.configured);
+        let checked = store_move::settings::check(metadata, self.main.as_ref(), &self.configured);
         Box::pin(checked).await.map_err(|error| match error {
-            moving::Error::Metadata(error) => error.into(),
+            store_move::Error::Metadata(error) => error.into(),
             error => BootstrapError::Store(roadstead_storage::Error::Unsuitable {
                 subject: "`storage`".to_owned(),
                 reason: error.to_string(),
@@ -118,7 +118,7 @@ pub(super) async fn resolve(mut config: Box<Config>) -> (Box<Config>, Option<Dri
              it in `cluster.datadir`"
         );
     }
-    let former = moving::settings::resolve(&mut config).await;
+    let former = store_move::settings::resolve(&mut config).await;
     if former.is_some() {
         tracing::warn!("the registry has moved to `storage.next`; make it the main driver");
     }

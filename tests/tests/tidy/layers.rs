@@ -1,35 +1,42 @@
-//! The top-level modules of `node` form no import cycle and never import from a higher layer.
+//! The layers of `node` import only from lower layers, and the modules of a layer form no cycle.
 //!
-//! `node/src/lib.rs` assigns each module to a layer by declaring it under a `// Layer` comment.
+//! A layer is a top-level module. Its features are the modules directly in it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::source::{File, assert_none, files};
 
 /// From highest to lowest.
-const LAYERS: [&str; 8] = [
-    "Entry", "Process", "Adapters", "Features", "Core", "Guards", "Base", "Settings",
+const LAYERS: [&str; 12] = [
+    "cli",
+    "server",
+    "http",
+    "admin",
+    "manage",
+    "supply_chain",
+    "maintenance",
+    "exchange",
+    "content",
+    "auth",
+    "base",
+    "config",
 ];
 
-/// For each pair of importing and imported module, one file that contains such an import.
-type Imports<'a> = BTreeMap<(&'a str, &'a str), &'a str>;
+/// The layers that group several features. Each of the others is one feature.
+const GROUPS: [&str; 6] = [
+    "manage",
+    "supply_chain",
+    "maintenance",
+    "exchange",
+    "content",
+    "base",
+];
 
-/// Maps each production module to its index in `LAYERS`, if it is declared in a layer.
-fn modules(lib: &File) -> BTreeMap<String, Option<usize>> {
-    let (mut modules, mut layer) = (BTreeMap::new(), None);
-    for (line, code) in lib.text.lines().zip(lib.production().lines()) {
-        let heading = line.strip_prefix("// ");
-        if let Some(index) = LAYERS.iter().position(|name| Some(*name) == heading) {
-            layer = Some(index);
-        } else if line.is_empty() {
-            layer = None;
-        } else if let [.., "mod", name, ";"] = tokens(code)[..] {
-            modules.insert(name.to_owned(), layer);
-        }
-    }
-    modules.remove("compat");
-    modules
-}
+/// The top-level modules that are not layers.
+const EXEMPT: [&str; 3] = ["compat", "fuzzing", "testing"];
+
+/// For each pair of importing and imported module, one file that contains such an import.
+type Imports<'a> = BTreeMap<(String, String), &'a str>;
 
 /// Splits code into identifiers and single punctuation characters.
 fn tokens(code: &str) -> Vec<&str> {
@@ -43,61 +50,65 @@ fn tokens(code: &str) -> Vec<&str> {
         .collect()
 }
 
-/// Returns the names that code `depth` modules below the crate root imports from that root.
-fn root_names(code: &str, depth: usize) -> Vec<&str> {
-    let tokens = tokens(code);
-    let roots = [vec!["crate", ":", ":"], ["super", ":", ":"].repeat(depth)];
-    let mut names = Vec::new();
-    for start in 0..tokens.len() {
-        let rest = &tokens[start..];
-        match roots.iter().find_map(|root| rest.strip_prefix(&root[..])) {
-            Some(group @ ["{", ..]) => names.extend(first_segments(group)),
-            Some([name, ..]) => names.push(*name),
-            _ => {}
-        }
+/// Returns the paths that the code of `module` names through `crate` or `super`, from the root.
+fn paths<'a>(code: &'a str, module: &[&'a str]) -> Vec<Vec<&'a str>> {
+    let (tokens, mut paths) = (tokens(code), Vec::new());
+    let mut rest = &tokens[..];
+    while !rest.is_empty() {
+        rest = match rest {
+            ["crate" | "super", ":", ":", ..] => expand(rest, module.to_vec(), &mut paths),
+            _ => &rest[1..],
+        };
     }
-    names
+    paths
 }
 
-/// Returns `a` and `d` for tokens that start with `{a::{b, c}, d}`.
-fn first_segments<'a>(group: &[&'a str]) -> Vec<&'a str> {
-    let (mut names, mut nesting) = (Vec::new(), 0);
-    for pair in group.windows(2) {
-        nesting += i32::from(pair[0] == "{") - i32::from(pair[0] == "}");
-        match (nesting, pair[0]) {
-            (0, _) => break,
-            (1, "{" | ",") => names.push(pair[1]),
-            _ => {}
+/// Adds each path of a tree such as `a::{b::c, d}` to `paths`, and returns the tokens after it.
+fn expand<'a, 'b>(
+    mut rest: &'b [&'a str],
+    mut path: Vec<&'a str>,
+    paths: &mut Vec<Vec<&'a str>>,
+) -> &'b [&'a str] {
+    while let [segment, after @ ..] = rest {
+        rest = after;
+        match *segment {
+            "{" => {
+                while !matches!(rest, [] | ["}", ..]) {
+                    rest = match rest {
+                        ["as", _, after @ ..] | [",", after @ ..] => after,
+                        _ => expand(rest, path.clone(), paths),
+                    };
+                }
+                return rest.get(1..).unwrap_or_default();
+            }
+            "crate" => path.clear(),
+            "super" => drop(path.pop()),
+            "self" => {}
+            name => path.push(name),
+        }
+        match rest {
+            [":", ":", after @ ..] => rest = after,
+            _ => break,
         }
     }
-    names
+    paths.push(path);
+    rest
 }
 
 fn reaches(imports: &Imports<'_>, start: &str, goal: &str) -> bool {
     let (mut seen, mut pending) = (BTreeSet::new(), vec![start]);
     while let Some(module) = pending.pop() {
         if seen.insert(module) {
-            let edges = imports.keys().filter(|(from, _)| *from == module);
-            pending.extend(edges.map(|(_, to)| *to));
+            let edges = imports.keys().filter(|(from, _)| from == module);
+            pending.extend(edges.map(|(_, to)| to.as_str()));
         }
     }
     seen.contains(goal)
 }
 
 fn violations(files: &[File]) -> Vec<String> {
-    let lib = files.iter().find(|file| file.path == "node/src/lib.rs");
-    let modules = modules(lib.expect("node/src/lib.rs exists"));
-    assert!(!modules.is_empty(), "node/src/lib.rs declares no modules");
-    let mut violations: Vec<_> = modules
-        .iter()
-        .filter(|(_, layer)| layer.is_none())
-        .map(|(name, _)| format!("node/src/lib.rs: {name} is not in a layer"))
-        .collect();
-    let layer = |name: &str| {
-        let (name, layer) = modules.get_key_value(name)?;
-        Some((name.as_str(), (*layer)?))
-    };
-
+    let rank = |name: &str| LAYERS.iter().position(|layer| *layer == name);
+    let mut violations = BTreeSet::new();
     // A cycle that spans layers contains an upward import, which is reported on its own.
     let mut within_layers = Imports::new();
     for file in files.iter().filter(|file| file.is_rust()) {
@@ -105,26 +116,41 @@ fn violations(files: &[File]) -> Vec<String> {
         let Some(relative) = path.strip_prefix("node/src/") else {
             continue;
         };
-        let segments: Vec<_> = relative.trim_end_matches(".rs").split('/').collect();
-        let Some((from, from_layer)) = layer(segments[0]) else {
+        let module: Vec<_> = relative.trim_end_matches(".rs").split('/').collect();
+        let Some(own) = rank(module[0]) else {
+            if !EXEMPT.contains(&module[0]) && !["lib", "main"].contains(&module[0]) {
+                violations.insert(format!("{path}: {} is not in a layer", module[0]));
+            }
             continue;
         };
-        let code = file.production();
-        let names = BTreeSet::from_iter(root_names(&code, segments.len()));
-        for (to, to_layer) in names.into_iter().filter_map(layer) {
-            if to_layer < from_layer {
-                violations.push(format!("{path}: imports {to} from a higher layer"));
-            } else if to_layer == from_layer && to != from {
-                within_layers.insert((from, to), path);
+        let text = (file.text).replace("#[cfg(any(test, fuzzing))]", "#[cfg(test)]");
+        for imported in paths(&File::seeded(path, &text).production(), &module) {
+            let layer = imported.first().copied().unwrap_or("crate");
+            match (rank(layer), &module[..], &imported[..]) {
+                (None, ..) if EXEMPT.contains(&layer) => {}
+                // A released path such as `crate::gc` would hide the layer.
+                (None, ..) => {
+                    violations.insert(format!("{path}: imports {layer} without its layer"));
+                }
+                (Some(other), ..) if other < own => {
+                    violations.insert(format!("{path}: imports {layer} from a higher layer"));
+                }
+                (Some(other), [_, from, ..], [_, to, ..])
+                    if other == own && from != to && GROUPS.contains(&layer) =>
+                {
+                    let edge = (format!("{layer}::{from}"), format!("{layer}::{to}"));
+                    within_layers.insert(edge, path);
+                }
+                _ => {}
             }
         }
     }
     for ((from, to), path) in &within_layers {
         if reaches(&within_layers, to, from) {
-            violations.push(format!("{path}: importing {to} forms a cycle"));
+            violations.insert(format!("{path}: importing {to} forms a cycle"));
         }
     }
-    violations
+    Vec::from_iter(violations)
 }
 
 #[test]
@@ -133,10 +159,27 @@ fn node_modules_are_layered_and_acyclic() {
 }
 
 #[test]
+fn layers_have_an_opening_comment_and_are_listed_in_order() {
+    let files = files();
+    let text = |path: &str| &files.iter().find(|it| it.path == path).expect(path).text;
+    for layer in LAYERS {
+        assert!(text(&format!("node/src/{layer}.rs")).starts_with("//! "));
+    }
+    let declared = tokens(text("node/src/lib.rs"));
+    let declared = declared.windows(2).filter(|it| it[0] == "mod");
+    let declared: Vec<_> = declared.map(|it| it[1]).collect();
+    assert_eq!(declared, [&LAYERS[..], &EXEMPT].concat());
+    let rows = text("ARCHITECTURE.md").lines();
+    let mapped = rows.filter_map(|row| row.strip_prefix("| `")?.split('`').next());
+    let mapped: Vec<_> = mapped.filter(|it| LAYERS.contains(it)).collect();
+    assert_eq!(mapped, LAYERS);
+}
+
+#[test]
 fn gc_workers_do_not_import_each_other() {
     let (files, workers) = (files(), ["scanner", "deleter", "sweeper"]);
     for worker in workers {
-        let path = format!("node/src/gc/{worker}.rs");
+        let path = format!("node/src/maintenance/gc/{worker}.rs");
         let file = files.iter().find(|file| file.path == path);
         let code = file.expect("the worker's module exists").production();
         let mut imported = tokens(&code);
@@ -147,11 +190,8 @@ fn gc_workers_do_not_import_each_other() {
 }
 
 fn check(sources: &[(&str, &str)]) -> Vec<String> {
-    let lib = "// Entry\npub mod cli;\n\n// Base\nmod a;\nmod b;\nmod c;\n\n\
-               mod compat;\n#[cfg(test)]\nmod testing;\n";
     let files: Vec<_> = sources
         .iter()
-        .chain(&[("lib.rs", lib)])
         .map(|(path, text)| File::seeded(&format!("node/src/{path}"), text))
         .collect();
     violations(&files)
@@ -162,22 +202,31 @@ fn upward_imports_are_detected() {
     for code in [
         "use crate::cli::Options;",
         "fn f() { crate::cli::run() }",
-        "use crate::{\n    b::{X, Y},\n    cli,\n};",
+        "use crate::{\n    config::{X as Z, Y},\n    cli,\n};",
         "use super::super::cli;",
     ] {
-        let expected = "node/src/a/x.rs: imports cli from a higher layer";
-        assert_eq!(check(&[("a/x.rs", code)]), [expected], "{code}");
+        let expected = "node/src/base/a.rs: imports cli from a higher layer";
+        assert_eq!(check(&[("base/a.rs", code)]), [expected], "{code}");
     }
+}
+
+#[test]
+fn released_paths_are_detected() {
+    let expected = "node/src/base/a.rs: imports gc without its layer";
+    assert_eq!(check(&[("base/a.rs", "use crate::gc::Pass;")]), [expected]);
 }
 
 #[test]
 fn downward_imports_tests_and_reexports_are_allowed() {
     assert_none(check(&[
-        ("cli.rs", "use crate::a;"),
-        ("a.rs", "use crate::{a::X, b::{Y, cli}}; // crate::cli"),
-        ("a/x.rs", "use super::cli; pub use crate::compat::Old;"),
-        ("a/tests.rs", "use crate::cli;"),
-        ("b.rs", "#[cfg(test)]\nuse crate::cli;"),
+        ("cli.rs", "use crate::base;"),
+        (
+            "base/a.rs",
+            "use crate::base::{a::X, b::{Y, cli}}; // crate::cli",
+        ),
+        ("base/a/x.rs", "use super::cli; pub use crate::compat::Old;"),
+        ("base/a/tests.rs", "use crate::cli;"),
+        ("base/b.rs", "#[cfg(test)]\nuse crate::cli;"),
         ("compat.rs", "pub use crate::cli;"),
         ("testing.rs", "use crate::cli;"),
     ]));
@@ -186,9 +235,9 @@ fn downward_imports_tests_and_reexports_are_allowed() {
 #[test]
 fn indirect_cycles_are_detected() {
     let cycle = [
-        ("a.rs", "use crate::b;"),
-        ("b.rs", "use crate::c;"),
-        ("c.rs", "use crate::a;"),
+        ("base/a.rs", "use crate::base::b;"),
+        ("base/b.rs", "use super::c::X;"),
+        ("base/c/x.rs", "use crate::{base::{a::{self, Y}}, config};"),
     ];
     assert_none(check(&cycle[..2]));
     assert_eq!(check(&cycle).len(), 3);
@@ -196,6 +245,6 @@ fn indirect_cycles_are_detected() {
 
 #[test]
 fn modules_outside_a_layer_are_detected() {
-    let found = check(&[("lib.rs", "// Base\nmod a;\n\nmod stray;\n")]);
-    assert_eq!(found, ["node/src/lib.rs: stray is not in a layer"]);
+    let found = check(&[("stray.rs", "")]);
+    assert_eq!(found, ["node/src/stray.rs: stray is not in a layer"]);
 }

@@ -19,7 +19,7 @@ rules:
 
 pub(super) const TRIVY: &str = "application/vnd.aquasec.trivy.report+json";
 pub(super) const TRIVY_REPORT: &[u8] =
-    include_bytes!("../../../node/src/vulnerabilities/samples/trivy.json");
+    include_bytes!("../../../node/src/supply_chain/vulnerabilities/samples/trivy.json");
 pub(super) const ADMIN_PAGES: [&str; 5] = [
     "/ui/admin",
     "/ui/admin/storage",

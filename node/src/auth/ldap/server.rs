@@ -15,8 +15,8 @@ use tokio::time::timeout;
 use super::primary_group;
 use crate::auth::limits::{LDAP_CONNECTIONS_MAX, LDAP_ENTRIES_MAX, SOURCE_TIMEOUT};
 use crate::auth::{User, password_changes, secret};
+use crate::base::error::{RegistryError, Source};
 use crate::config::sign_in::{self, Namespace};
-use crate::error::{RegistryError, Source};
 
 /// Result codes for a wrong password, or a locked or disabled account: constraintViolation,
 /// inappropriateAuthentication, invalidCredentials, insufficientAccessRights, unwillingToPerform.

@@ -18,9 +18,9 @@ use crate::auth::limits::{
     SOURCE_TIMEOUT,
 };
 use crate::auth::token::UNTRUSTED;
+use crate::base::error::{RegistryError, Source, with_causes};
+use crate::base::net::outbound;
 use crate::config::sign_in::{Provider, is_protected};
-use crate::error::{RegistryError, Source, with_causes};
-use crate::net::outbound;
 
 /// The discovery document. Issuers of workload tokens publish only the first two fields.
 #[derive(Deserialize)]

@@ -20,8 +20,8 @@ use super::discovery::{Discovery, Document, Rejected, endpoint, fetch, unavailab
 use crate::auth::limits::OIDC_EXCHANGES_MAX;
 use crate::auth::secret::{self, derive};
 use crate::auth::{AuthError, User};
+use crate::base::error::{RegistryError, Source};
 use crate::config::sign_in;
-use crate::error::{RegistryError, Source};
 
 pub(crate) struct Oidc {
     pub(crate) display_name: String,

@@ -14,13 +14,13 @@ use serde_json::json;
 use tokio::runtime::Builder;
 use uuid::Uuid;
 
-use crate::archive::backup_file::FIRST_LINE;
+use crate::base::error::with_causes;
 use crate::cli::format::{age, size, time};
 use crate::cli::progress;
 use crate::cli::remote::{CliError, Node, Output, print_either};
 use crate::cli::table::Table;
 use crate::config::DataDirectory;
-use crate::error::with_causes;
+use crate::maintenance::archive::backup_file::FIRST_LINE;
 use crate::server::bootstrap;
 
 /// The settings that decide how long a backup's blobs are kept.

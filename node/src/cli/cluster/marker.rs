@@ -6,9 +6,9 @@ use clap::Args;
 use serde_json::json;
 use tokio::runtime::Builder;
 
+use crate::base::error::with_causes;
 use crate::cli::load;
 use crate::cli::remote::{CliError, Output, print_either};
-use crate::error::with_causes;
 use crate::server::restore::marker;
 
 #[derive(Debug, Args)]

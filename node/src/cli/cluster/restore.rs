@@ -12,14 +12,14 @@ use tokio::sync::mpsc;
 
 use super::backup::file_error;
 use crate::admin::limits::EVENTS_BUFFERED;
-use crate::archive::backup_file::Backup;
+use crate::base::error::with_causes;
 use crate::cli::limits::MISSING_SHOWN;
 use crate::cli::remote::{CliError, Output};
 use crate::cli::{audit, load, print_error, progress, prompt};
-use crate::error::with_causes;
+use crate::maintenance::archive::backup_file::Backup;
+use crate::maintenance::verify::{Event, Report};
 use crate::server::restore::explicit::{self, Outcome, Request};
 use crate::server::restore::preview::Preview;
-use crate::verify::{Event, Report};
 
 #[derive(Debug, Args)]
 pub(super) struct Arguments {

@@ -11,9 +11,9 @@ use reqwest::{Client, StatusCode};
 use roadstead_tls::{ServerVerifier, read_certificates};
 use serde_json::{Value, json};
 
+use crate::base::error::with_causes;
 use crate::cli::limits::{KUBERNETES_ERROR_BYTES_MAX, KUBERNETES_TIMEOUT};
 use crate::cli::remote::{CliError, Output, print_either};
-use crate::error::with_causes;
 
 #[derive(Debug, Args)]
 pub(super) struct Arguments {

@@ -6,10 +6,10 @@ use roadstead_proto::rpc::admin::{ClusterStatus, Member, SettingDifference};
 use roadstead_proto::rpc::peer::{ArchiveStatus, Authentication};
 use serde_json::{Value, json};
 
+use crate::base::telemetry::warnings::{authentication_name, member_warnings};
 use crate::cli::format::{age, size};
 use crate::cli::remote::{CliError, Output, print, print_either, print_event};
 use crate::cli::table::{Table, left, right};
-use crate::telemetry::warnings::{authentication_name, member_warnings};
 
 /// The escape sequence that clears the terminal and moves the cursor to the top left.
 const CLEAR: &str = "\x1b[2J\x1b[H";

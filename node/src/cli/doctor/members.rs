@@ -7,10 +7,10 @@ use roadstead_proto::rpc::peer::{Authentication, NodeHealth, NodeStatus};
 
 use super::Level::{Error, Warning};
 use super::{Facts, Findings};
+use crate::base::telemetry::warnings::member_warnings;
 use crate::cli::cluster::status::difference_summary;
 use crate::cli::format::{age, size};
 use crate::cli::limits::{CERTIFICATE_NOTICE, CLOCK_SKEW_MAX, DISK_FULL_PERCENT, DISK_LOW_PERCENT};
-use crate::telemetry::warnings::member_warnings;
 
 impl Facts {
     /// The members that responded.

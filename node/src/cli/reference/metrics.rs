@@ -9,10 +9,12 @@ use std::time::Duration;
 use regex::Regex;
 use roadstead_storage::{Action, Observer, Outcome};
 
-use crate::gc::{BacklogSnapshot, SweepReport};
-use crate::telemetry::Dropped;
-use crate::telemetry::metrics::{CollectionState, Completed, Handler, Method, Metrics, RaftState};
-use crate::verify::Report;
+use crate::base::telemetry::Dropped;
+use crate::base::telemetry::metrics::{
+    CollectionState, Completed, Handler, Method, Metrics, RaftState,
+};
+use crate::maintenance::gc::{BacklogSnapshot, SweepReport};
+use crate::maintenance::verify::Report;
 
 pub(super) const INTRODUCTION: &str = "\
 Set `http.debug.addr` and `http.debug.prometheus.enabled: true` to serve `/metrics`.
@@ -24,18 +26,18 @@ A metric may be absent until its feature is configured or its event first occurs
 fn sample() -> Arc<Metrics> {
     let metrics = Arc::new(Metrics::new());
     sample_core(&metrics);
-    crate::archive::metrics::sample_metrics(&metrics);
-    crate::blob_cache::metrics::sample_metrics(&metrics);
-    crate::notifications::metrics::sample_metrics(&metrics);
-    crate::in_use::metrics::sample_metrics(&metrics);
-    crate::policies::metrics::sample_metrics(&metrics);
-    crate::telemetry::cluster::sample_metrics(&metrics);
-    crate::proxy::metrics::sample_metrics(&metrics);
-    crate::replication::metrics::sample_metrics(&metrics);
-    crate::scanning::metrics::sample_metrics(&metrics);
-    crate::verify::scrub::metrics::sample_metrics(&metrics);
+    crate::maintenance::archive::metrics::sample_metrics(&metrics);
+    crate::content::blob_cache::metrics::sample_metrics(&metrics);
+    crate::exchange::notifications::metrics::sample_metrics(&metrics);
+    crate::content::in_use::metrics::sample_metrics(&metrics);
+    crate::maintenance::repository_policy::metrics::sample_metrics(&metrics);
+    crate::base::telemetry::cluster::sample_metrics(&metrics);
+    crate::exchange::pull_through::metrics::sample_metrics(&metrics);
+    crate::exchange::replication::metrics::sample_metrics(&metrics);
+    crate::supply_chain::scan_queue::metrics::sample_metrics(&metrics);
+    crate::maintenance::verify::scrub::metrics::sample_metrics(&metrics);
     crate::auth::metrics::sample_metrics(&metrics);
-    crate::pull_rules::metrics::sample_metrics(&metrics);
+    crate::content::gate_rules::metrics::sample_metrics(&metrics);
     metrics.show_certificate_expiry(|| 0);
     metrics
 }

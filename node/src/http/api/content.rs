@@ -10,11 +10,11 @@ use utoipa::{OpenApi, ToSchema};
 use super::description::{IfMatch, Paging, Problem, Problems};
 use super::reply::{expected_version, parse};
 use super::{Call, Reply};
-use crate::browse::{Page, present};
-use crate::descriptions;
+use crate::content::image_deletion::Target;
 use crate::http::web::WebError;
 use crate::http::web::content::{Editor, list_trash};
-use crate::images::Target;
+use crate::manage::browse::{Page, present};
+use crate::manage::descriptions;
 
 #[derive(OpenApi)]
 #[openapi(paths(description, set_description, delete_image, trash, restore))]

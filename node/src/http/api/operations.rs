@@ -7,15 +7,15 @@ use utoipa::OpenApi;
 
 use super::description::{Paging, Problems};
 use crate::auth::Principal;
-use crate::browse::{
-    Affected, Artifact, Batch, Hit, Page, Repository, Sbom, Scan, Sort, Summary, TagChange, present,
-};
-use crate::error::RegistryError;
+use crate::base::error::RegistryError;
 use crate::http::Shared;
 use crate::http::request::Query;
 use crate::http::web::console::{AuditEntry, Cluster, Collection, Console, Queue, Quota, Robot};
 use crate::http::web::{Web, WebError};
-use crate::vulnerabilities::Packages;
+use crate::manage::browse::{
+    Affected, Artifact, Batch, Hit, Page, Repository, Sbom, Scan, Sort, Summary, TagChange, present,
+};
+use crate::supply_chain::vulnerabilities::Packages;
 
 #[derive(OpenApi)]
 #[openapi(

@@ -9,12 +9,12 @@ use utoipa::{OpenApi, ToSchema};
 use super::description::Paging;
 use super::reply::parse;
 use super::{Call, Reply};
-use crate::browse::{Batch, present};
 use crate::config::resources::{check_types, json_schema, policy_from_text};
 use crate::http::limits::ROBOT_LIFETIME_MS_MAX;
 use crate::http::web::WebError;
 use crate::http::web::console::{AuditEntry, Robot};
 use crate::http::web::projects::{self, Delivery, Preview, ProjectSummary};
+use crate::manage::browse::{Batch, present};
 
 #[derive(OpenApi)]
 #[openapi(paths(

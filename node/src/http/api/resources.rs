@@ -12,9 +12,9 @@ use utoipa::{OpenApi, ToSchema};
 
 use super::reply::{expected_version, parse};
 use super::{Call, Reply};
-use crate::browse::{Batch, present};
 use crate::config::resources::{check_types, from_json, json_schema, to_json};
 use crate::http::web::WebError;
+use crate::manage::browse::{Batch, present};
 
 type Object = Map<String, Value>;
 

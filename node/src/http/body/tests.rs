@@ -11,7 +11,7 @@ use tokio::time::Instant;
 
 use super::*;
 use crate::config::Reserve;
-use crate::registry::limits::CAPACITY_TIMEOUT;
+use crate::content::registry::limits::CAPACITY_TIMEOUT;
 
 const PIECE: usize = 64 * 1024;
 

@@ -3,8 +3,8 @@
 use actix_web::http::header::{CACHE_CONTROL, HeaderMap, HeaderValue};
 use actix_web::{HttpMessage, HttpRequest};
 
+use crate::base::net::tls::PeerIdentity;
 use crate::http::Shared;
-use crate::net::tls::PeerIdentity;
 
 /// Marks a request whose response an anonymous client would also get.
 pub(super) struct Public;

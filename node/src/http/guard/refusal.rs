@@ -7,8 +7,8 @@ use roadstead_proto::ErrorCode;
 use serde_json::{Value, json};
 
 use crate::auth::{AuthError, Challenge, Credentials, Denied, Principal, Requirement, SERVICE};
+use crate::base::error::RegistryError;
 use crate::config::Action;
-use crate::error::RegistryError;
 use crate::http::Shared;
 
 /// A resource's type and name, and the actions needed on it.

@@ -18,11 +18,11 @@ use tokio::time::{sleep, timeout};
 
 use super::connection::Connection;
 use super::socket::Socket;
+use crate::base::net::tls::{Acceptor, PeerIdentity};
+use crate::base::net::{ListenSocket, Listener};
 use crate::http::limits::{
     CONNECTION_WINDOW_BYTES, DISCONNECT_TIME, KEEP_ALIVE_MS, REQUEST_HEAD_TIME, STREAM_WINDOW_BYTES,
 };
-use crate::net::tls::{Acceptor, PeerIdentity};
-use crate::net::{ListenSocket, Listener};
 
 /// The start of the HTTP/2 connection preface (RFC 9113, 3.4).
 const H2_PREFACE: &[u8; 12] = b"PRI * HTTP/2";

@@ -18,8 +18,8 @@ use super::lane::Lane;
 use super::socket::Socket;
 use super::stall::Stall;
 use super::streams::Streams;
+use crate::base::net::tls::{Encrypted, PeerIdentity};
 use crate::http::limits::DISCONNECT_TIME;
-use crate::net::tls::{Encrypted, PeerIdentity};
 
 /// A client connection.
 pub(crate) struct Connection {

@@ -8,8 +8,8 @@ use askama::Template;
 
 use super::format::{DigestText, Number};
 use super::{Layout, Visit, WebError, render};
-use crate::browse::Batch;
 use crate::http::web::console::{AuditEntry, Cluster, Collection, Console, Queue, Quota};
+use crate::manage::browse::Batch;
 
 #[derive(Template)]
 #[template(path = "admin/cluster.html")]

@@ -7,10 +7,10 @@ use roadstead_proto::{Reference, RepositoryName};
 
 use super::format::{DigestText, Number};
 use super::{Layout, Visit, WebError, delete, render};
-use crate::browse::{Artifact, Batch, Child, Kind, Layer, Pair, Sbom, Scan, TagChange};
+use crate::base::error::RegistryError;
 use crate::config::Action;
-use crate::error::RegistryError;
-use crate::vulnerabilities::Packages;
+use crate::manage::browse::{Artifact, Batch, Child, Kind, Layer, Pair, Sbom, Scan, TagChange};
+use crate::supply_chain::vulnerabilities::Packages;
 
 #[derive(Template)]
 #[template(path = "artifact.html")]

@@ -8,11 +8,11 @@ use roadstead_proto::{Reference, RepositoryName};
 use super::confirm::Question;
 use super::format::{DigestText, Number};
 use super::{Visit, WebError};
-use crate::browse::present;
+use crate::base::error::with_causes;
 use crate::config::Action;
-use crate::error::with_causes;
-use crate::images::Version;
-use crate::registry::repositories::Deletion;
+use crate::content::image_deletion::Version;
+use crate::content::registry::repositories::Deletion;
+use crate::manage::browse::present;
 
 pub(super) fn authorize(
     visit: &Visit<'_>,

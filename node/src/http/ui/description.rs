@@ -9,7 +9,7 @@ use super::feedback::{Changed, Feedback};
 use super::format::Number;
 use super::heading::Heading;
 use super::{Layout, Visit, WebError, render};
-use crate::descriptions;
+use crate::manage::descriptions;
 
 #[derive(Template)]
 #[template(path = "description.html")]

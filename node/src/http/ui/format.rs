@@ -5,7 +5,7 @@ use indicatif::{HumanBytes, HumanCount};
 use roadstead_cluster::resources::kind_name;
 use roadstead_proto::rpc::resources::ResourceResult;
 
-use crate::browse::{present, short_digest};
+use crate::manage::browse::{present, short_digest};
 
 /// Units of time in seconds.
 const UNITS: [(&str, u64); 5] = [

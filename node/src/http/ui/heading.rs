@@ -3,10 +3,10 @@
 use roadstead_proto::RepositoryName;
 
 use super::{Visit, WebError, delete, description};
-use crate::browse::Repository;
 use crate::config::Action;
-use crate::descriptions;
-use crate::resources::{Operation, allows};
+use crate::manage::browse::Repository;
+use crate::manage::descriptions;
+use crate::manage::resources::{Operation, allows};
 
 pub(super) struct Heading {
     pub(super) repository: Repository,

@@ -6,10 +6,10 @@ use url::{Position, Url};
 
 use super::Visit;
 use crate::auth::Principal;
-use crate::browse::{Kind, Listing, Summary};
 use crate::config::Role;
 use crate::http::request::Query;
 use crate::http::session;
+use crate::manage::browse::{Kind, Listing, Summary};
 
 /// The parameters that links to the same page keep. A cursor is never kept.
 const KEPT: [&str; 11] = [

@@ -11,8 +11,8 @@ use roadstead_proto::RepositoryName;
 use super::format::{DigestText, Number};
 use super::heading::Heading;
 use super::{Layout, Visit, WebError, render};
-use crate::browse::limits::COMPUTED_SORT_MAX;
-use crate::browse::{Hit, Image, Images, Listing, Page, Repository, Sort};
+use crate::manage::browse::limits::COMPUTED_SORT_MAX;
+use crate::manage::browse::{Hit, Image, Images, Listing, Page, Repository, Sort};
 
 #[derive(Template)]
 #[template(path = "repositories.html")]

@@ -14,13 +14,13 @@ use super::confirm::Question;
 use super::feedback::{Changed, Feedback};
 use super::format::{DigestText, Number};
 use super::{Layout, Visit, WebError, render};
-use crate::browse::{self, Batch, Listing, Page, Repository, Sort, present};
+use crate::base::error::RegistryError;
 use crate::config::Action;
 use crate::config::resources::{parse_size, parse_visibility, show_size, visibility_name};
-use crate::error::RegistryError;
 use crate::http::web::console::AuditEntry;
 use crate::http::web::projects::ProjectSummary;
-use crate::resources::{Operation, allows, require};
+use crate::manage::browse::{self, Batch, Listing, Page, Repository, Sort, present};
+use crate::manage::resources::{Operation, allows, require};
 
 /// Each tab's parameter and label, and the operation that makes it useful.
 const TABS: [(&str, &str, Operation); 7] = [

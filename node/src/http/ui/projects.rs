@@ -9,9 +9,9 @@ use super::feedback::{Changed, Feedback};
 use super::format::Number;
 use super::project::read_settings;
 use super::{Layout, Visit, WebError};
-use crate::browse::Batch;
 use crate::http::web::projects::ProjectSummary;
-use crate::resources::{Operation, allows};
+use crate::manage::browse::Batch;
+use crate::manage::resources::{Operation, allows};
 
 #[derive(Template)]
 #[template(path = "projects.html")]

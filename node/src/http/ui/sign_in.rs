@@ -10,12 +10,12 @@ use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 
 use super::{Layout, Visit, WebError, format, render, with_status};
-use crate::audit::field;
 use crate::auth::accounts::{AccountError, Accounts, Holder, Login};
 use crate::auth::limits::{OIDC_FLOW_LIFETIME, RETURN_PATH_BYTES_MAX};
 use crate::auth::oidc::Oidc;
 use crate::auth::secret::random;
 use crate::auth::{AuthError, Credentials, Requirement, User};
+use crate::content::audit::field;
 use crate::http::guard;
 use crate::http::session::{self, SESSION_COOKIE};
 use crate::http::web::context_of;

@@ -11,8 +11,8 @@ use super::{Layout, Visit, WebError, render};
 use crate::auth::accounts::is_expired;
 use crate::auth::limits::TOKEN_DESCRIPTION_CHARS_MAX;
 use crate::auth::robots::show_grant;
-use crate::browse::present;
 use crate::http::session;
+use crate::manage::browse::present;
 
 const DAY_SECONDS: u64 = 24 * 60 * 60;
 

@@ -10,11 +10,11 @@ use super::confirm::Question;
 use super::delete::authorize;
 use super::format::{DigestText, Number};
 use super::{Layout, Visit, WebError, render};
-use crate::browse::Page;
 use crate::config::Action;
+use crate::content::image_deletion::Target;
 use crate::http::web::content::list_trash;
-use crate::images::Target;
-use crate::trash;
+use crate::manage::browse::Page;
+use crate::manage::trash;
 
 #[derive(Template)]
 #[template(path = "trash.html")]

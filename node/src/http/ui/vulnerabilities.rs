@@ -7,9 +7,9 @@ use roadstead_proto::{Digest, Reference, RepositoryName};
 
 use super::format::{DigestText, Number};
 use super::{Layout, Visit, WebError, render};
-use crate::browse::{Affected, Sort};
-use crate::error::RegistryError;
+use crate::base::error::RegistryError;
 use crate::http::scanner;
+use crate::manage::browse::{Affected, Sort};
 
 #[derive(Template)]
 #[template(path = "vulnerabilities.html")]

@@ -4,7 +4,7 @@ use actix_web::HttpResponse;
 use actix_web::http::header::CACHE_CONTROL;
 use tokio::time::timeout;
 
-use crate::error::RegistryError;
+use crate::base::error::RegistryError;
 use crate::http::Shared;
 use crate::http::limits::READY_TIME;
 

@@ -10,7 +10,8 @@ use roadstead_proto::{Digest, RepositoryName};
 use tokio::sync::OwnedSemaphorePermit;
 
 use super::ranges;
-use crate::error::RegistryError;
+use crate::base::error::RegistryError;
+use crate::content::registry::{Client, OpenBlob};
 use crate::http::Shared;
 use crate::http::permits;
 use crate::http::response::{
@@ -18,7 +19,6 @@ use crate::http::response::{
 };
 use crate::http::transport::file_body::FileBody;
 use crate::http::transport::lane::Lane;
-use crate::registry::{Client, OpenBlob};
 
 pub(super) fn with_headers(
     mut response: HttpResponseBuilder,

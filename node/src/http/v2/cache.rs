@@ -13,13 +13,13 @@ use roadstead_proto::{Digest, Reference};
 use tokio::time::timeout_at;
 
 use super::{blobs, lists, manifests, ranges};
-use crate::error::RegistryError;
+use crate::base::error::RegistryError;
+use crate::exchange::pull_through::metrics::{BLOB, MANIFEST};
+use crate::exchange::pull_through::{CachedRepository, Lookup, Resolution};
 use crate::http::request::Query;
 use crate::http::response::{LengthOnly, NO_CACHE, etag_of};
 use crate::http::routes::Endpoint;
 use crate::http::{Shared, permits};
-use crate::proxy::metrics::{BLOB, MANIFEST};
-use crate::proxy::{CachedRepository, Lookup, Resolution};
 
 const STALE: HeaderValue =
     HeaderValue::from_static("299 - \"the upstream did not confirm this tag; it may be stale\"");

@@ -13,7 +13,8 @@ use roadstead_proto::{Digest, RepositoryName, Tag};
 use serde_json::{Value, json};
 use url::form_urlencoded;
 
-use crate::error::RegistryError;
+use crate::base::error::RegistryError;
+use crate::content::registry::Registry;
 use crate::http::limits::{
     CATALOG_PAGE, QUOTED_MAX, REFERRERS_BYTES_MAX, REFERRERS_ENVELOPE_BYTES, REFERRERS_PER_PAGE,
     REFERRERS_PER_READ, REFERRERS_SCANNED_MAX, TAGS_PER_READ,
@@ -21,7 +22,6 @@ use crate::http::limits::{
 use crate::http::request::Query;
 use crate::http::response::OCI_FILTERS;
 use crate::http::{Shared, guard};
-use crate::registry::Registry;
 
 /// Returns the requested page size, if there is one.
 fn page_size(query: &Query, max: usize) -> Result<Option<usize>, RegistryError> {

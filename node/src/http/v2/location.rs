@@ -9,8 +9,8 @@ use actix_web::http::header::{self, HeaderMap, HeaderName};
 use roadstead_proto::{Digest, RepositoryName, UploadId};
 use url::Url;
 
+use crate::base::net::tls::Encrypted;
 use crate::config::Http;
-use crate::net::tls::Encrypted;
 
 /// The settings that determine how URLs are built.
 #[derive(Debug, Clone)]

@@ -10,10 +10,10 @@ use roadstead_proto::rpc::state::trash_record::Cause;
 use roadstead_proto::{MediaType, Reference, RepositoryName, Tag};
 
 use super::sites;
+use crate::base::error::RegistryError;
+use crate::base::error::limits::TAGS_PER_PUT_MAX;
 use crate::config::Action;
-use crate::error::RegistryError;
-use crate::error::limits::TAGS_PER_PUT_MAX;
-use crate::gate::PullError;
+use crate::content::registry::replicas;
 use crate::http::Shared;
 use crate::http::body::read_manifest;
 use crate::http::guard;
@@ -25,8 +25,8 @@ use crate::http::response::{
     STALE_WARNING, etag_matches, etag_of,
 };
 use crate::http::routes::Endpoint;
-use crate::pull::{PullRequest, Pulled};
-use crate::registry::replicas;
+use crate::supply_chain::gate::PullError;
+use crate::supply_chain::manifest_pull::{PullRequest, Pulled};
 
 /// The size up to which a manifest is read without reserving memory first.
 const SMALL_BYTES: u64 = RESPONSE_PIECE_BYTES as u64;
@@ -34,7 +34,7 @@ const SMALL_BYTES: u64 = RESPONSE_PIECE_BYTES as u64;
 /// Parts of the user agents of clients that push no blob if the registry has the manifest.
 const SKIPPING_CLIENTS: [&str; 3] = ["go-containerregistry", "oras", "regclient"];
 
-/// Pulls a manifest for the request's client. See [`Puller::pull`](crate::pull::Puller::pull).
+/// Pulls a manifest for the request's client. See [`Puller::pull`](crate::supply_chain::manifest_pull::Puller::pull).
 async fn pull(
     shared: &Shared,
     request: &HttpRequest,

@@ -7,7 +7,7 @@ use actix_web::{HttpRequest, HttpResponse};
 use roadstead_proto::media_type::{DOCKER_MANIFEST, DOCKER_MANIFEST_LIST};
 use roadstead_proto::{Digest, Manifest, Reference, RepositoryName};
 
-use crate::error::RegistryError;
+use crate::base::error::RegistryError;
 use crate::http::Shared;
 use crate::http::response::CONTENT_DIGEST;
 

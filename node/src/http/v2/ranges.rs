@@ -11,7 +11,7 @@ use roadstead_storage::BlobReader;
 use tokio::sync::OwnedSemaphorePermit;
 use uuid::Uuid;
 
-use crate::error::RegistryError;
+use crate::base::error::RegistryError;
 use crate::http::limits::{QUOTED_MAX, RANGES_MAX, RANGES_OPEN_MAX};
 use crate::http::response::StreamedBlob;
 

@@ -1,14 +1,16 @@
-//! The server's side of the headers in [`crate::remote::sites`].
+//! The server's side of the headers in [`crate::base::remote_registry::sites`].
 
 use actix_web::http::header::{CACHE_CONTROL, USER_AGENT};
 use actix_web::{HttpRequest, HttpResponse, HttpResponseBuilder};
 use roadstead_proto::{Digest, Reference, RepositoryName};
 
-use crate::error::RegistryError;
+use crate::base::error::RegistryError;
+use crate::base::remote_registry::sites::{
+    AGENT, EXPIRED, PULLED, PUSH_TIME, STATE, TAG_TIME, TagTimes,
+};
+use crate::content::registry::{Provenance, replicas};
 use crate::http::Shared;
 use crate::http::response::NO_CACHE;
-use crate::registry::{Provenance, replicas};
-use crate::remote::sites::{AGENT, EXPIRED, PULLED, PUSH_TIME, STATE, TAG_TIME, TagTimes};
 
 pub(in crate::http) fn is_replication(request: &HttpRequest) -> bool {
     let agent = request.headers().get(USER_AGENT);

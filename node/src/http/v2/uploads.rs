@@ -5,7 +5,7 @@ use actix_web::http::header::{CONTENT_RANGE, LOCATION, RANGE};
 use actix_web::{HttpRequest, HttpResponse, HttpResponseBuilder};
 use roadstead_proto::{Algorithm, ContentRange, Digest, RepositoryName, UploadId};
 
-use crate::error::RegistryError;
+use crate::base::error::RegistryError;
 use crate::http::body::drain;
 use crate::http::request::{Query, content_length};
 use crate::http::response::{CONTENT_DIGEST, UPLOAD_UUID, range_of};

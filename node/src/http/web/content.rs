@@ -6,14 +6,14 @@ use roadstead_proto::rpc::admin::{TrashProgress, TrashedItem};
 
 use super::WebError;
 use crate::auth::Principal;
-use crate::browse::{Page, Sort, present};
+use crate::base::error::OperationError;
 use crate::config::Action;
-use crate::error::OperationError;
+use crate::content::image_deletion::{Plan, Target, Version};
 use crate::http::Shared;
 use crate::http::importing::Importing;
 use crate::http::request::Query;
-use crate::images::{Plan, Target, Version};
-use crate::trash::{self, Filter};
+use crate::manage::browse::{Page, Sort, present};
+use crate::manage::trash::{self, Filter};
 
 /// A client that is not anonymous. Anonymous clients cannot change anything through the UI or the
 /// JSON API, even where the registry API allows it.

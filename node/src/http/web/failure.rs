@@ -6,11 +6,11 @@ use roadstead_proto::name::NameError;
 use tonic::{Code, Status};
 
 use crate::auth::AuthError;
-use crate::browse;
+use crate::base::error::{OperationError, RegistryError};
 use crate::config::ConfigError;
-use crate::error::{OperationError, RegistryError};
 use crate::http::guard;
-use crate::resources::ResourceError;
+use crate::manage::browse;
+use crate::manage::resources::ResourceError;
 
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum WebError {

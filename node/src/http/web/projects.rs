@@ -9,14 +9,14 @@ use utoipa::ToSchema;
 
 use super::console::{AuditEntry, Robot};
 use super::{Web, WebError};
-use crate::audit;
 use crate::auth::Principal;
-use crate::browse::{Batch, Parameters, present};
+use crate::base::error::RegistryError;
 use crate::config::resources::{role_name, visibility_name};
-use crate::error::RegistryError;
+use crate::content::audit;
+use crate::exchange::notifications::{self, Notifier};
 use crate::http::Shared;
-use crate::notifications::{self, Notifier};
-use crate::resources::{self, Operation, Summary};
+use crate::manage::browse::{Batch, Parameters, present};
+use crate::manage::resources::{self, Operation, Summary};
 
 #[derive(Debug, Serialize, ToSchema)]
 pub(crate) struct ProjectSummary {

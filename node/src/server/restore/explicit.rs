@@ -13,15 +13,15 @@ use tokio::sync::mpsc;
 
 use super::preview::Preview;
 use super::{BlobCheck, Carried, Destination, Plan, RestoreError, install, read_marker};
-use crate::archive::{Catalog, Position, Rebuilt, Recovery, Span};
 use crate::config::Config;
-use crate::moving::settings::{open_for_restore, open_main};
-use crate::replication::resume;
+use crate::exchange::replication::resume;
+use crate::maintenance::archive::{Catalog, Position, Rebuilt, Recovery, Span};
+use crate::maintenance::store_move::settings::{open_for_restore, open_main};
+use crate::maintenance::verify::{Event, Report};
 use crate::server::bootstrap;
 use crate::server::limits::TAKEOVER_ATTEMPTS;
 use crate::server::recovery::{self, Owner, RecoveryError};
 use crate::server::scratch::Scratch;
-use crate::verify::{Event, Report};
 
 /// The options of a restore.
 pub(crate) struct Request<'a> {

@@ -16,10 +16,10 @@ use tokio::sync::mpsc;
 use uuid::Uuid;
 
 use super::preview::Blobs;
-use crate::archive::backup_file::Backup;
-use crate::archive::{self, Catalog};
 use crate::config::{Config, DataDirectory};
-use crate::moving::settings::open_main;
+use crate::maintenance::archive::backup_file::Backup;
+use crate::maintenance::archive::{self, Catalog};
+use crate::maintenance::store_move::settings::open_main;
 use crate::server::scratch::Scratch;
 
 /// Why the marker was not written.

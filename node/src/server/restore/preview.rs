@@ -12,10 +12,10 @@ use roadstead_storage::{BlobStore, Error as StoreError, ObjectKey};
 use tokio::sync::mpsc;
 
 use super::limits::{BLOBS_NAMED, REPOSITORIES_NAMED, ROWS_PER_STEP, TAGS_NAMED};
-use crate::archive::{self, Catalog, Position, Rebuilt, Recovery};
-use crate::error::with_causes;
-use crate::verify::limits::RESTORE_CHECK_CONCURRENCY;
-use crate::verify::{Event, Report};
+use crate::base::error::with_causes;
+use crate::maintenance::archive::{self, Catalog, Position, Rebuilt, Recovery};
+use crate::maintenance::verify::limits::RESTORE_CHECK_CONCURRENCY;
+use crate::maintenance::verify::{Event, Report};
 
 /// The consequences of restoring one state.
 #[derive(Debug)]

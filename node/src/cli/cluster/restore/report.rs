@@ -3,14 +3,14 @@
 use roadstead_cluster::{milliseconds, unix_ms};
 use serde_json::{Value, json};
 
-use crate::archive::{Position, Span, timestamp};
+use crate::base::integrity::ownership;
 use crate::cli::cluster::backup::{RETENTION_SOURCE, facts};
 use crate::cli::format::{age, count};
 use crate::cli::limits::MISSING_SHOWN;
 use crate::cli::remote::{CliError, Output, print, print_either, print_json};
 use crate::cli::table::{Table, left, right};
 use crate::config::Config;
-use crate::integrity::ownership;
+use crate::maintenance::archive::{Position, Span, timestamp};
 use crate::server::restore::explicit::Outcome;
 use crate::server::restore::is_too_old;
 use crate::server::restore::preview::{Preview, Tags};

@@ -5,10 +5,10 @@ use askama::Template;
 use roadstead_proto::rpc::resources::resource::Spec;
 use roadstead_proto::rpc::resources::{Entry, Group, Kind, User};
 
-use crate::browse::Batch;
 use crate::http::ui::confirm::Question;
 use crate::http::ui::feedback::Feedback;
 use crate::http::ui::{Layout, Visit, WebError};
+use crate::manage::browse::Batch;
 
 #[derive(Template)]
 #[template(path = "admin/users.html")]

@@ -3,11 +3,11 @@
 use actix_web::HttpResponse;
 use askama::Template;
 
-use crate::browse::Batch;
 use crate::http::ui::feedback::Feedback;
 use crate::http::ui::robots::{question, read_form, show_secret};
 use crate::http::ui::{Layout, Visit, WebError};
 use crate::http::web::console::{Console, Robot};
+use crate::manage::browse::Batch;
 
 const PATH: &str = "admin/robots";
 

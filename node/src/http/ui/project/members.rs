@@ -9,7 +9,7 @@ use crate::config::resources::{parse_role, role_name};
 use crate::http::ui::feedback::Feedback;
 use crate::http::ui::format::Number;
 use crate::http::ui::{Layout, Visit, WebError};
-use crate::resources::Operation;
+use crate::manage::resources::Operation;
 
 /// Each role, and what it adds to the previous one.
 const ROLES: [(&str, &str); 4] = [

@@ -10,7 +10,7 @@ use crate::http::ui::feedback::Feedback;
 use crate::http::ui::format::{DigestText, Number};
 use crate::http::ui::{Layout, WebError};
 use crate::http::web::projects::Preview;
-use crate::resources::Operation;
+use crate::manage::resources::Operation;
 
 #[derive(Template)]
 #[template(path = "project/policy.html")]

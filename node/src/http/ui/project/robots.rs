@@ -5,12 +5,12 @@ use askama::Template;
 use roadstead_proto::rpc::admin::{RobotCredential, RotateRobotRequest};
 
 use super::Frame;
-use crate::browse::Batch;
 use crate::http::ui::feedback::Feedback;
 use crate::http::ui::format::Number;
 use crate::http::ui::robots::{question, read_form, show_secret};
 use crate::http::ui::{Layout, WebError};
 use crate::http::web::console::Robot;
+use crate::manage::browse::Batch;
 
 #[derive(Template)]
 #[template(path = "project/robots.html")]

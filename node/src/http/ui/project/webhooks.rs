@@ -6,13 +6,13 @@ use roadstead_proto::rpc::resources::{Entry, Kind};
 use serde_json::{Value, json};
 
 use super::Frame;
-use crate::browse::{Batch, present};
 use crate::config::resources::{from_json, to_json};
 use crate::http::ui::confirm::Question;
 use crate::http::ui::feedback::{Changed, Feedback};
 use crate::http::ui::format::{DigestText, Number};
 use crate::http::ui::{Layout, WebError};
 use crate::http::web::projects::{Delivery, deliveries, test_webhook};
+use crate::manage::browse::{Batch, present};
 
 #[derive(Template)]
 #[template(path = "project/webhooks.html")]

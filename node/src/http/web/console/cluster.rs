@@ -6,8 +6,8 @@ use serde::Serialize;
 use utoipa::ToSchema;
 
 use super::{Console, WebError};
-use crate::browse::present;
-use crate::telemetry::warnings::member_warnings;
+use crate::base::telemetry::warnings::member_warnings;
+use crate::manage::browse::present;
 
 #[derive(Debug, Serialize, ToSchema)]
 pub(crate) struct Cluster {

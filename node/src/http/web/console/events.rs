@@ -6,9 +6,9 @@ use serde::Serialize;
 use utoipa::ToSchema;
 
 use super::{Console, WebError};
-use crate::browse::{Batch, present};
 use crate::http::limits::AUDIT_WINDOWS_MAX;
 use crate::http::request::Query;
+use crate::manage::browse::{Batch, present};
 
 /// A webhook endpoint or a replication rule.
 #[derive(Debug, Serialize, ToSchema)]

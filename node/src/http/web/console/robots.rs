@@ -10,7 +10,7 @@ use tonic::service::Routes;
 use utoipa::ToSchema;
 
 use super::{Console, WebError};
-use crate::browse::{Batch, Parameters, present};
+use crate::manage::browse::{Batch, Parameters, present};
 
 #[derive(Debug, Serialize, ToSchema)]
 pub(crate) struct Robot {

@@ -13,7 +13,7 @@ use tokio::time::timeout;
 use utoipa::ToSchema;
 
 use super::{Console, WebError};
-use crate::browse::present;
+use crate::manage::browse::present;
 
 /// Time after which a requested cycle that has not failed counts as started.
 const REFUSAL_TIMEOUT: Duration = Duration::from_secs(2);

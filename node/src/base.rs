@@ -1,0 +1,14 @@
+//! Building blocks that every feature uses: errors, listeners, actors, telemetry, the object store
+//! and the guards that protect it.
+
+pub(crate) mod download_spool;
+pub mod error;
+pub mod health;
+pub mod integrity;
+pub(crate) mod live_settings;
+pub mod net;
+pub(crate) mod remote_registry;
+pub mod runtime;
+pub(crate) mod secrets;
+pub(crate) mod store;
+pub mod telemetry;

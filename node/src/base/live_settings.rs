@@ -1,0 +1,263 @@
+//! The webhooks, upstreams or replication rules that are in effect: those of the configuration file,
+//! and then the resources of their kind.
+//!
+//! Every access compares the set with this node's state, so a change is in effect as soon as the
+//! node has applied it. An item that has not changed keeps its connections and its counters.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use arc_swap::ArcSwap;
+use roadstead_cluster::Metadata;
+use roadstead_cluster::resources::kind_name;
+use roadstead_proto::rpc::resources::{Entry, Kind};
+use tokio::task::JoinHandle;
+use tokio::time::sleep;
+
+use crate::base::runtime::lock;
+use crate::base::secrets::{self, Keyring, Keys, Owner};
+use crate::config::resources::settings::{self, Declared};
+use crate::config::{Config, Login, Remote};
+
+/// How often the workers are compared with the set.
+const SUPERVISION_INTERVAL: Duration = Duration::from_millis(100);
+
+/// Where the resources come from.
+#[derive(Debug, Clone)]
+pub(crate) struct Source {
+    metadata: Metadata,
+    keyring: Keyring,
+    declared: Declared,
+}
+
+impl Source {
+    /// Returns `None` if resources must have no effect in this process.
+    pub(crate) fn new(config: &Config, metadata: &Metadata, keyring: &Keyring) -> Option<Self> {
+        (!config.additions().is_isolated).then(|| Self {
+            metadata: metadata.clone(),
+            keyring: keyring.clone(),
+            declared: config.additions().declared.clone(),
+        })
+    }
+}
+
+/// One version of a resource.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Version {
+    kind: Kind,
+    name: String,
+    number: u64,
+}
+
+impl Version {
+    /// Whether this node's state still has it. A worker checks this after it has read events, so
+    /// that none from after a change is handled with the settings from before.
+    pub(crate) fn is_current(&self, metadata: &Metadata) -> bool {
+        metadata.resources().is_ok_and(|resources| {
+            let entry = resources.get(self.kind, &self.name);
+            entry.is_some_and(|it| it.version == self.number)
+        })
+    }
+}
+
+/// A resource from which an item is built.
+pub(crate) struct Opened<'a> {
+    pub(crate) name: &'a str,
+    pub(crate) version: Version,
+    /// The keys. They include the secrets, unless the resource is locked.
+    pub(crate) json: String,
+    /// Why the secrets cannot be decrypted. Nothing may be sent to the destination then.
+    pub(crate) locked: Option<String>,
+}
+
+impl Opened<'_> {
+    /// Keeps the client of a locked resource from sending requests.
+    pub(crate) fn lock(&self, remote: &mut Remote) {
+        if let Some(reason) = &self.locked {
+            remote.login = Login::Locked(reason.clone());
+        }
+    }
+}
+
+/// Builds an item. Returns `None` if the resource is disabled.
+type Build<T> = dyn Fn(Opened<'_>) -> Result<Option<T>, String> + Send + Sync;
+
+/// The items at one time, with those of the file first.
+pub(crate) type Items<T> = Arc<[Arc<T>]>;
+
+struct Set<T> {
+    /// The revision of the resources, and the keys, that the set was built from.
+    basis: Option<(u64, Arc<Keys>)>,
+    items: Items<T>,
+    /// The version and the item of each resource.
+    built: BTreeMap<String, (u64, Option<Arc<T>>)>,
+}
+
+struct Shared<T> {
+    source: Option<Source>,
+    kind: Kind,
+    files: Vec<Arc<T>>,
+    build: Box<Build<T>>,
+    set: ArcSwap<Set<T>>,
+    /// Lets one reader rebuild the set for all.
+    rebuilding: Mutex<()>,
+}
+
+/// A set that follows the resources of one kind.
+pub(crate) struct Live<T>(Arc<Shared<T>>);
+
+impl<T> Clone for Live<T> {
+    fn clone(&self) -> Self {
+        Self(Arc::clone(&self.0))
+    }
+}
+
+impl<T> fmt::Debug for Live<T> {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.debug_tuple("Live").field(&self.0.kind).finish()
+    }
+}
+
+impl<T: Send + Sync + 'static> Live<T> {
+    pub(crate) fn new(
+        source: Option<Source>,
+        kind: Kind,
+        files: Vec<Arc<T>>,
+        build: impl Fn(Opened<'_>) -> Result<Option<T>, String> + Send + Sync + 'static,
+    ) -> Self {
+        Self(Arc::new(Shared {
+            set: ArcSwap::from_pointee(Set {
+                basis: None,
+                items: files.clone().into(),
+                built: BTreeMap::new(),
+            }),
+            source,
+            kind,
+            files,
+            build: Box::new(build),
+            rebuilding: Mutex::new(()),
+        }))
+    }
+
+    /// A set that is always empty.
+    pub(crate) fn empty() -> Self {
+        Self::new(None, Kind::Unspecified, Vec::new(), |_| Ok(None))
+    }
+
+    /// Returns the items according to this node's state. They are current if the caller has passed
+    /// a read barrier.
+    pub(crate) fn get(&self) -> Items<T> {
+        let shared = &*self.0;
+        if let Some(source) = &shared.source
+            && shared.is_outdated(source)
+        {
+            let _rebuilding = lock(&shared.rebuilding);
+            if shared.is_outdated(source) {
+                shared.rebuild(source);
+            }
+        }
+        Arc::clone(&shared.set.load().items)
+    }
+
+    /// Runs one task for each item while it is in the set. The task of a former version has ended
+    /// before that of the next one starts.
+    pub(crate) async fn supervise<F>(self, work: impl Fn(Arc<T>) -> F)
+    where
+        F: Future<Output = ()> + Send + 'static,
+    {
+        let mut running: Vec<(Arc<T>, JoinHandle<()>)> = Vec::new();
+        let mut known: Items<T> = Arc::new([]);
+        loop {
+            let items = self.get();
+            if !Arc::ptr_eq(&items, &known) {
+                let is_wanted = |item: &Arc<T>| items.iter().any(|it| Arc::ptr_eq(it, item));
+                let retired = Vec::from_iter(running.extract_if(.., |(item, _)| !is_wanted(item)));
+                for (_, task) in retired {
+                    task.abort();
+                    // The only error is the cancellation.
+                    let _ = task.await;
+                }
+                for item in items.iter() {
+                    if !running.iter().any(|(it, _)| Arc::ptr_eq(it, item)) {
+                        running.push((Arc::clone(item), tokio::spawn(work(Arc::clone(item)))));
+                    }
+                }
+                known = items;
+            }
+            sleep(SUPERVISION_INTERVAL).await;
+        }
+    }
+}
+
+impl<T> Shared<T> {
+    /// If the state is unreadable, the node is stopping and the set stays as it is.
+    fn is_outdated(&self, source: &Source) -> bool {
+        let Ok(resources) = source.metadata.resources() else {
+            return false;
+        };
+        let set = self.set.load();
+        set.basis.as_ref().is_none_or(|(revision, keys)| {
+            *revision != resources.revision() || !Arc::ptr_eq(keys, &source.keyring.get())
+        })
+    }
+
+    fn rebuild(&self, source: &Source) {
+        let Ok(resources) = source.metadata.resources() else {
+            return;
+        };
+        let (former, keys) = (self.set.load(), source.keyring.get());
+        let has_same_keys = former
+            .basis
+            .as_ref()
+            .is_some_and(|it| Arc::ptr_eq(&it.1, &keys));
+        let (mut built, kind) = (BTreeMap::new(), kind_name(self.kind));
+        for entry in resources.all(self.kind) {
+            let (name, known) = (entry.name(), former.built.get(entry.name()));
+            let item = match known.filter(|it| has_same_keys && it.0 == entry.version) {
+                Some((_, item)) => item.clone(),
+                None => self.item(source, &keys, entry).unwrap_or_else(|error| {
+                    tracing::error!(kind, name, error, "resource has no effect");
+                    None
+                }),
+            };
+            built.insert(name.to_owned(), (entry.version, item));
+        }
+        let added = built.values().filter_map(|(_, item)| item.as_ref());
+        self.set.store(Arc::new(Set {
+            basis: Some((resources.revision(), keys)),
+            items: self.files.iter().chain(added).cloned().collect(),
+            built,
+        }));
+    }
+
+    fn item(&self, source: &Source, keys: &Keys, entry: &Entry) -> Result<Option<Arc<T>>, String> {
+        let (kind, name) = (self.kind, entry.name());
+        let declared = source.declared.all(kind);
+        if let Some((_, key)) = declared.iter().find(|(it, _)| it.name == name) {
+            return Err(format!(
+                "{key} in the configuration has the same name, and applies; remove one of them"
+            ));
+        }
+        let stored = entry
+            .spec()
+            .and_then(settings::of)
+            .ok_or("it has no keys")?;
+        let opened = secrets::open(keys, Owner { kind, name }, stored);
+        if let Err(error) = &opened {
+            tracing::error!(kind = kind_name(kind), name, error, "resource is locked");
+        }
+        let item = (self.build)(Opened {
+            name,
+            version: Version {
+                kind,
+                name: name.to_owned(),
+                number: entry.version,
+            },
+            locked: opened.as_ref().err().cloned(),
+            json: opened.unwrap_or_else(|_| stored.json.clone()),
+        });
+        Ok(item?.map(Arc::new))
+    }
+}

@@ -1,0 +1,115 @@
+//! The HTTP client for requests to other services.
+//!
+//! It trusts the system's certificate authorities (`SSL_CERT_FILE` and `SSL_CERT_DIR` override
+//! them) and honors `HTTP_PROXY`, `HTTPS_PROXY`, `ALL_PROXY` and `NO_PROXY`. It does not follow
+//! redirects unless the caller enables them, because custom headers would be sent to the target.
+
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use reqwest::header::{HeaderMap, HeaderName, HeaderValue};
+use reqwest::redirect::Policy;
+use reqwest::{Client, ClientBuilder};
+use roadstead_tls::{ServerVerifier, read_certificates};
+use url::{Host, Url};
+
+use crate::base::error::{Source, with_causes};
+use crate::config::Header;
+
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// How long a pooled connection may stay unused.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// Why a client cannot be created.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum Error {
+    #[error("cannot load CA certificates from {path}")]
+    Ca { path: PathBuf, source: Source },
+    #[error("header {0} is invalid")]
+    Header(String),
+    #[error("cannot initialize TLS")]
+    Tls(#[from] rustls::Error),
+    #[error("cannot create the HTTP client")]
+    Client(#[source] reqwest::Error),
+}
+
+/// Creates a client for the service at `url`.
+///
+/// `ca` is a PEM file of additional trusted certificates. `configure` sets the options that depend
+/// on the use: a total `timeout` for short requests, or a `read_timeout` for transfers.
+pub(crate) fn client(
+    url: &Url,
+    ca: Option<&Path>,
+    configure: impl Fn(ClientBuilder) -> ClientBuilder,
+) -> Result<Client, Error> {
+    build(url, ca, &["h2", "http/1.1"], configure)
+}
+
+/// Like [`client`], but never negotiates HTTP/2.
+pub(crate) fn http1_client(
+    url: &Url,
+    ca: Option<&Path>,
+    configure: impl Fn(ClientBuilder) -> ClientBuilder,
+) -> Result<Client, Error> {
+    build(url, ca, &["http/1.1"], configure)
+}
+
+fn build(
+    url: &Url,
+    ca: Option<&Path>,
+    protocols: &[&str],
+    configure: impl Fn(ClientBuilder) -> ClientBuilder,
+) -> Result<Client, Error> {
+    let mut builder = Client::builder()
+        .user_agent(concat!("roadstead/", env!("CARGO_PKG_VERSION")))
+        .connect_timeout(CONNECT_TIMEOUT)
+        .pool_idle_timeout(IDLE_TIMEOUT)
+        .redirect(Policy::none())
+        .tls_backend_preconfigured(verifier(ca)?.config(protocols)?);
+    // Bypass the proxy, as Go does, because it cannot reach this machine's loopback interface.
+    if is_loopback(url) {
+        builder = builder.no_proxy();
+    }
+    configure(builder).build().map_err(Error::Client)
+}
+
+/// Trusts the system's certificates and those in the PEM file `ca`.
+fn verifier(ca: Option<&Path>) -> Result<ServerVerifier, Error> {
+    let load = |path: &Path| {
+        read_certificates(path).map_err(|source| Error::Ca {
+            path: path.to_owned(),
+            source: source.into(),
+        })
+    };
+    let trusted = ca.map(load).transpose()?.unwrap_or_default();
+    Ok(ServerVerifier::with_system(&trusted)?)
+}
+
+fn is_loopback(url: &Url) -> bool {
+    url.host().is_some_and(|host| match host {
+        Host::Domain(name) => name == "localhost",
+        Host::Ipv4(address) => address.is_loopback(),
+        Host::Ipv6(address) => address.is_loopback(),
+    })
+}
+
+/// Converts configured headers, and marks their values as secret.
+pub(crate) fn headers(configured: &[Header]) -> Result<HeaderMap, Error> {
+    let mut headers = HeaderMap::new();
+    for header in configured {
+        let invalid = || Error::Header(header.name.clone());
+        let name = HeaderName::try_from(&header.name).map_err(|_| invalid())?;
+        for value in &header.values {
+            let mut value = HeaderValue::try_from(value).map_err(|_| invalid())?;
+            value.set_sensitive(true);
+            headers.append(&name, value);
+        }
+    }
+    Ok(headers)
+}
+
+/// Describes a failed request without its URL, which may contain a secret.
+pub(crate) fn describe(error: reqwest::Error) -> String {
+    with_causes(&error.without_url())
+}

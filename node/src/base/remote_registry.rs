@@ -1,0 +1,171 @@
+//! A client for other OCI registries, shared by the pull-through cache and replication.
+//!
+//! Credentials go only to the configured origin and its trusted token server. Manifests are
+//! checked against their digest here; blobs are checked by whoever stores them.
+
+mod auth;
+mod blobs;
+mod credentials;
+mod diagnosis;
+mod fallbacks;
+mod limits;
+mod lists;
+mod manifests;
+mod referrers;
+mod response;
+pub(crate) mod sites;
+mod tokens;
+mod transport;
+mod uploads;
+
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use lru::LruCache;
+use reqwest::StatusCode;
+use roadstead_proto::{Digest, RepositoryName, Tag};
+use tokio::time::Instant;
+use url::Url;
+
+use self::auth::Authorizer;
+pub(crate) use self::diagnosis::{Step, Subject, Verdict};
+use self::limits::{INTERRUPTED_UPLOADS_MAX, RESOLVED_TAGS_MAX};
+pub(crate) use self::manifests::{Document, Head};
+pub(crate) use self::referrers::{cosign_subject, cosign_tags};
+use crate::base::error::with_causes;
+use crate::base::net::outbound;
+use crate::config::Remote;
+
+const TIMED_OUT: &str = "timed out";
+
+/// Why a request to another registry failed. The text never contains credentials or signed URLs.
+#[derive(Debug, Clone, thiserror::Error)]
+pub(crate) enum Error {
+    #[error("connection to the remote registry failed: {0}")]
+    Network(String),
+    #[error("the remote registry accepts no requests for {} seconds", .0.as_secs() + 1)]
+    Throttled(Duration),
+    #[error("cannot authenticate to the remote registry: {0}")]
+    Login(String),
+    /// `detail` is empty unless the body was a registry's error document.
+    #[error("the remote registry returned {status}{detail}")]
+    Status { status: StatusCode, detail: String },
+    /// The pull gate of another Roadstead denied the content, or waits for its scan.
+    #[error("the remote registry returned {status}: {reason}")]
+    Refused { status: StatusCode, reason: String },
+    #[error("invalid response from the remote registry: {0}")]
+    Invalid(String),
+    /// A gateway or web interface responded in place of the endpoint.
+    #[error("invalid response from the remote registry: expected a JSON list")]
+    NotAList,
+}
+
+impl Error {
+    fn has_status(&self, codes: &[u16]) -> bool {
+        matches!(self, Self::Status { status, .. } | Self::Refused { status, .. }
+            if codes.contains(&status.as_u16()))
+    }
+
+    pub(crate) fn is_not_found(&self) -> bool {
+        self.has_status(&[404])
+    }
+
+    pub(crate) fn is_forbidden(&self) -> bool {
+        self.has_status(&[403])
+    }
+
+    /// Docker Hub and others also report a repository that does not exist this way.
+    pub(crate) fn is_denied(&self) -> bool {
+        self.has_status(&[401, 403])
+    }
+
+    /// Whether requests for other content are likely to fail too.
+    pub(crate) fn is_outage(&self) -> bool {
+        self.is_interruption() || matches!(self, Self::Throttled(_) | Self::Login(_))
+    }
+
+    /// Whether the connection or a gateway failed. One large blob can cause that too.
+    pub(crate) fn is_interruption(&self) -> bool {
+        matches!(self, Self::Network(_)) || self.has_status(&[502, 503, 504])
+    }
+
+    /// Whether the same request may succeed later.
+    pub(crate) fn is_transient(&self) -> bool {
+        self.is_outage() || self.has_status(&[408, 500, 507])
+    }
+
+    /// Whether a 403 reports expired credentials, as ECR's does.
+    fn is_expiry(&self) -> bool {
+        matches!(self, Self::Status { status, detail }
+            if *status == StatusCode::FORBIDDEN && detail.contains("token has expired"))
+    }
+
+    fn timeout() -> Self {
+        Self::Network(TIMED_OUT.to_owned())
+    }
+
+    fn is_timeout(&self) -> bool {
+        matches!(self, Self::Network(reason) if reason == TIMED_OUT)
+    }
+
+    fn invalid(reason: impl ToString) -> Self {
+        Self::Invalid(response::printable(&reason.to_string()))
+    }
+}
+
+impl From<reqwest::Error> for Error {
+    fn from(error: reqwest::Error) -> Self {
+        Self::Network(outbound::describe(error))
+    }
+}
+
+/// Turns a 404 into `None`.
+pub(crate) fn optional<T>(result: Result<T, Error>) -> Result<Option<T>, Error> {
+    match result {
+        Err(error) if error.is_not_found() => Ok(None),
+        result => result.map(Some),
+    }
+}
+
+/// The client for one registry. Clones share its state.
+#[derive(Clone)]
+pub(crate) struct Client {
+    http: reqwest::Client,
+    base: Url,
+    authorizer: Arc<Authorizer>,
+    memory: Arc<Memory>,
+}
+
+/// What earlier responses revealed about a registry.
+struct Memory {
+    /// The end of the last `Retry-After`. Docker Hub limits manifests but keeps serving blobs.
+    manifests_resume: Mutex<Instant>,
+    others_resume: Mutex<Instant>,
+    /// A tag that resolved to each manifest, for registries that serve manifests by tag only.
+    resolved_tags: Mutex<LruCache<(RepositoryName, Digest), Tag>>,
+    /// The chunk size for the next attempt at each blob whose upload was interrupted.
+    chunk_sizes: Mutex<LruCache<Digest, usize>>,
+}
+
+impl Client {
+    /// Creates a client whose user agent starts with `product`. Sends nothing.
+    pub(crate) fn new(remote: &Remote, product: &str) -> Result<Self, String> {
+        let agent = format!("{product}/{}", env!("CARGO_PKG_VERSION"));
+        // With HTTP/2, one slow transfer would use up the window that all of them share.
+        let http = outbound::http1_client(&remote.url, remote.ca.as_deref(), |builder| {
+            builder.user_agent(&agent).http1_only()
+        });
+        let http = http.map_err(|error| format!("{}: {}", remote.url, with_causes(&error)))?;
+        Ok(Self {
+            authorizer: Arc::new(Authorizer::new(remote.clone(), http.clone())),
+            http,
+            base: remote.url.clone(),
+            memory: Arc::new(Memory {
+                manifests_resume: Mutex::new(Instant::now()),
+                others_resume: Mutex::new(Instant::now()),
+                resolved_tags: Mutex::new(LruCache::sparse(RESOLVED_TAGS_MAX)),
+                chunk_sizes: Mutex::new(LruCache::sparse(INTERRUPTED_UPLOADS_MAX)),
+            }),
+        })
+    }
+}

@@ -1,0 +1,259 @@
+//! Answers Basic and Bearer challenges, and caches tokens by scope.
+//!
+//! `since` is always the start of a request. A token or a helper's result from before that time is
+//! renewed when it is refused; a newer one is not, so concurrent requests share one renewal.
+
+use std::sync::{Arc, Mutex};
+
+use lru::LruCache;
+use reqwest::header::{HeaderMap, HeaderValue};
+use tokio::time::Instant;
+use url::Url;
+
+use super::Error;
+use super::credentials::Credentials;
+use super::limits::TOKENS_MAX;
+use super::tokens::{Token, challenge, endpoint, is_trusted, parameter, untrusted};
+use crate::base::runtime::lock;
+use crate::config::{Login, Remote};
+
+#[derive(Clone)]
+pub(super) enum Scheme {
+    Unknown,
+    /// `/v2/` sent no challenge.
+    Open,
+    Basic,
+    /// The token endpoint, including the `service` parameter.
+    Bearer(Url),
+}
+
+#[derive(Default)]
+struct Slot {
+    token: Option<Token>,
+    /// The scope in the last challenge. Some registries use their own action names.
+    demanded: String,
+}
+
+impl Slot {
+    /// The demanded scopes come first, because some token servers read only the first.
+    fn scopes(&self, standard: &str) -> String {
+        let mut scopes: Vec<_> = self.demanded.split_whitespace().collect();
+        for scope in standard.split_whitespace() {
+            if !scopes.contains(&scope) {
+                scopes.push(scope);
+            }
+        }
+        scopes.join(" ")
+    }
+}
+
+pub(super) struct Authorizer {
+    remote: Remote,
+    http: reqwest::Client,
+    credentials: Credentials,
+    scheme: Mutex<Scheme>,
+    slots: Mutex<LruCache<String, Arc<tokio::sync::Mutex<Slot>>>>,
+}
+
+impl Authorizer {
+    pub(super) fn new(remote: Remote, http: reqwest::Client) -> Self {
+        Self {
+            credentials: Credentials::new(remote.login.clone()),
+            remote,
+            http,
+            scheme: Mutex::new(Scheme::Unknown),
+            slots: Mutex::new(LruCache::new(TOKENS_MAX)),
+        }
+    }
+
+    pub(super) fn has_login(&self) -> bool {
+        self.remote.login != Login::Anonymous
+    }
+
+    /// Fails if the credentials cannot be decrypted. No request may be sent then, because private
+    /// content would seem to have been deleted.
+    pub(super) fn check_unlocked(&self) -> Result<(), Error> {
+        match &self.remote.login {
+            Login::Locked(reason) => Err(Error::Login(reason.clone())),
+            _ => Ok(()),
+        }
+    }
+
+    pub(super) fn scheme(&self) -> Scheme {
+        lock(&self.scheme).clone()
+    }
+
+    fn slot(&self, key: &str) -> Arc<tokio::sync::Mutex<Slot>> {
+        Arc::clone(lock(&self.slots).get_or_insert(key.to_owned(), Arc::default))
+    }
+
+    pub(super) async fn basic(&self) -> Result<Option<HeaderValue>, Error> {
+        self.credentials.header(self.remote.url.authority()).await
+    }
+
+    /// As [`Self::basic`], after a refusal.
+    pub(super) async fn renewed_basic(&self, since: Instant) -> Result<Option<HeaderValue>, Error> {
+        self.credentials.discard(since).await;
+        self.basic().await
+    }
+
+    /// The `Authorization` header for a request. Concurrent callers share one token request.
+    pub(super) async fn header(
+        &self,
+        scope: &str,
+        since: Instant,
+    ) -> Result<Option<HeaderValue>, Error> {
+        let endpoint = match self.scheme() {
+            Scheme::Unknown | Scheme::Open => return Ok(None),
+            Scheme::Basic => return self.basic().await,
+            Scheme::Bearer(endpoint) => endpoint,
+        };
+        let mut slot = self.slot(scope).lock_owned().await;
+        if !slot.token.as_ref().is_some_and(Token::is_usable) {
+            let token = Box::pin(self.negotiate(&endpoint, &slot, scope, since)).await;
+            if token.as_ref().is_err_and(Error::is_outage) {
+                // The token server may have moved; the next challenge will name it.
+                *lock(&self.scheme) = Scheme::Unknown;
+            }
+            slot.token = token?;
+        }
+        Ok(slot.token.as_ref().map(|token| token.header.clone()))
+    }
+
+    /// Requests a token for the standard scope or, if that is refused, for the demanded one alone.
+    /// `None` means that the request must be sent without a token, to obtain a challenge.
+    async fn negotiate(
+        &self,
+        endpoint: &Url,
+        slot: &Slot,
+        standard: &str,
+        since: Instant,
+    ) -> Result<Option<Token>, Error> {
+        let scopes = slot.scopes(standard);
+        let mut result = self.token(endpoint, &scopes, since).await;
+        let is_refused = |error: &Error| error.has_status(&[400, 401, 403]);
+        if result.as_ref().is_err_and(is_refused) && scopes != slot.demanded {
+            result = self.token(endpoint, &slot.demanded, since).await;
+        }
+        match result {
+            Ok(token) => Ok(Some(token)),
+            Err(error) if is_refused(&error) && slot.demanded.is_empty() => Ok(None),
+            // Some token servers refuse a scope instead of issuing a token without it.
+            Err(error) if error.is_denied() => Err(error),
+            Err(error) if error.has_status(&[400]) => Err(Error::invalid(format!(
+                "the token server refused the scope {}",
+                slot.demanded
+            ))),
+            Err(Error::Status { status, .. }) if !status.is_server_error() => {
+                Err(Error::Login(format!("the token server returned {status}")))
+            }
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Requests a token. A denial is of the scopes; rejected credentials are [`Error::Login`].
+    async fn token(&self, endpoint: &Url, scopes: &str, since: Instant) -> Result<Token, Error> {
+        let sent = self.credentials.header(endpoint.authority()).await?;
+        let mut result = self.request(endpoint, scopes, sent.as_ref()).await;
+        let is_denied =
+            |result: &Result<Token, Error>| result.as_ref().is_err_and(Error::is_denied);
+        if is_denied(&result) {
+            self.credentials.discard(since).await;
+            let renewed = self.credentials.header(endpoint.authority()).await?;
+            if renewed != sent {
+                result = self.request(endpoint, scopes, renewed.as_ref()).await;
+            }
+            if is_denied(&result) {
+                self.check_login(endpoint).await?;
+            }
+        }
+        result
+    }
+
+    async fn request(
+        &self,
+        endpoint: &Url,
+        scopes: &str,
+        credentials: Option<&HeaderValue>,
+    ) -> Result<Token, Error> {
+        let (http, remote) = (&self.http, &self.remote);
+        let token = Token::request(http, remote, endpoint.clone(), scopes, credentials);
+        Box::pin(token).await
+    }
+
+    /// Checks the credentials as `docker login` does, by requesting a token without a scope.
+    pub(super) async fn check_login(&self, endpoint: &Url) -> Result<(), Error> {
+        let Some(credentials) = self.credentials.header(endpoint.authority()).await? else {
+            return Ok(());
+        };
+        match self.request(endpoint, "", Some(&credentials)).await {
+            Err(Error::Status { status, .. }) if matches!(status.as_u16(), 401 | 403) => {
+                Err(Error::Login(format!(
+                    "the token server rejected the credentials with {status}"
+                )))
+            }
+            Err(error) if error.is_transient() => Err(error),
+            _ => Ok(()),
+        }
+    }
+
+    /// Records the challenge in a response, if it has one. A Basic challenge does not replace a
+    /// token server, because Harbor sends one whenever a token lacks access.
+    pub(super) fn discovered(&self, headers: &HeaderMap) -> Result<(), Error> {
+        let mut scheme = lock(&self.scheme);
+        if let Some(bearer) = challenge(headers, "bearer") {
+            let endpoint = endpoint(&self.remote.url, &bearer)?;
+            if self.has_login() && !is_trusted(&self.remote, &endpoint) {
+                return Err(untrusted(&endpoint));
+            }
+            *scheme = Scheme::Bearer(endpoint);
+        } else if matches!(*scheme, Scheme::Unknown | Scheme::Open) {
+            *scheme = challenge(headers, "basic").map_or(Scheme::Open, |_| Scheme::Basic);
+        }
+        Ok(())
+    }
+
+    /// Records a 401 or 403, and discards what may have expired.
+    pub(super) async fn refused(
+        &self,
+        scope: &str,
+        headers: &HeaderMap,
+        since: Instant,
+    ) -> Result<(), Error> {
+        let was_basic = matches!(self.scheme(), Scheme::Basic);
+        self.discovered(headers)?;
+        if was_basic {
+            self.credentials.discard(since).await;
+        }
+        let demanded = challenge(headers, "bearer").and_then(|it| parameter(&it, "scope"));
+        let mut slot = self.slot(scope).lock_owned().await;
+        let requested = slot.scopes(scope);
+        if let Some(demanded) = demanded {
+            slot.demanded = demanded;
+        }
+        let has_new_scope = slot.scopes(scope) != requested;
+        slot.token
+            .take_if(|token| has_new_scope || token.requested < since);
+        Ok(())
+    }
+
+    /// An anonymous token for the challenge in a response from `url`, which is another registry.
+    pub(super) async fn foreign_header(
+        &self,
+        url: &Url,
+        headers: &HeaderMap,
+        is_rejected: bool,
+    ) -> Result<Option<HeaderValue>, Error> {
+        let Some(bearer) = challenge(headers, "bearer") else {
+            return Ok(None);
+        };
+        let endpoint = endpoint(url, &bearer)?;
+        let scope = parameter(&bearer, "scope").unwrap_or_default();
+        let key = format!("{} {endpoint} {scope}", url.origin().ascii_serialization());
+        let mut slot = self.slot(&key).lock_owned().await;
+        if is_rejected || !slot.token.as_ref().is_some_and(Token::is_usable) {
+            slot.token = Some(self.request(&endpoint, &scope, None).await?);
+        }
+        Ok(slot.token.as_ref().map(|token| token.header.clone()))
+    }
+}

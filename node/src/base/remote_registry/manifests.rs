@@ -1,0 +1,284 @@
+//! Manifests and tags.
+
+use bytes::Bytes;
+use reqwest::{Method, Response};
+use roadstead_proto::media_type::{
+    DOCKER_MANIFEST, MANIFESTS, OCI_IMAGE_INDEX, OCI_IMAGE_MANIFEST,
+};
+use roadstead_proto::{Algorithm, Digest, Manifest, MediaType, Reference, RepositoryName, Tag};
+use serde_json::{Value, json};
+use uuid::Uuid;
+
+use super::response::{body, header};
+use super::sites::{EXPIRED, PULLED, PUSH_TIME, STATE, State, TAG_TIME, TagTimes};
+use super::transport::Call;
+use super::{Client, Error, optional};
+use crate::base::error::limits::MANIFEST_BYTES_MAX;
+
+/// What a reference resolves to.
+#[derive(Debug, Clone)]
+pub(crate) struct Head {
+    pub(crate) digest: Digest,
+    /// False for an index or an unknown type.
+    pub(crate) is_image: bool,
+    /// See [`TAG_TIME`].
+    pub(crate) tag_time: Option<u64>,
+    /// Absent unless the registry is Roadstead and the client is replication.
+    pub(crate) state: Option<Box<State>>,
+}
+
+impl Head {
+    pub(crate) fn new(digest: Digest, media_type: &str, tag_time: Option<u64>) -> Self {
+        Self {
+            digest,
+            is_image: matches!(media_type, OCI_IMAGE_MANIFEST | DOCKER_MANIFEST),
+            tag_time,
+            state: None,
+        }
+    }
+
+    /// Whether the site knows that it has lost a blob of the image.
+    pub(crate) fn is_damaged(&self) -> bool {
+        self.state.as_ref().is_some_and(|it| it.damaged > 0)
+    }
+}
+
+/// A valid manifest and its exact bytes.
+#[derive(Debug)]
+pub(crate) struct Document {
+    pub(crate) digest: Digest,
+    pub(crate) body: Bytes,
+    pub(crate) manifest: Box<Manifest>,
+}
+
+impl Document {
+    fn parse(
+        body: Bytes,
+        algorithm: Algorithm,
+        media_type: Option<&MediaType>,
+    ) -> Result<Self, Error> {
+        let manifest = Box::new(Manifest::parse(&body, media_type).map_err(Error::invalid)?);
+        Ok(Self {
+            digest: algorithm.digest(&body),
+            body,
+            manifest,
+        })
+    }
+
+    /// The same image manifest with other layers.
+    pub(crate) fn with_layers(&self, layers: Vec<Value>) -> Result<Self, Error> {
+        let mut fields: Value = serde_json::from_slice(&self.body).map_err(Error::invalid)?;
+        fields["layers"] = layers.into();
+        let media_type = Some(&self.manifest.media_type);
+        Self::parse(fields.to_string().into(), Algorithm::Sha256, media_type)
+    }
+
+    /// An OCI index with the given fields.
+    pub(super) fn index(mut fields: Value) -> Result<Self, Error> {
+        fields["schemaVersion"] = 2.into();
+        fields["mediaType"] = OCI_IMAGE_INDEX.into();
+        Self::parse(fields.to_string().into(), Algorithm::Sha256, None)
+    }
+}
+
+fn digest_of(reference: &Reference, response: &Response) -> Option<Digest> {
+    match reference {
+        Reference::Digest(digest) => Some(digest.clone()),
+        Reference::Tag(_) => header(response, "docker-content-digest")?.parse().ok(),
+    }
+}
+
+impl Client {
+    fn manifest_call(&self, method: Method, name: &RepositoryName, reference: &Reference) -> Call {
+        let mut call = self.call(method, name, &format!("manifests/{reference}"));
+        call.headers.push(("accept", MANIFESTS.join(", ")));
+        call
+    }
+
+    /// Uses `HEAD`, which does not count against Docker Hub's pull limit.
+    pub(crate) async fn resolve(
+        &self,
+        name: &RepositoryName,
+        reference: &Reference,
+    ) -> Result<Head, Error> {
+        let mut call = self.manifest_call(Method::HEAD, name, reference);
+        call.headers.push((TAG_TIME, "0".to_owned()));
+        let response = self.head_or_get(&call).await?;
+        let digest = match digest_of(reference, &response) {
+            Some(digest) => digest,
+            None => self.manifest(name, reference).await?.digest,
+        };
+        self.remember_tag(name, reference, &digest);
+        let tag_time = header(&response, TAG_TIME).and_then(|text| text.parse().ok());
+        let media_type = header(&response, "content-type").unwrap_or_default();
+        Ok(Head {
+            state: header(&response, STATE).and_then(|text| serde_json::from_str(text).ok()),
+            ..Head::new(digest, media_type, tag_time)
+        })
+    }
+
+    /// Makes a Roadstead site count a tag as pulled.
+    pub(crate) async fn report_pull(&self, name: &RepositoryName, tag: &Tag) -> Result<(), Error> {
+        let mut call = self.manifest_call(Method::HEAD, name, &Reference::Tag(tag.clone()));
+        call.headers.push((PULLED, "true".to_owned()));
+        optional(self.send(&call).await).map(drop)
+    }
+
+    /// Whether the retention of a Roadstead site removed this push of a tag.
+    pub(crate) async fn has_expired(
+        &self,
+        name: &RepositoryName,
+        tag: &Tag,
+        digest: &Digest,
+        push_time: Option<u64>,
+    ) -> Result<bool, Error> {
+        let mut call = self.manifest_call(Method::HEAD, name, &Reference::Tag(tag.clone()));
+        call.headers.push((EXPIRED, digest.to_string()));
+        call.headers
+            .push((PUSH_TIME, push_time.unwrap_or(0).to_string()));
+        match self.send(&call).await {
+            Ok(response) => Ok(header(&response, EXPIRED).is_some()),
+            Err(error) if error.is_outage() => Err(error),
+            Err(_) => Ok(false),
+        }
+    }
+
+    pub(crate) async fn manifest(
+        &self,
+        name: &RepositoryName,
+        reference: &Reference,
+    ) -> Result<Document, Error> {
+        let call = self.manifest_call(Method::GET, name, reference);
+        let response = self.get_or_by_tag(call, name, reference).await?;
+        let expected = digest_of(reference, &response);
+        // A CDN may serve a manifest with a generic type.
+        let media_type =
+            header(&response, "content-type").and_then(|text| text.parse::<MediaType>().ok());
+        let media_type = media_type.filter(|it| MANIFESTS.contains(&it.as_str()));
+        let algorithm = expected
+            .as_ref()
+            .map_or(Algorithm::Sha256, Digest::algorithm);
+        let document = Document::parse(
+            body(response, MANIFEST_BYTES_MAX).await?,
+            algorithm,
+            media_type.as_ref(),
+        )?;
+        match expected {
+            Some(expected) if expected != document.digest => Err(Error::invalid(format!(
+                "manifest {expected} does not match its digest"
+            ))),
+            _ => Ok(document),
+        }
+    }
+
+    /// Whether the registry itself reports a manifest as unknown. A bare 404 is not enough to
+    /// delete a copy: a gateway returns that when it has lost its backend.
+    pub(crate) async fn confirms_absence(
+        &self,
+        name: &RepositoryName,
+        reference: &Reference,
+    ) -> Result<bool, Error> {
+        match self
+            .send(&self.manifest_call(Method::GET, name, reference))
+            .await
+        {
+            Err(Error::Status { status, detail }) if status == 404 => Ok(!detail.is_empty()),
+            result => result.map(|_| false),
+        }
+    }
+
+    pub(crate) async fn put_manifest(
+        &self,
+        name: &RepositoryName,
+        reference: &Reference,
+        document: &Document,
+        tag_time: u64,
+    ) -> Result<(), Error> {
+        let times = TagTimes {
+            tag: tag_time,
+            push: None,
+        };
+        self.put_copy(name, reference, document, Some(times)).await
+    }
+
+    /// Without `times`, a Roadstead site treats the manifest as a client's push.
+    pub(crate) async fn put_copy(
+        &self,
+        name: &RepositoryName,
+        reference: &Reference,
+        document: &Document,
+        times: Option<TagTimes>,
+    ) -> Result<(), Error> {
+        let mut call = match reference {
+            // A push by tag would store the manifest under its SHA-256 digest.
+            Reference::Tag(tag) if document.digest.algorithm() != Algorithm::Sha256 => {
+                let mut call = self.manifest_call(
+                    Method::PUT,
+                    name,
+                    &Reference::Digest(document.digest.clone()),
+                );
+                call.url.query_pairs_mut().append_pair("tag", tag.as_str());
+                call
+            }
+            _ => self.manifest_call(Method::PUT, name, reference),
+        };
+        call.headers
+            .push(("content-type", document.manifest.media_type.to_string()));
+        if let Some(TagTimes { tag, push }) = times {
+            call.headers.push((TAG_TIME, tag.to_string()));
+            call.headers
+                .push((PUSH_TIME, push.unwrap_or(0).to_string()));
+        }
+        call.body = document.body.clone();
+        let response = self.send(&call).await?;
+        if call.url.query().is_some() && header(&response, "oci-tag").is_none() {
+            return Err(Error::invalid(
+                "it cannot tag manifests with this digest algorithm",
+            ));
+        }
+        Ok(())
+    }
+
+    async fn delete(&self, name: &RepositoryName, reference: &Reference) -> Result<(), Error> {
+        optional(
+            self.send(&self.manifest_call(Method::DELETE, name, reference))
+                .await,
+        )
+        .map(drop)
+    }
+
+    pub(crate) async fn delete_manifest(
+        &self,
+        name: &RepositoryName,
+        digest: &Digest,
+    ) -> Result<(), Error> {
+        let reference = Reference::Digest(digest.clone());
+        let subject = match self.manifest(name, &reference).await {
+            Ok(document) => document.manifest.subject.map(|subject| subject.digest),
+            Err(error) if error.is_not_found() || error.is_denied() => None,
+            Err(error) => return Err(error),
+        };
+        if let Some(subject) = subject {
+            self.unlist_referrer(name, &subject, digest).await?;
+        }
+        self.delete(name, &reference).await
+    }
+
+    /// Deletes a tag, but neither its manifest nor other tags.
+    pub(crate) async fn delete_tag(&self, name: &RepositoryName, tag: &Tag) -> Result<(), Error> {
+        let tag = Reference::Tag(tag.clone());
+        match self.delete(name, &tag).await {
+            Err(error) if error.has_status(&[400, 405]) => {}
+            result => return result,
+        }
+        // Distribution 2 deletes only by digest, so move the tag to a unique placeholder.
+        let annotations = json!({ "roadstead.deleted-tag": Uuid::new_v4().to_string() });
+        let placeholder = Document::index(json!({ "manifests": [], "annotations": annotations }))?;
+        let digest = Reference::Digest(placeholder.digest.clone());
+        // If deletion is disabled, this fails before the tag is moved.
+        self.delete(name, &digest).await?;
+        self.put_manifest(name, &tag, &placeholder, u64::MAX)
+            .await?;
+        self.delete(name, &digest).await
+    }
+}

@@ -1,0 +1,312 @@
+//! Sends requests, with authentication, redirects, retries and `Retry-After`.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use reqwest::header::{AUTHORIZATION, CONTENT_LENGTH, HeaderMap, HeaderValue};
+use reqwest::{Method, RequestBuilder, Response, StatusCode};
+use roadstead_proto::RepositoryName;
+use tokio::time::{Instant, sleep, timeout};
+use url::Url;
+
+use super::auth::Scheme;
+use super::limits::{
+    PAUSE_AWAITED, REDIRECTS_MAX, RENEWALS_MAX, RESPONSE_TIMEOUT, RETRIES, retry_delay,
+};
+use super::response::{is_denial, location, successful};
+use super::tokens::challenge;
+use super::{Client, Error};
+use crate::base::runtime::lock;
+
+/// A request that can be sent repeatedly.
+pub(super) struct Call {
+    method: Method,
+    pub(super) url: Url,
+    /// The token scopes, separated by spaces.
+    pub(super) scope: String,
+    pub(super) headers: Vec<(&'static str, String)>,
+    pub(super) body: Bytes,
+}
+
+impl Call {
+    /// A request with the same URL and scope.
+    pub(super) fn with_method(&self, method: Method) -> Self {
+        Self {
+            method,
+            url: self.url.clone(),
+            scope: self.scope.clone(),
+            headers: Vec::new(),
+            body: Bytes::new(),
+        }
+    }
+}
+
+impl Client {
+    /// A request for `/v2/<path>`.
+    pub(super) fn call_with_scope(&self, method: Method, path: &str, scope: String) -> Call {
+        let mut url = self.base.clone();
+        url.set_path(&format!("{}v2/{path}", self.base.path()));
+        Call {
+            method,
+            url,
+            scope,
+            headers: Vec::new(),
+            body: Bytes::new(),
+        }
+    }
+
+    /// A request for `/v2/<name>/<path>`.
+    pub(super) fn call(&self, method: Method, name: &RepositoryName, path: &str) -> Call {
+        let actions = match method.as_str() {
+            "GET" | "HEAD" => "pull",
+            "DELETE" => "delete",
+            _ => "pull,push",
+        };
+        self.call_with_scope(
+            method,
+            &format!("{name}/{path}"),
+            format!("repository:{name}:{actions}"),
+        )
+    }
+
+    /// Returns a successful response.
+    pub(super) async fn send(&self, call: &Call) -> Result<Response, Error> {
+        let mut retries = 0;
+        loop {
+            let error = match self.send_once(call, RESPONSE_TIMEOUT).await {
+                Ok(response) => return Ok(response),
+                Err(error) => error,
+            };
+            let is_final = match &error {
+                // Repeating a wrong password can lock the account.
+                Error::Login(_) => true,
+                Error::Throttled(pause) => *pause > PAUSE_AWAITED,
+                error => !error.is_transient() || error.is_timeout(),
+            };
+            if is_final || retries == RETRIES {
+                return Err(error);
+            }
+            sleep(retry_delay(retries)).await;
+            retries += 1;
+        }
+    }
+
+    /// As [`Self::send`], but repeats the request only to authenticate.
+    pub(super) async fn send_once(&self, call: &Call, limit: Duration) -> Result<Response, Error> {
+        let pause = lock(self.resume(call)).saturating_duration_since(Instant::now());
+        if pause > PAUSE_AWAITED {
+            return Err(Error::Throttled(pause));
+        } else if !pause.is_zero() {
+            sleep(pause).await;
+        }
+        let attempt = timeout(limit, Box::pin(self.authenticated(call))).await;
+        attempt
+            .map_err(|_| Error::timeout())?
+            .inspect_err(|error| self.note_pause(call, error))
+    }
+
+    /// The response to `GET /v2/`, whatever its status.
+    pub(super) async fn ping(
+        &self,
+        authorization: Option<&HeaderValue>,
+    ) -> Result<Response, Error> {
+        let call = self.call_with_scope(Method::GET, "", String::new());
+        let response = Box::pin(self.redirected(&call, authorization));
+        let response = timeout(RESPONSE_TIMEOUT, response).await;
+        response.map_err(|_| Error::timeout())?
+    }
+
+    /// Whether the registry responds to `/v2/`. Sends no credentials.
+    pub(crate) async fn is_reachable(&self) -> bool {
+        matches!(self.ping(None).await, Ok(it) if matches!(it.status().as_u16(), 200 | 401))
+    }
+
+    fn resume(&self, call: &Call) -> &std::sync::Mutex<Instant> {
+        match call.url.path().rsplit('/').nth(1) {
+            Some("manifests") => &self.memory.manifests_resume,
+            _ => &self.memory.others_resume,
+        }
+    }
+
+    pub(super) fn note_pause(&self, call: &Call, error: &Error) {
+        if let Error::Throttled(pause) = error {
+            let mut resume = lock(self.resume(call));
+            *resume = (Instant::now() + *pause).max(*resume);
+        }
+    }
+
+    /// Whether the registry itself, and not a redirect target, denied a request.
+    fn is_refusal(&self, response: &Response) -> bool {
+        is_denial(response) && response.url().origin() == self.base.origin()
+    }
+
+    /// Learns the authentication scheme from `/v2/`, so that credentials are used from the first
+    /// request. Some registries show less to anonymous clients instead of challenging them.
+    async fn discover_scheme(&self) -> Result<(), Error> {
+        let response = self.ping(None).await?;
+        if self.is_refusal(&response) {
+            return self.authorizer.discovered(response.headers());
+        }
+        match successful(response).await {
+            Err(error) if error.is_outage() => Err(error),
+            _ => self.authorizer.discovered(&HeaderMap::new()),
+        }
+    }
+
+    async fn authenticated(&self, call: &Call) -> Result<Response, Error> {
+        let (authorizer, started) = (&self.authorizer, Instant::now());
+        if authorizer.has_login() && matches!(authorizer.scheme(), Scheme::Unknown) {
+            let discovered = self.discover_scheme().await;
+            // Other requests get a challenge of their own, but an anonymous catalog may be empty.
+            if call.url.path().ends_with("/_catalog") {
+                discovered?;
+            }
+        }
+        let mut sent = authorizer.header(&call.scope, started).await?;
+        let mut response = self.redirected(call, sent.as_ref()).await?;
+        for _ in 0..RENEWALS_MAX {
+            if !self.is_refusal(&response) {
+                break;
+            }
+            authorizer
+                .refused(&call.scope, response.headers(), started)
+                .await?;
+            let renewed = authorizer.header(&call.scope, started).await?;
+            if renewed == sent {
+                break;
+            }
+            sent = renewed;
+            response = self.redirected(call, sent.as_ref()).await?;
+        }
+        if self.is_refusal(&response) {
+            return Box::pin(self.classify_refusal(call, response, sent, started)).await;
+        }
+        successful(response).await
+    }
+
+    /// Distinguishes rejected credentials, which fail every request, from a denial of this one.
+    async fn classify_refusal(
+        &self,
+        call: &Call,
+        response: Response,
+        sent: Option<HeaderValue>,
+        started: Instant,
+    ) -> Result<Response, Error> {
+        let wants_basic = challenge(response.headers(), "basic").is_some()
+            && challenge(response.headers(), "bearer").is_none();
+        let denial = match successful(response).await {
+            Err(error) if error.is_expiry() => return Err(Error::Login(error.to_string())),
+            denial => denial,
+        };
+        match self.authorizer.scheme() {
+            Scheme::Basic => {
+                let ping = self.ping(sent.as_ref()).await?;
+                if self.is_refusal(&ping) {
+                    // Only this endpoint requires Basic authentication.
+                    if challenge(ping.headers(), "bearer").is_some() {
+                        return self.authorizer.discovered(ping.headers()).and(denial);
+                    }
+                    return Err(Error::Login(
+                        "the credentials are missing or wrong".to_owned(),
+                    ));
+                }
+                // An open `/v2/` proves nothing, and a wrong password must not look like absence.
+                if wants_basic && sent.is_some() && !self.is_refusal(&self.ping(None).await?) {
+                    return Err(Error::invalid(
+                        "it rejected the credentials for this repository",
+                    ));
+                }
+            }
+            // Harbor sends this challenge for its catalog, and for any token that lacks access.
+            Scheme::Bearer(endpoint) if wants_basic => {
+                if let Some(basic) = self.authorizer.renewed_basic(started).await? {
+                    let response = self.redirected(call, Some(&basic)).await?;
+                    if !self.is_refusal(&response) {
+                        return successful(response).await;
+                    }
+                    self.authorizer.check_login(&endpoint).await?;
+                }
+            }
+            Scheme::Unknown | Scheme::Open | Scheme::Bearer(_) => {}
+        }
+        denial
+    }
+
+    async fn redirected(
+        &self,
+        call: &Call,
+        mut authorization: Option<&HeaderValue>,
+    ) -> Result<Response, Error> {
+        self.authorizer.check_unlocked()?;
+        let mut url = call.url.clone();
+        for _ in 0..=REDIRECTS_MAX {
+            let is_foreign = url.origin() != self.base.origin();
+            // Another host must not be able to direct an authenticated request back here.
+            authorization = authorization.filter(|_| !is_foreign);
+            let mut request = self.request(call, url, authorization)?;
+            if !call.method.is_safe() {
+                request = request
+                    .header(CONTENT_LENGTH, call.body.len())
+                    .body(call.body.clone());
+            }
+            let mut response = request.send().await?;
+            if is_foreign && is_denial(&response) {
+                response = Box::pin(self.answer_foreign(call, response)).await?;
+            }
+            url = match response.status().as_u16() {
+                307 | 308 => location(&response)?,
+                301..=303 if call.method.is_safe() => location(&response)?,
+                _ => return Ok(response),
+            };
+        }
+        Err(Error::invalid("too many redirects"))
+    }
+
+    /// Answers the challenge of a redirect target with an anonymous token of its own.
+    async fn answer_foreign(&self, call: &Call, mut response: Response) -> Result<Response, Error> {
+        // A CDN that refuses a signed URL says nothing about access to the repository.
+        let denied = || Error::invalid("the redirect target denied access");
+        if !call.method.is_safe() || response.status() != StatusCode::UNAUTHORIZED {
+            return Err(denied());
+        }
+        let url = response.url().clone();
+        for is_rejected in [false, true] {
+            let token = self
+                .authorizer
+                .foreign_header(&url, response.headers(), is_rejected)
+                .await;
+            let token = match token {
+                Ok(Some(token)) => token,
+                Err(error) if error.is_transient() => return Err(error),
+                Ok(None) | Err(_) => return Err(denied()),
+            };
+            let request = self.request(call, url.clone(), None)?;
+            response = request.header(AUTHORIZATION, token).send().await?;
+            if response.status() != StatusCode::UNAUTHORIZED {
+                break;
+            }
+        }
+        Ok(response)
+    }
+
+    /// Builds one request. `url` may have been chosen by the registry.
+    pub(super) fn request(
+        &self,
+        call: &Call,
+        url: Url,
+        authorization: Option<&HeaderValue>,
+    ) -> Result<RequestBuilder, Error> {
+        if url.scheme() != "https" && url.scheme() != self.base.scheme() {
+            return Err(Error::invalid("it refers to a URL without TLS"));
+        }
+        let authorization = authorization.filter(|_| url.origin() == self.base.origin());
+        let mut request = self.http.request(call.method.clone(), url);
+        if let Some(authorization) = authorization {
+            request = request.header(AUTHORIZATION, authorization);
+        }
+        for (name, value) in &call.headers {
+            request = request.header(*name, value);
+        }
+        Ok(request)
+    }
+}

@@ -1,0 +1,134 @@
+//! Background workers that run only on the leader.
+//!
+//! Leadership can move while a step runs, so two nodes may briefly run the same worker. Steps must
+//! tolerate that: they are idempotent, or `apply` checks their commands again.
+
+use std::time::Duration;
+
+use roadstead_cluster::Metadata;
+use roadstead_storage::Backoff;
+use tokio::time::sleep;
+
+use crate::base::error::{Source, with_causes};
+
+/// Delay before the first retry of a failed step. It doubles with each further failure.
+const RETRY_MIN: Duration = Duration::from_millis(250);
+
+/// A job that the leader runs in steps.
+pub(crate) trait LeaderWorker: Send + 'static {
+    /// Identifies the worker in logs.
+    const NAME: &'static str;
+
+    /// Longest delay before a failed step is retried.
+    const RETRY_MAX: Duration = Duration::from_secs(5);
+
+    /// Called before the first step of each term. Another leader may have made progress since the
+    /// previous step, so cached positions must be discarded here.
+    fn elected(&mut self) {}
+
+    /// Does a bounded amount of work and returns the delay before the next step.
+    fn step(&mut self) -> impl Future<Output = Result<Duration, Source>> + Send;
+}
+
+/// Runs `worker` whenever this node is the leader, until Raft stops.
+pub(crate) async fn run(metadata: Metadata, worker: impl LeaderWorker) {
+    let metadata = &metadata;
+    let leading = || async move {
+        metadata.leading().await.ok()?;
+        Some(metadata.status().term)
+    };
+    drive(leading, worker).await;
+}
+
+/// Runs the steps of `worker`, with back-off after failures. `leading` waits for leadership and
+/// returns the term, or `None` when Raft has stopped.
+async fn drive<W: LeaderWorker, F>(mut leading: impl FnMut() -> F, mut worker: W)
+where
+    F: Future<Output = Option<u64>>,
+{
+    let mut last_term = None;
+    let backoff = Backoff::new(RETRY_MIN, W::RETRY_MAX);
+    let mut failures = 0_u32;
+    while let Some(term) = leading().await {
+        if last_term.replace(term) != Some(term) {
+            worker.elected();
+        }
+        let delay = match worker.step().await {
+            Ok(delay) => {
+                if std::mem::take(&mut failures) > 0 {
+                    tracing::info!(worker = W::NAME, "background worker recovered");
+                }
+                delay
+            }
+            Err(error) => {
+                // Log only once per outage.
+                if failures == 0 {
+                    let error = with_causes(&*error);
+                    tracing::warn!(
+                        worker = W::NAME,
+                        error,
+                        "background worker failed; retrying"
+                    );
+                }
+                let delay = backoff.delay(failures);
+                failures = failures.saturating_add(1);
+                delay
+            }
+        };
+        sleep(delay).await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::future::ready;
+    use std::sync::{Arc, Mutex};
+
+    use tokio::time::Instant;
+
+    use super::*;
+
+    struct Scripted {
+        succeeds: std::vec::IntoIter<bool>,
+        started: Instant,
+        calls: Arc<Mutex<Vec<String>>>,
+    }
+
+    impl LeaderWorker for Scripted {
+        const NAME: &'static str = "test";
+        const RETRY_MAX: Duration = Duration::from_millis(600);
+
+        fn elected(&mut self) {
+            self.calls.lock().unwrap().push("elected".to_owned());
+        }
+
+        async fn step(&mut self) -> Result<Duration, Source> {
+            let at = self.started.elapsed().as_millis();
+            self.calls.lock().unwrap().push(at.to_string());
+            match self.succeeds.next() {
+                Some(true) => Ok(Duration::from_secs(1)),
+                _ => Err("unavailable".into()),
+            }
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn failures_back_off_and_each_term_is_announced() {
+        let calls = Arc::default();
+        let worker = Scripted {
+            succeeds: vec![false, false, false, true, false, true].into_iter(),
+            started: Instant::now(),
+            calls: Arc::clone(&calls),
+        };
+        let mut terms = [1, 1, 1, 1, 3, 3].into_iter();
+        drive(|| ready(terms.next()), worker).await;
+        let calls = calls.lock().unwrap();
+        assert_eq!([&calls[0], &calls[5]], ["elected"; 2]);
+        let times = Vec::from_iter(calls.iter().filter_map(|call| call.parse::<u64>().ok()));
+        let delays = Vec::from_iter(times.windows(2).map(|pair| pair[1] - pair[0]));
+        let expected = [187..=314, 375..=601, 450..=601, 1000..=1001, 187..=314];
+        assert_eq!(delays.len(), expected.len());
+        let is_expected = expected.iter().zip(&delays).all(|(it, ms)| it.contains(ms));
+        assert!(is_expected, "{delays:?}");
+    }
+}

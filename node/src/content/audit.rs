@@ -1,0 +1,262 @@
+//! The audit log and tag history, which are views of the event log, and the log's retention.
+
+mod entry;
+mod shares;
+mod trimmer;
+
+use std::ops::Range;
+
+use prost::Message;
+use roadstead_cluster::CommandError;
+use roadstead_cluster::metadata::{Fault, View};
+use roadstead_cluster::{Error, Metadata, events, read};
+use roadstead_proto::rpc::metadata::SetTag;
+use roadstead_proto::rpc::metadata::command::Action;
+use roadstead_proto::rpc::metadata::refusal::Reason;
+use roadstead_proto::rpc::state::Event;
+use roadstead_proto::{RepositoryGlob, RepositoryName, Tag};
+
+pub(crate) use self::entry::entry;
+pub(crate) use self::trimmer::Trimmer;
+use crate::base::error::RegistryError;
+use crate::content::registry::WriteAccess;
+
+/// Events that one page of a search examines.
+const SEARCH_WINDOW: u64 = 2_000;
+
+/// Bytes that are recorded of each value that a client controls.
+const FIELD_BYTES_MAX: usize = 512;
+
+/// Bytes that are recorded of an administration call's arguments. A robot's grants always fit.
+const DETAILS_BYTES_MAX: usize = 32 << 10;
+
+/// Encoded bytes after which a page ends, so that it fits in a gRPC message.
+const PAGE_BYTES_MAX: usize = 2 << 20;
+
+/// Converts a value that a client controls to text of bounded length.
+pub(crate) fn field(value: impl AsRef<[u8]>) -> String {
+    let text = String::from_utf8_lossy(value.as_ref());
+    text[..text.floor_char_boundary(FIELD_BYTES_MAX)].to_owned()
+}
+
+/// Bounds the arguments of an administration call.
+pub(crate) fn details(mut text: String) -> String {
+    if text.len() > DETAILS_BYTES_MAX {
+        text.truncate(text.floor_char_boundary(DETAILS_BYTES_MAX));
+        text += " (truncated)";
+    }
+    text
+}
+
+/// The name of an event's action in the audit log.
+pub(crate) fn action(event: &Event) -> String {
+    match (&event.admin_call, &event.notice) {
+        (Some(call), _) => format!("admin.{}", call.method),
+        (_, Some(notice)) => notice.action.clone(),
+        (None, None) => event.kind().as_str_name().to_lowercase().replace('_', "."),
+    }
+}
+
+/// Selects audit entries. All conditions must hold.
+#[derive(Debug)]
+pub(crate) struct Filter {
+    pub(crate) repository: Option<RepositoryGlob>,
+    pub(crate) user: Option<String>,
+    pub(crate) unix_ms: Range<u64>,
+}
+
+impl Filter {
+    pub(crate) fn matches(&self, event: &Event) -> bool {
+        let user = event.caller.as_ref().map(|caller| &caller.user);
+        let is_in =
+            |glob: &RepositoryGlob| !event.repository.is_empty() && glob.matches(&event.repository);
+        self.unix_ms.contains(&event.at_unix_ms)
+            && self.user.as_ref().is_none_or(|wanted| user == Some(wanted))
+            && self.repository.as_ref().is_none_or(is_in)
+    }
+}
+
+/// Events, newest first.
+#[derive(Debug)]
+pub(crate) struct Page {
+    pub(crate) events: Vec<Event>,
+    /// The `before` value of the next page, if there is one.
+    pub(crate) next: Option<u64>,
+}
+
+impl Page {
+    fn new(mut events: Vec<Event>, limit: usize, mut next: Option<u64>) -> Self {
+        let mut bytes = 0;
+        let fitting = events.iter().take(limit).take_while(|event| {
+            bytes += event.encoded_len();
+            bytes <= PAGE_BYTES_MAX
+        });
+        let limit = fitting.count();
+        if events.len() > limit {
+            events.truncate(limit);
+            next = events.last().map(|event| event.sequence);
+        }
+        Self { events, next }
+    }
+}
+
+/// Searches a bounded range of the log, so a page may be empty without being the last.
+pub(crate) async fn search(
+    metadata: &Metadata,
+    filter: &Filter,
+    before: Option<u64>,
+    limit: usize,
+) -> Result<Page, Error> {
+    search_by(metadata, |event| filter.matches(event), before, limit).await
+}
+
+/// Like [`search`], with any condition.
+pub(crate) async fn search_by(
+    metadata: &Metadata,
+    matches: impl Fn(&Event) -> bool,
+    before: Option<u64>,
+    limit: usize,
+) -> Result<Page, Error> {
+    metadata.require_feature_level(events::LEVEL).await?;
+    let read = |view: &dyn View| {
+        let log = events::bounds(view)?;
+        let end = before
+            .unwrap_or(u64::MAX)
+            .saturating_sub(1)
+            .clamp(log.trimmed, log.last);
+        let mut start = end.saturating_sub(SEARCH_WINDOW).max(log.trimmed);
+        let mut found = events::between(view, start, end)?;
+        if found.is_empty() {
+            start = newest(view, log.trimmed, start)?;
+        }
+        found.retain(&matches);
+        found.reverse();
+        Ok(Page::new(
+            found,
+            limit,
+            (start > log.trimmed).then_some(start + 1),
+        ))
+    };
+    metadata.read(read).await
+}
+
+/// The newest event after `start`, up to and including `end`, or else `start`. It lets a search
+/// cross a long gap in one page.
+fn newest(view: &dyn View, mut start: u64, mut end: u64) -> Result<u64, Fault> {
+    while start < end {
+        let middle = start + (end - start) / 2;
+        match events::after(view, middle, 1)?.first() {
+            Some(event) if event.sequence <= end => start = event.sequence,
+            _ => end = middle,
+        }
+    }
+    Ok(start)
+}
+
+/// Lists the changes of a tag.
+pub(crate) async fn tag_history(
+    metadata: &Metadata,
+    repository: &RepositoryName,
+    tag: &Tag,
+    before: Option<u64>,
+    limit: usize,
+) -> Result<Page, Error> {
+    metadata.require_feature_level(events::LEVEL).await?;
+    let (repository, tag, before) = (
+        repository.as_str(),
+        tag.as_str(),
+        before.unwrap_or(u64::MAX),
+    );
+    let found = metadata.read(|view| events::tag_history(view, repository, tag, before, limit + 1));
+    Ok(Page::new(found.await?, limit, None))
+}
+
+/// What a tag pointed to before its current value or its deletion.
+pub(crate) async fn previous_digest(
+    metadata: &Metadata,
+    repository: &RepositoryName,
+    tag: &Tag,
+) -> Result<Option<String>, Error> {
+    // The tag may have been deleted and created again with the same digest, even repeatedly.
+    let changes = tag_history(metadata, repository, tag, None, SEARCH_WINDOW as usize)
+        .await?
+        .events;
+    let row = metadata.read_local(|view| read::tag(view, repository.as_str(), tag.as_str()))?;
+    let current = row.unwrap_or_default().digest;
+    let mut expected = current.clone();
+    for event in changes {
+        // A later change was evicted or imported, so this entry does not show the previous value.
+        if event.digest != expected {
+            break;
+        }
+        expected = event.previous_digest;
+        if !expected.is_empty() && expected != current {
+            return Ok(Some(expected));
+        }
+    }
+    Ok(None)
+}
+
+/// A manifest that the index `digest` lists and the repository does not contain.
+pub(crate) async fn missing_child(
+    metadata: &Metadata,
+    repository: &RepositoryName,
+    digest: &str,
+) -> Result<Option<String>, Error> {
+    let repository = repository.as_str();
+    let found = metadata.read(|view| {
+        if read::manifest(view, repository, digest)?.is_none() {
+            return Ok(None);
+        }
+        let body = read::manifest_body(view, repository, digest)?;
+        let index: serde_json::Value = serde_json::from_slice(&body).unwrap_or_default();
+        let children = index["manifests"].as_array().into_iter().flatten();
+        for child in children.filter_map(|it| it["digest"].as_str()) {
+            if read::manifest(view, repository, child)?.is_none() {
+                return Ok(Some(child.to_owned()));
+            }
+        }
+        Ok(None)
+    });
+    found.await
+}
+
+/// Points a tag at a manifest that still exists and has no damaged blob.
+pub(crate) async fn restore_tag(
+    _: WriteAccess,
+    metadata: &Metadata,
+    repository: &RepositoryName,
+    tag: &Tag,
+    digest: &str,
+) -> Result<(), RegistryError> {
+    // The image would count as pushed, and its tag would no longer follow the upstream.
+    let name = repository.as_str();
+    let row = metadata
+        .read(|view| read::manifest(view, name, digest))
+        .await;
+    if row
+        .map_err(RegistryError::metadata)?
+        .is_some_and(|it| it.is_cached)
+    {
+        let resources = metadata.resources().map_err(RegistryError::metadata)?;
+        let mut upstreams = resources.all(roadstead_proto::rpc::resources::Kind::Upstream);
+        if upstreams.any(|it| name.starts_with(&format!("{}/", it.name()))) {
+            return Err(RegistryError::CacheReadOnly);
+        }
+    }
+    let set = SetTag {
+        repository: repository.to_string(),
+        tag: tag.to_string(),
+        digest: digest.to_owned(),
+    };
+    match metadata.execute(Action::SetTag(set)).await {
+        Ok(()) => Ok(()),
+        Err(error) if error.reason() == Some(Reason::ManifestUnknown) => {
+            Err(RegistryError::ManifestUnknown(digest.to_owned()))
+        }
+        Err(CommandError::Refused(refusal)) if refusal.reason() == Reason::BlobUnknown => {
+            Err(RegistryError::ManifestBlobsUnknown(refusal.digests))
+        }
+        Err(error) => Err(error.into()),
+    }
+}

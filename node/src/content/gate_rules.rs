@@ -1,0 +1,134 @@
+//! The rules of the pull gate that apply to a repository: those of the policy and of its projects.
+//!
+//! This module is below the gate, because blob downloads, mounts and the pull-through cache apply
+//! the block list too. It reads local state, so callers pass a read barrier first.
+
+mod limits;
+pub(crate) mod metrics;
+mod rule;
+
+use std::sync::{Arc, Mutex};
+
+use arc_swap::ArcSwap;
+use lru::LruCache;
+use roadstead_cluster::{Metadata, policy};
+use roadstead_proto::rpc::policy::Policy;
+use roadstead_proto::rpc::resources::Entry;
+use roadstead_proto::{Digest, RepositoryName};
+
+use self::limits::PROJECTS_CACHED;
+use self::metrics::{Counters, Outcome};
+pub(crate) use self::rule::{Check, Condition, Rule, Rules, Vulnerabilities, parse};
+use crate::base::error::RegistryError;
+use crate::base::runtime::lock;
+
+/// Parses each document once per change.
+#[derive(Debug)]
+pub(crate) struct PullRules {
+    metadata: Metadata,
+    /// The policy's revision and rules.
+    global: ArcSwap<(u64, Rules)>,
+    projects: Mutex<LruCache<String, (Arc<Entry>, Rules)>>,
+    pub(crate) counters: Counters,
+}
+
+impl PullRules {
+    pub(crate) fn new(metadata: Metadata) -> Self {
+        Self {
+            metadata,
+            global: ArcSwap::default(),
+            projects: Mutex::new(LruCache::sparse(PROJECTS_CACHED)),
+            counters: Counters::default(),
+        }
+    }
+
+    /// Returns the rules for a repository, ordered by their check. A pull must satisfy each of
+    /// them, so a project cannot weaken another document.
+    pub(crate) fn matching(&self, repository: &str) -> Result<Vec<Arc<Rule>>, RegistryError> {
+        let mut found = Vec::new();
+        let mut add = |rules: &Rules| {
+            found.extend(rules.iter().filter(|it| it.covers(repository)).cloned());
+        };
+        add(&self.global()?.1);
+        let resources = self.metadata.resources();
+        let resources = resources.map_err(RegistryError::metadata)?;
+        for (entry, project) in resources.projects_of(repository) {
+            if let Some(policy) = &project.policy
+                && (policy::has_gate_rules(policy) || !policy.signatures.is_empty())
+            {
+                add(&self.of_project(entry, policy)?);
+            }
+        }
+        found.sort_by_key(|rule| rule.check());
+        Ok(found)
+    }
+
+    fn global(&self) -> Result<Arc<(u64, Rules)>, RegistryError> {
+        let known = self.global.load_full();
+        let revision = self.metadata.read_rows(|view| policy::revision(view));
+        if revision.map_err(RegistryError::metadata)? == known.0 {
+            return Ok(known);
+        }
+        let stored = self.metadata.read_local(|view| policy::current(view));
+        let stored = stored.map_err(RegistryError::metadata)?;
+        let rules = parse(&stored.policy.unwrap_or_default())?;
+        let current = Arc::new((stored.revision, rules));
+        self.global.store(Arc::clone(&current));
+        Ok(current)
+    }
+
+    fn of_project(&self, entry: &Arc<Entry>, policy: &Policy) -> Result<Rules, RegistryError> {
+        if let Some((known, rules)) = lock(&self.projects).get(entry.name())
+            && Arc::ptr_eq(known, entry)
+        {
+            return Ok(Arc::clone(rules));
+        }
+        let rules = parse(policy)?;
+        let parsed = (Arc::clone(entry), Arc::clone(&rules));
+        lock(&self.projects).put(entry.name().to_owned(), parsed);
+        Ok(rules)
+    }
+
+    /// Returns whether an enforced entry of a block list names the digest.
+    pub(crate) fn is_blocked(
+        &self,
+        repository: &RepositoryName,
+        digest: &Digest,
+    ) -> Result<bool, RegistryError> {
+        let rules = self.matching(repository.as_str())?;
+        Ok(rules
+            .iter()
+            .any(|rule| !rule.is_audit && rule.blocks(digest.as_str()).is_some()))
+    }
+
+    /// Denies a request for a digest that a block list names.
+    pub(crate) fn check_digest(
+        &self,
+        repository: &RepositoryName,
+        digest: &Digest,
+    ) -> Result<(), RegistryError> {
+        let mut is_audited = false;
+        for rule in self.matching(repository.as_str())? {
+            let Some(suffix) = rule.blocks(digest.as_str()) else {
+                continue;
+            };
+            let reason = format!("is blocked{suffix}");
+            if !rule.is_audit {
+                self.counters.count(Check::Blocklist, Outcome::Denied);
+                let message = describe(repository, digest.as_str(), &reason);
+                return Err(RegistryError::Denied(message));
+            }
+            tracing::warn!(%repository, %digest, reason, "{}", Check::Blocklist.audit_message());
+            is_audited = true;
+        }
+        if is_audited {
+            self.counters.count(Check::Blocklist, Outcome::Audited);
+        }
+        Ok(())
+    }
+}
+
+/// The message of every refusal: the content, followed by what is wrong with it.
+pub(crate) fn describe(repository: &RepositoryName, digest: &str, reason: &str) -> String {
+    format!("{repository}@{digest} {reason}")
+}

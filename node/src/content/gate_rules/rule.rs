@@ -1,0 +1,185 @@
+//! One form for the rules of all sections that gate pulls.
+
+use std::collections::{BTreeMap, HashMap};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use roadstead_proto::rpc::policy::{Policy, VulnerabilityRule};
+use roadstead_proto::rpc::scans::Severity;
+use roadstead_proto::wildcard;
+
+use crate::base::error::RegistryError;
+use crate::config::signatures;
+
+/// The kinds of rule, in the order in which the gate applies them.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Check {
+    Blocklist,
+    Signatures,
+    MinimumAge,
+    Vulnerabilities,
+}
+
+impl Check {
+    pub(crate) const ALL: [Self; 4] = [
+        Self::Blocklist,
+        Self::Signatures,
+        Self::MinimumAge,
+        Self::Vulnerabilities,
+    ];
+
+    /// The name of the check's section in the policy document.
+    pub(crate) fn as_str(self) -> &'static str {
+        match self {
+            Self::Blocklist => "blocklist",
+            Self::Signatures => "signatures",
+            Self::MinimumAge => "minimumage",
+            Self::Vulnerabilities => "vulnerabilities",
+        }
+    }
+
+    /// The log message for a violation in audit mode.
+    pub(crate) fn audit_message(self) -> &'static str {
+        match self {
+            Self::Blocklist => "block list would deny the pull",
+            Self::Signatures => "signature policy would deny the pull",
+            Self::MinimumAge => "minimum age policy would deny the pull",
+            Self::Vulnerabilities => "vulnerability policy would deny the pull",
+        }
+    }
+}
+
+/// What a rule requires of a manifest.
+#[derive(Debug)]
+pub(crate) enum Condition {
+    /// It contains none of these digests. Each has its reason as a suffix for messages.
+    Blocklist(HashMap<String, String>),
+    Signatures(Arc<signatures::Rule>),
+    /// The registry first saw it at least this many milliseconds ago.
+    MinimumAge(u64),
+    Vulnerabilities(Vulnerabilities),
+}
+
+#[derive(Debug)]
+pub(crate) struct Vulnerabilities {
+    pub(crate) deny: Severity,
+    pub(crate) only_fixable: bool,
+    pub(crate) allows_unscanned: bool,
+    /// When each allowance expires, by ID in upper case.
+    pub(crate) allowed_until_unix_ms: HashMap<String, u64>,
+}
+
+impl Vulnerabilities {
+    fn parse(rule: &VulnerabilityRule) -> Result<Self, RegistryError> {
+        let mut allowed_until_unix_ms = HashMap::<_, u64>::new();
+        for entry in &rule.allow {
+            let until = allowed_until_unix_ms.entry(entry.id.to_ascii_uppercase());
+            let until = until.or_default();
+            *until = entry.expires_at_unix_ms.max(*until);
+        }
+        let deny = Severity::from_str_name(&rule.deny.to_ascii_uppercase());
+        Ok(Self {
+            deny: deny.ok_or_else(|| RegistryError::internal("a rule has an unknown severity"))?,
+            only_fixable: rule.only_fixable,
+            allows_unscanned: rule.allows_unscanned,
+            allowed_until_unix_ms,
+        })
+    }
+}
+
+#[derive(Debug)]
+pub(crate) struct Rule {
+    /// Unique in this process, so that no cached result outlives a change of the rule.
+    pub(crate) id: u64,
+    /// Empty for all repositories.
+    repositories: Vec<String>,
+    pub(crate) is_audit: bool,
+    pub(crate) exempt: Vec<String>,
+    pub(crate) allows_in_use: bool,
+    pub(crate) condition: Condition,
+}
+
+/// The rules of one document, ordered by their check.
+pub(crate) type Rules = Arc<[Arc<Rule>]>;
+
+impl Rule {
+    fn new(repositories: &[String], is_audit: bool, condition: Condition) -> Self {
+        static NEXT_ID: AtomicU64 = AtomicU64::new(0);
+        Self {
+            id: NEXT_ID.fetch_add(1, Ordering::Relaxed),
+            repositories: repositories.to_vec(),
+            is_audit,
+            exempt: Vec::new(),
+            allows_in_use: false,
+            condition,
+        }
+    }
+
+    fn exempting(self, accounts: &[String], allows_in_use: bool) -> Self {
+        Self {
+            exempt: accounts.to_vec(),
+            allows_in_use,
+            ..self
+        }
+    }
+
+    pub(crate) fn check(&self) -> Check {
+        match self.condition {
+            Condition::Blocklist(_) => Check::Blocklist,
+            Condition::Signatures(_) => Check::Signatures,
+            Condition::MinimumAge(_) => Check::MinimumAge,
+            Condition::Vulnerabilities(_) => Check::Vulnerabilities,
+        }
+    }
+
+    pub(crate) fn covers(&self, repository: &str) -> bool {
+        let matches = |pattern: &String| wildcard::matches_repository(pattern, repository);
+        self.repositories.is_empty() || self.repositories.iter().any(matches)
+    }
+
+    /// Returns `: REASON`, or an empty text, if the rule is a block list that names the digest.
+    pub(crate) fn blocks(&self, digest: &str) -> Option<&str> {
+        match &self.condition {
+            Condition::Blocklist(digests) => digests.get(digest).map(String::as_str),
+            _ => None,
+        }
+    }
+}
+
+/// Parses a validated document. Block list entries with the same scope and mode become one rule.
+pub(crate) fn parse(policy: &Policy) -> Result<Rules, RegistryError> {
+    let mut lists = BTreeMap::<_, HashMap<_, _>>::new();
+    for entry in &policy.blocklist {
+        let suffix = match entry.reason.as_str() {
+            "" => String::new(),
+            reason => format!(": {reason}"),
+        };
+        let list = lists.entry((entry.audit, &entry.repositories)).or_default();
+        list.insert(entry.digest.clone(), suffix);
+    }
+    let mut rules = Vec::new();
+    for ((is_audit, repositories), digests) in lists {
+        rules.push(Rule::new(
+            repositories,
+            is_audit,
+            Condition::Blocklist(digests),
+        ));
+    }
+    for rule in &policy.signatures {
+        let signers = signatures::Rule::try_from(rule).map_err(RegistryError::internal)?;
+        let condition = Condition::Signatures(Arc::new(signers));
+        let parsed = Rule::new(&rule.repositories, rule.audit, condition);
+        rules.push(parsed.exempting(&rule.exempt, false));
+    }
+    for rule in &policy.minimum_age {
+        let condition = Condition::MinimumAge(rule.age_ms);
+        let parsed = Rule::new(&rule.repositories, rule.audit, condition);
+        rules.push(parsed.exempting(&rule.exempt, rule.allows_in_use));
+    }
+    for rule in &policy.vulnerabilities {
+        let condition = Condition::Vulnerabilities(Vulnerabilities::parse(rule)?);
+        let parsed = Rule::new(&rule.repositories, rule.audit, condition);
+        rules.push(parsed.exempting(&rule.exempt, rule.allows_in_use));
+    }
+    Ok(rules.into_iter().map(Arc::new).collect())
+}

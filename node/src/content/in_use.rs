@@ -1,0 +1,249 @@
+//! Images in use: sources, such as Kubernetes clusters, report what they run, and the registry never
+//! removes those images by itself.
+
+pub(crate) mod limits;
+pub(crate) mod metrics;
+mod reference;
+pub(crate) mod report;
+mod resolve;
+
+use std::collections::BTreeMap;
+
+use roadstead_cluster::metadata::View;
+use roadstead_cluster::metadata::limits::{
+    IN_USE_IMAGES_MAX, IN_USE_IMAGES_PER_STEP, IN_USE_SOURCES_MAX,
+};
+use roadstead_cluster::{FromOutcome, Metadata, in_use, milliseconds, unix_ms};
+use roadstead_proto::RepositoryGlob;
+use roadstead_proto::rpc::admin::{BindSourceRequest, ImageUse, ReportInUseResponse, Source};
+use roadstead_proto::rpc::metadata::change_in_use::{Begin, Bind, Change, Forget, Step};
+use roadstead_proto::rpc::metadata::command::Action;
+use roadstead_proto::rpc::metadata::refusal::Reason;
+use roadstead_proto::rpc::metadata::{ChangeInUse, Deletion, ReportBegun};
+use roadstead_proto::rpc::state::InUseSource;
+
+use self::limits::{NAME_BYTES_MAX, PATTERNS_MAX, SILENT_AFTER};
+use crate::base::error::OperationError;
+
+fn unknown(name: &str) -> OperationError {
+    OperationError::NotFound(format!(
+        "in-use source `{name:.128}` not found; see `roadstead in-use list`"
+    ))
+}
+
+async fn change<T: FromOutcome>(
+    metadata: &Metadata,
+    name: &str,
+    change: Change,
+) -> Result<T, OperationError> {
+    let command = ChangeInUse {
+        source: name.to_owned(),
+        change: Some(change),
+    };
+    let result = metadata.execute(Action::ChangeInUse(command)).await;
+    result.map_err(|error| match error.reason() {
+        Some(Reason::SourceUnknown) => unknown(name),
+        Some(Reason::ReportSuperseded) => OperationError::Conflict(format!("a later report of `{name}` replaced this one")),
+        Some(Reason::LimitExceeded) => OperationError::Conflict(format!(
+            "a cluster has at most {IN_USE_SOURCES_MAX} in-use sources, of {IN_USE_IMAGES_MAX} images each"
+        )),
+        _ => error.into(),
+    })
+}
+
+fn describe(name: String, row: InUseSource) -> Source {
+    Source {
+        is_silent: silence_ms(&row) > row.silent_after_ms,
+        name,
+        identity: row.identity,
+        repositories: row.repositories,
+        silent_after_ms: row.silent_after_ms,
+        reported_at_unix_ms: row.reported_at_unix_ms,
+        images: row.images,
+    }
+}
+
+/// Returns the time since a source's last report, or since its creation.
+fn silence_ms(row: &InUseSource) -> u64 {
+    unix_ms().saturating_sub(row.reported_at_unix_ms.max(row.created_at_unix_ms))
+}
+
+/// Returns a source.
+pub(crate) async fn find(
+    metadata: &Metadata,
+    name: &str,
+) -> Result<Option<Source>, OperationError> {
+    metadata.require_feature_level(in_use::LEVEL).await?;
+    let row = metadata.read(|view| in_use::source(view, name)).await?;
+    Ok(row.map(|row| describe(name.to_owned(), row)))
+}
+
+/// Returns all sources.
+pub(crate) async fn list(metadata: &Metadata) -> Result<Vec<Source>, OperationError> {
+    metadata.require_feature_level(in_use::LEVEL).await?;
+    let rows = metadata.read(|view| in_use::sources(view)).await?;
+    Ok(rows
+        .into_iter()
+        .map(|(name, row)| describe(name, row))
+        .collect())
+}
+
+/// Creates a source or replaces its settings. Its images stay.
+pub(crate) async fn bind(
+    metadata: &Metadata,
+    request: BindSourceRequest,
+) -> Result<Source, OperationError> {
+    let BindSourceRequest {
+        name,
+        identity,
+        repositories,
+        silent_after_ms,
+    } = request;
+    let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
+    if name.len() > NAME_BYTES_MAX
+        || !name.starts_with(|it: char| it.is_ascii_alphanumeric())
+        || !name.bytes().all(is_allowed)
+    {
+        return Err(OperationError::Invalid(format!(
+            "a source's name has at most {NAME_BYTES_MAX} letters, digits and `._-`, and begins with a letter or digit"
+        )));
+    }
+    if identity.len() > 2 * NAME_BYTES_MAX || identity.chars().any(char::is_control) {
+        return Err(OperationError::Invalid(
+            "the identity is not a user name".to_owned(),
+        ));
+    }
+    if !(1..=PATTERNS_MAX).contains(&repositories.len()) {
+        return Err(OperationError::Invalid(format!(
+            "specify from 1 to {PATTERNS_MAX} repository patterns"
+        )));
+    }
+    for pattern in &repositories {
+        pattern
+            .parse::<RepositoryGlob>()
+            .map_err(|error| OperationError::Invalid(error.to_string()))?;
+    }
+    let settings = Bind {
+        identity,
+        repositories,
+        silent_after_ms: Some(silent_after_ms)
+            .filter(|it| *it > 0)
+            .unwrap_or(milliseconds(SILENT_AFTER)),
+    };
+    change::<()>(metadata, &name, Change::Bind(settings)).await?;
+    find(metadata, &name).await?.ok_or_else(|| unknown(&name))
+}
+
+/// Removes a source and the protection of its images.
+pub(crate) async fn forget(metadata: &Metadata, name: &str) -> Result<(), OperationError> {
+    while !change::<Deletion>(metadata, name, Change::Forget(Forget {}))
+        .await?
+        .is_finished
+    {}
+    Ok(())
+}
+
+/// A report whose references are valid.
+pub(crate) struct Report {
+    references: Vec<(reference::Reference, Vec<String>)>,
+    allow_empty: bool,
+}
+
+fn empty(problem: &str) -> OperationError {
+    OperationError::Invalid(format!(
+        "{problem}, which would end all protection; if that is intended, pass `--allow-empty`, or \
+         `allow_empty=true` over HTTP"
+    ))
+}
+
+impl Report {
+    pub(crate) fn new(
+        references: Vec<ImageUse>,
+        allow_empty: bool,
+    ) -> Result<Self, OperationError> {
+        if references.is_empty() && !allow_empty {
+            return Err(empty("the report names no image"));
+        }
+        if references.len() > IN_USE_IMAGES_MAX {
+            return Err(OperationError::Invalid(report::too_many()));
+        }
+        let parse = |it: ImageUse| {
+            Ok((
+                it.image.parse().map_err(OperationError::Invalid)?,
+                it.workloads,
+            ))
+        };
+        let references = references.into_iter().map(parse);
+        Ok(Self {
+            references: references.collect::<Result<_, OperationError>>()?,
+            allow_empty,
+        })
+    }
+
+    /// Replaces the images that a source protects.
+    pub(crate) async fn submit(
+        self,
+        metadata: &Metadata,
+        name: &str,
+    ) -> Result<ReportInUseResponse, OperationError> {
+        let ReportBegun { report } = change(metadata, name, Change::Begin(Begin {})).await?;
+        // The barrier makes this node's state include the steps of every earlier report.
+        let row = metadata.read(|view| in_use::source(view, name)).await?;
+        let row = row.ok_or_else(|| unknown(name))?;
+        let may_be_empty = self.allow_empty || row.images == 0;
+        let (reader, source) = (metadata.clone(), name.to_owned());
+        let compare = move |view: &dyn View| {
+            let (mut added, unresolved) = resolve::digests(view, &row, self.references)?;
+            let trashed = resolve::trashed(view, &row, &added)?;
+            let (images, mut removed, mut kept) = (added.len() as u64, Vec::new(), 0);
+            in_use::for_each_image(view, &source, |digest, stored| match added.get(&digest) {
+                None => removed.push(digest),
+                Some(image) => {
+                    kept += 1;
+                    if *image == stored {
+                        added.remove(&digest);
+                    }
+                }
+            })?;
+            let response = ReportInUseResponse {
+                images,
+                added: images - kept,
+                removed: removed.len() as u64,
+                unresolved,
+                trashed,
+            };
+            Ok((added, removed, response))
+        };
+        let (added, removed, response) =
+            tokio::task::spawn_blocking(move || reader.read_local(compare)).await??;
+        if response.images == 0 && !may_be_empty {
+            return Err(empty(
+                "the source's repositories have none of the reported tags",
+            ));
+        } else if response.images > IN_USE_IMAGES_MAX as u64 {
+            return Err(OperationError::Invalid(report::too_many()));
+        }
+
+        for image in &response.trashed {
+            tracing::warn!(source = name, image, "an image in use is in the trash");
+        }
+        let (mut added, mut removed) = (added.into_iter(), removed.into_iter());
+        loop {
+            let batch: BTreeMap<_, _> = added.by_ref().take(IN_USE_IMAGES_PER_STEP).collect();
+            let step = Step {
+                report,
+                removed: removed
+                    .by_ref()
+                    .take(IN_USE_IMAGES_PER_STEP - batch.len())
+                    .collect(),
+                added: batch,
+                is_last: added.len() + removed.len() == 0,
+            };
+            let is_last = step.is_last;
+            change::<()>(metadata, name, Change::Step(step)).await?;
+            if is_last {
+                return Ok(response);
+            }
+        }
+    }
+}

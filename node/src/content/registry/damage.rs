@@ -1,0 +1,206 @@
+//! Detects blobs whose object is missing or damaged, and marks them so that a push repairs them.
+
+use std::collections::HashSet;
+use std::time::Duration;
+
+use futures::StreamExt;
+use roadstead_cluster::metadata::view::ViewExt;
+use roadstead_cluster::metadata::{Fault, View, keys};
+use roadstead_cluster::read::LinkedBlob;
+use roadstead_proto::Digest;
+use roadstead_proto::rpc::metadata::MarkDamaged;
+use roadstead_proto::rpc::metadata::command::Action;
+use roadstead_storage::{Error as StorageError, ObjectKey};
+use tokio::time::timeout;
+
+use super::Registry;
+use super::limits::{DAMAGE_SEARCHED_MAX, STORED_CHECK_TIMEOUT};
+use crate::base::error::RegistryError;
+
+/// Returns the blobs below `manifests` that are marked damaged.
+pub(crate) fn damaged_blobs(
+    view: &dyn View,
+    repository: &str,
+    manifests: &[String],
+) -> Result<Vec<String>, Fault> {
+    let (mut pending, mut seen) = (manifests.to_vec(), HashSet::new());
+    let mut damaged = Vec::new();
+    while let Some(manifest) = pending.pop() {
+        let contents = view.row(&keys::contents(repository, &manifest))?;
+        for digest in contents.unwrap_or_default().digests {
+            if seen.len() == DAMAGE_SEARCHED_MAX {
+                return Ok(damaged);
+            } else if !seen.insert(digest.clone()) {
+                continue;
+            }
+            let blob = view.row(&keys::blob(&digest))?;
+            if blob.is_some_and(|it| it.damaged) && view.has(&keys::link(repository, &digest))? {
+                damaged.push(digest);
+            } else {
+                pending.push(digest);
+            }
+        }
+    }
+    Ok(damaged)
+}
+
+impl Registry {
+    /// Returns whether a manifest that was just read needs a blob that is marked damaged.
+    pub(crate) fn is_damaged(&self, repository: &str, digest: &str) -> Result<bool, RegistryError> {
+        let damaged = self.read_rows(|view| damaged_blobs(view, repository, &[digest.to_owned()]));
+        Ok(!damaged?.is_empty())
+    }
+
+    /// Like [`Self::is_damaged`], but also true for a manifest that a former upstream left behind,
+    /// because the cache fetches only the blobs that are pulled.
+    pub(crate) fn may_lack_blobs(
+        &self,
+        repository: &str,
+        digest: &str,
+    ) -> Result<bool, RegistryError> {
+        let row = self.read_rows(|view| view.row(&keys::manifest(repository, digest)))?;
+        Ok(row.is_some_and(|it| it.is_cached) || self.is_damaged(repository, digest)?)
+    }
+
+    /// Handles a read whose result contradicts the metadata. Rechecks the object's size before
+    /// marking the blob damaged, because the store can return a wrong response for an intact
+    /// object.
+    pub(super) async fn recheck_mismatch(
+        &self,
+        digest: &Digest,
+        found: &LinkedBlob,
+        key: &ObjectKey,
+        source: crate::base::error::Source,
+    ) -> RegistryError {
+        // Check the marker both before and after, because a store that was briefly unavailable has
+        // lost nothing.
+        if let Err(error) = self.guard.recheck().await {
+            return error.into();
+        }
+        match self.store.size(key).await {
+            Ok(size) if size == found.blob.size => RegistryError::Unavailable {
+                what: "the object store",
+                source,
+            },
+            Ok(_) | Err(StorageError::NotFound { .. } | StorageError::Corrupt { .. }) => {
+                self.report_damaged(digest, found, source).await
+            }
+            Err(error) => RegistryError::store(error),
+        }
+    }
+
+    /// Marks a blob as damaged. It then appears absent to clients that check before they push, and
+    /// the next push of the digest repairs it.
+    async fn report_damaged(
+        &self,
+        digest: &Digest,
+        found: &LinkedBlob,
+        source: crate::base::error::Source,
+    ) -> RegistryError {
+        match self.mark_damaged(digest, &found.blob.object_key).await {
+            Ok(()) => RegistryError::BlobDamaged {
+                digest: digest.clone(),
+                source,
+            },
+            // The blob may be intact in a store that is unavailable. The next request checks it
+            // again.
+            Err(error) => error,
+        }
+    }
+
+    async fn mark_damaged(&self, digest: &Digest, object_key: &str) -> Result<(), RegistryError> {
+        // An unmounted store appears empty, which must not cause blobs to be marked.
+        self.guard.recheck().await?;
+        let mark = MarkDamaged {
+            digest: digest.to_string(),
+            object_key: object_key.to_owned(),
+            sound: false,
+        };
+        let marked = self.metadata.propose(Action::MarkDamaged(mark)).await;
+        marked.map(drop).map_err(RegistryError::metadata)
+    }
+
+    /// Checks the stored object of a digest before it is pushed again, because the new bytes are
+    /// kept only if the blob is absent or marked damaged.
+    pub async fn check_before_push(&self, digest: &Digest) -> Result<(), RegistryError> {
+        self.check_stored(digest, STORED_CHECK_TIMEOUT).await
+    }
+
+    /// Checks that the stored object of a digest is still readable, and marks the blob damaged if
+    /// it is not.
+    ///
+    /// Local files are read to the end, for at most `limit`, because only reading reveals disk
+    /// errors. The object must fail twice before it counts as damaged.
+    pub async fn check_stored(
+        &self,
+        digest: &Digest,
+        limit: Duration,
+    ) -> Result<(), RegistryError> {
+        let key = keys::blob(digest.as_str());
+        let query = |view: &dyn View| view.row(&key);
+        let stored = self.metadata.read(query).await;
+        let stored = stored.map_err(RegistryError::metadata)?;
+        let Some(blob) = stored.filter(|blob| !blob.damaged) else {
+            return Ok(());
+        };
+        let object = blob.object_key.parse().map_err(RegistryError::store)?;
+        let found = if self.has_files() {
+            self.read_through(&object, limit).await
+        } else {
+            self.read_end(&object, blob.size).await
+        };
+        if matches!(found, Ok(size) if size == blob.size) {
+            return Ok(());
+        }
+        // Check again, with a different request if the store is remote, because it may have been
+        // briefly unavailable.
+        self.guard.recheck().await?;
+        let reason = match self.read_through(&object, limit).await {
+            Ok(size) if size == blob.size => return Ok(()),
+            Ok(size) => format!("the object has {size} bytes, expected {}", blob.size),
+            Err(error @ (StorageError::NotFound { .. } | StorageError::Corrupt { .. })) => {
+                error.to_string()
+            }
+            // This counts only for local files. In a remote store, one server may deny a request
+            // that another allows.
+            Err(error @ StorageError::PermissionDenied { .. }) if self.has_files() => {
+                error.to_string()
+            }
+            Err(error) => return Err(RegistryError::store(error)),
+        };
+        self.mark_damaged(digest, &blob.object_key).await?;
+        tracing::warn!(%digest, %object, reason, "blob marked damaged; push it again to repair it");
+        Ok(())
+    }
+
+    /// Reads the last byte of an object that should have `size` bytes, and returns its actual size.
+    /// A size request is not enough, because some services report the size of objects that they
+    /// have lost.
+    async fn read_end(&self, object: &ObjectKey, size: u64) -> Result<u64, StorageError> {
+        let last = size.saturating_sub(1)..size;
+        let reader = self.store.read(object, Some(last)).await?;
+        let stored = reader.size();
+        reader.collect(1).await?;
+        Ok(stored)
+    }
+
+    /// Reads a local file to the end, or only the first chunk of a remote object. Returns the
+    /// object's size.
+    async fn read_through(&self, object: &ObjectKey, limit: Duration) -> Result<u64, StorageError> {
+        let reader = self.store.read(object, None).await?;
+        let size = reader.size();
+        let mut chunks = reader.into_chunks();
+        let reading = async {
+            while let Some(chunk) = chunks.next().await {
+                chunk?;
+                if !self.has_files() {
+                    break;
+                }
+            }
+            Ok(())
+        };
+        // On timeout, treat the object as intact, because no error has occurred so far.
+        timeout(limit, reading).await.unwrap_or(Ok(()))?;
+        Ok(size)
+    }
+}

@@ -1,0 +1,359 @@
+//! Operations on manifests and tags: pull, push and delete.
+
+use bytes::Bytes;
+use roadstead_cluster::metadata::{View, removed};
+use roadstead_cluster::retention::PUSH_TIME_LEVEL;
+use roadstead_cluster::{CommandError, Seen, events, expect_outcome, read, trash};
+use roadstead_proto::rpc::metadata::refusal::Reason;
+use roadstead_proto::rpc::metadata::{Content, DeleteManifest, DeleteTag, PutManifest};
+use roadstead_proto::rpc::state::trash_record::Cause;
+use roadstead_proto::{Algorithm, Digest, Manifest, MediaType, Reference, RepositoryName, Tag};
+
+use super::{Policy, Push, Registry, found_or, outage};
+use crate::base::error::RegistryError;
+use crate::base::remote_registry::sites::TagTimes;
+
+/// A manifest as it was pushed.
+#[derive(Debug, Clone)]
+pub struct StoredManifest {
+    /// The digest of the manifest.
+    pub digest: String,
+    /// The `Content-Type` that it was pushed with.
+    pub media_type: String,
+    /// The size of the body in bytes.
+    pub size: u64,
+    /// The body, or empty if it is larger than the caller's limit.
+    pub body: Bytes,
+    // When the manifest became unreferenced, if it is.
+    unheld_since_ms: Option<u64>,
+    // Cluster time at the read, if its barrier supplied it.
+    read_at_ms: Option<u64>,
+    /// Whether it was read from local state without quorum, in which case a tag may be stale.
+    pub is_local: bool,
+}
+
+/// The result of a manifest push.
+#[derive(Debug, Clone)]
+pub struct Pushed {
+    /// The digest of the manifest.
+    pub digest: Digest,
+    /// The digest of its subject, if it has one.
+    pub subject: Option<Digest>,
+}
+
+/// The origin of a manifest that is being stored.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Provenance {
+    Client,
+    /// The pull-through cache. The manifest's content is fetched later, and it may be evicted.
+    Cache,
+    /// Replication. The manifest does not replace a tag that was pushed later.
+    Replica(TagTimes),
+}
+
+fn reference_unknown(reference: &Reference) -> RegistryError {
+    RegistryError::ManifestUnknown(reference.to_string())
+}
+
+impl Registry {
+    /// Returns a manifest by tag or digest (end-3). The body is included only if it has at most
+    /// `body_max` bytes.
+    pub async fn manifest(
+        &self,
+        repository: &RepositoryName,
+        reference: &Reference,
+        body_max: u64,
+    ) -> Result<StoredManifest, RegistryError> {
+        let name = repository.as_str();
+        let query = |view: &dyn View| {
+            let found = match reference {
+                Reference::Digest(digest) => {
+                    let digest = digest.to_string();
+                    let row = read::manifest(view, name, &digest)?;
+                    row.map(|row| (digest, row.media_type, row.size, row.unheld_since_ms))
+                }
+                // A tagged manifest is always referenced.
+                Reference::Tag(tag) => {
+                    let row = read::tag(view, name, tag.as_str())?;
+                    row.map(|row| (row.digest, row.media_type, row.size, None))
+                }
+            };
+            let Some((digest, media_type, size, unheld_since_ms)) = found else {
+                return Ok(None);
+            };
+            let body = if size <= body_max {
+                read::manifest_body(view, name, &digest)?
+            } else {
+                Bytes::new()
+            };
+            Ok(Some(StoredManifest {
+                digest,
+                media_type,
+                size,
+                body,
+                unheld_since_ms,
+                read_at_ms: None,
+                is_local: false,
+            }))
+        };
+        // The content of a digest is immutable, but a tag can move.
+        let is_settled =
+            matches!(reference, Reference::Digest(_)) || self.policy.reads().are_stale_tags_served;
+        let (seen, read_at_ms) = if is_settled {
+            // `HEAD` may have to renew an unreferenced manifest, which requires a leader.
+            let is_usable =
+                |found: &StoredManifest| body_max > 0 || found.unheld_since_ms.is_none();
+            self.read_usable(query, |found| found.as_ref().is_some_and(is_usable))
+                .await?
+        } else {
+            let found = self.metadata.read(query).await;
+            let found = found.map_err(RegistryError::metadata)?;
+            let is_local = false;
+            (Seen { found, is_local }, None)
+        };
+        let looked_up = match reference {
+            Reference::Digest(digest) => digest.as_str(),
+            Reference::Tag(tag) => tag.as_str(),
+        };
+        self.confirm_lookup(repository, looked_up, seen.found.is_some())
+            .await?;
+        let Seen { found, is_local } = found_or(seen, || reference_unknown(reference))?;
+        Ok(StoredManifest {
+            read_at_ms,
+            is_local,
+            ..found
+        })
+    }
+
+    /// Returns a manifest without its body (end-3, `HEAD`). A client may rely on a successful
+    /// `HEAD`, so this renews an unreferenced manifest that is older than the grace period.
+    pub async fn stat_manifest(
+        &self,
+        repository: &RepositoryName,
+        reference: &Reference,
+    ) -> Result<StoredManifest, RegistryError> {
+        let found = self.manifest(repository, reference, 0).await?;
+        if let (Some(since_ms), Reference::Digest(digest)) = (found.unheld_since_ms, reference) {
+            if found.is_local {
+                return Err(outage());
+            }
+            let (now_ms, grace_ms) = self.now_and_grace(found.read_at_ms).await?;
+            let is_due = now_ms.saturating_sub(since_ms) >= grace_ms;
+            if is_due && !self.renew_hold(repository, digest).await? {
+                return Err(reference_unknown(reference));
+            }
+        }
+        Ok(found)
+    }
+
+    /// Returns when a tag that was just read was pushed, or 0 if it no longer points to `digest`.
+    /// Returns `None` at feature level 1, where a replicated tag has only the time of its arrival.
+    pub(crate) fn tag_time(
+        &self,
+        repository: &RepositoryName,
+        tag: &Tag,
+        digest: &str,
+    ) -> Result<Option<u64>, RegistryError> {
+        let level = self.metadata.feature_level();
+        if level.map_err(RegistryError::metadata)? < events::LEVEL {
+            return Ok(None);
+        }
+        let row = self
+            .metadata
+            .read_local(|view| read::tag(view, repository.as_str(), tag.as_str()));
+        let row = row
+            .map_err(RegistryError::metadata)?
+            .filter(|row| row.digest == digest);
+        Ok(Some(row.map_or(0, |row| row.updated_at_unix_ms)))
+    }
+
+    /// Deletes a tag, or a manifest with its tags (end-9).
+    pub async fn delete_manifest(
+        &self,
+        repository: &RepositoryName,
+        reference: &Reference,
+    ) -> Result<(), RegistryError> {
+        self.policy.check_delete()?;
+        self.delete_copy(repository, reference, Cause::Request)
+            .await
+    }
+
+    /// Like [`Self::delete_manifest`], for the cache and for replication rules.
+    /// `storage.delete.enabled` restricts only clients. Denies the deletion of an image in use.
+    pub(crate) async fn delete_copy(
+        &self,
+        repository: &RepositoryName,
+        reference: &Reference,
+        cause: Cause,
+    ) -> Result<(), RegistryError> {
+        self.policy.check_write()?;
+        let level = self
+            .metadata
+            .feature_level()
+            .map_err(RegistryError::metadata)?;
+        let cause = if level >= trash::LEVEL {
+            cause.into()
+        } else {
+            0
+        };
+        let name = repository.to_string();
+        let response = match reference {
+            Reference::Tag(tag) => {
+                let delete = DeleteTag {
+                    repository: name,
+                    tag: tag.to_string(),
+                    cause,
+                };
+                self.repositories.delete_tag(repository, delete).await?
+            }
+            Reference::Digest(digest) => {
+                let delete = DeleteManifest {
+                    repository: name,
+                    digest: digest.to_string(),
+                    cause,
+                };
+                self.repositories
+                    .delete_manifest(repository, delete)
+                    .await?
+            }
+        };
+        match expect_outcome(response) {
+            Ok(()) => Ok(()),
+            Err(error) => Err(match error.reason() {
+                Some(Reason::TagUnknown) => RegistryError::TagUnknown(reference.to_string()),
+                Some(Reason::ManifestUnknown) => reference_unknown(reference),
+                _ => error.into(),
+            }),
+        }
+    }
+}
+
+impl Push<'_> {
+    /// Stores a manifest and sets `tags` (end-7). If `expected` is set, the body must have that
+    /// digest.
+    pub(crate) async fn put_manifest(
+        &self,
+        provenance: Provenance,
+        repository: &RepositoryName,
+        expected: Option<&Digest>,
+        tags: &[Tag],
+        declared: Option<&MediaType>,
+        body: Bytes,
+    ) -> Result<Pushed, RegistryError> {
+        let registry = self.registry;
+        if let Some(client) = self.client {
+            let is_granted = |class: &str| client.may_push_class(repository.as_str(), class);
+            registry.policy.check_class(&body, declared, is_granted)?;
+        }
+        let algorithm = expected.map_or(Algorithm::Sha256, Digest::algorithm);
+        let digest = algorithm.digest(&body);
+        if let Some(expected) = expected.filter(|expected| **expected != digest) {
+            let (expected, actual) = (expected.clone(), digest);
+            return Err(RegistryError::DigestMismatch { expected, actual });
+        }
+        let manifest = Manifest::parse_pushed(&body, declared)?;
+        registry.policy.check_urls(&manifest)?;
+        let subject = manifest
+            .subject
+            .as_ref()
+            .map(|subject| subject.digest.clone());
+        let mut put = PutManifest {
+            tags: tags.iter().map(Tag::to_string).collect(),
+            ..manifest_command(
+                &registry.policy,
+                repository.as_str(),
+                &digest,
+                &manifest,
+                body,
+            )
+        };
+        match provenance {
+            Provenance::Client => {}
+            // The cache does not start below feature level 2.
+            Provenance::Cache => {
+                put.is_cached = true;
+                for content in &mut put.contents {
+                    content.is_required = false;
+                }
+            }
+            Provenance::Replica(times) => {
+                let level = registry
+                    .metadata
+                    .feature_level()
+                    .map_err(RegistryError::metadata)?;
+                put.replica_unix_ms = (level >= events::LEVEL).then_some(times.tag);
+                if level >= PUSH_TIME_LEVEL {
+                    put.origin_unix_ms = times.push.unwrap_or(0);
+                }
+            }
+        }
+        if !put.is_cached {
+            registry.check_signatures_kept(&put).await?;
+        }
+        if !put.is_cached && put.contents.iter().any(|content| !content.is_required) {
+            registry
+                .metadata
+                .read(|view| removed::require_pushed(view, &mut put))
+                .await
+                .map_err(RegistryError::metadata)?;
+        }
+        let response = registry.repositories.put_manifest(repository, put).await?;
+        match expect_outcome(response) {
+            Ok(()) => Ok(Pushed { digest, subject }),
+            Err(CommandError::Refused(refusal)) if refusal.reason() == Reason::BlobUnknown => {
+                Err(RegistryError::ManifestBlobsUnknown(refusal.digests))
+            }
+            Err(error) => Err(error.into()),
+        }
+    }
+}
+
+/// Builds the command that stores a manifest without tags.
+pub(crate) fn manifest_command(
+    policy: &Policy,
+    repository: &str,
+    digest: &Digest,
+    manifest: &Manifest,
+    body: Bytes,
+) -> PutManifest {
+    PutManifest {
+        repository: repository.to_string(),
+        digest: digest.to_string(),
+        media_type: manifest.media_type.to_string(),
+        body,
+        subject: manifest
+            .subject
+            .as_ref()
+            .map(|subject| subject.digest.to_string())
+            .unwrap_or_default(),
+        artifact_type: manifest.artifact_type.clone().unwrap_or_default(),
+        annotations: manifest.annotations.clone(),
+        contents: contents(policy, manifest),
+        tags: Vec::new(),
+        is_cached: false,
+        replica_unix_ms: None,
+        origin_unix_ms: 0,
+    }
+}
+
+/// Returns the distinct content that the manifest references, and whether each item must exist.
+fn contents(policy: &Policy, manifest: &Manifest) -> Vec<Content> {
+    let mut contents: Vec<Content> = Vec::new();
+    let mut known = std::collections::HashMap::new();
+    for requirement in manifest.requirements() {
+        let is_required = policy.demands(&requirement);
+        let digest = requirement.digest.to_string();
+        if let Some(index) = known.get(&digest) {
+            let content: &mut Content = &mut contents[*index];
+            content.is_required |= is_required;
+        } else {
+            known.insert(digest.clone(), contents.len());
+            contents.push(Content {
+                digest,
+                is_manifest: requirement.is_manifest,
+                is_required,
+            });
+        }
+    }
+    contents
+}

@@ -1,0 +1,115 @@
+//! The queries that replication makes about this site's images.
+
+use roadstead_cluster::metadata::limits::REMOVED_EVENTS_SEARCHED;
+use roadstead_cluster::metadata::{Fault, View};
+use roadstead_cluster::retention::{self, PUSH_TIME_LEVEL};
+use roadstead_cluster::{activity, events, image, read, scans};
+use roadstead_proto::rpc::state::event::Kind;
+use roadstead_proto::{Algorithm, Digest, Reference, RepositoryName, Tag};
+
+use super::Registry;
+use super::damage::damaged_blobs;
+use crate::base::error::RegistryError;
+use crate::base::remote_registry::Head;
+use crate::base::remote_registry::sites::State;
+
+/// Resolves a reference, with everything that replication compares.
+pub(crate) fn head(
+    view: &dyn View,
+    repository: &str,
+    reference: &Reference,
+) -> Result<Option<Head>, Fault> {
+    let (digest, tag) = match reference {
+        Reference::Digest(digest) => (digest.to_string(), None),
+        Reference::Tag(tag) => match read::tag(view, repository, tag.as_str())? {
+            Some(row) => (row.digest.clone(), Some(row)),
+            None => return Ok(None),
+        },
+    };
+    let (Some(manifest), Some(mut image), Ok(digest)) = (
+        read::manifest(view, repository, &digest)?,
+        image::find(view, repository, &digest)?,
+        digest.parse(),
+    ) else {
+        return Ok(None);
+    };
+    // The reports of built-in scans are not replicated.
+    for member in std::mem::take(&mut image.members) {
+        if !read::manifest(view, repository, &member)?.is_some_and(|row| scans::is_own(&row)) {
+            image.members.push(member);
+        }
+    }
+    let level = read::feature_level(view)?;
+    let (holds, pulled) = (image.holds, image.used.pulled_at_unix_ms);
+    let state = State {
+        push_time: tag.as_ref().and_then(retention::push_time),
+        stores_push_time: level >= PUSH_TIME_LEVEL,
+        pulled,
+        pulled_until: match pulled {
+            0 => 0,
+            pulled => pulled.saturating_add(activity::resolution_ms(view)?),
+        },
+        is_replica: match &tag {
+            Some(tag) => Some(tag.is_replica),
+            None => (level >= PUSH_TIME_LEVEL).then_some(manifest.is_replica),
+        },
+        is_needed: holds.by_tag || holds.by_index || holds.by_platform || holds.by_use,
+        is_protected: holds.by_use,
+        damaged: damaged_blobs(view, repository, &image.members)?.len(),
+        members: Algorithm::Sha256
+            .digest(image.members.concat().as_bytes())
+            .to_string(),
+    };
+    let mut head = Head::new(digest, &manifest.media_type, None);
+    // At feature level 1, a replicated tag has only the time of its arrival.
+    if level >= events::LEVEL {
+        head.tag_time = tag.map(|tag| tag.updated_at_unix_ms);
+        head.state = Some(Box::new(state));
+    }
+    Ok(Some(head))
+}
+
+/// Returns whether this registry can confirm that an absent tag or manifest was deleted. After a
+/// restore it may have been lost instead, so that another site has the only copy.
+pub(crate) fn confirms_absence(
+    view: &dyn View,
+    repository: &str,
+    reference: &Reference,
+) -> Result<bool, Fault> {
+    // Each restore raises the incarnation.
+    if read::settings(view)?.unwrap_or_default().incarnation <= 1 {
+        return Ok(true);
+    }
+    Ok(match reference {
+        Reference::Tag(tag) => events::tag_history(view, repository, tag.as_str(), u64::MAX, 1)?
+            .iter()
+            .any(|event| event.kind() == Kind::TagDelete),
+        Reference::Digest(digest) => {
+            let last = events::bounds(view)?.last;
+            let position = last.saturating_sub(REMOVED_EVENTS_SEARCHED as u64);
+            let recent = events::after(view, position, REMOVED_EVENTS_SEARCHED)?;
+            recent.iter().any(|event| {
+                event.kind() == Kind::ManifestDelete
+                    && event.repository == repository
+                    && event.digest == digest.as_str()
+            })
+        }
+    })
+}
+
+impl Registry {
+    /// See [`retention::has_expired`].
+    pub(crate) async fn has_expired(
+        &self,
+        repository: &RepositoryName,
+        tag: &Tag,
+        digest: &Digest,
+        push_time: Option<u64>,
+    ) -> Result<bool, RegistryError> {
+        let (name, tag, digest) = (repository.as_str(), tag.as_str(), digest.as_str());
+        self.metadata
+            .read(|view| retention::has_expired(view, name, tag, digest, push_time))
+            .await
+            .map_err(RegistryError::metadata)
+    }
+}

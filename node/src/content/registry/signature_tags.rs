@@ -1,0 +1,61 @@
+//! Keeps a push from removing the signatures of an immutable image.
+//!
+//! Cosign adds a signature by replacing the manifest of a `.sig` tag, which lists every signature as
+//! a layer. `apply` does not parse manifests, so the comparison is made here.
+
+use roadstead_cluster::metadata::View;
+use roadstead_cluster::{expect_outcome, policy, read};
+use roadstead_proto::rpc::metadata::PutManifest;
+use serde_json::Value;
+
+use super::Registry;
+use crate::base::error::RegistryError;
+
+fn layers(body: &[u8]) -> Vec<Value> {
+    match serde_json::from_slice::<Value>(body)
+        .unwrap_or_default()
+        .get_mut("layers")
+        .map(Value::take)
+    {
+        Some(Value::Array(layers)) => layers,
+        _ => Vec::new(),
+    }
+}
+
+/// Returns what identifies a signature. Tools differ in the other fields that they write back.
+fn signature(layer: &Value) -> String {
+    format!("{} {}", layer["digest"], layer["annotations"])
+}
+
+impl Registry {
+    pub(super) async fn check_signatures_kept(
+        &self,
+        put: &PutManifest,
+    ) -> Result<(), RegistryError> {
+        let repository = &put.repository;
+        for tag in put.tags.iter().filter(|tag| tag.ends_with(".sig")) {
+            let protected = |view: &dyn View| {
+                let refusal = policy::check_signature_tag(view, repository, tag)?;
+                let Some((refusal, row)) = refusal.zip(read::tag(view, repository, tag)?) else {
+                    return Ok(None);
+                };
+                Ok(Some((
+                    refusal,
+                    read::manifest_body(view, repository, &row.digest)?,
+                )))
+            };
+            let protected = self.metadata.read(protected).await;
+            if let Some((refusal, former)) = protected.map_err(RegistryError::metadata)? {
+                let kept: std::collections::HashSet<_> =
+                    layers(&put.body).iter().map(signature).collect();
+                if !layers(&former)
+                    .iter()
+                    .all(|layer| kept.contains(&signature(layer)))
+                {
+                    return Ok(expect_outcome(refusal)?);
+                }
+            }
+        }
+        Ok(())
+    }
+}

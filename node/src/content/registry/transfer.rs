@@ -1,0 +1,127 @@
+//! Blob transfers for background tasks, which have no HTTP request and no actix runtime.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use futures::StreamExt;
+use futures::stream::BoxStream;
+use roadstead_cluster::metadata::REPAIR_CREDENTIAL;
+use roadstead_cluster::{Metadata, RequestContext, Seen, read};
+use roadstead_proto::rpc::state::Caller;
+use roadstead_proto::{Digest, RepositoryName};
+use roadstead_storage::BlobReader;
+use tokio::sync::{mpsc, oneshot};
+
+use super::Registry;
+use super::upload::{Chunk, Piece, Uploads};
+use crate::base::error::RegistryError;
+use crate::base::runtime::Arbiters;
+
+/// Maximum number of chunks queued between a download and the store.
+const CHUNKS_WAITING: usize = 4;
+
+/// The registry interface that the cache and replication use.
+#[derive(Clone)]
+pub(crate) struct Transfers {
+    pub(crate) registry: Registry,
+    pub(crate) arbiters: Arbiters,
+}
+
+impl Transfers {
+    pub(crate) fn metadata(&self) -> &Metadata {
+        &self.registry.metadata
+    }
+
+    /// Returns a context that attributes events to a background task.
+    pub(crate) fn context(&self, agent: &str) -> RequestContext {
+        let caller = Caller {
+            user_agent: agent.to_owned(),
+            node_instance: self.metadata().identity().instance.to_string(),
+            ..Caller::default()
+        };
+        RequestContext {
+            caller: Some(Arc::new(caller)),
+            trace: None,
+        }
+    }
+
+    /// Returns a context in which uploads only repair damaged blobs.
+    pub(crate) fn repair_context(&self) -> RequestContext {
+        let mut context = self.context("roadstead-repair");
+        if let Some(caller) = context.caller.as_mut().map(Arc::make_mut) {
+            REPAIR_CREDENTIAL.clone_into(&mut caller.credential);
+        }
+        context
+    }
+
+    /// Opens a blob without redirecting to the store.
+    pub(crate) async fn read(
+        &self,
+        name: &RepositoryName,
+        digest: &Digest,
+    ) -> Result<BlobReader, RegistryError> {
+        let found = self
+            .metadata()
+            .read(|view| read::blob(view, name.as_str(), digest.as_str()));
+        let found = found.await.map_err(RegistryError::metadata)?;
+        let found = found.ok_or_else(|| RegistryError::BlobUnknown(digest.clone()))?;
+        let is_local = false;
+        let opened = self
+            .registry
+            .open_linked(name, digest, Seen { found, is_local }, None);
+        Box::pin(opened).await
+    }
+
+    /// Stores a blob as an ordinary upload, so nothing is linked unless it matches `digest`.
+    pub(crate) async fn write<E: From<RegistryError>>(
+        &self,
+        name: &RepositoryName,
+        digest: &Digest,
+        size: u64,
+        mut chunks: BoxStream<'_, Result<Bytes, E>>,
+    ) -> Result<(), E> {
+        let uploads = self.registry.push_copy()?.uploads().clone();
+        self.registry.check_before_push(digest).await?;
+        let (pieces, body) = mpsc::channel(CHUNKS_WAITING);
+        let committed = self.commit(
+            uploads,
+            name.clone(),
+            digest.clone(),
+            Chunk {
+                start: None,
+                length: Some(size),
+                body,
+            },
+        );
+        // Returning early closes the channel, which cancels the upload.
+        loop {
+            let Some(data) = chunks.next().await.transpose()? else {
+                break;
+            };
+            self.registry.space.check()?;
+            if pieces.send(Piece::Data(data)).await.is_err() {
+                break;
+            }
+        }
+        // If the upload has failed, its result has the reason.
+        let _ = pieces.send(Piece::End).await;
+        Ok(committed.await.unwrap_or(Err(RegistryError::Draining))?)
+    }
+
+    fn commit(
+        &self,
+        uploads: Uploads,
+        name: RepositoryName,
+        digest: Digest,
+        chunk: Chunk,
+    ) -> oneshot::Receiver<Result<(), RegistryError>> {
+        let (done, result) = oneshot::channel();
+        let context = RequestContext::current();
+        self.arbiters.pick().spawn_fn(move || {
+            actix_rt::spawn(context.scope(async move {
+                let _ = done.send(uploads.commit_monolithic(&name, &digest, chunk).await);
+            }));
+        });
+        result
+    }
+}

@@ -1,0 +1,8 @@
+//! Content and events that pass between this registry and other systems: upstream registries,
+//! replicas, Distribution's storage layout and webhook receivers.
+
+pub(crate) mod export;
+pub(crate) mod import;
+pub(crate) mod notifications;
+pub(crate) mod pull_through;
+pub(crate) mod replication;

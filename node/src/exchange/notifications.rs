@@ -1,0 +1,302 @@
+//! Webhooks in Distribution's format.
+//!
+//! The leader delivers changes from the replicated event log, with one worker and one cursor per
+//! endpoint. Pulls are not logged: each node sends its own from a bounded queue.
+
+mod delivery;
+mod endpoint;
+mod envelope;
+pub(crate) mod metrics;
+
+use std::sync::Arc;
+
+use roadstead_cluster::metadata::{Fault, View, deliveries};
+use roadstead_cluster::resources::cursors::WEBHOOK_PREFIX;
+use roadstead_cluster::{Metadata, events, read, unix_ms};
+use roadstead_proto::rpc::metadata::command::Action;
+use roadstead_proto::rpc::metadata::{AdvanceCursor, DeleteCursor};
+use roadstead_proto::rpc::resources;
+use roadstead_proto::rpc::state::event::Kind;
+use roadstead_proto::rpc::state::{Cursor, Delivery, Event};
+use tokio::runtime::Handle;
+
+use self::delivery::open_cursor;
+use self::endpoint::{Builder, Endpoint};
+use self::envelope::Encoder;
+use crate::base::integrity::ownership;
+use crate::base::live_settings::{Live, Source};
+use crate::base::net::outbound;
+use crate::base::runtime::quorum::QuorumError;
+use crate::config;
+
+/// Pull events that may wait for one endpoint on one node.
+const PULL_QUEUE: usize = 1_024;
+
+fn cursor_name(endpoint: &str) -> String {
+    format!("{WEBHOOK_PREFIX}{endpoint}")
+}
+
+/// Why an operation on an endpoint failed.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum Error {
+    #[error("cannot set up notification endpoint {name:?}")]
+    Setup {
+        name: String,
+        source: outbound::Error,
+    },
+    #[error("notification endpoint {0:?} is not configured on this node, or is disabled")]
+    Unknown(String),
+    #[error(
+        "too many notification endpoints; remove former ones with `roadstead notifications skip --all`"
+    )]
+    TooMany,
+    #[error("delivery failed: {0}")]
+    Delivery(String),
+    #[error(transparent)]
+    Metadata(#[from] roadstead_cluster::Error),
+}
+
+impl QuorumError for Error {
+    fn lacks_quorum(&self) -> bool {
+        matches!(self, Self::Metadata(error) if error.lacks_quorum())
+    }
+}
+
+/// The endpoints in this node's configuration.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Endpoints(Vec<Arc<Endpoint>>);
+
+impl Endpoints {
+    /// Creates the HTTP clients. Sends nothing.
+    pub(crate) fn new(config: &config::Notifications) -> Result<Self, Error> {
+        let endpoints = config.endpoints.iter().map(|config| {
+            Endpoint::new(config)
+                .map(Arc::new)
+                .map_err(|source| Error::Setup {
+                    name: config.name.clone(),
+                    source,
+                })
+        });
+        endpoints.collect::<Result<_, _>>().map(Self)
+    }
+
+    /// Gives new endpoints a cursor. Must finish before the node accepts changes.
+    pub(crate) async fn register(&self, metadata: &Metadata) -> Result<(), Error> {
+        for endpoint in &self.0 {
+            open_cursor(metadata, endpoint.name()).await?;
+        }
+        Ok(())
+    }
+}
+
+/// The replicated delivery state of an endpoint.
+#[derive(Debug, Default)]
+pub(crate) struct Backlog {
+    pub(crate) endpoint: String,
+    pub(crate) cursor: Cursor,
+    /// Unprocessed log entries, before filtering.
+    pub(crate) length: u64,
+    pub(crate) oldest_age_ms: u64,
+}
+
+fn backlogs(view: &dyn View) -> Result<Vec<Backlog>, Fault> {
+    let last = events::bounds(view)?.last;
+    let mut backlogs = Vec::new();
+    for (name, cursor) in events::cursors(view)? {
+        if let Some(endpoint) = name.strip_prefix(WEBHOOK_PREFIX) {
+            let oldest = events::after(view, cursor.position, 1)?.pop();
+            backlogs.push(Backlog {
+                endpoint: endpoint.to_owned(),
+                length: last - cursor.position,
+                oldest_age_ms: oldest.map_or(0, |it| unix_ms().saturating_sub(it.at_unix_ms)),
+                cursor,
+            });
+        }
+    }
+    Ok(backlogs)
+}
+
+/// The handle to this node's webhook delivery.
+#[derive(Debug, Clone)]
+pub(crate) struct Notifier {
+    metadata: Metadata,
+    endpoints: Live<Endpoint>,
+    encoder: Encoder,
+}
+
+impl Notifier {
+    /// A notifier without endpoints.
+    pub(crate) fn idle(metadata: Metadata) -> Self {
+        Self {
+            encoder: Encoder::new(metadata.clone(), false),
+            metadata,
+            endpoints: Live::empty(),
+        }
+    }
+
+    /// Starts delivery on `runtime`, to the endpoints of the file and the resources of `source`.
+    pub(crate) fn start(
+        metadata: Metadata,
+        (files, source): (Endpoints, Option<Source>),
+        config: &config::Notifications,
+        runtime: &Handle,
+    ) -> Self {
+        let builder = Builder::new(&config.allowed);
+        let kind = resources::Kind::Webhook;
+        let notifier = Self {
+            encoder: Encoder::new(metadata.clone(), config.includes_references),
+            endpoints: Live::new(source, kind, files.0, move |it| builder.build(it)),
+            metadata: metadata.clone(),
+        };
+        let encoder = notifier.encoder.clone();
+        let work = move |endpoint| delivery::run(metadata.clone(), endpoint, encoder.clone());
+        runtime.spawn(notifier.endpoints.clone().supervise(work));
+        notifier
+    }
+
+    fn find(&self, name: &str) -> Option<Arc<Endpoint>> {
+        let endpoints = self.endpoints.get();
+        endpoints.iter().find(|it| it.name() == name).cloned()
+    }
+
+    /// Whether any endpoint receives pull events.
+    pub(crate) fn wants_pulls(&self) -> bool {
+        let endpoints = self.endpoints.get();
+        endpoints.iter().any(|it| !it.ignores_action("pull"))
+    }
+
+    /// Queues a pull event, after adding its time, size and media type. Never waits.
+    pub(crate) fn pulled(&self, mut event: Event) {
+        let endpoints = self.endpoints.get();
+        if endpoints.iter().all(|it| it.is_foreign(&event)) {
+            return;
+        }
+        let (repository, digest) = (&event.repository, &event.digest);
+        let target = self.metadata.read_local(|view| {
+            Ok(if event.kind() == Kind::BlobPull {
+                read::blob(view, repository, digest)?.map(|it| (it.blob.size, String::new()))
+            } else {
+                read::manifest(view, repository, digest)?.map(|it| (it.size, it.media_type))
+            })
+        });
+        (event.size, event.media_type) = target.ok().flatten().unwrap_or_default();
+        event.at_unix_ms = unix_ms();
+        let event = Arc::new(event);
+        for endpoint in endpoints.iter().filter(|it| it.wants(&event)) {
+            endpoint.counts().events += 1;
+            if endpoint.pulls.try_send(Arc::clone(&event)).is_err() {
+                endpoint.counts().dropped_pulls += 1;
+            }
+        }
+    }
+
+    pub(crate) fn is_configured(&self, name: &str) -> bool {
+        self.find(name).is_some()
+    }
+
+    /// The backlog of every endpoint that any node has registered.
+    pub(crate) async fn backlogs(&self) -> Result<Vec<Backlog>, Error> {
+        self.metadata.require_feature_level(events::LEVEL).await?;
+        Ok(self.metadata.read(backlogs).await?)
+    }
+
+    /// The most recent deliveries to an endpoint, newest first. It does not check access.
+    pub(crate) async fn deliveries(&self, name: &str) -> Result<Vec<Delivery>, Error> {
+        self.metadata
+            .require_feature_level(deliveries::LEVEL)
+            .await?;
+        let cursor = cursor_name(name);
+        let read = |view: &dyn View| {
+            let exists = events::cursor(view, &cursor)?.is_some();
+            exists
+                .then(|| deliveries::recent(view, &cursor))
+                .transpose()
+        };
+        let found = self.metadata.read(read).await?;
+        found.ok_or_else(|| Error::Unknown(name.to_owned()))
+    }
+
+    /// Sends a test event and returns the response status. It does not check access.
+    pub(crate) async fn test(&self, name: &str) -> Result<u16, Error> {
+        if self.find(name).is_none_or(|it| it.version.is_some()) {
+            // The resource may have been changed through another node.
+            self.metadata.read(|_| Ok(())).await?;
+        }
+        let endpoint = self.find(name);
+        let endpoint = endpoint.ok_or_else(|| Error::Unknown(name.to_owned()))?;
+        let allowed = ownership::check(&self.metadata).await;
+        allowed.map_err(|refusal| Error::Delivery(refusal.to_string()))?;
+        let event = envelope::test();
+        let body = self.encoder.encode(&endpoint.view(&event));
+        let sent = endpoint.send(&event, body.map_err(Error::Delivery)?).await;
+        let recorded = delivery::record(&self.metadata, &endpoint, vec![sent.clone()], None);
+        if let Err(error) = recorded.await {
+            tracing::warn!(%error, "failed to record a test delivery");
+        }
+        match u16::try_from(sent.status) {
+            Ok(status) if sent.error.is_empty() => Ok(status),
+            _ => Err(Error::Delivery(sent.error)),
+        }
+    }
+
+    /// Skips the oldest pending event or `all` of them, and returns how many were skipped.
+    pub(crate) async fn skip(&self, name: &str, all: bool) -> Result<u64, Error> {
+        let backlog = self
+            .backlogs()
+            .await?
+            .into_iter()
+            .find(|it| it.endpoint == name);
+        let backlog = backlog.ok_or_else(|| Error::Unknown(name.to_owned()))?;
+        let last = backlog.cursor.position + backlog.length;
+        let (position, skipped) = if all {
+            (last, backlog.length)
+        } else {
+            let oldest = self
+                .oldest_pending(name, backlog.cursor.position, last)
+                .await?;
+            oldest.map_or((last, 0), |sequence| (sequence, 1))
+        };
+        let resources = self.metadata.resources()?;
+        let is_resource = resources.get(resources::Kind::Webhook, name).is_some();
+        let action = if all && !is_resource && !self.is_configured(name) {
+            Action::DeleteCursor(DeleteCursor {
+                name: cursor_name(name),
+            })
+        } else {
+            Action::AdvanceCursor(AdvanceCursor {
+                name: cursor_name(name),
+                position,
+                error: String::new(),
+                reconciliation: None,
+            })
+        };
+        self.metadata.propose(action).await?;
+        Ok(skipped)
+    }
+
+    /// The first event after `position`, up to `last`, that would be sent to the endpoint.
+    async fn oldest_pending(
+        &self,
+        name: &str,
+        mut position: u64,
+        last: u64,
+    ) -> Result<Option<u64>, Error> {
+        let endpoint = self.find(name);
+        loop {
+            let next = self
+                .metadata
+                .read_local(|view| events::after(view, position, 1))?
+                .pop();
+            let Some(event) = next.filter(|it| it.sequence <= last) else {
+                return Ok(None);
+            };
+            if envelope::action(&event).is_some()
+                && endpoint.as_ref().is_none_or(|it| it.wants(&event))
+            {
+                return Ok(Some(event.sequence));
+            }
+            position = event.sequence;
+            tokio::task::yield_now().await;
+        }
+    }
+}

@@ -1,0 +1,275 @@
+//! One webhook endpoint: which events it receives, and how a request is sent.
+
+use std::borrow::Cow;
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
+use std::time::Duration;
+
+use aws_lc_rs::hmac;
+use bytes::Bytes;
+use data_encoding::HEXLOWER;
+use reqwest::header::{CONTENT_TYPE, HeaderMap};
+use reqwest::redirect::{Action, Attempt, Policy};
+use reqwest::{Client, StatusCode};
+use roadstead_cluster::resources::{PROJECT_SEPARATOR, is_within, project_of};
+use roadstead_cluster::unix_ms;
+use roadstead_proto::RepositoryGlob;
+use roadstead_proto::rpc::resources::Kind;
+use roadstead_proto::rpc::state::{Delivery, Event};
+use tokio::sync::mpsc;
+use tokio::time::Instant;
+
+use super::metrics::Counts;
+use super::{PULL_QUEUE, envelope};
+use crate::base::error::with_causes;
+use crate::base::live_settings::{Opened, Version};
+use crate::base::net::egress::Guard;
+use crate::base::net::outbound;
+use crate::base::runtime::lock;
+use crate::config::resources::settings;
+use crate::config::{Destinations, Webhook};
+use crate::content::audit::field;
+
+const SIGNATURE: &str = "x-roadstead-signature-256";
+
+/// Delay between attempts until `threshold` is reached.
+const RETRY_DELAY: Duration = Duration::from_millis(100);
+
+const REDIRECTS_MAX: usize = 5;
+
+/// A response up to this size is read, so that its connection can be reused.
+const RESPONSE_BYTES_MAX: u64 = 64 << 10;
+
+#[derive(Debug)]
+pub(super) struct Endpoint {
+    config: Webhook,
+    /// `None` for an endpoint of the file.
+    pub(super) version: Option<Version>,
+    /// The project whose events the endpoint is limited to.
+    pub(super) project: Option<String>,
+    /// The client, or why nothing may be sent.
+    client: Result<Client, String>,
+    headers: HeaderMap,
+    counts: Mutex<Counts>,
+    pub(super) pulls: mpsc::Sender<Arc<Event>>,
+    /// The other end of `pulls`, until a worker takes it.
+    pub(super) queue: Mutex<Option<mpsc::Receiver<Arc<Event>>>>,
+}
+
+/// Builds the endpoints of resources.
+pub(super) struct Builder {
+    guard: Guard,
+    /// The client that the webhooks of all projects share.
+    guarded: OnceLock<Client>,
+}
+
+impl Builder {
+    pub(super) fn new(allowed: &Destinations) -> Self {
+        Self {
+            guard: Guard::new(allowed),
+            guarded: OnceLock::new(),
+        }
+    }
+
+    pub(super) fn build(&self, opened: Opened<'_>) -> Result<Option<Endpoint>, String> {
+        let Some(config) = settings::webhook(opened.name, &opened.json)? else {
+            return Ok(None);
+        };
+        let project = project_of(Kind::Webhook, opened.name);
+        let client = match (opened.locked, project) {
+            (Some(reason), _) => Err(reason),
+            (None, Some(_)) => self.guarded_client(&config),
+            (None, None) => client(&config, None).map_err(|error| with_causes(&error)),
+        };
+        let endpoint = Endpoint::with_client(config, client).map_err(|it| with_causes(&it))?;
+        Ok(Some(Endpoint {
+            version: Some(opened.version),
+            project: project.map(str::to_owned),
+            ..endpoint
+        }))
+    }
+
+    fn guarded_client(&self, config: &Webhook) -> Result<Client, String> {
+        self.guard.check(&config.url)?;
+        if let Some(client) = self.guarded.get() {
+            return Ok(client.clone());
+        }
+        let client = client(config, Some(&self.guard)).map_err(|error| with_causes(&error))?;
+        Ok(self.guarded.get_or_init(|| client).clone())
+    }
+}
+
+fn client(config: &Webhook, guard: Option<&Guard>) -> Result<Client, outbound::Error> {
+    outbound::client(&config.url, config.ca.as_deref(), |builder| {
+        let builder = builder.redirect(Policy::custom(redirect));
+        match guard {
+            Some(guard) => guard.restrict(builder),
+            None => builder,
+        }
+    })
+}
+
+impl Endpoint {
+    /// Creates an endpoint of the file.
+    pub(super) fn new(config: &Webhook) -> Result<Self, outbound::Error> {
+        Self::with_client(config.clone(), Ok(client(config, None)?))
+    }
+
+    fn with_client(
+        config: Webhook,
+        client: Result<Client, String>,
+    ) -> Result<Self, outbound::Error> {
+        let (pulls, queue) = mpsc::channel(PULL_QUEUE);
+        Ok(Self {
+            headers: outbound::headers(&config.headers)?,
+            config,
+            version: None,
+            project: None,
+            client,
+            counts: Mutex::default(),
+            pulls,
+            queue: Mutex::new(Some(queue)),
+        })
+    }
+
+    pub(super) fn name(&self) -> &str {
+        &self.config.name
+    }
+
+    pub(super) fn counts(&self) -> MutexGuard<'_, Counts> {
+        lock(&self.counts)
+    }
+
+    pub(super) fn ignores_action(&self, action: &str) -> bool {
+        !self.config.actions.iter().any(|it| it == action)
+    }
+
+    /// Whether the deliveries may be recorded. An endpoint of the file receives the events of all
+    /// projects, so no project's owner may read them under its name.
+    pub(super) fn records_deliveries(&self) -> bool {
+        self.project.is_some() || !self.name().contains(PROJECT_SEPARATOR)
+    }
+
+    /// Whether an event is outside the endpoint's project.
+    pub(super) fn is_foreign(&self, event: &Event) -> bool {
+        let project = self.project.as_ref();
+        project.is_some_and(|it| !is_within(&event.repository, it))
+    }
+
+    /// Returns an event without what it reveals of other projects and of the cluster.
+    pub(super) fn view<'e>(&self, event: &'e Event) -> Cow<'e, Event> {
+        let Some(project) = &self.project else {
+            return Cow::Borrowed(event);
+        };
+        let mut event = event.clone();
+        if !is_within(&event.from_repository, project) {
+            event.from_repository.clear();
+        }
+        if let Some(caller) = &mut event.caller {
+            caller.node_address.clear();
+            caller.node_instance.clear();
+        }
+        if let Some(notice) = &mut event.notice
+            && !is_within(&notice.scope, project)
+        {
+            notice.scope.clear();
+            notice.texts.clear();
+            notice.numbers.clear();
+        }
+        Cow::Owned(event)
+    }
+
+    /// Whether an event passes the filters.
+    pub(super) fn wants(&self, event: &Event) -> bool {
+        let config = &self.config;
+        let is_in = |globs: &[RepositoryGlob]| globs.iter().any(|it| it.matches(&event.repository));
+        let media_type = envelope::media_type(event);
+        !self.is_foreign(event)
+            && envelope::action(event).is_some_and(|action| !self.ignores_action(action))
+            && !config.ignored_media_types.iter().any(|it| it == media_type)
+            && (config.repositories.is_empty() || is_in(&config.repositories))
+            && !is_in(&config.ignored_repositories)
+    }
+
+    /// Whether this many consecutive failures reach the threshold.
+    pub(super) fn is_down(&self, failures: u32) -> bool {
+        failures >= self.config.threshold
+    }
+
+    pub(super) fn retry_delay(&self, failures: u32) -> Duration {
+        if self.is_down(failures) {
+            self.config.backoff
+        } else {
+            self.config.backoff.min(RETRY_DELAY)
+        }
+    }
+
+    /// Sends one request about `event`. An error in the result contains neither the URL nor the
+    /// response body, so it is safe to log and replicate.
+    pub(super) async fn send(&self, event: &Event, body: Bytes) -> Delivery {
+        let (at_unix_ms, started) = (unix_ms(), Instant::now());
+        let (status, error) = match self.post(body).await {
+            Ok(status) if status.is_success() => (status.as_u16(), String::new()),
+            Ok(status) => (status.as_u16(), format!("endpoint returned {status}")),
+            Err(error) => (0, field(error)),
+        };
+        Delivery {
+            sequence: event.sequence,
+            at_unix_ms,
+            action: envelope::action(event).unwrap_or(envelope::TEST).to_owned(),
+            repository: event.repository.clone(),
+            tag: envelope::tag(event).to_owned(),
+            digest: event.digest.clone(),
+            status: status.into(),
+            error,
+            duration_ms: roadstead_cluster::milliseconds(started.elapsed()),
+            attempts: 1,
+        }
+    }
+
+    async fn post(&self, body: Bytes) -> Result<StatusCode, String> {
+        let client = self.client.as_ref().map_err(String::clone)?;
+        let request = client.post(self.config.url.clone());
+        let mut request = request
+            .timeout(self.config.timeout)
+            .header(CONTENT_TYPE, envelope::MEDIA_TYPE)
+            .headers(self.headers.clone());
+        if let Some(secret) = &self.config.secret {
+            let tag = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, secret.as_bytes()), &body);
+            request = request.header(
+                SIGNATURE,
+                format!("sha256={}", HEXLOWER.encode(tag.as_ref())),
+            );
+        }
+        let response = request.body(body).send().await.map_err(|error| {
+            self.counts().errors += 1;
+            outbound::describe(error)
+        })?;
+        let status = response.status();
+        *self.counts().statuses.entry(status).or_default() += 1;
+        if response
+            .content_length()
+            .is_some_and(|it| it <= RESPONSE_BYTES_MAX)
+        {
+            // The status alone decides the result.
+            let _ = response.bytes().await;
+        }
+        Ok(status)
+    }
+}
+
+/// Follows a redirect only if it keeps the body and does not send secrets to another origin.
+fn redirect(attempt: Attempt<'_>) -> Action {
+    let keeps_body = matches!(
+        attempt.status(),
+        StatusCode::TEMPORARY_REDIRECT | StatusCode::PERMANENT_REDIRECT
+    );
+    let previous = attempt.previous();
+    let is_same_origin = previous
+        .iter()
+        .all(|it| it.origin() == attempt.url().origin());
+    if keeps_body && is_same_origin && previous.len() <= REDIRECTS_MAX {
+        attempt.follow()
+    } else {
+        attempt.stop()
+    }
+}

@@ -1,0 +1,179 @@
+//! Fetches manifests, and shares one fetch between concurrent requests.
+
+use roadstead_cluster::read;
+use roadstead_proto::rpc::state::trash_record::Cause;
+use roadstead_proto::{Digest, MediaType, Reference, Tag};
+use tokio::time::timeout_at;
+
+use super::limits::STALE_AFTER;
+use super::metrics::MANIFEST;
+use super::{CacheError, CachedRepository};
+use crate::base::error::RegistryError;
+use crate::content::registry::{Provenance, StoredManifest};
+
+/// How a request was satisfied.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Lookup {
+    Hit,
+    Fetched,
+    /// The upstream could not confirm the cached value.
+    Stale,
+}
+
+/// The result of bringing a reference up to date.
+#[derive(Debug, Clone)]
+pub(crate) struct Resolution {
+    pub(crate) lookup: Lookup,
+    /// The manifest to serve for a tag that does not name it here yet.
+    pub(crate) newer: Option<Digest>,
+}
+
+impl From<Lookup> for Resolution {
+    fn from(lookup: Lookup) -> Self {
+        Self {
+            lookup,
+            newer: None,
+        }
+    }
+}
+
+impl CachedRepository {
+    pub(super) async fn stored(
+        &self,
+        reference: &Reference,
+        body_max: u64,
+    ) -> Result<Option<StoredManifest>, RegistryError> {
+        match self
+            .registry()
+            .manifest(&self.name, reference, body_max)
+            .await
+        {
+            Err(RegistryError::ManifestUnknown(_)) => Ok(None),
+            found => found.map(Some),
+        }
+    }
+
+    /// Brings a tag or manifest up to date, so that it can be read from the registry.
+    pub(crate) async fn refresh_manifest(
+        &self,
+        reference: &Reference,
+    ) -> Result<Resolution, RegistryError> {
+        let is_stored = self.stored(reference, 0).await?.is_some();
+        let result = match reference {
+            Reference::Tag(tag) => Box::pin(self.refresh_tag(tag, is_stored)).await,
+            Reference::Digest(_) if is_stored => Ok(Lookup::Hit.into()),
+            Reference::Digest(digest) => {
+                self.check_fetch(digest)?;
+                let (this, wanted) = (self.clone(), digest.clone());
+                let fetch = async move { this.fetch_manifest(&wanted, &[]).await.map(Into::into) };
+                self.shared(format!("{}@{digest}", self.name), false, fetch)
+                    .await
+            }
+        };
+        let resolution = result.map_err(|failure| {
+            failure.into_error(RegistryError::ManifestUnknown(reference.to_string()))
+        })?;
+        if let Some(newer) = &resolution.newer {
+            self.check_fetch(newer)?;
+        }
+        Ok(resolution)
+    }
+
+    /// Runs `fetch` once for concurrent requests. With `has_fallback`, a failed or slow fetch
+    /// results in [`Lookup::Stale`].
+    pub(super) fn shared<F>(
+        &self,
+        key: String,
+        has_fallback: bool,
+        fetch: F,
+    ) -> impl Future<Output = Result<Resolution, CacheError>> + use<F>
+    where
+        F: Future<Output = Result<Resolution, CacheError>> + Send + 'static,
+    {
+        let (this, deadline) = (self.clone(), self.deadline);
+        let flight = self.link().manifests.join(key, |_| async move {
+            Some(fetch.await.inspect_err(|failure| this.report(failure)))
+        });
+        async move {
+            let flight = match flight {
+                flight if !has_fallback => return flight?.result().await,
+                Ok(flight) => flight,
+                Err(_) => return Ok(Lookup::Stale.into()),
+            };
+            match timeout_at(deadline.min(flight.started + STALE_AFTER), flight.result()).await {
+                Ok(Ok(resolution)) => Ok(resolution),
+                Ok(Err(_)) | Err(_) => Ok(Lookup::Stale.into()),
+            }
+        }
+    }
+
+    /// Removes a tag or manifest that the upstream has deleted, unless it was pushed here.
+    pub(super) async fn forget_if_deleted(
+        &self,
+        reference: &Reference,
+        digest: &str,
+    ) -> Result<(), CacheError> {
+        let (client, name) = self.origin()?;
+        let row = self
+            .state
+            .transfers
+            .metadata()
+            .read_local(|view| read::manifest(view, self.name.as_str(), digest));
+        let is_cached = row
+            .map_err(RegistryError::metadata)?
+            .is_some_and(|row| row.is_cached);
+        if is_cached && client.confirms_absence(&name, reference).await? {
+            match self
+                .registry()
+                .delete_copy(&self.name, reference, Cause::CacheEviction)
+                .await
+            {
+                // An image that is in use or immutable outlives its upstream.
+                Ok(()) | Err(RegistryError::Denied(_)) => {}
+                Err(error) => return Err(error.into()),
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) async fn fetch_manifest(
+        &self,
+        digest: &Digest,
+        tags: &[Tag],
+    ) -> Result<Lookup, CacheError> {
+        let reference = Reference::Digest(digest.clone());
+        let stored = self.stored(&reference, u64::MAX).await?;
+        if stored.is_some() && tags.is_empty() {
+            return Ok(Lookup::Hit);
+        }
+        let push = self.registry().push_copy()?;
+        let (body, media_type, lookup) = match stored {
+            Some(stored) => (
+                stored.body,
+                stored.media_type.parse::<MediaType>().ok(),
+                Lookup::Hit,
+            ),
+            None => {
+                let (client, name) = self.origin()?;
+                let document = client.manifest(&name, &reference).await?;
+                self.counters()
+                    .fetched(MANIFEST, document.body.len() as u64);
+                (
+                    document.body,
+                    Some(document.manifest.media_type),
+                    Lookup::Fetched,
+                )
+            }
+        };
+        push.put_manifest(
+            Provenance::Cache,
+            &self.name,
+            Some(digest),
+            tags,
+            media_type.as_ref(),
+            body,
+        )
+        .await?;
+        Ok(lookup)
+    }
+}

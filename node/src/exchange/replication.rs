@@ -1,0 +1,307 @@
+//! Replication to and from other registries.
+//!
+//! The leader reconciles each rule periodically, and follows the event log for push rules. Both
+//! compare the current state of two sites, so repeating any step is harmless.
+
+mod bandwidth;
+mod copy;
+mod delete;
+mod follow;
+mod limits;
+mod local;
+pub(crate) mod metrics;
+mod reconcile;
+mod repair;
+pub(crate) mod resume;
+mod rule;
+mod site;
+mod usage;
+mod workers;
+
+use std::fmt;
+use std::sync::Arc;
+use std::time::Duration;
+
+use roadstead_cluster::metadata::{Fault, View};
+use roadstead_cluster::resources::cursors::RULE_PREFIX;
+use roadstead_cluster::{Metadata, events, milliseconds, unix_ms};
+use roadstead_proto::rpc::metadata::command::Action;
+use roadstead_proto::rpc::metadata::{DeleteCursor, OpenCursor};
+use roadstead_proto::rpc::replication::RuleStatus;
+use roadstead_proto::rpc::resources::Kind;
+use tokio::runtime::Handle;
+
+pub(crate) use self::rule::Rule;
+pub(crate) use self::usage::Windows;
+use crate::base::error::{RegistryError, with_causes};
+use crate::base::live_settings::{Live, Source};
+use crate::base::remote_registry::sites::AGENT;
+use crate::base::remote_registry::{self, Client};
+use crate::config::resources::settings;
+use crate::config::{Direction, Replication};
+use crate::content::registry::Transfers;
+use crate::exchange::pull_through::Cache;
+
+fn cursor_name(rule: &str) -> String {
+    format!("{RULE_PREFIX}{rule}")
+}
+
+/// Why something was not replicated.
+#[derive(Debug, thiserror::Error)]
+enum Error {
+    #[error(transparent)]
+    Remote(#[from] remote_registry::Error),
+    #[error("{}", with_causes(.0))]
+    Local(#[from] RegistryError),
+    #[error(
+        "indexes and referrers are nested more than {} levels deep",
+        limits::DEPTH_MAX
+    )]
+    TooDeep,
+    #[error(
+        "the name already repeats `targetprefix`, so sites are copying each other's copies; add \
+         the other site's prefix to `exclude.repositories`"
+    )]
+    Loop,
+    #[error("the rule has been changed or deleted")]
+    Retired,
+}
+
+impl From<roadstead_cluster::Error> for Error {
+    fn from(error: roadstead_cluster::Error) -> Self {
+        RegistryError::metadata(error).into()
+    }
+}
+
+impl Error {
+    /// How long a rate limit lasts.
+    fn retry_after(&self) -> Option<Duration> {
+        match self {
+            Self::Remote(remote_registry::Error::Throttled(delay)) => Some(*delay),
+            _ => None,
+        }
+    }
+
+    /// Whether other images would fail too.
+    fn is_outage(&self) -> bool {
+        use RegistryError as E;
+        match self {
+            Self::Remote(error) => error.is_outage(),
+            Self::Local(error) => matches!(
+                error,
+                E::Unavailable { .. }
+                    | E::Short(_)
+                    | E::NoSpace(_)
+                    | E::StoreChanged
+                    | E::StoreRefuses(_)
+                    | E::ReadOnly
+                    | E::Draining
+            ),
+            Self::Retired => true,
+            Self::TooDeep | Self::Loop => false,
+        }
+    }
+}
+
+/// Creates a client for each rule. Sends nothing.
+pub(crate) fn clients(config: &Replication) -> Result<Vec<Arc<Client>>, String> {
+    config
+        .rules
+        .iter()
+        .map(|it| Client::new(&it.remote, AGENT).map(Arc::new))
+        .collect()
+}
+
+/// Gives new rules a cursor, so that they see every deletion that this node accepts.
+pub(crate) async fn register(
+    config: &Replication,
+    metadata: &Metadata,
+) -> Result<(), roadstead_cluster::Error> {
+    for rule in &config.rules {
+        // A refusal is reported by the rule's workers, which try again.
+        metadata
+            .propose(Action::OpenCursor(OpenCursor {
+                name: cursor_name(&rule.name),
+            }))
+            .await?;
+    }
+    Ok(())
+}
+
+/// The handle to this node's replication rules.
+#[derive(Clone)]
+pub(crate) struct Replicator {
+    metadata: Metadata,
+    rules: Live<Rule>,
+}
+
+impl fmt::Debug for Replicator {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.debug_struct("Replicator").finish_non_exhaustive()
+    }
+}
+
+impl Replicator {
+    /// A replicator without rules.
+    pub(crate) fn idle(metadata: Metadata) -> Self {
+        Self {
+            metadata,
+            rules: Live::empty(),
+        }
+    }
+
+    /// Starts the workers on `runtime`, for the rules of the file and the resources of `source`.
+    pub(crate) fn start(
+        config: &Replication,
+        (clients, source): (&[Arc<Client>], Option<Source>),
+        cache: Cache,
+        transfers: Transfers,
+        runtime: &Handle,
+    ) -> Self {
+        let metadata = transfers.metadata().clone();
+        let files = config.rules.iter().zip(clients).map(|(rule, client)| {
+            Arc::new(Rule::new(rule, &cache, Arc::clone(client), &transfers))
+        });
+        let files = files.collect();
+        let rules = Live::new(source, Kind::ReplicationRule, files, move |opened| {
+            let mut config = settings::rule(opened.name, &opened.json)?;
+            opened.lock(&mut config.remote);
+            let client = Arc::new(Client::new(&config.remote, AGENT)?);
+            let mut rule = Rule::new(&config, &cache, client, &transfers);
+            rule.version = Some(opened.version);
+            Ok(Some(rule))
+        });
+        runtime.spawn(rules.clone().supervise(workers::run));
+        Self { metadata, rules }
+    }
+
+    /// Returns whether a tag was deleted with this digest, and a rule has yet to send that deletion.
+    /// Until then, the other site's copy must not bring the tag back.
+    pub(crate) fn is_deleting(
+        &self,
+        repository: &str,
+        tag: &str,
+        digest: &str,
+    ) -> Result<bool, roadstead_cluster::Error> {
+        let rules = self.rules.get();
+        self.metadata.read_local(|view| {
+            let last = events::tag_history(view, repository, tag, u64::MAX, 1)?.pop();
+            let Some(event) =
+                last.filter(|it| it.digest.is_empty() && it.previous_digest == digest)
+            else {
+                return Ok(false);
+            };
+            for config in rules.iter().map(|rule| &rule.config) {
+                if config.deletes
+                    && !config.is_manual
+                    && config.direction == Direction::Push
+                    && config.target_of(repository).is_some()
+                    && event
+                        .caller
+                        .as_ref()
+                        .is_none_or(|it| !it.user_agent.starts_with(AGENT))
+                    && events::cursor(view, &cursor_name(&config.name))?
+                        .is_some_and(|it| it.position < event.sequence)
+                {
+                    return Ok(true);
+                }
+            }
+            Ok(false)
+        })
+    }
+
+    /// Describes the other sites that may have copies of a repository, one sentence for each rule.
+    pub(crate) fn describe_copies(&self, repository: &str) -> Vec<String> {
+        let describe = |rule: &Arc<Rule>| {
+            let config = &rule.config;
+            let remote = match config.direction {
+                Direction::Push => config.target_of(repository)?,
+                Direction::Pull => config.source_of(repository)?,
+            };
+            Some(format!(
+                "the remote of replication rule `{}` may have it in {remote} or in its trash, and can copy it back; delete and purge it there too",
+                config.name
+            ))
+        };
+        self.rules.get().iter().filter_map(describe).collect()
+    }
+
+    /// The configured rule with this name, or all of them if it is empty.
+    pub(crate) fn rules(&self, name: &str) -> Vec<Arc<Rule>> {
+        self.rules
+            .get()
+            .iter()
+            .filter(|rule| name.is_empty() || rule.config.name == name)
+            .cloned()
+            .collect()
+    }
+
+    /// The progress of every rule that any node has registered.
+    pub(crate) async fn status(&self) -> Result<Vec<RuleStatus>, roadstead_cluster::Error> {
+        self.metadata.read(|view| self.read_status(view)).await
+    }
+
+    fn read_status(&self, view: &dyn View) -> Result<Vec<RuleStatus>, Fault> {
+        let (last, now) = (events::bounds(view)?.last, unix_ms());
+        let (configured, mut rules) = (self.rules.get(), Vec::new());
+        for (name, cursor) in events::cursors(view)? {
+            let Some(name) = name.strip_prefix(RULE_PREFIX) else {
+                continue;
+            };
+            let rule = configured.iter().find(|rule| rule.config.name == name);
+            let config = rule.map(|rule| &rule.config);
+            let state = cursor.reconciliation.unwrap_or_default();
+            let follows = rule.is_none_or(|rule| rule.follows_events());
+            let oldest = events::after(view, cursor.position, 1)?
+                .pop()
+                .filter(|_| follows);
+            let pulls = config.filter(|it| {
+                it.direction == Direction::Pull && !it.is_manual && state.succeeded_unix_ms > 0
+            });
+            let behind_since = [
+                state.behind_since_unix_ms,
+                oldest.map(|event| event.at_unix_ms),
+                pulls.map(|it| {
+                    state
+                        .succeeded_unix_ms
+                        .saturating_add(milliseconds(it.interval))
+                }),
+            ];
+            rules.push(RuleStatus {
+                name: name.to_owned(),
+                is_configured: rule.is_some(),
+                direction: config.map_or("", |it| it.direction.as_str()).to_owned(),
+                url: config
+                    .map(|it| it.remote.url.to_string())
+                    .unwrap_or_default(),
+                backlog: if follows { last - cursor.position } else { 0 },
+                lag_ms: behind_since
+                    .into_iter()
+                    .flatten()
+                    .min()
+                    .map_or(0, |since| now.saturating_sub(since)),
+                last_success_unix_ms: state.succeeded_unix_ms,
+                last_error: if cursor.error.is_empty() {
+                    state.error
+                } else {
+                    cursor.error
+                },
+                ..RuleStatus::default()
+            });
+        }
+        Ok(rules)
+    }
+
+    /// Deletes a rule's cursor. Returns whether it existed.
+    pub(crate) async fn forget(&self, rule: &str) -> Result<bool, roadstead_cluster::Error> {
+        let exists = self.status().await?.iter().any(|it| it.name == rule);
+        if exists {
+            self.metadata
+                .propose(Action::DeleteCursor(DeleteCursor {
+                    name: cursor_name(rule),
+                }))
+                .await?;
+        }
+        Ok(exists)
+    }
+}

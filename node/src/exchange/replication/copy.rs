@@ -1,0 +1,310 @@
+//! Copies one image with its children, signatures and other referrers.
+//!
+//! The tag is written last, so it never names an image that is incomplete or not yet signed.
+
+mod content;
+pub(super) mod merge;
+
+use std::collections::HashSet;
+
+use futures::FutureExt;
+use roadstead_proto::{Digest, Reference, Tag};
+
+use super::Error;
+use super::delete::Item;
+use super::rule::{Outcome, Pair, Pass, Rule};
+use super::site::absent_if_denied;
+use crate::base::error::RegistryError;
+use crate::base::remote_registry::sites::TagTimes;
+use crate::base::remote_registry::{Document, Head, cosign_subject};
+use crate::base::runtime::lock;
+use crate::config::Direction;
+
+/// What to copy.
+pub(super) struct Request<'a> {
+    pub(super) reference: &'a Reference,
+    /// Digests that the tag has had. They are copied even if it has moved on.
+    pub(super) earlier: &'a [Digest],
+    /// Whether to look for new referrers of an unchanged tag where that takes more requests.
+    pub(super) is_thorough: bool,
+}
+
+impl<'a> Request<'a> {
+    pub(super) fn new(reference: &'a Reference) -> Self {
+        Self {
+            reference,
+            earlier: &[],
+            is_thorough: true,
+        }
+    }
+}
+
+impl Pass<'_> {
+    /// Copies a tag or an untagged manifest, if the rule selects it.
+    pub(super) async fn copy(&mut self, pair: &Pair, request: Request<'_>) -> Result<(), Error> {
+        let image = pair.describe(request.reference);
+        let (result, stale) = loop {
+            self.rule.check_current()?;
+            let mut copy = ImageCopy {
+                rule: self.rule,
+                pair,
+                is_dry_run: self.is_dry_run,
+                is_thorough: request.is_thorough,
+                visited: HashSet::new(),
+                completed: HashSet::new(),
+                stale: Vec::new(),
+                bytes: 0,
+                has_changes: false,
+                has_conflict: false,
+                has_repairs: false,
+            };
+            // One image can take more requests than a rate limit allows at a time.
+            let partial = lock(&self.rule.partial).take_if(|(name, _)| *name == image);
+            if let Some((_, completed)) = partial.filter(|_| !self.is_dry_run) {
+                copy.visited.clone_from(&completed);
+                copy.completed = completed;
+            }
+            let result = copy.run(&request).boxed().await;
+            if result.as_ref().is_err_and(|it| it.retry_after().is_some()) && !self.is_dry_run {
+                *lock(&self.rule.partial) = Some((image.clone(), copy.completed));
+            }
+            if !self.waits_out(&result).await {
+                break (result, copy.stale);
+            }
+        };
+        self.note(image, result).await?;
+        self.delete(pair, stale.into_iter().map(Item::manifest).collect())
+            .await
+    }
+}
+
+/// The manifest that a tag of the form `sha256-<hex>` is named after.
+fn named_digest(tag: &Tag) -> Option<Digest> {
+    tag.as_str().replacen('-', ":", 1).parse().ok()
+}
+
+/// Whether a tag belongs to a manifest that another tag usually names.
+pub(super) fn is_attached(tag: &Tag) -> bool {
+    named_digest(tag).is_some() || cosign_subject(tag.as_str()).is_some()
+}
+
+struct ImageCopy<'a> {
+    rule: &'a Rule,
+    pair: &'a Pair,
+    is_dry_run: bool,
+    is_thorough: bool,
+    visited: HashSet<Digest>,
+    /// The manifests that are at the target with all their attachments.
+    completed: HashSet<Digest>,
+    /// Referrers at the target that the source does not list.
+    stale: Vec<Digest>,
+    bytes: u64,
+    has_changes: bool,
+    has_conflict: bool,
+    /// Whether a damaged blob was replaced, at either site.
+    has_repairs: bool,
+}
+
+impl ImageCopy<'_> {
+    async fn run(&mut self, request: &Request<'_>) -> Result<Outcome, Error> {
+        let rule = self.rule;
+        let _turn = rule.turn.lock().await;
+        let is_selected = self.is_selected(request.reference).await?;
+        match request.reference {
+            Reference::Digest(digest) if is_selected => drop(self.manifest(digest, 0).await?),
+            Reference::Tag(tag) if is_attached(tag) => {
+                let is_index = self.fallback_index(tag).await?;
+                if is_selected && !is_index {
+                    self.tag(tag, 0).await?;
+                }
+            }
+            Reference::Tag(tag) if is_selected => {
+                self.tag(tag, 0).await?;
+                for digest in request.earlier {
+                    if !self.visited.contains(digest) {
+                        self.manifest(digest, 0).await?;
+                    }
+                }
+            }
+            _ => {}
+        }
+        Ok(match (self.has_changes, self.has_conflict) {
+            (true, _) => Outcome::Copied { bytes: self.bytes },
+            _ if self.has_repairs => Outcome::Repaired { bytes: self.bytes },
+            (false, true) => Outcome::Kept,
+            (false, false) => Outcome::Unchanged,
+        })
+    }
+
+    /// Under a tag filter, an attachment is selected if its subject is at the target.
+    async fn is_selected(&self, reference: &Reference) -> Result<bool, Error> {
+        let subject = match reference {
+            _ if !self.rule.config.filters_tags() => return Ok(true),
+            Reference::Tag(tag) => match cosign_subject(tag.as_str()) {
+                None => return Ok(self.rule.config.selects(tag)),
+                subject => subject,
+            },
+            Reference::Digest(digest) => self
+                .document(digest)
+                .await?
+                .and_then(|it| Some(it.manifest.subject?.digest)),
+        };
+        match subject {
+            Some(subject) => self.rule.target_has(self.pair, &subject).await,
+            None => Ok(false),
+        }
+    }
+
+    async fn at_source(&self, reference: &Reference) -> Result<Option<Head>, Error> {
+        let source = self.rule.source();
+        source.resolve(&self.pair.source, reference).await
+    }
+
+    async fn at_target(&self, reference: &Reference) -> Result<Option<Head>, Error> {
+        let target = self.rule.target();
+        absent_if_denied(target.resolve(&self.pair.target, reference).await)
+    }
+
+    async fn tag(&mut self, tag: &Tag, depth: usize) -> Result<(), Error> {
+        let reference = Reference::Tag(tag.clone());
+        let source = self.at_source(&reference).await?;
+        let Some(source) = source.filter(|it| !it.is_fallback_index(tag)) else {
+            return Ok(());
+        };
+        let time = source.tag_time.filter(|_| !self.rule.config.forces);
+        let times = TagTimes {
+            tag: time.unwrap_or(TagTimes::FORCED.tag),
+            push: source.state.as_ref().and_then(|it| it.push_time),
+        };
+        match self.at_target(&reference).await? {
+            Some(target) if target.digest == source.digest => {
+                self.repair_source(&source).await?;
+                let is_outdated = self.refresh(tag, &source, &target, depth).await?;
+                if !is_outdated {
+                    return Ok(());
+                }
+            }
+            Some(target) => {
+                let is_newer =
+                    (target.tag_time, &target.digest) > (Some(times.tag), &source.digest);
+                if self.merge(tag, &source, &target, is_newer, depth).await? {
+                    return Ok(());
+                } else if is_newer {
+                    self.has_conflict = true;
+                    // Deployments may pin the digest that lost.
+                    if self.rule.config.direction == Direction::Push {
+                        self.manifest(&source.digest, depth).await?;
+                    }
+                    return Ok(());
+                }
+            }
+            None if depth == 0 && self.is_unwanted(tag, &source, times).await? => {
+                self.visited.insert(source.digest);
+                return Ok(());
+            }
+            None => {}
+        }
+        let document = self.required(&source.digest, depth).await?;
+        self.put(&reference, &document, Some(times)).await
+    }
+
+    /// Copies a manifest that a tag of the source points to.
+    async fn required(&mut self, digest: &Digest, depth: usize) -> Result<Document, Error> {
+        let document = self.manifest(digest, depth).await?;
+        Ok(document.ok_or_else(|| RegistryError::ManifestUnknown(digest.to_string()))?)
+    }
+
+    /// Whether the target's retention removed this tag, or lacks the image that it is attached to.
+    /// An attachment is copied with its image.
+    async fn is_unwanted(&self, tag: &Tag, source: &Head, times: TagTimes) -> Result<bool, Error> {
+        let (rule, pair) = (self.rule, self.pair);
+        if let Some(subject) = cosign_subject(tag.as_str()) {
+            // Signatures can be stored in another repository than their image.
+            return Ok(!rule.target_has(pair, &subject).await?
+                && self.at_source(&Reference::Digest(subject)).await?.is_some());
+        }
+        // `cosign copy` names each manifest after its digest, and tags the image as well.
+        // Reconciliation has already handled that other tag.
+        if pair.tags.is_some()
+            && named_digest(tag).as_ref() == Some(&source.digest)
+            && source.state.as_ref().is_some_and(|it| it.is_needed)
+        {
+            return Ok(!rule.target_has(pair, &source.digest).await?);
+        }
+        rule.target()
+            .has_expired(&pair.target, tag, &source.digest, times.push)
+            .await
+    }
+
+    /// Updates the image of a tag that has not moved. Returns whether the tag must be written again,
+    /// because the source has a later push time.
+    async fn refresh(
+        &mut self,
+        tag: &Tag,
+        source: &Head,
+        target: &Head,
+        depth: usize,
+    ) -> Result<bool, Error> {
+        let (config, states) = (&self.rule.config, (&source.state, &target.state));
+        let (Some(ours), Some(theirs)) = states else {
+            if self.is_thorough || target.is_damaged() {
+                self.required(&source.digest, depth).await?;
+            }
+            return Ok(false);
+        };
+        if ours.members == theirs.members && !target.is_damaged() {
+            self.visited.insert(source.digest.clone());
+        } else {
+            self.required(&source.digest, depth).await?;
+        }
+        // Otherwise the source's retention would remove what is pulled only here. Pulls travel only
+        // from a copy to its origin, so that two sites do not keep each other's images forever.
+        if config.direction == Direction::Pull
+            && config.deletes
+            && !self.is_dry_run
+            && theirs.is_replica == Some(true)
+            && theirs.pulled > ours.pulled_until
+        {
+            self.rule.remote.report_pull(&self.pair.source, tag).await?;
+        }
+        Ok(theirs.stores_push_time && ours.push_time > theirs.push_time)
+    }
+
+    /// Returns whether `tag` lists referrers. Each site maintains its own such tags, so only the
+    /// referrers are copied.
+    async fn fallback_index(&mut self, tag: &Tag) -> Result<bool, Error> {
+        let Some(subject) = named_digest(tag) else {
+            return Ok(false);
+        };
+        let source = self.at_source(&Reference::Tag(tag.clone())).await?;
+        let Some(source) = source.filter(|it| it.is_fallback_index(tag)) else {
+            return Ok(false);
+        };
+        let key = (self.pair.target.to_string(), source.digest);
+        let is_known = lock(&self.rule.fallback_indexes).get(&key).is_some();
+        if !is_known && self.rule.target_has(self.pair, &subject).await? {
+            self.attachments(&subject, 1).boxed().await?;
+            if !self.is_dry_run {
+                lock(&self.rule.fallback_indexes).put(key, ());
+            }
+        }
+        Ok(true)
+    }
+
+    /// Without `times`, the manifest counts as pushed at the target.
+    async fn put(
+        &mut self,
+        reference: &Reference,
+        document: &Document,
+        times: Option<TagTimes>,
+    ) -> Result<(), Error> {
+        self.has_changes = true;
+        if self.is_dry_run {
+            return Ok(());
+        }
+        self.rule
+            .target()
+            .put_manifest(&self.pair.target, reference, document, times)
+            .await
+    }
+}

@@ -1,0 +1,215 @@
+//! Copies a manifest by digest, after its blobs and children and before its attachments.
+
+use std::collections::BTreeMap;
+
+use futures::future::BoxFuture;
+use futures::stream::FuturesUnordered;
+use futures::{FutureExt, TryStreamExt};
+use roadstead_cluster::image;
+use roadstead_proto::{Digest, Reference};
+
+use super::ImageCopy;
+use crate::base::error::RegistryError;
+use crate::base::remote_registry::sites::TagTimes;
+use crate::base::remote_registry::{Document, Head, cosign_tags};
+use crate::base::runtime::lock;
+use crate::config::Direction;
+use crate::content::registry::damage::damaged_blobs;
+use crate::exchange::replication::Error;
+use crate::exchange::replication::limits::{DEPTH_MAX, TRANSFERS_MAX, UPLOAD_ATTEMPTS_MAX};
+use crate::exchange::replication::rule::Pair;
+use crate::exchange::replication::site::{Site, absent_if_denied};
+
+impl ImageCopy<'_> {
+    /// Prefers the local copy, because downloads count against rate limits.
+    pub(super) async fn document(&self, digest: &Digest) -> Result<Option<Document>, Error> {
+        if self.rule.config.direction == Direction::Pull {
+            let local = self.rule.local.manifest(&self.pair.target, digest).await?;
+            if local.is_some() {
+                return Ok(local);
+            }
+        }
+        self.rule.source().manifest(&self.pair.source, digest).await
+    }
+
+    /// Returns `None` if the source lacks the manifest. The target decides whether it accepts an
+    /// index without it.
+    pub(super) fn manifest<'a>(
+        &'a mut self,
+        digest: &'a Digest,
+        depth: usize,
+    ) -> BoxFuture<'a, Result<Option<Document>, Error>> {
+        Box::pin(async move {
+            if depth > DEPTH_MAX {
+                return Err(Error::TooDeep);
+            }
+            let Some(document) = self.document(digest).await? else {
+                return Ok(None);
+            };
+            if self.visited.insert(digest.clone()) {
+                self.store(&document, depth).await?;
+                self.completed.insert(digest.clone());
+            }
+            Ok(Some(document))
+        })
+    }
+
+    async fn store(&mut self, document: &Document, depth: usize) -> Result<(), Error> {
+        let mut blobs = BTreeMap::new();
+        for content in document.manifest.requirements() {
+            if content.is_manifest {
+                self.manifest(content.digest, depth + 1).await?;
+            } else {
+                blobs.insert(content.digest.clone(), content.is_optional);
+            }
+        }
+        let reference = Reference::Digest(document.digest.clone());
+        let target = self.at_target(&reference).await?;
+        if target.as_ref().is_none_or(Head::is_damaged) {
+            let bytes = self.blobs(&blobs).await?;
+            self.bytes = self.bytes.saturating_add(bytes);
+            self.has_repairs |= target.is_some() && bytes > 0;
+        }
+        if target.is_none() {
+            self.put(&reference, document, Some(TagTimes::FORCED))
+                .await?;
+        }
+        if !self.is_dry_run {
+            for digest in blobs.into_keys() {
+                lock(&self.rule.locations).put(digest, self.pair.target.clone());
+            }
+            self.rule
+                .target()
+                .list_referrer(&self.pair.target, document)
+                .await?;
+        }
+        self.attachments(&document.digest, depth + 1).await
+    }
+
+    /// Downloads the blobs that the source of a push rule has lost, given that the target has the
+    /// image. A pull rule cannot write to its source.
+    pub(super) async fn repair_source(&mut self, source: &Head) -> Result<(), Error> {
+        let (rule, pair) = (self.rule, self.pair);
+        let registry = &rule.local.registry;
+        if !source.is_damaged()
+            || rule.config.direction == Direction::Pull
+            || registry.check_push().is_err()
+        {
+            return Ok(());
+        }
+        let damaged = registry.read_local(|view| {
+            let name = pair.source.as_str();
+            let image = image::find(view, name, source.digest.as_str())?;
+            damaged_blobs(view, name, &image.map(|it| it.members).unwrap_or_default())
+        })?;
+        for digest in damaged {
+            let digest: Digest = digest.parse().map_err(RegistryError::from)?;
+            let Some(size) = rule.target().blob_size(&pair.target, &digest).await? else {
+                let source = "the rule's target has no intact copy either".into();
+                return Err(RegistryError::BlobDamaged { digest, source }.into());
+            };
+            if !self.is_dry_run {
+                let restored = Box::pin(rule.restore_blob(&pair.source, &pair.target, &digest));
+                rule.local.repair_context().scope(restored).await?;
+            }
+            self.bytes = self.bytes.saturating_add(size);
+            self.has_repairs = true;
+        }
+        Ok(())
+    }
+
+    pub(super) async fn attachments(
+        &mut self,
+        subject: &Digest,
+        depth: usize,
+    ) -> Result<(), Error> {
+        let referrers = self
+            .rule
+            .source()
+            .referrers(&self.pair.source, subject)
+            .await?;
+        for referrer in &referrers {
+            self.manifest(referrer, depth).await?;
+        }
+        if self.rule.config.direction == Direction::Pull && self.rule.config.deletes {
+            let local = self
+                .rule
+                .local
+                .referrers(&self.pair.target, subject)
+                .await?;
+            self.stale
+                .extend(local.into_iter().filter(|it| !referrers.contains(it)));
+        }
+        for tag in cosign_tags(subject) {
+            if self
+                .pair
+                .tags
+                .as_ref()
+                .is_none_or(|tags| tags.contains(&tag))
+            {
+                self.tag(&tag, depth).await?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn blobs(&self, blobs: &BTreeMap<Digest, bool>) -> Result<u64, Error> {
+        let (mut running, mut bytes) = (FuturesUnordered::new(), 0_u64);
+        for (digest, is_optional) in blobs {
+            running.push(self.blob(digest, *is_optional));
+            if running.len() == TRANSFERS_MAX {
+                bytes = bytes.saturating_add(running.try_next().await?.unwrap_or(0));
+            }
+        }
+        while !running.is_empty() {
+            bytes = bytes.saturating_add(running.try_next().await?.unwrap_or(0));
+        }
+        Ok(bytes)
+    }
+
+    async fn blob(&self, digest: &Digest, is_optional: bool) -> Result<u64, Error> {
+        let (rule, Pair { source, target, .. }) = (self.rule, self.pair);
+        if absent_if_denied(rule.target().blob_size(target, digest).await)?.is_some() {
+            return Ok(0);
+        }
+        let from = lock(&rule.locations)
+            .get(digest)
+            .filter(|from| *from != target)
+            .cloned();
+        // Checked before a mount, so that a digest gives no access to another repository.
+        if from.is_some() || is_optional || self.is_dry_run {
+            match rule.source().blob_size(source, digest).await? {
+                None if is_optional => return Ok(0),
+                None => return Err(RegistryError::BlobUnknown(digest.clone()).into()),
+                Some(size) if self.is_dry_run => return Ok(size),
+                Some(_) => {}
+            }
+        }
+        let mut attempts = 1;
+        let bytes = loop {
+            let content = async move {
+                let (size, chunks) = rule.source().read_blob(source, digest).await?;
+                Ok::<_, Error>(match rule.bandwidth.clone() {
+                    Some(bandwidth) => (size, bandwidth.limit(chunks)),
+                    None => (size, chunks),
+                })
+            };
+            let put = rule
+                .target()
+                .put_blob(target, digest, from.as_ref(), content.boxed());
+            match put.await {
+                // The client sends the next attempt in smaller, resumable chunks.
+                Err(Error::Remote(error))
+                    if error.is_interruption()
+                        && rule.config.direction == Direction::Push
+                        && attempts < UPLOAD_ATTEMPTS_MAX =>
+                {
+                    attempts += 1;
+                }
+                result => break result?,
+            }
+        };
+        rule.counters.bytes.inc_by(bytes);
+        Ok(bytes)
+    }
+}

@@ -1,0 +1,82 @@
+//! Merges cosign's signature and attestation tags.
+//!
+//! Cosign keeps all signatures of an image as the layers of one manifest. If two sites sign the
+//! same image, replacing one manifest with the other would lose a signature.
+
+use std::collections::BTreeMap;
+
+use roadstead_proto::{Reference, Tag};
+use serde_json::Value;
+
+use super::ImageCopy;
+use crate::base::remote_registry::{Document, Head, cosign_subject};
+use crate::config::Direction;
+use crate::exchange::replication::Error;
+
+/// A manifest's layers by their JSON text, which includes the signature.
+pub(in crate::exchange::replication) fn layers(document: &Document) -> BTreeMap<String, Value> {
+    let manifest: Value = serde_json::from_slice(&document.body).unwrap_or_default();
+    let layers = manifest["layers"].as_array().into_iter().flatten();
+    layers.map(|it| (it.to_string(), it.clone())).collect()
+}
+
+impl ImageCopy<'_> {
+    /// Returns `false` if the target has no signature of its own, so that the usual rule applies.
+    pub(super) async fn merge(
+        &mut self,
+        tag: &Tag,
+        source: &Head,
+        target: &Head,
+        is_target_newer: bool,
+        depth: usize,
+    ) -> Result<bool, Error> {
+        let (rule, pair) = (self.rule, self.pair);
+        let is_replica = |head: &Head| head.state.as_ref().and_then(|it| it.is_replica);
+        let is_list = cosign_subject(tag.as_str()).is_some() && !tag.as_str().ends_with(".sbom");
+        // An outdated copy must not bring back a signature that was removed.
+        let is_outdated = is_target_newer && is_replica(source) == Some(true);
+        if !is_list || rule.config.forces || is_outdated {
+            return Ok(false);
+        }
+        let earlier = match rule.config.direction {
+            Direction::Push => rule.history(&pair.source, tag)?.digests,
+            Direction::Pull if is_replica(target) == Some(true) => return Ok(false),
+            Direction::Pull => Vec::new(),
+        };
+        if earlier.contains(&target.digest) {
+            return Ok(false);
+        }
+        let (Some(ours), Some(theirs)) = (
+            self.document(&source.digest).await?,
+            rule.target().manifest(&pair.target, &target.digest).await?,
+        ) else {
+            return Ok(false);
+        };
+        let (current, existing) = (layers(&ours), layers(&theirs));
+        let mut merged = existing.clone();
+        // What the source once had and no longer has was removed on purpose.
+        for digest in &earlier {
+            if let Some(document) = self.document(digest).await? {
+                let removed = layers(&document);
+                merged.retain(|layer, _| !removed.contains_key(layer));
+            }
+        }
+        merged.extend(current.clone());
+        if merged == current {
+            return Ok(false);
+        } else if merged == existing {
+            return Ok(true);
+        }
+        self.required(&source.digest, depth).await?;
+        // Both sites choose the same base, so that concurrent merges have the same digest.
+        let base = if ours.digest > theirs.digest {
+            &ours
+        } else {
+            &theirs
+        };
+        let document = base.with_layers(merged.into_values().collect())?;
+        self.put(&Reference::Tag(tag.clone()), &document, None)
+            .await?;
+        Ok(true)
+    }
+}

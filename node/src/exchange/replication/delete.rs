@@ -1,0 +1,323 @@
+//! Propagates deletions. An image goes as a unit, and nothing goes that the target has of its own
+//! or that a remaining image needs.
+
+use std::collections::{HashMap, HashSet, VecDeque};
+
+use futures::FutureExt;
+use roadstead_cluster::metadata::untagged_age_ms;
+use roadstead_cluster::{read, unix_ms};
+use roadstead_proto::{Digest, Reference, Tag};
+
+use super::Error;
+use super::copy::merge::layers;
+use super::rule::{Outcome, Pair, Pass, Rule};
+use crate::base::error::RegistryError;
+use crate::base::remote_registry::{Head, cosign_subject, cosign_tags};
+use crate::config::Direction;
+
+/// Why something may have to be deleted.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Cause {
+    /// It was deleted at the source.
+    Deleted,
+    /// `gc.untagged` removed it at the source, which did not know of the target's pulls.
+    Expired,
+    /// A deleted tag or index pointed to it.
+    Part,
+    /// Its subject was deleted.
+    Referrer,
+}
+
+/// A tag or manifest to delete at the target, if the source no longer has it.
+#[derive(Debug, Clone)]
+pub(super) struct Item {
+    pub(super) reference: Reference,
+    pub(super) cause: Cause,
+}
+
+impl Item {
+    pub(super) fn tag(tag: Tag) -> Self {
+        Self {
+            reference: Reference::Tag(tag),
+            cause: Cause::Deleted,
+        }
+    }
+
+    pub(super) fn manifest(digest: Digest) -> Self {
+        Self::because(Cause::Deleted, digest)
+    }
+
+    fn because(cause: Cause, digest: Digest) -> Self {
+        Self {
+            reference: Reference::Digest(digest),
+            cause,
+        }
+    }
+}
+
+/// What the tags of a registry need, for one that cannot report it.
+#[derive(Default)]
+struct Tagged {
+    tags: HashMap<Tag, Digest>,
+    children: HashSet<Digest>,
+}
+
+/// The deletions in one repository.
+struct Deletions<'a> {
+    rule: &'a Rule,
+    pair: &'a Pair,
+    is_dry_run: bool,
+    pending: VecDeque<Item>,
+    tagged: Option<Tagged>,
+}
+
+impl Pass<'_> {
+    /// Deletes the items, and then whatever only they needed.
+    pub(super) async fn delete(&mut self, pair: &Pair, mut items: Vec<Item>) -> Result<(), Error> {
+        items.sort_by_key(|item| matches!(item.reference, Reference::Digest(_)));
+        let mut deletions = Deletions {
+            rule: self.rule,
+            pair,
+            is_dry_run: self.is_dry_run,
+            pending: items.into(),
+            tagged: None,
+        };
+        let (mut kept, mut has_progressed) = (Vec::new(), false);
+        while let Some(item) = deletions.pending.pop_front() {
+            let result = loop {
+                self.rule.check_current()?;
+                let result = deletions.step(&item).boxed().await;
+                if !self.waits_out(&result).await {
+                    break result;
+                }
+            };
+            has_progressed |= matches!(result, Ok(Outcome::Deleted));
+            match result {
+                // An immutable tag is kept on purpose, and would fail in every reconciliation.
+                Ok(Outcome::Kept) | Err(Error::Local(RegistryError::Denied(_))) => kept.push(item),
+                // The parts of an image are not reported on their own.
+                Ok(_) if matches!(item.cause, Cause::Part | Cause::Referrer) => {}
+                result => self.note(pair.describe(&item.reference), result).await?,
+            }
+            // What was needed may no longer be.
+            if deletions.pending.is_empty() && std::mem::take(&mut has_progressed) {
+                deletions.pending.extend(kept.drain(..));
+            }
+        }
+        // A pull rule would report the same items in every reconciliation.
+        if self.rule.config.direction == Direction::Push {
+            for item in kept.iter().filter(|item| item.cause == Cause::Deleted) {
+                self.note(pair.describe(&item.reference), Ok(Outcome::Kept))
+                    .await?;
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Deletions<'_> {
+    async fn step(&mut self, item: &Item) -> Result<Outcome, Error> {
+        let (rule, pair) = (self.rule, self.pair);
+        let _turn = rule.turn.lock().await;
+        if let Reference::Tag(tag) = &item.reference
+            && !rule.config.selects(tag)
+            && cosign_subject(tag.as_str()).is_none()
+        {
+            return Ok(Outcome::Unchanged);
+        }
+        // Ask this site first, because requests to the other one may be rate limited.
+        let is_push = rule.config.direction == Direction::Push;
+        if is_push && !self.source_lacks(&item.reference).await? {
+            return Ok(Outcome::Unchanged);
+        }
+        let Some(head) = rule.target().resolve(&pair.target, &item.reference).await? else {
+            return Ok(Outcome::Unchanged);
+        };
+        let is_replica = head.state.as_ref().and_then(|it| it.is_replica);
+        let is_own = if is_push {
+            matches!(item.cause, Cause::Referrer | Cause::Expired) && is_replica == Some(false)
+        } else {
+            is_replica != Some(true) || !self.source_lacks(&item.reference).await?
+        };
+        match &item.reference {
+            _ if is_own => Ok(Outcome::Unchanged),
+            _ if head.state.as_ref().is_some_and(|it| it.is_protected) => Ok(Outcome::Kept),
+            Reference::Tag(tag) => self.tag(tag, head).await,
+            Reference::Digest(_) => self.manifest(item.cause, head).await,
+        }
+    }
+
+    async fn source_lacks(&self, reference: &Reference) -> Result<bool, Error> {
+        self.rule.source().lacks(&self.pair.source, reference).await
+    }
+
+    /// Whether an attachment went with its image at the source, while the target keeps that image.
+    /// If the source keeps the image too, the attachment was removed on purpose.
+    async fn outlives_source(&self, subject: &Digest) -> Result<bool, Error> {
+        Ok(self.rule.target_has(self.pair, subject).await?
+            && self
+                .source_lacks(&Reference::Digest(subject.clone()))
+                .await?)
+    }
+
+    async fn tag(&mut self, tag: &Tag, head: Head) -> Result<Outcome, Error> {
+        let (rule, pair) = (self.rule, self.pair);
+        if head.is_fallback_index(tag) {
+            return Ok(Outcome::Unchanged);
+        }
+        let subject = cosign_subject(tag.as_str());
+        if let Some(subject) = &subject
+            && self.outlives_source(subject).await?
+        {
+            return Ok(Outcome::Kept);
+        }
+        let mut digests = vec![head.digest.clone()];
+        if rule.config.direction == Direction::Push {
+            let history = rule.history(&pair.source, tag)?;
+            let Some(deleted_at) = history.changed_at_unix_ms else {
+                return Ok(Outcome::Unchanged);
+            };
+            let is_ours = history.digests.contains(&head.digest)
+                || match &subject {
+                    // It may hold the merged signatures of both sites.
+                    Some(subject) => !rule.target_has(pair, subject).await?,
+                    None => false,
+                };
+            if !rule.config.forces && !is_ours && subject.is_some() {
+                return self.withdraw(tag, &head, &history.digests).await;
+            }
+            if !rule.config.forces && (head.tag_time > Some(deleted_at) || !is_ours) {
+                return Ok(Outcome::Kept);
+            }
+            // The deletion of a repository has no events for its manifests.
+            let metadata = rule.local.metadata();
+            let row = metadata.read_local(|view| read::repository(view, pair.source.as_str()))?;
+            if row.is_none() {
+                digests.extend(history.digests.into_iter().filter(|it| *it != head.digest));
+            }
+        }
+        if !self.is_dry_run {
+            rule.target().delete_tag(&pair.target, tag).await?;
+            match &mut self.tagged {
+                Some(tagged) if head.is_image => drop(tagged.tags.remove(tag)),
+                tagged => *tagged = None,
+            }
+            let parts = digests.into_iter().map(|it| Item::because(Cause::Part, it));
+            self.pending.extend(parts);
+        }
+        Ok(Outcome::Deleted)
+    }
+
+    /// Removes the source's former signatures from a tag that also holds the target's own.
+    async fn withdraw(&self, tag: &Tag, head: &Head, former: &[Digest]) -> Result<Outcome, Error> {
+        let (rule, pair) = (self.rule, self.pair);
+        let Some(document) = rule.target().manifest(&pair.target, &head.digest).await? else {
+            return Ok(Outcome::Unchanged);
+        };
+        let mut remaining = layers(&document);
+        let count = remaining.len();
+        for digest in former {
+            if let Some(removed) = rule.source().manifest(&pair.source, digest).await? {
+                let removed = layers(&removed);
+                remaining.retain(|layer, _| !removed.contains_key(layer));
+            }
+        }
+        if remaining.len() == count {
+            return Ok(Outcome::Kept);
+        } else if remaining.is_empty() {
+            rule.target().delete_tag(&pair.target, tag).await?;
+        } else {
+            let document = document.with_layers(remaining.into_values().collect())?;
+            let reference = Reference::Tag(tag.clone());
+            rule.target()
+                .put_manifest(&pair.target, &reference, &document, None)
+                .await?;
+        }
+        Ok(Outcome::Deleted)
+    }
+
+    async fn manifest(&mut self, cause: Cause, head: Head) -> Result<Outcome, Error> {
+        let (target, name, digest) = (self.rule.target(), &self.pair.target, &head.digest);
+        let is_needed = match &head.state {
+            Some(state) if cause == Cause::Expired && self.is_recent(state.pulled_until)? => true,
+            Some(state) => state.is_needed,
+            None => self.is_tagged(digest).await?,
+        };
+        if is_needed {
+            return Ok(Outcome::Kept);
+        }
+        let Some(document) = target.manifest(name, digest).await? else {
+            return Ok(Outcome::Unchanged);
+        };
+        if let Some(subject) = &document.manifest.subject
+            && self.outlives_source(&subject.digest).await?
+        {
+            return Ok(Outcome::Kept);
+        }
+        if self.is_dry_run {
+            return Ok(Outcome::Deleted);
+        }
+        let referrers = target.referrers(name, digest).await?;
+        target.delete_manifest(name, digest).await?;
+        let parts = document.manifest.requirements();
+        let children = parts.iter().filter(|it| it.is_manifest);
+        self.pending
+            .extend(children.map(|it| Item::because(Cause::Part, it.digest.clone())));
+        self.pending.extend(
+            referrers
+                .into_iter()
+                .map(|it| Item::because(Cause::Referrer, it)),
+        );
+        // A pull rule has already compared all tags.
+        if self.rule.config.direction == Direction::Push {
+            for tag in cosign_tags(digest) {
+                let history = self.rule.history(&self.pair.source, &tag)?;
+                if history.changed_at_unix_ms.is_some() {
+                    self.pending.push_back(Item::tag(tag));
+                }
+            }
+        }
+        Ok(Outcome::Deleted)
+    }
+
+    /// Whether a pull at this time would have kept an untagged manifest here.
+    fn is_recent(&self, pulled_unix_ms: u64) -> Result<bool, Error> {
+        let metadata = self.rule.local.metadata();
+        let settings = metadata.read_local(|view| read::settings(view))?;
+        let age_ms = untagged_age_ms(&settings.unwrap_or_default());
+        Ok(age_ms.is_some_and(|age_ms| unix_ms().saturating_sub(pulled_unix_ms) < age_ms))
+    }
+
+    /// Whether a manifest has a tag at the target, or is part of an index that has one.
+    async fn is_tagged(&mut self, digest: &Digest) -> Result<bool, Error> {
+        let tagged = match self.tagged.take() {
+            Some(tagged) => tagged,
+            None => self.read_tags().await?,
+        };
+        let tagged = self.tagged.insert(tagged);
+        Ok(tagged.children.contains(digest) || tagged.tags.values().any(|it| it == digest))
+    }
+
+    async fn read_tags(&self) -> Result<Tagged, Error> {
+        let (target, name) = (self.rule.target(), &self.pair.target);
+        let (mut tagged, mut unread) = (Tagged::default(), Vec::new());
+        for tag in target.tags(name).await? {
+            let head = target.resolve(name, &Reference::Tag(tag.clone())).await?;
+            if let Some(head) = head.filter(|head| !head.is_fallback_index(&tag)) {
+                unread.extend((!head.is_image).then(|| head.digest.clone()));
+                tagged.tags.insert(tag, head.digest);
+            }
+        }
+        while let Some(digest) = unread.pop() {
+            let Some(document) = target.manifest(name, &digest).await? else {
+                continue;
+            };
+            for child in document.manifest.requirements() {
+                if child.is_manifest && tagged.children.insert(child.digest.clone()) {
+                    unread.push(child.digest.clone());
+                }
+            }
+        }
+        Ok(tagged)
+    }
+}

@@ -1,0 +1,327 @@
+//! A rule at run time, and the bookkeeping of one pass over it.
+
+use std::collections::{BTreeSet, HashSet};
+use std::sync::atomic::AtomicBool;
+use std::sync::{Arc, Mutex};
+
+use lru::LruCache;
+use roadstead_cluster::events;
+use roadstead_proto::rpc::replication::Change;
+use roadstead_proto::{Digest, Reference, RepositoryName, Tag};
+use tokio::sync::mpsc;
+
+use super::Error;
+use super::bandwidth::Bandwidth;
+use super::limits::{HISTORY_MAX, LOCATIONS_MAX, PREFIX_REPEATS_MAX};
+use super::metrics::Counters;
+use super::reconcile::Progress;
+use super::site::{Site, absent_if_denied};
+use crate::base::error::RegistryError;
+use crate::base::live_settings::Version;
+use crate::base::remote_registry::Client;
+use crate::config::{Direction, ReplicationRule};
+use crate::content::registry::Transfers;
+use crate::exchange::pull_through::Cache;
+
+pub(crate) struct Rule {
+    pub(super) config: ReplicationRule,
+    /// `None` for a rule of the file.
+    pub(super) version: Option<Version>,
+    cache: Cache,
+    pub(super) local: Transfers,
+    pub(super) remote: Arc<Client>,
+    pub(super) bandwidth: Option<Bandwidth>,
+    pub(super) counters: Counters,
+    /// A repository at the target that has each blob.
+    pub(super) locations: Mutex<LruCache<Digest, RepositoryName>>,
+    /// The source's referrer indexes whose entries are in each repository at the target.
+    pub(super) fallback_indexes: Mutex<LruCache<(String, Digest), ()>>,
+    /// The image that a rate limit interrupted, and its manifests that are complete.
+    pub(super) partial: Mutex<Option<(String, HashSet<Digest>)>>,
+    pub(super) progress: Mutex<Progress>,
+    /// Held from reading a tag to writing it, so that an older value cannot overtake a newer one.
+    pub(super) turn: tokio::sync::Mutex<()>,
+    /// Set when something failed that the next reconciliation must repair.
+    pub(super) needs_repair: AtomicBool,
+}
+
+/// The recent past of a local tag.
+pub(super) struct History {
+    pub(super) changed_at_unix_ms: Option<u64>,
+    pub(super) digests: Vec<Digest>,
+}
+
+/// A source repository and its counterpart.
+pub(super) struct Pair {
+    pub(super) source: RepositoryName,
+    pub(super) target: RepositoryName,
+    /// The source's tags, if they were listed.
+    pub(super) tags: Option<BTreeSet<Tag>>,
+}
+
+impl Pair {
+    pub(super) fn describe(&self, reference: &Reference) -> String {
+        match reference {
+            Reference::Tag(tag) => format!("{}:{tag}", self.target),
+            Reference::Digest(digest) => format!("{}@{digest}", self.target),
+        }
+    }
+}
+
+impl Rule {
+    pub(super) fn new(
+        config: &ReplicationRule,
+        cache: &Cache,
+        remote: Arc<Client>,
+        local: &Transfers,
+    ) -> Self {
+        Self {
+            config: config.clone(),
+            version: None,
+            cache: cache.clone(),
+            local: local.clone(),
+            remote,
+            bandwidth: config.bandwidth.map(Bandwidth::new),
+            counters: Counters::default(),
+            locations: Mutex::new(LruCache::new(LOCATIONS_MAX)),
+            fallback_indexes: Mutex::new(LruCache::new(LOCATIONS_MAX)),
+            partial: Mutex::default(),
+            progress: Mutex::default(),
+            turn: tokio::sync::Mutex::new(()),
+            needs_repair: AtomicBool::new(false),
+        }
+    }
+
+    pub(super) fn follows_events(&self) -> bool {
+        self.config.follows_events()
+    }
+
+    /// Fails once the rule's resource has been changed or deleted.
+    pub(super) fn check_current(&self) -> Result<(), Error> {
+        match &self.version {
+            Some(version) if !version.is_current(self.local.metadata()) => Err(Error::Retired),
+            _ => Ok(()),
+        }
+    }
+
+    pub(super) fn source(&self) -> &dyn Site {
+        match self.config.direction {
+            Direction::Push => &self.local,
+            Direction::Pull => &*self.remote,
+        }
+    }
+
+    pub(super) fn target(&self) -> &dyn Site {
+        match self.config.direction {
+            Direction::Push => &*self.remote,
+            Direction::Pull => &self.local,
+        }
+    }
+
+    /// `None` if the rule does not select the repository.
+    pub(super) fn pair(&self, source: &str) -> Result<Option<Pair>, Error> {
+        let (Some(target), Ok(name)) = (self.config.target_of(source), source.parse()) else {
+            return Ok(None);
+        };
+        match self.config.direction {
+            // Cached images are incomplete, and their eviction is not a deletion.
+            Direction::Push if self.cache.covers(source) => Ok(None),
+            Direction::Pull if self.cache.covers(&target) => {
+                Err(RegistryError::CacheReadOnly.into())
+            }
+            _ if self.config.prefix_repeats(&target) > PREFIX_REPEATS_MAX => Err(Error::Loop),
+            _ => Ok(Some(Pair {
+                source: name,
+                target: target.parse().map_err(RegistryError::from)?,
+                tags: None,
+            })),
+        }
+    }
+
+    pub(super) async fn target_has(&self, pair: &Pair, digest: &Digest) -> Result<bool, Error> {
+        let reference = Reference::Digest(digest.clone());
+        match self.target().resolve(&pair.target, &reference).await {
+            // The target may refuse a manifest until it has its signature.
+            Err(Error::Remote(error)) if error.is_forbidden() => Ok(true),
+            found => Ok(absent_if_denied(found)?.is_some()),
+        }
+    }
+
+    pub(super) fn history(&self, name: &RepositoryName, tag: &Tag) -> Result<History, Error> {
+        let changes = self.local.metadata().read_local(|view| {
+            events::tag_history(view, name.as_str(), tag.as_str(), u64::MAX, HISTORY_MAX)
+        })?;
+        let digests = changes
+            .iter()
+            .flat_map(|it| [&it.digest, &it.previous_digest])
+            .filter_map(|it| it.parse().ok());
+        Ok(History {
+            changed_at_unix_ms: changes.first().map(|it| it.at_unix_ms),
+            digests: Vec::from_iter(digests.collect::<BTreeSet<Digest>>()),
+        })
+    }
+
+    /// Whether other images would fail too.
+    async fn is_outage(&self, error: &Error) -> bool {
+        match error {
+            Error::Remote(error) if error.is_interruption() => !self.remote.is_reachable().await,
+            error => error.is_outage(),
+        }
+    }
+}
+
+/// What happened to one tag or manifest.
+pub(super) enum Outcome {
+    Unchanged,
+    Copied {
+        bytes: u64,
+    },
+    /// Damaged blobs were replaced with the other site's copies.
+    Repaired {
+        bytes: u64,
+    },
+    Deleted,
+    /// The target's tag is newer, or the target still needs what the source deleted.
+    Kept,
+}
+
+/// One reconciliation, or one batch of events.
+pub(super) struct Pass<'a> {
+    pub(super) rule: &'a Rule,
+    pub(super) is_dry_run: bool,
+    /// Whether to wait for the end of a rate limit instead of failing.
+    pub(super) is_patient: bool,
+    pub(super) listener: Option<mpsc::Sender<Change>>,
+    /// The first failure.
+    pub(super) error: Option<String>,
+    /// The image of the first failure, by its name at the target. Empty for the whole pass.
+    pub(super) failed: String,
+    /// The images whose failure may be temporary. An empty name stands for the whole pass.
+    pub(super) retryable: Vec<String>,
+}
+
+impl<'a> Pass<'a> {
+    pub(super) fn new(rule: &'a Rule) -> Self {
+        Self {
+            rule,
+            is_dry_run: false,
+            is_patient: false,
+            listener: None,
+            error: None,
+            failed: String::new(),
+            retryable: Vec::new(),
+        }
+    }
+
+    /// Returns `true` after waiting for the end of a rate limit.
+    pub(super) async fn waits_out(&self, result: &Result<Outcome, Error>) -> bool {
+        let delay = result.as_ref().err().and_then(Error::retry_after);
+        let Some(delay) = delay.filter(|_| self.is_patient) else {
+            return false;
+        };
+        tracing::warn!(
+            rule = self.rule.config.name,
+            ?delay,
+            "replication is rate limited"
+        );
+        tokio::time::sleep(delay).await;
+        true
+    }
+
+    /// Reports that the rule has nothing to copy, which is probably a mistake.
+    pub(super) async fn warn(&mut self, reason: &str) {
+        tracing::warn!(
+            rule = self.rule.config.name,
+            reason,
+            "replication rule matches nothing"
+        );
+        let change = Change {
+            error: reason.to_owned(),
+            ..Change::default()
+        };
+        self.report("warn", change).await;
+    }
+
+    /// Records a result. Fails only for an outage, so that one bad image does not block the rest.
+    pub(super) async fn note(
+        &mut self,
+        target: String,
+        result: Result<Outcome, Error>,
+    ) -> Result<(), Error> {
+        let (action, bytes) = match result {
+            Ok(Outcome::Unchanged) => return Ok(()),
+            Ok(Outcome::Copied { bytes }) => ("copy", bytes),
+            Ok(Outcome::Repaired { bytes }) => ("repair", bytes),
+            Ok(Outcome::Deleted) => ("delete", 0),
+            Ok(Outcome::Kept) => ("keep", 0),
+            Err(error) => {
+                if self.rule.is_outage(&error).await {
+                    return Err(error);
+                }
+                self.fail(target, error).await;
+                return Ok(());
+            }
+        };
+        if !self.is_dry_run {
+            tracing::info!(
+                rule = self.rule.config.name,
+                action,
+                image = target,
+                bytes,
+                "replicated"
+            );
+        }
+        self.report(
+            action,
+            Change {
+                target,
+                bytes,
+                ..Change::default()
+            },
+        )
+        .await;
+        Ok(())
+    }
+
+    pub(super) async fn fail(&mut self, target: String, error: Error) {
+        if error.is_outage() || matches!(&error, Error::Remote(it) if it.is_transient()) {
+            self.retryable.push(target.clone());
+        }
+        let error = error.to_string();
+        tracing::warn!(
+            rule = self.rule.config.name,
+            image = target,
+            error,
+            "replication failed"
+        );
+        let separator = if target.is_empty() { "" } else { ": " };
+        if self.error.is_none() {
+            self.error = Some(format!("{target}{separator}{error}"));
+            self.failed.clone_from(&target);
+        }
+        self.report(
+            "fail",
+            Change {
+                target,
+                error,
+                ..Change::default()
+            },
+        )
+        .await;
+    }
+
+    async fn report(&mut self, action: &'static str, change: Change) {
+        if !self.is_dry_run {
+            self.rule.counters.count(action);
+        }
+        let change = Change {
+            rule: self.rule.config.name.clone(),
+            action: action.to_owned(),
+            ..change
+        };
+        if let Some(listener) = &self.listener {
+            // The pass continues without a client that has disconnected.
+            let _ = listener.send(change).await;
+        }
+    }
+}

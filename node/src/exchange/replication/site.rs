@@ -1,0 +1,202 @@
+//! One end of a rule: this registry or a remote one.
+
+use std::collections::BTreeSet;
+
+use async_trait::async_trait;
+use bytes::Bytes;
+use futures::future::BoxFuture;
+use futures::stream::BoxStream;
+use futures::{StreamExt, TryStreamExt};
+use roadstead_proto::{Digest, Reference, RepositoryName, Tag};
+
+use super::Error;
+use crate::base::remote_registry::sites::TagTimes;
+use crate::base::remote_registry::{Client, Document, Head, optional};
+
+pub(super) type Chunks = BoxStream<'static, Result<Bytes, Error>>;
+
+/// The size and content of a blob, which is opened only if it is awaited.
+pub(super) type LazyBlob<'a> = BoxFuture<'a, Result<(u64, Chunks), Error>>;
+
+#[async_trait]
+pub(super) trait Site: Send + Sync {
+    async fn repositories(&self) -> Result<Vec<String>, Error>;
+    async fn tags(&self, name: &RepositoryName) -> Result<BTreeSet<Tag>, Error>;
+    async fn resolve(
+        &self,
+        name: &RepositoryName,
+        reference: &Reference,
+    ) -> Result<Option<Head>, Error>;
+    async fn manifest(
+        &self,
+        name: &RepositoryName,
+        digest: &Digest,
+    ) -> Result<Option<Document>, Error>;
+    async fn referrers(
+        &self,
+        name: &RepositoryName,
+        subject: &Digest,
+    ) -> Result<Vec<Digest>, Error>;
+    async fn blob_size(&self, name: &RepositoryName, digest: &Digest)
+    -> Result<Option<u64>, Error>;
+    async fn read_blob(
+        &self,
+        name: &RepositoryName,
+        digest: &Digest,
+    ) -> Result<(u64, Chunks), Error>;
+
+    /// Mounts a blob from `from`, or else stores `content`. Returns the bytes transferred.
+    async fn put_blob(
+        &self,
+        name: &RepositoryName,
+        digest: &Digest,
+        from: Option<&RepositoryName>,
+        content: LazyBlob<'_>,
+    ) -> Result<u64, Error>;
+
+    /// A Roadstead site keeps a tag that was pushed later. Without `times`, the write counts as a
+    /// client's push.
+    async fn put_manifest(
+        &self,
+        name: &RepositoryName,
+        reference: &Reference,
+        document: &Document,
+        times: Option<TagTimes>,
+    ) -> Result<(), Error>;
+
+    /// Whether the site's retention removed this push of a tag.
+    async fn has_expired(
+        &self,
+        name: &RepositoryName,
+        tag: &Tag,
+        digest: &Digest,
+        push_time: Option<u64>,
+    ) -> Result<bool, Error>;
+
+    /// Whether the site certainly does not have a tag or manifest.
+    async fn lacks(&self, name: &RepositoryName, reference: &Reference) -> Result<bool, Error>;
+    async fn delete_tag(&self, name: &RepositoryName, tag: &Tag) -> Result<(), Error>;
+    async fn delete_manifest(&self, name: &RepositoryName, digest: &Digest) -> Result<(), Error>;
+
+    /// Ensures that a stored manifest is among the referrers of its subject, if it has one.
+    async fn list_referrer(&self, name: &RepositoryName, document: &Document) -> Result<(), Error>;
+}
+
+#[async_trait]
+impl Site for Client {
+    async fn repositories(&self) -> Result<Vec<String>, Error> {
+        Ok(self.catalog().await?)
+    }
+
+    async fn tags(&self, name: &RepositoryName) -> Result<BTreeSet<Tag>, Error> {
+        Ok(Client::tags(self, name).await?)
+    }
+
+    async fn resolve(
+        &self,
+        name: &RepositoryName,
+        reference: &Reference,
+    ) -> Result<Option<Head>, Error> {
+        Ok(optional(Client::resolve(self, name, reference).await)?)
+    }
+
+    async fn manifest(
+        &self,
+        name: &RepositoryName,
+        digest: &Digest,
+    ) -> Result<Option<Document>, Error> {
+        Ok(optional(
+            Client::manifest(self, name, &Reference::Digest(digest.clone())).await,
+        )?)
+    }
+
+    async fn referrers(
+        &self,
+        name: &RepositoryName,
+        subject: &Digest,
+    ) -> Result<Vec<Digest>, Error> {
+        Ok(Client::referrers(self, name, subject).await?)
+    }
+
+    async fn blob_size(
+        &self,
+        name: &RepositoryName,
+        digest: &Digest,
+    ) -> Result<Option<u64>, Error> {
+        Ok(optional(Client::blob_size(self, name, digest).await)?)
+    }
+
+    async fn read_blob(
+        &self,
+        name: &RepositoryName,
+        digest: &Digest,
+    ) -> Result<(u64, Chunks), Error> {
+        let download = self.blob(name, digest).await?;
+        Ok((download.size, download.chunks.map_err(Error::from).boxed()))
+    }
+
+    async fn put_blob(
+        &self,
+        name: &RepositoryName,
+        digest: &Digest,
+        from: Option<&RepositoryName>,
+        content: LazyBlob<'_>,
+    ) -> Result<u64, Error> {
+        let url = match self.begin_upload(name, digest, from).await {
+            // Some registries refuse a mount instead of starting an upload.
+            Err(error) if from.is_some() && !error.is_outage() => {
+                self.begin_upload(name, digest, None).await?
+            }
+            begun => begun?,
+        };
+        let Some(url) = url else { return Ok(0) };
+        let (size, chunks) = content.await?;
+        self.upload(name, url, digest, size, chunks).await?;
+        Ok(size)
+    }
+
+    async fn put_manifest(
+        &self,
+        name: &RepositoryName,
+        reference: &Reference,
+        document: &Document,
+        times: Option<TagTimes>,
+    ) -> Result<(), Error> {
+        Ok(self.put_copy(name, reference, document, times).await?)
+    }
+
+    async fn has_expired(
+        &self,
+        name: &RepositoryName,
+        tag: &Tag,
+        digest: &Digest,
+        push_time: Option<u64>,
+    ) -> Result<bool, Error> {
+        Ok(Client::has_expired(self, name, tag, digest, push_time).await?)
+    }
+
+    async fn lacks(&self, name: &RepositoryName, reference: &Reference) -> Result<bool, Error> {
+        Ok(self.confirms_absence(name, reference).await?)
+    }
+
+    async fn delete_tag(&self, name: &RepositoryName, tag: &Tag) -> Result<(), Error> {
+        Ok(Client::delete_tag(self, name, tag).await?)
+    }
+
+    async fn delete_manifest(&self, name: &RepositoryName, digest: &Digest) -> Result<(), Error> {
+        Ok(Client::delete_manifest(self, name, digest).await?)
+    }
+
+    async fn list_referrer(&self, name: &RepositoryName, document: &Document) -> Result<(), Error> {
+        Ok(Client::list_referrer(self, name, document).await?)
+    }
+}
+
+/// Treats a denial by the target as absence: registries deny reads of repositories that a push
+/// would create. If access is really missing, the write reports it.
+pub(super) fn absent_if_denied<T>(result: Result<Option<T>, Error>) -> Result<Option<T>, Error> {
+    match result {
+        Err(Error::Remote(error)) if error.is_denied() => Ok(None),
+        result => result,
+    }
+}

@@ -1,0 +1,8 @@
+//! Background work on stored content: garbage collection, retention, the metadata archive,
+//! verification and moves between stores.
+
+pub(crate) mod archive;
+pub mod gc;
+pub(crate) mod repository_policy;
+pub(crate) mod store_move;
+pub mod verify;

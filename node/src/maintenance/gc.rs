@@ -1,0 +1,63 @@
+//! Online garbage collection.
+//!
+//! Collection takes no locks and has no mark phase, so its work is proportional to the amount of
+//! garbage. The scanner condemns links whose hold has expired, and removing the last link of a blob
+//! reclaims its object. The scanner also expires abandoned uploads and, if a policy is set,
+//! untagged manifests. After the reading delay, the deleter deletes reclaimed objects from the
+//! store and then removes their records. The sweeper deletes objects that the metadata does not
+//! refer to. `docs/design/gc-design.md` describes the protocol.
+//!
+//! The three workers do not import each other. The actor owns and schedules them, and [`Collector`]
+//! is its handle. [`Pass`] drives them without the actor.
+//!
+//! Architecture invariant: this module only proposes removals, and `apply` checks each one again. A
+//! worker may have been suspended or its node deposed, so what it read may be stale when its
+//! command is applied. A deleted key was either reclaimed or never recorded, and keys are never
+//! reused, so a late delete is harmless.
+
+mod actor;
+mod collector;
+mod cursor;
+mod deleter;
+mod forced;
+pub(crate) mod limits;
+mod metrics;
+mod options;
+mod pass;
+mod pending;
+mod policy;
+mod progress;
+mod remover;
+mod scanner;
+mod settings;
+mod status;
+mod sweeper;
+#[cfg(test)]
+mod tests;
+mod throttle;
+mod trash;
+mod untagged;
+mod worker;
+
+pub use collector::{Collector, Running};
+pub use metrics::CollectionState;
+pub use options::Options as CollectorOptions;
+pub use pass::Pass;
+pub(crate) use pending::pending;
+pub(crate) use policy::Policy;
+pub use progress::{BacklogSnapshot, Counts, Phase, Progress, SweepReport};
+pub use settings::sync_settings;
+pub(crate) use settings::{sync_trash, sync_trash_later};
+pub use status::Status;
+pub(crate) use sweeper::Orphans;
+pub use throttle::Throttle;
+pub use worker::{Run, Tools};
+
+pub use crate::base::error::CollectionError;
+pub use crate::base::integrity::divergence::change_settings;
+pub use crate::compat::moved::{Factor, Pace};
+pub use crate::compat::renamed_gc::{Swept, Waits, settle_ages};
+
+/// The fraction of `gc.rate` in effect, as reported by the API and metrics. The rate is never
+/// lowered.
+pub(crate) const RATE_FACTOR: f64 = 1.0;

@@ -1,0 +1,83 @@
+//! Keeps the replicated document equal to the leader's `policy.file`.
+
+use std::path::{Path, PathBuf};
+
+use roadstead_cluster::conditions::Reload;
+use roadstead_cluster::reload::{Changes, poll_interval};
+use roadstead_proto::rpc::metadata::command::Action;
+use roadstead_proto::rpc::policy::Policy;
+use roadstead_proto::rpc::state::AdminCall;
+use tokio::task::spawn_blocking;
+use tokio::time::sleep;
+
+use super::{Policies, acting_as, changes};
+use crate::base::error::{RegistryError, with_causes};
+use crate::config::policy_document;
+use crate::content::audit;
+
+impl Policies {
+    /// Applies the document read from `path` if it differs, and adds an audit entry.
+    pub(crate) async fn apply_file(
+        &self,
+        path: &Path,
+        document: Policy,
+    ) -> Result<(), RegistryError> {
+        let current = self.current().await?.policy.unwrap_or_default();
+        if current == document {
+            return Ok(());
+        }
+        let changes = changes::describe(&current, &document);
+        let revision = self.replace(document).await?;
+        let call = AdminCall {
+            method: "ApplyPolicy".to_owned(),
+            arguments: audit::details(format!(
+                "revision={revision} file={}{changes}",
+                path.display()
+            )),
+            error: String::new(),
+        };
+        let recorded =
+            acting_as("system:policy").scope(self.metadata.propose(Action::RecordAdminCall(call)));
+        recorded.await.map(drop).map_err(RegistryError::metadata)
+    }
+}
+
+/// Polls the file, and with it the key files that it names, until the node stops. Every node
+/// reports an invalid file, because any of them can become the leader.
+pub(crate) async fn watch(policies: Policies, path: PathBuf) {
+    let status = Reload::new("policy.file");
+    let mut changes = Changes::new(None);
+    loop {
+        let file = path.clone();
+        let Ok(loaded) = spawn_blocking(move || policy_document::load(&file)).await else {
+            return;
+        };
+        changes.observe(Some(loaded));
+        let is_leader = policies.metadata.status().is_leader;
+        let is_invalid = is_leader && matches!(changes.current(), Some(Err(_)));
+        policies.counts.file_invalid.set(is_invalid.into());
+        // While the file changes, its previous contents must not replace the stored policy.
+        match changes.current().clone().filter(|_| !changes.is_pending()) {
+            None => {}
+            Some(Err(error)) => {
+                let is_new = status.failed(&error.to_string());
+                if is_new {
+                    tracing::error!(%error, "policy.file is invalid; keeping the current policy");
+                }
+            }
+            Some(Ok(_)) if !is_leader => status.succeeded(),
+            Some(Ok(document)) => match policies.apply_file(&path, document).await {
+                Ok(()) => status.succeeded(),
+                // An outage is not a fault of the file, and has its own alerts.
+                Err(RegistryError::Unavailable { .. }) => {}
+                Err(error) => {
+                    let error = with_causes(&error);
+                    if status.failed(&error) {
+                        tracing::error!(error, "cannot apply policy.file; retrying");
+                    }
+                }
+            },
+        }
+        sleep(poll_interval()).await;
+    }
+}

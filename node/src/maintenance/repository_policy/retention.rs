@@ -1,0 +1,374 @@
+//! Runs retention over all repositories, on a schedule or on request.
+
+use std::collections::HashSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use roadstead_cluster::metadata::import;
+use roadstead_cluster::retention::{self, Facts, Now, PUSH_TIME_LEVEL, Plan};
+use roadstead_cluster::{milliseconds, policy, read, resources, unix_ms};
+use roadstead_proto::RepositoryGlob;
+use roadstead_proto::rpc::metadata::ApplyRetention;
+use roadstead_proto::rpc::metadata::command::Action;
+use roadstead_proto::rpc::policy::{ExpiredTags, Policy, RetentionRule, RetentionTotals};
+use roadstead_proto::rpc::state::import::Phase;
+use tokio::time::{Instant, sleep};
+
+use super::limits::{COMMAND_PAUSE, POLL_INTERVAL, REMOVALS_PER_COMMAND, REPOSITORIES_PER_PAGE};
+use super::{Policies, acting_as, creation, preview};
+use crate::base::error::{RegistryError, Source};
+use crate::base::integrity::ownership;
+use crate::base::runtime::leader::LeaderWorker;
+use crate::content::image_deletion;
+use crate::content::registry::WriteAccess;
+use crate::content::registry::limits::PULLS_FLUSH_INTERVAL;
+use crate::exchange::replication::Windows;
+
+/// One pass over the repositories, in name order.
+#[derive(Debug)]
+pub(crate) struct Pass {
+    policies: Policies,
+    global: Arc<Policy>,
+    /// The global document with the rules of the current repository's projects.
+    document: Arc<Policy>,
+    project_versions: Vec<u64>,
+    /// The one project to visit, and a policy to evaluate in place of its own.
+    project: Option<(String, Option<Policy>)>,
+    /// Skips repositories whose projects changed their policy more recently.
+    settling: Duration,
+    filter: Option<RepositoryGlob>,
+    page: std::vec::IntoIter<String>,
+    last: Option<String>,
+}
+
+impl Pass {
+    pub(crate) fn new(
+        policies: Policies,
+        document: Policy,
+        filter: Option<RepositoryGlob>,
+    ) -> Self {
+        Self {
+            policies,
+            global: document.into(),
+            document: Arc::default(),
+            project_versions: Vec::new(),
+            project: None,
+            settling: Duration::ZERO,
+            filter,
+            page: Vec::new().into_iter(),
+            last: None,
+        }
+    }
+
+    /// Limits the pass to a project. `policy` takes the place of the project's own.
+    pub(crate) fn within(self, project: &str, policy: Option<Policy>) -> Self {
+        Self {
+            page: vec![project.to_owned()].into_iter(),
+            last: Some(format!("{project}/")),
+            project: Some((project.to_owned(), policy)),
+            ..self
+        }
+    }
+
+    /// Like [`Self::next`], in the form of a preview.
+    pub(crate) async fn preview(&mut self) -> Result<Option<Vec<ExpiredTags>>, RegistryError> {
+        let next = self.next().await?;
+        Ok(next.map(|(repository, plan)| preview::messages(&self.document, &repository, plan)))
+    }
+
+    /// Loads the rules of a repository. Returns false if they are too new to act on.
+    fn enter(&mut self, repository: &str) -> Result<bool, RegistryError> {
+        let found =
+            (self.policies.metadata).read_local(|view| resources::policies(view, repository));
+        let mut projects = found.map_err(RegistryError::metadata)?;
+        if let Some((project, Some(policy))) = &self.project {
+            projects.replace(repository, project, policy.clone());
+        }
+        self.document = Arc::clone(&self.global);
+        if projects.documents().next().is_some() {
+            projects.add_to(Arc::make_mut(&mut self.document));
+        }
+        self.project_versions = projects.versions();
+        Ok(unix_ms().saturating_sub(projects.changed_at_unix_ms()) >= milliseconds(self.settling))
+    }
+
+    fn has_rules(&self) -> Result<bool, RegistryError> {
+        let resources = self.policies.metadata.resources();
+        let resources = resources.map_err(RegistryError::metadata)?;
+        let mut documents = resources
+            .projects()
+            .flat_map(|(_, project)| &project.policy);
+        Ok(self.project.is_some()
+            || !self.global.retention.is_empty()
+            || documents.any(|it| !it.retention.is_empty()))
+    }
+
+    /// The next repository that has expired tags or tags of unknown push time, and its plan.
+    pub(crate) async fn next(&mut self) -> Result<Option<(String, Plan)>, RegistryError> {
+        while let Some(name) = self.next_repository().await? {
+            if self.filter.as_ref().is_none_or(|glob| glob.matches(&name))
+                && self.enter(&name)?
+                && let Some(rule) = retention::rule_for(&self.document, &name)
+            {
+                let plan = self.informed_plan(&name, &rule).await?;
+                if !plan.expired.is_empty() || !plan.undated.is_empty() {
+                    return Ok(Some((name, plan)));
+                }
+            }
+        }
+        Ok(None)
+    }
+
+    async fn next_repository(&mut self) -> Result<Option<String>, RegistryError> {
+        if self.page.len() == 0 && self.has_rules()? {
+            tokio::task::yield_now().await;
+            let last = self.last.as_deref();
+            let page = self
+                .policies
+                .metadata
+                .read(|view| read::repositories(view, last, REPOSITORIES_PER_PAGE));
+            let names = page.await.map_err(RegistryError::metadata)?.items;
+            self.last = names.last().cloned();
+            self.page = names.into_iter();
+        }
+        let is_inside = |name: &String| {
+            (self.project.as_ref()).is_none_or(|it| resources::is_within(name, &it.0))
+        };
+        Ok(self.page.next().filter(is_inside))
+    }
+
+    /// Plans again with the facts that the first plan shows to be needed.
+    async fn informed_plan(&self, name: &str, rule: &RetentionRule) -> Result<Plan, RegistryError> {
+        let Policies {
+            metadata,
+            registry,
+            replicator,
+            ..
+        } = &self.policies;
+        let mut facts = Facts::default();
+        let mut plan = self.plan(name, &facts).await?;
+        if let Some(registry) = registry.as_ref().filter(|_| rule.uses_creation_time)
+            && !plan.undated.is_empty()
+        {
+            let repository = name.parse()?;
+            for digest in HashSet::<String>::from_iter(plan.undated) {
+                let parsed = digest.parse().map_err(RegistryError::DigestInvalid)?;
+                // An image whose config cannot be read stays.
+                if let Ok(Some(time)) = creation::time(registry, &repository, parsed).await {
+                    facts.created_unix_ms.insert(digest, time);
+                }
+            }
+            plan = self.plan(name, &facts).await?;
+        }
+        // From that level on, a repeated push at another site arrives here.
+        let misses_pushes =
+            metadata.feature_level().map_err(RegistryError::metadata)? < PUSH_TIME_LEVEL;
+        let windows = Windows {
+            pushed_ms: rule.keep_pushed_within_ms * u64::from(misses_pushes),
+            pulled_ms: rule.keep_pulled_within_ms,
+        };
+        if windows.pushed_ms > 0 || windows.pulled_ms > 0 {
+            let result: HashSet<_> = plan.expired.iter().map(|it| it.tag.tag.clone()).collect();
+            let tagged = plan.expired.partition_point(|it| !it.tag.tag.is_empty());
+            facts.used_elsewhere = replicator
+                .used_elsewhere(name, &plan.expired[..tagged], windows)
+                .await;
+            if !facts.used_elsewhere.is_empty() {
+                plan = self.plan(name, &facts).await?;
+                // Tags that expired in between wait for the next run.
+                plan.expired.retain(|it| result.contains(&it.tag.tag));
+            }
+        }
+        Ok(plan)
+    }
+
+    async fn plan(&self, repository: &str, facts: &Facts) -> Result<Plan, RegistryError> {
+        let (repository, facts) = (repository.to_owned(), facts.clone());
+        let metadata = self.policies.metadata.clone();
+        let document = Arc::clone(&self.document);
+        // Also a read barrier.
+        let cluster_ms = metadata
+            .cluster_time()
+            .await
+            .map_err(RegistryError::metadata)?;
+        let now = Now {
+            cluster_ms,
+            unix_ms: unix_ms(),
+        };
+        let planned = tokio::task::spawn_blocking(move || {
+            metadata
+                .read_local(|view| retention::plan_with(view, &document, &repository, now, &facts))
+        });
+        let planned = planned
+            .await
+            .map_err(|error| RegistryError::Internal(error.into()))?;
+        planned.map_err(RegistryError::metadata)
+    }
+}
+
+impl Policies {
+    /// Removes all expired tags, and reports the totals after each command.
+    pub(crate) async fn run_retention(
+        &self,
+        access: WriteAccess,
+        progress: impl Fn(RetentionTotals),
+    ) -> Result<RetentionTotals, RegistryError> {
+        self.run_settled(access, Duration::ZERO, progress).await
+    }
+
+    /// Leaves out the projects that changed their policy within `settling`.
+    async fn run_settled(
+        &self,
+        _: WriteAccess,
+        settling: Duration,
+        progress: impl Fn(RetentionTotals),
+    ) -> Result<RetentionTotals, RegistryError> {
+        let mut totals = RetentionTotals::default();
+        let stored = self.current().await?;
+        let (revision, document) = (stored.revision, stored.policy.unwrap_or_default());
+        self.check_may_remove(revision).await?;
+        let resources = self.metadata.resources().map_err(RegistryError::metadata)?;
+        let uses_pulls = |it: &Policy| {
+            it.retention
+                .iter()
+                .any(|rule| rule.keep_pulled_within_ms > 0)
+        };
+        if uses_pulls(&document)
+            || resources
+                .projects()
+                .flat_map(|it| &it.1.policy)
+                .any(uses_pulls)
+        {
+            // Lets every node record the pulls that preceded this run.
+            sleep(2 * PULLS_FLUSH_INTERVAL).await;
+        }
+        totals.run = image_deletion::new_run(&self.metadata)
+            .await
+            .map_err(RegistryError::metadata)?;
+        let mut pass = Pass::new(self.clone(), document, None);
+        pass.settling = settling;
+        while let Some((repository, plan)) = pass.next().await? {
+            let mut expired = plan.expired.into_iter();
+            while expired.len() > 0 {
+                let mut removals = Vec::new();
+                while removals.len() < REMOVALS_PER_COMMAND
+                    && let Some(expiry) = expired.next()
+                {
+                    removals.extend(expiry.removals);
+                }
+                let repository = repository.clone();
+                let removed = self
+                    .remove(ApplyRetention {
+                        revision,
+                        repository,
+                        removals,
+                        run: totals.run,
+                        requested: String::new(),
+                        project_versions: pass.project_versions.clone(),
+                    })
+                    .await?;
+                totals.tags += removed.tags;
+                totals.manifests += removed.manifests;
+                progress(totals);
+                sleep(COMMAND_PAUSE).await;
+            }
+        }
+        if totals.tags + totals.manifests > 0 {
+            tracing::info!(
+                tags = totals.tags,
+                manifests = totals.manifests,
+                run = totals.run,
+                "retention run finished"
+            );
+        }
+        Ok(totals)
+    }
+
+    async fn remove(&self, batch: ApplyRetention) -> Result<RetentionTotals, RegistryError> {
+        self.check_may_remove(batch.revision).await?;
+        let executed = self.metadata.execute(Action::ApplyRetention(batch));
+        let removed: RetentionTotals = acting_as(retention::USER).scope(executed).await?;
+        self.counts.removed_tags.inc_by(removed.tags);
+        Ok(removed)
+    }
+
+    async fn check_may_remove(&self, revision: u64) -> Result<(), RegistryError> {
+        let state = self.metadata.read(|view| {
+            Ok((
+                read::settings(view)?.unwrap_or_default(),
+                policy::revision(view)?,
+                import::state(view)?.phase(),
+            ))
+        });
+        let (settings, current, import) = state.await.map_err(RegistryError::metadata)?;
+        let reason = if settings.collection_paused {
+            "retention does not run while garbage collection is paused; run `roadstead gc resume`"
+        } else if let Err(refusal) = ownership::check(&self.metadata).await {
+            &format!("retention does not run: {refusal}")
+        } else if (Phase::Images..Phase::Imported).contains(&import) {
+            "retention does not run until the first import has finished"
+        } else if current != revision {
+            "the policy changed during the retention run; run it again"
+        } else {
+            return Ok(());
+        };
+        Err(RegistryError::CollectionStopped(reason.to_owned()))
+    }
+}
+
+/// Runs retention at an interval. A policy change restarts the interval, so that the operator can
+/// preview its effect. A project's change postpones only its own repositories.
+pub(crate) struct Scheduler {
+    access: WriteAccess,
+    policies: Policies,
+    interval: Duration,
+    revision: u64,
+    since: Instant,
+}
+
+impl Scheduler {
+    pub(crate) fn new(access: WriteAccess, policies: Policies, interval: Duration) -> Self {
+        Self {
+            access,
+            policies,
+            interval,
+            revision: 0,
+            since: Instant::now(),
+        }
+    }
+}
+
+impl LeaderWorker for Scheduler {
+    const NAME: &'static str = "retention";
+
+    /// Gives other nodes time to record the pulls that they served without a leader.
+    fn elected(&mut self) {
+        self.since = Instant::now();
+    }
+
+    async fn step(&mut self) -> Result<Duration, Source> {
+        let revision = self
+            .policies
+            .metadata
+            .read_local(|view| policy::revision(view))?;
+        if revision != self.revision {
+            (self.revision, self.since) = (revision, Instant::now());
+        } else if (revision > 0 || self.policies.metadata.resources()?.count() > 0)
+            && self.since.elapsed() >= self.interval
+        {
+            match self
+                .policies
+                .run_settled(self.access, self.interval, |_| ())
+                .await
+            {
+                Ok(_) => {}
+                Err(RegistryError::CollectionStopped(reason)) => {
+                    tracing::info!(reason, "retention run skipped");
+                }
+                Err(error) => return Err(error.into()),
+            }
+            self.since = Instant::now();
+        }
+        Ok(POLL_INTERVAL)
+    }
+}

@@ -1,0 +1,103 @@
+//! Usage reports, and the backfill of sizes after the feature level is raised.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use roadstead_cluster::metadata::{Fault, View};
+use roadstead_cluster::{Metadata, garbage, policy, read, usage};
+use roadstead_proto::rpc::metadata::BackfillUsage;
+use roadstead_proto::rpc::metadata::command::Action;
+use roadstead_proto::rpc::policy::{Policy, PrefixSize, RepositorySize, UsagePage};
+
+use super::limits::{COMMAND_PAUSE, POLL_INTERVAL, REPOSITORIES_PER_PAGE};
+use crate::base::error::Source;
+use crate::base::runtime::leader::LeaderWorker;
+
+/// One page of the repositories under `prefix`, after `last`.
+pub(crate) fn page(view: &dyn View, prefix: &str, last: &str) -> Result<UsagePage, Fault> {
+    let below = if prefix.is_empty() {
+        String::new()
+    } else {
+        format!("{prefix}/")
+    };
+    let from = garbage::after(last.max(below.as_str()));
+    let mut rows = garbage::repositories(view, &from, REPOSITORIES_PER_PAGE)?.items;
+    rows.retain(|(name, _)| name.starts_with(&below));
+    let mut page = UsagePage {
+        size: usage::prefix(view, prefix)?.size,
+        next: rows
+            .get(REPOSITORIES_PER_PAGE - 1)
+            .map(|(name, _)| name.clone())
+            .unwrap_or_default(),
+        is_complete: usage::is_complete(view)?,
+        ..UsagePage::default()
+    };
+    let mut prefixes = BTreeSet::new();
+    for (name, _) in &rows {
+        let child = usage::prefixes_of(name)
+            .take_while(|it| *it != prefix)
+            .last();
+        prefixes.extend(child.filter(|it| *it != name.as_str()).map(str::to_owned));
+    }
+    if last.is_empty() {
+        if let Some(row) = read::repository(view, prefix)? {
+            rows.insert(0, (prefix.to_owned(), row));
+        }
+        let quotas = usage::quotas(view)?.into_iter().map(|(name, _)| name);
+        prefixes.extend(quotas.filter(|name| {
+            name.starts_with(&below) || usage::prefixes_of(prefix).any(|it| it == name.as_str())
+        }));
+    }
+    for prefix in prefixes {
+        let row = usage::prefix(view, &prefix)?;
+        page.prefixes.push(PrefixSize {
+            prefix,
+            size: row.size,
+            limit: row.limit,
+        });
+    }
+    for (name, row) in rows.into_iter().filter(|(_, row)| !row.deleting) {
+        page.repositories.push(RepositorySize {
+            name,
+            size: row.size,
+            tags: row.tags,
+            pushed_at_unix_ms: row.pushed_at_unix_ms,
+        });
+    }
+    Ok(page)
+}
+
+/// The quotas of a document that current usage exceeds.
+pub(crate) fn exceeded(view: &dyn View, document: &Policy) -> Result<Vec<PrefixSize>, Fault> {
+    let mut exceeded = Vec::new();
+    for quota in &document.quotas {
+        let size = usage::prefix(view, &quota.prefix)?.size;
+        if size > quota.size {
+            exceeded.push(PrefixSize {
+                prefix: quota.prefix.clone(),
+                size,
+                limit: Some(quota.size),
+            });
+        }
+    }
+    Ok(exceeded)
+}
+
+/// Proposes backfill steps until all older content is counted.
+pub(crate) struct Backfill(pub(crate) Metadata);
+
+impl LeaderWorker for Backfill {
+    const NAME: &'static str = "usage backfill";
+
+    async fn step(&mut self) -> Result<Duration, Source> {
+        if self.0.feature_level()? < policy::LEVEL
+            || self.0.read_local(|view| usage::is_complete(view))?
+        {
+            return Ok(POLL_INTERVAL);
+        }
+        self.0
+            .propose(Action::BackfillUsage(BackfillUsage {}))
+            .await?;
+        Ok(COMMAND_PAUSE)
+    }
+}

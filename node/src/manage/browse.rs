@@ -1,0 +1,151 @@
+//! Listings, search and artifact details for the web UI, the JSON API and the CLI.
+//!
+//! Every query takes a principal and omits what it cannot pull, from counts too. Queries scan the
+//! existing tables on blocking threads; there is no search index (decision 0071).
+
+mod artifact;
+mod attachments;
+mod config;
+mod document;
+mod history;
+mod images;
+mod kind;
+pub(crate) mod limits;
+mod paging;
+mod repositories;
+mod sboms;
+mod scans;
+mod search;
+mod summary;
+mod tags;
+mod text;
+mod verdicts;
+
+use std::sync::Arc;
+
+use lru::LruCache;
+use roadstead_cluster::Metadata;
+use roadstead_cluster::metadata::{Fault, Table, View, keys};
+use roadstead_proto::RepositoryName;
+use tokio::sync::{Mutex, Semaphore};
+
+pub(crate) use self::artifact::{Artifact, Child, Layer};
+pub(crate) use self::history::TagChange;
+pub(crate) use self::images::{Image, Images};
+pub(crate) use self::kind::Kind;
+use self::limits::{PLATFORMS_CACHED, QUERIES_MAX, QUEUE_TIMEOUT, REPORTS_CACHED, SCAN_ROWS};
+pub(crate) use self::paging::{Batch, Listing, Page, Parameters, Selection, Sort};
+pub(crate) use self::repositories::Repository;
+pub(crate) use self::sboms::Sbom;
+pub(crate) use self::scans::Scan;
+pub(crate) use self::search::Hit;
+pub(crate) use self::summary::Summary;
+pub(crate) use self::text::{Pair, present, short_digest};
+pub(crate) use self::verdicts::{Affected, AffectedImage, Verdict};
+use crate::auth::Principal;
+use crate::base::error::RegistryError;
+use crate::config::Action;
+use crate::content::registry::Registry;
+use crate::content::registry::repositories::confirm_overview;
+use crate::supply_chain::gate::Gate;
+use crate::supply_chain::vulnerabilities::Report;
+
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum Error {
+    /// A parameter is invalid.
+    #[error("{0}")]
+    Invalid(String),
+    #[error(transparent)]
+    Registry(#[from] RegistryError),
+    #[error(transparent)]
+    Metadata(#[from] roadstead_cluster::Error),
+}
+
+/// Values derived from blobs, by repository and digest.
+type Cache<T> = Mutex<LruCache<(String, String), T>>;
+
+#[derive(Debug)]
+pub(crate) struct Browser {
+    metadata: Metadata,
+    registry: Registry,
+    signatures: Gate,
+    slots: Arc<Semaphore>,
+    platforms: Cache<Option<String>>,
+    reports: Cache<Report>,
+}
+
+impl Browser {
+    pub(crate) fn new(metadata: Metadata, registry: Registry, signatures: Gate) -> Self {
+        Self {
+            metadata,
+            registry,
+            signatures,
+            slots: Arc::new(Semaphore::new(QUERIES_MAX)),
+            platforms: Mutex::new(LruCache::sparse(PLATFORMS_CACHED)),
+            reports: Mutex::new(LruCache::sparse(REPORTS_CACHED)),
+        }
+    }
+
+    /// Runs CPU-bound work off the calling thread. It keeps its slot if the client disconnects.
+    async fn compute<T: Send + 'static>(
+        &self,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> Result<T, RegistryError> {
+        let slot = Arc::clone(&self.slots).acquire_owned();
+        let Ok(Ok(slot)) = tokio::time::timeout(QUEUE_TIMEOUT, slot).await else {
+            return Err(RegistryError::TooMany("searches"));
+        };
+        let task = tokio::task::spawn_blocking(move || {
+            let _slot = slot;
+            work()
+        });
+        task.await
+            .map_err(|error| RegistryError::Internal(error.into()))
+    }
+
+    /// A linearizable read that may take long.
+    async fn read<T: Send + 'static>(
+        &self,
+        query: impl FnOnce(&dyn View) -> Result<T, Fault> + Send + 'static,
+    ) -> Result<T, Error> {
+        self.registry.check_metadata().await?;
+        let metadata = self.metadata.clone();
+        let found = self.compute(move || metadata.read_local(query)).await??;
+        confirm_overview(&self.metadata).await?;
+        Ok(found)
+    }
+}
+
+/// Makes a repository that the principal cannot pull indistinguishable from a missing one.
+fn authorize(principal: &Principal, name: &RepositoryName) -> Result<(), RegistryError> {
+    if principal.may(Action::Pull, name.as_str()) {
+        Ok(())
+    } else {
+        Err(RegistryError::NameUnknown(name.clone()))
+    }
+}
+
+/// Visits the key parts and the encoded value of each row under `prefix`, in constant memory.
+fn walk<const PARTS: usize>(
+    view: &dyn View,
+    table: Table,
+    prefix: &[u8],
+    mut visit: impl FnMut([&str; PARTS], &[u8]) -> Result<(), Fault>,
+) -> Result<(), Fault> {
+    let mut from = Vec::new();
+    loop {
+        let rows = view.scan(table, prefix, &from, SCAN_ROWS)?;
+        for (key, row) in &rows {
+            let malformed = || Fault::Corrupt(format!("malformed key in `{}`", table.name()));
+            visit(keys::split(key).ok_or_else(malformed)?, row)?;
+        }
+        match rows.last() {
+            Some((key, _)) if rows.len() == SCAN_ROWS => from = keys::after(key),
+            _ => return Ok(()),
+        }
+    }
+}
+
+fn decode<R: prost::Message + Default>(row: &[u8]) -> Result<R, Fault> {
+    R::decode(row).map_err(|error| Fault::Corrupt(error.to_string()))
+}

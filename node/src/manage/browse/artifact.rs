@@ -1,0 +1,208 @@
+//! The details of an image, index, chart or other artifact.
+
+use roadstead_cluster::metadata::view::ViewExt;
+use roadstead_cluster::metadata::{Fault, View, keys};
+use roadstead_cluster::read;
+use roadstead_proto::{Digest, Reference, RepositoryName};
+use serde::Serialize;
+use serde_json::Value;
+use tokio::time::timeout;
+use utoipa::ToSchema;
+
+use super::attachments::{Attachment, Attachments};
+use super::document::{self, Document, Entry};
+use super::limits::{DOCUMENT_BYTES_MAX, ENTRIES_MAX, STORE_TIMEOUT};
+use super::text::{Notices, short_name};
+use super::{Browser, Error, Kind, Pair, Summary, authorize, config, present};
+use crate::auth::Principal;
+use crate::base::error::RegistryError;
+
+#[derive(Debug, Serialize, ToSchema)]
+pub(crate) struct Artifact {
+    pub(crate) summary: Summary,
+    pub(crate) tags: Vec<String>,
+    /// The digests of the indexes that list this manifest.
+    pub(crate) indexes: Vec<String>,
+    /// The digest of the manifest that this one is attached to.
+    pub(crate) subject: Option<String>,
+    /// The entries of an index, except attestations.
+    pub(crate) manifests: Vec<Child>,
+    pub(crate) layers: Vec<Layer>,
+    /// Selected fields of the image config or chart metadata, for display.
+    pub(crate) config: Vec<Pair>,
+    pub(crate) environment: Vec<Pair>,
+    pub(crate) labels: Vec<Pair>,
+    pub(crate) annotations: Vec<Pair>,
+    /// The tree of signatures, SBOMs and other attachments, in depth-first order.
+    pub(crate) attachments: Vec<Attachment>,
+    /// What was left out because it is malformed, too large or unavailable.
+    pub(crate) notices: Vec<String>,
+}
+
+#[derive(Debug, Serialize, ToSchema)]
+pub(crate) struct Child {
+    pub(crate) digest: String,
+    pub(crate) media_type: String,
+    pub(crate) platform: Option<String>,
+    pub(crate) size: Option<u64>,
+    /// Whether the repository has a manifest with this digest.
+    pub(crate) is_stored: bool,
+}
+
+/// A layer, a file of an artifact, or a build step that created no layer.
+#[derive(Debug, Default, Serialize, ToSchema)]
+pub(crate) struct Layer {
+    pub(crate) digest: Option<String>,
+    pub(crate) media_type: Option<String>,
+    pub(crate) size: u64,
+    /// The file name.
+    pub(crate) title: Option<String>,
+    /// The build instruction.
+    pub(crate) created_by: Option<String>,
+}
+
+impl Browser {
+    pub(crate) async fn artifact(
+        &self,
+        principal: &Principal,
+        name: &RepositoryName,
+        reference: &Reference,
+    ) -> Result<Artifact, Error> {
+        let (mut artifact, config, mut notices) =
+            self.read_manifest(principal, name, reference, load).await?;
+        self.complete(name, std::slice::from_mut(&mut artifact.summary))
+            .await;
+        if let Some(digest) = config {
+            match timeout(STORE_TIMEOUT, self.read_config(name, &digest)).await {
+                Ok(Ok(Some(config @ Value::Object(_)))) => {
+                    config::describe(&mut artifact, &config, &mut notices)
+                }
+                Ok(Ok(_)) => notices.add(format!(
+                    "The config is not shown because it is malformed or larger than {} MiB.",
+                    DOCUMENT_BYTES_MAX >> 20
+                )),
+                Ok(Err(error)) => notices.add(format!("The config cannot be read: {error}.")),
+                Err(_) => notices.add("The config cannot be read: the object store timed out."),
+            }
+        }
+        artifact.notices = notices.0.into_iter().collect();
+        Ok(artifact)
+    }
+
+    /// Checks access, resolves a reference and runs a query about its manifest.
+    pub(super) async fn read_manifest<T: Send + 'static>(
+        &self,
+        principal: &Principal,
+        name: &RepositoryName,
+        reference: &Reference,
+        query: fn(&dyn View, &str, Summary) -> Result<T, Fault>,
+    ) -> Result<T, Error> {
+        let (repository, wanted) = (
+            self.repository(principal, name).await?.name,
+            reference.clone(),
+        );
+        let found = self.read(move |view| {
+            let summary = Summary::of(view, &repository, &wanted)?;
+            summary
+                .map(|summary| query(view, &repository, summary))
+                .transpose()
+        });
+        Ok(found
+            .await?
+            .ok_or_else(|| RegistryError::ManifestUnknown(reference.to_string()))?)
+    }
+
+    /// The manifest as indented JSON, or `None` if that is too large to show.
+    pub(crate) async fn source(
+        &self,
+        principal: &Principal,
+        name: &RepositoryName,
+        reference: &Reference,
+    ) -> Result<Option<String>, Error> {
+        authorize(principal, name)?;
+        let stored = self
+            .registry
+            .manifest(name, reference, DOCUMENT_BYTES_MAX)
+            .await?;
+        let indent = move || {
+            let value: Value = serde_json::from_slice(&stored.body).ok()?;
+            // Indentation can multiply the size of deeply nested JSON.
+            let mut buffer = vec![0; DOCUMENT_BYTES_MAX as usize];
+            let mut free = buffer.as_mut_slice();
+            serde_json::to_writer_pretty(&mut free, &value).ok()?;
+            let unused = free.len();
+            buffer.truncate(buffer.len() - unused);
+            String::from_utf8(buffer).ok()
+        };
+        Ok(self.compute(indent).await?)
+    }
+}
+
+/// Everything that the metadata holds, and the config blob that completes it.
+fn load(
+    view: &dyn View,
+    repository: &str,
+    summary: Summary,
+) -> Result<(Artifact, Option<Digest>, Notices), Fault> {
+    let mut notices = Notices::default();
+    let digest = summary.digest.as_str();
+    let row = read::manifest(view, repository, digest)?.unwrap_or_default();
+    let mut budget = row.size;
+    let document = Document::read(view, repository, digest, &mut budget)?.unwrap_or_else(|| {
+        notices.add("The manifest has malformed descriptors, which are not shown.");
+        Document::default()
+    });
+    let mut names = |what, prefix| {
+        let found = view.keys(&prefix, &[], ENTRIES_MAX + 1)?;
+        Ok::<_, Fault>(notices.list(what, found.iter().map(|key| keys::last_part(key))))
+    };
+    let tags = names("tags", keys::tags_of(repository, digest))?;
+    let indexes = names("indexes", keys::references(repository, digest))?;
+    let children = document
+        .manifests()
+        .iter()
+        .filter(|it| it.attested().is_none());
+    let children = notices.list("manifests", children).into_iter();
+    let has_config = matches!(summary.kind, Kind::Image | Kind::Chart);
+    let artifact = Artifact {
+        manifests: children
+            .map(|entry| child(view, repository, entry))
+            .collect::<Result<_, _>>()?,
+        layers: notices.list("layers", document.layers().iter().map(layer)),
+        annotations: notices.pairs("annotations", &row.annotations),
+        attachments: Attachments::new(view, repository).tree(digest, &indexes, &mut notices)?,
+        subject: present(row.subject),
+        summary,
+        tags,
+        indexes,
+        config: Vec::new(),
+        environment: Vec::new(),
+        labels: Vec::new(),
+        notices: Vec::new(),
+    };
+    let config = document.config.filter(|_| has_config).map(|it| it.digest);
+    Ok((artifact, config, notices))
+}
+
+fn child(view: &dyn View, repository: &str, entry: &Entry) -> Result<Child, Fault> {
+    let digest = entry.digest.as_str();
+    Ok(Child {
+        digest: digest.to_owned(),
+        media_type: short_name(entry.media_type()),
+        platform: entry.platform(),
+        size: document::size(view, repository, digest)?.and_then(present),
+        is_stored: read::manifest(view, repository, digest)?.is_some(),
+    })
+}
+
+fn layer(entry: &Entry) -> Layer {
+    Layer {
+        digest: Some(entry.digest.to_string()),
+        media_type: Some(short_name(entry.media_type())),
+        size: entry.size,
+        title: entry
+            .annotation("org.opencontainers.image.title")
+            .map(short_name),
+        created_by: None,
+    }
+}

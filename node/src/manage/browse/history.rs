@@ -1,0 +1,52 @@
+//! The history of a tag, without the client details that the audit log has.
+
+use roadstead_proto::{RepositoryName, Tag};
+use serde::Serialize;
+use utoipa::ToSchema;
+
+use super::{Batch, Browser, Error, Parameters, present};
+use crate::auth::Principal;
+use crate::config::Action;
+use crate::content::audit;
+
+#[derive(Debug, Serialize, ToSchema)]
+pub(crate) struct TagChange {
+    pub(crate) at_unix_ms: u64,
+    /// Null if the tag was deleted.
+    pub(crate) digest: Option<String>,
+    /// Null if the tag was created.
+    pub(crate) previous_digest: Option<String>,
+    /// Shown only to callers who can push to the repository.
+    pub(crate) user: Option<String>,
+}
+
+impl Browser {
+    pub(crate) async fn history(
+        &self,
+        principal: &Principal,
+        name: &RepositoryName,
+        tag: &Tag,
+        parameters: &Parameters<'_>,
+    ) -> Result<Batch<TagChange>, Error> {
+        self.repository(principal, name).await?;
+        let (before, limit) = (parameters.sequence()?, parameters.limit()?);
+        let mut page = audit::tag_history(&self.metadata, name, tag, before, limit).await?;
+        let start = principal.history_start(name.as_str());
+        page.events.retain(|event| event.sequence > start);
+        page.next = page.next.filter(|next| *next > start);
+        let shows_users = principal.may(Action::Push, name.as_str());
+        let changes = page.events.into_iter().map(|event| TagChange {
+            at_unix_ms: event.at_unix_ms,
+            digest: present(event.digest),
+            previous_digest: present(event.previous_digest),
+            user: event
+                .caller
+                .filter(|_| shows_users)
+                .and_then(|it| present(it.user)),
+        });
+        Ok(Batch {
+            items: changes.collect(),
+            next: page.next.map(|it| it.to_string()),
+        })
+    }
+}

@@ -1,0 +1,90 @@
+//! Recognizes what a manifest contains.
+
+use roadstead_proto::media_type::{DOCKER_MANIFEST_LIST, OCI_IMAGE_INDEX};
+use roadstead_proto::rpc::state::Manifest;
+use serde::Serialize;
+use utoipa::ToSchema;
+
+use super::document::Document;
+use super::text::short_name;
+use crate::supply_chain::vulnerabilities::is_report;
+
+const IMAGE_CONFIGS: [&str; 2] = [
+    "application/vnd.oci.image.config.v1+json",
+    "application/vnd.docker.container.image.v1+json",
+];
+
+/// Parts of artifact types, layer types and predicate types. The first match wins.
+const MARKERS: [(&str, Kind); 13] = [
+    ("cncf.helm", Kind::Chart),
+    ("cosign/sign/", Kind::Signature),
+    ("cosign.simplesigning", Kind::Signature),
+    ("cosign.artifact.sig", Kind::Signature),
+    ("notary.signature", Kind::Signature),
+    ("sigstore.bundle", Kind::Signature),
+    ("spdx", Kind::Sbom),
+    ("cyclonedx", Kind::Sbom),
+    ("syft", Kind::Sbom),
+    ("sbom", Kind::Sbom),
+    ("in-toto", Kind::Attestation),
+    ("dsse", Kind::Attestation),
+    ("attestation", Kind::Attestation),
+];
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, ToSchema)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum Kind {
+    Image,
+    Index,
+    Chart,
+    Signature,
+    Sbom,
+    Attestation,
+    Report,
+    Artifact,
+}
+
+impl Kind {
+    /// The kind, and the type that identifies it.
+    pub(super) fn of(row: &Manifest, document: &Document) -> (Self, String) {
+        let marked = |text: &str| MARKERS.iter().find(|it| text.contains(it.0)).map(|it| it.1);
+        let declared = row.artifact_type.as_str();
+        let predicate = row.annotations.get("dev.sigstore.bundle.predicateType");
+        let (kind, name) = if let Some(predicate) = predicate {
+            (
+                marked(predicate).unwrap_or(Self::Attestation),
+                predicate.as_str(),
+            )
+        } else if IMAGE_CONFIGS.contains(&declared) {
+            // cosign and BuildKit store their attachments as images with special layers.
+            let layer = document.layers().first().map_or("", |it| it.media_type());
+            marked(layer).map_or((Self::Image, declared), |kind| (kind, layer))
+        } else if declared.is_empty()
+            && [OCI_IMAGE_INDEX, DOCKER_MANIFEST_LIST].contains(&row.media_type.as_str())
+        {
+            (Self::Index, declared)
+        } else if is_report(declared) {
+            (Self::Report, declared)
+        } else {
+            (marked(declared).unwrap_or(Self::Artifact), declared)
+        };
+        (kind, short_name(name))
+    }
+
+    pub(crate) fn is_image(self) -> bool {
+        matches!(self, Self::Image | Self::Index)
+    }
+
+    pub(crate) fn label(self) -> &'static str {
+        match self {
+            Self::Image => "Image",
+            Self::Index => "Image index",
+            Self::Chart => "Helm chart",
+            Self::Signature => "Signature",
+            Self::Sbom => "SBOM",
+            Self::Attestation => "Attestation",
+            Self::Report => "Vulnerability report",
+            Self::Artifact => "Artifact",
+        }
+    }
+}

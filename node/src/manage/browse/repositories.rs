@@ -1,0 +1,108 @@
+//! The repository list.
+
+use std::collections::BTreeMap;
+
+use roadstead_cluster::metadata::{Fault, Table, View};
+use roadstead_cluster::{read, usage};
+use roadstead_proto::RepositoryName;
+use roadstead_proto::rpc::state;
+use serde::Serialize;
+use utoipa::ToSchema;
+
+use super::limits::ENTRIES_MAX;
+use super::paging::Selection;
+use super::{Browser, Error, Listing, Page, Sort, authorize, decode, present, walk};
+use crate::auth::Principal;
+use crate::base::error::RegistryError;
+use crate::config::Action;
+
+#[derive(Debug, Serialize, ToSchema)]
+pub(crate) struct Repository {
+    pub(crate) name: String,
+    pub(crate) tags: u64,
+    pub(crate) manifests: u64,
+    /// Bytes of distinct blobs. Null until usage has been counted at feature level 2.
+    pub(crate) size: Option<u64>,
+    pub(crate) pushed_at_unix_ms: Option<u64>,
+}
+
+pub(super) fn load(view: &dyn View, name: &str) -> Result<Option<Repository>, Fault> {
+    let is_counted = usage::is_complete(view)?;
+    Ok(read::repository(view, name)?.map(|row| Repository {
+        name: name.to_owned(),
+        tags: row.tags,
+        manifests: row.manifests,
+        size: is_counted.then_some(row.size),
+        pushed_at_unix_ms: present(row.pushed_at_unix_ms),
+    }))
+}
+
+impl Browser {
+    pub(crate) async fn repository(
+        &self,
+        principal: &Principal,
+        name: &RepositoryName,
+    ) -> Result<Repository, Error> {
+        authorize(principal, name)?;
+        let found = self.metadata.read(|view| load(view, name.as_str())).await?;
+        super::confirm_overview(&self.metadata).await?;
+        Ok(found.ok_or_else(|| RegistryError::NameUnknown(name.clone()))?)
+    }
+
+    pub(crate) async fn repositories(
+        &self,
+        principal: &Principal,
+        listing: Listing,
+    ) -> Result<Page<Repository>, Error> {
+        Ok(self.namespace(principal, "", listing).await?.0)
+    }
+
+    /// Lists the repositories below a namespace, and the first of its direct child namespaces with
+    /// the number of repositories in each. The empty namespace is the whole registry.
+    pub(crate) async fn namespace(
+        &self,
+        principal: &Principal,
+        namespace: &str,
+        listing: Listing,
+    ) -> Result<(Page<Repository>, BTreeMap<String, u64>), Error> {
+        let principal = principal.clone();
+        let prefix = present(namespace)
+            .map(|it| format!("{it}/"))
+            .unwrap_or_default();
+        self.read(move |view| {
+            let mut selection = Selection::new(&listing);
+            let mut children = BTreeMap::new();
+            walk(
+                view,
+                Table::Repositories,
+                prefix.as_bytes(),
+                |[name], row| {
+                    if !name.contains(&listing.text) || !principal.may(Action::Pull, name) {
+                        return Ok(());
+                    }
+                    let row: state::Repository = decode(row)?;
+                    let value = match listing.sort {
+                        Sort::Name | Sort::Version | Sort::Pulled => 0,
+                        Sort::Pushed => row.pushed_at_unix_ms,
+                        Sort::Size => row.size,
+                        Sort::Tags => row.tags,
+                    };
+                    if !row.deleting {
+                        selection.offer(value, name);
+                        let rest = name
+                            .strip_prefix(&prefix)
+                            .and_then(|rest| rest.split_once('/'));
+                        if let Some((child, _)) = rest
+                            && (children.len() < ENTRIES_MAX || children.contains_key(child))
+                        {
+                            *children.entry(child.to_owned()).or_default() += 1;
+                        }
+                    }
+                    Ok(())
+                },
+            )?;
+            Ok((selection.finish(|_, name| load(view, name))?, children))
+        })
+        .await
+    }
+}

@@ -1,0 +1,134 @@
+//! The vulnerability reports of an image, or of the images in an index.
+
+use std::collections::BTreeSet;
+
+use roadstead_cluster::metadata::{Fault, View};
+use roadstead_cluster::{read, scans};
+use roadstead_proto::{Digest, Reference, RepositoryName};
+use serde::Serialize;
+use tokio::time::{Instant, timeout_at};
+use utoipa::ToSchema;
+
+use super::attachments::Attachments;
+use super::document::Document;
+use super::limits::{ENTRIES_MAX, REPORTS_MAX, STORE_TIMEOUT};
+use super::{Browser, Error, Kind, Summary};
+use crate::auth::Principal;
+use crate::supply_chain::vulnerabilities::{self, Report};
+
+/// The verified report of a manifest, or the newest attached report of one scanner.
+#[derive(Debug, Default, Serialize, ToSchema)]
+pub(crate) struct Scan {
+    /// The digest of the report's own manifest.
+    pub(crate) digest: String,
+    /// Set if the report is about one image of the requested index.
+    pub(crate) platform: Option<String>,
+    pub(crate) pushed_at_unix_ms: u64,
+    /// Whether the built-in scanner wrote it. Anyone who can push can attach others.
+    pub(crate) is_verified: bool,
+    pub(crate) report: Option<Report>,
+    /// Why the report is missing or may not be the newest.
+    pub(crate) notice: Option<String>,
+}
+
+impl Browser {
+    pub(crate) async fn scans(
+        &self,
+        principal: &Principal,
+        name: &RepositoryName,
+        reference: &Reference,
+    ) -> Result<Vec<Scan>, Error> {
+        let mut scans = self.read_manifest(principal, name, reference, find).await?;
+        let deadline = Instant::now() + STORE_TIMEOUT;
+        for scan in &mut scans {
+            match timeout_at(deadline, self.report(name, &scan.digest)).await {
+                Ok(Ok(report)) => scan.report = Some(report),
+                Ok(Err(notice)) => scan.notice = Some(notice),
+                Err(_) => scan.notice = Some("Reading the report timed out.".to_owned()),
+            }
+        }
+        Ok(scans)
+    }
+
+    async fn report(&self, name: &RepositoryName, digest: &str) -> Result<Report, String> {
+        let key = (name.to_string(), digest.to_owned());
+        if let Some(cached) = self.reports.lock().await.get(&key) {
+            return Ok(cached.clone());
+        }
+        let digest = digest
+            .parse::<Digest>()
+            .map_err(|error| error.to_string())?;
+        let report = vulnerabilities::load(&self.registry, name, &digest).await;
+        let report = report.map_err(|notice| notice.to_string())?;
+        self.reports.lock().await.put(key, report.clone());
+        Ok(report)
+    }
+}
+
+/// Returns the report of a manifest's verdict, if it is stored.
+fn verified(view: &dyn View, repository: &str, subject: &str) -> Result<Option<Scan>, Fault> {
+    let summary = scans::scan(view, repository, subject)?.and_then(|row| row.summary);
+    let digest = summary.unwrap_or_default().report;
+    Ok(read::manifest(view, repository, &digest)?.map(|row| Scan {
+        digest,
+        pushed_at_unix_ms: row.pushed_at_unix_ms,
+        is_verified: true,
+        ..Scan::default()
+    }))
+}
+
+fn find(view: &dyn View, repository: &str, summary: Summary) -> Result<Vec<Scan>, Fault> {
+    let Summary {
+        digest,
+        pushed_at_unix_ms,
+        kind,
+        ..
+    } = summary;
+    if kind == Kind::Report {
+        let subject = read::manifest(view, repository, &digest)?
+            .unwrap_or_default()
+            .subject;
+        return Ok(vec![Scan {
+            is_verified: verified(view, repository, &subject)?
+                .is_some_and(|it| it.digest == digest),
+            digest,
+            pushed_at_unix_ms,
+            ..Scan::default()
+        }]);
+    }
+    let document = Document::brief(view, repository, &digest)?;
+    let children = document.manifests().iter().take(ENTRIES_MAX);
+    let children = children.map(|child| (child.digest.as_str(), child.platform()));
+    let mut attachments = Attachments::new(view, repository);
+    let mut scans = Vec::new();
+    for (subject, platform) in [(digest.as_str(), None)].into_iter().chain(children) {
+        let verified = verified(view, repository, subject)?;
+        let own = verified.as_ref().map(|it| it.digest.clone());
+        scans.extend(verified.map(|scan| Scan {
+            platform: platform.clone(),
+            ..scan
+        }));
+        let mut scanners = BTreeSet::new();
+        for attachment in attachments.of(subject, 0, BTreeSet::new())? {
+            if attachment.kind == Kind::Report
+                && own.as_ref() != Some(&attachment.digest)
+                && scanners.insert(attachment.artifact_type)
+            {
+                scans.push(Scan {
+                    digest: attachment.digest,
+                    platform: platform.clone(),
+                    pushed_at_unix_ms: attachment.pushed_at_unix_ms,
+                    ..Scan::default()
+                });
+            }
+        }
+    }
+    let is_incomplete = attachments.is_incomplete || scans.len() > REPORTS_MAX;
+    scans.sort_by_key(|scan| !scan.is_verified);
+    scans.truncate(REPORTS_MAX);
+    if let Some(first) = scans.first_mut().filter(|_| is_incomplete) {
+        first.notice =
+            Some("There are too many attachments; other or newer reports may exist.".to_owned());
+    }
+    Ok(scans)
+}

@@ -1,0 +1,166 @@
+//! What a listing shows of a tag or manifest.
+
+use futures::{StreamExt, stream};
+use roadstead_cluster::metadata::{Fault, View};
+use roadstead_cluster::{activity, policy, read, retention};
+use roadstead_proto::rpc::state::Tag;
+use roadstead_proto::{Digest, Reference, RepositoryName};
+use serde::Serialize;
+use utoipa::ToSchema;
+
+use super::document::{self, Document, Entry, Platform};
+use super::limits::{ENTRIES_MAX, STORE_READS, STORE_TIMEOUT};
+use super::{Browser, Kind, Verdict, present};
+use crate::supply_chain::signatures::Status;
+
+/// A tag, or a manifest that was requested by digest.
+#[derive(Debug, Serialize, ToSchema)]
+pub(crate) struct Summary {
+    pub(crate) tag: Option<String>,
+    pub(crate) digest: String,
+    pub(crate) kind: Kind,
+    pub(crate) media_type: String,
+    pub(crate) artifact_type: String,
+    pub(crate) platforms: Vec<String>,
+    /// Compressed bytes of distinct configs and layers, over all stored platforms.
+    pub(crate) size: Option<u64>,
+    /// For a copied tag, the time that the pusher claimed.
+    pub(crate) pushed_at_unix_ms: u64,
+    /// When a copied tag arrived here. Absent unless the pusher claimed another time.
+    pub(crate) arrived_at_unix_ms: Option<u64>,
+    /// The last recorded pull of the manifest, by any tag or by digest.
+    pub(crate) pulled_at_unix_ms: Option<u64>,
+    /// `unsigned`, `signed` (not checked), `verified`, `rejected` (by the policy) or `unknown`.
+    pub(crate) signature: &'static str,
+    /// Why the policy rejects the signatures.
+    pub(crate) signature_error: Option<String>,
+    pub(crate) is_immutable: bool,
+    /// Null unless the built-in scanner has connected and the manifest has an image.
+    pub(crate) scan: Option<Verdict>,
+    #[serde(skip)]
+    config: Option<Digest>,
+}
+
+/// The push time of a tag, or else the time of its last change.
+pub(super) fn pushed_at(tag: &Tag) -> u64 {
+    retention::push_time(tag).unwrap_or(tag.updated_at_unix_ms)
+}
+
+/// Below feature level 3 the arrival is not recorded, but it cannot precede that of the manifest.
+fn arrived_at(tag: &Tag, manifest_unix_ms: u64) -> Option<u64> {
+    let arrived = tag.arrived_unix_ms.max(manifest_unix_ms);
+    (tag.is_replica && arrived > pushed_at(tag)).then_some(arrived)
+}
+
+impl Summary {
+    pub(super) fn of(
+        view: &dyn View,
+        repository: &str,
+        reference: &Reference,
+    ) -> Result<Option<Self>, Fault> {
+        match reference {
+            Reference::Digest(digest) => Self::of_digest(view, repository, digest.as_str()),
+            Reference::Tag(tag) => Self::of_tag(view, repository, tag.as_str()),
+        }
+    }
+
+    pub(super) fn of_tag(
+        view: &dyn View,
+        repository: &str,
+        tag: &str,
+    ) -> Result<Option<Self>, Fault> {
+        let Some(row) = read::tag(view, repository, tag)? else {
+            return Ok(None);
+        };
+        let is_immutable = policy::is_immutable(view, repository, tag)?;
+        Ok(
+            Self::of_digest(view, repository, &row.digest)?.map(|summary| Self {
+                tag: Some(tag.to_owned()),
+                pushed_at_unix_ms: pushed_at(&row),
+                arrived_at_unix_ms: arrived_at(&row, summary.pushed_at_unix_ms),
+                is_immutable,
+                ..summary
+            }),
+        )
+    }
+
+    pub(super) fn of_digest(
+        view: &dyn View,
+        repository: &str,
+        digest: &str,
+    ) -> Result<Option<Self>, Fault> {
+        let Some(row) = read::manifest(view, repository, digest)? else {
+            return Ok(None);
+        };
+        let document = Document::brief(view, repository, digest)?;
+        let (kind, artifact_type) = Kind::of(&row, &document);
+        let platforms = document.manifests().iter().filter_map(Entry::platform);
+        let mut platforms: Vec<_> = platforms.take(ENTRIES_MAX).collect();
+        platforms.dedup();
+        Ok(Some(Self {
+            tag: None,
+            digest: digest.to_owned(),
+            kind,
+            media_type: row.media_type,
+            artifact_type,
+            platforms,
+            size: document::size(view, repository, digest)?,
+            pushed_at_unix_ms: row.pushed_at_unix_ms,
+            arrived_at_unix_ms: None,
+            pulled_at_unix_ms: present(activity::of(view, repository, digest)?.pulled_at_unix_ms),
+            signature: "unknown",
+            signature_error: None,
+            is_immutable: false,
+            scan: Verdict::of(view, repository, digest)?,
+            config: document
+                .config
+                .filter(|_| kind == Kind::Image)
+                .map(|it| it.digest),
+        }))
+    }
+}
+
+impl Browser {
+    /// Adds what depends on the object store. A failing or slow store leaves it unknown.
+    pub(super) async fn complete(
+        &self,
+        name: &RepositoryName,
+        summaries: impl IntoIterator<Item = &mut Summary>,
+    ) {
+        let pending: Vec<_> = summaries
+            .into_iter()
+            .map(|it| self.complete_one(name, it))
+            .collect();
+        let all = stream::iter(pending)
+            .buffer_unordered(STORE_READS)
+            .collect::<()>();
+        if tokio::time::timeout(STORE_TIMEOUT, all).await.is_err() {
+            tracing::warn!(repository = %name, "timed out reading platforms and signatures");
+        }
+    }
+
+    async fn complete_one(&self, name: &RepositoryName, summary: &mut Summary) {
+        // The signature lookup reads metadata inline, so let other requests run in between.
+        tokio::task::yield_now().await;
+        if let Ok(status) = self.signatures.status(name, &summary.digest).await {
+            summary.signature = status.as_str();
+            if let Status::Rejected(reason) = status {
+                summary.signature_error = Some(reason);
+            }
+        }
+        if let Some(config) = &summary.config {
+            summary.platforms.extend(self.platform(name, config).await);
+        }
+    }
+
+    async fn platform(&self, name: &RepositoryName, config: &Digest) -> Option<String> {
+        let key = (name.to_string(), config.to_string());
+        if let Some(cached) = self.platforms.lock().await.get(&key) {
+            return cached.clone();
+        }
+        let parsed = self.read_config::<Platform>(name, config).await.ok()?;
+        let platform = parsed.and_then(|platform| platform.name());
+        self.platforms.lock().await.put(key, platform.clone());
+        platform
+    }
+}

@@ -1,0 +1,104 @@
+//! The Markdown description of each repository.
+
+mod markdown;
+
+use roadstead_cluster::Metadata;
+use roadstead_cluster::metadata::description;
+use roadstead_cluster::metadata::limits::DESCRIPTION_BYTES_MAX;
+use roadstead_proto::RepositoryName;
+use roadstead_proto::rpc::metadata::SetDescription;
+use roadstead_proto::rpc::metadata::command::Action as Command;
+use roadstead_proto::rpc::metadata::refusal::Reason;
+use roadstead_proto::rpc::state::Description;
+
+pub(crate) use self::markdown::to_html;
+use crate::auth::Principal;
+use crate::base::error::{OperationError, RegistryError};
+use crate::config::Action;
+use crate::content::registry::WriteAccess;
+use crate::content::registry::repositories::confirm_overview;
+use crate::manage::resources::ResourceError;
+
+/// Returns a description, which is empty if the repository has none.
+pub(crate) async fn get(
+    metadata: &Metadata,
+    principal: &Principal,
+    name: &RepositoryName,
+) -> Result<Description, OperationError> {
+    check_visible(principal, name)?;
+    let found = metadata
+        .read(|view| description::get(view, name.as_str()))
+        .await?;
+    confirm_overview(metadata).await?;
+    found.ok_or_else(|| unknown(name))
+}
+
+/// Fails unless the principal may change a description.
+pub(crate) fn check_editor(
+    principal: &Principal,
+    name: &RepositoryName,
+) -> Result<(), ResourceError> {
+    check_visible(principal, name)?;
+    if !principal.may(Action::Delete, name.as_str()) {
+        return Err(ResourceError::Forbidden(format!(
+            "changing the description requires delete access to {name}"
+        )));
+    }
+    Ok(())
+}
+
+/// Replaces a description, unless its version differs from `expected_version`. A blank text removes
+/// it.
+pub(crate) async fn set(
+    _: WriteAccess,
+    metadata: &Metadata,
+    principal: &Principal,
+    name: &RepositoryName,
+    text: &str,
+    expected_version: Option<u64>,
+) -> Result<Description, ResourceError> {
+    check_editor(principal, name)?;
+    let command = Command::SetDescription(SetDescription {
+        repository: name.to_string(),
+        text: normalize(text)?,
+        expected_version,
+    });
+    let enabled = metadata.require_feature_level(description::LEVEL).await;
+    enabled.map_err(OperationError::from)?;
+    let result = metadata.execute(command).await;
+    result.map_err(|error| match error.reason() {
+        Some(Reason::RepositoryUnknown) => unknown(name).into(),
+        Some(Reason::DescriptionChanged) => ResourceError::Stale(format!(
+            "the description of {name} has changed since it was read"
+        )),
+        _ => OperationError::from(error).into(),
+    })
+}
+
+/// Removes a byte order mark, and the carriage returns that browsers and Windows editors add.
+pub(crate) fn normalize(text: &str) -> Result<String, ResourceError> {
+    let text = text.trim_start_matches('\u{feff}').replace("\r\n", "\n");
+    if text.len() > DESCRIPTION_BYTES_MAX {
+        return Err(ResourceError::Invalid(format!(
+            "the description has {} bytes; the limit is {DESCRIPTION_BYTES_MAX}",
+            text.len()
+        )));
+    }
+    Ok(if text.trim().is_empty() {
+        String::new()
+    } else {
+        text
+    })
+}
+
+fn check_visible(principal: &Principal, name: &RepositoryName) -> Result<(), OperationError> {
+    if principal.may(Action::Pull, name.as_str()) {
+        Ok(())
+    } else {
+        Err(unknown(name))
+    }
+}
+
+fn unknown(name: &RepositoryName) -> OperationError {
+    RegistryError::NameUnknown(name.clone()).into()
+}

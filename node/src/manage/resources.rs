@@ -1,0 +1,228 @@
+//! The use cases for replicated resources: projects, users, groups and robots.
+//!
+//! Each one takes a [`Principal`] and checks it against the table in `operation`. The gRPC services,
+//! the JSON API and the UI only translate requests and errors.
+
+mod accounts;
+mod difference;
+mod error;
+mod explain;
+pub(crate) mod limits;
+mod operation;
+mod plan;
+mod project;
+mod queries;
+mod removal;
+mod reports;
+pub(crate) mod robots;
+mod settings;
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::sync::Arc;
+
+use roadstead_cluster::Metadata;
+use roadstead_cluster::resources::{LEVEL, Snapshot};
+use roadstead_proto::rpc::metadata::command::Action;
+use roadstead_proto::rpc::metadata::refusal::Reason;
+use roadstead_proto::rpc::resources::{
+    ApplyResourcesRequest, ChangeResources, DeleteResourceRequest, Document, Kind, Resource,
+    ResourceResults,
+};
+use tokio::sync::Mutex;
+use tokio::time::{sleep, timeout};
+
+pub(crate) use self::error::ResourceError;
+use self::limits::{ATTEMPTS_MAX, FIRST_CHANGE_TIMEOUT, RETRY_DELAY};
+pub(crate) use self::operation::{Operation, allows, require};
+pub(crate) use self::plan::Context;
+use self::plan::{Plan, Request};
+pub(crate) use self::queries::Summary;
+pub(crate) use self::settings::SettingsHandler;
+use crate::auth::{Authenticator, Principal};
+use crate::maintenance::repository_policy::Policies;
+
+/// What one kind of resource adds to the common steps of a change.
+pub(crate) trait Handler: Send + Sync {
+    /// Runs on a blocking thread after the role check. Authorizes what the role alone does not
+    /// decide, and turns `wanted` into the resource to store. If nothing changes, that must equal
+    /// `current`.
+    fn prepare(
+        &self,
+        _context: &Context<'_>,
+        _current: Option<&Resource>,
+        _wanted: &mut Resource,
+    ) -> Result<(), ResourceError> {
+        Ok(())
+    }
+
+    /// Removes the secrets of a resource, and returns them so that a change can be detected.
+    fn redact(&self, _resource: &mut Resource) -> Vec<u8> {
+        Vec::new()
+    }
+
+    /// Returns what this node's configuration defines, each with its key.
+    fn in_files(&self) -> Vec<(Resource, String)> {
+        Vec::new()
+    }
+
+    /// Returns the repository prefixes or patterns that a resource occupies.
+    fn prefixes(&self, _resource: &Resource) -> Vec<String> {
+        Vec::new()
+    }
+}
+
+/// Manages the resources of a cluster.
+#[derive(Clone)]
+pub(crate) struct Resources {
+    metadata: Metadata,
+    authenticator: Option<Arc<Authenticator>>,
+    policies: Policies,
+    handlers: BTreeMap<Kind, Arc<dyn Handler>>,
+    /// Keeps this node's changes from refusing each other.
+    changing: Arc<Mutex<()>>,
+}
+
+impl fmt::Debug for Resources {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.debug_struct("Resources").finish_non_exhaustive()
+    }
+}
+
+impl Resources {
+    pub(crate) fn new(
+        metadata: Metadata,
+        authenticator: Option<Arc<Authenticator>>,
+        policies: Policies,
+    ) -> Self {
+        let resources = Self {
+            metadata,
+            authenticator: authenticator.clone(),
+            policies,
+            handlers: BTreeMap::new(),
+            changing: Arc::default(),
+        };
+        resources
+            .with(Kind::Project, project::Projects)
+            .with(Kind::User, accounts::Users(authenticator.clone()))
+            .with(Kind::Group, accounts::Groups(authenticator))
+            .with(Kind::Robot, robots::Robots)
+    }
+
+    /// Sets the handler of a kind.
+    pub(crate) fn with(mut self, kind: Kind, handler: impl Handler + 'static) -> Self {
+        self.handlers.insert(kind, Arc::new(handler));
+        self
+    }
+
+    fn handler(&self, kind: Kind) -> Result<&dyn Handler, ResourceError> {
+        let handler = self.handlers.get(&kind).map(Arc::as_ref);
+        handler.ok_or_else(|| ResourceError::Invalid("this kind of resource is unknown".to_owned()))
+    }
+
+    /// Creates, replaces and prunes resources. Either every change takes effect, or none does.
+    pub(crate) async fn apply(
+        &self,
+        principal: &Principal,
+        request: ApplyResourcesRequest,
+    ) -> Result<ResourceResults, ResourceError> {
+        let request = Request {
+            prune_kinds: request.prune_kinds().collect(),
+            prunes: request.prune || !request.prune_kinds.is_empty(),
+            is_dry_run: request.dry_run,
+            documents: request.documents,
+            ..Request::default()
+        };
+        self.change(principal, request).await
+    }
+
+    /// Deletes a resource, with what belongs to it and every membership that names it.
+    pub(crate) async fn delete(
+        &self,
+        principal: &Principal,
+        request: DeleteResourceRequest,
+    ) -> Result<ResourceResults, ResourceError> {
+        let request = Request {
+            is_dry_run: request.dry_run,
+            deletion: Some(request),
+            ..Request::default()
+        };
+        self.change(principal, request).await
+    }
+
+    /// Returns the latest resources, and the principal with the memberships that they give it.
+    async fn current(
+        &self,
+        principal: &Principal,
+    ) -> Result<(Principal, Arc<Snapshot>), ResourceError> {
+        Box::pin(self.metadata.require_feature_level(LEVEL)).await?;
+        Box::pin(self.metadata.read(|_| Ok(()))).await?;
+        let snapshot = self.metadata.resources()?;
+        Ok((principal.with_resources(&snapshot), snapshot))
+    }
+
+    /// Plans a request and commits it. If another change comes first, plans it again.
+    async fn change(
+        &self,
+        principal: &Principal,
+        request: Request,
+    ) -> Result<ResourceResults, ResourceError> {
+        let request = Arc::new(request);
+        for attempt in 1..=ATTEMPTS_MAX {
+            let turn = self.changing.lock().await;
+            let (principal, snapshot) = self.current(principal).await?;
+            let (revision, is_first) = (snapshot.revision(), snapshot.count() == 0);
+            let (this, planned) = (self.clone(), Arc::clone(&request));
+            let planning = move || plan::make(&this, &principal, &snapshot, &planned);
+            let Plan { changes, results } = tokio::task::spawn_blocking(planning).await??;
+            if request.is_dry_run || changes.is_empty() {
+                return Ok(results);
+            }
+            let command = Action::ChangeResources(ChangeResources { revision, changes });
+            let executed = Box::pin(self.metadata.execute::<()>(command)).await;
+            drop(turn);
+            match executed {
+                Ok(()) if is_first => {
+                    let _ = timeout(FIRST_CHANGE_TIMEOUT, Box::pin(self.reach_members())).await;
+                    return Ok(results);
+                }
+                Ok(()) => return Ok(results),
+                Err(error) if error.reason() == Some(Reason::RevisionStale) => {
+                    sleep(RETRY_DELAY * attempt).await;
+                }
+                Err(error) => return Err(error.into()),
+            }
+        }
+        Err(ResourceError::Conflict(
+            "other changes keep arriving first; try again".to_owned(),
+        ))
+    }
+
+    /// Waits until the members that respond have applied what this node has. A node that knows no
+    /// resources authenticates without a read barrier, so it would refuse the first users briefly.
+    async fn reach_members(&self) -> Result<(), roadstead_cluster::Error> {
+        self.metadata.read(|_| Ok(())).await?;
+        let index = self.metadata.status().last_applied_index;
+        loop {
+            let members = self.metadata.members().await?.members;
+            if (members.iter().flat_map(|it| &it.status)).all(|it| it.last_applied_index >= index) {
+                return Ok(());
+            }
+            sleep(RETRY_DELAY).await;
+        }
+    }
+}
+
+impl Request {
+    fn one(resource: Resource, version: Option<u64>) -> Self {
+        let document = Document {
+            resource: Some(resource),
+            version,
+            origin: String::new(),
+        };
+        Self {
+            documents: vec![document],
+            ..Self::default()
+        }
+    }
+}

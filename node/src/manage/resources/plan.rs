@@ -1,0 +1,347 @@
+//! Turns a request into the changes of one command, checked against one revision of the store.
+
+use std::cell::{OnceCell, RefCell};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use prost::Message;
+use roadstead_cluster::metadata::limits::{RESOURCE_BYTES_MAX, RESOURCE_CHANGES_MAX, ROBOTS_MAX};
+use roadstead_cluster::read;
+use roadstead_cluster::resources::{KINDS, Snapshot, kind_name, kind_of, project_of, robot_entry};
+use roadstead_proto::rpc::resources::resource_result::Effect;
+use roadstead_proto::rpc::resources::{
+    Change, DeleteResourceRequest, Document, Entry, Kind, Resource, ResourceResult,
+    ResourceResults, RobotSecret,
+};
+
+use super::limits::{DOCUMENTS_MAX, REQUEST_BYTES_MAX, RESOURCES_MAX, WARNINGS_MAX};
+use super::operation::{Operation, allows, require};
+use super::{ResourceError, Resources, accounts, difference, removal, robots};
+use crate::auth::Principal;
+use crate::config::Rules;
+use crate::config::resources::validate;
+use crate::content::audit::field;
+
+#[derive(Default)]
+pub(super) struct Request {
+    pub(super) documents: Vec<Document>,
+    pub(super) deletion: Option<DeleteResourceRequest>,
+    pub(super) prunes: bool,
+    pub(super) prune_kinds: Vec<Kind>,
+    pub(super) is_dry_run: bool,
+    /// A new secret for the robot in `documents`.
+    pub(super) secret: Option<RobotSecret>,
+}
+
+#[derive(Default)]
+pub(super) struct Plan {
+    pub(super) changes: Vec<Change>,
+    pub(super) results: ResourceResults,
+}
+
+/// What a request is planned against.
+pub(crate) struct Context<'a> {
+    pub(crate) principal: &'a Principal,
+    /// The resources before the request.
+    pub(crate) snapshot: &'a Snapshot,
+    pub(super) resources: &'a Resources,
+    pub(super) request: &'a Request,
+    pub(super) documents: BTreeMap<(Kind, &'a str), &'a Document>,
+    /// The keys of what the configuration defines.
+    pub(super) in_files: BTreeMap<(Kind, String), String>,
+    robots: OnceCell<Robots>,
+    warnings: RefCell<Vec<String>>,
+}
+
+/// Each robot with the ID of its credential, by name.
+type Robots = BTreeMap<String, (Arc<Entry>, String)>;
+
+impl Context<'_> {
+    /// Returns the resources of a kind that the request contains.
+    pub(crate) fn pending(&self, kind: Kind) -> impl Iterator<Item = &Resource> {
+        let documents = self.documents.range((kind, "")..);
+        let documents = documents.take_while(move |((other, _), _)| *other == kind);
+        documents.filter_map(|(_, document)| document.resource.as_ref())
+    }
+
+    /// Adds a remark to the response.
+    pub(crate) fn warn(&self, warning: String) {
+        let mut warnings = self.warnings.borrow_mut();
+        if warnings.len() < WARNINGS_MAX {
+            warnings.push(warning);
+        }
+    }
+
+    /// Returns the access rules, without which every user would have full access.
+    pub(super) fn rules(&self) -> Result<Arc<Rules>, ResourceError> {
+        let rules = self
+            .resources
+            .authenticator
+            .as_ref()
+            .and_then(|it| it.rules());
+        rules.ok_or_else(|| {
+            ResourceError::Conflict(
+                "projects, users and groups require an `access` section in the configuration"
+                    .to_owned(),
+            )
+        })
+    }
+
+    /// Returns whether the store, the request or the configuration has a resource.
+    pub(super) fn knows(&self, kind: Kind, name: &str) -> bool {
+        self.snapshot.get(kind, name).is_some()
+            || self.documents.contains_key(&(kind, name))
+            || self.in_files.contains_key(&(kind, name.to_owned()))
+    }
+
+    fn robots(&self) -> Result<&Robots, ResourceError> {
+        if let Some(robots) = self.robots.get() {
+            return Ok(robots);
+        }
+        let metadata = &self.resources.metadata;
+        let rows = metadata.read_local(|view| read::robots(view, None, ROBOTS_MAX as usize))?;
+        let robots = rows.items.into_iter().map(|(name, row)| {
+            let entry = Arc::new(robot_entry(&name, &row));
+            (name, (entry, row.credential_id))
+        });
+        Ok(self.robots.get_or_init(|| robots.collect()))
+    }
+
+    /// Returns a stored resource of any kind, including robots.
+    pub(super) fn stored(&self, kind: Kind, name: &str) -> Result<Option<&Entry>, ResourceError> {
+        let entry = match kind {
+            Kind::Robot => self.robots()?.get(name).map(|(entry, _)| entry),
+            _ => self.snapshot.get(kind, name),
+        };
+        Ok(entry.map(Arc::as_ref))
+    }
+
+    pub(super) fn all_stored(&self, kind: Kind) -> Result<Vec<&Entry>, ResourceError> {
+        Ok(match kind {
+            Kind::Robot => self.robots()?.values().map(|it| it.0.as_ref()).collect(),
+            _ => self.snapshot.all(kind).map(Arc::as_ref).collect(),
+        })
+    }
+}
+
+pub(super) fn make(
+    resources: &Resources,
+    principal: &Principal,
+    snapshot: &Snapshot,
+    request: &Request,
+) -> Result<Plan, ResourceError> {
+    let in_files = resources.handlers.values().flat_map(|it| it.in_files());
+    let in_files = in_files.map(|(resource, key)| ((kind_of(&resource), resource.name), key));
+    let context = Context {
+        principal,
+        snapshot,
+        resources,
+        request,
+        documents: index(&request.documents)?,
+        in_files: in_files.collect(),
+        robots: OnceCell::new(),
+        warnings: RefCell::default(),
+    };
+    accounts::check_password_count(&context)?;
+    let mut plan = Plan::default();
+    for kind in KINDS {
+        for resource in context.pending(*kind) {
+            let document = context.documents[&(*kind, resource.name.as_str())];
+            let planned = plan.put(&context, resource.clone(), document.version);
+            planned.map_err(|error| error.at(&place(document)))?;
+        }
+    }
+    removal::plan(&context, &mut plan)?;
+    robots::check_counts(&context, &plan)?;
+    plan.check_size(snapshot)?;
+    plan.results.warnings = context.warnings.take();
+    Ok(plan)
+}
+
+/// Names a document in error messages.
+pub(super) fn place(document: &Document) -> String {
+    let resource = document.resource.as_ref();
+    let kind = kind_name(resource.map_or(Kind::Unspecified, kind_of));
+    let name = resource.map_or("", |it| &it.name);
+    let place = match document.origin.as_str() {
+        "" => format!("{kind} {name}"),
+        origin => format!("{origin}: {kind} {name}"),
+    };
+    field(place).replace(char::is_control, " ")
+}
+
+/// Validates the documents, and refuses two for one resource.
+fn index(documents: &[Document]) -> Result<BTreeMap<(Kind, &str), &Document>, ResourceError> {
+    if documents.len() > DOCUMENTS_MAX {
+        return Err(ResourceError::Invalid(format!(
+            "at most {DOCUMENTS_MAX} resources can be applied together"
+        )));
+    }
+    let mut index = BTreeMap::new();
+    for document in documents {
+        let invalid = |reason| ResourceError::Invalid(reason).at(&place(document));
+        let resource = document.resource.as_ref();
+        let resource = resource.ok_or_else(|| invalid("the document is empty".to_owned()))?;
+        validate(resource).map_err(invalid)?;
+        if let Some(first) = index.insert((kind_of(resource), resource.name.as_str()), document) {
+            return Err(invalid(format!(
+                "it is defined twice; see {}",
+                place(first)
+            )));
+        }
+    }
+    Ok(index)
+}
+
+impl Plan {
+    fn put(
+        &mut self,
+        context: &Context<'_>,
+        mut wanted: Resource,
+        expected: Option<u64>,
+    ) -> Result<(), ResourceError> {
+        let kind = kind_of(&wanted);
+        let current = context.stored(kind, &wanted.name)?;
+        authorize(context, kind, &wanted.name, expected)?;
+        if let Some(key) = context.in_files.get(&(kind, wanted.name.clone())) {
+            return Err(ResourceError::Conflict(format!(
+                "`{key}` in the node's configuration also defines it; remove it from one of the two"
+            )));
+        }
+        check_version(current, expected)?;
+        let handler = context.resources.handler(kind)?;
+        handler.prepare(
+            context,
+            current.and_then(|it| it.resource.as_ref()),
+            &mut wanted,
+        )?;
+        if wanted.encoded_len() > RESOURCE_BYTES_MAX {
+            let message = format!("it is larger than {RESOURCE_BYTES_MAX} bytes");
+            return Err(ResourceError::Invalid(message));
+        }
+        self.add(context, kind, &wanted.name.clone(), Some(wanted))
+    }
+
+    /// Adds the change from the stored resource to `wanted`, which is `None` for a deletion.
+    pub(super) fn add(
+        &mut self,
+        context: &Context<'_>,
+        kind: Kind,
+        name: &str,
+        wanted: Option<Resource>,
+    ) -> Result<(), ResourceError> {
+        let entry = context.stored(kind, name)?;
+        let current = entry.and_then(|it| it.resource.as_ref());
+        let handler = context.resources.handler(kind)?;
+        let (kept, next) = (
+            entry.map_or(0, |it| it.version),
+            context.snapshot.revision() + 1,
+        );
+        let (effect, version) = match (current, &wanted) {
+            (_, None) => (Effect::Deleted, 0),
+            (None, Some(_)) => (Effect::Created, next),
+            (Some(current), Some(wanted)) if current == wanted => (Effect::Unchanged, kept),
+            (Some(_), Some(_)) => (Effect::Updated, next),
+        };
+        let mut change = Change {
+            kind: kind.into(),
+            name: name.to_owned(),
+            summary: difference::describe(handler, current, wanted.as_ref()),
+            requires_empty: (kind, effect) == (Kind::Project, Effect::Created)
+                && !allows(context.principal, Operation::Reassign, None),
+            keeps_cursor: context.in_files.contains_key(&(kind, name.to_owned())),
+            resource: wanted,
+            ..Change::default()
+        };
+        if kind == Kind::Robot {
+            let previous = context.robots()?.get(name).map(|(_, id)| id.clone());
+            change.previous_credential_id = previous.unwrap_or_default();
+            robots::add_secret(context, effect, &mut change)?;
+        }
+        self.results.results.push(ResourceResult {
+            kind: kind.into(),
+            name: name.to_owned(),
+            effect: effect.into(),
+            summary: change.summary.clone(),
+            version: if context.request.is_dry_run {
+                kept
+            } else {
+                version
+            },
+        });
+        if effect != Effect::Unchanged || change.secret.is_some() {
+            self.changes.push(change);
+        }
+        Ok(())
+    }
+
+    fn check_size(&self, snapshot: &Snapshot) -> Result<(), ResourceError> {
+        let bytes: usize = self.changes.iter().map(Message::encoded_len).sum();
+        if bytes > REQUEST_BYTES_MAX || self.changes.len() > RESOURCE_CHANGES_MAX {
+            return Err(ResourceError::Invalid(format!(
+                "one request can change at most {RESOURCE_CHANGES_MAX} resources, of {REQUEST_BYTES_MAX} \
+                 bytes together; split it"
+            )));
+        }
+        let count = |effect| {
+            let results = self.results.results.iter();
+            results
+                .filter(|it| it.effect() == effect && it.kind() != Kind::Robot)
+                .count()
+        };
+        if snapshot.count() + count(Effect::Created) > RESOURCES_MAX + count(Effect::Deleted) {
+            return Err(ResourceError::Conflict(format!(
+                "the limit of {RESOURCES_MAX} resources is reached; delete unused ones"
+            )));
+        }
+        Ok(())
+    }
+}
+
+/// Checks the role that creating or replacing a resource needs.
+fn authorize(
+    context: &Context<'_>,
+    kind: Kind,
+    name: &str,
+    expected: Option<u64>,
+) -> Result<(), ResourceError> {
+    let (principal, project) = (context.principal, project_of(kind, name));
+    let is_missing = project.is_some_and(|it| context.snapshot.project(it).is_none());
+    let is_hidden = !allows(principal, Operation::ViewProject, project);
+    if kind == Kind::Project && (is_missing || is_hidden || expected == Some(0)) {
+        require(principal, Operation::CreateProject, None)?;
+        if is_missing {
+            return Ok(());
+        }
+        return Err(match is_hidden {
+            true => super::project::in_use(),
+            false => ResourceError::Exists("it already exists".to_owned()),
+        });
+    }
+    // Whoever may create the project becomes its owner.
+    if is_missing && project.is_some_and(|it| context.knows(Kind::Project, it)) {
+        return Ok(());
+    }
+    require(principal, Operation::to_change(kind), project)?;
+    match project.filter(|_| is_missing) {
+        Some(project) => Err(ResourceError::not_found(Kind::Project, project)),
+        None => Ok(()),
+    }
+}
+
+pub(super) fn check_version(
+    current: Option<&Entry>,
+    expected: Option<u64>,
+) -> Result<(), ResourceError> {
+    match (current.map(|it| it.version), expected) {
+        (_, None) | (None, Some(0)) => Ok(()),
+        (Some(_), Some(0)) => Err(ResourceError::Exists("it already exists".to_owned())),
+        (Some(version), Some(expected)) if version == expected => Ok(()),
+        (Some(version), Some(expected)) => Err(ResourceError::Stale(format!(
+            "it has changed since version {expected} and is now at version {version}; read it again"
+        ))),
+        (None, Some(expected)) => Err(ResourceError::Stale(format!(
+            "it was deleted after version {expected}"
+        ))),
+    }
+}

@@ -1,0 +1,130 @@
+//! One project's share of the audit log, the usage report and the retention preview.
+
+use roadstead_cluster::events::is_repository_call;
+use roadstead_cluster::resources::is_within;
+use roadstead_proto::rpc::policy::{ExpiredTags, Policy, UsagePage};
+use roadstead_proto::rpc::resources::Kind;
+use roadstead_proto::rpc::state::Event;
+
+use super::limits::{AUDIT_SEARCHES_MAX, PAGE_MAX, PREVIEW_TAGS_MAX};
+use super::operation::{Operation, require_visible};
+use super::{ResourceError, Resources};
+use crate::auth::Principal;
+use crate::config::resources::validate_project_policy;
+use crate::content::audit::{self, Page};
+use crate::maintenance::repository_policy::retention::Pass;
+use crate::maintenance::repository_policy::usage;
+
+impl Resources {
+    /// Checks an operation in a project, and returns the last event before the project was created.
+    async fn open(
+        &self,
+        principal: &Principal,
+        operation: Operation,
+        project: &str,
+    ) -> Result<u64, ResourceError> {
+        let (principal, snapshot) = self.current(principal).await?;
+        require_visible(&principal, operation, Some(project))?;
+        let entry = snapshot.get(Kind::Project, project);
+        let entry = entry.ok_or_else(|| ResourceError::not_found(Kind::Project, project))?;
+        Ok(entry.created_after_event)
+    }
+
+    /// Returns what happened in a project since it was created, newest first. A page may be short
+    /// without being the last.
+    pub(crate) async fn audit(
+        &self,
+        principal: &Principal,
+        project: &str,
+        mut before: Option<u64>,
+        limit: usize,
+    ) -> Result<Page, ResourceError> {
+        let start = self.open(principal, Operation::ReadAudit, project).await?;
+        let matches = |event: &Event| {
+            event.sequence > start
+                && match &event.admin_call {
+                    // The members and robots of a nested project are its own affair.
+                    Some(call) if !is_repository_call(call) => event.repository == project,
+                    _ => is_within(&event.repository, project),
+                }
+        };
+        let mut events = Vec::new();
+        for _ in 0..AUDIT_SEARCHES_MAX {
+            let search =
+                audit::search_by(&self.metadata, matches, before, limit.clamp(1, PAGE_MAX));
+            let page = Box::pin(search).await?;
+            (events, before) = (page.events, page.next.filter(|next| *next > start + 1));
+            if !events.is_empty() || before.is_none() {
+                break;
+            }
+            tokio::task::yield_now().await;
+        }
+        for event in &mut events {
+            if !is_within(&event.from_repository, project) {
+                event.from_repository.clear();
+            }
+        }
+        Ok(Page {
+            events,
+            next: before,
+        })
+    }
+
+    /// Returns one page of the sizes of a project's repositories.
+    pub(crate) async fn usage(
+        &self,
+        principal: &Principal,
+        project: &str,
+        last: &str,
+    ) -> Result<UsagePage, ResourceError> {
+        self.open(principal, Operation::ReadProject, project)
+            .await?;
+        let mut page = self
+            .metadata
+            .read_local(|view| usage::page(view, project, last))?;
+        page.prefixes.retain(|it| is_within(&it.prefix, project));
+        Ok(page)
+    }
+
+    /// Starts a retention preview of a project, under its policy or under `policy` in place of it.
+    pub(crate) async fn retention_pass(
+        &self,
+        principal: &Principal,
+        project: &str,
+        policy: Option<Policy>,
+    ) -> Result<Pass, ResourceError> {
+        self.open(principal, Operation::PreviewRetention, project)
+            .await?;
+        if let Some(policy) = &policy {
+            validate_project_policy(project, policy).map_err(ResourceError::Invalid)?;
+        }
+        let global = Box::pin(self.policies.current())
+            .await?
+            .policy
+            .unwrap_or_default();
+        Ok(Pass::new(self.policies.clone(), global, None).within(project, policy))
+    }
+
+    /// Returns the first tags that retention would remove, and whether more would follow.
+    pub(crate) async fn preview_retention(
+        &self,
+        principal: &Principal,
+        project: &str,
+        policy: Option<Policy>,
+    ) -> Result<(Vec<ExpiredTags>, bool), ResourceError> {
+        let mut pass = self.retention_pass(principal, project, policy).await?;
+        let (mut messages, mut left) = (Vec::new(), PREVIEW_TAGS_MAX);
+        while let Some(found) = Box::pin(pass.preview()).await? {
+            for mut message in found {
+                let is_truncated = message.tags.len() > left || messages.len() >= PREVIEW_TAGS_MAX;
+                message.tags.truncate(left);
+                left -= message.tags.len();
+                messages.push(message);
+                if is_truncated {
+                    return Ok((messages, true));
+                }
+            }
+        }
+        Ok((messages, false))
+    }
+}

@@ -1,0 +1,186 @@
+//! Restores a repository, a tag, an image or a whole run.
+
+use std::collections::HashSet;
+
+use roadstead_cluster::Metadata;
+use roadstead_cluster::trash::{self, Cursor, Selection};
+use roadstead_proto::rpc::admin::TrashProgress;
+use roadstead_proto::rpc::metadata::command::Action;
+use roadstead_proto::rpc::metadata::refusal::Reason;
+use roadstead_proto::rpc::metadata::{RestoreTrash, TrashItem, TrashProblem};
+
+use super::limits::PROBLEMS_MAX;
+use super::{expand, finished, not_found, propose_all};
+use crate::base::error::{OperationError, RegistryError};
+use crate::content::image_deletion::{Target, Version};
+use crate::content::registry::WriteAccess;
+
+/// Restores a target, and reports the totals after each command.
+pub(crate) async fn restore(
+    _: WriteAccess,
+    metadata: &Metadata,
+    target: &Target,
+    progress: impl Fn(&TrashProgress),
+) -> Result<TrashProgress, OperationError> {
+    metadata.require_feature_level(trash::LEVEL).await?;
+    let name = target.repository.as_str();
+    let selections = match &target.version {
+        None => vec![
+            metadata
+                .read(|view| Selection::of_repository(view, name))
+                .await?,
+        ],
+        Some(Version::Tag(tag)) => {
+            metadata
+                .read(|view| Selection::of_tag(view, name, tag.as_str(), None))
+                .await?
+        }
+        Some(Version::Digest(digest)) if let Some(tag) = &target.label => {
+            let digest = expand(metadata, &target.repository, digest).await?;
+            metadata
+                .read(|view| Selection::of_tag(view, name, tag.as_str(), Some(&digest)))
+                .await?
+        }
+        Some(Version::Digest(digest)) => {
+            vec![Selection::Digest(
+                name.to_owned(),
+                expand(metadata, &target.repository, digest).await?,
+                0,
+            )]
+        }
+    };
+    let mut restorer = Restorer::new(metadata, progress);
+    for selection in &selections {
+        restorer.run(selection).await?;
+        // An image that a quota kept out is restored by the next attempt on the repository.
+        if let (Selection::Deletion(_, at_ms), false) = (selection, restorer.is_incomplete) {
+            let record = TrashItem {
+                at_ms: *at_ms,
+                ..TrashItem::default()
+            };
+            restorer.propose(name, &[record]).await?;
+        }
+    }
+    restorer.finish().ok_or_else(|| not_found(target))
+}
+
+/// Restores what a retention run or an image deletion removed.
+pub(crate) async fn restore_run(
+    _: WriteAccess,
+    metadata: &Metadata,
+    run: u64,
+    progress: impl Fn(&TrashProgress),
+) -> Result<TrashProgress, OperationError> {
+    metadata.require_feature_level(trash::LEVEL).await?;
+    let mut restorer = Restorer::new(metadata, progress);
+    if run > 0 {
+        restorer.run(&Selection::Run(run)).await?;
+    }
+    restorer
+        .finish()
+        .ok_or_else(|| not_found(&format!("run {run}")))
+}
+
+struct Restorer<'a, P> {
+    metadata: &'a Metadata,
+    progress: P,
+    totals: TrashProgress,
+    has_items: bool,
+    /// Whether an image could not be restored, as opposed to a tag whose name is taken.
+    is_incomplete: bool,
+    failed: HashSet<String>,
+}
+
+impl<'a, P: Fn(&TrashProgress)> Restorer<'a, P> {
+    fn new(metadata: &'a Metadata, progress: P) -> Self {
+        Self {
+            metadata,
+            progress,
+            totals: TrashProgress::default(),
+            has_items: false,
+            is_incomplete: false,
+            failed: HashSet::new(),
+        }
+    }
+
+    async fn run(&mut self, selection: &Selection) -> Result<(), OperationError> {
+        let mut next = Some(Cursor::default());
+        while let Some(cursor) = next {
+            let page = self
+                .metadata
+                .read(|view| trash::next_items(view, selection, &cursor));
+            let items;
+            (items, next) = page.await?;
+            for group in items.chunk_by(|a, b| a.0 == b.0) {
+                let items = Vec::from_iter(group.iter().map(|(_, item)| item.clone()));
+                self.propose(&group[0].0, &items).await?;
+            }
+            tokio::task::yield_now().await;
+        }
+        Ok(())
+    }
+
+    async fn propose(
+        &mut self,
+        repository: &str,
+        items: &[TrashItem],
+    ) -> Result<(), OperationError> {
+        self.has_items = true;
+        let command = |items| {
+            let repository = repository.to_owned();
+            Action::RestoreTrash(RestoreTrash { repository, items })
+        };
+        propose_all(self.metadata, items, command, |changed| {
+            self.totals.tags += changed.tags;
+            self.totals.manifests += changed.manifests;
+            for problem in changed.problems {
+                self.is_incomplete |= problem
+                    .refusal
+                    .as_ref()
+                    .is_some_and(|it| it.reason() != Reason::TagMoved);
+                // An image that cannot be restored is reported once, under its tag.
+                let is_repeated =
+                    !self.failed.insert(problem.digest.clone()) && problem.tag.is_empty();
+                let text = describe(repository, problem);
+                if !is_repeated && !self.totals.problems.contains(&text) {
+                    self.totals.problem_count += 1;
+                    if self.totals.problems.len() < PROBLEMS_MAX {
+                        self.totals.problems.push(text);
+                    }
+                }
+            }
+            (self.progress)(&self.totals);
+        })
+        .await
+    }
+
+    /// Returns the totals, or `None` if there was nothing to restore.
+    fn finish(self) -> Option<TrashProgress> {
+        self.has_items.then(|| finished(self.totals))
+    }
+}
+
+fn describe(repository: &str, problem: TrashProblem) -> String {
+    let TrashProblem {
+        tag,
+        digest,
+        refusal,
+    } = problem;
+    let refusal = refusal.unwrap_or_default();
+    let first = refusal.digests.first().cloned().unwrap_or_default();
+    let reason = match refusal.reason() {
+        Reason::TagMoved => {
+            format!("the tag now points to {first}; its former image is {repository}@{digest}")
+        }
+        Reason::BlobUnknown => format!("blob {first} is missing or damaged in the object store"),
+        Reason::ManifestUnknown => "it is no longer in the trash".to_owned(),
+        Reason::LimitExceeded => {
+            "it has too many parts; restore some of them by digest first".to_owned()
+        }
+        _ => RegistryError::from(refusal).to_string(),
+    };
+    match tag.as_str() {
+        "" => format!("{repository}@{digest}: {reason}"),
+        tag => format!("{repository}:{tag}: {reason}"),
+    }
+}

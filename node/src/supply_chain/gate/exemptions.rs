@@ -1,0 +1,152 @@
+//! The requests and manifests to which a rule does not apply. The block list has no exemption.
+//!
+//! A user agent grants nothing by itself. It only keeps a rule in force for the container runtime
+//! of an account that may push.
+
+use roadstead_cluster::{image, read, scans};
+use roadstead_proto::{Reference, RepositoryName};
+
+use super::results::Subject;
+use super::{Gate, Violation};
+use crate::auth::Principal;
+use crate::base::error::RegistryError;
+use crate::base::remote_registry::sites::AGENT as REPLICATION;
+use crate::config::sign_in::Namespace;
+use crate::content::gate_rules::metrics::Outcome;
+use crate::content::gate_rules::{Check, Rule};
+use crate::supply_chain::signatures::is_attached;
+
+/// Tools that read a manifest to sign it.
+const SIGNERS: [&str; 2] = ["cosign/", "notation/"];
+/// Runtimes that confirm an image which they already have with only a `HEAD`.
+const RUNTIMES: [&str; 2] = ["docker/", "containerd/"];
+/// Tools that read back what they pushed, to finish the push or to build an index.
+const PUBLISHERS: [&str; 4] = ["Helm/", "Docker-Client/", "buildx/", "buildkit/"];
+
+/// A request for a manifest that exists.
+pub(crate) struct Pull<'a> {
+    pub(crate) repository: &'a RepositoryName,
+    pub(crate) reference: &'a Reference,
+    /// The digest of the manifest that would be served.
+    pub(crate) digest: &'a str,
+    pub(crate) principal: &'a Principal,
+    pub(crate) user_agent: &'a str,
+    pub(crate) is_head: bool,
+    /// Whether `Accept` names several manifest types. Before a push, runtimes name only one.
+    pub(crate) accepts_several: bool,
+}
+
+impl Pull<'_> {
+    fn is_from(&self, agents: &[&str]) -> bool {
+        agents.iter().any(|it| self.user_agent.starts_with(it))
+    }
+
+    /// Pushing takes a `HEAD` of the manifest, and signing takes a `GET`.
+    fn is_step_of_push(&self) -> bool {
+        // `oras cp` reads each manifest back before it copies the signatures.
+        let is_copier = self.is_from(&["oras/"]) && matches!(self.reference, Reference::Digest(_));
+        self.is_head || is_copier || self.is_from(&SIGNERS)
+    }
+
+    fn is_pusher(&self) -> bool {
+        self.principal.is_pusher(self.repository.as_str())
+    }
+}
+
+impl Gate {
+    pub(super) fn is_exempt_client(
+        &self,
+        rule: &Rule,
+        pull: &Pull<'_>,
+    ) -> Result<bool, RegistryError> {
+        let is_listed = |name: &str| {
+            rule.exempt
+                .iter()
+                .any(|it| Namespace::canonical(it) == name)
+        };
+        if pull.principal.name().is_some_and(is_listed) {
+            return Ok(true);
+        }
+        Ok(match rule.check() {
+            Check::Blocklist => false,
+            Check::Signatures => pull.is_step_of_push() && pull.is_pusher(),
+            Check::MinimumAge | Check::Vulnerabilities => {
+                let is_runtime = pull.accepts_several && pull.is_from(&RUNTIMES);
+                (pull.is_step_of_push() || pull.is_from(&[REPLICATION]))
+                    && !is_runtime
+                    && pull.is_pusher()
+                    && !self.is_cached(pull)?
+            }
+        })
+    }
+
+    /// Nobody pushes to a pull-through cache, whatever the access rules allow.
+    fn is_cached(&self, pull: &Pull<'_>) -> Result<bool, RegistryError> {
+        let row = self
+            .registry
+            .read_rows(|view| read::manifest(view, pull.repository.as_str(), pull.digest))?;
+        Ok(row.is_none_or(|row| row.is_cached))
+    }
+
+    /// Whether the client's account has just pushed this manifest, and may read it back.
+    pub(super) fn is_read_back(&self, rule: &Rule, pull: &Pull<'_>) -> Result<bool, RegistryError> {
+        let may_be_anonymous = match rule.check() {
+            // Anonymous clients include the runtimes that the rule is for. Helm is not one.
+            Check::Signatures => pull.is_from(&["Helm/"]),
+            Check::MinimumAge | Check::Vulnerabilities if pull.is_from(&PUBLISHERS) => true,
+            _ => return Ok(false),
+        };
+        let user = match pull.principal.name() {
+            Some(name) if !name.is_empty() => name,
+            _ if may_be_anonymous && pull.is_pusher() => "",
+            _ => return Ok(false),
+        };
+        let repository = pull.repository.as_str();
+        self.registry
+            .read_local(|view| self.pushes.contains(view, repository, pull.digest, user))
+    }
+
+    /// Returns why every client may pull a manifest despite a violation, if it may.
+    pub(super) async fn exempt_content(
+        &self,
+        rule: &Rule,
+        subject: &Subject<'_>,
+        reference: &Reference,
+        violation: &Violation,
+    ) -> Result<Option<Outcome>, RegistryError> {
+        let (registry, repository) = (&self.registry, subject.repository);
+        if rule.allows_in_use && !self.sources(subject)?.is_empty() {
+            return Ok(Some(Outcome::Exempt));
+        }
+        let may_be_documents = match rule.check() {
+            Check::Blocklist => false,
+            Check::Signatures | Check::MinimumAge => {
+                is_attached(registry, repository.as_str(), reference)?
+            }
+            // BuildKit's attestations are not attached, but need no scan either.
+            Check::Vulnerabilities => {
+                matches!(violation, Violation::Waiting(_) | Violation::Unscanned(_))
+            }
+        };
+        if !may_be_documents {
+            return Ok(None);
+        }
+        let is_inert = self
+            .inspector
+            .is_inert(registry, repository, subject.digest.parse()?);
+        Ok(is_inert.await?.then_some(Outcome::Attachment))
+    }
+
+    /// The sources that report the manifest, an index that lists it, or one of its platforms.
+    pub(super) fn sources(&self, subject: &Subject<'_>) -> Result<Vec<String>, RegistryError> {
+        let (repository, digest) = (subject.repository.as_str(), subject.digest);
+        self.registry.read_local(|view| {
+            let mut users = scans::workloads(view, repository, digest)?;
+            users.extend(image::users(view, repository, digest)?);
+            let mut sources = Vec::from_iter(users.into_iter().map(|(source, _)| source));
+            sources.sort_unstable();
+            sources.dedup();
+            Ok(sources)
+        })
+    }
+}

@@ -1,0 +1,89 @@
+//! What a manifest contains at any depth, and the block list's judgment of that.
+
+use std::collections::BTreeSet;
+
+use roadstead_cluster::metadata::view::ViewExt;
+use roadstead_cluster::metadata::{Fault, View, keys};
+use roadstead_cluster::read;
+use roadstead_proto::Manifest;
+use roadstead_proto::media_type::{DOCKER_MANIFEST_LIST, OCI_IMAGE_INDEX};
+
+use super::Violation;
+use super::limits::IMAGE_MANIFESTS_MAX;
+use super::results::Proof;
+use crate::content::gate_rules::Rule;
+
+/// The manifests of an image, which is one manifest or an index.
+#[derive(Default)]
+pub(super) struct Image {
+    /// The stored manifests that are not indexes.
+    pub(super) platforms: Vec<String>,
+    pub(super) indexes: Vec<String>,
+    /// The listed manifests that are not stored, as in a pull-through cache.
+    pub(super) missing: Vec<String>,
+}
+
+impl Image {
+    pub(super) fn read(
+        view: &dyn View,
+        repository: &str,
+        digest: &str,
+    ) -> Result<Result<Self, Violation>, Fault> {
+        let (mut image, mut pending) = (Self::default(), vec![digest.to_owned()]);
+        let mut known = BTreeSet::from([digest.to_owned()]);
+        while let Some(digest) = pending.pop() {
+            let Some(row) = read::manifest(view, repository, &digest)? else {
+                image.missing.push(digest);
+                continue;
+            };
+            if !matches!(&*row.media_type, OCI_IMAGE_INDEX | DOCKER_MANIFEST_LIST) {
+                image.platforms.push(digest);
+                continue;
+            }
+            let body = read::manifest_body(view, repository, &digest)?;
+            let Ok(index) = Manifest::parse(&body, row.media_type.parse().ok().as_ref()) else {
+                let reason = format!("cannot be checked: the index {digest} is malformed");
+                return Ok(Err(Violation::Other(reason)));
+            };
+            let children = index.requirements().into_iter().rev();
+            let children = children
+                .filter(|it| it.is_manifest)
+                .map(|it| it.digest.to_string());
+            pending.extend(children.filter(|child| known.insert(child.clone())));
+            image.indexes.push(digest);
+            if known.len() > IMAGE_MANIFESTS_MAX {
+                return Ok(Err(Violation::Other(format!(
+                    "cannot be checked: it has more than {IMAGE_MANIFESTS_MAX} manifests"
+                ))));
+            }
+        }
+        Ok(Ok(image))
+    }
+}
+
+/// Fails a manifest that is blocked, or that contains a blocked manifest or blob.
+pub(super) fn judge_blocklist(
+    view: &dyn View,
+    rule: &Rule,
+    repository: &str,
+    digest: &str,
+    now_unix_ms: u64,
+) -> Result<Result<Proof, Violation>, Fault> {
+    if let Some(suffix) = rule.blocks(digest) {
+        return Ok(Err(Violation::Other(format!("is blocked{suffix}"))));
+    }
+    let image = match Image::read(view, repository, digest)? {
+        Ok(image) => image,
+        Err(violation) => return Ok(Err(violation)),
+    };
+    for manifest in image.indexes.iter().chain(&image.platforms) {
+        let contents = view.row(&keys::contents(repository, manifest))?;
+        for content in contents.unwrap_or_default().digests {
+            if let Some(suffix) = rule.blocks(&content) {
+                let reason = format!("contains {content}, which is blocked{suffix}");
+                return Ok(Err(Violation::Other(reason)));
+            }
+        }
+    }
+    Ok(Ok(Proof::at(now_unix_ms).while_missing(image.missing)))
+}

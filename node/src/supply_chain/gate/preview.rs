@@ -1,0 +1,126 @@
+//! Lists the images that a policy would refuse to an ordinary client. It writes nothing.
+
+use roadstead_cluster::metadata::keys;
+use roadstead_cluster::metadata::view::ViewExt;
+use roadstead_proto::rpc::policy::{self as rpc, DeniedImage, Policy};
+use roadstead_proto::{Reference, RepositoryName};
+use tokio::task::yield_now;
+
+use super::limits::{PREVIEW_PAGE, PREVIEW_TAGS_MAX};
+use super::results::Subject;
+use super::{Gate, outcome_of};
+use crate::base::error::RegistryError;
+use crate::content::gate_rules::metrics::Counters;
+use crate::content::gate_rules::{Rules, parse};
+use crate::content::registry::Registry;
+
+/// One pass over the registry.
+pub(crate) struct Preview {
+    gate: Gate,
+    rules: Rules,
+    /// The repositories that are left of the current page, in reverse order.
+    repositories: Vec<String>,
+    /// Where the next page of repositories starts. `None` after the last.
+    next_page: Option<Option<String>>,
+    /// The last manifest that was read from the current repository.
+    last_digest: String,
+}
+
+impl Preview {
+    pub(crate) fn new(registry: Registry, policy: &Policy) -> Result<Self, RegistryError> {
+        let rules = parse(policy)?;
+        Ok(Self {
+            gate: Gate::with(registry, &Counters::default(), 0),
+            repositories: Vec::new(),
+            next_page: (!rules.is_empty()).then_some(None),
+            last_digest: String::new(),
+            rules,
+        })
+    }
+
+    /// Returns the denied images among the next manifests, or `None` at the end.
+    pub(crate) async fn next(&mut self) -> Result<Option<Vec<DeniedImage>>, RegistryError> {
+        let Some(name) = self.next_repository().await? else {
+            return Ok(None);
+        };
+        let prefix = keys::manifests(name.as_str());
+        let from = prefix.start_after(&std::mem::take(&mut self.last_digest));
+        let registry = &self.gate.registry;
+        let rows = registry.read_local(|view| view.rows(&prefix, &from, PREVIEW_PAGE))?;
+        match rows.get(PREVIEW_PAGE - 1) {
+            Some((key, _)) => self.last_digest = keys::last_part(key),
+            None => drop(self.repositories.pop()),
+        }
+        let mut denied = Vec::new();
+        for (key, _) in rows.iter().filter(|(_, row)| !row.deleting) {
+            denied.extend(self.judge(&name, keys::last_part(key)).await?);
+            yield_now().await;
+        }
+        Ok(Some(denied))
+    }
+
+    async fn next_repository(&mut self) -> Result<Option<RepositoryName>, RegistryError> {
+        while self.repositories.is_empty()
+            && let Some(last) = self.next_page.take()
+        {
+            let page = self
+                .gate
+                .registry
+                .catalog(last.as_deref(), PREVIEW_PAGE)
+                .await?;
+            self.next_page = page.has_more.then(|| page.items.last().cloned());
+            let names = page.items.into_iter().rev();
+            let is_covered = |name: &String| self.rules.iter().any(|rule| rule.covers(name));
+            self.repositories = names.filter(is_covered).collect();
+            yield_now().await;
+        }
+        Ok(self
+            .repositories
+            .last()
+            .map(|name| name.parse())
+            .transpose()?)
+    }
+
+    async fn judge(
+        &self,
+        repository: &RepositoryName,
+        digest: String,
+    ) -> Result<Option<DeniedImage>, RegistryError> {
+        let (gate, name) = (&self.gate, repository.as_str());
+        let (tags, is_listed) = gate.registry.read_local(|view| {
+            let tags = view.keys(&keys::tags_of(name, &digest), &[], PREVIEW_TAGS_MAX)?;
+            Ok((tags, view.any(&keys::references(name, &digest))?))
+        })?;
+        let (subject, reference) = (
+            Subject::new(repository, &digest),
+            Reference::Digest(digest.parse()?),
+        );
+        let sources = gate.sources(&subject)?;
+        // Its index stands for a platform, unless a workload may depend on that platform.
+        if is_listed && tags.is_empty() && sources.is_empty() {
+            return Ok(None);
+        }
+        let mut violations = Vec::new();
+        for rule in self.rules.iter().filter(|rule| rule.covers(name)) {
+            if let Err(violation) = gate.judge(rule, &subject).await?
+                && gate
+                    .exempt_content(rule, &subject, &reference, &violation)
+                    .await?
+                    .is_none()
+            {
+                violations.push(rpc::Violation {
+                    check: rule.check().as_str().to_owned(),
+                    result: outcome_of(rule, &violation).as_str().to_owned(),
+                    reason: violation.reason(),
+                });
+            }
+        }
+        Ok((!violations.is_empty()).then(|| DeniedImage {
+            repository: name.to_owned(),
+            digest: digest.clone(),
+            tags: tags.iter().map(|key| keys::last_part(key)).collect(),
+            sources,
+            violations,
+        }))
+    }
+}

@@ -1,0 +1,84 @@
+//! Pulls a manifest for a client: looks it up, applies the pull gate and records the pull.
+//!
+//! Everything that serves a manifest to a registry client goes through [`Puller`]. Internal reads,
+//! such as those of replication and the web UI, use the registry directly and are not pulls.
+
+use bytes::Bytes;
+use roadstead_proto::{Reference, RepositoryName};
+
+use crate::auth::Principal;
+use crate::base::error::RegistryError;
+use crate::content::registry::{Registry, StoredManifest};
+use crate::supply_chain::gate::{Gate, Pull, PullError};
+
+/// A client's request for a manifest.
+pub(crate) struct PullRequest<'a> {
+    pub(crate) repository: &'a RepositoryName,
+    pub(crate) reference: &'a Reference,
+    pub(crate) principal: &'a Principal,
+    pub(crate) user_agent: &'a str,
+    /// Whether `Accept` names several manifest types.
+    pub(crate) accepts_several: bool,
+    /// The size up to which the body is read, or `None` for a `HEAD` request.
+    pub(crate) body_max: Option<u64>,
+    /// Whether retention counts the request as a use of the image.
+    pub(crate) is_recorded: bool,
+}
+
+/// A manifest that the client may pull.
+pub(crate) struct Pulled {
+    pub(crate) manifest: StoredManifest,
+    /// Whether a rule of the gate applies, so that another request may get another result.
+    pub(crate) is_gated: bool,
+}
+
+/// Serves manifests through the pull gate.
+#[derive(Debug)]
+pub(crate) struct Puller {
+    registry: Registry,
+    gate: Gate,
+}
+
+impl Puller {
+    pub(crate) fn new(registry: Registry, gate: Gate) -> Self {
+        Self { registry, gate }
+    }
+
+    /// Returns the requested manifest if the gate admits it (end-3).
+    pub(crate) async fn pull(&self, request: &PullRequest<'_>) -> Result<Pulled, PullError> {
+        let (repository, reference) = (request.repository, request.reference);
+        let manifest = match request.body_max {
+            Some(bytes) => self.registry.manifest(repository, reference, bytes).await?,
+            None => self.registry.stat_manifest(repository, reference).await?,
+        };
+        let pull = Pull {
+            repository,
+            reference,
+            digest: &manifest.digest,
+            principal: request.principal,
+            user_agent: request.user_agent,
+            is_head: request.body_max.is_none(),
+            accepts_several: request.accepts_several,
+        };
+        let is_gated = self.gate.check(&pull).await?;
+        if request.is_recorded {
+            let pulls = self.registry.pulls();
+            pulls.record(repository.as_str(), &manifest.digest);
+        }
+        Ok(Pulled { manifest, is_gated })
+    }
+
+    /// Reads the body of a manifest that exceeded `body_max`. Returns `None` if it has been deleted.
+    pub(crate) async fn body(
+        &self,
+        repository: &RepositoryName,
+        pulled: &Pulled,
+    ) -> Result<Option<Bytes>, RegistryError> {
+        let digest = Reference::Digest(pulled.manifest.digest.parse()?);
+        match self.registry.manifest(repository, &digest, u64::MAX).await {
+            Ok(manifest) => Ok(Some(manifest.body)),
+            Err(RegistryError::ManifestUnknown(_)) => Ok(None),
+            Err(error) => Err(error),
+        }
+    }
+}

@@ -1,0 +1,141 @@
+//! The registry's side of scanning: requests for scans, their status, and the workers' jobs.
+//!
+//! `roadstead_cluster::scans` keeps the queue and the verdicts. [`crate::supply_chain::scan_worker`] is the worker.
+
+mod jobs;
+pub(crate) mod limits;
+pub(crate) mod metrics;
+pub(crate) mod protocol;
+mod referrers;
+mod secret;
+
+use roadstead_cluster::metadata::{Fault, View};
+use roadstead_cluster::scans::State;
+use roadstead_cluster::{Metadata, scans};
+use roadstead_proto::RepositoryName;
+use roadstead_proto::rpc::metadata::command::Action;
+use roadstead_proto::rpc::scans::{ImageScan, Priority, RequestScans, ScanStatus, Summary};
+
+pub(crate) use self::jobs::Jobs;
+use self::limits::FAILURES_LISTED;
+pub(crate) use self::secret::read as read_secrets;
+use crate::base::error::{OperationError, with_causes};
+
+/// Moves an image that has no verdict to the front of the queue, because a client waits for it.
+pub(crate) async fn prioritize(metadata: &Metadata, repository: &str, digest: &str) {
+    let row = metadata.read_rows(|view| scans::scan(view, repository, digest));
+    let job = row.ok().flatten().and_then(|row| row.job);
+    if job.is_some_and(|job| job.lease != 0 || job.priority() == Priority::Requested) {
+        return;
+    }
+    let request = RequestScans {
+        repository: repository.to_owned(),
+        digests: vec![digest.to_owned()],
+        only_waiting: true,
+        all: false,
+    };
+    if let Err(error) = metadata.propose(Action::RequestScans(request)).await {
+        let error = with_causes(&error);
+        tracing::warn!(repository, digest, error, "cannot prioritize a scan");
+    }
+}
+
+/// Queues an image, or each platform of an index, ahead of all routine scans.
+pub(crate) async fn request(
+    metadata: &Metadata,
+    repository: &RepositoryName,
+    digest: &str,
+) -> Result<(), OperationError> {
+    let found = describe(metadata, repository, digest).await?;
+    let images = found.into_iter().filter(|it| it.status != NOT_SCANNABLE);
+    let request = RequestScans {
+        repository: repository.to_string(),
+        digests: images.map(|it| it.digest).collect(),
+        ..RequestScans::default()
+    };
+    if request.digests.is_empty() {
+        return Err(OperationError::Conflict(format!(
+            "{repository}@{digest} has no container image to scan"
+        )));
+    }
+    Ok(metadata.execute(Action::RequestScans(request)).await?)
+}
+
+/// Queues every image.
+pub(crate) async fn request_all(metadata: &Metadata) -> Result<(), OperationError> {
+    let request = RequestScans {
+        all: true,
+        ..RequestScans::default()
+    };
+    Ok(metadata.execute(Action::RequestScans(request)).await?)
+}
+
+/// Returns the scan of an image, or of each platform of an index.
+pub(crate) async fn describe(
+    metadata: &Metadata,
+    repository: &RepositoryName,
+    digest: &str,
+) -> Result<Vec<ImageScan>, OperationError> {
+    let repository = repository.as_str();
+    let query = |view: &dyn View| {
+        let platforms = scans::platforms(view, repository, digest)?;
+        let described = platforms
+            .iter()
+            .map(|it| describe_one(view, repository, it));
+        described.collect()
+    };
+    Ok(metadata.read(query).await?)
+}
+
+const NOT_SCANNABLE: &str = "not_scannable";
+
+fn describe_one(view: &dyn View, repository: &str, digest: &str) -> Result<ImageScan, Fault> {
+    let row = scans::scan(view, repository, digest)?.unwrap_or_default();
+    let (status, summary) = match scans::state(view, repository, digest)? {
+        State::NotScannable => (NOT_SCANNABLE, None),
+        State::Waiting => ("waiting", None),
+        State::Failed(_) => ("failed", None),
+        State::Scanned(summary) => ("scanned", Some(summary)),
+    };
+    let is_queued = row.job.is_some_and(|job| job.priority() != Priority::Retry);
+    Ok(ImageScan {
+        repository: repository.to_owned(),
+        digest: digest.to_owned(),
+        status: status.to_owned(),
+        is_pending: is_queued || status == "waiting",
+        error: row.error,
+        summary: summary.map(|summary| Summary {
+            cves: Default::default(),
+            others: Default::default(),
+            ..summary
+        }),
+    })
+}
+
+/// Returns the state of the queue, with the first failed scans.
+pub(crate) async fn status(metadata: &Metadata) -> Result<ScanStatus, OperationError> {
+    let queue = metadata.read(|view| scans::status(view)).await?;
+    let (queue, metadata) = (queue.unwrap_or_default(), metadata.clone());
+    let list = |view: &dyn View| {
+        let mut failures = Vec::new();
+        scans::for_each_scan(view, |repository, digest, row| {
+            if !row.error.is_empty() && failures.len() < FAILURES_LISTED {
+                failures.push(describe_one(view, repository, digest)?);
+            }
+            Ok(())
+        })?;
+        Ok(failures)
+    };
+    let failures = match queue.failed {
+        0 => Vec::new(),
+        _ => tokio::task::spawn_blocking(move || metadata.read_local(list)).await??,
+    };
+    Ok(ScanStatus {
+        waiting: scans::waiting(&queue),
+        running: scans::running(&queue),
+        scanned: queue.scanned,
+        failed: queue.failed,
+        databases: queue.databases,
+        failures,
+    })
+}

@@ -1,0 +1,305 @@
+//! Leases jobs to workers, and turns their reports into verdicts.
+
+use std::fmt;
+
+use aws_lc_rs::constant_time::verify_slices_are_equal;
+use bytes::Bytes;
+use roadstead_cluster::metadata::keys;
+use roadstead_cluster::metadata::view::ViewExt;
+use roadstead_cluster::{CommandError, Metadata, milliseconds, read, scans};
+use roadstead_proto::rpc::metadata::command::Action;
+use roadstead_proto::rpc::metadata::finish_scan::Verdict;
+use roadstead_proto::rpc::metadata::refusal::Reason;
+use roadstead_proto::rpc::metadata::{FinishScan, PutManifest};
+use roadstead_proto::rpc::scans::{Lease, LeaseScan, Leased, Priority, RenewScan, Scan, Summary};
+use roadstead_proto::{Digest, Manifest, Reference};
+use tokio::sync::{Semaphore, SemaphorePermit};
+use tokio::time::{Instant, sleep};
+
+use super::limits::{IDLE_CHECK, IDLE_WAIT, SUBMISSIONS_MAX};
+use super::protocol::{self, Database, Job, Offer};
+use super::{referrers, secret};
+use crate::base::error::{OperationError, RegistryError, with_causes};
+use crate::config::Scanning;
+use crate::content::registry::Transfers;
+use crate::exchange::pull_through::Cache;
+use crate::supply_chain::vulnerabilities;
+
+/// The operations of workers. Each requires that [`Self::authenticate`] admitted the worker.
+pub(crate) struct Jobs {
+    config: Scanning,
+    transfers: Transfers,
+    submissions: Semaphore,
+}
+
+impl fmt::Debug for Jobs {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.debug_struct("Jobs").finish_non_exhaustive()
+    }
+}
+
+fn lease_ended() -> OperationError {
+    OperationError::Conflict(protocol::LEASE_ENDED.to_owned())
+}
+
+fn refused(error: CommandError) -> OperationError {
+    match error.reason() {
+        Some(Reason::LeaseEnded) => lease_ended(),
+        _ => error.into(),
+    }
+}
+
+impl Jobs {
+    pub(crate) fn new(config: Scanning, transfers: Transfers) -> Self {
+        Self {
+            config,
+            transfers,
+            submissions: Semaphore::new(SUBMISSIONS_MAX),
+        }
+    }
+
+    fn metadata(&self) -> &Metadata {
+        self.transfers.metadata()
+    }
+
+    /// Checks a worker's secret. The file is read each time, so that a change needs no restart.
+    pub(crate) async fn authenticate(&self, presented: &[u8]) -> Result<(), &'static str> {
+        let Some(path) = &self.config.secret_file else {
+            return Err("this node admits no scanner; set `scanning.secretfile`");
+        };
+        let secrets = secret::read(path).await.map_err(|error| {
+            tracing::warn!(error, "cannot read `scanning.secretfile`");
+            "this node cannot use its `scanning.secretfile`; see its log"
+        })?;
+        let matches = |it: &String| verify_slices_are_equal(it.as_bytes(), presented).is_ok();
+        if secrets.iter().any(matches) {
+            return Ok(());
+        }
+        Err("the secret is not in this node's `scanning.secretfile`")
+    }
+
+    /// Leases the most urgent job. If there is none, waits until it is worth asking again, without
+    /// leasing: the worker may be gone by then.
+    pub(crate) async fn lease(
+        &self,
+        request: LeaseScan,
+        is_stopping: impl Fn() -> bool,
+    ) -> Result<Offer, OperationError> {
+        let metadata = self.metadata();
+        metadata.require_feature_level(scans::LEVEL).await?;
+        let (now_ms, started) = (metadata.cluster_time().await?, Instant::now());
+        let current = || {
+            let now_ms = now_ms + milliseconds(started.elapsed());
+            metadata.read_local(|view| scans::offer(view, &request, now_ms))
+        };
+        match current()? {
+            scans::Offer::Change => {}
+            scans::Offer::Outdated(built_unix_ms) => {
+                return Ok(Offer {
+                    job: None,
+                    newer_database_unix_ms: Some(built_unix_ms),
+                });
+            }
+            scans::Offer::Nothing => {
+                while started.elapsed() < IDLE_WAIT
+                    && !is_stopping()
+                    && current()? == scans::Offer::Nothing
+                {
+                    sleep(IDLE_CHECK).await;
+                }
+                return Ok(Offer::default());
+            }
+        }
+        let leased: Leased = metadata.execute(Action::LeaseScan(request)).await?;
+        let job = match leased.lease {
+            Some(lease) => self.job(lease).await?,
+            None => None,
+        };
+        Ok(Offer {
+            job,
+            newer_database_unix_ms: None,
+        })
+    }
+
+    /// Describes a leased job. Returns `None` if its image has just been deleted, or is unreadable.
+    async fn job(&self, lease: Lease) -> Result<Option<Job>, OperationError> {
+        let (repository, digest) = (lease.repository.as_str(), lease.digest.as_str());
+        let found = self.metadata().read(|view| {
+            let row = scans::leased(view, &lease)?;
+            let (Some(row), Some(_)) = (row, read::manifest(view, repository, digest)?) else {
+                return Ok(None);
+            };
+            let sbom = row.summary.as_ref().map_or("", |it| &it.sbom);
+            let needs_sbom = is_requested(&row) || !view.has(&keys::manifest(repository, sbom))?;
+            let body = read::manifest_body(view, repository, digest)?;
+            Ok(Some((!row.error.is_empty(), needs_sbom, body)))
+        });
+        let Some((is_retry, needs_sbom, body)) = found.await? else {
+            return Ok(None);
+        };
+        // Earlier releases stored manifests in which runtimes can find other layers than these.
+        match Manifest::parse_pushed(&body, None) {
+            Ok(manifest) => Ok(Some(Job {
+                repository: repository.to_owned(),
+                digest: digest.parse().map_err(RegistryError::from)?,
+                lease: lease.id,
+                layers: manifest.layers().to_vec(),
+                needs_sbom,
+                is_retry,
+            })),
+            Err(error) => self.fail(lease, &error.to_string()).await.map(|()| None),
+        }
+    }
+
+    async fn leased(&self, lease: &Lease) -> Result<Scan, OperationError> {
+        let row = self.metadata().read(|view| scans::leased(view, lease));
+        row.await?.ok_or_else(lease_ended)
+    }
+
+    /// Checks that a blob belongs to the image of a lease that has not ended.
+    pub(crate) async fn check_blob(
+        &self,
+        lease: &Lease,
+        blob: &Digest,
+    ) -> Result<(), OperationError> {
+        self.leased(lease).await?;
+        let reference = keys::reference(&lease.repository, blob.as_str(), &lease.digest);
+        if self.metadata().read_rows(|view| view.has(&reference))? {
+            return Ok(());
+        }
+        Err(RegistryError::BlobUnknown(blob.clone()).into())
+    }
+
+    pub(crate) async fn renew(&self, renew: RenewScan) -> Result<(), OperationError> {
+        let renewed = self.metadata().execute(Action::RenewScan(renew));
+        renewed.await.map_err(refused)
+    }
+
+    async fn finish(&self, finish: FinishScan) -> Result<(), OperationError> {
+        let finished = self.metadata().execute(Action::FinishScan(finish.into()));
+        finished.await.map_err(refused)
+    }
+
+    pub(crate) async fn fail(&self, lease: Lease, reason: &str) -> Result<(), OperationError> {
+        let reason = protocol::reason(reason);
+        let Lease {
+            repository, digest, ..
+        } = &lease;
+        tracing::warn!(repository, digest, reason, "scan failed");
+        self.finish(without_files(lease, Verdict::Error(reason)))
+            .await
+    }
+
+    /// Records that a manifest has only documents.
+    pub(crate) async fn skip(&self, lease: Lease) -> Result<(), OperationError> {
+        let verdict = Verdict::Summary(Summary {
+            is_not_image: true,
+            ..Summary::default()
+        });
+        self.finish(without_files(lease, verdict)).await
+    }
+
+    /// Waits until this node has memory for another report.
+    pub(crate) async fn admit_report(&self) -> Option<SemaphorePermit<'_>> {
+        self.submissions.acquire().await.ok()
+    }
+
+    /// Records the verdict of a report. An unusable report fails the job. `sbom` may be empty.
+    pub(crate) async fn submit(
+        &self,
+        lease: Lease,
+        report: Bytes,
+        sbom: Bytes,
+    ) -> Result<(), OperationError> {
+        let (row, content) = (self.leased(&lease).await?, report.clone());
+        let summary = tokio::task::spawn_blocking(move || vulnerabilities::summarize(&content));
+        let summary = match summary.await? {
+            Ok(summary) => summary,
+            Err(reason) => {
+                self.fail(lease, &reason).await?;
+                return Err(OperationError::Invalid(reason));
+            }
+        };
+        let former = row.summary.as_ref();
+        let former = former.filter(|it| it.fingerprint == summary.fingerprint);
+        let former = keys::manifest(&lease.repository, former.map_or("", |it| &it.report));
+        let is_stored = self.metadata().read_rows(|view| view.has(&former))?;
+        let kind = if summary.scanner.starts_with("Trivy") {
+            referrers::TRIVY
+        } else {
+            referrers::GRYPE
+        };
+        let mut finish = without_files(lease.clone(), Verdict::Summary(summary));
+        if !is_stored || is_requested(&row) {
+            finish.report = self.upload(&lease, kind, report).await;
+        }
+        if !sbom.is_empty() {
+            finish.sbom = self.upload(&lease, referrers::SBOM, sbom).await;
+        }
+        self.finish(finish).await
+    }
+
+    /// A verdict is also recorded in read-only mode and with a full disk, so failures only warn.
+    async fn upload(
+        &self,
+        lease: &Lease,
+        kind: referrers::Kind,
+        content: Bytes,
+    ) -> Option<PutManifest> {
+        let uploaded = Box::pin(referrers::upload(&self.transfers, lease, kind, content)).await;
+        let warn = |error: &RegistryError| {
+            let (repository, digest, error) =
+                (&lease.repository, &lease.digest, with_causes(error));
+            tracing::warn!(repository, digest, error, "cannot store a scan's file");
+        };
+        uploaded.inspect_err(warn).ok()
+    }
+
+    /// Resolves `scanning.databases`. This counts as a pull, so that retention and cache eviction
+    /// see that the databases are needed.
+    pub(crate) async fn databases(
+        &self,
+        cache: Option<&Cache>,
+    ) -> Result<Vec<Database>, OperationError> {
+        let (registry, mut found) = (&self.transfers.registry, Vec::new());
+        for (name, tag) in &self.config.databases {
+            let missing = |error| match error {
+                RegistryError::ManifestUnknown(_) => OperationError::NotFound(format!(
+                    "{name}:{tag} of `scanning.databases` does not exist; push it"
+                )),
+                error => error.into(),
+            };
+            let mut reference = Reference::Tag(tag.clone());
+            if let Some(cached) = cache.and_then(|cache| cache.repository(name)) {
+                let refreshed = Box::pin(cached.refresh_manifest(&reference)).await;
+                let newer = refreshed.map_err(missing)?.newer;
+                reference = newer.map_or(reference, Reference::Digest);
+            }
+            let stored = registry.manifest(name, &reference, u64::MAX).await;
+            let stored = stored.map_err(missing)?;
+            registry.pulls().record(name.as_str(), &stored.digest);
+            let manifest = Manifest::parse(&stored.body, None).map_err(RegistryError::from)?;
+            let [layer] = manifest.layers() else {
+                return Err(OperationError::NotFound(format!(
+                    "{name}:{tag} of `scanning.databases` must consist of exactly one file"
+                )));
+            };
+            found.push(Database::new(name, layer));
+        }
+        Ok(found)
+    }
+}
+
+fn is_requested(row: &Scan) -> bool {
+    row.job
+        .is_some_and(|job| job.priority() == Priority::Requested)
+}
+
+fn without_files(lease: Lease, verdict: Verdict) -> FinishScan {
+    FinishScan {
+        lease: Some(lease),
+        verdict: Some(verdict),
+        report: None,
+        sbom: None,
+    }
+}

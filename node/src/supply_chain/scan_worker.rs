@@ -1,0 +1,200 @@
+//! The worker behind `roadstead scanner`: leases jobs, runs Trivy or Grype and submits the reports.
+//!
+//! The worker downloads each image itself, so the program that parses untrusted layers is given
+//! neither credentials nor the address of the registry.
+
+mod client;
+mod database;
+mod image;
+pub(crate) mod limits;
+mod process;
+mod program;
+mod workspace;
+
+use std::cell::Cell;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use futures::future::join_all;
+use roadstead_storage::Backoff;
+use tokio::sync::{Mutex, Notify, watch};
+use tokio::time::{sleep, timeout};
+use tokio_util::sync::CancellationToken;
+use url::Url;
+
+use self::client::{Client, Error, Outcome};
+use self::limits::{OUTDATED_DELAY, RELEASE_TIMEOUT, RETRY_MAX, RETRY_MIN};
+pub(crate) use self::program::Kind;
+use self::program::Program;
+use self::workspace::Workspace;
+use crate::supply_chain::scan_queue::protocol::Job;
+
+const BACKOFF: Backoff = Backoff::new(RETRY_MIN, RETRY_MAX);
+
+/// The options of `roadstead scanner`.
+#[derive(Debug)]
+pub(crate) struct Settings {
+    pub(crate) registry: Url,
+    pub(crate) secret_file: PathBuf,
+    pub(crate) ca: Option<PathBuf>,
+    pub(crate) kind: Kind,
+    pub(crate) program: Option<PathBuf>,
+    pub(crate) is_offline: bool,
+    pub(crate) concurrency: usize,
+    pub(crate) timeout: Duration,
+    pub(crate) update_interval: Duration,
+    pub(crate) lease: Duration,
+}
+
+pub(crate) struct Worker {
+    settings: Settings,
+    client: Client,
+    program: Program,
+    workspace: Workspace,
+    /// When the installed database was built. No job is leased without one.
+    database: watch::Sender<Option<u64>>,
+    /// Signals that another worker has a newer database.
+    outdated: Notify,
+    /// Held by the one slot that requests a job.
+    requesting: Mutex<()>,
+    /// Running jobs that have failed before. They may hang again, so they get only one slot.
+    retries: Cell<usize>,
+    stopping: CancellationToken,
+}
+
+impl Worker {
+    /// Checks the settings, without contacting the registry.
+    pub(crate) async fn new(settings: Settings) -> Result<Self, String> {
+        let workspace = Workspace::create()
+            .map_err(|error| format!("cannot create a temporary directory; set TMPDIR: {error}"))?;
+        Ok(Self {
+            client: Client::new(&settings).await?,
+            program: Program::find(&settings, workspace.path()).await?,
+            workspace,
+            settings,
+            database: watch::Sender::new(None),
+            outdated: Notify::new(),
+            requesting: Mutex::new(()),
+            retries: Cell::new(0),
+            stopping: CancellationToken::new(),
+        })
+    }
+
+    /// Scans images until `stop` completes, and then returns its jobs to the queue.
+    pub(crate) async fn run(&self, stop: impl Future<Output = ()>) {
+        let (registry, scanner) = (&self.settings.registry, self.settings.kind.name());
+        tracing::info!(%registry, scanner, "scanner started");
+        let control = async {
+            tokio::select! {
+                () = stop => {}
+                () = Box::pin(self.maintain_database()) => {}
+            }
+            self.stopping.cancel();
+        };
+        let slots = (0..self.settings.concurrency).map(|_| Box::pin(self.run_slot()));
+        tokio::join!(control, join_all(slots));
+        tracing::info!("scanner stopped");
+    }
+
+    async fn run_slot(&self) {
+        while let Some(job) = self.stopping.run_until_cancelled(self.next_job()).await {
+            let (repository, digest) = (&job.repository, job.digest.as_str());
+            tokio::select! {
+                () = Box::pin(self.finish(&job)) => {}
+                () = self.keep_lease(&job) => tracing::warn!(repository, digest, "lease ended"),
+                () = self.stopping.cancelled() => {
+                    // If this fails, the lease expires.
+                    let _ = timeout(RELEASE_TIMEOUT, self.client.renew(&job, Duration::ZERO)).await;
+                }
+            }
+            self.retries.update(|it| it - usize::from(job.is_retry));
+        }
+    }
+
+    async fn next_job(&self) -> Job {
+        let _turn = self.requesting.lock().await;
+        let (mut database, mut failures, mut was_outdated) = (self.database.subscribe(), 0, false);
+        loop {
+            let Some(built) = *database.borrow_and_update() else {
+                let _ = database.changed().await;
+                continue;
+            };
+            let accepts_retry = self.retries.get() == 0;
+            let offer = match self
+                .client
+                .lease(built, self.settings.lease, accepts_retry)
+                .await
+            {
+                Ok(offer) => offer,
+                Err(error) => {
+                    if failures == 0 {
+                        tracing::warn!(%error, "cannot request a job; retrying");
+                    }
+                    sleep(BACKOFF.delay(failures)).await;
+                    failures = failures.saturating_add(1);
+                    continue;
+                }
+            };
+            if std::mem::take(&mut failures) > 0 {
+                tracing::info!("connected to the registry");
+            }
+            if let Some(job) = offer.job {
+                self.retries.update(|it| it + usize::from(job.is_retry));
+                return job;
+            }
+            if offer.newer_database_unix_ms.is_some() {
+                if !std::mem::replace(&mut was_outdated, true) {
+                    tracing::warn!("another worker has a newer database; waiting for an update");
+                    self.outdated.notify_one();
+                }
+                let _ = timeout(OUTDATED_DELAY, database.changed()).await;
+            } else {
+                was_outdated = false;
+            }
+        }
+    }
+
+    /// Renews a lease until the registry reports that it has ended.
+    async fn keep_lease(&self, job: &Job) {
+        let lease = self.settings.lease;
+        loop {
+            sleep(lease / 4).await;
+            if let Ok(Err(Error::LeaseEnded)) =
+                timeout(lease / 2, self.client.renew(job, lease)).await
+            {
+                // A report that is being submitted ends the lease before its response arrives.
+                return sleep(RETRY_MIN).await;
+            }
+        }
+    }
+
+    async fn finish(&self, job: &Job) {
+        let (repository, digest) = (&job.repository, job.digest.as_str());
+        let limit = self.settings.timeout;
+        let scanned = timeout(limit, self.scan(job)).await.unwrap_or_else(|_| {
+            let limit = humantime::format_duration(limit);
+            Err(format!("the scan did not finish within {limit}"))
+        });
+        let outcome = scanned.unwrap_or_else(Outcome::Failed);
+        match (self.client.submit(job, &outcome).await, outcome) {
+            (Err(error), _) => tracing::warn!(repository, digest, %error, "result not accepted"),
+            (Ok(()), Outcome::Failed(reason)) => {
+                tracing::warn!(repository, digest, reason, "scan failed");
+            }
+            (Ok(()), Outcome::NotImage) => tracing::info!(repository, digest, "not an image"),
+            (Ok(()), Outcome::Report { .. }) => tracing::info!(repository, digest, "image scanned"),
+        }
+    }
+
+    async fn scan(&self, job: &Job) -> Result<Outcome, String> {
+        let directory = self.workspace.directory()?;
+        if !image::download(&self.client, job, &directory.path().join(image::NAME)).await? {
+            return Ok(Outcome::NotImage);
+        }
+        let (report, sbom) = self.program.scan(directory.path(), job).await?;
+        Ok(Outcome::Report {
+            report_bytes: report.len(),
+            body: [report, sbom].concat().into(),
+        })
+    }
+}

@@ -1,0 +1,72 @@
+//! Runs a program whose output and lifetime are not trusted.
+
+use std::io;
+use std::process::Stdio;
+
+use rustix::process::{Pid, Signal, kill_process_group};
+use tokio::io::{AsyncRead, AsyncReadExt};
+use tokio::process::Command;
+
+use super::limits::ERROR_BYTES_MAX;
+use crate::supply_chain::vulnerabilities::REPORT_BYTES_MAX;
+
+/// Kills a process group when it is dropped, so that a hung program leaves no children.
+struct Group(Option<Pid>);
+
+impl Drop for Group {
+    fn drop(&mut self) {
+        if let Some(leader) = self.0 {
+            let _ = kill_process_group(leader, Signal::KILL);
+        }
+    }
+}
+
+/// Returns the standard output of a program that succeeds. Dropping the future kills the program.
+pub(super) async fn output(name: &str, command: &mut Command) -> Result<Vec<u8>, String> {
+    let failed = |error: io::Error| format!("cannot run {name}: {error}");
+    command.stdin(Stdio::null());
+    command.stdout(Stdio::piped()).stderr(Stdio::piped());
+    let mut child = command.process_group(0).spawn().map_err(failed)?;
+    let mut group = Group(child.id().and_then(|id| Pid::from_raw(id.cast_signed())));
+    let (Some(stdout), Some(stderr)) = (child.stdout.take(), child.stderr.take()) else {
+        return Err(failed(io::ErrorKind::BrokenPipe.into()));
+    };
+    let content = async {
+        let content = read_bounded(stdout).await.map_err(failed)?;
+        content.ok_or_else(|| {
+            format!(
+                "the output of {name} is larger than {} MiB",
+                REPORT_BYTES_MAX >> 20
+            )
+        })
+    };
+    let (content, errors) =
+        tokio::try_join!(content, async { tail(stderr).await.map_err(failed) })?;
+    let status = child.wait().await.map_err(failed)?;
+    // The ID may now be reused.
+    group.0 = None;
+    if status.success() {
+        return Ok(content);
+    }
+    let errors = String::from_utf8_lossy(&errors);
+    let errors = console::strip_ansi_codes(&errors);
+    Err(format!("{name} failed ({status}): {}", errors.trim())
+        .trim_end_matches([':', ' '])
+        .to_owned())
+}
+
+/// Returns `None` if the content is larger than a report may be.
+pub(super) async fn read_bounded(source: impl AsyncRead + Unpin) -> io::Result<Option<Vec<u8>>> {
+    let mut content = Vec::new();
+    let mut source = source.take(REPORT_BYTES_MAX + 1);
+    source.read_to_end(&mut content).await?;
+    Ok(Some(content).filter(|_| source.limit() > 0))
+}
+
+async fn tail(mut source: impl AsyncRead + Unpin) -> io::Result<Vec<u8>> {
+    let mut tail = Vec::with_capacity(2 * ERROR_BYTES_MAX);
+    while source.read_buf(&mut tail).await? > 0 {
+        tail.drain(..tail.len().saturating_sub(ERROR_BYTES_MAX));
+    }
+    Ok(tail)
+}

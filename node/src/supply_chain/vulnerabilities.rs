@@ -1,0 +1,120 @@
+//! Reads Trivy and Grype JSON reports and SBOMs, from referrers and from scanners.
+//!
+//! Anyone who can push can attach a report, so its size and every field are untrusted.
+
+mod formats;
+#[cfg(any(test, fuzzing))]
+pub(crate) mod fuzzing;
+mod limits;
+mod report;
+mod sbom;
+mod summary;
+#[cfg(test)]
+mod tests;
+
+use bytes::Bytes;
+use roadstead_proto::{Digest, Manifest, Reference, RepositoryName};
+use tokio::sync::Semaphore;
+
+use self::formats::parse;
+pub(crate) use self::limits::REPORT_BYTES_MAX;
+use self::limits::{CONCURRENT_REPORTS_MAX, MANIFEST_BYTES_MAX};
+pub(crate) use self::report::*;
+pub(crate) use self::sbom::Packages;
+pub(crate) use self::summary::summarize;
+use crate::base::error::{RegistryError, with_causes};
+use crate::content::registry::Registry;
+
+/// Why a report cannot be shown.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum Notice {
+    #[error("The report is larger than {} MiB. Download it with oras pull.", REPORT_BYTES_MAX >> 20)]
+    TooLarge,
+    #[error("The report is malformed at line {line}, column {column}.")]
+    Malformed { line: usize, column: usize },
+    #[error("The attachment is not a single Trivy or Grype report in JSON format.")]
+    UnknownFormat,
+    #[error("The report cannot be read: {0}.")]
+    Unreadable(String),
+}
+
+impl From<RegistryError> for Notice {
+    fn from(error: RegistryError) -> Self {
+        tracing::warn!(
+            error = with_causes(&error),
+            "cannot read a vulnerability report"
+        );
+        Self::Unreadable(error.to_string())
+    }
+}
+
+/// Whether a referrer of this type is a report. No standard names the types.
+pub(crate) fn is_report(artifact_type: &str) -> bool {
+    let name = artifact_type.to_ascii_lowercase();
+    let has_any = |words: &[&str]| words.iter().any(|word| name.contains(word));
+    has_any(&["trivy", "grype"]) && !has_any(&["sbom", "spdx", "cyclonedx", "sarif"])
+}
+
+/// Reads and parses the report in the manifest `referrer`.
+pub(crate) async fn load(
+    registry: &Registry,
+    repository: &RepositoryName,
+    referrer: &Digest,
+) -> Result<Report, Notice> {
+    let mut report = load_with(registry, repository, referrer, parse).await?;
+    report.distinct.clear();
+    Ok(report)
+}
+
+/// Reads the packages of the SBOM in the manifest `referrer`, if it can be shown.
+pub(crate) async fn load_sbom(
+    registry: &Registry,
+    repository: &RepositoryName,
+    referrer: &Digest,
+) -> Option<Packages> {
+    let parse = |bytes: &[u8]| sbom::parse(bytes).ok_or(Notice::UnknownFormat);
+    load_with(registry, repository, referrer, parse).await.ok()
+}
+
+async fn load_with<T: Send + 'static>(
+    registry: &Registry,
+    repository: &RepositoryName,
+    referrer: &Digest,
+    parse: fn(&[u8]) -> Result<T, Notice>,
+) -> Result<T, Notice> {
+    static SLOTS: Semaphore = Semaphore::const_new(CONCURRENT_REPORTS_MAX);
+    let slot = SLOTS.acquire().await;
+    let bytes = Box::pin(read(registry, repository, referrer)).await?;
+    let parsing = tokio::task::spawn_blocking(move || {
+        let _slot = slot;
+        parse(&bytes)
+    });
+    parsing
+        .await
+        .map_err(|error| RegistryError::Internal(error.into()))?
+}
+
+async fn read(
+    registry: &Registry,
+    repository: &RepositoryName,
+    referrer: &Digest,
+) -> Result<Bytes, Notice> {
+    let reference = Reference::Digest(referrer.clone());
+    let stored = registry
+        .manifest(repository, &reference, MANIFEST_BYTES_MAX)
+        .await?;
+    let manifest = Manifest::parse(&stored.body, None).map_err(|_| Notice::UnknownFormat)?;
+    let [layer] = manifest.layers() else {
+        return Err(Notice::UnknownFormat);
+    };
+    if layer.size > REPORT_BYTES_MAX {
+        return Err(Notice::TooLarge);
+    }
+    let (bytes, size) = registry
+        .read_blob(repository, &layer.digest, REPORT_BYTES_MAX)
+        .await?;
+    if size > REPORT_BYTES_MAX {
+        return Err(Notice::TooLarge);
+    }
+    Ok(bytes)
+}
