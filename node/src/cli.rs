@@ -63,7 +63,7 @@ use clap_complete::Shell;
 use self::limits::{FREED_BYTES_KEPT, LARGE_BUFFER_BYTES};
 use crate::auth::Backend;
 use crate::base::error::with_causes;
-use crate::config::{Config, ConfigError, Loaded, UnknownKeys, policy_document};
+use crate::config::{ConfigError, LoadedConfig, NodeConfig, UnknownKeys, policy_document};
 use crate::content::registry::Policy;
 use crate::exchange::notifications::Endpoints;
 use crate::server::{self, Stopped};
@@ -258,17 +258,17 @@ pub fn run(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
     }
 }
 
-fn load(path: Option<PathBuf>) -> Result<Loaded, ConfigError> {
+fn load(path: Option<PathBuf>) -> Result<LoadedConfig, ConfigError> {
     load_with(UnknownKeys::IgnoreHarmless, path)
 }
 
-fn load_with(unknown: UnknownKeys, path: Option<PathBuf>) -> Result<Loaded, ConfigError> {
+fn load_with(unknown: UnknownKeys, path: Option<PathBuf>) -> Result<LoadedConfig, ConfigError> {
     let path = path.or_else(|| std::env::var_os(CONFIGURATION_PATH).map(PathBuf::from));
     // Variables that are not valid UTF-8 cannot be registry settings.
     let variables = std::env::vars_os();
     let variables = variables
         .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)));
-    Config::load_with(unknown, path.as_deref(), variables)
+    NodeConfig::load_with(unknown, path.as_deref(), variables)
 }
 
 fn serve(path: Option<PathBuf>) -> ExitCode {
@@ -278,7 +278,7 @@ fn serve(path: Option<PathBuf>) -> ExitCode {
         Ok(loaded) => loaded,
         Err(error) => return config_error(&error),
     };
-    match server::run(loaded) {
+    match server::run_node(loaded) {
         Ok(()) => ExitCode::SUCCESS,
         Err(Stopped::Config(message)) => {
             print_error(&message);
@@ -308,7 +308,7 @@ fn check(path: Option<PathBuf>) -> ExitCode {
     for warning in &loaded.warnings {
         write_line(io::stderr(), &format!("warning: {warning}"));
     }
-    if let Err(message) = Policy::new(&loaded.config).and_then(|_| Backend::load(&loaded)) {
+    if let Err(message) = Policy::of(&loaded.config).and_then(|_| Backend::load(&loaded)) {
         print_error(&message);
         return ExitCode::from(3);
     }

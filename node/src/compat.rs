@@ -1,5 +1,6 @@
 //! Public paths of earlier releases. New code imports from the modules that own the items.
 
+pub(crate) mod config;
 pub(crate) mod renamed;
 pub(crate) mod renamed_gc;
 

@@ -12,7 +12,6 @@ use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
 mod access;
-mod additions;
 mod address;
 mod administration;
 mod archive;
@@ -28,6 +27,7 @@ mod destinations;
 mod duration;
 mod environment;
 mod error;
+pub(crate) mod flat_keys;
 #[cfg(any(test, fuzzing))]
 pub(crate) mod fuzzing;
 mod gcs;
@@ -58,7 +58,6 @@ mod scanning;
 mod schema;
 mod scrub;
 mod secrets;
-pub(crate) mod settings;
 pub(crate) mod sign_in;
 pub(crate) mod signatures;
 mod size;
@@ -83,9 +82,10 @@ pub use archive::Archive;
 pub use audit::Audit;
 pub use auth::{Auth, TokenServer};
 pub use clients::Clients;
-pub use cluster::{ADMINISTRATION_PORT, Administration, Cluster, DataDirectory};
-pub(crate) use collection::anchored_patterns;
-pub use collection::{Collection, Untagged};
+pub(crate) use cluster::ClusterConfig;
+pub use cluster::{ADMINISTRATION_PORT, Administration, DataDirectory};
+pub use collection::Untagged;
+pub(crate) use collection::{CollectionConfig, anchored_patterns};
 pub(crate) use destinations::Destinations;
 pub use error::ConfigError;
 pub use group::{Drain, Group, Reads, Tls};
@@ -97,7 +97,6 @@ pub(crate) use leniency::UnknownKeys;
 pub use log::{Formatter, Level, Log};
 pub use notifications::Notifications;
 pub(crate) use notifications::Webhook;
-pub use policy::Policies;
 pub use proxy::Proxy;
 pub(crate) use proxy::{UPSTREAMS_MAX, Upstream};
 pub use reference::reference;
@@ -107,22 +106,27 @@ pub(crate) use replication::{Direction, RULES_MAX, ReplicationRule};
 pub(crate) use roles::Role;
 pub(crate) use scanning::Scanning;
 pub(crate) use scrub::Scrub;
-pub(crate) use settings::Settings;
 pub use sign_in::SignIn;
 pub use size::Reserve;
 pub(crate) use size::bytes as parse_size;
-pub use storage::{Driver, Storage, UploadPurging};
+pub(crate) use storage::StorageConfig;
+pub use storage::{Driver, UploadPurging};
 pub use tls::HttpTls;
 pub(crate) use tls::{Acme, CertificateSource};
 pub use ui::Ui;
 pub use validation::{Platform, Platforms, Urls, Validation};
 
 use error::Report;
+use flat_keys::FlatKeys;
 use limits::{CONFIG_BYTES_MAX, PAGE_SETTING_MAX};
+use policy::PolicyConfig;
 use reader::{Section, expected};
+use resources::settings::Declared;
 use schema::{Key, Shape};
+use secrets::SecretsConfig;
 use tree::{Kind, Node, Origin, Scalar, Value};
 
+pub use crate::compat::config::{Cluster, Collection, Config, Loaded, Policies, Storage};
 pub use crate::compat::renamed::config::{DataFolder, Pace};
 
 /// The top-level keys.
@@ -175,49 +179,68 @@ const ROOT: Shape = Shape::Section(KEYS);
 
 /// The complete, validated configuration.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Config {
+pub(crate) struct NodeConfig {
     /// `log`: the log level and format.
-    pub log: Log,
+    pub(crate) log: Log,
     /// `storage`: the storage driver and the operations allowed on it.
-    pub storage: Storage,
+    pub(crate) storage: StorageConfig,
     /// `http`: where and how the registry is served.
-    pub http: Http,
+    pub(crate) http: Http,
     /// `auth`: how clients authenticate.
-    pub auth: Auth,
+    pub(crate) auth: Auth,
     /// The rest of `auth`: LDAP, OpenID Connect and sessions.
-    pub sign_in: SignIn,
+    pub(crate) sign_in: SignIn,
     /// `access`: the access rules.
-    pub access: Option<Access>,
+    pub(crate) access: Option<Access>,
     /// `health`: the checks that must pass for the node to report itself healthy.
-    pub health: Health,
+    pub(crate) health: Health,
     /// `validation`: the requirements for pushed manifests.
-    pub validation: Validation,
+    pub(crate) validation: Validation,
     /// `catalog`: the list of repositories.
-    pub catalog: Catalog,
+    pub(crate) catalog: Catalog,
     /// `tags`: the list of tags.
-    pub tags: Tags,
+    pub(crate) tags: Tags,
     /// `cluster`: this node's cluster settings.
-    pub cluster: Cluster,
+    pub(crate) cluster: ClusterConfig,
     /// `archive`: the copy of the metadata in the object store.
-    pub archive: Archive,
+    pub(crate) archive: Archive,
     /// `gc`: garbage collection.
-    pub collection: Collection,
+    pub(crate) collection: CollectionConfig,
     /// `notifications`: webhooks.
-    pub notifications: Notifications,
+    pub(crate) notifications: Notifications,
     /// `audit`: retention of the event log.
-    pub audit: Audit,
+    pub(crate) audit: Audit,
     /// `proxy`: the pull-through cache.
-    pub proxy: Proxy,
+    pub(crate) proxy: Proxy,
     /// `replication`: copies to and from other registries.
-    pub replication: Replication,
+    pub(crate) replication: Replication,
     /// `ui`: the web UI.
-    pub ui: Ui,
+    pub(crate) ui: Ui,
     /// `import.mode`: when to adopt Distribution's data.
-    pub import: ImportMode,
+    pub(crate) import: ImportMode,
     /// `policy.repository.classes`: the kinds of manifest that clients may push. Empty allows all.
-    pub classes: Vec<String>,
+    pub(crate) classes: Vec<String>,
     /// `policy.file` and `policy.retentioninterval`.
-    pub policies: Policies,
+    pub(crate) policies: PolicyConfig,
+    /// `scanning`: the scan queue and its workers.
+    pub(crate) scanning: Scanning,
+    /// `scrub`: the background check of stored blobs.
+    pub(crate) scrub: Scrub,
+    /// `secrets`: the encryption of credentials in resources.
+    pub(crate) secrets: SecretsConfig,
+    /// How the sections `notifications`, `proxy` and `replication` combine with resources.
+    pub(crate) resources: ResourcesConfig,
+    /// Every key that is set.
+    pub(crate) keys: FlatKeys,
+}
+
+/// How the webhooks, upstreams and replication rules of the file combine with those in the metadata.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct ResourcesConfig {
+    /// Those of the file, as resources.
+    pub(crate) declared: Declared,
+    /// Whether those in the metadata have no effect.
+    pub(crate) is_isolated: bool,
 }
 
 /// The settings of `catalog`, the repository listing.
@@ -238,13 +261,13 @@ pub struct Tags {
 
 /// A loaded configuration with its warnings and source.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Loaded {
+pub(crate) struct LoadedConfig {
     /// The configuration.
-    pub config: Config,
+    pub(crate) config: NodeConfig,
     /// Warnings for the operator, one line each, including the location.
-    pub warnings: Vec<String>,
+    pub(crate) warnings: Vec<String>,
     /// Where the configuration came from.
-    pub source: Source,
+    pub(crate) source: Source,
 }
 
 /// Where a configuration came from.
@@ -265,7 +288,7 @@ enum Defaults {
     WithoutFile,
 }
 
-impl Config {
+impl NodeConfig {
     /// Reads the file, if one is given, and overlays the environment on it.
     ///
     /// Only variables that begin with `REGISTRY_` are used. The caller handles
@@ -274,10 +297,10 @@ impl Config {
     /// # Errors
     /// Fails if the file cannot be read, or if any setting in the file or the environment is
     /// invalid, unknown or unsupported. The error lists every problem found.
-    pub fn load(
+    pub(crate) fn load(
         path: Option<&Path>,
         environment: impl Iterator<Item = (String, String)>,
-    ) -> Result<Loaded, ConfigError> {
+    ) -> Result<LoadedConfig, ConfigError> {
         Self::load_with(UnknownKeys::Refuse, path, environment)
     }
 
@@ -286,7 +309,7 @@ impl Config {
         unknown: UnknownKeys,
         path: Option<&Path>,
         environment: impl Iterator<Item = (String, String)>,
-    ) -> Result<Loaded, ConfigError> {
+    ) -> Result<LoadedConfig, ConfigError> {
         let report = Report::new(path.map(|path| path.display().to_string()));
         let Some(mut root) = path.map_or_else(empty_tree, |path| parse_file(path, &report)) else {
             return Err(report.into_error());
@@ -304,8 +327,6 @@ impl Config {
             Defaults::WithoutFile
         };
         let mut config = Self::read(&root, defaults, &report);
-        config.policies.additions.settings = Settings::of(&root);
-        config.policies.additions.declared = resources::settings::Declared::of(&root);
         config.import = config.import.or_default(&environment);
         if let Some(access) = &mut config.access {
             access.keep_variables(environment, &variables);
@@ -318,15 +339,23 @@ impl Config {
             file: path.map(Path::to_path_buf),
             variables,
         };
-        Ok(Loaded {
+        Ok(LoadedConfig {
             config,
             warnings,
             source,
         })
     }
 
-    fn read(root: &Node, defaults: Defaults, report: &Report) -> Self {
-        let mut root = Section::root(root, KEYS, report);
+    /// Turns off all webhooks, upstreams and replication rules, including those that are resources.
+    pub(crate) fn isolate(&mut self) {
+        self.notifications.endpoints.clear();
+        self.replication.rules.clear();
+        self.proxy.upstreams.clear();
+        self.resources.is_isolated = true;
+    }
+
+    fn read(tree: &Node, defaults: Defaults, report: &Report) -> Self {
+        let mut root = Section::root(tree, KEYS, report);
         check_version(&mut root, defaults);
         let (auth, sign_in) = Auth::read(&mut root);
         let page_wanted = expected("an integer from 1 to 1000000", "1000");
@@ -340,14 +369,13 @@ impl Config {
         let tags = Tags {
             tags_per_page_max: page("tags", "maxtags"),
         };
-        let mut additions = additions::Additions::default();
-        let storage = Storage::read(&mut root, defaults, &mut additions);
+        let storage = StorageConfig::read(&mut root, defaults);
         let mut policy = root.section("policy");
         let http = Http::read(&mut root, defaults);
-        let cluster = Cluster::read(&mut root, &storage.driver, &http, &mut additions);
-        additions.scanning = Scanning::read(&mut root);
-        additions.scrub = Scrub::read(&mut root);
-        additions.key_file = secrets::key_file(&mut root);
+        let cluster = ClusterConfig::read(&mut root, &storage.driver, &http);
+        let scanning = Scanning::read(&mut root);
+        let scrub = Scrub::read(&mut root);
+        let secrets = SecretsConfig::read(&mut root);
         Self {
             log: Log::read(&mut root),
             access: Access::read(&mut root, &auth, &sign_in, &http),
@@ -360,7 +388,7 @@ impl Config {
             tags,
             archive: Archive::read(&mut root, &storage, &cluster),
             cluster,
-            collection: Collection::read(&mut root, &storage, &mut additions),
+            collection: CollectionConfig::read(&mut root, &storage),
             notifications: Notifications::read(&mut root),
             audit: Audit::read(&mut root),
             proxy: Proxy::read(&mut root),
@@ -368,8 +396,16 @@ impl Config {
             ui: Ui::read(&mut root),
             import: ImportMode::read(&mut root),
             classes: classes::read(&mut policy),
-            policies: Policies::read(&mut policy, additions),
+            policies: PolicyConfig::read(&mut policy),
             storage,
+            scanning,
+            scrub,
+            secrets,
+            resources: ResourcesConfig {
+                declared: Declared::of(tree),
+                is_isolated: false,
+            },
+            keys: FlatKeys::of(tree),
         }
     }
 }

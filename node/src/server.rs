@@ -55,8 +55,9 @@ pub use crate::base::store::open as open_store;
 use crate::base::telemetry::Metrics;
 use crate::base::telemetry::logs::{self, Logs};
 use crate::base::telemetry::traces;
+pub use crate::compat::config::run;
 use crate::config::limits::PROPOSAL_TIMEOUT;
-use crate::config::{Config, Group, Loaded};
+use crate::config::{Group, LoadedConfig, NodeConfig};
 use crate::content::registry::Policy;
 use crate::exchange::import;
 use crate::exchange::notifications::Endpoints;
@@ -76,11 +77,8 @@ pub enum Stopped {
 }
 
 /// Runs a node until it is told to stop or fails.
-///
-/// # Errors
-/// Returns [`Stopped`] with a message for the operator.
-pub fn run(loaded: Loaded) -> Result<(), Stopped> {
-    let policy = Policy::new(&loaded.config).map_err(Stopped::Config)?;
+pub(crate) fn run_node(loaded: LoadedConfig) -> Result<(), Stopped> {
+    let policy = Policy::of(&loaded.config).map_err(Stopped::Config)?;
     // This must run before anything else opens files.
     let capacity = file_capacity()?;
     let inherited = ListenSocket::inherited().map_err(system_error("use the activation socket"))?;
@@ -136,7 +134,7 @@ fn system_error(what: &'static str) -> impl Fn(io::Error) -> Stopped {
 
 /// The dependencies shared by all components at startup.
 struct Environment<'a> {
-    config: Config,
+    config: NodeConfig,
     capacity: Capacity,
     runtime: &'a Runtime,
     logs: &'a Logs,
@@ -149,7 +147,7 @@ struct Environment<'a> {
 
 /// Starts a node, waits for a reason to stop, and shuts it down.
 async fn serve(
-    (loaded, directories): (Loaded, &Directories),
+    (loaded, directories): (LoadedConfig, &Directories),
     policy: Policy,
     backend: Option<Backend>,
     inherited: Option<ListenSocket>,
@@ -313,7 +311,7 @@ async fn find_cluster(
 
 /// Like [`open`], but a node without a data directory first restores its metadata from the archive.
 async fn open_or_restore(
-    config: Config,
+    config: NodeConfig,
     datadir: PathBuf,
     group: Option<(Group, Bound)>,
     metrics: Arc<Metrics>,
@@ -339,7 +337,7 @@ async fn open_or_restore(
 
 /// Opens the object store and the metadata, and checks that they belong to the same cluster.
 async fn open(
-    config: &Config,
+    config: &NodeConfig,
     datadir: PathBuf,
     group: Option<(Group, Bound)>,
     metrics: Arc<Metrics>,
@@ -445,10 +443,10 @@ async fn cluster_of(
 }
 
 /// Applies the configured ages to the cluster settings, waiting for a quorum if necessary.
-async fn apply_ages(metadata: &Metadata, config: &Config) -> Result<(), gc::CollectionError> {
+async fn apply_ages(metadata: &Metadata, config: &NodeConfig) -> Result<(), gc::CollectionError> {
     let purging = &config.storage.upload_purging;
-    with_quorum(|| gc::sync_settings(metadata, &config.collection, purging)).await?;
-    if let Some(period) = config.additions().trash
+    with_quorum(|| gc::sync_ages(metadata, &config.collection, purging)).await?;
+    if let Some(period) = config.collection.trash
         && !with_quorum(|| gc::sync_trash(metadata, period)).await?
     {
         tokio::spawn(gc::sync_trash_later(metadata.clone(), period));
@@ -458,7 +456,7 @@ async fn apply_ages(metadata: &Metadata, config: &Config) -> Result<(), gc::Coll
 
 /// Applies `import.mode`, waiting for a quorum if necessary.
 async fn schedule_import(
-    config: &Config,
+    config: &NodeConfig,
     metadata: &Metadata,
     store: &dyn BlobStore,
 ) -> Result<(), Stopped> {

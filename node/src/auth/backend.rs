@@ -7,8 +7,8 @@ use roadstead_cluster::reload::Reloading;
 
 use super::external::External;
 use super::users::Users;
-use crate::config::settings::{ACCESS_KEYS, Settings};
-use crate::config::{Access, Auth, Loaded, Rules, Source};
+use crate::config::flat_keys::{ACCESS_KEYS, FlatKeys};
+use crate::config::{Access, Auth, LoadedConfig, Rules, Source};
 
 /// How clients authenticate.
 pub(crate) enum Backend {
@@ -31,7 +31,7 @@ pub(crate) enum Backend {
 
 impl Backend {
     /// Returns `None` only if neither `auth` nor `access` is configured.
-    pub(crate) fn load(loaded: &Loaded) -> Result<Option<Self>, String> {
+    pub(crate) fn load(loaded: &LoadedConfig) -> Result<Option<Self>, String> {
         let rules = loaded
             .config
             .access
@@ -82,7 +82,7 @@ impl CurrentRules {
         let variables = access.variables.clone();
         let watched = Reloading::watch("access", vec![path.clone()], move |contents| {
             let rules = Rules::reload(&path, &contents[0], &variables)?;
-            let settings = Settings::of_file(&contents[0], &variables);
+            let settings = FlatKeys::of_file(&contents[0], &variables);
             for key in ACCESS_KEYS {
                 conditions::set_setting(key, settings.reported(key));
             }

@@ -13,14 +13,14 @@ use roadstead_proto::rpc::peer::Authentication;
 
 use super::limits::{MEMBER_SURVEY_RETRY, MEMBER_SURVEY_TIMEOUT};
 use crate::base::error::with_causes;
-use crate::config::{Auth, Config};
+use crate::config::{Auth, NodeConfig};
 
 /// Exists in a member's data directory from when it learns that its cluster requires
 /// authentication until it starts with `auth: none`.
 const MARKER_FILE: &str = "auth-required";
 
 /// How a configuration authenticates clients.
-pub(crate) fn configured(config: &Config) -> Authentication {
+pub(crate) fn configured(config: &NodeConfig) -> Authentication {
     match &config.auth {
         _ if config.access.is_some() => Authentication::AccessRules,
         Auth::Htpasswd { .. } => Authentication::Htpasswd,
@@ -40,7 +40,7 @@ fn is_enforced(authentication: Authentication) -> bool {
 
 /// Whether this node may serve clients. If not, it logs why and reports it to other members.
 pub(crate) async fn may_serve(
-    config: &Config,
+    config: &NodeConfig,
     datadir: &Path,
     metadata: &Metadata,
 ) -> Result<bool, String> {
@@ -92,7 +92,7 @@ async fn is_enforced_by_a_member(metadata: &Metadata) -> Result<bool, String> {
 }
 
 /// Warns if other machines can reach a registry that admits everyone.
-pub(crate) fn warn_if_open(config: &Config, address: Option<std::net::SocketAddr>) {
+pub(crate) fn warn_if_open(config: &NodeConfig, address: Option<std::net::SocketAddr>) {
     let client_auth = config.http.tls.as_ref().map(|tls| tls.client_auth);
     if let Some(address) = address.filter(|it| !it.ip().to_canonical().is_loopback())
         && conditions::authentication() == Authentication::Unset

@@ -13,7 +13,7 @@ use super::passwords::Passwords;
 use super::{AuthError, ClientAddress, User, admission};
 use crate::base::error::RegistryError;
 use crate::config::sign_in::Namespace;
-use crate::config::{Auth, Config};
+use crate::config::{Auth, NodeConfig};
 
 pub(crate) struct Users {
     pub(super) file: Option<Passwords>,
@@ -37,7 +37,7 @@ pub(crate) struct Users {
 }
 
 impl Users {
-    pub(super) fn load(config: &Config) -> Result<Arc<Self>, String> {
+    pub(super) fn load(config: &NodeConfig) -> Result<Arc<Self>, String> {
         let sign_in = &config.sign_in;
         Ok(Arc::new(Self {
             file: match &config.auth {

@@ -19,7 +19,7 @@ use tokio::time::sleep;
 use crate::base::runtime::lock;
 use crate::base::secrets::{self, Keyring, Keys, Owner};
 use crate::config::resources::settings::{self, Declared};
-use crate::config::{Config, Login, Remote};
+use crate::config::{Login, NodeConfig, Remote};
 
 /// How often the workers are compared with the set.
 const SUPERVISION_INTERVAL: Duration = Duration::from_millis(100);
@@ -34,11 +34,11 @@ pub(crate) struct Source {
 
 impl Source {
     /// Returns `None` if resources must have no effect in this process.
-    pub(crate) fn new(config: &Config, metadata: &Metadata, keyring: &Keyring) -> Option<Self> {
-        (!config.additions().is_isolated).then(|| Self {
+    pub(crate) fn new(config: &NodeConfig, metadata: &Metadata, keyring: &Keyring) -> Option<Self> {
+        (!config.resources.is_isolated).then(|| Self {
             metadata: metadata.clone(),
             keyring: keyring.clone(),
-            declared: config.additions().declared.clone(),
+            declared: config.resources.declared.clone(),
         })
     }
 }

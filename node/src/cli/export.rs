@@ -22,7 +22,7 @@ use super::limits::{EXPORT_ITEM_BYTES_MAX, EXPORT_WRITES_CONCURRENT};
 use super::progress;
 use super::remote::{CliError, Node, Options, Output, print, print_event};
 use crate::base::error::with_causes;
-use crate::config::{Config, Driver};
+use crate::config::{Driver, NodeConfig};
 use crate::exchange::export::{Destination, Error};
 use crate::server::open_store;
 
@@ -153,7 +153,7 @@ fn driver(arguments: &Arguments) -> Result<Driver, CliError> {
         None => {
             // The real environment describes the source. The destination needs no data directory.
             let variables = [("REGISTRY_CLUSTER_DATADIR".to_owned(), "unused".to_owned())];
-            let loaded = Config::load(arguments.to.as_deref(), variables.into_iter());
+            let loaded = NodeConfig::load(arguments.to.as_deref(), variables.into_iter());
             loaded
                 .map_err(|error| CliError::config(error.to_string()))?
                 .config

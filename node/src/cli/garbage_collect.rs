@@ -25,7 +25,9 @@ use super::collection::run::{consequences, force};
 use super::limits::{STARTUP_POLL, VERIFICATION_WAIT};
 use super::remote::{CliError, EXIT_CODES, Node, Options, Output, print};
 use crate::base::error::{CollectionError, with_causes};
-use crate::config::{Address, Auth, Config, DataDirectory, Group, ImportMode, Level, Loaded};
+use crate::config::{
+    Address, AdminAccess, Auth, DataDirectory, Group, ImportMode, Level, LoadedConfig, NodeConfig,
+};
 use crate::server::{self, Stopped};
 
 #[derive(Debug, Args)]
@@ -145,7 +147,7 @@ fn failure(error: impl std::error::Error) -> CliError {
 }
 
 /// Returns the ID of the cluster that owns the configured store.
-async fn cluster_id(config: &Config) -> Result<Option<String>, CliError> {
+async fn cluster_id(config: &NodeConfig) -> Result<Option<String>, CliError> {
     let store = crate::maintenance::store_move::settings::open_main(config)
         .await
         .map_err(failure)?;
@@ -200,7 +202,7 @@ async fn leader(mut found: Connected, group: &Group, cluster_id: &str) -> Result
 
 /// Starts the node where no registry client can reach it, calls `work`, and stops it.
 async fn with_private_node(
-    mut loaded: Loaded,
+    mut loaded: LoadedConfig,
     is_dry_run: bool,
     cluster_id: &str,
     work: impl AsyncFnOnce(Node) -> Result<(), CliError>,
@@ -227,7 +229,7 @@ async fn with_private_node(
     // A job's container often has the storage volume, but no certificates or password file.
     (config.http.tls, config.http.debug) = (None, None);
     (config.auth, config.access) = (Auth::None, None);
-    config.reset_admin_access();
+    config.cluster.admin_access = AdminAccess::default();
     let cannot_start = |reason: &str| {
         CliError::general(format!(
             "the node does not respond at {configured} (`cluster.admin.addr`); if it is running, \
@@ -238,7 +240,7 @@ async fn with_private_node(
     let _prepared = prepared.map_err(|error| cannot_start(&with_causes(&*error)))?;
 
     let server = thread::Builder::new()
-        .spawn(|| server::run(loaded))
+        .spawn(|| server::run_node(loaded))
         .map_err(failure)?;
     let mut result = Err(CliError::general("interrupted"));
     while !server.is_finished() {

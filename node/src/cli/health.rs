@@ -10,7 +10,7 @@ use roadstead_proto::rpc::admin::{GetClusterStatusRequest, GetQuorumRequest};
 
 use super::remote::{CliError, print};
 use crate::base::error::with_causes;
-use crate::config::{Address, CertificateSource, Config, HttpTls};
+use crate::config::{Address, CertificateSource, HttpTls, NodeConfig};
 
 /// Longer than the node waits for a quorum, and shorter than the image's health check timeout.
 const TIMEOUT: Duration = Duration::from_secs(8);
@@ -29,7 +29,7 @@ pub(super) async fn run(path: Option<PathBuf>) -> Result<(), CliError> {
     )))
 }
 
-async fn check(config: &Config) -> Result<(), Box<dyn Error>> {
+async fn check(config: &NodeConfig) -> Result<(), Box<dyn Error>> {
     let http = &config.http;
     match (&http.debug, &http.tls) {
         (Some(debug), _) => check_ready("http", &debug.addr).await,
@@ -62,7 +62,7 @@ async fn check_ready(scheme: &str, listener: &Address) -> Result<(), Box<dyn Err
     Ok(())
 }
 
-async fn check_quorum(config: &Config) -> Result<(), Box<dyn Error>> {
+async fn check_quorum(config: &NodeConfig) -> Result<(), Box<dyn Error>> {
     let admin = &config.cluster.administration.addr;
     let endpoint = tonic::transport::Endpoint::from_shared(format!("http://{admin}"))?;
     let channel = endpoint.connect().await?;

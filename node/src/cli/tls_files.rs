@@ -7,10 +7,10 @@ use roadstead_cluster::{Tls, TlsFiles};
 
 use super::write_line;
 use crate::base::net::tls::Acceptor;
-use crate::config::{CertificateSource, Config};
+use crate::config::{CertificateSource, NodeConfig};
 
 /// Loads the files as a starting node would.
-pub(super) fn check(config: &Config) -> Result<(), String> {
+pub(super) fn check(config: &NodeConfig) -> Result<(), String> {
     if let Some(group) = &config.cluster.group
         && let Some(tls) = &group.tls
         && all_exist("cluster.tls", [&tls.ca, &tls.certificate, &tls.key])
@@ -26,7 +26,7 @@ pub(super) fn check(config: &Config) -> Result<(), String> {
     }
     for (setting, tls) in [
         ("http.tls", &config.http.tls),
-        ("cluster.admin.tls", &config.additions().admin.tls),
+        ("cluster.admin.tls", &config.cluster.admin_access.tls),
     ] {
         if let Some(tls) = tls
             && let CertificateSource::Files { certificate, key } = &tls.certificate

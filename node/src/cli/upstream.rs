@@ -12,7 +12,7 @@ use super::remote::{CliError, Output, print_either};
 use super::table::{Table, left};
 use crate::base::remote_registry::{Client, Step, Subject, Verdict};
 use crate::config::resources::settings::{self, secrets::STORED};
-use crate::config::{Config, Direction, Login, ReplicationRule, Upstream};
+use crate::config::{Direction, Login, NodeConfig, ReplicationRule, Upstream};
 
 const AGENT: &str = "roadstead-test";
 
@@ -67,7 +67,7 @@ enum Target<'a> {
     Rule(&'a ReplicationRule),
 }
 
-fn targets(config: &Config) -> Vec<(&str, Target<'_>)> {
+fn targets(config: &NodeConfig) -> Vec<(&str, Target<'_>)> {
     let upstreams = config.proxy.upstreams.iter().map(|upstream| {
         let name = upstream.prefix.strip_suffix('/').unwrap_or("proxy");
         (name, Target::Upstream(upstream))
@@ -79,7 +79,7 @@ fn targets(config: &Config) -> Vec<(&str, Target<'_>)> {
 }
 
 /// Replaces the upstreams and rules of a configuration with those in a file of resources.
-fn use_resources(config: &mut Config, file: PathBuf, tested: &str) -> Result<(), CliError> {
+fn use_resources(config: &mut NodeConfig, file: PathBuf, tested: &str) -> Result<(), CliError> {
     config.isolate();
     let documents = super::resources::files::load(&[file])?;
     for Resource { name, spec } in documents.into_iter().filter_map(|it| it.resource) {

@@ -1,9 +1,9 @@
 //! The `archive` section: the copy of the metadata in the object store.
 
-use super::cluster::{Cluster, DataDirectory};
+use super::cluster::{ClusterConfig, DataDirectory};
 use super::reader::Section;
 use super::schema::Key;
-use super::storage::{Driver, Storage};
+use super::storage::{Driver, StorageConfig};
 
 pub(super) const KEYS: &[Key] = &[
     Key::boolean(
@@ -28,7 +28,11 @@ pub struct Archive {
 }
 
 impl Archive {
-    pub(super) fn read(root: &mut Section<'_>, storage: &Storage, cluster: &Cluster) -> Self {
+    pub(super) fn read(
+        root: &mut Section<'_>,
+        storage: &StorageConfig,
+        cluster: &ClusterConfig,
+    ) -> Self {
         let mut section = root.section("archive");
         let is_persistent = !matches!(storage.driver, Driver::InMemory);
         let is_clustered = cluster.group.is_some();

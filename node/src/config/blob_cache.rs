@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use super::reader::{Section, expected};
 use super::schema::Key;
 use super::size::Reserve;
-use super::{Config, DataDirectory};
+use super::{DataDirectory, NodeConfig};
 
 pub(super) const KEYS: &[Key] = &[
     Key::boolean(
@@ -55,10 +55,10 @@ impl BlobCache {
     }
 }
 
-impl Config {
+impl NodeConfig {
     /// Returns the settings of the blob cache, if the node has one.
     pub(crate) fn blob_cache(&self) -> Option<&BlobCache> {
-        let cache = &self.additions().blob_cache;
+        let cache = &self.storage.blob_cache;
         let has_disk = cache.directory.is_some() || self.cluster.data != DataDirectory::Temporary;
         let by_default = has_disk && !self.storage.may_redirect();
         let is_enabled = self.storage.driver.is_object_store()

@@ -1,10 +1,10 @@
 //! The `cluster` section, which Distribution does not have.
 
 use std::path::PathBuf;
+use std::time::Duration;
 
-use super::additions::Additions;
 use super::address::Address;
-use super::administration::{self, Surroundings};
+use super::administration::{self, AdminAccess, Surroundings};
 use super::group::{Group, autoreplace};
 use super::http::Http;
 use super::reader::{Section, expected};
@@ -111,15 +111,19 @@ pub const ADMINISTRATION_PORT: u16 = 5055;
 
 /// This node's cluster settings.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Cluster {
+pub(crate) struct ClusterConfig {
     /// `cluster.datadir`: the directory for the node's metadata, which must be on a local disk.
     /// Defaults to `roadstead/metadata` under the root of the filesystem driver; other drivers use
     /// a temporary directory. Required in a cluster.
-    pub data: DataDirectory,
+    pub(crate) data: DataDirectory,
     /// The settings for replicating metadata with peers, or `None` for a standalone node.
-    pub group: Option<Group>,
+    pub(crate) group: Option<Group>,
     /// `cluster.admin`: the admin API listener.
-    pub administration: Administration,
+    pub(crate) administration: Administration,
+    /// The keys of `cluster.admin` other than `addr`.
+    pub(crate) admin_access: AdminAccess,
+    /// `cluster.autoreplace`; `None` if it is off.
+    pub(crate) autoreplace: Option<Duration>,
 }
 
 /// The settings of the gRPC admin API.
@@ -143,21 +147,16 @@ pub enum DataDirectory {
     Temporary,
 }
 
-impl Cluster {
+impl ClusterConfig {
     /// Reads `cluster` from the root section.
-    pub(super) fn read(
-        root: &mut Section<'_>,
-        driver: &Driver,
-        http: &Http,
-        additions: &mut Additions,
-    ) -> Self {
+    pub(super) fn read(root: &mut Section<'_>, driver: &Driver, http: &Http) -> Self {
         let has_access_rules = root.entry("access").is_some();
         let mut section = root.section("cluster");
         let wanted = expected("a local directory", "/var/lib/roadstead/metadata");
         let given = section.string("datadir", wanted).map(PathBuf::from);
         let is_given = section.node("datadir").is_some();
         let group = Group::read(&mut section);
-        additions.autoreplace = autoreplace(&mut section);
+        let autoreplace = autoreplace(&mut section);
         if group.is_some() && !is_given {
             section.missing("datadir", wanted);
         }
@@ -173,12 +172,14 @@ impl Cluster {
             http_tls: http.tls.as_ref(),
             group: group.as_ref(),
         };
-        let (administration, access) = administration::read(&mut section.section("admin"), &around);
-        additions.admin = access;
+        let (administration, admin_access) =
+            administration::read(&mut section.section("admin"), &around);
         Self {
             data,
             group,
             administration,
+            admin_access,
+            autoreplace,
         }
     }
 }

@@ -4,12 +4,11 @@ use std::time::Duration;
 
 use regex::RegexSet;
 
-use super::additions::Additions;
 use super::duration;
 use super::limits::REDIRECT_LIFETIME;
 use super::reader::{Expected, Section, expected};
 use super::schema::Key;
-use super::storage::Storage;
+use super::storage::StorageConfig;
 use super::tree::Value;
 
 /// The keys of `gc`.
@@ -78,29 +77,31 @@ const PATTERN: Expected = expected("a regular expression matching whole names", 
 ///
 /// The ages are cluster-wide. A configured value becomes the cluster's setting when the node
 /// starts, and an absent key leaves that setting unchanged.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Collection {
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct CollectionConfig {
     /// `gc.grace`: the minimum time that content stays usable after a client has seen it. At least
     /// one second. A new cluster starts with one day.
-    pub grace: Option<Duration>,
+    pub(crate) grace: Option<Duration>,
     /// `gc.readingdelay`: how long a collected object stays in the store so that downloads can
     /// finish. If clients are redirected to the store, this or `backup_retention` is at least the
     /// lifetime of a redirect URL. A new cluster starts with one hour.
-    pub reading_delay: Option<Duration>,
+    pub(crate) reading_delay: Option<Duration>,
     /// `gc.backupretention`: how long a collected object stays in the store so that metadata
     /// backups remain restorable. The longer of this and `reading_delay` applies. A new cluster
     /// starts with zero.
-    pub backup_retention: Option<Duration>,
+    pub(crate) backup_retention: Option<Duration>,
     /// `gc.untagged`: the policy for manifests that no tag, index or subject holds. A new cluster
     /// keeps them.
-    pub untagged: Option<Untagged>,
+    pub(crate) untagged: Option<Untagged>,
     /// `gc.rate`: the maximum number of objects collected per second, from 1 to 100,000. Defaults
     /// to 500.
-    pub rate: u32,
+    pub(crate) rate: u32,
     /// `gc.dutycycle`: the largest share of time, in percent, that each worker spends working.
-    pub duty_cycle: u32,
+    pub(crate) duty_cycle: u32,
     /// `gc.sweep`: the interval between orphan sweeps. At least one second. Defaults to one day.
-    pub sweep: Duration,
+    pub(crate) sweep: Duration,
+    /// `gc.trash`: how long removed images can be restored.
+    pub(crate) trash: Option<Duration>,
 }
 
 /// The policy for manifests that no tag, index or subject holds.
@@ -125,19 +126,15 @@ enum Policy {
     Expire,
 }
 
-impl Collection {
+impl CollectionConfig {
     /// Reads `gc` from the root section.
-    pub(super) fn read(
-        root: &mut Section<'_>,
-        storage: &Storage,
-        additions: &mut Additions,
-    ) -> Self {
+    pub(super) fn read(root: &mut Section<'_>, storage: &StorageConfig) -> Self {
         const DAY: Duration = Duration::from_secs(24 * 60 * 60);
         let mut section = root.section("gc");
         let reading_delay = optional_duration(&mut section, "readingdelay", Duration::ZERO);
         let backup_retention = optional_duration(&mut section, "backupretention", Duration::ZERO);
-        additions.trash = optional_duration(&mut section, "trash", Duration::ZERO);
-        if additions.may_redirect(storage) {
+        let trash = optional_duration(&mut section, "trash", Duration::ZERO);
+        if storage.may_redirect_to_either() {
             reject_short_reading_delay(&mut section, reading_delay.max(backup_retention));
         }
         Self {
@@ -148,6 +145,7 @@ impl Collection {
             rate: section.integer("rate", 1..=100_000, 500, RATE),
             duty_cycle: section.integer("dutycycle", 1..=100, 50, PERCENT),
             sweep: section.duration("sweep", Duration::from_secs(1), DAY),
+            trash,
         }
     }
 }

@@ -7,7 +7,7 @@ use roadstead_proto::rpc::policy::Policy;
 use super::error::Report;
 use super::schema::Shape;
 use super::tree::{Origin, Value};
-use super::{Config, ROOT, duration, policy_document, resources, size, text, yaml};
+use super::{NodeConfig, ROOT, duration, policy_document, resources, size, text, yaml};
 use crate::fuzzing::{Parser, accepted, file_with, samples};
 
 pub(crate) const FILES: Parser = Parser {
@@ -21,7 +21,7 @@ pub(crate) const FILES: Parser = Parser {
     },
     check: |input| {
         let file = file_with(input);
-        accepted(Config::load(Some(file.path()), std::iter::empty())).is_some()
+        accepted(NodeConfig::load(Some(file.path()), std::iter::empty())).is_some()
     },
 };
 
@@ -46,7 +46,7 @@ pub(crate) const VARIABLES: Parser = Parser {
             let name = number.map_or(name, |number| &NAMES[number % NAMES.len()]);
             (name.to_owned(), value.to_owned())
         });
-        accepted(Config::load(None, variables)).is_some()
+        accepted(NodeConfig::load(None, variables)).is_some()
     },
 };
 

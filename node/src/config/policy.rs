@@ -3,7 +3,6 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use super::additions::Additions;
 use super::classes;
 use super::reader::{Section, expected};
 use super::schema::Key;
@@ -23,18 +22,16 @@ pub(super) const KEYS: &[Key] = &[
 
 /// Settings for repository policies. The leader's values apply.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Policies {
+pub(crate) struct PolicyConfig {
     pub(crate) file: Option<PathBuf>,
     pub(crate) retention_interval: Duration,
-    pub(super) additions: Box<Additions>,
 }
 
-impl Policies {
-    pub(super) fn read(section: &mut Section<'_>, additions: Additions) -> Self {
+impl PolicyConfig {
+    pub(super) fn read(section: &mut Section<'_>) -> Self {
         let file = section.string("file", expected("a path", "/etc/roadstead/policy.yml"));
         Self {
             file: file.map(PathBuf::from),
-            additions: Box::new(additions),
             retention_interval: section.duration(
                 "retentioninterval",
                 Duration::from_secs(1),

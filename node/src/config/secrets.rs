@@ -11,8 +11,19 @@ pub(super) const KEYS: &[Key] = &[Key::string(
      `ReplicationRule` resources. The first key encrypts, and all decrypt.",
 )];
 
-pub(super) fn key_file(root: &mut Section<'_>) -> Option<PathBuf> {
-    let wanted = expected("a path", "/etc/roadstead/secrets.key");
-    let path = root.section("secrets").string("keyfile", wanted);
-    path.map(PathBuf::from)
+/// The settings of `secrets`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct SecretsConfig {
+    /// `secrets.keyfile`
+    pub(crate) key_file: Option<PathBuf>,
+}
+
+impl SecretsConfig {
+    pub(super) fn read(root: &mut Section<'_>) -> Self {
+        let wanted = expected("a path", "/etc/roadstead/secrets.key");
+        let path = root.section("secrets").string("keyfile", wanted);
+        Self {
+            key_file: path.map(PathBuf::from),
+        }
+    }
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use roadstead_storage::middleware::Middleware;
 use roadstead_storage::s3::Options;
 
-use super::additions::Additions;
+use super::Defaults;
 use super::blob_cache::{self, BlobCache};
 use super::limits::UPLOAD_PURGING_TIME_MIN;
 use super::reader::{Section, expected};
@@ -14,7 +14,6 @@ use super::schema::{Key, Shape};
 use super::size::Reserve;
 use super::tree::{Entry, Origin, Value};
 use super::unsupported;
-use super::{Config, Defaults};
 use super::{azure, gcs, middleware, s3, swift};
 
 /// The keys of `storage`.
@@ -104,25 +103,29 @@ const MAINTENANCE: &[Key] = &[
 
 /// The storage driver and the operations allowed on it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Storage {
+pub(crate) struct StorageConfig {
     /// The storage driver. Exactly one must be configured.
-    pub driver: Driver,
+    pub(crate) driver: Driver,
     /// `storage.delete.enabled`: whether manifests, tags and blobs can be deleted over HTTP.
     /// Default false with a file, as in Distribution; true without one.
-    pub is_delete_enabled: bool,
+    pub(crate) is_delete_enabled: bool,
     /// `storage.redirect.disable`: whether blobs always pass through the node, even if the store
     /// could serve clients itself. Default false, as in Distribution.
-    pub is_redirect_disabled: bool,
+    pub(crate) is_redirect_disabled: bool,
     /// `storage.reserve`: the free space below which pushes are rejected, as a size or a percentage
     /// of the file system. Defaults to the smaller of 512 MiB and 2%. Distribution has no such key.
-    pub reserve: Reserve,
+    pub(crate) reserve: Reserve,
     /// `storage.maintenance.uploadpurging`: the removal of abandoned uploads.
-    pub upload_purging: UploadPurging,
+    pub(crate) upload_purging: UploadPurging,
     /// `storage.maintenance.readonly.enabled`: whether all requests that would change the registry
     /// are rejected. Default false, as in Distribution.
-    pub is_read_only: bool,
+    pub(crate) is_read_only: bool,
     /// `middleware.storage`, innermost first.
-    pub middleware: Vec<Middleware>,
+    pub(crate) middleware: Vec<Middleware>,
+    /// `storage.blobcache`. [`super::NodeConfig::blob_cache`] decides whether the node has one.
+    pub(crate) blob_cache: BlobCache,
+    /// `storage.next`: the store to move to.
+    pub(crate) next: Option<Driver>,
 }
 
 /// A storage driver and its options.
@@ -167,6 +170,12 @@ impl Driver {
             Self::S3(_) | Self::Gcs(_) | Self::Azure(_) | Self::Swift(_) => true,
         }
     }
+
+    /// Returns whether the driver, or this middleware in front of it, has URLs for clients.
+    pub(crate) fn issues_urls(&self, middleware: &[Middleware]) -> bool {
+        let issues_urls = |one: &Middleware| !matches!(one, Middleware::Rewrite(_));
+        self.is_object_store() || middleware.iter().any(issues_urls)
+    }
 }
 
 /// The settings for purging abandoned uploads.
@@ -189,29 +198,37 @@ pub struct UploadPurging {
     pub is_given: bool,
 }
 
-impl Storage {
+impl StorageConfig {
     /// Returns whether clients may be redirected to the store for blob content.
-    pub fn may_redirect(&self) -> bool {
-        let issues_urls = |one: &Middleware| !matches!(one, Middleware::Rewrite(_));
-        (self.driver.is_object_store() || self.middleware.iter().any(issues_urls))
-            && !self.is_redirect_disabled
+    pub(crate) fn may_redirect(&self) -> bool {
+        self.driver.issues_urls(&self.middleware) && !self.is_redirect_disabled
+    }
+
+    /// Returns whether clients may be redirected to the main store or the next one.
+    pub(crate) fn may_redirect_to_either(&self) -> bool {
+        let is_object_store = self.next.as_ref().is_some_and(Driver::is_object_store);
+        self.may_redirect() || (is_object_store && !self.is_redirect_disabled)
+    }
+
+    /// Makes `storage.next` the main driver, and returns the former one. The middleware is dropped,
+    /// because its URLs lead to the former store.
+    pub(crate) fn promote_next(&mut self) -> Option<Driver> {
+        let next = self.next.take()?;
+        self.middleware.clear();
+        Some(std::mem::replace(&mut self.driver, next))
     }
 
     /// Reads `storage` from the root section.
-    pub(super) fn read(
-        root: &mut Section<'_>,
-        defaults: Defaults,
-        additions: &mut Additions,
-    ) -> Self {
+    pub(super) fn read(root: &mut Section<'_>, defaults: Defaults) -> Self {
         let mut section = root.section("storage");
         let driver = driver(&mut section, defaults);
-        additions.next = next(&mut section, &driver);
+        let next = next(&mut section, &driver);
         let reserve = section.parsed(
             "reserve",
             expected("a size or a percentage below 100", "512MiB"),
             Reserve::parse,
         );
-        additions.blob_cache = BlobCache::read(&mut section.section("blobcache"));
+        let blob_cache = BlobCache::read(&mut section.section("blobcache"));
         let mut maintenance = section.section("maintenance");
         Self {
             middleware: middleware::read(root, &driver),
@@ -223,30 +240,9 @@ impl Storage {
             reserve: reserve.unwrap_or(Reserve::Usual),
             upload_purging: upload_purging(&mut maintenance),
             is_read_only: maintenance.section("readonly").boolean("enabled", false),
+            blob_cache,
+            next,
         }
-    }
-}
-
-impl Config {
-    /// Returns `storage.next`.
-    pub(crate) fn next_driver(&self) -> Option<&Driver> {
-        self.additions().next.as_ref()
-    }
-
-    /// Makes `storage.next` the main driver, and returns the former one. The middleware is dropped,
-    /// because its URLs lead to the former store.
-    pub(crate) fn promote_next_driver(&mut self) -> Option<Driver> {
-        let next = self.policies.additions.next.take()?;
-        self.storage.middleware.clear();
-        Some(std::mem::replace(&mut self.storage.driver, next))
-    }
-}
-
-impl Additions {
-    /// Returns whether clients may be redirected to either store.
-    pub(crate) fn may_redirect(&self, storage: &Storage) -> bool {
-        let is_object_store = self.next.as_ref().is_some_and(Driver::is_object_store);
-        storage.may_redirect() || (is_object_store && !storage.is_redirect_disabled)
     }
 }
 

@@ -25,7 +25,7 @@ use crate::base::net::Bound;
 use crate::base::runtime::Arbiters;
 use crate::base::runtime::limits::Capacity;
 use crate::base::telemetry::{AccessLog, Metrics};
-use crate::config::{Address, Config};
+use crate::config::{Address, NodeConfig};
 use crate::content::registry::Repositories;
 use crate::content::registry::upload::Uploads;
 use crate::content::registry::upload::{Chunk, Piece, Tools, Upload};
@@ -107,7 +107,7 @@ impl TestServer {
         ];
         let variables = usual.iter().chain(variables);
         let variables = variables.map(|(name, value)| ((*name).to_owned(), (*value).to_owned()));
-        let loaded = Config::load(None, variables).expect("the configuration is right");
+        let loaded = NodeConfig::load(None, variables).expect("the configuration is right");
         let config = loaded.config;
         let shared_store: Arc<dyn BlobStore> = Arc::new(store.clone());
         let metrics = Arc::new(Metrics::new());
@@ -129,7 +129,7 @@ impl TestServer {
             Arc::clone(&shared_store),
             Uploads::start(tools.clone(), arbiters.clone(), capacity.uploads),
             Repositories::new(tools.metadata.clone(), arbiters),
-            Policy::new(&config).expect("the rules are right"),
+            Policy::of(&config).expect("the rules are right"),
             tools.space.clone(),
             tools.guard.clone(),
         );

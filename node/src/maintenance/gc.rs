@@ -46,7 +46,7 @@ pub use pass::Pass;
 pub(crate) use pending::pending;
 pub(crate) use policy::Policy;
 pub use progress::{BacklogSnapshot, Counts, Phase, Progress, SweepReport};
-pub use settings::sync_settings;
+pub(crate) use settings::sync_ages;
 pub(crate) use settings::{sync_trash, sync_trash_later};
 pub use status::Status;
 pub(crate) use sweeper::Orphans;
@@ -55,6 +55,7 @@ pub use worker::{Run, Tools};
 
 pub use crate::base::error::CollectionError;
 pub use crate::base::integrity::divergence::change_settings;
+pub use crate::compat::config::sync_settings;
 pub use crate::compat::moved::{Factor, Pace};
 pub use crate::compat::renamed_gc::{Swept, Waits, settle_ages};
 

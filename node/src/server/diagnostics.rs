@@ -11,7 +11,7 @@ use crate::auth::enforcement;
 use crate::base::error::with_causes;
 use crate::base::net::tls::Acceptor;
 use crate::base::runtime::leader;
-use crate::config::Config;
+use crate::config::NodeConfig;
 use crate::content::registry::Transfers;
 use crate::exchange::pull_through::Cache;
 use crate::exchange::replication::Replicator;
@@ -28,7 +28,7 @@ pub(super) fn start_scrub(
     replicator: Replicator,
 ) -> Scrub {
     let metadata = transfers.metadata().clone();
-    let scrub = Scrub::new(metadata.clone(), environment.config.additions().scrub);
+    let scrub = Scrub::new(metadata.clone(), environment.config.scrub);
     scrub.export_metrics(&environment.metrics);
     if let Some(worker) = scrub.worker(verifier) {
         environment.runtime.spawn(leader::run(metadata, worker));
@@ -50,7 +50,7 @@ pub(super) fn report_starting() {
 
 /// Reports this node's health now, and returns a task that updates it.
 pub(super) fn report_health(
-    config: &Config,
+    config: &NodeConfig,
     tls: Option<Acceptor>,
     shared: &Arc<Shared>,
 ) -> impl Future<Output = ()> + Send + use<> {
@@ -81,7 +81,7 @@ pub(super) fn report_health(
     }
 }
 
-fn report_exposure(config: &Config) {
+fn report_exposure(config: &NodeConfig) {
     let http = &config.http;
     let is_exposed = http.unix_socket.is_none() && !http.addr.is_loopback();
     let admits_everyone = matches!(

@@ -9,7 +9,7 @@ use roadstead_cluster::Metadata;
 use super::Stopped;
 use super::scratch::Scratch;
 use crate::base::integrity::disk_space::Disk;
-use crate::config::{Config, DataDirectory, Driver};
+use crate::config::{DataDirectory, Driver, NodeConfig};
 
 /// The metadata directory.
 pub(super) struct Directories {
@@ -19,7 +19,7 @@ pub(super) struct Directories {
 }
 
 impl Directories {
-    pub(super) fn of(config: &Config) -> Result<Self, Stopped> {
+    pub(super) fn of(config: &NodeConfig) -> Result<Self, Stopped> {
         let (metadata, temporary) = match &config.cluster.data {
             DataDirectory::At(path) => (path.clone(), None),
             DataDirectory::Temporary => {
@@ -41,11 +41,11 @@ impl Directories {
     }
 
     /// Returns the directories on local disks, whose free space must be monitored.
-    pub(super) fn on_disk(&self, config: &Config, metadata: &Metadata) -> Vec<Disk> {
-        let roots = [Some(&config.storage.driver), config.next_driver()].map(root);
+    pub(super) fn on_disk(&self, config: &NodeConfig, metadata: &Metadata) -> Vec<Disk> {
+        let roots = [Some(&config.storage.driver), config.storage.next.as_ref()].map(root);
         let device = |directory: &Path| fs::metadata(directory).ok().map(|found| found.dev());
         // During a move, the blobs may leave the disk of the metadata.
-        let only_root = roots[0].filter(|_| config.next_driver().is_none());
+        let only_root = roots[0].filter(|_| config.storage.next.is_none());
         let mut disks = vec![Disk {
             directory: self.metadata.clone(),
             has_blobs: only_root.is_some_and(|root| device(root) == device(&self.metadata)),

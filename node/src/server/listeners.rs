@@ -5,7 +5,7 @@ use super::Stopped;
 use crate::admin::RemoteListener;
 use crate::base::net::tls::Acceptor;
 use crate::base::net::{Bound, ListenSocket, Listener};
-use crate::config::{Address, AdminAccess, Administration, Config, Http};
+use crate::config::{Address, AdminAccess, Administration, Http, NodeConfig};
 
 /// All listeners, bound but not yet serving.
 pub(super) struct Listeners {
@@ -18,12 +18,15 @@ pub(super) struct Listeners {
 }
 
 impl Listeners {
-    pub(super) fn bind(config: &Config, inherited: Option<ListenSocket>) -> Result<Self, Stopped> {
+    pub(super) fn bind(
+        config: &NodeConfig,
+        inherited: Option<ListenSocket>,
+    ) -> Result<Self, Stopped> {
         let debug = config.http.debug.as_ref();
         let group = config.cluster.group.as_ref();
         let http = bind_api(&config.http, inherited)?;
         Ok(Self {
-            remote_administration: bind_remote(&config.additions().admin, &http)?,
+            remote_administration: bind_remote(&config.cluster.admin_access, &http)?,
             http,
             debug: debug
                 .map(|debug| bind("http.debug.addr", &debug.addr))

@@ -14,7 +14,7 @@ use super::bootstrap;
 use super::recovery::{self, Owner, RecoveryError};
 use super::scratch::Scratch;
 use crate::base::error::Source;
-use crate::config::{Config, DataDirectory};
+use crate::config::{DataDirectory, NodeConfig};
 use crate::maintenance::archive::{Catalog, Recovery};
 use crate::maintenance::store_move::settings::open_main;
 
@@ -26,7 +26,7 @@ pub(crate) struct Prepared {
 
 /// Changes `config` so that the node does only what the command asks of it. For a dry run, the node
 /// gets a copy of the metadata and writes nothing to the store.
-pub(crate) async fn prepare(config: &mut Config, is_dry_run: bool) -> Result<Prepared, Source> {
+pub(crate) async fn prepare(config: &mut NodeConfig, is_dry_run: bool) -> Result<Prepared, Source> {
     disable_background_work(config);
     if !is_dry_run {
         if config.archive.is_only_copy {
@@ -49,7 +49,7 @@ pub(crate) async fn prepare(config: &mut Config, is_dry_run: bool) -> Result<Pre
     })
 }
 
-fn disable_background_work(config: &mut Config) {
+fn disable_background_work(config: &mut NodeConfig) {
     // This also stops retention and regular garbage collection.
     config.storage.is_read_only = true;
     config.isolate();
@@ -70,7 +70,7 @@ async fn marker(store: &dyn BlobStore) -> Result<Marker, Source> {
 
 /// Fails if the registry normally has a data directory, because starting without one would fence
 /// its node.
-async fn refuse_takeover(config: &Config) -> Result<(), Source> {
+async fn refuse_takeover(config: &NodeConfig) -> Result<(), Source> {
     let store = open_main(config).await?;
     let marker = marker(store.as_ref()).await?;
     let catalog = Catalog::load(store.as_ref(), marker.cluster_id).await?;
@@ -86,7 +86,7 @@ async fn refuse_takeover(config: &Config) -> Result<(), Source> {
 }
 
 /// Builds `datadir` from the archive without taking over the store.
-async fn read_archive(config: &Config, scratch: &Path, datadir: &Path) -> Result<(), Source> {
+async fn read_archive(config: &NodeConfig, scratch: &Path, datadir: &Path) -> Result<(), Source> {
     let store = open_main(config).await?;
     let marker = marker(store.as_ref()).await?;
     match recovery::find_owner(store.as_ref(), marker).await? {

@@ -6,7 +6,7 @@ use super::{Environment, Stopped, start_error};
 use crate::base::error::RegistryError;
 use crate::base::runtime::leader;
 use crate::base::runtime::quorum::with_quorum;
-use crate::config::{Config, policy_document};
+use crate::config::{NodeConfig, policy_document};
 use crate::content::registry::{Registry, WriteAccess};
 use crate::exchange::replication::Replicator;
 use crate::maintenance::repository_policy::Policies;
@@ -16,7 +16,7 @@ use crate::maintenance::repository_policy::usage::Backfill;
 
 /// Applies `policy.file` if the cluster has no policy yet, so that no request is served without it.
 /// Otherwise the stored policy stays in effect, and an invalid file does not prevent a start.
-pub(super) async fn apply_first(config: &Config, metadata: &Metadata) -> Result<(), Stopped> {
+pub(super) async fn apply_first(config: &NodeConfig, metadata: &Metadata) -> Result<(), Stopped> {
     let Some(path) = &config.policies.file else {
         return Ok(());
     };

@@ -14,7 +14,7 @@ use super::limits::{OWNER_POLL_INTERVAL, TAKEOVER_ATTEMPTS};
 use super::restore::{self, BlobCheck, Carried, Plan, RestoreError};
 use super::scratch::Scratch;
 use crate::base::integrity::divergence;
-use crate::config::Config;
+use crate::config::NodeConfig;
 use crate::maintenance::archive::limits::owner_timeout;
 use crate::maintenance::archive::{self, Catalog, Head, Recovery, Timeline};
 
@@ -124,7 +124,7 @@ pub(super) async fn find_owner(
 /// Restores the latest state into `datadir` at the start of a node without a data directory, and
 /// replaces `marker`, which fences the former owner.
 pub(super) async fn recover(
-    config: &Config,
+    config: &NodeConfig,
     store: &Arc<dyn BlobStore>,
     mut marker: Marker,
     datadir: &Path,

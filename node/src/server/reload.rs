@@ -14,8 +14,8 @@ use tokio::task::spawn_blocking;
 
 use crate::base::error::with_causes;
 use crate::base::telemetry::logs::Filter;
-use crate::config::settings::{ACCESS_KEYS, Settings};
-use crate::config::{Config, Loaded, UnknownKeys};
+use crate::config::flat_keys::{ACCESS_KEYS, FlatKeys};
+use crate::config::{LoadedConfig, NodeConfig, UnknownKeys};
 
 /// The keys that SIGHUP applies.
 const RELOADED: [&str; 7] = [
@@ -34,9 +34,9 @@ pub(super) struct Reloader {
     file: Option<PathBuf>,
     filter: Filter,
     /// The settings at startup, which are in effect unless they can be reloaded.
-    started: Settings,
+    started: FlatKeys,
     /// The settings at the last successful reload.
-    reloaded: Settings,
+    reloaded: FlatKeys,
     has_access_rules: bool,
     /// Registered at the first signal.
     status: Option<Reload>,
@@ -45,13 +45,12 @@ pub(super) struct Reloader {
 impl Reloader {
     /// Publishes the settings and starts to catch SIGHUP. A signal that arrives before
     /// [`Self::run`] waits for it.
-    pub(super) fn listen(loaded: &Loaded, filter: Filter) -> io::Result<Self> {
-        let additions = loaded.config.additions();
-        let settings = &additions.settings;
+    pub(super) fn listen(loaded: &LoadedConfig, filter: Filter) -> io::Result<Self> {
+        let settings = &loaded.config.keys;
         for key in settings.keys() {
             conditions::set_setting(key, settings.reported(key));
         }
-        conditions::set_autoreplace(additions.autoreplace);
+        conditions::set_autoreplace(loaded.config.cluster.autoreplace);
         Ok(Self {
             hangup: signal(SignalKind::hangup())?,
             // A pipe cannot be read twice.
@@ -97,11 +96,11 @@ impl Reloader {
             let variables = env::vars_os().filter_map(|(name, value)| {
                 Some((name.into_string().ok()?, value.into_string().ok()?))
             });
-            let loaded = Config::load_with(UnknownKeys::IgnoreHarmless, Some(&file), variables);
+            let loaded = NodeConfig::load_with(UnknownKeys::IgnoreHarmless, Some(&file), variables);
             loaded.map(Box::new).map_err(|error| error.to_string())
         });
         let loaded = loaded.await.map_err(|error| error.to_string())??;
-        let (config, settings) = (&loaded.config, &loaded.config.additions().settings);
+        let (config, settings) = (&loaded.config, &loaded.config.keys);
         let mut changed = self.reloaded.changed(settings);
         changed.retain(|key| RELOADED.contains(&key.as_str()));
         // This needs a quorum. It comes first, so that nothing else has changed if it fails.
@@ -110,7 +109,7 @@ impl Reloader {
             let set = self.filter.set_level(config.log.level);
             set.map_err(|error| with_causes(&error))?;
         }
-        conditions::set_autoreplace(config.additions().autoreplace);
+        conditions::set_autoreplace(config.cluster.autoreplace);
         for key in &changed {
             conditions::set_setting(key, settings.reported(key));
         }
@@ -139,7 +138,7 @@ impl Reloader {
 /// Replicates the garbage collection ages that have changed. As at startup, a key that is not set
 /// keeps the cluster's value.
 async fn change_ages(
-    config: &Config,
+    config: &NodeConfig,
     changed: &BTreeSet<String>,
     metadata: &Metadata,
 ) -> Result<(), String> {
@@ -150,7 +149,7 @@ async fn change_ages(
         grace_ms: age("gc.grace", collection.grace),
         reading_delay_ms: age("gc.readingdelay", collection.reading_delay),
         backup_retention_ms: age("gc.backupretention", collection.backup_retention),
-        trash_ms: age("gc.trash", config.additions().trash),
+        trash_ms: age("gc.trash", config.collection.trash),
         ..ChangeSettings::default()
     };
     if change == ChangeSettings::default() {

@@ -9,7 +9,7 @@ use crate::base::error::with_causes;
 use crate::base::live_settings::Source;
 use crate::base::remote_registry::Client;
 use crate::base::runtime::quorum::with_quorum;
-use crate::config::Config;
+use crate::config::NodeConfig;
 use crate::content::registry::Transfers;
 use crate::exchange::pull_through::{self, Cache};
 use crate::exchange::replication::{self, Replicator};
@@ -23,7 +23,7 @@ pub(crate) struct Remotes {
 impl Remotes {
     /// Creates the clients without sending requests, so that a node can start while the remotes are
     /// down.
-    pub(crate) fn new(config: &Config) -> Result<Self, String> {
+    pub(crate) fn new(config: &NodeConfig) -> Result<Self, String> {
         Ok(Self {
             upstreams: pull_through::clients(&config.proxy)?,
             rules: replication::clients(&config.replication)?,
@@ -32,7 +32,7 @@ impl Remotes {
 }
 
 /// Checks the feature level and registers the rules, waiting for a quorum if necessary.
-pub(super) async fn register(config: &Config, metadata: &Metadata) -> Result<(), Stopped> {
+pub(super) async fn register(config: &NodeConfig, metadata: &Metadata) -> Result<(), Stopped> {
     let section = match (
         config.proxy.upstreams.is_empty(),
         config.replication.rules.is_empty(),

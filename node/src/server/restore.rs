@@ -34,7 +34,7 @@ use crate::base::integrity::divergence;
 use crate::base::integrity::marker::StoreGuard;
 use crate::base::integrity::ownership;
 use crate::config::limits::PROPOSAL_TIMEOUT;
-use crate::config::{Config, DataDirectory};
+use crate::config::{Config, DataDirectory, NodeConfig};
 use crate::exchange::replication::resume;
 use crate::maintenance::gc;
 use crate::maintenance::verify::{Event, Report, Verifier, VerifyError, VerifyOptions};
@@ -134,8 +134,9 @@ pub async fn restore(
     events: &mpsc::Sender<Event>,
     takes_over: bool,
 ) -> Result<u64, RestoreError> {
+    let config = Box::new(config.clone().into_whole());
     let request = explicit::Request {
-        config,
+        config: &config,
         takes_over,
         is_rehearsal: false,
         is_dry_run: false,
@@ -170,7 +171,7 @@ pub(super) struct Destination {
 }
 
 impl Destination {
-    pub(super) fn of(config: &Config) -> Result<Self, RestoreError> {
+    pub(super) fn of(config: &NodeConfig) -> Result<Self, RestoreError> {
         let (datadir, scratch) = match &config.cluster.data {
             DataDirectory::At(datadir) => (resolve_paths(datadir)?.0, None),
             DataDirectory::Temporary if config.archive.is_only_copy => {
@@ -190,7 +191,7 @@ impl Destination {
     /// Archives the result if the directory is temporary, so that the next start finds it.
     pub(super) async fn finish(
         self,
-        config: &Config,
+        config: &NodeConfig,
         store: Arc<dyn BlobStore>,
     ) -> Result<(), RestoreError> {
         if self.scratch.is_none() {
@@ -234,7 +235,7 @@ pub(super) struct Carried<'a> {
 /// The parameters of [`install`].
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Plan<'a> {
-    pub(super) config: &'a Config,
+    pub(super) config: &'a NodeConfig,
     pub(super) datadir: &'a Path,
     pub(super) store: &'a Arc<dyn BlobStore>,
     /// The marker to replace.
@@ -331,7 +332,7 @@ pub(super) async fn install(
     Ok(incarnation)
 }
 
-async fn open_offline(config: &Config, datadir: &Path) -> Result<Metadata, OpenError> {
+async fn open_offline(config: &NodeConfig, datadir: &Path) -> Result<Metadata, OpenError> {
     let group = config.cluster.group.as_ref();
     let allowed = group.and_then(|group| group.feature_level);
     let options = Options {

@@ -27,7 +27,7 @@ use crate::base::runtime::leader;
 use crate::base::telemetry::limits::LOG_FLUSH_TIMEOUT;
 use crate::base::telemetry::metrics::RaftState;
 use crate::base::telemetry::{self, AccessLog, Metrics};
-use crate::config::{Config, Untagged};
+use crate::config::{NodeConfig, Untagged};
 use crate::content::registry::Repositories;
 use crate::content::registry::limits::PULLS_FLUSH_INTERVAL;
 use crate::content::registry::repositories::DeletionResumer;
@@ -172,8 +172,7 @@ impl Serving {
             arbiters,
         };
         let (cache, replicator) = super::remotes::start(environment, transfers.clone());
-        let scan_jobs =
-            scan_queue::Jobs::new(config.additions().scanning.clone(), transfers.clone());
+        let scan_jobs = scan_queue::Jobs::new(config.scanning.clone(), transfers.clone());
         scan_queue::metrics::register(metrics, metadata.clone());
         let scrub = super::diagnostics::start_scrub(
             environment,
@@ -207,7 +206,7 @@ impl Serving {
                 refusals: http_guard.refusals.clone(),
                 is_delete_enabled: config.storage.is_delete_enabled,
             },
-            requires_auth: config.additions().admin.requires_auth,
+            requires_auth: config.cluster.admin_access.requires_auth,
             remote: listeners.remote_administration,
         };
         let administration = Administration::start_with(
@@ -359,7 +358,7 @@ fn release_on_request(metadata: &Metadata, uploads: &Uploads) {
     });
 }
 
-fn collector_options(config: &Config) -> CollectorOptions {
+fn collector_options(config: &NodeConfig) -> CollectorOptions {
     CollectorOptions {
         rate: config.collection.rate,
         sweep: config.collection.sweep,
@@ -378,7 +377,7 @@ fn untagged_scan_interval(untagged: Option<&Untagged>) -> Duration {
 }
 
 fn watch_space(
-    config: &Config,
+    config: &NodeConfig,
     directories: &Directories,
     metadata: &Metadata,
     pair: Option<Arc<Pair>>,
@@ -386,7 +385,7 @@ fn watch_space(
     let disks = directories.on_disk(config, metadata);
     let (datadir, next) = (
         directories.metadata.clone(),
-        root(config.next_driver()).cloned(),
+        root(config.storage.next.as_ref()).cloned(),
     );
     // Of two stores, only the one that gets new uploads can make the node refuse them.
     let is_in_use = move |directory: &Path| {

@@ -17,14 +17,14 @@ use crate::base::error::with_causes;
 use crate::base::integrity::disk_space::Space;
 use crate::base::integrity::marker::{StoreGuard, marker_of};
 use crate::base::telemetry::Metrics;
-use crate::config::Config;
+use crate::config::NodeConfig;
 use crate::maintenance::archive::{self, Catalog, Context, Writer};
 use crate::maintenance::store_move::settings::open_for_restore;
 use crate::maintenance::verify::{Event, Kind, Verifier, VerifyOptions};
 
 /// Restores the archive into `datadir`, if that loses no acknowledged write. Does nothing on an
 /// unused store.
-pub(super) async fn restore(config: &Config, datadir: &Path) -> Result<(), RecoveryError> {
+pub(super) async fn restore(config: &NodeConfig, datadir: &Path) -> Result<(), RecoveryError> {
     let store = open_for_restore(config, false).await?;
     let Some(marker) = store.read_marker().await? else {
         return Ok(());

@@ -11,7 +11,7 @@ use super::store_outage::{self, Outage};
 use super::{nfs, open_store};
 use crate::base::store;
 use crate::base::telemetry::{Metrics, traces};
-use crate::config::{Config, DataDirectory, Driver};
+use crate::config::{DataDirectory, Driver, NodeConfig};
 use crate::maintenance::store_move::{self, Configured, Pair};
 
 /// A node's object stores.
@@ -29,19 +29,19 @@ pub(super) struct Stores {
 impl Stores {
     /// Opens the stores. For a member, an unreachable main store is an [`Outage`].
     pub(super) async fn open(
-        config: &Config,
+        config: &NodeConfig,
         datadir: &Path,
         is_member: bool,
         metrics: Arc<Metrics>,
     ) -> Result<(Self, Option<Outage>), BootstrapError> {
         let driver = &config.storage.driver;
-        for driver in [Some(driver), config.next_driver()] {
+        for driver in [Some(driver), config.storage.next.as_ref()] {
             if let (Some(_), Some(Driver::Filesystem { root })) = (&config.cluster.group, driver) {
                 nfs::warn_of_negative_lookup_cache(root);
             }
         }
         let may_have_left = config.cluster.group.is_none() && driver.is_object_store();
-        let may_be_lost = may_have_left || config.next_driver().is_some();
+        let may_be_lost = may_have_left || config.storage.next.is_some();
         let opened = if is_member {
             store_outage::open_or_defer(driver.clone()).await
         } else {
@@ -63,7 +63,7 @@ impl Stores {
             Arc::new(Measured::new(traces::instrument(store), observer))
         };
         let main = measured(main);
-        let pair = config.next_driver().cloned();
+        let pair = config.storage.next.clone();
         let pair = pair.map(|next| Arc::new(Pair::new(Arc::clone(&main), next, measured)));
         let stores = Self {
             serving: match &pair {
@@ -107,8 +107,9 @@ impl Stores {
 }
 
 /// Makes `storage.next` the main driver if a move has ended there, and returns the former one.
-pub(super) async fn resolve(mut config: Box<Config>) -> (Box<Config>, Option<Driver>) {
-    if let (Driver::Filesystem { root }, Some(_)) = (&config.storage.driver, config.next_driver())
+pub(super) async fn resolve(mut config: Box<NodeConfig>) -> (Box<NodeConfig>, Option<Driver>) {
+    if let (Driver::Filesystem { root }, Some(_)) =
+        (&config.storage.driver, config.storage.next.as_ref())
         && let DataDirectory::At(datadir) = &config.cluster.data
         && datadir.starts_with(root)
     {

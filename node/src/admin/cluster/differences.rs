@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use roadstead_proto::rpc::admin::{Member, SettingDifference, SettingValue};
 
-use crate::config::settings::FINGERPRINT;
+use crate::config::flat_keys::FINGERPRINT;
 
 /// Removes the members' settings, so that no fingerprint reaches a client, and returns their
 /// differences.

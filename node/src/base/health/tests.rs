@@ -194,7 +194,7 @@ fn tcp_check(addr: Address) -> Check {
 /// Parses an address by loading a configuration, which is the only way to construct one.
 fn address(text: &str) -> Address {
     let variables = [("REGISTRY_HTTP_ADDR".to_owned(), text.to_owned())];
-    let loaded = config::Config::load(None, variables.into_iter()).unwrap();
+    let loaded = config::NodeConfig::load(None, variables.into_iter()).unwrap();
     loaded.config.http.addr
 }
 

@@ -148,7 +148,7 @@ mod tests {
     use tokio_rustls::TlsConnector;
 
     use super::*;
-    use crate::config::Config;
+    use crate::config::NodeConfig;
 
     #[tokio::test]
     async fn only_verifying_modes_provide_an_identity() {
@@ -187,7 +187,9 @@ mod tests {
             ];
             let variables = variables
                 .map(|(name, value)| (format!("REGISTRY_HTTP_TLS_{name}"), value.to_owned()));
-            let config = Config::load(None, variables.into_iter()).unwrap().config;
+            let config = NodeConfig::load(None, variables.into_iter())
+                .unwrap()
+                .config;
             let acceptor = Acceptor::open(&config.http.tls.unwrap()).unwrap();
             let (near, far) = tokio::io::duplex(64 * 1024);
             let (accepted, _client) = tokio::join!(

@@ -9,7 +9,7 @@ use aws_lc_rs::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKe
 use aws_lc_rs::{hmac, rand};
 use roadstead_cluster::reload::Reloading;
 
-use crate::config::{Config, text};
+use crate::config::{NodeConfig, text};
 
 const FORMAT: u8 = 1;
 
@@ -94,8 +94,8 @@ impl Keys {
 pub(crate) struct Keyring(Reloading<Keys>);
 
 impl Keyring {
-    pub(crate) fn load(config: &Config) -> Result<Self, String> {
-        let paths = Vec::from_iter(config.additions().key_file.clone());
+    pub(crate) fn load(config: &NodeConfig) -> Result<Self, String> {
+        let paths = Vec::from_iter(config.secrets.key_file.clone());
         let name = paths.first().map(|it| it.display().to_string());
         let parse = move |contents: &[Vec<u8>]| match name.as_ref().zip(contents.first()) {
             Some((name, contents)) => Keys::parse(contents).map_err(|it| format!("{name}: {it}")),

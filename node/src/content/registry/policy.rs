@@ -9,7 +9,7 @@ use roadstead_proto::{Manifest, MediaType};
 use super::Registry;
 use super::limits::QUOTED_PATH_MAX;
 use crate::base::error::RegistryError;
-use crate::config::{Config, Platforms, Reads, Validation};
+use crate::config::{NodeConfig, Platforms, Reads, Validation};
 
 /// The settings and rules that requests are checked against.
 #[derive(Debug, Clone)]
@@ -50,7 +50,7 @@ impl Policy {
     ///
     /// # Errors
     /// Returns a message that names the key whose regular expression is invalid.
-    pub fn new(config: &Config) -> Result<Self, String> {
+    pub(crate) fn of(config: &NodeConfig) -> Result<Self, String> {
         let Validation {
             is_disabled,
             urls,
@@ -59,7 +59,7 @@ impl Policy {
         Ok(Self {
             is_delete_enabled: config.storage.is_delete_enabled,
             is_read_only: config.storage.is_read_only,
-            may_redirect: config.additions().may_redirect(&config.storage),
+            may_redirect: config.storage.may_redirect_to_either(),
             is_validation_disabled: *is_disabled,
             allowed_urls: compile("validation.manifests.urls.allow", &urls.allow)?,
             denied_urls: compile("validation.manifests.urls.deny", &urls.deny)?,

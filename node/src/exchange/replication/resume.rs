@@ -24,7 +24,7 @@ use super::rule::Rule;
 use super::{AGENT, Error, cursor_name};
 use crate::base::error::Source;
 use crate::base::integrity::ownership;
-use crate::config::{Config, Direction, Replication};
+use crate::config::{Direction, NodeConfig, Replication};
 
 fn is_held(cursor: &Cursor) -> bool {
     let state = cursor.reconciliation.as_ref();
@@ -70,7 +70,7 @@ pub(crate) async fn hold(metadata: &Metadata, rule: &str) -> Result<(), roadstea
 /// Holds push rules that first appear between a restore and its verification. They may have been
 /// added after the backup was taken.
 pub(crate) async fn hold_new(
-    config: &Config,
+    config: &NodeConfig,
     metadata: &Metadata,
 ) -> Result<(), roadstead_cluster::Error> {
     // Such a node is unverified after every start.

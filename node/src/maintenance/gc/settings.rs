@@ -12,7 +12,7 @@ use roadstead_proto::rpc::state::{self, Settings};
 
 use super::limits::LEVEL_POLL_INTERVAL;
 use super::{CollectionError, change_settings};
-use crate::config::{Collection, Untagged, UploadPurging};
+use crate::config::{CollectionConfig, Untagged, UploadPurging};
 use crate::content::registry::limits::READING_DELAY;
 
 /// Applies the configured values to the cluster settings, and the defaults to settings that were
@@ -20,9 +20,9 @@ use crate::content::registry::limits::READING_DELAY;
 ///
 /// # Errors
 /// [`CollectionError`] if the settings cannot be read or changed.
-pub async fn sync_settings(
+pub(crate) async fn sync_ages(
     metadata: &Metadata,
-    collection: &Collection,
+    collection: &CollectionConfig,
     purging: &UploadPurging,
 ) -> Result<(), CollectionError> {
     let change = settings_change(&metadata.settings().await?, collection, purging);
@@ -44,7 +44,7 @@ pub async fn sync_settings(
 /// Returns the change for the settings that differ from a configured value or are not set yet.
 fn settings_change(
     settings: &Settings,
-    collection: &Collection,
+    collection: &CollectionConfig,
     purging: &UploadPurging,
 ) -> ChangeSettings {
     let differs = |current: Option<u64>, configured: Option<Duration>, default: Duration| {
@@ -122,8 +122,8 @@ mod tests {
 
     const DAY: Duration = Duration::from_secs(86_400);
 
-    fn default_config() -> (Collection, UploadPurging) {
-        let collection = Collection {
+    fn default_config() -> (CollectionConfig, UploadPurging) {
+        let collection = CollectionConfig {
             grace: None,
             reading_delay: None,
             backup_retention: None,
@@ -131,6 +131,7 @@ mod tests {
             rate: 500,
             duty_cycle: 50,
             sweep: DAY,
+            trash: None,
         };
         let purging = UploadPurging {
             is_enabled: true,

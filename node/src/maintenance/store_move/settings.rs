@@ -13,14 +13,14 @@ use super::label::{Label, Role, Side, timely};
 use super::{Configured, Error, Pair, propose};
 use crate::base::error::with_causes;
 use crate::base::store;
-use crate::config::{Config, Driver};
+use crate::config::{Driver, NodeConfig};
 
 const GUIDE: &str = "see docs/guides/storage/moving.md";
 
 /// Makes `storage.next` the main driver if a move has ended there. Returns the former main driver,
 /// which may be switched off.
-pub(crate) async fn resolve(config: &mut Config) -> Option<Driver> {
-    let next = config.next_driver()?.clone();
+pub(crate) async fn resolve(config: &mut NodeConfig) -> Option<Driver> {
+    let next = config.storage.next.clone()?;
     let label = match label_of(&next).await {
         Ok(label) => label.filter(|label| label.role == Role::Current)?,
         Err(error) => {
@@ -33,7 +33,7 @@ pub(crate) async fn resolve(config: &mut Config) -> Option<Driver> {
     let is_left = |it: Label| it.id == label.id && it.side != label.side;
     let has_left_main = label.side.other().location(&label.to_state()) == store::location(main)
         || label_of(main).await.ok().flatten().is_some_and(is_left);
-    has_left_main.then(|| config.promote_next_driver())?
+    has_left_main.then(|| config.storage.promote_next())?
 }
 
 async fn label_of(driver: &Driver) -> Result<Option<Label>, StoreError> {
@@ -46,7 +46,7 @@ async fn label_of(driver: &Driver) -> Result<Option<Label>, StoreError> {
 }
 
 /// Opens the store that has the marker and the archive, for a command that needs nothing else.
-pub(crate) async fn open_main(config: &Config) -> Result<Arc<dyn BlobStore>, StoreError> {
+pub(crate) async fn open_main(config: &NodeConfig) -> Result<Arc<dyn BlobStore>, StoreError> {
     let mut config = Box::new(config.clone());
     resolve(&mut config).await;
     Box::pin(store::open(config.storage.driver.clone())).await
@@ -54,7 +54,7 @@ pub(crate) async fn open_main(config: &Config) -> Result<Arc<dyn BlobStore>, Sto
 
 /// Opens the store for a restore. During a move, that is both stores.
 pub(crate) async fn open_for_restore(
-    config: &Config,
+    config: &NodeConfig,
     is_rehearsal: bool,
 ) -> Result<Arc<dyn BlobStore>, StoreError> {
     let refused = |reason: String| StoreError::Unsuitable {
@@ -63,7 +63,7 @@ pub(crate) async fn open_for_restore(
         source: None,
     };
     // Nothing can prove that `storage.next` is a copy too.
-    if is_rehearsal && config.next_driver().is_some() {
+    if is_rehearsal && config.storage.next.is_some() {
         return Err(refused(format!(
             "a rehearsal would take over `storage.next`; remove it ({GUIDE})"
         )));
@@ -74,7 +74,11 @@ pub(crate) async fn open_for_restore(
         return Ok(main);
     };
     let needs_both = || refused(needs_both(&label.to_state()));
-    let next = config.next_driver().filter(|_| label.side == Side::Source);
+    let next = config
+        .storage
+        .next
+        .as_ref()
+        .filter(|_| label.side == Side::Source);
     let next = next.ok_or_else(needs_both)?;
     let pair = Pair::new(main, next.clone(), |store| store);
     let found = Label::read(pair.open_target().await?.as_ref()).await?;

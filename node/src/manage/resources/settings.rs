@@ -14,7 +14,7 @@ use super::{Context, Handler, ResourceError};
 use crate::base::net::egress::Guard;
 use crate::base::secrets::{self, Keyring, Owner};
 use crate::config::resources::settings::{self, Declared};
-use crate::config::{Config, Direction, Proxy, RULES_MAX, ReplicationRule, UPSTREAMS_MAX};
+use crate::config::{Direction, NodeConfig, Proxy, RULES_MAX, ReplicationRule, UPSTREAMS_MAX};
 
 /// The handler of one of these kinds.
 pub(crate) struct SettingsHandler {
@@ -34,11 +34,11 @@ fn keys_of(resource: &Resource) -> Option<&Settings> {
 impl SettingsHandler {
     pub(crate) const KINDS: [Kind; 3] = [Kind::Webhook, Kind::Upstream, Kind::ReplicationRule];
 
-    pub(crate) fn new(kind: Kind, config: &Config, keyring: &Keyring) -> Self {
+    pub(crate) fn new(kind: Kind, config: &NodeConfig, keyring: &Keyring) -> Self {
         Self {
             kind,
             keyring: keyring.clone(),
-            declared: config.additions().declared.clone(),
+            declared: config.resources.declared.clone(),
             guard: Guard::new(&config.notifications.allowed),
             proxy: config.proxy.clone(),
             rules: config.replication.rules.clone(),

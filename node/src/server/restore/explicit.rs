@@ -13,7 +13,7 @@ use tokio::sync::mpsc;
 
 use super::preview::Preview;
 use super::{BlobCheck, Carried, Destination, Plan, RestoreError, install, read_marker};
-use crate::config::Config;
+use crate::config::NodeConfig;
 use crate::exchange::replication::resume;
 use crate::maintenance::archive::{Catalog, Position, Rebuilt, Recovery, Span};
 use crate::maintenance::store_move::settings::{open_for_restore, open_main};
@@ -25,7 +25,7 @@ use crate::server::scratch::Scratch;
 
 /// The options of a restore.
 pub(crate) struct Request<'a> {
-    pub(crate) config: &'a Config,
+    pub(crate) config: &'a NodeConfig,
     pub(crate) takes_over: bool,
     pub(crate) is_rehearsal: bool,
     pub(crate) is_dry_run: bool,
@@ -56,7 +56,7 @@ struct Session<'a> {
 }
 
 /// Lists the restore points in the store.
-pub(crate) async fn list(config: &Config) -> Result<Vec<Span>, RecoveryError> {
+pub(crate) async fn list(config: &NodeConfig) -> Result<Vec<Span>, RecoveryError> {
     let store = open_main(config).await?;
     let marker = read_marker(store.as_ref()).await?;
     let catalog = Catalog::load(store.as_ref(), marker.cluster_id).await?;

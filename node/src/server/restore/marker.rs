@@ -16,7 +16,7 @@ use tokio::sync::mpsc;
 use uuid::Uuid;
 
 use super::preview::Blobs;
-use crate::config::{Config, DataDirectory};
+use crate::config::{DataDirectory, NodeConfig};
 use crate::maintenance::archive::backup_file::Backup;
 use crate::maintenance::archive::{self, Catalog};
 use crate::maintenance::store_move::settings::open_main;
@@ -57,7 +57,7 @@ type Pieces = BoxStream<'static, io::Result<BackupPiece>>;
 
 /// Returns the marker, and whether it had to be written. An intact marker is never replaced.
 pub(crate) async fn repair(
-    config: &Config,
+    config: &NodeConfig,
     backup: Option<&Path>,
 ) -> Result<(Marker, bool), Error> {
     let store = open_main(config).await?;
@@ -135,7 +135,7 @@ fn marker_of_heartbeat(key: &str) -> Option<Marker> {
 
 /// Opens the backup file, or else the data directory of a stopped node.
 async fn local_metadata(
-    config: &Config,
+    config: &NodeConfig,
     backup: Option<&Path>,
 ) -> Result<Option<(BackupHead, Pieces)>, Error> {
     if let Some(path) = backup {

@@ -9,7 +9,7 @@ use crate::cli::format::{age, count};
 use crate::cli::limits::MISSING_SHOWN;
 use crate::cli::remote::{CliError, Output, print, print_either, print_json};
 use crate::cli::table::{Table, left, right};
-use crate::config::Config;
+use crate::config::NodeConfig;
 use crate::maintenance::archive::{Position, Span, timestamp};
 use crate::server::restore::explicit::Outcome;
 use crate::server::restore::is_too_old;
@@ -103,7 +103,7 @@ pub(super) fn tag_lines(preview: &Preview, limit: usize) -> Vec<String> {
 
 /// How the state was selected, which decides the warnings that apply.
 pub(super) struct Context<'a> {
-    pub(super) config: &'a Config,
+    pub(super) config: &'a NodeConfig,
     pub(super) is_file: bool,
     pub(super) is_rehearsal: bool,
 }
@@ -176,7 +176,7 @@ fn document(outcome: &Outcome, warnings: &[String], is_rehearsal: bool) -> Value
     })
 }
 
-fn next_steps(config: &Config, outcome: &Outcome, is_rehearsal: bool) -> Vec<&'static str> {
+fn next_steps(config: &NodeConfig, outcome: &Outcome, is_rehearsal: bool) -> Vec<&'static str> {
     if outcome.incarnation.is_none() {
         return vec!["This was a dry run; nothing was changed."];
     } else if is_rehearsal {

@@ -82,7 +82,7 @@ const SECRET: [&str; 7] = [
 
 /// The keys that are set to something other than their declared default.
 #[derive(Clone, Default)]
-pub(crate) struct Settings(BTreeMap<String, Setting>);
+pub(crate) struct FlatKeys(BTreeMap<String, Setting>);
 
 #[derive(Clone)]
 struct Setting {
@@ -91,7 +91,7 @@ struct Setting {
     reported: String,
 }
 
-impl Settings {
+impl FlatKeys {
     pub(super) fn of(root: &Node) -> Self {
         let mut settings = Self::default();
         settings.add("", root, &ROOT, None);
@@ -228,16 +228,16 @@ fn flatten(node: &Node) -> String {
 }
 
 /// Two configurations with the same meaning are equal, however their keys were spelled.
-impl PartialEq for Settings {
+impl PartialEq for FlatKeys {
     fn eq(&self, _other: &Self) -> bool {
         true
     }
 }
 
-impl Eq for Settings {}
+impl Eq for FlatKeys {}
 
-impl fmt::Debug for Settings {
+impl fmt::Debug for FlatKeys {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.debug_struct("Settings").finish_non_exhaustive()
+        formatter.debug_struct("FlatKeys").finish_non_exhaustive()
     }
 }
