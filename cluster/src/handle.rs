@@ -64,6 +64,7 @@ use crate::limits::{
 };
 use crate::network::calls::Calls;
 use crate::network::{LocalNode, Network, Server, ServerHandle, Tls};
+use crate::opaque::Opaque;
 use crate::request::Serials;
 use crate::rollback;
 use crate::store::Watch;
@@ -162,11 +163,11 @@ pub struct Status {
 /// The metadata of the registry.
 #[derive(Clone)]
 pub struct Metadata {
-    raft: StateRaft,
+    raft: Opaque<StateRaft>,
     state: StateStore,
     log_watch: Watch,
     log_files: LogFiles,
-    shared: Arc<Shared>,
+    shared: Opaque<Shared>,
 }
 
 struct Shared {
@@ -220,6 +221,14 @@ impl Metadata {
     /// # Errors
     /// [`OpenError`]. A data directory that cannot be trusted is left unchanged.
     pub async fn open(options: &Options) -> Result<Self, OpenError> {
+        // An `async fn` is compiled in each crate that awaits it, and this one contains all of Raft.
+        fn boxed(options: &Options) -> BoxFuture<'_, Result<Metadata, OpenError>> {
+            Box::pin(Metadata::open_and_start(options))
+        }
+        boxed(options).await
+    }
+
+    async fn open_and_start(options: &Options) -> Result<Self, OpenError> {
         let mut identity = Identity::open(&options.datadir)?;
         let cluster = options.cluster.as_ref();
         let datadir = options.datadir.clone();
@@ -325,11 +334,11 @@ impl Metadata {
             initial_members,
         };
         let metadata = Self {
-            raft,
+            raft: Opaque::new(raft),
             state,
             log_watch,
             log_files,
-            shared: Arc::new(shared),
+            shared: Opaque::new(shared),
         };
         if let Some(peer_server) = &metadata.shared.peer_server {
             peer_server.open(metadata.clone());

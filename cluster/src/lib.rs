@@ -26,6 +26,7 @@ mod handle;
 mod identity;
 mod limits;
 mod network;
+mod opaque;
 mod outcome;
 mod request;
 mod rollback;

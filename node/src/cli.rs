@@ -193,6 +193,11 @@ enum ConfigCommand {
 
 /// Runs the program with the given arguments, of which the first is the program name.
 pub fn run(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
+    dispatch(Vec::from_iter(arguments))
+}
+
+/// Not generic, because the caller's crate would then compile every command again.
+fn dispatch(arguments: Vec<OsString>) -> ExitCode {
     let matches = examples::attach(Arguments::command()).try_get_matches_from(arguments);
     let arguments = match matches.and_then(|matches| Arguments::from_arg_matches(&matches)) {
         Ok(arguments) => arguments,

@@ -48,7 +48,7 @@ impl Metadata {
         command.now_ms = self.clock_here(term)?;
         command.unix_ms = unix_ms();
         point(Point::Propose);
-        let (raft, bytes) = (self.raft.clone(), command.encoded_len());
+        let (raft, bytes) = ((*self.raft).clone(), command.encoded_len());
         let send = move |commands| append(raft.clone(), commands);
         let proposed = self.shared.appends.submit(command, bytes, send);
         match timeout_at(deadline, proposed).await {

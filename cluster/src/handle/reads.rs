@@ -243,18 +243,7 @@ impl Metadata {
             return Ok(None);
         }
         let _span = Span::child("raft read barrier");
-        let (sender, passed) = oneshot::channel();
-        {
-            let mut rounds = self.rounds();
-            rounds.waiting.push(sender);
-            if !rounds.is_running {
-                rounds.is_running = true;
-                let metadata = self.clone();
-                self.shared
-                    .runtime
-                    .spawn(async move { metadata.run_rounds().await });
-            }
-        }
+        let passed = self.join_round();
         let limit = self.shared.proposal_timeout;
         match timeout(limit, passed).await {
             Ok(Ok(passed)) => Ok(Some(passed?)),
@@ -262,6 +251,21 @@ impl Metadata {
             // This reader arrived while an earlier round was still failing to reach a quorum.
             Err(elapsed) => Err(Error::Unavailable(elapsed.into())),
         }
+    }
+
+    /// Adds a reader to the next round, and starts the rounds if none is running.
+    fn join_round(&self) -> oneshot::Receiver<Result<u64, BarrierError>> {
+        let (sender, passed) = oneshot::channel();
+        let mut rounds = self.rounds();
+        rounds.waiting.push(sender);
+        if !rounds.is_running {
+            rounds.is_running = true;
+            let metadata = self.clone();
+            self.shared
+                .runtime
+                .spawn(async move { metadata.run_rounds().await });
+        }
+        passed
     }
 
     fn rounds(&self) -> std::sync::MutexGuard<'_, Rounds> {

@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::{Args, ValueEnum};
+use futures::future::LocalBoxFuture;
 use roadstead_proto::rpc::admin::administration_client::AdministrationClient;
 use serde_json::Value;
 use tonic::{Code, Status, TimeoutExpired};
@@ -300,6 +301,11 @@ impl Node {
 
 /// Runs an asynchronous command to completion and returns its exit code.
 pub(super) fn run(command: impl Future<Output = Result<(), CliError>>) -> ExitCode {
+    block_on(Box::pin(command))
+}
+
+/// Not generic, so that all commands share one copy of the runtime's code.
+fn block_on(command: LocalBoxFuture<'_, Result<(), CliError>>) -> ExitCode {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build();

@@ -6,11 +6,13 @@
 
 mod certificate;
 mod client;
+mod domain;
 mod handshake;
 mod pem;
 mod server;
 
 pub use certificate::{VERSION_1_ADVICE, is_version_1, verify_version_1};
 pub use client::ClientVerifier;
+pub use domain::registrable_domain;
 pub use pem::{certificates, normalize, read_certificates};
 pub use server::ServerVerifier;

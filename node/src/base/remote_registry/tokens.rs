@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use http_auth::{ChallengeParser, ChallengeRef};
 use reqwest::header::{AUTHORIZATION, HeaderMap, HeaderValue, WWW_AUTHENTICATE};
+use roadstead_tls::registrable_domain;
 use serde_json::Value;
 use tokio::time::Instant;
 use url::{Host, Url};
@@ -119,10 +120,10 @@ pub(super) fn is_trusted(remote: &Remote, realm: &Url) -> bool {
     let own = if remote.is_docker_hub() {
         Some("docker.io")
     } else {
-        remote.url.domain().and_then(psl::domain_str)
+        remote.url.domain().and_then(registrable_domain)
     };
     let keeps_tls = realm.scheme() == "https" || realm.scheme() == remote.url.scheme();
-    keeps_tls && own.is_some() && own == realm.domain().and_then(psl::domain_str)
+    keeps_tls && own.is_some() && own == realm.domain().and_then(registrable_domain)
 }
 
 /// Whether an anonymous token may be requested from `realm`. A public registry must not be able to
